@@ -5,7 +5,7 @@
 import { limitExceeded, TailraceError } from "../base/errors.ts";
 import { type StoredToken, type StoredTokens, tokenBytes } from "../wire/catalogue.ts";
 import type { MetaLog } from "./meta-log.ts";
-import { explainNoRoom } from "./stream-errors.ts";
+import { orDiskFull } from "./stream-errors.ts";
 
 /**
  * Limits on access tokens, keyed by the names that errors quote. All tokens must fit into one checkpoint of the
@@ -25,6 +25,9 @@ export const tokenLimits = {
   tokens_of_creator_max: 1000,
 } as const;
 
+const creating = "Cannot create an access token";
+const fewerStreams = "Name fewer streams, for example by a pattern such as orders/*";
+
 /** Creates and revokes tokens. Both methods throw `NotLeaderError` unless this node leads the catalogue. */
 export interface TokenChanges {
   /** The committed tokens. */
@@ -34,8 +37,6 @@ export interface TokenChanges {
   /** @throws {TailraceError} `invalid_field`: there is no such token. */
   revoke(id: string): Promise<void>;
 }
-
-const creating = "Cannot create an access token";
 
 export class CatalogueTokens implements TokenChanges {
   readonly #meta: MetaLog;
@@ -54,9 +55,7 @@ export class CatalogueTokens implements TokenChanges {
     this.#checkLimits(token);
     this.#creations.add(token);
     try {
-      await this.#meta.append({ kind: "tokenCreated", token });
-    } catch (error) {
-      throw explainNoRoom(error, creating, {});
+      await orDiskFull(this.#meta.append({ kind: "tokenCreated", token }), creating);
     } finally {
       this.#creations.delete(token);
     }
@@ -64,28 +63,26 @@ export class CatalogueTokens implements TokenChanges {
 
   async revoke(id: string): Promise<void> {
     if (this.all?.has(id) !== true) throw noSuchToken(id);
-    try {
-      await this.#meta.append({ kind: "tokenRevoked", id });
-    } catch (error) {
-      throw explainNoRoom(error, "Cannot revoke the access token", {});
-    }
+    await orDiskFull(this.#meta.append({ kind: "tokenRevoked", id }), "Cannot revoke the access token");
   }
 
   #checkLimits(token: StoredToken): void {
     const ownBytes = tokenBytes({ ...token, creator: { ...token.creator, roles: [] } });
-    check("token_max_bytes", ownBytes, "Name fewer streams, for example by a pattern such as orders/*");
+    check("token_max_bytes", ownBytes, fewerStreams);
     // Expired tokens don't count, because this creation removes them.
     const valid = [...(this.all?.values() ?? [])].filter(({ expiresMicros }) => expiresMicros > token.createdMicros);
     const others = [...valid, ...this.#creations];
     const own = others.filter(({ creator }) => creator.name === token.creator.name);
     const todo = "Revoke tokens that are not needed, or create them for a shorter time";
     check("tokens_of_creator_max", own.length + 1, todo);
-    check(
-      "tokens_max_bytes",
-      others.reduce((sum, other) => sum + sizeOf(other), sizeOf(token)),
-      todo,
-    );
+    const allBytes = others.reduce((sum, other) => sum + sizeOf(other), sizeOf(token));
+    check("tokens_max_bytes", allBytes, todo);
   }
+}
+
+/** @throws {TailraceError} `limit`: the token lists too many streams. */
+export function checkTokenStreams(streams: readonly string[]): void {
+  check("token_streams_max", streams.length, fewerStreams);
 }
 
 /** Caches token sizes, because each creation needs the sizes of all tokens. */

@@ -27,16 +27,10 @@ export class AppendTimes {
     this.#newest = { offset: nextOffset - 1, micros };
   }
 
-  /** The cached time of the record at `offset`, if any. */
-  known(offset: number): number | undefined {
-    if (this.#newest?.offset === offset) return this.#newest.micros;
-    return this.#lookedUp.find((time) => time.offset === offset)?.micros;
-  }
-
   /** The time of the committed record at `offset`. @throws {TailraceError} The record was removed. */
   async of(offset: number): Promise<number> {
-    const known = this.known(offset);
-    if (known !== undefined) return known;
+    const known = [this.#newest, ...this.#lookedUp].find((time) => time?.offset === offset);
+    if (known !== undefined) return known.micros;
     const { replica } = this.#log;
     const request = { startOffset: offset, maxRecords: 1, maxBytes: 1, controlBatches: false };
     const [slice] = replica === undefined ? [] : (await this.#log.unlessDeleted(readSlices(replica, request))).batches;

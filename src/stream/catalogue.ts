@@ -41,57 +41,42 @@ export type CatalogueEvent =
 
 export class Catalogue {
   readonly clusterId: Uint8Array;
-  readonly #state: State;
+  /** All changes below this index are included. */
+  end: number;
+  /** A close upper bound for the size of all stream entries in a checkpoint. See `bytesOf`. */
+  streamBytes = 0;
+  /** Voters of the cluster that an operator added or removed. */
+  chosen: ChosenVoters;
+  /** The access policy. Undefined until one is set. */
+  policy: StoredPolicy | undefined;
+  /** Access tokens by their ids. Undefined until the first one is created. */
+  tokens: StoredTokens | undefined;
+  readonly #byId = new Map<number, StoredStream>();
+  readonly #names = new Set<string>();
   /** In log order. */
   readonly #uncommitted: ReadChange[] = [];
-  #end: number;
 
-  /** @param end All changes below this index are included. */
-  constructor({ clusterId, ...state }: StoredCatalogue, end: number) {
+  constructor({ clusterId, streams, chosen, policy, tokens }: StoredCatalogue, end: number) {
     this.clusterId = clusterId;
-    this.#state = new State(state);
-    this.#end = end;
-  }
-
-  /** All changes below this index are included. */
-  get end(): number {
-    return this.#end;
+    this.end = end;
+    this.chosen = chosen;
+    this.policy = policy;
+    this.tokens = tokens;
+    for (const stream of streams) this.#add(stream);
   }
 
   streams(): Iterable<StoredStream> {
-    return this.#state.byId.values();
+    return this.#byId.values();
   }
 
   stream(id: number): StoredStream | undefined {
-    return this.#state.byId.get(id);
-  }
-
-  /**
-   * A close upper bound for the size of all stream entries in a checkpoint, once the streams have all their replicas.
-   */
-  get streamBytes(): number {
-    return this.#state.streamBytes;
-  }
-
-  /** Voters of the cluster that an operator added or removed. */
-  get chosen(): ChosenVoters {
-    return this.#state.chosen;
+    return this.#byId.get(id);
   }
 
   /** Like `chosen`, but at the end of the log. A new leader may not know yet that the last change is committed. */
   get lastChosen(): ChosenVoters {
     const last = this.#uncommitted.findLast(({ change }) => change?.kind === "chosen")?.change;
     return last?.kind === "chosen" ? last : this.chosen;
-  }
-
-  /** The access policy. Undefined until one is set. */
-  get policy(): StoredPolicy | undefined {
-    return this.#state.policy;
-  }
-
-  /** Access tokens by their ids. Undefined until the first one is created. */
-  get tokens(): StoredTokens | undefined {
-    return this.#state.tokens;
   }
 
   /** Adds a change that is not committed yet. */
@@ -106,76 +91,29 @@ export class Catalogue {
   commit(end: number): CatalogueEvent[] {
     const events: CatalogueEvent[] = [];
     for (let next = this.#uncommitted[0]; next && next.index < end; next = this.#uncommitted[0]) {
-      events.push(...this.#state.apply(requireKnown(next)));
+      events.push(...this.#apply(requireKnown(next)));
       this.#uncommitted.shift();
     }
-    this.#end = Math.max(this.#end, end);
+    this.end = Math.max(this.end, end);
     return events;
   }
 
   /** State for a checkpoint at the end of the log: it includes uncommitted changes. */
   snapshot(): StoredCatalogue {
-    const state = this.#uncommitted.length === 0 ? this.#state : new State(this.#state.stored());
-    for (const change of this.#uncommitted) state.apply(requireKnown(change));
-    return { clusterId: this.clusterId, ...state.stored() };
+    const { clusterId, chosen, policy, tokens } = this;
+    const committed = { clusterId, streams: [...this.streams()], chosen, policy, tokens };
+    if (this.#uncommitted.length === 0) return committed;
+    const latest = new Catalogue(committed, this.end);
+    for (const change of this.#uncommitted) latest.#apply(requireKnown(change));
+    return latest.snapshot();
   }
 
   /** Discards the uncommitted changes from `index` on. */
   truncate(index: number): void {
     while ((this.#uncommitted.at(-1)?.index ?? -1) >= index) this.#uncommitted.pop();
   }
-}
 
-function requireKnown({ change, ...position }: ReadChange): PositionedChange {
-  if (change) return { change, ...position };
-  throw unreadable(`its batch at index ${position.index} has a kind of change that this version doesn't know`);
-}
-
-/** The error for a catalogue that this version can't read. */
-export function unreadable(why: string): DataFolderError {
-  const todo = "Start the node with the version of tailrace that wrote the folder, or restore the folder from a backup";
-  return new DataFolderError(`Cannot read the catalogue of streams in _meta: ${why}`, todo);
-}
-
-/** The differences between two states of a catalogue as events. */
-export function differences(before: Catalogue, after: Catalogue): CatalogueEvent[] {
-  const events: CatalogueEvent[] = [];
-  for (const stream of before.streams()) {
-    if (!after.stream(stream.id)) events.push({ kind: "deleted", stream });
-  }
-  for (const stream of after.streams()) events.push({ kind: before.stream(stream.id) ? "changed" : "created", stream });
-  return events;
-}
-
-type StoredState = Omit<StoredCatalogue, "clusterId">;
-
-/** The mutable part of the catalogue. */
-class State {
-  readonly byId = new Map<number, StoredStream>();
-  streamBytes = 0;
-  chosen: ChosenVoters;
-  policy: StoredPolicy | undefined;
-  tokens: StoredTokens | undefined;
-  readonly #names = new Set<string>();
-
-  constructor({ streams, chosen, policy, tokens }: StoredState) {
-    this.chosen = chosen;
-    this.policy = policy;
-    this.tokens = tokens;
-    for (const stream of streams) this.#add(stream);
-  }
-
-  stored(): StoredState {
-    const { chosen, policy, tokens } = this;
-    return {
-      streams: [...this.byId.values()],
-      chosen,
-      ...(policy === undefined ? {} : { policy }),
-      ...(tokens === undefined ? {} : { tokens }),
-    };
-  }
-
-  apply({ change, index, micros }: PositionedChange): CatalogueEvent[] {
+  #apply({ change, index, micros }: PositionedChange): CatalogueEvent[] {
     switch (change.kind) {
       case "created": {
         const { creation, nodes } = change;
@@ -187,9 +125,9 @@ class State {
       case "deleting":
         return this.#change(change.id, { isDeleting: true });
       case "deleted": {
-        const stream = this.byId.get(change.id);
+        const stream = this.#byId.get(change.id);
         if (!stream) return [];
-        this.byId.delete(stream.id);
+        this.#byId.delete(stream.id);
         this.streamBytes -= bytesOf(stream);
         this.#names.delete(stream.creation.name);
         return [{ kind: "deleted", stream }];
@@ -197,7 +135,7 @@ class State {
       case "placed":
         return change.placements.flatMap(({ id, nodes, soleVoter }) => {
           // The first of two concurrent decisions wins: two replicas must not both become the sole voter.
-          const isNext = soleVoter?.number === (this.byId.get(id)?.soleVoter?.number ?? 0) + 1;
+          const isNext = soleVoter?.number === (this.#byId.get(id)?.soleVoter?.number ?? 0) + 1;
           return this.#change(id, isNext ? { nodes, soleVoter } : { nodes });
         });
       case "chosen":
@@ -226,19 +164,40 @@ class State {
   }
 
   #add(stream: StoredStream): void {
-    this.byId.set(stream.id, stream);
+    this.#byId.set(stream.id, stream);
     this.streamBytes += bytesOf(stream);
     this.#names.add(stream.creation.name);
   }
 
   #change(id: number, change: Partial<StoredStream>): CatalogueEvent[] {
-    const before = this.byId.get(id);
+    const before = this.#byId.get(id);
     if (!before) return [];
     const stream = { ...before, ...change };
-    this.byId.set(id, stream);
+    this.#byId.set(id, stream);
     this.streamBytes += bytesOf(stream) - bytesOf(before);
     return [{ kind: "changed", stream }];
   }
+}
+
+function requireKnown({ change, ...position }: ReadChange): PositionedChange {
+  if (change) return { change, ...position };
+  throw unreadable(`its batch at index ${position.index} has a kind of change that this version doesn't know`);
+}
+
+/** The error for a catalogue that this version can't read. */
+export function unreadable(why: string): DataFolderError {
+  const todo = "Start the node with the version of tailrace that wrote the folder, or restore the folder from a backup";
+  return new DataFolderError(`Cannot read the catalogue of streams in _meta: ${why}`, todo);
+}
+
+/** The differences between two states of a catalogue as events. */
+export function differences(before: Catalogue, after: Catalogue): CatalogueEvent[] {
+  const events: CatalogueEvent[] = [];
+  for (const stream of before.streams()) {
+    if (!after.stream(stream.id)) events.push({ kind: "deleted", stream });
+  }
+  for (const stream of after.streams()) events.push({ kind: before.stream(stream.id) ? "changed" : "created", stream });
+  return events;
 }
 
 /** The default number of replicas in a cluster, and the length of generated node ids. */

@@ -91,7 +91,7 @@ export class ConsumerLog {
   }
 
   /** @throws {TailraceError} `limit`: the stream or the cluster has too many cursors or groups. */
-  checkRoom(
+  checkLimits(
     values: KeyedValues,
     kind: ConsumerKind,
     { streamId, name, stream }: ConsumerName & { readonly stream: string },

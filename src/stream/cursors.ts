@@ -8,7 +8,7 @@ import { type ConsumerLog, type ConsumerName, type ConsumerPage, keyOf, type Pag
 import type { Stream } from "./types.ts";
 
 /** Limits on cursors, with the names that errors quote. */
-export const cursorLimits = {
+const cursorLimits = {
   /** All cursors of the cluster. One node holds all of them in memory. */
   all: { name: "cursors_max", value: 10_000 },
   /** Cursors of one stream, so that its readers can't use up the limit of the whole cluster. */
@@ -16,6 +16,8 @@ export const cursorLimits = {
 } as const;
 
 export interface Cursor extends StoredCursor, ConsumerName {}
+
+export type MovedCursor = Omit<Cursor, "committedMicros">;
 
 /**
  * Serves cursors on the leader of `_consumers`. Each method takes that stream as `log`.
@@ -31,12 +33,12 @@ export class Cursors {
   }
 
   /** Moves a cursor, and resolves with its new state. A cursor moves backward only if `isForced`. */
-  commit(log: Stream, moved: Omit<Cursor, "committedMicros">, isForced: boolean): Promise<Cursor> {
+  commit(log: Stream, moved: MovedCursor, isForced: boolean): Promise<Cursor> {
     const { streamId, name, stream, offset } = moved;
     const key = keyOf("cursor", moved);
     return this.#log.transact(log, (values) => {
       const known = values.get(key);
-      if (known === undefined) this.#log.checkRoom(values, "cursor", moved, cursorLimits);
+      if (known === undefined) this.#log.checkLimits(values, "cursor", moved, cursorLimits);
       const cursor = known && decodeCursor(known);
       if (cursor !== undefined && (cursor.offset === offset || (cursor.offset > offset && !isForced))) {
         return { streamId, name, ...cursor };

@@ -22,7 +22,7 @@ import {
 import type { Stream } from "./types.ts";
 
 /** Limits on groups, with the names that errors quote. */
-export const groupLimits = {
+const groupLimits = {
   all: { name: "groups_max", value: 1_000 },
   ofStream: { name: "groups_of_stream_max", value: 100 },
 } as const;
@@ -32,6 +32,13 @@ export interface Group extends StoredGroup, ConsumerName {}
 /** A group, and the name of its stream. */
 export interface GroupName extends ConsumerName {
   readonly stream: string;
+}
+
+/** Some records of one lease. */
+export interface LeasedRecords {
+  readonly name: ConsumerName;
+  readonly leaseId: number;
+  readonly offsets: readonly number[];
 }
 
 /** New settings and position for a group. Absent fields keep their value. */
@@ -45,12 +52,9 @@ export interface GroupChange {
 const defaultLeaseMs = 30_000;
 const defaultDeliveriesMax = 10;
 
-export interface Granted extends Omit<Leased, "dueMs"> {
+interface Granted extends Omit<Leased, "dueMs"> {
   readonly leaseMs: number;
-  /**
-   * Time until the next open (unacknowledged) record can be leased. Undefined if another record must be acknowledged
-   * first.
-   */
+  /** Time until the next open record can be leased. Undefined if another record must be acknowledged first. */
   readonly dueMs: number | undefined;
 }
 
@@ -97,13 +101,8 @@ export class Groups {
   }
 
   /** Acknowledges records. Resolves with the offsets that the lease no longer holds. */
-  acknowledge(
-    log: Stream,
-    name: ConsumerName,
-    leaseId: number,
-    offsets: readonly number[],
-  ): Promise<readonly number[]> {
-    return this.#change(log, name, offsets, (group) => acknowledgeRecords(group, leaseId, offsets));
+  acknowledge(log: Stream, leased: LeasedRecords): Promise<readonly number[]> {
+    return this.#change(log, leased, (group) => acknowledgeRecords(group, leased.leaseId, leased.offsets));
   }
 
   /**
@@ -112,27 +111,20 @@ export class Groups {
    */
   async postpone(
     log: Stream,
-    name: ConsumerName,
-    leaseId: number,
-    offsets: readonly number[],
+    leased: LeasedRecords,
     ms: number | undefined,
   ): Promise<{ readonly lost: readonly number[]; readonly ms: number }> {
     let chosenMs = ms ?? defaultLeaseMs;
-    const lost = await this.#change(log, name, offsets, (group) => {
+    const lost = await this.#change(log, leased, (group) => {
       chosenMs = ms ?? group.leaseMs;
-      return postponeRecords(group, leaseId, offsets, group.written.ms + chosenMs);
+      return postponeRecords(group, leased.leaseId, leased.offsets, group.written.ms + chosenMs);
     });
     return { lost, ms: chosenMs };
   }
 
   /** Undoes a delivery that reached no worker. Resolves with the offsets that the lease no longer held. */
-  undoDelivery(
-    log: Stream,
-    name: ConsumerName,
-    leaseId: number,
-    offsets: readonly number[],
-  ): Promise<readonly number[]> {
-    return this.#change(log, name, offsets, (group) => undoDelivery(group, leaseId, offsets));
+  undoDelivery(log: Stream, leased: LeasedRecords): Promise<readonly number[]> {
+    return this.#change(log, leased, (group) => undoDelivery(group, leased.leaseId, leased.offsets));
   }
 
   /** Changes or creates a group, and resolves with its new state. */
@@ -181,8 +173,7 @@ export class Groups {
   /** Applies a change to leased records. If the group doesn't exist, all offsets count as lost. */
   #change(
     log: Stream,
-    name: ConsumerName,
-    offsets: readonly number[],
+    { name, offsets }: LeasedRecords,
     change: (group: StoredGroup) => LeaseUpdate,
   ): Promise<readonly number[]> {
     return this.#log.transact(log, (values) => {
@@ -205,7 +196,7 @@ export class Groups {
   }
 
   #create(values: KeyedValues, name: GroupName, nextOffset: number): LoadedGroup {
-    this.#log.checkRoom(values, "group", name, groupLimits);
+    this.#log.checkLimits(values, "group", name, groupLimits);
     const group = {
       stream: name.stream,
       leaseMs: defaultLeaseMs,

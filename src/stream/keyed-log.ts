@@ -107,8 +107,8 @@ export class KeyedLog {
       this.#waiting.push({
         decide: (values) => {
           try {
-            const answer = decide(values);
-            return () => resolve(answer);
+            const result = decide(values);
+            return () => resolve(result);
           } catch (error) {
             return () => reject(error);
           }
@@ -124,30 +124,24 @@ export class KeyedLog {
     this.#isRunning = true;
     while (this.#waiting.length > 0) {
       const batch = new Batch(this.#options.limits);
-      let answers: (() => void)[] = [];
+      let settlers: (() => void)[] = [];
       try {
         await this.#read();
-        answers = this.#decide(batch);
+        settlers = this.#decide(batch);
         if (!(await this.#store(batch))) continue;
       } catch (error) {
-        // Fail all waiting transactions if the values can't be read (there are no answers) or this node no longer
-        // leads.
-        const failsAll = answers.length === 0 || isLeadershipError(error);
-        const failed = this.#waiting.splice(0, failsAll ? this.#waiting.length : answers.length);
+        // Fail all waiting transactions if the values can't be read (so none has run), or this node no longer leads.
+        const failsAll = settlers.length === 0 || isLeadershipError(error);
+        const failed = this.#waiting.splice(0, failsAll ? this.#waiting.length : settlers.length);
         for (const { reject } of failed) reject(error);
         continue;
       }
-      this.#waiting.splice(0, answers.length);
-      for (const answer of answers) answer();
-      if (batch.visits >= visitsMax) await this.#yield();
+      this.#waiting.splice(0, settlers.length);
+      for (const settle of settlers) settle();
+      // Yield to the event loop. On a standalone node, read-only transactions would otherwise never yield.
+      if (batch.visits >= visitsMax) await new Promise<void>((resolve) => this.#options.clock.after(0, resolve));
     }
     this.#isRunning = false;
-  }
-
-  /** Yields to the event loop. On a standalone node, read-only transactions would otherwise never yield. */
-  async #yield(): Promise<void> {
-    const { clock } = this.#options;
-    await new Promise<void>((resolve) => clock.after(0, resolve));
   }
 
   /** Reads the records that are committed and not in `#entries` yet, and trims superseded records. */
@@ -196,7 +190,7 @@ export class KeyedLog {
     addTo(this.#sizes, prefixOf(key), Number(entry !== undefined) - Number(hadValue));
   }
 
-  /** Runs waiting transactions in order until the batch is full. Returns their answers. */
+  /** Runs waiting transactions in order until the batch is full. Returns the functions that settle their promises. */
   #decide(batch: Batch): (() => void)[] {
     const entries = this.#entries;
     const sizes = this.#sizes;
@@ -218,12 +212,12 @@ export class KeyedLog {
         for (const [prefix, size] of batch.sizes) if (!sizes.has(prefix)) yield [prefix, size];
       },
     };
-    const answers: (() => void)[] = [];
+    const settlers: (() => void)[] = [];
     for (const { decide } of this.#waiting) {
-      if (answers.length > 0 && !batch.hasRoom) break;
-      answers.push(decide(values));
+      if (settlers.length > 0 && batch.isFull) break;
+      settlers.push(decide(values));
     }
-    return answers;
+    return settlers;
   }
 
   /** Returns false if the transactions did not run on the latest values. */
@@ -255,7 +249,7 @@ export class KeyedLog {
     for (const [key, { value }] of this.#entries) {
       if (left === 0) return;
       if (batch.changes.has(key)) continue;
-      if (!batch.hasRoomForOld(key, value)) return;
+      if (!batch.fitsRewritten(key, value)) return;
       batch.set(key, value, true);
       left--;
     }
@@ -263,7 +257,7 @@ export class KeyedLog {
 }
 
 /**
- * Changes that are stored together. Transactions fill only half of a batch, which leaves room for the old values that
+ * Changes that are stored together. Transactions fill only half of a batch, which leaves space for the old values that
  * compaction rewrites.
  */
 class Batch {
@@ -281,7 +275,6 @@ class Batch {
     this.#maxBytes = batchMaxBytes;
   }
 
-  /** @param hadValue Whether the key had a value. */
   set(key: string, value: Uint8Array | undefined, hadValue: boolean): void {
     addTo(this.sizes, prefixOf(key), Number(value !== undefined) - Number(hadValue));
     const before = this.changes.get(key);
@@ -290,12 +283,12 @@ class Batch {
     this.#bytes += recordBytes(key, value);
   }
 
-  get hasRoom(): boolean {
-    const isSmall = this.changes.size < this.#maxRecords / 2 && this.#bytes < this.#maxBytes / 2;
-    return isSmall && this.visits < visitsMax;
+  /** Whether the batch accepts no more transactions. */
+  get isFull(): boolean {
+    return this.changes.size >= this.#maxRecords / 2 || this.#bytes >= this.#maxBytes / 2 || this.visits >= visitsMax;
   }
 
-  hasRoomForOld(key: string, value: Uint8Array): boolean {
+  fitsRewritten(key: string, value: Uint8Array): boolean {
     return this.changes.size < this.#maxRecords && this.#bytes + recordBytes(key, value) <= this.#maxBytes;
   }
 }

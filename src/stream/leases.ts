@@ -53,7 +53,7 @@ export function leaseRecords(group: StoredGroup, facts: RecordFacts, request: Le
   const keys = new Set<bigint>();
   let bytes = 0;
   let dueMs: number | undefined;
-  const hasRoom = (record: OpenRecord) =>
+  const fits = (record: OpenRecord) =>
     records.length < request.maxRecords && (records.length === 0 || bytes + record.bytes <= request.maxBytes);
   const lease = (record: OpenRecord): void => {
     const isDead = group.deadLetterStream !== "" && record.deliveries >= group.deliveriesMax;
@@ -72,7 +72,7 @@ export function leaseRecords(group: StoredGroup, facts: RecordFacts, request: Le
     const isFree = isFirst && record.dueMs <= nowMs;
     if (isFree && offset < facts.logStart) continue;
     if (key !== 0n) keys.add(key);
-    if (isFree && hasRoom(record)) {
+    if (isFree && fits(record)) {
       lease(record);
       continue;
     }
@@ -87,7 +87,7 @@ export function leaseRecords(group: StoredGroup, facts: RecordFacts, request: Le
     const key = facts.keys[at] ?? 0n;
     const record = { offset: nextOffset, key, bytes: facts.bytes[at] ?? 0, deliveries: 0, leaseId: 0, dueMs: nowMs };
     const waits = key !== 0n && keys.has(key);
-    if (open.length >= groupOpenMax || !hasRoom(record)) break;
+    if (open.length >= groupOpenMax || !fits(record)) break;
     if (key !== 0n) keys.add(key);
     if (waits) open.push(record);
     else lease(record);

@@ -10,7 +10,7 @@ import { TailraceError } from "../base/errors.ts";
 import type { StreamSettings, VersionedSettings } from "../base/stream-settings.ts";
 import type { RetainedStream } from "./retention-schedule.ts";
 import { readSlices } from "./slices.ts";
-import { StreamAppends } from "./stream-appends.ts";
+import { appendRecords } from "./stream-appends.ts";
 import { StreamChanges } from "./stream-changes.ts";
 import { belowLogStart, notStored, pastEnd } from "./stream-errors.ts";
 import type { StreamLog } from "./stream-log.ts";
@@ -27,19 +27,15 @@ import type {
   StreamDescription,
 } from "./types.ts";
 
-type DescribedTimes = Required<Pick<StreamDescription, "firstAppendTimeMicros" | "lastAppendTimeMicros">>;
-
 /** Position of a log that doesn't exist yet. */
 const emptyPosition = { index: 0, digest: new Uint8Array(32) };
 
 export class LogStream implements Stream, RetainedStream {
   readonly log: StreamLog;
-  readonly #appends: StreamAppends;
   readonly #changes: StreamChanges;
 
   constructor(log: StreamLog) {
     this.log = log;
-    this.#appends = new StreamAppends(log);
     this.#changes = new StreamChanges(log);
   }
 
@@ -85,7 +81,7 @@ export class LogStream implements Stream, RetainedStream {
   append(payload: Uint8Array, options?: AppendOptions & { readonly producer?: undefined }): Promise<Receipt>;
   append(payload: Uint8Array, options: AppendOptions): Promise<AppendAnswer>;
   append(payload: Uint8Array, options: AppendOptions = {}): Promise<AppendAnswer> {
-    return this.#appends.append(payload, options);
+    return appendRecords(this.log, payload, options);
   }
 
   fence(token: Uint8Array): Promise<number> {
@@ -158,10 +154,11 @@ export class LogStream implements Stream, RetainedStream {
     const committed = (await log.replica?.commitPosition()) ?? emptyPosition;
     const { logStart, highWatermark } = this;
     const storedBytes = log.replica?.storedBytes ?? 0;
-    let times: Partial<DescribedTimes> = {};
+    let times: Pick<StreamDescription, "firstAppendTimeMicros" | "lastAppendTimeMicros"> = {};
     if (highWatermark > logStart) {
       try {
-        times = await this.#appendTimes(logStart, highWatermark);
+        const firstAppendTimeMicros = await log.times.of(logStart);
+        times = { firstAppendTimeMicros, lastAppendTimeMicros: await log.times.of(highWatermark - 1) };
       } catch (error) {
         // The stream was trimmed in the meantime: describe it again.
         await log.ready();
@@ -229,12 +226,6 @@ export class LogStream implements Stream, RetainedStream {
       if (replica.base.index !== baseIndex) await this.log.ready();
       if (request.startOffset < this.logStart && !this.deleted) this.#checkOffset(request.startOffset);
     }
-  }
-
-  async #appendTimes(logStart: number, highWatermark: number): Promise<DescribedTimes> {
-    const { times } = this.log;
-    const firstAppendTimeMicros = await times.of(logStart);
-    return { firstAppendTimeMicros, lastAppendTimeMicros: await times.of(highWatermark - 1) };
   }
 
   /** Only the leader can tell that an offset is past the end. */

@@ -1,6 +1,6 @@
 /**
- * `_meta`, the log of the catalogue. Its state machine is the catalogue; a change of the catalogue is appended to it.
- * Concurrent changes take effect in log order.
+ * `_meta`, the log that stores the changes of the catalogue. The catalogue is its state machine, so concurrent changes
+ * take effect in log order.
  * @module
  */
 import { present } from "../base/assert.ts";
@@ -29,13 +29,12 @@ export interface FirstStart {
 export interface MetaListener {
   /** Changes were committed, in this order. */
   changed(events: readonly CatalogueEvent[]): void;
-  /** The catalogue can't be read now, because the process is out of file handles. Call `again` after a delay. */
-  delayed(again: () => void): void;
+  /** The catalogue can't be read now, because the process is out of file handles. Call `retry` after a delay. */
+  delayed(retry: () => void): void;
   /** Changes to the catalogue can't be applied, and the node must exit. */
   broken(error: unknown): void;
 }
 
-/** The log of the catalogue. */
 export class MetaLog {
   readonly replica: Replica;
   /** Append time of the oldest stored batch. */

@@ -78,10 +78,7 @@ export class RecentBatches {
 export type Verdict =
   /** The batch is the producer's next one. */
   | { readonly kind: "next" }
-  /**
-   * The log already has the batch. `first` is the original, or undefined if that is older than the batches that are
-   * kept.
-   */
+  /** The log already has the batch. `first` is the original, or undefined if that is too old to be remembered. */
   | { readonly kind: "duplicate"; readonly first: ProducedBatch | undefined }
   /** The producer has a higher epoch. `expected` is the next batch of that epoch. */
   | { readonly kind: "stale_epoch"; readonly expected: ExpectedBatch }
@@ -90,7 +87,7 @@ export type Verdict =
   | { readonly kind: "unknown_producer"; readonly expected: ExpectedBatch };
 
 /** The batch that would be accepted. */
-export interface ExpectedBatch {
+interface ExpectedBatch {
   readonly epoch: number;
   readonly sequence: number;
 }
@@ -128,14 +125,14 @@ export class Producers {
     return this.#known.size + this.#recent;
   }
 
-  /** Replaces the state by that of a checkpoint. The undo list must be empty. */
+  /** Replaces the state with that of a checkpoint. The undo list must be empty. */
   restore(producers: Iterable<StoredProducer>): void {
     this.#known = new Map();
     this.#recent = 0;
     for (const { id, epoch, ...last } of producers) this.#known.set(keyOf(id), { id, epoch, batches: [last] });
   }
 
-  /** The verdict on a batch at the end of the log. */
+  /** Classifies a batch that is to be appended at the end of the log. */
   classify({ id, epoch, sequence }: ProducerStamp): Verdict {
     const known = this.#known.get(keyOf(id));
     if (!known)
@@ -193,7 +190,7 @@ export class Producers {
    * @param logTimeMicros Append time of the batch before the checkpoint.
    */
   snapshot(logTimeMicros: number): StoredProducer[] {
-    const forgotten = new Set(this.#outdated(this.#forgottenBefore(logTimeMicros)));
+    const forgotten = this.#outdated(this.#forgottenBefore(logTimeMicros));
     const kept = [...this.#known].filter(([key]) => !forgotten.has(key));
     return kept.map(([, known]) => ({ id: known.id, epoch: known.epoch, ...lastOf(known) }));
   }
@@ -237,29 +234,25 @@ export class Producers {
   }
 
   /**
-   * Keys of the producers to forget: those last used before `sinceMicros`, and the least recently used producers beyond
+   * The producers to forget: those last used before `sinceMicros`, and the least recently used ones beyond
    * `producersMax`.
    */
-  #outdated(sinceMicros: number): string[] {
-    const outdated: string[] = [];
+  #outdated(sinceMicros: number): Map<string, ProducerState> {
+    const outdated = new Map<string, ProducerState>();
     const kept: [string, ProducerState][] = [];
-    for (const entry of this.#known) {
-      if (lastOf(entry[1]).appendTimeMicros < sinceMicros) outdated.push(entry[0]);
-      else kept.push(entry);
+    for (const [key, known] of this.#known) {
+      if (lastOf(known).appendTimeMicros < sinceMicros) outdated.set(key, known);
+      else kept.push([key, known]);
     }
     const over = kept.length - this.#limits.producersMax;
     if (over <= 0) return outdated;
     kept.sort(([, a], [, b]) => lastOf(a).index - lastOf(b).index);
-    return [...outdated, ...kept.slice(0, over).map(([key]) => key)];
+    return new Map([...outdated, ...kept.slice(0, over)]);
   }
 
-  #forget(index: number, keys: readonly string[]): void {
-    if (keys.length === 0) return;
+  #forget(index: number, forgotten: ReadonlyMap<string, ProducerState>): void {
+    if (forgotten.size === 0) return;
     const recentBefore = this.#recent;
-    const forgotten = keys.map((key): [string, ProducerState] => [
-      key,
-      present(this.#known.get(key), "a known producer"),
-    ]);
     for (const [key, { batches }] of forgotten) {
       this.#known.delete(key);
       this.#recent -= batches.length - 1;
@@ -272,9 +265,7 @@ export class Producers {
 }
 
 function lastOf({ batches }: ProducerState): ProducedBatch {
-  const last = batches.at(-1);
-  assert(last !== undefined, "a known producer has a batch");
-  return last;
+  return present(batches.at(-1), "a known producer has a batch");
 }
 
 /** The id as a string, because a `Map` compares strings by value but arrays by identity. */

@@ -24,7 +24,7 @@ export class RecordsProposal implements Proposal {
   readonly number: number;
   /** The limits that the records were checked against. */
   readonly limits: Limits;
-  /** If set, the proposal only checks for a duplicate, and fails with this error if the batch is not a duplicate. */
+  /** If set, the proposal is only a duplicate check. It fails with this error if the batch is not a duplicate. */
   readonly rejection: TailraceError | undefined;
   readonly freesSpace: boolean;
 

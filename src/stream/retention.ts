@@ -28,6 +28,7 @@ export type Kept =
 const catalogueSegments = 2;
 /** Maximum number of segments that one check covers. The next check continues from there. */
 const checkMaxSegments = 1000;
+const never = Number.POSITIVE_INFINITY;
 
 /** The conditions under which the next check can be skipped. */
 interface SkipUntil {
@@ -36,9 +37,7 @@ interface SkipUntil {
   readonly newest: number | undefined;
   /** If given, valid only while this is the high watermark. */
   readonly end?: number;
-  /**
-   * Once the log has this size, the oldest segment can be removed, because the other segments hold `retention_bytes`.
-   */
+  /** At this log size the oldest segment can be removed, because the other segments hold `retention_bytes`. */
   readonly sizeBytes: number;
 }
 
@@ -46,8 +45,8 @@ export class StreamRetention {
   readonly #log: StreamLog;
   #skip: SkipUntil | undefined;
   /**
-   * When each segment's newest record was first seen by this node, by the segment's first index. Needed only if append
-   * times are ahead of the clock, and so don't give the age of records.
+   * When this node first saw the newest record of each segment, keyed by the segment's first index. Needed only if
+   * append times are ahead of the clock, because they then don't tell the age of records.
    */
   #firstSeen: ReadonlyMap<number, FirstSeen> | undefined;
 
@@ -85,11 +84,8 @@ export class StreamRetention {
     const segments = replica.segmentSizes();
     let base = retentionBytes === 0 ? 0 : firstKept(segments, retentionBytes);
     const [oldest] = segments;
-    const sizeBytes =
-      retentionBytes > 0 && oldest && segments.length > 1
-        ? retentionBytes + oldest.sizeBytes
-        : Number.POSITIVE_INFINITY;
-    let skip: SkipUntil = { untilMicros: Number.POSITIVE_INFINITY, newest, sizeBytes };
+    const sizeBytes = retentionBytes > 0 && oldest && segments.length > 1 ? retentionBytes + oldest.sizeBytes : never;
+    let skip: SkipUntil = { untilMicros: never, newest, sizeBytes };
     if (retentionAgeS > 0) {
       const ageMicros = retentionAgeS * 1e6;
       const retained = await this.#firstRetained(replica, segments, commit.offset, { nowMicros, ageMicros });
@@ -110,7 +106,6 @@ export class StreamRetention {
   emptied(replica: Replica): void {
     const { offset: end } = replica.commit;
     const isDone = replica.segmentSizes().length === 1 && end === this.#log.logStart;
-    const never = Number.POSITIVE_INFINITY;
     if (isDone) this.#skip = { untilMicros: never, newest: newestOf(replica), end, sizeBytes: never };
   }
 
@@ -182,16 +177,13 @@ export function firstKept(segments: readonly SegmentSize[], keepBytes: number): 
 
 /** Keeps the log from a segment on. */
 async function keepFrom(replica: Replica, first: SegmentSize | undefined): Promise<Kept> {
-  const offset = first && (await offsetOf(replica, first));
-  return first === undefined || offset === undefined
-    ? { what: "all" }
-    : { what: "some", index: first.firstIndex, offset };
+  if (first === undefined) return { what: "all" };
+  const offset = await offsetOf(replica, first);
+  return offset === undefined ? { what: "all" } : { what: "some", index: first.firstIndex, offset };
 }
 
 function bytesOf(segments: readonly SegmentSize[]): number {
-  let bytes = 0;
-  for (const { sizeBytes } of segments) bytes += sizeBytes;
-  return bytes;
+  return segments.reduce((bytes, { sizeBytes }) => bytes + sizeBytes, 0);
 }
 
 function newestOf(replica: Replica): number | undefined {

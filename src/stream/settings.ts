@@ -51,7 +51,6 @@ function ownLimitMax(name: "recordMaxBytes" | "batchMaxBytes", limits: Limits): 
   return isDefault ? earlierBatchMaxBytes : limits[name];
 }
 
-/** Names of all settings. */
 export const settingNames: readonly (keyof StreamSettings)[] = [
   "segmentMaxBytes",
   "segmentMaxAgeS",
@@ -68,22 +67,15 @@ export const settingNames: readonly (keyof StreamSettings)[] = [
  * @throws {TailraceError} `invalid_field`, naming the field within `settings`. Only given settings are checked.
  */
 export function fillSettings(given: Partial<StreamSettings>, others: StreamSettings, limits: Limits): StreamSettings {
-  const setting = (name: keyof StreamSettings): number => {
+  const settings = { ...others };
+  for (const name of settingNames) {
     const value = given[name];
-    return value === undefined ? others[name] : checked(name, value, limits);
-  };
-  return {
-    segmentMaxBytes: setting("segmentMaxBytes"),
-    segmentMaxAgeS: setting("segmentMaxAgeS"),
-    retentionBytes: setting("retentionBytes"),
-    retentionAgeS: setting("retentionAgeS"),
-    recordMaxBytes: setting("recordMaxBytes"),
-    batchMaxBytes: setting("batchMaxBytes"),
-    replicationFactor: setting("replicationFactor"),
-  };
+    if (value !== undefined) settings[name] = checked(name, value, limits);
+  }
+  return settings;
 }
 
-/** Whether two streams behave the same. */
+/** Ignores the version. */
 export function sameSettings(a: StreamSettings, b: StreamSettings): boolean {
   return settingNames.every((name) => a[name] === b[name]);
 }
@@ -105,9 +97,6 @@ function checked(name: keyof StreamSettings, value: number, limits: Limits): num
   if (value === 0 && zero !== undefined) return value;
   if (Number.isInteger(value) && value >= min && value <= max) return value;
   const none = zero === undefined ? "" : `, or 0: ${zero}`;
-  throw invalidField(
-    `settings.${settingName(name)}`,
-    `${value} is not between ${min} and ${max}`,
-    `Use ${min} to ${max} ${unit}${none}`,
-  );
+  const why = `${value} is not between ${min} and ${max}`;
+  throw invalidField(`settings.${settingName(name)}`, why, `Use ${min} to ${max} ${unit}${none}`);
 }

@@ -17,7 +17,7 @@ export class SortedNames {
 
   /** @param names In any order, without duplicates. */
   constructor(names: Iterable<string>) {
-    this.#names = [...names].sort(byBytes);
+    this.#names = [...names].sort();
   }
 
   /** Adds a name, which must not exist yet. */
@@ -30,12 +30,8 @@ export class SortedNames {
     this.#names.splice(this.#firstNotBelow(name), 1);
   }
 
-  /**
-   * Names that begin with `prefix` and sort after `after`. System names are included only if the prefix starts with
-   * `_`.
-   */
-  page(request: { prefix: string; after?: string; limit: number }): NamePage {
-    const { prefix, after, limit } = request;
+  /** Names that begin with `prefix` and sort after `after`. System names need a prefix that starts with `_`. */
+  page({ prefix, after, limit }: { prefix: string; after?: string; limit: number }): NamePage {
     const withSystem = isSystemName(prefix);
     const names: string[] = [];
     let at = this.#firstNotBelow(prefix);
@@ -65,8 +61,4 @@ export class SortedNames {
     }
     return low;
   }
-}
-
-function byBytes(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0;
 }

@@ -8,13 +8,12 @@ import { NoRoomError } from "../base/disk-errors.ts";
 import { TailraceError } from "../base/errors.ts";
 import type { StreamSettings } from "../base/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
-import { OutcomeUnknownError } from "../replica/replica-errors.ts";
 import type { AppendedBatch, Proposal } from "../replica/types.ts";
 import { encodeFence, encodeTrim } from "../wire/checkpoint.ts";
 import { encodeSettings } from "../wire/settings.ts";
 import { consumersName } from "./consumer-settings.ts";
 import { fillSettings, sameSettings } from "./settings.ts";
-import { explainNoRoom, settingsChanged, systemStream, trimPastEnd, withUnknownOutcome } from "./stream-errors.ts";
+import { explainNoRoom, orDiskFull, settingsChanged, systemStream, trimPastEnd } from "./stream-errors.ts";
 import type { StreamLog } from "./stream-log.ts";
 
 /**
@@ -22,6 +21,8 @@ import type { StreamLog } from "./stream-log.ts";
  * as ten trims.
  */
 const emptiedSegmentMinBytes = 1 << 20;
+
+type ControlBatch = Pick<Proposal, "kind" | "payload" | "startsSegment">;
 
 export class StreamChanges {
   readonly #log: StreamLog;
@@ -31,13 +32,12 @@ export class StreamChanges {
     this.#log = log;
   }
 
-  /** Removes the records below `offset`; resolves with the log start once the files are removed too. */
-  trim(offset: number, { bySystem }: { readonly bySystem?: true } = {}): Promise<number> {
-    const trim = () => this.#trim(offset);
-    return bySystem ? this.#serialized(trim) : this.#byClient("trimmed", trim);
+  /** Resolves with the log start once the files are removed too. */
+  async trim(offset: number, { bySystem }: { readonly bySystem?: true } = {}): Promise<number> {
+    if (!bySystem) this.#checkNotSystem("trimmed");
+    return await this.#serialized(() => this.#trim(offset));
   }
 
-  /** Changes the given settings. */
   async update(given: Partial<StreamSettings>, expectedVersion: number | undefined): Promise<void> {
     const { name, isCatalogue } = this.#log;
     // Retention would remove cursors that are in use.
@@ -50,26 +50,23 @@ export class StreamChanges {
     return this.#serialized(() => this.#retain(nowMicros), false);
   }
 
-  /** Sets the fence token; resolves with the stream's next offset at the position of the fence. */
-  fence(token: Uint8Array): Promise<number> {
-    return this.#byClient("fenced", () => this.#fence(token), false);
+  async fence(token: Uint8Array): Promise<number> {
+    this.#checkNotSystem("fenced");
+    return await this.#serialized(() => this.#fence(token), false);
   }
 
-  /** Runs a change requested by a client, which system streams reject. */
-  async #byClient<T>(verb: string, change: () => Promise<T>, answersFromState?: boolean): Promise<T> {
-    const { name, isSystem } = this.#log;
-    if (isSystem) throw systemStream(name, "name", verb);
-    return await this.#serialized(change, answersFromState);
+  #checkNotSystem(verb: string): void {
+    if (this.#log.isSystem) throw systemStream(this.#log.name, "name", verb);
   }
 
   /**
-   * @param answersFromState Whether the response may come from the local state alone, without an append. If so, that
-   *   state must first be confirmed to be up to date.
+   * @param needsConfirmation True if the response may come from the local state alone, without an append. The node
+   *   must then confirm first that its state is up to date.
    */
-  async #serialized<T>(change: () => Promise<T>, answersFromState = true): Promise<T> {
+  async #serialized<T>(change: () => Promise<T>, needsConfirmation = true): Promise<T> {
     const changed = (this.#last ?? Promise.resolve()).then(async () => {
       await this.#log.ready();
-      if (answersFromState) {
+      if (needsConfirmation) {
         // rule confirm-before-change
         await this.#log.replica?.confirm();
         await this.#log.ready();
@@ -95,27 +92,16 @@ export class StreamChanges {
     }
     const settings = fillSettings(given, now, log.context.limits);
     if (sameSettings(settings, now)) return;
-    const what = `Cannot change the settings of stream "${name}"`;
-    try {
-      await log.createLog();
-    } catch (error) {
-      throw explainNoRoom(error, what, { stream: name });
-    }
     const payload = encodeSettings({ ...settings, version: now.version + 1 });
-    await this.#append(log.opened(), { kind: BatchKind.settings, payload }, what);
+    await this.#createAndAppend(
+      { kind: BatchKind.settings, payload },
+      `Cannot change the settings of stream "${name}"`,
+    );
   }
 
   async #fence(token: Uint8Array): Promise<number> {
-    const log = this.#log;
-    const { name } = log;
-    const what = `Cannot fence stream "${name}"`;
-    try {
-      await log.createLog();
-    } catch (error) {
-      throw explainNoRoom(error, what, { stream: name });
-    }
     const change = { kind: BatchKind.fence, payload: encodeFence(token) };
-    const { baseOffset } = await this.#append(log.opened(), change, what);
+    const { baseOffset } = await this.#createAndAppend(change, `Cannot fence stream "${this.#log.name}"`);
     return baseOffset;
   }
 
@@ -188,12 +174,15 @@ export class StreamChanges {
     return `Cannot trim stream "${this.#log.name}"`;
   }
 
+  /** Like `#append`, but first creates the log if the stream has none yet. */
+  async #createAndAppend(change: ControlBatch, what: string): Promise<AppendedBatch> {
+    const log = this.#log;
+    await orDiskFull(log.createLog(), what, { stream: log.name });
+    return await this.#append(log.ensureReplica(), change, what);
+  }
+
   /** Appends a control batch. It has taken effect when this resolves. */
-  async #append(
-    replica: Replica,
-    change: Pick<Proposal, "kind" | "payload" | "startsSegment">,
-    what: string,
-  ): Promise<AppendedBatch> {
+  async #append(replica: Replica, change: ControlBatch, what: string): Promise<AppendedBatch> {
     const log = this.#log;
     try {
       const appended = await replica.append({ ...change, recordCount: 0, freesSpace: true });
@@ -201,8 +190,7 @@ export class StreamChanges {
       log.recount();
       return appended;
     } catch (error) {
-      if (log.isDeleted)
-        throw error instanceof OutcomeUnknownError ? withUnknownOutcome(log.deletedError()) : log.deletedError();
+      if (log.isDeleted) throw log.deletedDuringAppend(error);
       throw explainNoRoom(error, what, { stream: log.name });
     }
   }

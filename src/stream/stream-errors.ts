@@ -12,6 +12,12 @@ import { consumersName } from "./consumer-settings.ts";
 import type { Verdict } from "./producers.ts";
 import { settingNames } from "./settings.ts";
 
+/** Where a stream starts and ends. */
+export interface StreamOffsets {
+  readonly logStart: number;
+  readonly nextOffset: number;
+}
+
 /** No stream has the name, or the stream was deleted. */
 export function streamNotFound(name: string, why = "no stream has this name", facts: ErrorFacts = {}): TailraceError {
   const words = { what: `Cannot find stream "${name}"`, why, todo: notFoundHint(name) };
@@ -31,18 +37,15 @@ function notFoundHint(name: string): string {
 
 /** The requested stream was deleted, and another one has its name now. */
 export function streamReplaced(name: string, asked: number, id: number): TailraceError {
-  return new TailraceError(
-    "stream_replaced",
-    {
-      what: `Stream "${name}" is not the one you asked for`,
-      why: `the stream with id ${asked} was deleted, and the name now belongs to id ${id}`,
-      todo: `To use the new stream, send stream_id ${id} or leave stream_id out`,
-    },
-    { stream: name, streamId: id, fate: "nothing_written" },
-  );
+  const words = {
+    what: `Stream "${name}" is not the one you asked for`,
+    why: `the stream with id ${asked} was deleted, and the name now belongs to id ${id}`,
+    todo: `To use the new stream, send stream_id ${id} or leave stream_id out`,
+  };
+  return new TailraceError("stream_replaced", words, { stream: name, streamId: id, fate: "nothing_written" });
 }
 
-export function belowLogStart(name: string, offset: number, facts: { logStart: number; nextOffset: number }) {
+export function belowLogStart(name: string, offset: number, facts: StreamOffsets): TailraceError {
   const words = {
     what: `Cannot read stream "${name}" from offset ${offset}`,
     why: `the stream starts at offset ${facts.logStart}, and the next offset is ${facts.nextOffset}`,
@@ -51,7 +54,7 @@ export function belowLogStart(name: string, offset: number, facts: { logStart: n
   return new TailraceError("below_log_start", words, { stream: name, ...facts });
 }
 
-export function pastEnd(name: string, offset: number, facts: { logStart: number; nextOffset: number }) {
+export function pastEnd(name: string, offset: number, facts: StreamOffsets): TailraceError {
   const words = {
     what: `Cannot read stream "${name}" from offset ${offset}`,
     why: `the next offset is ${facts.nextOffset}, and the stream starts at offset ${facts.logStart}`,
@@ -60,7 +63,7 @@ export function pastEnd(name: string, offset: number, facts: { logStart: number;
   return new TailraceError("past_end", words, { stream: name, ...facts });
 }
 
-export function trimPastEnd(name: string, offset: number, facts: { logStart: number; nextOffset: number }) {
+export function trimPastEnd(name: string, offset: number, facts: StreamOffsets): TailraceError {
   const words = {
     what: `Cannot trim stream "${name}" to offset ${offset}`,
     why: `the next offset is ${facts.nextOffset}`,
@@ -70,12 +73,7 @@ export function trimPastEnd(name: string, offset: number, facts: { logStart: num
 }
 
 /** @param subject The thing being moved, such as `the cursor`. */
-export function positionPastEnd(
-  subject: string,
-  name: string,
-  offset: number,
-  facts: { logStart: number; nextOffset: number },
-) {
+export function positionPastEnd(subject: string, name: string, offset: number, facts: StreamOffsets): TailraceError {
   const words = {
     what: `Cannot move ${subject} to offset ${offset} of stream "${name}"`,
     why: `the next offset is ${facts.nextOffset}`,
@@ -124,7 +122,7 @@ export function policyChanged(expected: number, version: number): TailraceError 
   return new TailraceError("policy_changed", words);
 }
 
-/** Another append got the offset. */
+/** The stream's next offset is not the one that the append expects. */
 export function offsetTaken(name: string, expected: number, nextOffset: number): TailraceError {
   const words = {
     what: `Cannot append to stream "${name}" at offset ${expected}`,
@@ -134,7 +132,7 @@ export function offsetTaken(name: string, expected: number, nextOffset: number):
   return new TailraceError("offset_taken", words, { stream: name, nextOffset, fate: "nothing_written" });
 }
 
-/** The append doesn't have the fence token that is in force. */
+/** The append doesn't have the stream's current fence token. */
 export function fenced(name: string, given: Uint8Array, inForce: Uint8Array): TailraceError {
   const has = inForce.length > 0 ? "another fence token is in force" : "no fence token is in force";
   const why = given.length === 0 ? "a fence token is in force, and the append has none" : has;
@@ -197,6 +195,15 @@ export function explainNoRoom(error: unknown, what: string, facts: ErrorFacts): 
   return new TailraceError("disk_full", { what, ...diskAdvice(error.code) }, { ...facts, fate: "nothing_written" });
 }
 
+/** Awaits `work`, and converts its error as `explainNoRoom` does. */
+export async function orDiskFull<T>(work: Promise<T>, what: string, facts: ErrorFacts = {}): Promise<T> {
+  try {
+    return await work;
+  } catch (error) {
+    throw explainNoRoom(error, what, facts);
+  }
+}
+
 /** Marks an error's outcome as unknown, because an earlier attempt may have succeeded. */
 export function withUnknownOutcome(error: TailraceError): TailraceError {
   const { reason, why, todo, facts } = error;
@@ -227,7 +234,7 @@ function whatOf({ message, why }: TailraceError): string {
 }
 
 /** A trim has removed the file with this batch. */
-export function notStored(name: string, index: number, facts: { logStart: number; nextOffset: number }): TailraceError {
+export function notStored(name: string, index: number, facts: StreamOffsets): TailraceError {
   const words = {
     what: `Cannot read the log of stream "${name}" from batch ${index}`,
     why: "that batch was trimmed",

@@ -14,6 +14,7 @@ import type { Limits } from "../base/limits.ts";
 import { isSystemName } from "../base/stream-name.ts";
 import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
+import { OutcomeUnknownError } from "../replica/replica-errors.ts";
 import {
   emptyState,
   type GroupMachine,
@@ -29,7 +30,7 @@ import { metaGroup } from "./meta-log.ts";
 import type { RecentBatches } from "./producers.ts";
 import { NotAdmitted, RecordsProposal } from "./records-proposal.ts";
 import { StreamRetention } from "./retention.ts";
-import { explainNoRoom, nodeStopping, streamNotFound, streamReplaced } from "./stream-errors.ts";
+import { explainNoRoom, nodeStopping, streamNotFound, streamReplaced, withUnknownOutcome } from "./stream-errors.ts";
 import { type StreamFacts, StreamMachine } from "./stream-machine.ts";
 import type { CountedLog, Usage } from "./usage.ts";
 import { Watchers } from "./watchers.ts";
@@ -60,7 +61,8 @@ export class StreamLog implements GroupMachine, CountedLog {
   #stored: StoredStream;
   #machine: StreamMachine | undefined;
   #replica: Replica | undefined;
-  #made: Promise<void> | undefined;
+  /** Set while the log is being created. */
+  #creating: Promise<void> | undefined;
   #lastOffsets = noOffsets;
   #phase: "normal" | "deleting" | "deleted" = "normal";
 
@@ -81,7 +83,7 @@ export class StreamLog implements GroupMachine, CountedLog {
     return this.#machine;
   }
 
-  /** Its entry in the catalogue. */
+  /** The stream's entry in the catalogue. */
   get stored(): StoredStream {
     return this.#stored;
   }
@@ -108,14 +110,12 @@ export class StreamLog implements GroupMachine, CountedLog {
     return this.#replica?.commit.offset ?? this.stored.creation.startOffset;
   }
 
-  /** Undefined if its log is not on this node. */
+  /** Undefined if the log is not on this node. */
   get replica(): Replica | undefined {
     return this.#replica;
   }
 
-  /**
-   * The stream's offsets at the time when this node gave up the log. They stay valid, because clients have seen them.
-   */
+  /** The stream's offsets when this node gave up the log. They stay valid, because clients have seen them. */
   get lastOffsets(): { readonly logStart: number; readonly highWatermark: number } {
     return this.#lastOffsets;
   }
@@ -161,7 +161,7 @@ export class StreamLog implements GroupMachine, CountedLog {
     if (!(proposal instanceof RecordsProposal)) return undefined;
     const denial = this.machine.check(proposal, at);
     if (denial === undefined) return undefined;
-    // The answer to a duplicate waits only until the original batch is committed, not until later batches are.
+    // The response to a duplicate waits only until the original batch is committed, not until later batches are.
     const first = denial.kind === "duplicate" ? denial.first : undefined;
     const basis = this.#replica?.whenCommitted(first?.index ?? at.index - 1) ?? Promise.resolve();
     return new NotAdmitted(denial, basis, proposal);
@@ -186,6 +186,12 @@ export class StreamLog implements GroupMachine, CountedLog {
     return this.machine.snapshot(at);
   }
 
+  /** Opens the log, if it is on this node and can be opened now. */
+  open(): void {
+    const replica = this.context.logs.open(this.#stored, this);
+    if (replica !== undefined) this.attach(replica);
+  }
+
   attach(replica: Replica): void {
     this.#replica = replica;
     this.recount();
@@ -200,7 +206,7 @@ export class StreamLog implements GroupMachine, CountedLog {
    * Returns the replica. If the log doesn't exist, creates it in the same journal frame as the next append.
    * @throws {TailraceError} The stream was deleted: a log that is created now would never be removed.
    */
-  opened(): Replica {
+  ensureReplica(): Replica {
     if (this.isDeleted) throw this.deletedError();
     return this.#replica ?? this.#create();
   }
@@ -212,8 +218,8 @@ export class StreamLog implements GroupMachine, CountedLog {
   async createLog(): Promise<void> {
     // The log exists, but could not be opened yet.
     if (this.#replica === undefined && this.context.logs.isHere(this.stored.id)) return;
-    this.opened();
-    await this.#made;
+    this.ensureReplica();
+    await this.#creating;
   }
 
   /**
@@ -234,7 +240,7 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   /** Detaches the replica, and runs `work` on its log. */
   async #detached(work: (logs: Replicas) => Promise<void>): Promise<void> {
-    if (this.#replica === undefined || this.#made !== undefined || this.isDeleted) return;
+    if (this.#replica === undefined || this.#creating !== undefined || this.isDeleted) return;
     const working = work(this.context.logs);
     this.logClosed();
     await working;
@@ -269,14 +275,14 @@ export class StreamLog implements GroupMachine, CountedLog {
     this.watchers.wake();
     this.watchers.detach();
     // If the log is still being created, wait for that to finish before removing it.
-    await this.#made?.catch(() => {});
+    await this.#creating?.catch(() => {});
     const { logs } = this.context;
     if (this.#replica !== undefined || logs.isHere(this.stored.id)) await logs.remove(this.stored.id);
     this.context.usage.count(this, 0);
     this.forgetProducers();
   }
 
-  /** Loads the state machine, without which the log start and settings are unknown after a restart. */
+  /** Loads the state machine. After a restart, the log start and settings are unknown until then. */
   async ready(): Promise<void> {
     this.checkServed();
     const ready = this.#replica?.ready();
@@ -304,6 +310,11 @@ export class StreamLog implements GroupMachine, CountedLog {
     if (this.context.isStopped) throw nodeStopping();
   }
 
+  /** The error for an append that failed with `cause` because the stream was deleted. */
+  deletedDuringAppend(cause: unknown): TailraceError {
+    return cause instanceof OutcomeUnknownError ? withUnknownOutcome(this.deletedError()) : this.deletedError();
+  }
+
   /** The error for requests to a deleted stream. */
   deletedError(): TailraceError {
     const id = this.context.idOf(this.name);
@@ -318,19 +329,16 @@ export class StreamLog implements GroupMachine, CountedLog {
     const log = { group: id, creation, appendTimeMicros: createdMicros };
     const { replica, made } = this.context.logs.create(log, this);
     this.attach(replica);
-    this.#made = made;
-    made.then(
-      () => {
-        this.#made = undefined;
-        this.recount();
-      },
-      () => {
-        this.watchers.detach();
-        this.#replica = undefined;
-        this.#made = undefined;
-        this.recount();
-      },
-    );
+    this.#creating = made;
+    const finish = () => {
+      this.#creating = undefined;
+      this.recount();
+    };
+    made.then(finish, () => {
+      this.watchers.detach();
+      this.#replica = undefined;
+      finish();
+    });
     return replica;
   }
 }

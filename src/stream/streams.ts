@@ -1,8 +1,8 @@
 /**
  * The streams of a node by name, kept in sync with the catalogue.
- * - A creation or deletion is committed by its record in `_meta`, whichever node appended it. The logs are then brought
- *   in line: `reconcile`, which also runs at startup, removes logs that are not in the catalogue and creates missing
- *   ones.
+ * - A creation or deletion takes effect when its record in `_meta` is committed, whichever node appended it. The logs
+ *   follow: `reconcile`, which also runs at startup, removes logs that are not in the catalogue, and creates the
+ *   missing ones.
  * - Concurrent requests to create the same name share one record, and so do concurrent requests to delete the same
  *   stream.
  * @module
@@ -30,6 +30,7 @@ import { SortedNames } from "./sorted-names.ts";
 import {
   explainNoRoom,
   nodeStopping,
+  orDiskFull,
   policyChanged,
   streamExists,
   streamNotFound,
@@ -56,73 +57,7 @@ export interface StreamsOptions extends FirstStart {
   readonly broken: (error: unknown) => void;
 }
 
-export interface LocalStreams extends Streams<LogStream> {
-  /** 16 bytes. */
-  readonly clusterId: Uint8Array;
-  /** @param current Fetches the settings of an existing stream, for when another node may have newer ones. */
-  create(
-    name: string,
-    settings: Partial<StreamSettings>,
-    client?: Client,
-    current?: (existing: LogStream) => Promise<StreamSettings>,
-  ): Promise<{ stream: LogStream; created: boolean }>;
-  /** The audit stream. It is created if it doesn't exist. */
-  audit(): Promise<LogStream>;
-  /** Number of streams, not counting system streams. */
-  readonly count: number;
-  /** Bytes of all batches, including headers and system streams. */
-  readonly storedBytes: number;
-  /** Entries of the catalogue. */
-  stored(): Iterable<StoredStream>;
-  /**
-   * The nodes that hold a group, with the preferred leader first. Empty if the group is unknown or was created by a
-   * standalone node.
-   */
-  nodesOf(group: number): readonly string[];
-  /** Undefined if no stream has this id. */
-  byId(group: number): LogStream | undefined;
-  /**
-   * Gives up a stream's log on this node after the stream moved to other nodes.
-   * @throws {NoRoomError} Nothing was done.
-   */
-  leave(group: number): Promise<void>;
-  /**
-   * Makes this node's replica the only voter of a stream whose other replicas are lost.
-   * @throws {NoRoomError} Nothing was done.
-   */
-  forceSoleVoter(group: number): Promise<void>;
-  /**
-   * Completes the deletion of a stream that no node can lead any more. Runs only on the catalogue's leader.
-   * @throws {NotLeaderError}
-   */
-  endDeletion(group: number): Promise<void>;
-  /** Changes which nodes hold the streams. Runs only on the catalogue's leader. @throws {NotLeaderError} */
-  place(placements: readonly Placement[]): Promise<void>;
-  /** Voters of the cluster that an operator added or removed. */
-  readonly chosenVoters: ChosenVoters;
-  /**
-   * Changes the chosen voters, after all earlier changes. Runs only on the catalogue's leader.
-   * @param change Receives the currently chosen voters.
-   * @throws {NotLeaderError}
-   */
-  chooseVoters(change: (chosen: ChosenVoters) => ChosenVoters): Promise<void>;
-  /** The access policy in effect on this node. Undefined until the first one is set. `onChange` reports changes. */
-  readonly policy: StoredPolicy | undefined;
-  /**
-   * Replaces the access policy, if the new version is the next one. Runs only on the catalogue's leader.
-   * @throws {TailraceError} `policy_changed`
-   * @throws {NotLeaderError}
-   */
-  setPolicy(policy: StoredPolicy): Promise<void>;
-  /** The access tokens of the cluster. `onChange` reports changes. */
-  readonly tokens: TokenChanges;
-  /** Resolves once all committed changes of the catalogue are applied here. */
-  caughtUp(): Promise<void>;
-  /** Creates and removes logs until they match the catalogue. */
-  reconcile(): Promise<void>;
-  /** From now on every call is rejected with `not_ready`. */
-  stop(): void;
-}
+export type LocalStreams = Omit<CatalogueStreams, keyof MetaListener>;
 
 /**
  * Opens the catalogue, and the log of every stream in it.
@@ -149,7 +84,7 @@ interface Creation {
   readonly stream: Promise<LogStream>;
 }
 
-class CatalogueStreams implements LocalStreams, MetaListener {
+class CatalogueStreams implements Streams<LogStream>, MetaListener {
   readonly #options: StreamsOptions;
   readonly #meta: MetaLog;
   readonly #context: StreamContext;
@@ -165,6 +100,7 @@ class CatalogueStreams implements LocalStreams, MetaListener {
   /** Running removals of logs, by stream id. */
   readonly #removals = new Map<number, Promise<void>>();
   readonly #changeListeners = new Set<CatalogueListener>();
+  /** The access tokens of the cluster. `onChange` reports changes. */
   readonly tokens: TokenChanges;
 
   constructor(options: StreamsOptions, meta: MetaLog) {
@@ -184,45 +120,60 @@ class CatalogueStreams implements LocalStreams, MetaListener {
     };
     this.#retention = new RetentionSchedule({ clock, intervalMs, streams: () => this.#byName.values() });
     this.#byName.set(meta.state.name, metaStream(meta, this.#context));
-    for (const stored of meta.catalogue.streams()) {
-      const stream = new LogStream(new StreamLog(stored, undefined, this.#context));
-      const replica = logs.open(stored, stream.log);
-      if (replica !== undefined) stream.log.attach(replica);
-      this.#byName.set(stream.name, stream);
-    }
+    for (const stored of meta.catalogue.streams()) this.#add(stored).log.open();
     this.#names = new SortedNames(this.#byName.keys());
     meta.follow(this);
   }
 
+  /** 16 bytes. */
   get clusterId(): Uint8Array {
     return this.#meta.catalogue.clusterId;
   }
 
+  /** Bytes of all batches, including headers and system streams. */
   get storedBytes(): number {
     return this.#context.usage.usedBytes;
   }
 
+  /** Number of streams, not counting system streams. */
   get count(): number {
     const system = [auditName, consumersName].filter((name) => this.#byName.has(name));
     return this.#byName.size - system.length - 1;
   }
 
+  /** Entries of the catalogue. */
   stored(): Iterable<StoredStream> {
     return this.#meta.catalogue.streams();
   }
 
+  /**
+   * The nodes that hold a group, with the preferred leader first. Empty if the group is unknown or was created by a
+   * standalone node.
+   */
   nodesOf(group: number): readonly string[] {
     return this.#meta.catalogue.stream(group)?.nodes ?? [];
   }
 
+  /**
+   * Gives up a stream's log on this node after the stream moved to other nodes.
+   * @throws {NoRoomError} Nothing was done.
+   */
   async leave(group: number): Promise<void> {
     await this.byId(group)?.log.leave();
   }
 
+  /**
+   * Makes this node's replica the only voter of a stream whose other replicas are lost.
+   * @throws {NoRoomError} Nothing was done.
+   */
   async forceSoleVoter(group: number): Promise<void> {
     await this.byId(group)?.log.forceSoleVoter();
   }
 
+  /**
+   * Completes the deletion of a stream that no node can lead any more.
+   * @throws {NotLeaderError} This node doesn't lead the catalogue.
+   */
   async endDeletion(id: number): Promise<void> {
     await this.#meta.append({ kind: "deleted", id });
   }
@@ -233,14 +184,20 @@ class CatalogueStreams implements LocalStreams, MetaListener {
     return stream?.id === group ? stream : undefined;
   }
 
+  /** Changes which nodes hold the streams. @throws {NotLeaderError} This node doesn't lead the catalogue. */
   async place(placements: readonly Placement[]): Promise<void> {
     await this.#meta.append({ kind: "placed", placements });
   }
 
+  /** Voters of the cluster that an operator added or removed. */
   get chosenVoters(): ChosenVoters {
     return this.#meta.catalogue.chosen;
   }
 
+  /**
+   * Changes the chosen voters, after all earlier changes.
+   * @throws {NotLeaderError} This node doesn't lead the catalogue.
+   */
   async chooseVoters(change: (chosen: ChosenVoters) => ChosenVoters): Promise<void> {
     const chosen = this.#lastChoice.then(async () => {
       await this.#meta.append({ kind: "chosen", ...change(this.#meta.catalogue.lastChosen) });
@@ -249,28 +206,32 @@ class CatalogueStreams implements LocalStreams, MetaListener {
     await chosen;
   }
 
+  /** The access policy in effect on this node. Undefined until the first one is set. `onChange` reports changes. */
   get policy(): StoredPolicy | undefined {
     return this.#meta.catalogue.policy;
   }
 
+  /**
+   * Replaces the access policy.
+   * @throws {TailraceError} `policy_changed`: the new version is not the next one.
+   * @throws {NotLeaderError} This node doesn't lead the catalogue.
+   */
   async setPolicy(policy: StoredPolicy): Promise<void> {
     const replaced = policy.version - 1;
     const { version = 0 } = this.policy ?? {};
     if (version !== replaced) throw policyChanged(replaced, version);
-    try {
-      await this.#meta.append({ kind: "policySet", policy });
-    } catch (error) {
-      throw explainNoRoom(error, "Cannot set the access policy", {});
-    }
+    await orDiskFull(this.#meta.append({ kind: "policySet", policy }), "Cannot set the access policy");
     // Another policy with the same version number may have been committed first.
     const now = present(this.policy, "a policy is never removed");
     if (now.version !== policy.version || now.text !== policy.text) throw policyChanged(replaced, now.version);
   }
 
+  /** Resolves once all committed changes of the catalogue are applied on this node. */
   caughtUp(): Promise<void> {
     return this.#meta.reached(this.#meta.replica.commit.index);
   }
 
+  /** Creates and removes logs until they match the catalogue. */
   reconcile(): Promise<void> {
     this.#reconciling ??= this.#reconcile().finally(() => {
       this.#reconciling = undefined;
@@ -289,19 +250,15 @@ class CatalogueStreams implements LocalStreams, MetaListener {
     const closed = [...this.#byName.values()].filter(({ log }) => log.replica === undefined && logs.holds(log.stored));
     const here = closed.filter(({ id }) => logs.isHere(id));
     await logs.prepare(here.map(({ log }) => log.stored)).catch(leaveForLater);
-    for (const { log } of here) {
-      const replica = log.replica === undefined && !log.isDeleted ? logs.open(log.stored, log) : undefined;
-      if (replica !== undefined) log.attach(replica);
-    }
+    for (const { log } of here) if (log.replica === undefined && !log.isDeleted) log.open();
     const missing = closed.filter(({ id }) => !logs.isHere(id));
     await Promise.all(missing.map(({ log }) => log.createLog().catch(leaveForLater)));
     logs.known(catalogue.end);
   }
 
   changed(events: readonly CatalogueEvent[]): void {
-    const { logs } = this.#options;
     for (const event of events) this.#apply(event);
-    logs.known(this.#meta.catalogue.end);
+    this.#options.logs.known(this.#meta.catalogue.end);
     for (const listener of [...this.#changeListeners]) listener(events);
   }
 
@@ -310,8 +267,8 @@ class CatalogueStreams implements LocalStreams, MetaListener {
     return () => this.#changeListeners.delete(listener);
   }
 
-  delayed(again: () => void): void {
-    this.#options.clock.after(readRetryMs, again);
+  delayed(retry: () => void): void {
+    this.#options.clock.after(readRetryMs, retry);
   }
 
   broken(error: unknown): void {
@@ -338,6 +295,7 @@ class CatalogueStreams implements LocalStreams, MetaListener {
     return await creation.stream;
   }
 
+  /** @param current Fetches the settings of an existing stream, for when another node may have newer ones. */
   async create(
     name: string,
     given: Partial<StreamSettings>,
@@ -349,30 +307,26 @@ class CatalogueStreams implements LocalStreams, MetaListener {
     if (isSystemName(name)) throw systemStream(name, "name", "created");
     const { defaults, limits } = this.#options;
     const settings = fillSettings(given, defaults, limits);
-    const existing = this.#byName.get(name) ?? this.#creations.get(name);
-    if (existing === undefined) checkNoSecret(name, "name");
-    let existingSettings = existing?.settings;
-    if (existing instanceof LogStream) {
+    const existing = this.#byName.get(name);
+    const pending = this.#creations.get(name);
+    const isNew = existing === undefined && pending === undefined;
+    if (isNew) checkNoSecret(name, "name");
+    if (existing !== undefined) {
       // Its settings may have changed since it was created.
       const found = await current(existing).catch((error: unknown) =>
         existing.deleted ? undefined : Promise.reject(error),
       );
       if (found === undefined) return await this.create(name, given, client, current);
-      existingSettings = found;
-    }
-    if (existing !== undefined && existingSettings !== undefined && !sameSettings(existingSettings, settings)) {
+      if (!sameSettings(found, settings)) throw streamExists(name, found, settings);
+    } else if (pending !== undefined && !sameSettings(pending.settings, settings)) {
       // The other creation may fail. Its error is then thrown here too.
-      if (!(existing instanceof LogStream)) await existing.stream;
-      throw streamExists(name, existingSettings, settings);
+      await pending.stream;
+      throw streamExists(name, pending.settings, settings);
     }
-    const creation = existing ?? this.#startCreation(name, settings, client);
-    const stream = creation instanceof LogStream ? creation : await creation.stream;
-    try {
-      if (this.#options.logs.holds(stream.log.stored)) await stream.log.createLog();
-    } catch (error) {
-      throw explainNoRoom(error, `Cannot create stream "${name}"`, { stream: name });
-    }
-    return { stream, created: existing === undefined };
+    const stream = existing ?? (await (pending ?? this.#startCreation(name, settings, client)).stream);
+    const { log } = stream;
+    if (this.#options.logs.holds(log.stored)) await orDiskFull(log.createLog(), cannotCreate(name), { stream: name });
+    return { stream, created: isNew };
   }
 
   async delete(name: string, streamId?: number): Promise<number> {
@@ -387,6 +341,7 @@ class CatalogueStreams implements LocalStreams, MetaListener {
     return await deletion;
   }
 
+  /** The audit stream. It is created if it doesn't exist. */
   audit(): Promise<LogStream> {
     return this.#system(auditName, auditSettings);
   }
@@ -419,10 +374,17 @@ class CatalogueStreams implements LocalStreams, MetaListener {
     return hasMore && last !== undefined ? { streams, next: last } : { streams };
   }
 
+  /** From now on every call is rejected with `not_ready`. */
   stop(): void {
     this.#context.isStopped = true;
     this.#retention.stop();
     this.#meta.stop();
+  }
+
+  #add(stored: StoredStream): LogStream {
+    const stream = new LogStream(new StreamLog(stored, undefined, this.#context));
+    this.#byName.set(stream.name, stream);
+    return stream;
   }
 
   #segmentStarted(log: StreamLog): void {
@@ -440,19 +402,20 @@ class CatalogueStreams implements LocalStreams, MetaListener {
     return stream;
   }
 
+  /** Checks the limits, which don't apply to system streams, and begins the creation. */
   #startCreation(name: string, settings: StreamSettings, client: Client | undefined): Creation {
     const { streamsMax } = this.#options.limits;
+    const what = cannotCreate(name);
+    const facts = { stream: name, fate: "nothing_written" } as const;
     if (this.count + this.#creations.size >= streamsMax) {
       const todo = "Delete streams that you don't need, or raise the node's limit";
-      const limit = { name: limitName("streamsMax"), value: streamsMax };
-      throw limitExceeded(`Cannot create stream "${name}"`, limit, todo, { stream: name, fate: "nothing_written" });
+      throw limitExceeded(what, { name: limitName("streamsMax"), value: streamsMax }, todo, facts);
     }
     if (this.#meta.catalogue.streamBytes >= catalogueMaxBytes) {
       const todo = "Delete streams that you don't need. Shorter names of streams and nodes leave room for more streams";
-      const limit = { name: "catalogue_max_bytes", value: catalogueMaxBytes };
-      throw limitExceeded(`Cannot create stream "${name}"`, limit, todo, { stream: name, fate: "nothing_written" });
+      throw limitExceeded(what, { name: "catalogue_max_bytes", value: catalogueMaxBytes }, todo, facts);
     }
-    this.#context.usage.check(0, `Cannot create stream "${name}"`, name);
+    this.#context.usage.check(0, what, name);
     if (client !== undefined) this.#creationRate.take(client.subject ?? client.address, name);
     return this.#begin(name, settings);
   }
@@ -474,7 +437,7 @@ class CatalogueStreams implements LocalStreams, MetaListener {
       if (stream === undefined) throw streamNotFound(name, `it was deleted (its id was ${id})`);
       return stream;
     } catch (error) {
-      throw explainNoRoom(error, `Cannot create stream "${name}"`, { stream: name });
+      throw explainNoRoom(error, cannotCreate(name), { stream: name });
     }
   }
 
@@ -502,13 +465,11 @@ class CatalogueStreams implements LocalStreams, MetaListener {
     const { name } = stored.creation;
     switch (kind) {
       case "created": {
-        const stream = new LogStream(new StreamLog(stored, undefined, this.#context));
-        this.#byName.set(name, stream);
+        const stream = this.#add(stored);
         this.#names.add(name);
         // The log may already exist, if the creation was not yet known to be committed at startup.
-        const replica = this.#options.logs.open(stored, stream.log);
-        if (replica === undefined) this.#createLogIfPlaced(stream);
-        else stream.log.attach(replica);
+        stream.log.open();
+        this.#createLogIfPlaced(stream);
         return;
       }
       case "changed": {
@@ -570,6 +531,10 @@ function metaStream(meta: MetaLog, context: StreamContext): LogStream {
   const log = new StreamLog(stored, meta.state, context);
   log.attach(meta.replica);
   return new LogStream(log);
+}
+
+function cannotCreate(name: string): string {
+  return `Cannot create stream "${name}"`;
 }
 
 async function localSettings(existing: LogStream): Promise<StreamSettings> {

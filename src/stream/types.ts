@@ -48,7 +48,7 @@ export interface PipelineState {
 
 /** Conditions of an append. They are checked in this order, at its position in the log. */
 export interface AppendOptions {
-  /** The producer and the number of its batch: a repeated batch is answered with its first receipt. */
+  /** The producer and the number of its batch: a repeated batch gets the receipt of its first append. */
   readonly producer?: ProducerStamp;
   /** Must equal the stream's current fence token. If absent, the stream must have none. */
   readonly fence?: Uint8Array;
@@ -81,15 +81,13 @@ export interface ReadRequest {
    * Skips batches below this index. Pass the index after the last batch that was read completely. Readers of control
    * batches need this: a control batch has no offset of its own, so a read by offset alone would return it again.
    */
-  readonly startIndex?: number;
+  readonly startIndex?: number | undefined;
   /** Exclusive. */
-  readonly endOffset?: number;
-  readonly maxRecords?: number;
+  readonly endOffset?: number | undefined;
+  readonly maxRecords?: number | undefined;
   /** Soft limit for stored batches. A larger first batch is returned alone. */
   readonly maxBytes: number;
-  /**
-   * Whether to return control batches, too. Without `endOffset`, that includes those after the last committed record.
-   */
+  /** Whether to return control batches too. Without `endOffset`, that includes those after the last record. */
   readonly controlBatches: boolean;
 }
 
@@ -218,24 +216,21 @@ export type Routing = "pass_on" | "refuse" | "forwarded";
 
 /** The caller of a request. The rate of stream creations is limited per client. */
 export interface Client {
-  /** Its network address. */
+  /** The client's network address. */
   readonly address: string;
-  /**
-   * The name in its credential. For an access token, this is the name of the token's creator. Undefined if it has no
-   * credential.
-   */
+  /** The name in the credential, or the creator's name for an access token. Undefined without a credential. */
   readonly subject?: string | undefined;
-  /** Its identity, encoded for forwarding to another node. Undefined if authentication is off. */
+  /** The client's identity, encoded for forwarding to another node. Undefined if authentication is off. */
   readonly identity?: string | undefined;
-  /** Its W3C Trace Context headers, for the node that executes the request. */
+  /** The request's W3C Trace Context headers, for the node that executes the request. */
   readonly trace?: Readonly<Record<string, string>> | undefined;
-  /** The id of its request, which is also used by the node that executes the request. */
+  /** The request's id. The node that executes the request uses the same id. */
   readonly requestId?: string | undefined;
-  /** Set if its request is traced. */
+  /** Set if the request is traced. */
   readonly span?: Span | undefined;
   /** `pass_on` by default. */
   readonly routing?: Routing;
-  /** Time left until its deadline. */
+  /** Time left until the request's deadline. */
   readonly remainingMs?: number | undefined;
 }
 

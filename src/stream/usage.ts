@@ -46,7 +46,7 @@ export class Usage {
   }
 
   /**
-   * Checks that there is room for a batch with a payload of this size.
+   * Checks that a batch with a payload of this size stays within the limit.
    * @param what The beginning of the error: `Cannot append to stream "a"`.
    * @throws {TailraceError} `limit`.
    */

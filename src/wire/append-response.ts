@@ -24,9 +24,7 @@ const duplicateTag = 0x38;
 /** Upper bound for the tags and lengths, five varints of at most 8 bytes, one of at most 5, and the digest. */
 const bytesAtMost = 96;
 
-/**
- * Serializes an AppendResponse by hand. It is the most frequent response, and protobuf-es takes twenty times as long.
- */
+/** Serializes an AppendResponse by hand: it is the most frequent response, and protobuf-es takes 20 times as long. */
 export function encodeAppendResponse(receipt: AppendReceipt): Uint8Array {
   const bytes = new Uint8Array(bytesAtMost);
   let at = 0;

@@ -38,8 +38,17 @@ const readBatchesTag = 0x0a;
 const tailStreamTag = 0x08;
 const tailBatchTag = 0x12;
 const tags = {
-  ...{ payload: 0x12, header: 0x1a, startOffset: 0x20, recordCount: 0x28, appendTime: 0x32 },
-  ...{ index: 0x38, term: 0x40, digest: 0x4a, kind: 0x58, skip: 0x60, take: 0x68 },
+  payload: 0x12,
+  header: 0x1a,
+  startOffset: 0x20,
+  recordCount: 0x28,
+  appendTime: 0x32,
+  index: 0x38,
+  term: 0x40,
+  digest: 0x4a,
+  kind: 0x58,
+  skip: 0x60,
+  take: 0x68,
 };
 
 /** Payloads up to this size are copied, because that is cheaper than sending a separate part. */

@@ -197,7 +197,7 @@ function changeMessage(change: MetaChange): NonNullable<MessageInitShape<typeof 
       return { case: "streamDeleted", value: { id: fromPosition(change.id) } };
     case "placed": {
       const placements = change.placements.map(({ id, nodes, soleVoter }) => {
-        return { id: fromPosition(id), nodeIds: [...nodes], ...toSoleVoter(soleVoter) };
+        return { id: fromPosition(id), nodeIds: [...nodes], soleVoter: soleVoter && toSoleVoter(soleVoter) };
       });
       return { case: "streamsPlaced", value: { placements } };
     }
@@ -217,13 +217,13 @@ export function encodeCatalogue({ clusterId, streams, chosen, policy, tokens }: 
   const needs: CatalogueNeed[] = [];
   if (policy !== undefined) needs.push("policy");
   if (tokens !== undefined) needs.push("tokens");
+  const isNoneChosen = chosen.added.length + chosen.removed.length + chosen.lostDisks.length === 0;
   return create(CatalogueSchema, {
-    ...{ clusterId, needs },
-    ...(policy === undefined ? {} : { policy: toPolicy(policy) }),
+    clusterId,
+    needs,
+    policy: policy && toPolicy(policy),
     tokens: [...(tokens?.values() ?? [])].map(toToken),
-    ...(chosen.added.length + chosen.removed.length + chosen.lostDisks.length === 0
-      ? {}
-      : { chosen: toChosen(chosen) }),
+    chosen: isNoneChosen ? undefined : toChosen(chosen),
     streams: streams.map((stream) =>
       create(StreamEntrySchema, {
         id: fromPosition(stream.id),
@@ -231,7 +231,7 @@ export function encodeCatalogue({ clusterId, streams, chosen, policy, tokens }: 
         creation: toCreated(stream.creation, []),
         nodeIds: [...stream.nodes],
         deleting: stream.isDeleting,
-        ...toSoleVoter(stream.soleVoter),
+        soleVoter: stream.soleVoter && toSoleVoter(stream.soleVoter),
       }),
     ),
   });
@@ -258,10 +258,7 @@ export function decodeCatalogue(catalogue: Catalogue): StoredCatalogue | undefin
 }
 
 function toCreated({ name, startOffset, checkpoint }: StoredCreation, nodes: readonly string[]): StreamCreated {
-  return create(StreamCreatedSchema, {
-    ...{ name, startOffset: fromPosition(startOffset), checkpoint },
-    nodeIds: [...nodes],
-  });
+  return create(StreamCreatedSchema, { name, startOffset: fromPosition(startOffset), checkpoint, nodeIds: [...nodes] });
 }
 
 function fromCreated({ name, startOffset, checkpoint }: StreamCreated): StoredCreation {
@@ -270,22 +267,14 @@ function fromCreated({ name, startOffset, checkpoint }: StreamCreated): StoredCr
   return { name, startOffset: offset, checkpoint: new Uint8Array(checkpoint) };
 }
 
-function toSoleVoter(voter: SoleVoter | undefined): { soleVoter?: MessageInitShape<typeof SoleVoterSchema> } {
-  if (voter === undefined) return {};
-  const { replica, endIndex, number } = voter;
-  return { soleVoter: { replica, endIndex: fromPosition(endIndex), number: fromPosition(number) } };
+function toSoleVoter({ replica, endIndex, number }: SoleVoter): MessageInitShape<typeof SoleVoterSchema> {
+  return { replica, endIndex: fromPosition(endIndex), number: fromPosition(number) };
 }
 
 function fromSoleVoter(stored: StoredSoleVoter | undefined): { soleVoter?: SoleVoter } {
   if (stored === undefined) return {};
-  const { replica, endIndex, number } = stored;
-  return {
-    soleVoter: {
-      replica,
-      endIndex: toPosition(endIndex, "sole_voter.end_index"),
-      number: toPosition(number, "sole_voter.number"),
-    },
-  };
+  const endIndex = toPosition(stored.endIndex, "sole_voter.end_index");
+  return { soleVoter: { replica: stored.replica, endIndex, number: toPosition(stored.number, "sole_voter.number") } };
 }
 
 function toPolicy({ version, text }: StoredPolicy): MessageInitShape<typeof AccessPolicySchema> {
@@ -304,7 +293,10 @@ export function tokenBytes(token: StoredToken): number {
 function toToken({ id, secretHash, operations, streams, creator, ...times }: StoredToken): AccessToken {
   const { name, roles, isAdministrator: administrator, serialNumber = "" } = creator;
   return create(AccessTokenSchema, {
-    ...{ id, secretHash, operations: [...operations], streams: [...streams] },
+    id,
+    secretHash,
+    operations: [...operations],
+    streams: [...streams],
     creator: { name, roles: [...roles], administrator, serialNumber },
     createdUs: fromPosition(times.createdMicros),
     expiresUs: fromPosition(times.expiresMicros),
@@ -314,7 +306,10 @@ function toToken({ id, secretHash, operations, streams, creator, ...times }: Sto
 function fromToken({ id, secretHash, operations, streams, creator, createdUs, expiresUs }: AccessToken): StoredToken {
   const { name = "", roles = [], administrator: isAdministrator = false, serialNumber = "" } = creator ?? {};
   return {
-    ...{ id, secretHash: secretHash.slice(), operations, streams },
+    id,
+    secretHash: secretHash.slice(),
+    operations,
+    streams,
     creator: { name, roles, isAdministrator, ...(serialNumber === "" ? {} : { serialNumber }) },
     createdMicros: toPosition(createdUs, "tokens.created_us"),
     expiresMicros: toPosition(expiresUs, "tokens.expires_us"),

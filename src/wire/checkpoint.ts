@@ -8,7 +8,6 @@ import { RecentValues } from "../base/recent-values.ts";
 import type { VersionedSettings } from "../base/stream-settings.ts";
 import { decodeCatalogue, encodeCatalogue, type StoredCatalogue } from "./catalogue.ts";
 import {
-  type Checkpoint,
   CheckpointSchema,
   FenceSchema,
   LeaderChangeSchema,
@@ -66,7 +65,7 @@ export interface CheckpointState {
   readonly producers: readonly StoredProducer[];
   /** The current fence token. Empty if there is none. */
   readonly fence: Uint8Array;
-  /** Set only for `_meta`, and even then undefined if only a newer version can read the catalogue. */
+  /** Set only for `_meta`. Undefined there too if the catalogue needs a newer version of tailrace. */
   readonly catalogue?: StoredCatalogue;
 }
 
@@ -90,7 +89,10 @@ export function encodeCheckpoint(state: CheckpointState): Uint8Array {
 
 function producerMessage({ id, epoch, recordCount, digest, ...positions }: StoredProducer): Producer {
   return create(ProducerStateSchema, {
-    ...{ id, epoch, recordCount, digest },
+    id,
+    epoch,
+    recordCount,
+    digest,
     sequence: fromPosition(positions.sequence),
     index: fromPosition(positions.index),
     startOffset: fromPosition(positions.startOffset),
@@ -100,7 +102,10 @@ function producerMessage({ id, epoch, recordCount, digest, ...positions }: Store
 
 function producerOf({ id, epoch, recordCount, digest, ...positions }: Producer): StoredProducer {
   return {
-    ...{ id, epoch, recordCount, digest },
+    id,
+    epoch,
+    recordCount,
+    digest,
     sequence: toPosition(positions.sequence, "producers.sequence"),
     index: toPosition(positions.index, "producers.index"),
     startOffset: toPosition(positions.startOffset, "producers.start_offset"),
@@ -110,11 +115,9 @@ function producerOf({ id, epoch, recordCount, digest, ...positions }: Producer):
 
 const noFence = new Uint8Array(0);
 
-/**
- * Decodes a checkpoint's payload after its first 40 bytes. Like the other decoders here, it throws on invalid bytes.
- */
+/** Decodes a checkpoint's payload after its first 40 bytes. All decoders in this file throw on invalid bytes. */
 export function decodeCheckpoint(bytes: Uint8Array): CheckpointState {
-  const message: Checkpoint = fromBinary(CheckpointSchema, bytes);
+  const message = fromBinary(CheckpointSchema, bytes);
   const { settings } = message;
   const stored = message.extendedCatalogue ?? message.catalogue;
   const catalogue = stored && decodeCatalogue(stored);

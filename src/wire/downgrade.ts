@@ -1,6 +1,6 @@
 /**
  * Whether the previous release can use a catalogue. docs/upgrades.md lists the same features, and
- * test/cluster/upgrade-back.test.ts tries each with that release.
+ * test/cluster/upgrade-back.test.ts tests each of them with that release.
  * @module
  */
 import type { CatalogueNeed, ChosenVoters, StoredPolicy, StoredTokens } from "./catalogue.ts";

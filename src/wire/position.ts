@@ -15,6 +15,11 @@ export function toPosition(value: bigint, field: string): number {
   return Number(value);
 }
 
+/** Like `toPosition`, for a field that may be absent. */
+export function optionalPosition(value: bigint | undefined, field: string): number | undefined {
+  return value === undefined ? undefined : toPosition(value, field);
+}
+
 export function fromPosition(value: number): bigint {
   return BigInt(value);
 }

@@ -10,9 +10,7 @@ import { recordsTag } from "../base/records.ts";
 import { varint32, varintEnd } from "../base/varint.ts";
 
 export interface SplitRequest {
-  /**
-   * All occurrences of field 1, with tags and lengths: a serialized Records, not validated. Empty if there are none.
-   */
+  /** All occurrences of field 1, with tags and lengths: a serialized Records, not validated. May be empty. */
   readonly records: Uint8Array;
   /** All other fields, unchanged. */
   readonly rest: Uint8Array;

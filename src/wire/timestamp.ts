@@ -1,5 +1,6 @@
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { invalidField } from "../base/errors.ts";
+import { timeMaxSeconds, timeMinSeconds } from "../base/records.ts";
 
 /** Microseconds since 1970 as a protobuf Timestamp. */
 export function fromMicros(micros: number): Timestamp {
@@ -13,7 +14,7 @@ export function fromMicros(micros: number): Timestamp {
  */
 export function toMicros(time: Timestamp, field: string): number {
   const seconds = Number(time.seconds);
-  const inRange = seconds >= -62135596800 && seconds <= 253402300799 && time.nanos >= 0 && time.nanos < 1e9;
+  const inRange = seconds >= timeMinSeconds && seconds <= timeMaxSeconds && time.nanos >= 0 && time.nanos < 1e9;
   if (!inRange) throw invalidField(field, "it is not a valid timestamp", "Use a time from year 1 to year 9999");
   return seconds * 1e6 + Math.ceil(time.nanos / 1000);
 }

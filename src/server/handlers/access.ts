@@ -40,7 +40,7 @@ import { subjectOfToken, tokenPrefix } from "../auth/access-tokens.ts";
 export async function getPolicy(api: ApiContext, call: Call): Promise<GetPolicyResponse> {
   api.permissions.require(call, "administer");
   const policy = await call.race(openCluster(api).policy(call));
-  return create(GetPolicyResponseSchema, policy === undefined ? {} : { policy: policyMessage(policy) });
+  return create(GetPolicyResponseSchema, { policy: policy && policyMessage(policy) });
 }
 
 export async function setPolicy(api: ApiContext, request: SetPolicyRequest, call: Call): Promise<SetPolicyResponse> {
@@ -89,12 +89,8 @@ export async function checkAccess(
   const isAdministrator = name.startsWith("cert:") && roles.includes(administratorRole);
   const given = { name, roles, isAdministrator, ...(serial === undefined ? {} : { serialNumber: serial }) };
   const subject = token === undefined ? given : subjectOfToken(token);
-  const { rule, ...decision } = accessOf(policy).explain(subject, operation, stream === "" ? undefined : stream);
-  return create(CheckAccessResponseSchema, {
-    ...decision,
-    ...(rule === undefined ? {} : { rule }),
-    policyVersion,
-  });
+  const decision = accessOf(policy).explain(subject, operation, stream === "" ? undefined : stream);
+  return create(CheckAccessResponseSchema, { ...decision, policyVersion });
 }
 
 /**
@@ -104,21 +100,13 @@ export async function checkAccess(
 function checkNotLockedOut(subject: Subject, policy: Policy): void {
   const access = createAccess(policy);
   if (access.decide(subject, "administer")) return;
-  const what = "Cannot set the access policy";
   const entry = access.blockOf(subject);
   if (entry !== undefined) {
     const todo = "Connect with another certificate that may administer the cluster";
-    throw new TailraceError("cluster_refused", {
-      what,
-      why: `it blocks "${subject.name}", who sets it (${entry})`,
-      todo,
-    });
+    throw cannotSetPolicy(`it blocks "${subject.name}", who sets it (${entry})`, todo);
   }
-  throw new TailraceError("cluster_refused", {
-    what,
-    why: `it doesn't allow "${subject.name}", who sets it, to change it again`,
-    todo: "Connect with an administrator's certificate, or allow this subject to administer",
-  });
+  const todo = "Connect with an administrator's certificate, or allow this subject to administer";
+  throw cannotSetPolicy(`it doesn't allow "${subject.name}", who sets it, to change it again`, todo);
 }
 
 /**
@@ -144,11 +132,12 @@ function checkNodesNotBlocked({ voters, servers }: ClusterStatus, policy: Policy
     : `the cluster would have no majority of its voters${because}`;
   const renew =
     "Renew the certificate of each node that has it, wait until the nodes have read the new ones, then block it";
-  throw new TailraceError("cluster_refused", {
-    what: "Cannot set the access policy",
-    why: `it blocks the peer certificate of ${blocked.map(({ id }) => id).join(", ")}, and ${effect}`,
-    todo: missed === "" ? renew : `${renew}. Or try again when ${missed} answers`,
-  });
+  const why = `it blocks the peer certificate of ${blocked.map(({ id }) => id).join(", ")}, and ${effect}`;
+  throw cannotSetPolicy(why, missed === "" ? renew : `${renew}. Or try again when ${missed} answers`);
+}
+
+function cannotSetPolicy(why: string, todo: string): TailraceError {
+  return new TailraceError("cluster_refused", { what: "Cannot set the access policy", why, todo });
 }
 
 /** Caches parsed policies: parsing a large policy takes longer than a decision. */

@@ -1,5 +1,5 @@
 /**
- * Keeps answers within the default limit of gRPC clients: 4 MiB for a message, headers included. A larger batch is
+ * Keeps responses within the default limit of gRPC clients: 4 MiB for a message, headers included. A larger batch is
  * split into parts, each a batch with some of its records.
  * - A record that exceeds the limit is sent alone: a part has at least one record.
  * - Batches in form STORED are never split: their digest covers all their bytes.
@@ -30,15 +30,17 @@ export function answerMaxBytes(maxBytes: number): number {
   return Math.max(maxBytes, clientMaxBytes) - answerFieldsMaxBytes;
 }
 
-/**
- * The `EventLoopTurns` cost of decoding these batches. Includes the record count, because small records take time too.
- */
+/** The `EventLoopTurns` cost of decoding these batches. Records count too, because even small ones take time. */
 export function answerCost(slices: readonly BatchSlice[]): number {
   return slices.reduce((sum, { batch, take }) => sum + batch.payload.length + take * recordBytes, 0);
 }
 
-/** The first batches, as many as fit into one response. If the first one is too large, only its first part. */
-export function fitting(slices: readonly BatchSlice[], form: AnswerForm, maxBytes: number): readonly BatchSlice[] {
+/** Returns as many leading batches as fit into one response, or the first part of a first batch that is too large. */
+export function fittingBatches(
+  slices: readonly BatchSlice[],
+  form: AnswerForm,
+  maxBytes: number,
+): readonly BatchSlice[] {
   let bytes = 0;
   for (const [at, slice] of slices.entries()) {
     bytes += messageBytes(slice, form);
@@ -69,7 +71,7 @@ function messageBytes({ batch }: BatchSlice, form: AnswerForm): number {
   return batch.payload.length + batchFieldsMaxBytes + (form === "stored" ? storedHeaderMaxBytes : 0);
 }
 
-/** As many records as fit, but at least one, as a batch. */
+/** Returns a batch with as many leading records as fit, but at least one. */
 function firstPart({ batch, skip, take: most }: BatchSlice, maxBytes: number): BatchSlice {
   const wanted = cutRecords(batch.payload, skip, most);
   const { records: take, bytes } = recordsWithin(wanted, maxBytes - batchFieldsMaxBytes);

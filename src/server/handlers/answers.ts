@@ -3,7 +3,7 @@
  * @module
  */
 import { create, toBinary } from "@bufbuild/protobuf";
-import { AssertionError, unreachable } from "../../base/assert.ts";
+import { AssertionError } from "../../base/assert.ts";
 import type { AppendAnswer, BatchSlice } from "../../stream/types.ts";
 import { encodeAppendResponse } from "../../wire/append-response.ts";
 import { encodeReadBatches, encodeTailBatch } from "../../wire/batch-answers.ts";
@@ -26,6 +26,8 @@ import type { TailFrame } from "./tail.ts";
 
 /** How a response is encoded. JSON needs decoded records; protobuf takes the stored bytes. */
 export type Encoding = "json" | "protobuf";
+
+const uint32Max = 2 ** 32 - 1;
 
 export function appendResponse(receipt: AppendAnswer): AppendResponse {
   const streamId = fromPosition(receipt.streamId);
@@ -53,13 +55,8 @@ export function readResponse(answer: ReadAnswer, form: AnswerForm, encoding: Enc
     nextOffset: fromPosition(answer.nextOffset),
     logStart: fromPosition(answer.logStart),
     highWatermark: fromPosition(answer.highWatermark),
-    ...lagOf(answer),
+    lagMs: answer.lagMs === undefined ? undefined : Math.min(Math.ceil(answer.lagMs), uint32Max),
   });
-}
-
-/** Limited to the range of the field. */
-function lagOf({ lagMs }: ReadAnswer): { lagMs?: number } {
-  return lagMs === undefined ? {} : { lagMs: Math.min(Math.ceil(lagMs), 2 ** 32 - 1) };
 }
 
 const endReasons = {
@@ -70,11 +67,10 @@ const endReasons = {
 
 export function tailResponse(frame: TailFrame, form: AnswerForm, encoding: Encoding): TailResponse {
   switch (frame.kind) {
-    case "batch":
-      return create(TailResponseSchema, {
-        stream: frame.stream,
-        frame: { case: "batch", value: batchMessage(frame.slice, form, encoding) },
-      });
+    case "batch": {
+      const value = batchMessage(frame.slice, form, encoding);
+      return create(TailResponseSchema, { stream: frame.stream, frame: { case: "batch", value } });
+    }
     case "heartbeat": {
       const { streamId, nextOffset, highWatermark, caughtUp, logStart } = frame.heartbeat;
       const value = {
@@ -101,8 +97,6 @@ export function tailResponse(frame: TailFrame, form: AnswerForm, encoding: Encod
       const value = { reason: TailEndReason.RECONNECT, all: true, retryAfterMs, retryUrl };
       return create(TailResponseSchema, { stream: 0, frame: { case: "end", value } });
     }
-    default:
-      return unreachable(frame);
   }
 }
 

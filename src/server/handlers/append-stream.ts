@@ -130,7 +130,7 @@ class Intake {
     }
   }
 
-  /** Records that the oldest request was answered, which makes room for another request. */
+  /** Records that the oldest request was answered, so that another request can be accepted. */
   answered(): void {
     this.#unanswered--;
     this.#first = undefined;

@@ -31,12 +31,12 @@ import {
   type UpdateStreamResponse,
   UpdateStreamResponseSchema,
 } from "../../wire/gen/tailrace/v1/stream_pb.ts";
-import { fromPosition, toPosition } from "../../wire/position.ts";
+import { fromPosition, optionalPosition, toPosition } from "../../wire/position.ts";
 import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import { describe, streamMessage } from "../forward/describe.ts";
 import { atLeader, forwarded, type LeaderRequest, type ServedStream } from "../forward/served-stream.ts";
-import { streamIdOf } from "./requests.ts";
+import { requestedStreamId } from "./requests.ts";
 import { givenSettings, settingsMessage } from "./settings-message.ts";
 import { withStream } from "./stream-by-name.ts";
 
@@ -56,7 +56,7 @@ export async function createStream(
   call.stream = request.name;
   api.permissions.require(call, "create", request.name);
   const settings = givenSettings(request.settings);
-  return await changeStream(api, request, call, async (mayRead) => {
+  return await changeStream(api, request.name, call, async (mayRead) => {
     const { stream, created } = await call.race(openStreams(api).create(request.name, settings, call));
     const described = mayRead ? await call.race(describe(stream)) : givenStream(request, stream.id);
     return create(CreateStreamResponseSchema, { stream: described, created });
@@ -69,7 +69,7 @@ export async function createStream(
  */
 export async function changeStream<T>(
   { permissions }: ApiContext,
-  { name }: { readonly name: string },
+  name: string,
   call: Call,
   change: (mayRead: boolean) => Promise<T>,
 ): Promise<T> {
@@ -83,7 +83,7 @@ export async function changeStream<T>(
 
 /** The stream description for a caller without read permission: only its id and the fields of the request. */
 function givenStream({ name, settings }: CreateStreamRequest | UpdateStreamRequest, id: number): StreamMessage {
-  return create(StreamSchema, { name, id: fromPosition(id), ...(settings === undefined ? {} : { settings }) });
+  return create(StreamSchema, { name, id: fromPosition(id), settings });
 }
 
 export async function updateStream(
@@ -94,13 +94,12 @@ export async function updateStream(
   checkStreamName(request.name, "name");
   call.stream = request.name;
   api.permissions.require(call, "configure", request.name);
-  const { streamId } = streamIdOf(request.streamId, "stream_id");
+  const streamId = requestedStreamId(request);
   const settings = givenSettings(request.settings);
   if (Object.keys(settings).length === 0) {
     throw invalidField("settings", "it is empty", "Set the settings to change, and only those");
   }
-  const { expectedSettingsVersion: expected } = request;
-  const version = expected === undefined ? undefined : toPosition(expected, "expected_settings_version");
+  const version = optionalPosition(request.expectedSettingsVersion, "expected_settings_version");
   const updating: LeaderRequest<UpdateStreamResponse> = {
     verb: "change the settings of stream",
     here: async (stream) => {
@@ -111,7 +110,7 @@ export async function updateStream(
     // A retry could undo a change that another client made in between.
     repeats: false,
   };
-  return await changeStream(api, request, call, (mayRead) =>
+  return await changeStream(api, request.name, call, (mayRead) =>
     withStream(api, { name: request.name, streamId }, call, async (stream) => {
       const response = await call.race(atLeader(stream, updating));
       // Waits until the change is visible on this node. The change stands even if that fails.
@@ -147,11 +146,8 @@ export async function listStreams(
 /** How many items a page may have. @throws {TailraceError} `invalid_field` */
 export function pageSizeOf({ pageSize }: { readonly pageSize: number }): number {
   if (pageSize > pageSizeMax) {
-    throw invalidField(
-      "page_size",
-      `${pageSize} is more than ${pageSizeMax}`,
-      "Use a smaller page size, and next_page_token to get the next page",
-    );
+    const todo = "Use a smaller page size, and next_page_token to get the next page";
+    throw invalidField("page_size", `${pageSize} is more than ${pageSizeMax}`, todo);
   }
   return pageSize === 0 ? pageSizeDefault : pageSize;
 }
@@ -207,7 +203,7 @@ export async function deleteStream(
   checkStreamName(request.name, "name");
   call.stream = request.name;
   api.permissions.require(call, "delete", request.name);
-  const { streamId } = streamIdOf(request.streamId, "stream_id");
+  const streamId = requestedStreamId(request);
   const deletedId = await call.race(openStreams(api).delete(request.name, streamId, call));
   return create(DeleteStreamResponseSchema, { streamId: fromPosition(deletedId) });
 }
@@ -216,7 +212,7 @@ export async function trimStream(api: ApiContext, request: TrimStreamRequest, ca
   checkStreamName(request.name, "name");
   call.stream = request.name;
   api.permissions.require(call, "delete", request.name, "trim");
-  const { streamId } = streamIdOf(request.streamId, "stream_id");
+  const streamId = requestedStreamId(request);
   const offset = toPosition(request.logStart, "log_start");
   const trimming: LeaderRequest<TrimStreamResponse> = {
     verb: "trim stream",
@@ -227,7 +223,7 @@ export async function trimStream(api: ApiContext, request: TrimStreamRequest, ca
     there: forwarded(StreamService.method.trimStream, request),
     repeats: true,
   };
-  return await changeStream(api, request, call, (mayRead) =>
+  return await changeStream(api, request.name, call, (mayRead) =>
     withStream(api, { name: request.name, streamId }, call, async (stream) => {
       const { streamId: id, logStart } = await call.race(atLeader(stream, trimming));
       return create(TrimStreamResponseSchema, { streamId: id, logStart: mayRead ? logStart : request.logStart });
@@ -235,9 +231,7 @@ export async function trimStream(api: ApiContext, request: TrimStreamRequest, ca
   );
 }
 
-/**
- * Returns the `Client` for one page of a list. All streams of the page share a single time budget of `leaderMaxWaitMs`.
- */
+/** The `Client` for one page of a list. All streams of the page share a time budget of `leaderMaxWaitMs`. */
 export function pageClient({ clock, limits }: ApiContext, call: Call): Client {
   const endMs = clock.monotonicMs() + limits.leaderMaxWaitMs;
   return {
@@ -255,7 +249,7 @@ export function pageClient({ clock, limits }: ApiContext, call: Call): Client {
 }
 
 /**
- * Undefined if the stream was deleted meanwhile, or if access to it is denied. If no node answers, returns what this
+ * Undefined if the stream was deleted meanwhile, or if access to it is denied. If no node responds, returns what this
  * node knows.
  */
 async function describeInList(stream: ServedStream, call: Call): Promise<StreamMessage | undefined> {

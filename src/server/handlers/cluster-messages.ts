@@ -37,7 +37,7 @@ export function clusterMessage(status: ClusterStatus): Cluster {
     }),
     underReplicated: fromPosition(status.underReplicated?.count ?? 0),
     underReplicatedStreams: [...(status.underReplicated?.first ?? [])],
-    ...(downgrade && { downgrade: { version: downgrade.version, blockedBy: [...downgrade.blockedBy] } }),
+    downgrade: downgrade && { version: downgrade.version, blockedBy: [...downgrade.blockedBy] },
   });
 }
 
@@ -73,12 +73,12 @@ export function serverMessage(server: ServerStatus, { leader, voters }: ClusterS
     isSelf: server.isSelf,
     version: server.version,
     state: states[server.state],
-    ...(since === undefined ? {} : { stateSince: fromMicros(since) }),
+    stateSince: since === undefined ? undefined : fromMicros(since),
     leads: fromPosition(leads.count),
     leadsStreams: [...leads.first],
     holds: fromPosition(server.holds),
     ...healthFields(server.health),
-    ...(lag === undefined ? {} : { lag: lagMessage(lag) }),
+    lag: lag && lagMessage(lag),
     copyAddress: server.copyAddress ?? "",
     blockedSerialNumber: server.blockedSerialNumber ?? "",
   });

@@ -2,8 +2,10 @@
  * The handlers of ClusterService.
  * @module
  */
+
 import { create } from "@bufbuild/protobuf";
 import { invalidField } from "../../base/errors.ts";
+import { isNodeId } from "../../base/node-id.ts";
 import { Waker } from "../../base/waker.ts";
 import {
   type AddVoterRequest,
@@ -29,22 +31,20 @@ import type { Call } from "../api/call.ts";
 import type { LeadershipRequest } from "../api/cluster-view.ts";
 import { type ApiContext, openCluster } from "../api/context.ts";
 import { clusterMessage, recoveredMessage, serverMessage } from "./cluster-messages.ts";
+import { sleepAtMost } from "./sleep.ts";
 
 const namesMaxDefault = 10;
 const namesMaxLimit = 1000;
 const intervalMsDefault = 5000;
 const intervalMsMin = 200;
 const intervalMsMax = 60_000;
-const nodeIdPattern = /^[a-zA-Z0-9._-]{1,63}$/;
 
 export async function getServers(api: ApiContext, request: GetServersRequest, call: Call): Promise<GetServersResponse> {
   api.permissions.require(call, "observe");
   return create(GetServersResponseSchema, await statusOf(api, namesMaxOf(request.namesMax), call));
 }
 
-/**
- * Yields the status after each change, at most once in `intervalMsMin`, and at least once in the requested interval.
- */
+/** Yields the status after changes, at most once per `intervalMsMin`, and at least once per requested interval. */
 export async function* watchServers(
   api: ApiContext,
   request: WatchServersRequest,
@@ -69,9 +69,7 @@ export async function* watchServers(
       const sentAtMs = api.clock.monotonicMs();
       const dueMs = () => sentAtMs + (isChanged ? intervalMsMin : intervalMs) - api.clock.monotonicMs();
       while (call.ended === undefined && !api.drain.isDraining && dueMs() > 0) {
-        const timer = api.clock.after(dueMs(), waker.wake);
-        await waker.sleep();
-        timer.cancel();
+        await sleepAtMost(api.clock, waker, dueMs());
       }
     }
     throw call.ended;
@@ -153,12 +151,9 @@ function leadershipRequest({ what, to: node }: TransferLeadershipRequest): Leade
 }
 
 function nodeIdOf(id: string, field: string): string {
-  if (nodeIdPattern.test(id)) return id;
-  throw invalidField(
-    field,
-    "it is not a valid node id",
-    "Use an id that GetServers returns: 1 to 63 of [a-zA-Z0-9._-]",
-  );
+  if (isNodeId(id)) return id;
+  const todo = "Use an id that GetServers returns: 1 to 63 of [a-zA-Z0-9._-]";
+  throw invalidField(field, "it is not a valid node id", todo);
 }
 
 function namesMaxOf(requested: number): number {

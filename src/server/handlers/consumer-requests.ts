@@ -3,22 +3,25 @@
  * that the client called adds the state of the consumed streams.
  * @module
  */
-import { type DescMessage, type MessageShape, toBinary } from "@bufbuild/protobuf";
+import { create, type DescMessage, type MessageInitShape, type MessageShape, toBinary } from "@bufbuild/protobuf";
 import { TailraceError } from "../../base/errors.ts";
 import { checkStreamName } from "../../base/stream-name.ts";
 import type { PageRequest } from "../../stream/consumer-log.ts";
 import { consumersName } from "../../stream/consumer-settings.ts";
 import { positionPastEnd } from "../../stream/stream-errors.ts";
 import type { Client, Stream } from "../../stream/types.ts";
-import { type Stream as StreamMessage, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { fromPosition } from "../../wire/position.ts";
 import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import { describeAtLeader } from "../forward/describe.ts";
 import { itself, type UnaryMethod } from "../forward/peers.ts";
 import { atLeader, type ForwardedRequest, forwarded, type ServedStream } from "../forward/served-stream.ts";
 import { describeAll, pageClient, pageSizeOf } from "./catalogue.ts";
-import { streamIdOf } from "./requests.ts";
+import { requestedStreamId } from "./requests.ts";
 import { withStream } from "./stream-by-name.ts";
+
+const verb = "use the consumers in stream";
 
 /** A request about one stream. */
 interface StreamNamed {
@@ -32,14 +35,30 @@ export function withNamedStream<T>(
   call: Call,
   work: (stream: ServedStream) => Promise<T>,
 ): Promise<T> {
-  const { streamId } = streamIdOf(request.streamId, "stream_id");
-  return withStream(api, { name: request.stream, streamId }, call, work);
+  return withStream(api, { name: request.stream, streamId: requestedStreamId(request) }, call, work);
 }
 
 /** How the leader of `_consumers` serves a request. */
 export interface ConsumerRequest<T> {
   readonly here: (log: Stream) => Promise<T>;
   readonly there: ForwardedRequest<T>;
+}
+
+/**
+ * Prepares an RPC of ConsumerService for the leader of `_consumers`.
+ * @param streamId The consumed stream. Undefined for a request about all streams.
+ * @param serve Runs on the leader, and returns the fields of the response.
+ */
+export function consumerRequest<I extends DescMessage, O extends DescMessage>(
+  method: UnaryMethod<I, O>,
+  request: MessageShape<I> & StreamNamed,
+  streamId: number | undefined,
+  serve: (log: Stream) => Promise<MessageInitShape<O>>,
+): ConsumerRequest<MessageShape<O>> {
+  const there = forwarded(method, request);
+  // By default, the forwarded request would carry the id of `_consumers`.
+  const message = () => (streamId === undefined ? toBinary(method.input, request) : there.message(streamId));
+  return { here: async (log) => create(method.output, await serve(log)), there: { ...there, message } };
 }
 
 /** Serves a request on the leader of `_consumers`, and creates that stream if it doesn't exist. */
@@ -63,8 +82,13 @@ export async function atConsumersLeaderIfExists<T>(
   return await servedBy(log, call, request);
 }
 
+/** Serves a request on the leader of `_consumers`, under this node's own identity. */
+export async function atConsumersLeaderAsNode(api: ApiContext, request: ConsumerRequest<unknown>): Promise<void> {
+  await atLeader(openStreams(api).get(consumersName, undefined, itself), { verb, ...request, repeats: true });
+}
+
 function servedBy<T>(log: ServedStream, call: Call, request: ConsumerRequest<T>): Promise<T> {
-  return call.race(atLeader(log, { verb: "use the consumers in stream", ...request, repeats: true, isRead: true }));
+  return call.race(atLeader(log, { verb, ...request, repeats: true, isRead: true }));
 }
 
 /**
@@ -89,17 +113,6 @@ export async function listConsumers<T>(
   );
 }
 
-/** The forwarded form of a request about the stream with this id, or about all streams. */
-export function forwardedFor<I extends DescMessage, O extends DescMessage>(
-  method: UnaryMethod<I, O>,
-  request: MessageShape<I> & { readonly streamId?: bigint | undefined },
-  streamId: number | undefined,
-): ForwardedRequest<MessageShape<O>> {
-  const { message, ...rest } = forwarded(method, request);
-  // By default, the request would carry the id of `_consumers`.
-  return { ...rest, message: () => (streamId === undefined ? toBinary(method.input, request) : message(streamId)) };
-}
-
 /**
  * Checks that an offset is not past the end of the stream.
  * @param subject Names the consumer in the error, such as `the cursor`.
@@ -116,18 +129,35 @@ export async function checkEnd(api: ApiContext, stream: ServedStream, offset: nu
   if (offset > highWatermark) throw positionPastEnd(subject, name, offset, { logStart, nextOffset: highWatermark });
 }
 
-/** Describes the streams that the items belong to, by id. Omits unavailable streams. */
-export async function streamsOf(
+/** A cursor or group in a response. */
+interface ConsumerMessage {
+  readonly stream: string;
+  readonly streamId: bigint;
+  lag?: bigint | undefined;
+}
+
+/**
+ * Sets the lag of each consumer whose stream is available. For a forwarded request, the forwarding node does this.
+ * @param progressOf Returns a consumer's next offset, and the number of unacknowledged records below it.
+ */
+export async function addLag<T extends ConsumerMessage>(
   api: ApiContext,
-  items: readonly { readonly stream: string; readonly streamId: bigint }[],
+  consumers: readonly T[],
   call: Call,
-): Promise<ReadonlyMap<bigint, StreamMessage>> {
+  progressOf: (consumer: T) => { readonly nextOffset: bigint; readonly open: number },
+): Promise<void> {
+  if (call.routing === "forwarded") return;
   const client = pageClient(api, call);
-  const ids = new Map(items.map(({ stream, streamId }) => [streamId, stream]));
-  const known = [...ids].flatMap(([id, name]) => knownStream(api, name, Number(id), client));
-  const described = await describeAll(known, call);
-  const available = described.filter(({ state }) => state !== StreamState.UNAVAILABLE);
-  return new Map(available.map((stream) => [stream.id, stream]));
+  const names = new Map(consumers.map(({ stream, streamId }) => [streamId, stream]));
+  const known = [...names].flatMap(([id, name]) => knownStream(api, name, Number(id), client));
+  const streams = new Map((await describeAll(known, call)).map((stream) => [stream.id, stream]));
+  for (const consumer of consumers) {
+    const stream = streams.get(consumer.streamId);
+    if (stream === undefined || stream.state === StreamState.UNAVAILABLE) continue;
+    const { nextOffset, open } = progressOf(consumer);
+    const next = Math.max(Number(nextOffset), Number(stream.logStart));
+    consumer.lag = fromPosition(open + Math.max(Number(stream.highWatermark) - next, 0));
+  }
 }
 
 /** Empty if this node doesn't know the stream. */

@@ -5,42 +5,39 @@
 import { create } from "@bufbuild/protobuf";
 import { checkStreamName } from "../../base/stream-name.ts";
 import { checkConsumerName } from "../../stream/consumer-log.ts";
-import type { Cursor } from "../../stream/cursors.ts";
+import type { Cursor, MovedCursor } from "../../stream/cursors.ts";
 import {
   type CommitCursorRequest,
   type CommitCursorResponse,
-  CommitCursorResponseSchema,
   ConsumerService,
   type Cursor as CursorMessage,
   CursorSchema,
   type DeleteCursorRequest,
   type DeleteCursorResponse,
-  DeleteCursorResponseSchema,
   type GetCursorRequest,
   type GetCursorResponse,
-  GetCursorResponseSchema,
   type ListCursorsRequest,
   type ListCursorsResponse,
-  ListCursorsResponseSchema,
   type SetCursorRequest,
   type SetCursorResponse,
-  SetCursorResponseSchema,
 } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
-import type { ForwardedRequest } from "../forward/served-stream.ts";
 import { changeStream } from "./catalogue.ts";
 import {
+  addLag,
   atConsumersLeader,
   atConsumersLeaderIfExists,
+  type ConsumerRequest,
   checkEnd,
-  forwardedFor,
+  consumerRequest,
   listConsumers,
-  streamsOf,
   withNamedStream,
 } from "./consumer-requests.ts";
+
+const { method } = ConsumerService;
 
 export async function commitCursor(
   api: ApiContext,
@@ -49,24 +46,22 @@ export async function commitCursor(
 ): Promise<CommitCursorResponse> {
   checkStreamName(request.stream, "stream");
   api.permissions.require(call, "read", request.stream, "commit a cursor of");
-  return await move(api, request, call, {
-    isForced: false,
-    answer: (cursor) => create(CommitCursorResponseSchema, { cursor }),
-    there: (id) => forwardedFor(ConsumerService.method.commitCursor, request, id),
-  });
+  return await move(api, request, call, (moved) =>
+    consumerRequest(method.commitCursor, request, moved.streamId, async (log) => {
+      return { cursor: messageOf(await api.cursors.commit(log, moved, false)) };
+    }),
+  );
 }
 
 export async function setCursor(api: ApiContext, request: SetCursorRequest, call: Call): Promise<SetCursorResponse> {
   checkStreamName(request.stream, "stream");
   call.stream = request.stream;
   api.permissions.require(call, "configure", request.stream, "set a cursor of");
-  return await changeStream(api, { name: request.stream }, call, () =>
-    move(api, request, call, {
-      isForced: true,
-      answer: (cursor) => create(SetCursorResponseSchema, { cursor }),
-      there: (id) => forwardedFor(ConsumerService.method.setCursor, request, id),
-    }),
-  );
+  const setting = (moved: MovedCursor) =>
+    consumerRequest(method.setCursor, request, moved.streamId, async (log) => {
+      return { cursor: messageOf(await api.cursors.commit(log, moved, true)) };
+    });
+  return await changeStream(api, request.stream, call, () => move(api, request, call, setting));
 }
 
 export async function getCursor(api: ApiContext, request: GetCursorRequest, call: Call): Promise<GetCursorResponse> {
@@ -74,16 +69,13 @@ export async function getCursor(api: ApiContext, request: GetCursorRequest, call
   api.permissions.require(call, "read", request.stream);
   checkConsumerName("cursor", request.cursor);
   return await withNamedStream(api, request, call, async ({ id: streamId }) => {
-    const response = await atConsumersLeaderIfExists(api, call, {
-      here: async (log) => {
-        const cursor = await api.cursors.get(log, { streamId, name: request.cursor });
-        return create(GetCursorResponseSchema, cursor === undefined ? {} : { cursor: messageOf(cursor) });
-      },
-      there: forwardedFor(ConsumerService.method.getCursor, request, streamId),
+    const getting = consumerRequest(method.getCursor, request, streamId, async (log) => {
+      const cursor = await api.cursors.get(log, { streamId, name: request.cursor });
+      return { cursor: cursor && messageOf(cursor) };
     });
-    if (response?.cursor === undefined) return create(GetCursorResponseSchema);
-    await withLag(api, [response.cursor], call);
-    return response;
+    const response = await atConsumersLeaderIfExists(api, call, getting);
+    if (response?.cursor !== undefined) await addLag(api, [response.cursor], call, progressOf);
+    return response ?? create(method.getCursor.output);
   });
 }
 
@@ -92,16 +84,16 @@ export async function listCursors(
   request: ListCursorsRequest,
   call: Call,
 ): Promise<ListCursorsResponse> {
-  const response = await listConsumers(api, request, call, (page) => ({
-    here: async (log) => {
+  const response = await listConsumers(api, request, call, (page) =>
+    consumerRequest(method.listCursors, request, page.streamId, async (log) => {
       const { items, next = "" } = await api.cursors.list(log, page);
-      return create(ListCursorsResponseSchema, { cursors: items.map(messageOf), nextPageToken: next });
-    },
-    there: forwardedFor(ConsumerService.method.listCursors, request, page.streamId),
-  }));
+      return { cursors: items.map(messageOf), nextPageToken: next };
+    }),
+  );
   const { cursors = [], nextPageToken = "" } = response ?? {};
   const shown = cursors.filter(({ stream }) => api.permissions.allows(call, "read", stream));
-  return create(ListCursorsResponseSchema, { cursors: await withLag(api, shown, call), nextPageToken });
+  await addLag(api, shown, call, progressOf);
+  return create(method.listCursors.output, { cursors: shown, nextPageToken });
 }
 
 export async function deleteCursor(
@@ -114,55 +106,31 @@ export async function deleteCursor(
   api.permissions.require(call, "configure", request.stream, "delete a cursor of");
   checkConsumerName("cursor", request.cursor);
   return await withNamedStream(api, request, call, async ({ id: streamId }) => {
-    const response = await atConsumersLeaderIfExists(api, call, {
-      here: async (log) => {
-        const deleted = await api.cursors.delete(log, { streamId, name: request.cursor });
-        return create(DeleteCursorResponseSchema, { deleted });
-      },
-      there: forwardedFor(ConsumerService.method.deleteCursor, request, streamId),
+    const deleting = consumerRequest(method.deleteCursor, request, streamId, async (log) => {
+      return { deleted: await api.cursors.delete(log, { streamId, name: request.cursor }) };
     });
-    return response ?? create(DeleteCursorResponseSchema);
+    return (await atConsumersLeaderIfExists(api, call, deleting)) ?? create(method.deleteCursor.output);
   });
-}
-
-interface Move<T> {
-  readonly isForced: boolean;
-  readonly answer: (cursor: CursorMessage) => T;
-  readonly there: (streamId: number) => ForwardedRequest<T>;
 }
 
 async function move<T>(
   api: ApiContext,
   request: CommitCursorRequest | SetCursorRequest,
   call: Call,
-  { isForced, answer, there }: Move<T>,
+  moving: (moved: MovedCursor) => ConsumerRequest<T>,
 ): Promise<T> {
   checkConsumerName("cursor", request.cursor);
   const offset = toPosition(request.offset, "offset");
   return await withNamedStream(api, request, call, async (stream) => {
-    const { name, id: streamId } = stream;
     // Checked before forwarding, because the leader of `_consumers` may not have the stream.
     if (call.routing !== "forwarded") await call.race(checkEnd(api, stream, offset, "the cursor"));
-    return await atConsumersLeader(api, call, {
-      here: async (here) => {
-        const moved = { stream: name, streamId, name: request.cursor, offset };
-        return answer(messageOf(await api.cursors.commit(here, moved, isForced)));
-      },
-      there: there(streamId),
-    });
+    const moved = { stream: stream.name, streamId: stream.id, name: request.cursor, offset };
+    return await atConsumersLeader(api, call, moving(moved));
   });
 }
 
-/** Adds the lag of each cursor whose stream is available. For a forwarded request, the forwarding node does this. */
-async function withLag(api: ApiContext, cursors: CursorMessage[], call: Call): Promise<CursorMessage[]> {
-  if (call.routing === "forwarded") return cursors;
-  const streams = await streamsOf(api, cursors, call);
-  return cursors.map((cursor) => {
-    const stream = streams.get(cursor.streamId);
-    if (stream === undefined) return cursor;
-    const next = Math.max(Number(cursor.offset), Number(stream.logStart));
-    return Object.assign(cursor, { lag: fromPosition(Math.max(Number(stream.highWatermark) - next, 0)) });
-  });
+function progressOf({ offset }: CursorMessage) {
+  return { nextOffset: offset, open: 0 };
 }
 
 function messageOf({ stream, streamId, name, offset, committedMicros }: Cursor): CursorMessage {

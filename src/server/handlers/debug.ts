@@ -3,6 +3,7 @@
  * startup.
  * @module
  */
+
 import { create } from "@bufbuild/protobuf";
 import type { Registry } from "prom-client";
 import type { ClusterOperation } from "../../access/operations.ts";
@@ -10,6 +11,7 @@ import { invalidField, TailraceError } from "../../base/errors.ts";
 import { logLevelMaxS, logLevels } from "../../base/log-levels.ts";
 import { cpuProfileMaxMs } from "../../base/profile-limits.ts";
 import { redactedJson } from "../../base/redact.ts";
+import { Waker } from "../../base/waker.ts";
 import type { Inspection } from "../../host/inspection.ts";
 import type { LogLevel } from "../../host/log-level.ts";
 import type { RecentLines } from "../../host/recent-lines.ts";
@@ -40,6 +42,7 @@ import {
 import { fromMicros } from "../../wire/timestamp.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext, NodeState } from "../api/context.ts";
+import { sleepAtMost } from "./sleep.ts";
 
 /** A setting with its secrets redacted. */
 export interface ShownSetting {
@@ -80,23 +83,23 @@ export async function getActivity(
   const { appendTimes } = api;
   return create(GetActivityResponseSchema, {
     started: fromMicros(started.micros),
-    uptimeMs: whole(api.clock.monotonicMs() - started.monotonicMs),
-    calls: whole(sum(calls)),
-    failedCalls: whole(sum(calls.filter(({ labels }) => labels["code"] !== "ok" && labels["code"] !== "canceled"))),
-    appendedRecords: whole(sum(await samples("appended_records_total"))),
-    appendedBytes: whole(sum(await samples("appended_bytes_total"))),
-    readRecords: whole(sum(await samples("read_records_total"))),
-    readBytes: whole(sum(await samples("read_bytes_total"))),
-    timedAppends: whole(appendTimes.count),
-    appendMicros: whole(appendTimes.sumMs * 1000),
-    cpuMicros: whole(cpuMicros),
-    residentBytes: whole(residentBytes),
-    ...(disk && Number.isFinite(disk.value) ? { diskAvailableBytes: whole(disk.value) } : {}),
+    uptimeMs: toUint64(api.clock.monotonicMs() - started.monotonicMs),
+    calls: toUint64(sum(calls)),
+    failedCalls: toUint64(sum(calls.filter(({ labels }) => labels["code"] !== "ok" && labels["code"] !== "canceled"))),
+    appendedRecords: toUint64(sum(await samples("appended_records_total"))),
+    appendedBytes: toUint64(sum(await samples("appended_bytes_total"))),
+    readRecords: toUint64(sum(await samples("read_records_total"))),
+    readBytes: toUint64(sum(await samples("read_bytes_total"))),
+    timedAppends: toUint64(appendTimes.count),
+    appendMicros: toUint64(appendTimes.sumMs * 1000),
+    cpuMicros: toUint64(cpuMicros),
+    residentBytes: toUint64(residentBytes),
+    ...(disk && Number.isFinite(disk.value) ? { diskAvailableBytes: toUint64(disk.value) } : {}),
     connections: sum(await samples("connections")),
     tails: sum(await samples("tails")),
     slowStreams: appendTimes
       .slowest()
-      .map(({ stream, longestMs }) => ({ stream, longestAppendMicros: whole(longestMs * 1000) })),
+      .map(({ stream, longestMs }) => ({ stream, longestAppendMicros: toUint64(longestMs * 1000) })),
     laggingConsumers,
   });
 }
@@ -110,7 +113,7 @@ async function laggingConsumersIn(registry: Registry): Promise<LaggingConsumer[]
       stream: String(stream),
       name: String(cursor ?? group),
       isGroup: group !== undefined,
-      records: whole(value),
+      records: toUint64(value),
     }),
   );
 }
@@ -137,17 +140,17 @@ export async function getDiagnostics(
     logLevel: levelMessage(debug.logLevel),
     process: {
       ...facts,
-      memoryMaxBytes: whole(facts.memoryMaxBytes),
-      memoryAvailableBytes: whole(facts.memoryAvailableBytes),
-      residentBytes: whole(facts.residentBytes),
-      heapUsedBytes: whole(facts.heapUsedBytes),
+      memoryMaxBytes: toUint64(facts.memoryMaxBytes),
+      memoryAvailableBytes: toUint64(facts.memoryAvailableBytes),
+      residentBytes: toUint64(facts.residentBytes),
+      heapUsedBytes: toUint64(facts.heapUsedBytes),
     },
     ...(volume && {
       volume: {
         fileSystemType: volume.fileSystemType,
-        sizeBytes: whole(volume.sizeBytes),
-        freeBytes: whole(volume.freeBytes),
-        freeInodes: whole(Math.min(volume.freeInodes, Number.MAX_SAFE_INTEGER)),
+        sizeBytes: toUint64(volume.sizeBytes),
+        freeBytes: toUint64(volume.freeBytes),
+        freeInodes: toUint64(Math.min(volume.freeInodes, Number.MAX_SAFE_INTEGER)),
       },
     }),
     settings: [...(debug.settings?.() ?? [])],
@@ -175,11 +178,8 @@ export async function setLogLevel(
     throw invalidField("level", "it is not a log level", `Use one of ${logLevels.join(", ")}`);
   }
   if (durationS > logLevelMaxS) {
-    throw invalidField(
-      "duration_s",
-      `${durationS} is more than ${logLevelMaxS}`,
-      "Use a shorter time, or 0 for no limit",
-    );
+    const todo = "Use a shorter time, or 0 for no limit";
+    throw invalidField("duration_s", `${durationS} is more than ${logLevelMaxS}`, todo);
   }
   call.target = durationS === 0 ? `log level ${level}` : `log level ${level} for ${durationS} s`;
   logLevel.set(level, { cause: `set by call ${call.id}`, durationS: durationS === 0 ? undefined : durationS });
@@ -197,7 +197,7 @@ export async function getRecentLog(
   const { lines, omitted } = recentLog.read();
   return create(GetRecentLogResponseSchema, {
     lines: lines.map((line) => redactedJson(JSON.parse(line))),
-    omitted: whole(omitted),
+    omitted: toUint64(omitted),
   });
 }
 
@@ -207,11 +207,8 @@ export async function profile(api: ApiContext, request: ProfileRequest, call: Ca
   switch (kind.case) {
     case "cpuMs": {
       if (kind.value < 1 || kind.value > cpuProfileMaxMs) {
-        throw invalidField(
-          "cpu_ms",
-          `${kind.value} is not between 1 and ${cpuProfileMaxMs}`,
-          "Use a time in that range",
-        );
+        const why = `${kind.value} is not between 1 and ${cpuProfileMaxMs}`;
+        throw invalidField("cpu_ms", why, "Use a time in that range");
       }
       call.target = `CPU profile of ${kind.value} ms`;
       const cpuProfile = await inspection.profileCpu(() => sleep(api, kind.value, call));
@@ -222,7 +219,11 @@ export async function profile(api: ApiContext, request: ProfileRequest, call: Ca
       if (!kind.value) throw invalidField("heap", "it is false", "Set it to true, or set cpu_ms");
       call.target = "heap summary";
       const types = await inspection.summarizeHeap();
-      const heapTypes = types.map(({ name, count, bytes }) => ({ name, count: whole(count), bytes: whole(bytes) }));
+      const heapTypes = types.map(({ name, count, bytes }) => ({
+        name,
+        count: toUint64(count),
+        bytes: toUint64(bytes),
+      }));
       return create(ProfileResponseSchema, { heapTypes });
     }
     case undefined:
@@ -232,12 +233,9 @@ export async function profile(api: ApiContext, request: ProfileRequest, call: Ca
 
 /** Resolves early if the client leaves or the node stops. */
 async function sleep(api: ApiContext, delayMs: number, call: Call): Promise<void> {
-  const stops: (() => void)[] = [];
-  await new Promise<void>((resolve) => {
-    const timer = api.clock.after(delayMs, resolve);
-    const wake = () => resolve();
-    stops.push(() => timer.cancel(), call.onEnd(wake), api.drain.onDrain(wake));
-  });
+  const waker = new Waker();
+  const stops = [call.onEnd(waker.wake), api.drain.onDrain(waker.wake)];
+  await sleepAtMost(api.clock, waker, delayMs);
   for (const stop of stops) stop();
 }
 
@@ -284,6 +282,6 @@ function levelMessage({ state: { level, limit } }: LogLevel): LogLevelMessage {
   return create(LogLevelSchema, { level, until: fromMicros(limit.untilMicros), returnsTo: limit.returnsTo });
 }
 
-function whole(value: number): bigint {
+function toUint64(value: number): bigint {
   return BigInt(Math.max(Math.round(value), 0));
 }

@@ -10,7 +10,7 @@ import { fromPosition } from "../../wire/position.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
 import { atLeader, forwarded, type LeaderRequest } from "../forward/served-stream.ts";
-import { fenceToken, streamIdOf } from "./requests.ts";
+import { fenceToken, requestedStreamId } from "./requests.ts";
 import { withStream } from "./stream-by-name.ts";
 
 /** Lets a writer take over a stream. */
@@ -18,7 +18,7 @@ export async function fence(api: ApiContext, request: FenceRequest, call: Call):
   checkStreamName(request.stream, "stream");
   api.permissions.require(call, "append", request.stream, "fence");
   const token = fenceToken(request.token, "token");
-  const { streamId } = streamIdOf(request.streamId, "stream_id");
+  const streamId = requestedStreamId(request);
   const fencing: LeaderRequest<FenceResponse> = {
     verb: "fence stream",
     here: async (stream) => {

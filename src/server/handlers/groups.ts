@@ -5,57 +5,48 @@
 import { create } from "@bufbuild/protobuf";
 import { invalidField } from "../../base/errors.ts";
 import { checkStreamName, isSystemName } from "../../base/stream-name.ts";
-import { type ConsumerName, checkConsumerName } from "../../stream/consumer-log.ts";
-import { consumersName } from "../../stream/consumer-settings.ts";
-import type { Group, GroupName } from "../../stream/groups.ts";
+import { checkConsumerName } from "../../stream/consumer-log.ts";
+import type { Group, GroupName, LeasedRecords } from "../../stream/groups.ts";
 import { groupOpenMax } from "../../stream/leases.ts";
 import { systemStream } from "../../stream/stream-errors.ts";
 import type { LeaseRecordsResponse } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import {
   type AcknowledgeRecordsRequest,
-  AcknowledgeRecordsRequestSchema,
   type AcknowledgeRecordsResponse,
-  AcknowledgeRecordsResponseSchema,
   ConsumerService,
   type DeleteGroupRequest,
   type DeleteGroupResponse,
-  DeleteGroupResponseSchema,
   type ExtendLeaseRequest,
   type ExtendLeaseResponse,
-  ExtendLeaseResponseSchema,
   type GetGroupRequest,
-  GetGroupRequestSchema,
   type GetGroupResponse,
-  GetGroupResponseSchema,
   type Group as GroupMessage,
   GroupSchema,
   type ListGroupsRequest,
   type ListGroupsResponse,
-  ListGroupsResponseSchema,
   type ReleaseRecordsRequest,
-  ReleaseRecordsRequestSchema,
   type ReleaseRecordsResponse,
-  ReleaseRecordsResponseSchema,
   type SetGroupRequest,
   type SetGroupResponse,
-  SetGroupResponseSchema,
 } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
-import { fromPosition, toPosition } from "../../wire/position.ts";
+import { fromPosition, optionalPosition, toPosition } from "../../wire/position.ts";
 import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import { itself } from "../forward/peers.ts";
-import { atLeader } from "../forward/served-stream.ts";
 import { changeStream } from "./catalogue.ts";
 import {
+  addLag,
   atConsumersLeader,
+  atConsumersLeaderAsNode,
   atConsumersLeaderIfExists,
   type ConsumerRequest,
   checkEnd,
-  forwardedFor,
+  consumerRequest,
   listConsumers,
-  streamsOf,
   withNamedStream,
 } from "./consumer-requests.ts";
+
+const { method } = ConsumerService;
 
 /** Shortest lease: a worker needs time to receive the records and respond. */
 const leaseMinMs = 1_000;
@@ -75,14 +66,15 @@ export async function acknowledgeRecords(
   request: AcknowledgeRecordsRequest,
   call: Call,
 ): Promise<AcknowledgeRecordsResponse> {
-  const response = await changeLease(api, request, call, ({ name, leaseId, offsets }) => ({
-    here: async (log) => {
-      const lost = await api.groups.acknowledge(log, name, leaseId, offsets);
-      return create(AcknowledgeRecordsResponseSchema, { lostOffsets: lost.map(fromPosition) });
-    },
-    there: forwardedFor(ConsumerService.method.acknowledgeRecords, request, name.streamId),
-  }));
-  return response ?? create(AcknowledgeRecordsResponseSchema, { lostOffsets: request.offsets });
+  const response = await changeLease(api, request, call, (leased) => acknowledging(api, request, leased));
+  return response ?? create(method.acknowledgeRecords.output, { lostOffsets: request.offsets });
+}
+
+function acknowledging(api: ApiContext, request: AcknowledgeRecordsRequest, leased: LeasedRecords) {
+  return consumerRequest(method.acknowledgeRecords, request, leased.name.streamId, async (log) => {
+    const lost = await api.groups.acknowledge(log, leased);
+    return { lostOffsets: lost.map(fromPosition) };
+  });
 }
 
 export async function releaseRecords(
@@ -90,16 +82,17 @@ export async function releaseRecords(
   request: ReleaseRecordsRequest,
   call: Call,
 ): Promise<ReleaseRecordsResponse> {
-  const response = await changeLease(api, request, call, ({ name, leaseId, offsets }) => ({
-    here: async (log) => {
-      const lost = request.undelivered
-        ? await api.groups.undoDelivery(log, name, leaseId, offsets)
-        : (await api.groups.postpone(log, name, leaseId, offsets, request.delayMs)).lost;
-      return create(ReleaseRecordsResponseSchema, { lostOffsets: lost.map(fromPosition) });
-    },
-    there: forwardedFor(ConsumerService.method.releaseRecords, request, name.streamId),
-  }));
-  return response ?? create(ReleaseRecordsResponseSchema, { lostOffsets: request.offsets });
+  const response = await changeLease(api, request, call, (leased) => releasing(api, request, leased));
+  return response ?? create(method.releaseRecords.output, { lostOffsets: request.offsets });
+}
+
+function releasing(api: ApiContext, request: ReleaseRecordsRequest, leased: LeasedRecords) {
+  return consumerRequest(method.releaseRecords, request, leased.name.streamId, async (log) => {
+    const lost = request.undelivered
+      ? await api.groups.undoDelivery(log, leased)
+      : (await api.groups.postpone(log, leased, request.delayMs)).lost;
+    return { lostOffsets: lost.map(fromPosition) };
+  });
 }
 
 export async function extendLease(
@@ -107,15 +100,13 @@ export async function extendLease(
   request: ExtendLeaseRequest,
   call: Call,
 ): Promise<ExtendLeaseResponse> {
-  const response = await changeLease(api, request, call, ({ name, leaseId, offsets }) => ({
-    here: async (log) => {
-      const chosenMs = request.leaseMs === 0 ? undefined : request.leaseMs;
-      const { lost, ms: leaseMs } = await api.groups.postpone(log, name, leaseId, offsets, chosenMs);
-      return create(ExtendLeaseResponseSchema, { lostOffsets: lost.map(fromPosition), leaseMs });
-    },
-    there: forwardedFor(ConsumerService.method.extendLease, request, name.streamId),
-  }));
-  return response ?? create(ExtendLeaseResponseSchema, { lostOffsets: request.offsets });
+  const response = await changeLease(api, request, call, (leased) =>
+    consumerRequest(method.extendLease, request, leased.name.streamId, async (log) => {
+      const { lost, ms } = await api.groups.postpone(log, leased, request.leaseMs === 0 ? undefined : request.leaseMs);
+      return { lostOffsets: lost.map(fromPosition), leaseMs: ms };
+    }),
+  );
+  return response ?? create(method.extendLease.output, { lostOffsets: request.offsets });
 }
 
 export async function setGroup(api: ApiContext, request: SetGroupRequest, call: Call): Promise<SetGroupResponse> {
@@ -123,33 +114,28 @@ export async function setGroup(api: ApiContext, request: SetGroupRequest, call: 
   call.stream = request.stream;
   api.permissions.require(call, "configure", request.stream, "change a group of");
   checkConsumerName("group", request.group);
-  const { deadLetterStream, deliveriesMax, offset } = request;
+  const { deadLetterStream, deliveriesMax } = request;
   if (deliveriesMax !== undefined && (deliveriesMax < 1 || deliveriesMax > deliveriesMaxLimit)) {
     throw invalidField("deliveries_max", `it is ${deliveriesMax}`, `Use 1 to ${deliveriesMaxLimit}`);
   }
   const leaseMs = request.leaseMs === undefined ? undefined : leaseMsOf(request.leaseMs);
-  if (offset !== undefined) toPosition(offset, "offset");
+  const nextOffset = optionalPosition(request.offset, "offset");
   if (deadLetterStream !== undefined && deadLetterStream !== "" && call.routing !== "forwarded") {
     await checkDeadLetterStream(api, deadLetterStream, request.stream, call);
   }
-  return await changeStream(api, { name: request.stream }, call, () =>
+  return await changeStream(api, request.stream, call, () =>
     withNamedStream(api, request, call, async (stream) => {
       const name = { streamId: stream.id, stream: stream.name, name: request.group };
-      if (offset !== undefined && call.routing !== "forwarded") {
-        await call.race(checkEnd(api, stream, Number(offset), "the group"));
+      if (nextOffset !== undefined && call.routing !== "forwarded") {
+        await call.race(checkEnd(api, stream, nextOffset, "the group"));
       }
-      // Uses the node's own identity, because the lookup may go to another node, and the caller may lack read
-      // permission.
+      // Uses the node's own identity: the lookup may go to another node, and the caller may lack read permission.
       const findLogStart = () => openStreams(api).get(stream.name, stream.id, itself).resolve({ at: "earliest" });
-      const response = await atConsumersLeader(api, call, {
-        here: async (log) => {
-          const nextOffset = offset === undefined ? undefined : toPosition(offset, "offset");
-          const change = { leaseMs, deadLetterStream, deliveriesMax, nextOffset };
-          const group = await api.groups.set(log, name, change, findLogStart);
-          return create(SetGroupResponseSchema, { group: messageOf(group) });
-        },
-        there: forwardedFor(ConsumerService.method.setGroup, request, stream.id),
+      const setting = consumerRequest(method.setGroup, request, stream.id, async (log) => {
+        const change = { leaseMs, deadLetterStream, deliveriesMax, nextOffset };
+        return { group: messageOf(await api.groups.set(log, name, change, findLogStart)) };
       });
+      const response = await atConsumersLeader(api, call, setting);
       api.receivers.of(stream.id, request.group).waker.wake();
       return response;
     }),
@@ -170,38 +156,28 @@ export async function getGroup(api: ApiContext, request: GetGroupRequest, call: 
   checkStreamName(request.stream, "stream");
   api.permissions.require(call, "read", request.stream);
   checkConsumerName("group", request.group);
-  return await withNamedStream(api, request, call, async ({ id: streamId, name: stream }) => {
-    const group = await findGroup(api, { streamId, stream, name: request.group }, call);
-    if (group === undefined) return create(GetGroupResponseSchema);
-    await withLag(api, [group], call);
-    return create(GetGroupResponseSchema, { group });
+  return await withNamedStream(api, request, call, async ({ id: streamId }) => {
+    const getting = consumerRequest(method.getGroup, request, streamId, async (log) => {
+      const group = await api.groups.get(log, { streamId, name: request.group });
+      return { group: group && messageOf(group) };
+    });
+    const response = await atConsumersLeaderIfExists(api, call, getting);
+    if (response?.group !== undefined) await addLag(api, [response.group], call, (group) => group);
+    return response ?? create(method.getGroup.output);
   });
-}
-
-async function findGroup(api: ApiContext, name: GroupName, call: Call): Promise<GroupMessage | undefined> {
-  const request = create(GetGroupRequestSchema, { stream: name.stream, group: name.name });
-  const response = await atConsumersLeaderIfExists(api, call, {
-    here: async (log) => {
-      const group = await api.groups.get(log, name);
-      return create(GetGroupResponseSchema, group === undefined ? {} : { group: messageOf(group) });
-    },
-    there: forwardedFor(ConsumerService.method.getGroup, request, name.streamId),
-  });
-  return response?.group;
 }
 
 export async function listGroups(api: ApiContext, request: ListGroupsRequest, call: Call): Promise<ListGroupsResponse> {
-  const response = await listConsumers(api, request, call, (page) => ({
-    here: async (log) => {
+  const response = await listConsumers(api, request, call, (page) =>
+    consumerRequest(method.listGroups, request, page.streamId, async (log) => {
       const { items, next = "" } = await api.groups.list(log, page);
-      return create(ListGroupsResponseSchema, { groups: items.map(messageOf), nextPageToken: next });
-    },
-    there: forwardedFor(ConsumerService.method.listGroups, request, page.streamId),
-  }));
+      return { groups: items.map(messageOf), nextPageToken: next };
+    }),
+  );
   const { groups = [], nextPageToken = "" } = response ?? {};
   const shown = groups.filter(({ stream }) => api.permissions.allows(call, "read", stream));
-  await withLag(api, shown, call);
-  return create(ListGroupsResponseSchema, { groups: shown, nextPageToken });
+  await addLag(api, shown, call, (group) => group);
+  return create(method.listGroups.output, { groups: shown, nextPageToken });
 }
 
 export async function deleteGroup(
@@ -214,27 +190,11 @@ export async function deleteGroup(
   api.permissions.require(call, "configure", request.stream, "delete a group of");
   checkConsumerName("group", request.group);
   return await withNamedStream(api, request, call, async ({ id: streamId }) => {
-    const response = await atConsumersLeaderIfExists(api, call, {
-      here: async (log) => {
-        const deleted = await api.groups.delete(log, { streamId, name: request.group });
-        return create(DeleteGroupResponseSchema, { deleted });
-      },
-      there: forwardedFor(ConsumerService.method.deleteGroup, request, streamId),
+    const deleting = consumerRequest(method.deleteGroup, request, streamId, async (log) => {
+      return { deleted: await api.groups.delete(log, { streamId, name: request.group }) };
     });
-    return response ?? create(DeleteGroupResponseSchema);
+    return (await atConsumersLeaderIfExists(api, call, deleting)) ?? create(method.deleteGroup.output);
   });
-}
-
-/** Adds the lag of each group whose stream is available. For a forwarded request, the forwarding node does this. */
-async function withLag(api: ApiContext, groups: readonly GroupMessage[], call: Call): Promise<void> {
-  if (call.routing === "forwarded") return;
-  const streams = await streamsOf(api, groups, call);
-  for (const group of groups) {
-    const stream = streams.get(group.streamId);
-    if (stream === undefined) continue;
-    const next = Math.max(Number(group.nextOffset), Number(stream.logStart));
-    group.lag = fromPosition(group.open + Math.max(Number(stream.highWatermark) - next, 0));
-  }
 }
 
 function messageOf(group: Group): GroupMessage {
@@ -262,39 +222,16 @@ export function releaseUnread(api: ApiContext, name: GroupName, granted: LeaseRe
   const dead = new Set(granted.deadOffsets);
   const offsets = granted.offsets.filter((offset) => !dead.has(offset));
   if (offsets.length === 0) return;
-  const request = create(ReleaseRecordsRequestSchema, { ...leaseFields(name, leaseId), offsets, undelivered: true });
-  const released = asNode(api, {
-    here: (log) => api.groups.undoDelivery(log, name, Number(leaseId), offsets.map(Number)),
-    there: forwardedFor(ConsumerService.method.releaseRecords, request, name.streamId),
-  });
-  released.catch(() => {});
+  const fields = { stream: name.stream, group: name.name, leaseId, offsets, undelivered: true };
+  const leased = { name, leaseId: Number(leaseId), offsets: offsets.map(Number) };
+  atConsumersLeaderAsNode(api, releasing(api, create(method.releaseRecords.input, fields), leased)).catch(() => {});
 }
 
 /** Acknowledges a record that has been moved to the dead-letter stream. */
-export async function acknowledgeDead(
-  api: ApiContext,
-  name: GroupName,
-  leaseId: bigint,
-  offset: number,
-): Promise<void> {
-  const request = create(AcknowledgeRecordsRequestSchema, {
-    ...leaseFields(name, leaseId),
-    offsets: [fromPosition(offset)],
-  });
-  await asNode(api, {
-    here: (log) => api.groups.acknowledge(log, name, Number(leaseId), [offset]),
-    there: forwardedFor(ConsumerService.method.acknowledgeRecords, request, name.streamId),
-  });
-}
-
-function leaseFields({ stream, name, streamId }: GroupName, leaseId: bigint) {
-  return { stream, streamId: fromPosition(streamId), group: name, leaseId };
-}
-
-/** Serves a request on the leader of `_consumers`, under this node's own identity. */
-async function asNode(api: ApiContext, request: ConsumerRequest<unknown>): Promise<void> {
-  const log = openStreams(api).get(consumersName, undefined, itself);
-  await atLeader(log, { verb: "use the consumers in stream", ...request, repeats: true });
+export function acknowledgeDead(api: ApiContext, name: GroupName, leaseId: bigint, offset: number): Promise<void> {
+  const fields = { stream: name.stream, group: name.name, leaseId, offsets: [fromPosition(offset)] };
+  const leased = { name, leaseId: Number(leaseId), offsets: [offset] };
+  return atConsumersLeaderAsNode(api, acknowledging(api, create(method.acknowledgeRecords.input, fields), leased));
 }
 
 /** A request about leased records. */
@@ -306,12 +243,6 @@ interface LeaseRequest {
   readonly offsets: readonly bigint[];
   readonly delayMs?: number;
   readonly leaseMs?: number;
-}
-
-interface LeasedRecords {
-  readonly name: ConsumerName;
-  readonly leaseId: number;
-  readonly offsets: readonly number[];
 }
 
 /** Changes leases on the leader of `_consumers`. Resolves with undefined if that stream doesn't exist. */
@@ -334,11 +265,8 @@ async function changeLease<T>(
   const leaseId = toPosition(request.leaseId, "lease_id");
   const offsets = request.offsets.map((offset, at) => toPosition(offset, `offsets[${at}]`));
   return await withNamedStream(api, request, call, async ({ id: streamId }) => {
-    const response = await atConsumersLeaderIfExists(
-      api,
-      call,
-      change({ name: { streamId, name: request.group }, leaseId, offsets }),
-    );
+    const leased = { name: { streamId, name: request.group }, leaseId, offsets };
+    const response = await atConsumersLeaderIfExists(api, call, change(leased));
     api.receivers.of(streamId, request.group).waker.wake();
     return response;
   });

@@ -17,8 +17,8 @@ import { fromPosition, toPosition } from "../../wire/position.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
 import { atLeader, forwarded } from "../forward/served-stream.ts";
-import { hold } from "./read.ts";
-import { streamIdOf } from "./requests.ts";
+import { reserveMemory } from "./read.ts";
+import { requestedStreamId } from "./requests.ts";
 import { withStream } from "./stream-by-name.ts";
 
 /** Soft limit: a larger first batch is returned alone. */
@@ -28,11 +28,9 @@ export async function readLog(api: ApiContext, request: ReadLogRequest, call: Ca
   // Needs `administer`, because it returns records that a trim has hidden from readers.
   api.permissions.require(call, "administer");
   checkStreamName(request.name, "name");
-  const { streamId } = streamIdOf(request.streamId, "stream_id");
-  const [startIndex, endIndex] = [
-    toPosition(request.startIndex, "start_index"),
-    toPosition(request.endIndex, "end_index"),
-  ];
+  const streamId = requestedStreamId(request);
+  const startIndex = toPosition(request.startIndex, "start_index");
+  const endIndex = toPosition(request.endIndex, "end_index");
   if (startIndex > endIndex) throw invalidField("end_index", "it is below start_index", "Give a range of batches");
   const here = async (stream: Stream) => {
     const id = fromPosition(stream.id);
@@ -53,7 +51,7 @@ export async function readLog(api: ApiContext, request: ReadLogRequest, call: Ca
   };
   const there = forwarded(StreamService.method.readLog, request);
   return await withStream(api, { name: request.name, streamId }, call, async (stream) => {
-    if (endIndex > 0) await hold(api, call, answerMaxBytes);
+    if (endIndex > 0) await reserveMemory(api, call, answerMaxBytes);
     return await call.race(
       atLeader(stream, { verb: "read the log of stream", here, there, repeats: true, isRead: true }),
     );

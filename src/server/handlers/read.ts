@@ -1,11 +1,12 @@
 import { TailraceError } from "../../base/errors.ts";
 import { Waker } from "../../base/waker.ts";
+import type { StreamOffsets } from "../../stream/stream-errors.ts";
 import type { BatchSlice } from "../../stream/types.ts";
 import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import type { ServedReadResult } from "../forward/peers.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
-import { answerMaxBytes, fitting } from "./answer-size.ts";
+import { answerMaxBytes, fittingBatches } from "./answer-size.ts";
 import type { ReadQuery } from "./requests.ts";
 import { findSuccessor } from "./stream-by-name.ts";
 
@@ -56,7 +57,7 @@ export async function read(api: ApiContext, request: () => ReadQuery, call: Call
     if (query.waitMs > 0 && stream.deleted) throw deleted(stream);
     // A forwarded read is not limited here: the forwarding node trims the response for its client.
     const fits = call.routing === "forwarded" ? Number.POSITIVE_INFINITY : answerMaxBytes(query.maxBytes);
-    await hold(api, call, Math.min(query.maxBytes, fits));
+    await reserveMemory(api, call, Math.min(query.maxBytes, fits));
     const answer = await call.race(readOnce(stream, startOffset, query, fits));
     const bytes = answer.response?.length ?? answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
     api.answerMemory.correct(call.exchange, Math.max(bytes, retainedBytes(answer)));
@@ -75,7 +76,7 @@ export async function read(api: ApiContext, request: () => ReadQuery, call: Call
 }
 
 /** Reserves memory for the response. A forwarded read doesn't wait: the node that forwarded it has waited already. */
-export async function hold({ answerMemory }: ApiContext, call: Call, bytes: number): Promise<void> {
+export async function reserveMemory({ answerMemory }: ApiContext, call: Call, bytes: number): Promise<void> {
   const { exchange, routing } = call;
   if (routing === "forwarded") answerMemory.correct(exchange, bytes);
   else await answerMemory.take(exchange, bytes, call);
@@ -108,14 +109,14 @@ async function readOnce(
   const { highWatermark: seenBefore } = stream;
   const found: ServedReadResult = await stream.read({
     startOffset,
-    ...(endOffset === undefined ? {} : { endOffset }),
-    ...(startIndex === undefined ? {} : { startIndex }),
-    ...(maxRecords === undefined ? {} : { maxRecords }),
+    endOffset,
+    startIndex,
+    maxRecords,
     maxBytes: Math.min(query.maxBytes, fitsBytes),
     controlBatches: form === "stored",
     ...(message === undefined ? {} : { forClient: { request: message, responseMaxBytes: fitsBytes } }),
   });
-  const batches = fitting(found.batches, form, fitsBytes);
+  const batches = fittingBatches(found.batches, form, fitsBytes);
   const nextOffset = batches === found.batches ? found.nextOffset : endOf(batches, startOffset);
   const { id, logStart, highWatermark, lagMs } = stream;
   // The response may lack batches that were committed during the read, so compare with the high watermark from before
@@ -148,19 +149,19 @@ async function waitForOffset(
   await waitUntil(api, stream, () => stream.deleted || stream.highWatermark >= atLeast, endMs, call);
   if (stream.deleted) throw deleted(stream);
   const { highWatermark: nextOffset, name, logStart } = stream;
-  if (nextOffset < atLeast) throw notHereYet(name, atLeast, { nextOffset, logStart });
+  if (nextOffset < atLeast) throw nodeLags(name, atLeast, { nextOffset, logStart });
 }
 
-/** Waits until `holds` returns true, `endMs` has passed, or the node stops. */
+/** Waits until `isDone` returns true, `endMs` has passed, or the node stops. */
 async function waitUntil(
   api: ApiContext,
   stream: ServedStream,
-  holds: () => boolean,
+  isDone: () => boolean,
   endMs: number,
   call: Call,
 ): Promise<void> {
   const leftMs = endMs - api.clock.monotonicMs();
-  if (leftMs <= 0 || holds()) return;
+  if (leftMs <= 0 || isDone()) return;
   const waker = new Waker();
   let isOver = false;
   const timer = api.clock.after(leftMs, () => {
@@ -169,9 +170,9 @@ async function waitUntil(
   });
   const stops = [stream.watch(waker.wake), api.drain.onDrain(waker.wake), call.onEnd(waker.wake)];
   try {
-    while (!isOver && !holds()) {
+    while (!isOver && !isDone()) {
       if (call.ended !== undefined) throw call.ended;
-      // A stopping node answers at once without records, so that the client asks another node.
+      // A stopping node responds at once without records, so that the client asks another node.
       if (api.drain.isDraining) return;
       await waker.sleep();
     }
@@ -193,11 +194,7 @@ function deleted({ name }: ServedStream): TailraceError {
 /** How long a client should wait before it retries, if this node lags. */
 const lagRetryAfterMs = 200;
 
-export function notHereYet(
-  name: string,
-  atLeast: number,
-  facts: { nextOffset: number; logStart: number },
-): TailraceError {
+export function nodeLags(name: string, atLeast: number, facts: StreamOffsets): TailraceError {
   const words = {
     what: `Cannot read stream "${name}" as of offset ${atLeast}`,
     why: `the next offset that this node has is ${facts.nextOffset}`,

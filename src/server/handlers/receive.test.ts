@@ -72,8 +72,8 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
       const facts = { logStart: 0, startOffset: 0, keys: values.map(() => key), bytes };
       const leased = await groups.lease(log, group, facts, { maxRecords, maxBytes: 1e6, leaseMs: 60_000 });
       const offsets = leased.records.map(({ offset }) => offset);
-      await groups.acknowledge(log, group, leased.group.lastLeaseId, done);
-      await groups.postpone(log, group, leased.group.lastLeaseId, offsets, 0);
+      await groups.acknowledge(log, { name: group, leaseId: leased.group.lastLeaseId, offsets: done });
+      await groups.postpone(log, { name: group, leaseId: leased.group.lastLeaseId, offsets }, 0);
     },
     set: (settings: GroupChange) => groups.set(log, group, settings, async () => 0),
     group: () => groups.get(log, group),

@@ -43,7 +43,7 @@ import type { ServedStream } from "../forward/served-stream.ts";
 import { answerMaxBytes } from "./answer-size.ts";
 import { atConsumersLeader, type ConsumerRequest, withNamedStream } from "./consumer-requests.ts";
 import { acknowledgeDead, leaseMsOf, releaseUnread } from "./groups.ts";
-import { hold, notHereYet } from "./read.ts";
+import { nodeLags, reserveMemory } from "./read.ts";
 import type { GroupReceivers } from "./receivers.ts";
 import { maxBytesOf, waitMsOf } from "./requests.ts";
 
@@ -51,7 +51,7 @@ interface ReceiveQuery {
   readonly maxRecords: number;
   readonly maxBytes: number;
   readonly leaseMs: number;
-  /** The monotonic time at which to stop waiting and answer without records. */
+  /** The monotonic time at which to stop waiting and respond without records. */
   readonly endMs: number;
 }
 
@@ -72,9 +72,7 @@ const movingMax = 100;
  * response to mean that no records are available.
  */
 const contentionRetryMs = 1_000;
-/**
- * How often to poll while records are unacknowledged. An acknowledgement through another node may unblock more records.
- */
+/** How often to poll while records are unacknowledged: an acknowledgement at another node may unblock others. */
 const pollMs = 250;
 
 export async function receiveRecords(
@@ -99,8 +97,9 @@ export async function receiveRecords(
   };
   return await withNamedStream(api, request, call, async (stream) => {
     const receivers = api.receivers.of(stream.id, group);
-    const receiver = new Receiver({ api, call, stream, group, query, receivers });
-    const response = await (waitMs > 0 ? receiver.wait() : receiver.ask());
+    const name = { streamId: stream.id, stream: stream.name, name: group };
+    const receiver = new Receiver({ api, call, stream, name, query, receivers });
+    const response = await (waitMs > 0 ? receiver.wait() : receiver.poll());
     if (call.ended !== undefined) throw call.ended;
     return response ?? create(ReceiveRecordsResponseSchema, { streamId: fromPosition(stream.id) });
   });
@@ -110,7 +109,7 @@ interface ReceiverOptions {
   readonly api: ApiContext;
   readonly call: Call;
   readonly stream: ServedStream;
-  readonly group: string;
+  readonly name: GroupName;
   readonly query: ReceiveQuery;
   readonly receivers: GroupReceivers;
 }
@@ -141,7 +140,7 @@ class Receiver {
   }
 
   /** Resolves with undefined if nothing can be leased now. */
-  async ask(): Promise<ReceiveRecordsResponse | undefined> {
+  async poll(): Promise<ReceiveRecordsResponse | undefined> {
     const { call, stream } = this.#options;
     const received = await this.#lease();
     if (received !== undefined) return received;
@@ -150,7 +149,7 @@ class Receiver {
     return this.#hasNew ? await this.#lease() : undefined;
   }
 
-  /** Like `ask`, but waits for records. */
+  /** Like `poll`, but waits for records. */
   async wait(): Promise<ReceiveRecordsResponse | undefined> {
     const received = await this.#lease();
     if (received !== undefined) return received;
@@ -203,7 +202,7 @@ class Receiver {
     }
   }
 
-  /** Whether the stream has records that were never leased, and the group has room for them. */
+  /** Whether the stream has records that were never leased, and the group is below its limit on open records. */
   get #hasNew(): boolean {
     const { stream, receivers } = this.#options;
     return this.#idle.open < groupOpenMax && stream.highWatermark > (receivers.nextOffset ?? 0);
@@ -216,11 +215,11 @@ class Receiver {
     let response: ReceiveRecordsResponse | undefined;
     try {
       if (call.ended !== undefined) return undefined;
-      await hold(api, call, query.maxBytes);
+      await reserveMemory(api, call, query.maxBytes);
       response = await this.#leaseNow();
       return response;
     } finally {
-      // Release the reserved memory. Otherwise the call's next reservation would wait for this reservation.
+      // Release the reserved memory. Otherwise the call's next reservation would wait for it.
       if (response === undefined) api.answerMemory.correct(call.exchange, 0);
       receivers.turns.release();
     }
@@ -238,12 +237,8 @@ class Receiver {
         const received = await this.#load(granted, records);
         if (received.length > 0) {
           const { leaseId, leaseMs } = granted;
-          return create(ReceiveRecordsResponseSchema, {
-            records: received,
-            streamId: fromPosition(stream.id),
-            leaseId,
-            leaseMs,
-          });
+          const streamId = fromPosition(stream.id);
+          return create(ReceiveRecordsResponseSchema, { records: received, streamId, leaseId, leaseMs });
         }
       } else if (
         receivers.nextOffset === facts.startOffset ||
@@ -290,11 +285,11 @@ class Receiver {
   }
 
   #grant({ logStart, startOffset, keys, bytes }: RecordFacts): Promise<LeaseRecordsResponse> {
-    const { api, call, stream, group, query } = this.#options;
+    const { api, call, stream, name, query } = this.#options;
     const request = create(LeaseRecordsRequestSchema, {
       stream: stream.name,
       streamId: fromPosition(stream.id),
-      group,
+      group: name.name,
       maxRecords: query.maxRecords,
       maxBytes: Math.min(query.maxBytes, answerMaxBytes(query.maxBytes)),
       leaseMs: query.leaseMs,
@@ -308,9 +303,8 @@ class Receiver {
 
   /** Loads the leased records. Omits those that were trimmed meanwhile. */
   async #load(granted: LeaseRecordsResponse, records: StoredRecords): Promise<ReceivedRecord[]> {
-    const { api, call, stream, group, receivers } = this.#options;
+    const { api, call, name, receivers } = this.#options;
     const offsets = granted.offsets.map(Number);
-    const name = { streamId: stream.id, stream: stream.name, name: group };
     try {
       await this.#read(offsets, records);
     } catch (error) {
@@ -353,7 +347,7 @@ class Receiver {
    * fails meanwhile.
    */
   async #moveDead(granted: LeaseRecordsResponse, offset: number, stored: StoredRecord | undefined): Promise<void> {
-    const { api, stream, group, receivers } = this.#options;
+    const { api, name, receivers } = this.#options;
     const { moving } = receivers;
     const isMoving = moving.has(offset);
     moving.set(offset, granted.leaseId);
@@ -362,11 +356,10 @@ class Receiver {
       if (stored !== undefined) {
         const deliveries = granted.deliveries[granted.offsets.indexOf(fromPosition(offset))] ?? 0;
         const record = fromBinary(RecordSchema, stored.payload.subarray(stored.start, stored.end));
-        const facts = { stream: stream.name, offset, group, deliveries };
+        const facts = { stream: name.stream, offset, group: name.name, deliveries };
         const to = openStreams(api).get(granted.deadLetterStream, undefined, itself);
         await appendDead(to, record, facts);
       }
-      const name = { streamId: stream.id, stream: stream.name, name: group };
       await acknowledgeDead(api, name, moving.get(offset) ?? granted.leaseId, offset);
     } finally {
       moving.delete(offset);
@@ -399,7 +392,7 @@ class Receiver {
       await call.race(stream.confirm());
       await read();
       if (isMissing()) {
-        throw notHereYet(stream.name, offset + 1, { nextOffset: stream.highWatermark, logStart: stream.logStart });
+        throw nodeLags(stream.name, offset + 1, { nextOffset: stream.highWatermark, logStart: stream.logStart });
       }
     }
   }
@@ -417,11 +410,7 @@ export async function leaseRecords(
 }
 
 function leasing(api: ApiContext, request: LeaseRecordsRequest, call: Call): ConsumerRequest<LeaseRecordsResponse> {
-  const name: GroupName = {
-    streamId: toPosition(request.streamId, "stream_id"),
-    stream: request.stream,
-    name: request.group,
-  };
+  const name = { streamId: toPosition(request.streamId, "stream_id"), stream: request.stream, name: request.group };
   /** Releases the lease if the client leaves before the response, so that other workers get the records at once. */
   const releaseOnCancel = (granted: LeaseRecordsResponse) => {
     call.onEnd(() => releaseUnread(api, name, granted));
@@ -447,7 +436,7 @@ function leasing(api: ApiContext, request: LeaseRecordsRequest, call: Call): Con
           leaseMs: granted.leaseMs,
           nextOffset: fromPosition(group.nextOffset),
           open: group.open.length,
-          ...(dueMs === undefined ? {} : { dueMs }),
+          dueMs,
           deadOffsets: [...dead].map(fromPosition),
           deadLetterStream: group.deadLetterStream,
         }),

@@ -20,14 +20,14 @@ import {
   type TailRequest,
   type TailStart,
 } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { toPosition } from "../../wire/position.ts";
+import { optionalPosition, toPosition } from "../../wire/position.ts";
 import { toMicros } from "../../wire/timestamp.ts";
 
 /** A batch to append. */
 export interface AppendCommand {
   /** May be empty after the first request of an AppendStream call. */
   readonly stream: string;
-  readonly streamId?: number;
+  readonly streamId?: number | undefined;
   /** A serialized Records, not validated. */
   readonly payload: Uint8Array;
   /** The serialized AppendRequest, if the append arrived in that form. It can be forwarded unchanged. */
@@ -44,19 +44,19 @@ export type AnswerForm = "records" | "payload" | "stored";
 /** A read of one stream. */
 export interface ReadQuery {
   readonly stream: string;
-  readonly streamId?: number;
+  readonly streamId?: number | undefined;
   readonly start: Start;
-  readonly endOffset?: number;
-  readonly maxRecords?: number;
+  readonly endOffset?: number | undefined;
+  readonly maxRecords?: number | undefined;
   readonly maxBytes: number;
   readonly waitMs: number;
   readonly form: AnswerForm;
   /** The read must see everything that was acknowledged before it. */
   readonly isLinearizable: boolean;
   /** Wait until this node has the records below this offset. */
-  readonly atLeastOffset?: number;
+  readonly atLeastOffset?: number | undefined;
   /** Batches below this index are left out. */
-  readonly startIndex?: number;
+  readonly startIndex?: number | undefined;
   /** Set if the caller needs a serialized ReadResponse. A response from another node is then returned unchanged. */
   readonly message?: ReadRequest;
 }
@@ -64,9 +64,9 @@ export interface ReadQuery {
 /** One stream of a tail. */
 export interface TailedStream {
   readonly stream: string;
-  readonly streamId?: number;
+  readonly streamId?: number | undefined;
   readonly start: Start;
-  readonly endOffset?: number;
+  readonly endOffset?: number | undefined;
   /**
    * Whether a gap frame reports trimmed records, instead of an error. A tail that starts at the earliest record always
    * does this.
@@ -90,9 +90,7 @@ export interface TailQuery {
 const producerIdBytes = 16;
 const fenceTokenMaxBytes = 64;
 
-/**
- * Limit on the records of a JSON response: it is encoded in one step, and takes many times the memory of its batches.
- */
+/** Limit on the records of a JSON response: it is encoded in one step, and needs far more memory than its batches. */
 export const jsonMaxRecords = 10_000;
 
 /** The size limit for a response if the request doesn't specify a limit. */
@@ -109,8 +107,8 @@ export function appendCommand(
   records: Uint8Array,
   message?: Uint8Array,
 ): AppendCommand {
-  if (request.codec !== 0) throw notBuilt("codec");
-  if (request.routing > Routing.REFUSE) throw notBuilt("routing");
+  if (request.codec !== 0) throw unsupportedField("codec");
+  if (request.routing > Routing.REFUSE) throw unsupportedField("routing");
   const { stream, batch } = request;
   if (batch.length > 0 && records.length > 0) {
     throw invalidField("batch", "the request has records too", "Send either records or batch");
@@ -119,7 +117,7 @@ export function appendCommand(
   const payload = isBatch ? batch : records;
   const options = { ...conditionsOf(request), field: isBatch ? "batch" : "records" };
   const isRefusedElsewhere = request.routing === Routing.REFUSE;
-  return { stream, ...streamIdOf(request.streamId, "stream_id"), payload, message, isRefusedElsewhere, options };
+  return { stream, streamId: requestedStreamId(request), payload, message, isRefusedElsewhere, options };
 }
 
 const unconditional: AppendOptions = {};
@@ -150,34 +148,23 @@ export function fenceToken(token: Uint8Array, field: string): Uint8Array {
 }
 
 export function readQuery(request: ReadRequest, limits: Limits): ReadQuery {
-  if (request.consistency > Consistency.LINEARIZABLE) throw notBuilt("consistency");
+  if (request.consistency > Consistency.LINEARIZABLE) throw unsupportedField("consistency");
   checkStreamName(request.stream, "stream");
   const waitMs = waitMsOf(request.waitMs, limits);
   const start = startOf(request.start, { at: "earliest" }, "start");
   return {
     stream: request.stream,
-    ...streamIdOf(request.streamId, "stream_id"),
+    streamId: requestedStreamId(request),
     start,
-    ...endOf(request.endOffset, start, "end_offset"),
-    ...(request.maxRecords === 0 ? {} : { maxRecords: request.maxRecords }),
+    endOffset: endOf(request.endOffset, start, "end_offset"),
+    maxRecords: request.maxRecords === 0 ? undefined : request.maxRecords,
     maxBytes: maxBytesOf(request.maxBytes, limits),
     waitMs,
     form: formOf(request.form),
     isLinearizable: request.consistency === Consistency.LINEARIZABLE,
-    ...positionIn("atLeastOffset", request.atLeastOffset, "at_least_offset"),
-    ...positionIn("startIndex", request.startIndex, "start_index"),
+    atLeastOffset: optionalPosition(request.atLeastOffset, "at_least_offset"),
+    startIndex: optionalPosition(request.startIndex, "start_index"),
   };
-}
-
-/** A position, if the request has it. */
-function positionIn<Name extends string>(
-  name: Name,
-  value: bigint | undefined,
-  field: string,
-): { [key in Name]?: number } {
-  const given: { [key in Name]?: number } = {};
-  if (value !== undefined) given[name] = toPosition(value, field);
-  return given;
 }
 
 export function tailQuery(request: TailRequest, limits: Limits): TailQuery {
@@ -211,10 +198,15 @@ function tailedStream(request: TailStart, field: string): TailedStream {
   const start = startOf(request.start, { at: "latest" }, `${field}.start`);
   return {
     stream: request.stream,
-    ...streamIdOf(request.streamId, `${field}.stream_id`),
+    streamId: optionalPosition(request.streamId, `${field}.stream_id`),
     start,
-    ...endOf(request.endOffset, start, `${field}.end_offset`),
+    endOffset: endOf(request.endOffset, start, `${field}.end_offset`),
   };
+}
+
+/** The id that the stream must still have. Undefined if the request has none. */
+export function requestedStreamId({ streamId }: { readonly streamId?: bigint | undefined }): number | undefined {
+  return optionalPosition(streamId, "stream_id");
 }
 
 /** The id that the stream must still have; absent if the request has none. */
@@ -242,13 +234,12 @@ function startOf(position: Position | undefined, absent: Start, field: string): 
   }
 }
 
-function endOf(endOffset: bigint | undefined, start: Start, field: string): { endOffset?: number } {
-  if (endOffset === undefined) return {};
-  const end = toPosition(endOffset, field);
-  if (start.at === "offset" && end < start.offset) {
+function endOf(endOffset: bigint | undefined, start: Start, field: string): number | undefined {
+  const end = optionalPosition(endOffset, field);
+  if (end !== undefined && start.at === "offset" && end < start.offset) {
     throw invalidField(field, `${end} is before the start, ${start.offset}`, "Use the start offset or a higher one");
   }
-  return { endOffset: end };
+  return end;
 }
 
 export function waitMsOf(waitMs: number, limits: Limits): number {
@@ -274,11 +265,8 @@ export function formOf(form: Form | number): AnswerForm {
   }
 }
 
-/**
- * Rejects a field that this version doesn't support: if the field were ignored, only part of the request would be
- * carried out.
- */
-export function notBuilt(field: string): TailraceError {
+/** The error for an unsupported field. Ignoring the field would carry out only part of the request. */
+function unsupportedField(field: string): TailraceError {
   const words = {
     what: `Cannot use ${field}`,
     why: "this version of tailrace does not support it",

@@ -7,6 +7,7 @@
  * - Waiting ends when the call ends or the node stops. If the node stops, each stream gets a last frame.
  * @module
  */
+
 import { TailraceError } from "../../base/errors.ts";
 import { Waker } from "../../base/waker.ts";
 import type { CatalogueEvent } from "../../stream/catalogue.ts";
@@ -17,6 +18,7 @@ import { type ApiContext, openStreams } from "../api/context.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
 import { answerMaxBytes, partsOf } from "./answer-size.ts";
 import type { TailedStream, TailQuery } from "./requests.ts";
+import { sleepAtMost } from "./sleep.ts";
 import { withStream } from "./stream-by-name.ts";
 
 /** A frame of a tail. `stream` is the stream's number in the request. */
@@ -116,7 +118,7 @@ export async function* tail(
 type Followed = FollowedStream | MissingStream;
 
 async function* follow(context: TailContext, followed: readonly Followed[]): AsyncGenerator<TailFrame> {
-  const { api, call, memory } = context;
+  const { api, query, call, memory, waker } = context;
   for (const stream of followed) yield stream.heartbeat();
   let open = followed;
   while (open.length > 0) {
@@ -136,16 +138,10 @@ async function* follow(context: TailContext, followed: readonly Followed[]): Asy
     open = open.flatMap((stream) => stream.successor ?? []);
     if (!isIdle) continue;
     memory.release();
-    await sleepUntilDue(context, open);
+    // Sleep until something may have changed, or the next heartbeat is due.
+    const lastFrameMs = Math.min(...open.map((stream) => stream.lastFrameMs));
+    await sleepAtMost(api.clock, waker, lastFrameMs + query.heartbeatMs - api.clock.monotonicMs());
   }
-}
-
-/** Sleeps until something may have changed, or the next heartbeat is due. */
-async function sleepUntilDue({ api, query, waker }: TailContext, open: readonly Followed[]): Promise<void> {
-  const lastFrameMs = Math.min(...open.map((stream) => stream.lastFrameMs));
-  const timer = api.clock.after(Math.max(0, lastFrameMs + query.heartbeatMs - api.clock.monotonicMs()), waker.wake);
-  await waker.sleep();
-  timer.cancel();
 }
 
 /** Memory for the batches that a tail is sending. */
@@ -164,20 +160,18 @@ class ReadMemory {
     exchange.mayPause = () => !memory.isWanted(exchange);
   }
 
-  /**
-   * Returns whether there is memory for batches of `bytes`. If not, wakes the tail when the memory becomes available.
-   */
+  /** Returns whether there is memory for `bytes` of batches. If not, wakes the tail once the memory is available. */
   take(bytes: number): boolean {
     const { exchange } = this.#call;
     if (this.#state === "none") {
-      const room = this.#memory.take(exchange, memoryPerByte * bytes, this.#call);
-      this.#state = room === undefined ? "held" : "waiting";
+      const reserved = this.#memory.take(exchange, memoryPerByte * bytes, this.#call);
+      this.#state = reserved === undefined ? "held" : "waiting";
       const begin = () => {
         this.#state = "held";
         this.#waker.wake();
       };
       // The reservation fails only if the call ends, which wakes the tail, too.
-      room?.then(begin, () => {});
+      reserved?.then(begin, () => {});
     }
     return this.#state === "held";
   }
@@ -198,14 +192,10 @@ class ReadMemory {
 class FollowedStream {
   /** When the last frame was sent: the next heartbeat is due an interval later. */
   lastFrameMs = 0;
-  readonly stream: ServedStream;
-  readonly #api: ApiContext;
-  readonly #call: Call;
+  readonly #context: TailContext;
+  readonly #stream: ServedStream;
   readonly #number: number;
   readonly #request: TailedStream;
-  readonly #query: TailQuery;
-  readonly #memory: ReadMemory;
-  readonly #onSent: SentListener | undefined;
   /** Whether the last read had large batches, which are sent without a copy. */
   #isBulk = false;
   #hasEnded = false;
@@ -216,15 +206,11 @@ class FollowedStream {
   #wasCaughtUp = false;
 
   constructor(context: TailContext, number: number, request: TailedStream, stream: ServedStream, startOffset: number) {
-    this.#api = context.api;
-    this.#call = context.call;
+    this.#context = context;
     this.#number = number;
     this.#request = request;
-    this.#query = context.query;
-    this.stream = stream;
+    this.#stream = stream;
     this.#nextOffset = startOffset;
-    this.#memory = context.memory;
-    this.#onSent = context.onSent;
     context.stops.push(stream.watch(context.waker.wake));
   }
 
@@ -234,7 +220,7 @@ class FollowedStream {
   }
 
   heartbeat(): TailFrame {
-    const { id, highWatermark, logStart } = this.stream;
+    const { id, highWatermark, logStart } = this.#stream;
     const caughtUp = this.#nextOffset >= highWatermark;
     this.#wasCaughtUp ||= caughtUp;
     const heartbeat = { streamId: id, nextOffset: this.#nextOffset, highWatermark, caughtUp, logStart };
@@ -248,73 +234,73 @@ class FollowedStream {
 
   /** The frames that are due now: none if nothing has changed. */
   async *turn(): AsyncGenerator<TailFrame> {
-    const { stream } = this;
+    const { api, query } = this.#context;
+    const stream = this.#stream;
     if (stream.deleted) {
       yield this.end("deleted");
       return;
     }
-    const sentBytes = yield* this.#batches(this.#call);
+    const sentBytes = yield* this.#batches();
     if (this.#hasEnded) return;
     const { endOffset } = this.#request;
     if (endOffset !== undefined && this.#nextOffset >= endOffset) yield this.end("reached_end");
     else if (sentBytes > keptMaxBytes) yield this.heartbeat();
     else if (!this.#wasCaughtUp && this.#nextOffset >= stream.highWatermark) yield this.heartbeat();
-    else if (this.#api.clock.monotonicMs() - this.lastFrameMs >= this.#query.heartbeatMs) yield this.heartbeat();
+    else if (api.clock.monotonicMs() - this.lastFrameMs >= query.heartbeatMs) yield this.heartbeat();
   }
 
   /** Returns the number of bytes that were sent. */
-  async *#batches(call: Call): AsyncGenerator<TailFrame, number> {
-    const slices = await this.#read(call);
+  async *#batches(): AsyncGenerator<TailFrame, number> {
+    const { api, call, query, memory, onSent } = this.#context;
+    const slices = await this.#read();
     if (!Array.isArray(slices)) {
       yield slices;
       return 0;
     }
     if (slices.length === 0) return 0;
     const bytes = slices.reduce((sum, { batch }) => sum + batch.payload.length, 0);
-    this.#isBulk = this.#onSent !== undefined && bytes >= slices.length * bulkBatchMinBytes;
-    this.#memory.correct(this.#isBulk ? bytes : memoryPerByte * bytes);
+    this.#isBulk = onSent !== undefined && bytes >= slices.length * bulkBatchMinBytes;
+    memory.correct(this.#isBulk ? bytes : memoryPerByte * bytes);
     for (const slice of slices) {
-      this.#api.metrics.read(call, slice.take, slice.batch.payload.length);
-      for (const part of partsOf(slice, this.#query.form, answerMaxBytes(this.#query.maxBytes))) {
+      api.metrics.read(call, slice.take, slice.batch.payload.length);
+      for (const part of partsOf(slice, query.form, answerMaxBytes(query.maxBytes))) {
         const { batch, skip, take } = part;
-        await this.#api.turns.take(batch.payload.length);
+        await api.turns.take(batch.payload.length);
         if (take > 0) this.#nextOffset = batch.baseOffset + skip + take;
         yield this.#frame({ kind: "batch", stream: this.#number, slice: part });
         if (call.ended !== undefined) throw call.ended;
       }
       this.#nextIndex = slice.batch.index + 1;
     }
-    this.#onSent?.(slices);
-    this.#memory.release();
+    onSent?.(slices);
+    memory.release();
     return bytes;
   }
 
   /** The next batches, or a frame if the stream has ended or has a gap. */
-  async #read(call: Call): Promise<BatchSlice[] | TailFrame> {
-    const { maxBytes, form } = this.#query;
+  async #read(): Promise<BatchSlice[] | TailFrame> {
+    const { call, query, memory } = this.#context;
+    const { maxBytes, form } = query;
     const { endOffset } = this.#request;
     const isStored = form === "stored";
     const startOffset = this.#nextOffset;
     if (endOffset !== undefined && startOffset >= endOffset) return [];
-    if (!isStored && startOffset >= this.stream.highWatermark) return [];
+    if (!isStored && startOffset >= this.#stream.highWatermark) return [];
     // A single batch may be larger than `readMaxBytes`.
-    if (!this.#memory.take(maxBytes)) return [];
-    const bound = {
-      ...(endOffset === undefined ? {} : { endOffset }),
-      ...(this.#nextIndex === undefined ? {} : { startIndex: this.#nextIndex }),
-    };
+    if (!memory.take(maxBytes)) return [];
     try {
-      const read = this.stream.read({
+      const read = this.#stream.read({
         startOffset,
-        ...bound,
+        endOffset,
+        startIndex: this.#nextIndex,
         maxBytes: Math.min(maxBytes, this.#isBulk ? bulkReadMaxBytes : readMaxBytes),
         controlBatches: isStored,
       });
       const { batches } = await call.race(read);
       return [...batches];
     } catch (error) {
-      if (this.stream.deleted) return this.end("deleted");
-      const logStart = isTrimmed(error) ? Math.max(this.stream.logStart, error.facts.logStart ?? 0) : 0;
+      if (this.#stream.deleted) return this.end("deleted");
+      const logStart = isTrimmed(error) ? Math.max(this.#stream.logStart, error.facts.logStart ?? 0) : 0;
       const skipsGaps = this.#request.skipsGaps === true || this.#request.start.at === "earliest";
       if (logStart <= startOffset || !skipsGaps) throw error;
       this.#nextOffset = logStart;
@@ -324,7 +310,7 @@ class FollowedStream {
   }
 
   #frame(frame: TailFrame): TailFrame {
-    this.lastFrameMs = this.#api.clock.monotonicMs();
+    this.lastFrameMs = this.#context.api.clock.monotonicMs();
     return frame;
   }
 }

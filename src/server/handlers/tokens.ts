@@ -7,9 +7,9 @@ import { accessTokenId, createAccessToken } from "../../access/access-token.ts";
 import { isClusterOperation, type Operation } from "../../access/operations.ts";
 import { checkOperation } from "../../access/policy.ts";
 import { anonymous } from "../../access/subject.ts";
-import { invalidField, limitExceeded, TailraceError } from "../../base/errors.ts";
+import { invalidField, TailraceError } from "../../base/errors.ts";
 import { checkStreamPattern } from "../../base/stream-pattern.ts";
-import { noSuchToken, tokenLimits } from "../../stream/access-tokens.ts";
+import { checkTokenStreams, noSuchToken } from "../../stream/access-tokens.ts";
 import type { StoredToken } from "../../wire/catalogue.ts";
 import {
   type AccessToken,
@@ -96,9 +96,7 @@ async function tokensOf(api: ApiContext, call: Call): Promise<readonly StoredTok
   );
 }
 
-/**
- * @throws {TailraceError} `unauthenticated`: anonymous callers can't manage tokens, whatever the policy allows them.
- */
+/** @throws {TailraceError} `unauthenticated`: anonymous callers can't manage tokens, whatever the policy says. */
 function requireAuthenticated({ permissions }: ApiContext, { caller }: Call): void {
   if (caller?.subject.name === anonymous.name) throw noCredential(permissions.checkedCredentials);
 }
@@ -125,11 +123,7 @@ function rightsIn({ allow, streams }: CreateTokenRequest): Rights {
     return name;
   });
   if (operations.length === 0) throw invalidField("allow", "it is empty", "Name operations, such as read");
-  const value = tokenLimits.token_streams_max;
-  if (streams.length > value) {
-    const limit = { name: "token_streams_max", value, actual: streams.length };
-    throw limitExceeded(creating, limit, "Name fewer streams, for example by a pattern such as orders/*");
-  }
+  checkTokenStreams(streams);
   for (const [at, pattern] of streams.entries()) checkStreamPattern(pattern, `streams[${at}]`);
   const areOnStreams = !operations.every(isClusterOperation);
   if (areOnStreams && streams.length === 0) {

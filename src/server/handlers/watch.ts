@@ -7,6 +7,7 @@
  *   permission for a stream that was already sent ends the call.
  * @module
  */
+
 import { create } from "@bufbuild/protobuf";
 import { limitExceeded } from "../../base/errors.ts";
 import { coversStream } from "../../base/stream-pattern.ts";
@@ -23,6 +24,7 @@ import { fromPosition } from "../../wire/position.ts";
 import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import { heartbeatMsOf } from "./requests.ts";
+import { sleepAtMost } from "./sleep.ts";
 
 /** Limit on the changes that are queued for a client. */
 const watchMaxChanges = 10_000;
@@ -62,9 +64,7 @@ export async function* watch(api: ApiContext, request: WatchRequest, call: Call)
         yield create(WatchResponseSchema, { changes, caughtUp });
         heartbeatAtMs = clock.monotonicMs() + heartbeatMs;
       }
-      const timer = clock.after(watched.hasMore ? 0 : Math.max(0, heartbeatAtMs - clock.monotonicMs()), waker.wake);
-      await waker.sleep();
-      timer.cancel();
+      await sleepAtMost(clock, waker, watched.hasMore ? 0 : heartbeatAtMs - clock.monotonicMs());
     }
     throw call.ended;
   } catch (error) {

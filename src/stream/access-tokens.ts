@@ -26,7 +26,7 @@ export const tokenLimits = {
 } as const;
 
 const creating = "Cannot create an access token";
-const fewerStreams = "Name fewer streams, for example by a pattern such as orders/*";
+const fewerStreams = "List fewer streams, for example by using a pattern such as orders/*";
 
 /** Creates and revokes tokens. Both methods throw `NotLeaderError` unless this node leads the catalogue. */
 export interface TokenChanges {
@@ -73,7 +73,7 @@ export class CatalogueTokens implements TokenChanges {
     const valid = [...(this.all?.values() ?? [])].filter(({ expiresMicros }) => expiresMicros > token.createdMicros);
     const others = [...valid, ...this.#creations];
     const own = others.filter(({ creator }) => creator.name === token.creator.name);
-    const todo = "Revoke tokens that are not needed, or create them for a shorter time";
+    const todo = "Revoke tokens that are no longer needed, or give new tokens a shorter lifetime";
     check("tokens_of_creator_max", own.length + 1, todo);
     const allBytes = others.reduce((sum, other) => sum + sizeOf(other), sizeOf(token));
     check("tokens_max_bytes", allBytes, todo);
@@ -102,6 +102,6 @@ function check(name: keyof typeof tokenLimits, actual: number, todo: string): vo
 /** Also used for a token that exists but that the caller is not allowed to see. */
 export function noSuchToken(id: string): TailraceError {
   const why = `there is no access token ${JSON.stringify(id.slice(0, 80))}`;
-  const todo = "See tailrace tokens ls. Tokens that were revoked or have expired are not listed";
+  const todo = "List the tokens with tailrace tokens ls. Revoked and expired tokens are not listed";
   return new TailraceError("invalid_field", { what: "Invalid id", why, todo }, { field: "id" });
 }

@@ -23,7 +23,7 @@ describe("the audit stream", () => {
 
   test("is reported as missing with a hint about when it is created", async () => {
     const streams = await streamsOf(new MemoryFolder());
-    assert.throws(() => streams.get(auditName), { todo: /creates it with the first audit entry/ });
+    assert.throws(() => streams.get(auditName), { todo: /created with the first audit entry/ });
   });
 
   test("accepts records only from the system", async () => {

@@ -56,7 +56,7 @@ function warningOf(found: readonly LastTime[], nowMicros: number): string {
   return (
     `${streams} ${names.join(", ")}${more} ${have} records with times ahead of this node's clock: the newest has ` +
     `the time ${isoOf(newest)}, and the clock says ${isoOf(nowMicros)}. Check the clock. Append times never ` +
-    "decrease, and retention by age counts such records from when this node first saw them"
+    "decrease, and retention measures the age of these records from when this node first saw them"
   );
 }
 

@@ -132,7 +132,7 @@ const nameMaxLength = 255;
 export function checkConsumerName(kind: ConsumerKind, name: string): void {
   if (name.length > 0 && name.length <= nameMaxLength && /^[a-zA-Z0-9._/-]+$/.test(name)) return;
   const why = name === "" ? `the ${kind}'s name is empty` : `it is not a valid ${kind} name`;
-  throw invalidField(kind, why, `Use 1 to ${nameMaxLength} of a-z A-Z 0-9 . _ / -`);
+  throw invalidField(kind, why, `Use 1 to ${nameMaxLength} characters from a-z A-Z 0-9 . _ / -`);
 }
 
 export function keyOf(kind: ConsumerKind, { streamId, name }: ConsumerName): string {

@@ -101,7 +101,9 @@ export class KeyedLog {
   transact<T>(decide: (values: KeyedValues) => T): Promise<T> {
     return new Promise<T>((resolve, reject) => {
       if (this.#waiting.length >= waitingMax.value) {
-        reject(limitExceeded("Cannot serve this consumer now", waitingMax, "Try again in a moment", { retryAfterMs }));
+        reject(
+          limitExceeded("Cannot queue the consumer request", waitingMax, "Try again in a moment", { retryAfterMs }),
+        );
         return;
       }
       this.#waiting.push({

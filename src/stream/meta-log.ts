@@ -203,7 +203,7 @@ async function createMeta(
   { clusterId, nowMicros }: FirstStart,
 ): Promise<Replica> {
   for (const group of replicas.groups())
-    throw unreadable(`the folder has group ${group}, but not ${metaName}, group 0`);
+    throw unreadable(`the data folder has a log for group ${group}, but none for ${metaName} (group 0)`);
   const state: GroupState = {
     name: metaName,
     settings: { version: 1, ...builtInSettings },

@@ -35,7 +35,7 @@ function boundsOf(name: keyof StreamSettings, limits: Limits): Bounds {
     case "batchMaxBytes":
       return { min: 1, max: ownLimitMax(name, limits), unit: "bytes", zero: `the node's ${limitName(name)}` };
     case "replicationFactor":
-      return { min: 1, max: 7, unit: "nodes", zero: "three" };
+      return { min: 1, max: 7, unit: "nodes", zero: "the default of 3" };
   }
 }
 
@@ -96,7 +96,7 @@ function checked(name: keyof StreamSettings, value: number, limits: Limits): num
   const { min, max, unit, zero } = boundsOf(name, limits);
   if (value === 0 && zero !== undefined) return value;
   if (Number.isInteger(value) && value >= min && value <= max) return value;
-  const none = zero === undefined ? "" : `, or 0: ${zero}`;
+  const none = zero === undefined ? "" : `, or 0 for ${zero}`;
   const why = `${value} is not between ${min} and ${max}`;
   throw invalidField(`settings.${settingName(name)}`, why, `Use ${min} to ${max} ${unit}${none}`);
 }

@@ -27,9 +27,9 @@ export function streamNotFound(name: string, why = "no stream has this name", fa
 function notFoundHint(name: string): string {
   switch (name) {
     case auditName:
-      return "Try again later: a node with authentication creates it with the first audit entry";
+      return "Try again later: the stream is created with the first audit entry, if authentication is on";
     case consumersName:
-      return "Try again later: it is created with the first cursor or group";
+      return "Try again later: the stream is created with the first cursor or group";
     default:
       return "Check the name, or create the stream first";
   }
@@ -67,7 +67,7 @@ export function trimPastEnd(name: string, offset: number, facts: StreamOffsets):
   const words = {
     what: `Cannot trim stream "${name}" to offset ${offset}`,
     why: `the next offset is ${facts.nextOffset}`,
-    todo: `Trim to offset ${facts.nextOffset} or an earlier one. ${facts.nextOffset} removes all records`,
+    todo: `Trim to offset ${facts.nextOffset} or an earlier one. Trimming to ${facts.nextOffset} removes all records`,
   };
   return new TailraceError("past_end", words, { stream: name, ...facts });
 }
@@ -117,7 +117,7 @@ export function policyChanged(expected: number, version: number): TailraceError 
   const words = {
     what: "Cannot set the access policy",
     why: `its version is ${version}, not ${expected}`,
-    todo: `Read the current policy, then replace version ${version}`,
+    todo: `Read the current policy, then send the change again with the expected version ${version}`,
   };
   return new TailraceError("policy_changed", words);
 }
@@ -148,7 +148,7 @@ export function pipelineBroken(name: string): TailraceError {
   const words = {
     what: `Cannot append to stream "${name}"`,
     why: "an earlier append of the same call was rejected",
-    todo: "Read the error of that append",
+    todo: "See the error of the rejected append",
   };
   return new TailraceError("not_ready", words, { stream: name, fate: "nothing_written" });
 }
@@ -173,8 +173,7 @@ export function notNext(
     }
     case "unknown_producer": {
       const todo = "Read the stream to see whether the earlier batches are there, then begin at sequence 0";
-      const why =
-        "the stream doesn't know this producer: it never appended to this stream, or last did so too long ago";
+      const why = "the stream doesn't know this producer, which has never appended to it, or not for a long time";
       return new TailraceError("unknown_producer", { what, why, todo }, facts);
     }
   }
@@ -213,7 +212,7 @@ export function withUnknownOutcome(error: TailraceError): TailraceError {
 /** Replacement texts for the `why` of errors that would reveal a stream's settings or offsets. */
 const redactedCauses: Partial<Record<Reason, string>> = {
   stream_exists: "it exists with other settings",
-  settings_changed: "its settings have another version",
+  settings_changed: "the settings are not at the expected version",
   past_end: "the stream ends before this offset",
 };
 

@@ -412,7 +412,7 @@ class CatalogueStreams implements Streams<LogStream>, MetaListener {
       throw limitExceeded(what, { name: limitName("streamsMax"), value: streamsMax }, todo, facts);
     }
     if (this.#meta.catalogue.streamBytes >= catalogueMaxBytes) {
-      const todo = "Delete streams that you don't need. Shorter names of streams and nodes leave room for more streams";
+      const todo = "Delete streams that you don't need. More streams fit if stream names and node ids are shorter";
       throw limitExceeded(what, { name: "catalogue_max_bytes", value: catalogueMaxBytes }, todo, facts);
     }
     this.#context.usage.check(0, what, name);

@@ -10,7 +10,7 @@ export const positionLimit = 2 ** 53;
 /** @throws {TailraceError} `invalid_field` at or above 2^53, naming `field`. */
 export function toPosition(value: bigint, field: string): number {
   if (value < 0n || value >= BigInt(positionLimit)) {
-    throw invalidField(field, `${value} is not below 2^53`, "Positions are whole numbers from 0 to 2^53 - 1");
+    throw invalidField(field, `${value} is not below 2^53`, "Use a whole number from 0 to 2^53 - 1");
   }
   return Number(value);
 }

@@ -43,7 +43,7 @@ function skipField(bytes: Uint8Array, at: number, end: number): number {
   const tag = tagEnd < 0 ? -1 : varint32(bytes, at, tagEnd);
   // Other fields are only skipped here. protobuf-es decodes and validates them.
   const next = tag < 0 ? -1 : skipValue(bytes, tagEnd, end, tag & 7);
-  if (next < 0 || next > end) throw malformedRequest(`byte ${at} begins a field that is cut off or malformed`);
+  if (next < 0 || next > end) throw malformedRequest(`the field at byte ${at} is truncated or malformed`);
   return next;
 }
 

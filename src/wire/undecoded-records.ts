@@ -34,7 +34,7 @@ export function undecodedRecords(request: Message): Uint8Array {
   if (first === undefined) return new Uint8Array(0);
   let bytes = 0;
   for (const { wireType, data } of fields) {
-    if (wireType !== WireType.LengthDelimited) throw malformedRequest("its field records does not contain messages");
+    if (wireType !== WireType.LengthDelimited) throw malformedRequest("its records field does not contain messages");
     bytes += 1 + data.length;
   }
   const head = new Uint8Array(first.data.buffer, first.data.byteOffset - 1, 1);

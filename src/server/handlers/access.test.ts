@@ -33,13 +33,13 @@ describe("a block of a voter's peer certificate", () => {
 
   test("names the unresponsive voter that the majority depends on, and says what to do", async () => {
     const { message, todo } = await errorWith({});
-    assert.match(message, /certificate of b, and the cluster would have no majority .*, because c did not answer$/);
-    assert.match(todo, /^Renew the certificate .*, then block it\. Or try again when c answers$/);
+    assert.match(message, /certificate of b, and the cluster would have no majority .*, because c did not respond$/);
+    assert.match(todo, /^Renew the certificate .*, then block the old one\. Or try again when c can be reached$/);
   });
 
   test("doesn't wait for a voter that an earlier policy blocks", async () => {
     const { message, todo } = await errorWith({ blockedSerialNumber: "c3" });
     assert.match(message, /no majority of its voters$/);
-    assert.match(todo, /then block it$/);
+    assert.match(todo, /then block the old one$/);
   });
 });

@@ -69,10 +69,10 @@ export async function checkAccess(
   checkSubjectName(name, "subject");
   checkOperation(operation, "operation");
   if (!isClusterOperation(operation)) checkStreamName(stream, "stream");
-  else if (stream !== "") throw invalidField("stream", `${operation} concerns the whole cluster`, "Leave it out");
+  else if (stream !== "") throw invalidField("stream", `${operation} applies to the whole cluster`, "Leave it out");
   const serial = serialNumber === "" ? undefined : serialNumberOf(serialNumber);
   if (serial === undefined && serialNumber !== "") {
-    throw invalidField("serial_number", "it is not hexadecimal", "Write it as tailrace certs show prints it");
+    throw invalidField("serial_number", "it is not hexadecimal", "Use the format that tailrace certs show prints");
   }
   const policy = await call.race(openCluster(api).policy(call));
   if (policy === undefined) {
@@ -103,10 +103,10 @@ function checkNotLockedOut(subject: Subject, policy: Policy): void {
   const entry = access.blockOf(subject);
   if (entry !== undefined) {
     const todo = "Connect with another certificate that may administer the cluster";
-    throw cannotSetPolicy(`it blocks "${subject.name}", who sets it (${entry})`, todo);
+    throw cannotSetPolicy(`it would block the caller, "${subject.name}" (${entry})`, todo);
   }
-  const todo = "Connect with an administrator's certificate, or allow this subject to administer";
-  throw cannotSetPolicy(`it doesn't allow "${subject.name}", who sets it, to change it again`, todo);
+  const todo = "Connect with an administrator's certificate, or give the caller the administer permission";
+  throw cannotSetPolicy(`it would not allow the caller, "${subject.name}", to change the policy again`, todo);
 }
 
 /**
@@ -126,14 +126,14 @@ function checkNodesNotBlocked({ voters, servers }: ClusterStatus, policy: Policy
   // Exclude voters that an earlier policy already blocks: they don't respond either, but waiting won't bring them back.
   const silent = others.filter(({ health, blockedSerialNumber }) => !health && blockedSerialNumber === undefined);
   const missed = !hasMajority && isMajority(left.length + silent.length) ? silent.map(({ id }) => id).join(", ") : "";
-  const because = missed === "" ? "" : `, because ${missed} did not answer`;
+  const because = missed === "" ? "" : `, because ${missed} did not respond`;
   const effect = hasMajority
     ? "this node would be cut off"
     : `the cluster would have no majority of its voters${because}`;
   const renew =
-    "Renew the certificate of each node that has it, wait until the nodes have read the new ones, then block it";
+    "Renew the certificate on each node that uses it, wait until the nodes have reloaded, then block the old one";
   const why = `it blocks the peer certificate of ${blocked.map(({ id }) => id).join(", ")}, and ${effect}`;
-  throw cannotSetPolicy(why, missed === "" ? renew : `${renew}. Or try again when ${missed} answers`);
+  throw cannotSetPolicy(why, missed === "" ? renew : `${renew}. Or try again when ${missed} can be reached`);
 }
 
 function cannotSetPolicy(why: string, todo: string): TailraceError {

@@ -234,7 +234,7 @@ function endWith(span: Span, outcome: Promise<AppendAnswer>): void {
 function streamRecreated(name: string): TailraceError {
   const words = {
     what: `Cannot append to stream "${name}"`,
-    why: "the stream was deleted, and another one has its name now",
+    why: "the stream was deleted, and a new stream now has its name",
     todo: "Send the records again to append them to the new stream",
   };
   return new TailraceError("not_ready", words, { stream: name, fate: "nothing_written" });

@@ -21,7 +21,7 @@ import { describeAll, pageClient, pageSizeOf } from "./catalogue.ts";
 import { requestedStreamId } from "./requests.ts";
 import { withStream } from "./stream-by-name.ts";
 
-const verb = "use the consumers in stream";
+const verb = "access the cursors and groups in stream";
 
 /** A request about one stream. */
 interface StreamNamed {

@@ -255,7 +255,7 @@ function debugContext(
     what: `Cannot inspect node ${JSON.stringify(nodeId.slice(0, 63))}`,
     why:
       own === "" ? "the request reached a node that is opening its data folder" : `the request reached node "${own}"`,
-    todo: "Use the address of that node instead of a load balancer's",
+    todo: "Connect to the node directly, not through a load balancer",
   });
 }
 

@@ -58,7 +58,7 @@ const deliveriesMaxLimit = 1_000;
 /** @throws {TailraceError} `invalid_field` */
 export function leaseMsOf(leaseMs: number): number {
   if (leaseMs >= leaseMinMs && leaseMs <= leaseMaxMs) return leaseMs;
-  throw invalidField("lease_ms", `it is ${leaseMs}`, `Use ${leaseMinMs} to ${leaseMaxMs}`);
+  throw invalidField("lease_ms", `${leaseMs} is out of range`, `Use ${leaseMinMs} to ${leaseMaxMs}`);
 }
 
 export async function acknowledgeRecords(
@@ -116,7 +116,7 @@ export async function setGroup(api: ApiContext, request: SetGroupRequest, call: 
   checkConsumerName("group", request.group);
   const { deadLetterStream, deliveriesMax } = request;
   if (deliveriesMax !== undefined && (deliveriesMax < 1 || deliveriesMax > deliveriesMaxLimit)) {
-    throw invalidField("deliveries_max", `it is ${deliveriesMax}`, `Use 1 to ${deliveriesMaxLimit}`);
+    throw invalidField("deliveries_max", `${deliveriesMax} is out of range`, `Use 1 to ${deliveriesMaxLimit}`);
   }
   const leaseMs = request.leaseMs === undefined ? undefined : leaseMsOf(request.leaseMs);
   const nextOffset = optionalPosition(request.offset, "offset");
@@ -147,7 +147,7 @@ async function checkDeadLetterStream(api: ApiContext, name: string, stream: stri
   const field = "dead_letter_stream";
   checkStreamName(name, field);
   if (isSystemName(name)) throw systemStream(name, field, "appended to");
-  if (name === stream) throw invalidField(field, "it is the stream of the group", "Use another stream");
+  if (name === stream) throw invalidField(field, "it is the stream that the group consumes", "Use another stream");
   api.permissions.require(call, "append", name);
   await call.race(openStreams(api).find(name, undefined, call));
 }
@@ -256,7 +256,7 @@ async function changeLease<T>(
   api.permissions.require(call, "read", request.stream);
   checkConsumerName("group", request.group);
   const { delayMs = 0, leaseMs = 0 } = request;
-  if (delayMs > leaseMaxMs) throw invalidField("delay_ms", `it is ${delayMs}`, `Use ${leaseMaxMs} or less`);
+  if (delayMs > leaseMaxMs) throw invalidField("delay_ms", `${delayMs} is too long`, `Use ${leaseMaxMs} or less`);
   if (leaseMs !== 0) leaseMsOf(leaseMs);
   const { length } = request.offsets;
   if (length > groupOpenMax) {

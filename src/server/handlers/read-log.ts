@@ -31,7 +31,8 @@ export async function readLog(api: ApiContext, request: ReadLogRequest, call: Ca
   const streamId = requestedStreamId(request);
   const startIndex = toPosition(request.startIndex, "start_index");
   const endIndex = toPosition(request.endIndex, "end_index");
-  if (startIndex > endIndex) throw invalidField("end_index", "it is below start_index", "Give a range of batches");
+  if (startIndex > endIndex)
+    throw invalidField("end_index", "it is below start_index", "Use start_index or a higher index");
   const here = async (stream: Stream) => {
     const id = fromPosition(stream.id);
     if (endIndex === 0) {

@@ -197,7 +197,7 @@ const lagRetryAfterMs = 200;
 export function nodeLags(name: string, atLeast: number, facts: StreamOffsets): TailraceError {
   const words = {
     what: `Cannot read stream "${name}" as of offset ${atLeast}`,
-    why: `the next offset that this node has is ${facts.nextOffset}`,
+    why: `this node has only the records below offset ${facts.nextOffset}`,
     todo: "Try again, use a higher wait_ms, or ask the leader of the stream",
   };
   return new TailraceError("not_ready", words, { stream: name, ...facts, retryAfterMs: lagRetryAfterMs });

@@ -261,7 +261,11 @@ export function formOf(form: Form | number): AnswerForm {
     case Form.STORED:
       return "stored";
     default:
-      throw invalidField("form", `this version does not know ${form}`, "Use RECORDS, PAYLOAD or STORED");
+      throw invalidField(
+        "form",
+        `this version of tailrace does not support form ${form}`,
+        "Use RECORDS, PAYLOAD or STORED",
+      );
   }
 }
 

@@ -104,11 +104,11 @@ function requireAuthenticated({ permissions }: ApiContext, { caller }: Call): vo
 function creatorOf({ caller }: Call): Caller {
   if (caller === undefined) {
     const why = "this node doesn't authenticate callers";
-    const todo = "Start it with --client-ca or --jwt-keys";
+    const todo = "Start the node with --client-ca or --jwt-keys";
     throw new TailraceError("cluster_refused", { what: creating, why, todo });
   }
   if (caller.subject.creator === undefined) return caller;
-  const why = "an access token can't create others";
+  const why = "an access token can't be used to create other tokens";
   throw new TailraceError("denied", { what: creating, why, todo: "Use a certificate or JWT" });
 }
 
@@ -122,12 +122,16 @@ function rightsIn({ allow, streams }: CreateTokenRequest): Rights {
     checkOperation(name, `allow[${at}]`);
     return name;
   });
-  if (operations.length === 0) throw invalidField("allow", "it is empty", "Name operations, such as read");
+  if (operations.length === 0) throw invalidField("allow", "it is empty", "List at least one operation, such as read");
   checkTokenStreams(streams);
   for (const [at, pattern] of streams.entries()) checkStreamPattern(pattern, `streams[${at}]`);
   const areOnStreams = !operations.every(isClusterOperation);
   if (areOnStreams && streams.length === 0) {
-    throw invalidField("streams", "it is empty", "Name streams, such as orders/*, or * for all");
+    throw invalidField(
+      "streams",
+      "it is empty",
+      "List stream names or patterns, such as orders/*, or * for all streams",
+    );
   }
   if (!areOnStreams && streams.length > 0) {
     throw invalidField("streams", `${operations.join(" and ")} can't be limited to some streams`, "Leave it out");

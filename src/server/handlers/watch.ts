@@ -108,7 +108,9 @@ class WatchedStreams {
       if (event.kind === "changed" || !coversStream(`${this.#prefix}*`, event.stream.creation.name)) continue;
       if (this.#queue.length === watchMaxChanges) {
         const limit = { name: "watch_max_changes", value: watchMaxChanges };
-        this.#call.end(limitExceeded("Cannot keep more changes for the watch", limit, "Watch again, and read faster"));
+        this.#call.end(
+          limitExceeded("Cannot queue more changes for this watch", limit, "Start a new watch, and read it faster"),
+        );
         return;
       }
       this.#queue.push(event);

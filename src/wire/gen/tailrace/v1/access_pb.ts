@@ -390,7 +390,7 @@ export const ListTokensResponseSchema: GenMessage<ListTokensResponse> = /*@__PUR
  */
 export type RevokeTokenRequest = Message<"tailrace.v1.RevokeTokenRequest"> & {
   /**
-   * Its id, which is the part after `tailrace_`, or the whole token.
+   * Either the id of the token, which is the part after `tailrace_`, or the whole token.
    *
    * @generated from field: string id = 1;
    */

@@ -52,7 +52,7 @@ export type Cluster = Message<"tailrace.v1.Cluster"> & {
   voters: string[];
 
   /**
-   * Nodes that join get a vote automatically up to this number of voters.
+   * Joining nodes become voters automatically until the cluster has this many voters.
    *
    * @generated from field: uint32 voters_wanted = 5;
    */
@@ -124,8 +124,8 @@ export type Downgrade = Message<"tailrace.v1.Downgrade"> & {
   version: string;
 
   /**
-   * Features that the cluster has used and that release can't read: `policy`, `tokens` or `recover`. Later versions may
-   * add others. Empty if a downgrade is possible.
+   * Features that the cluster has used, and that the previous release can't read: `policy`, `tokens` or `recover`.
+   * Later versions may add others. Empty if a downgrade is possible.
    *
    * @generated from field: repeated string blocked_by = 2;
    */
@@ -361,7 +361,7 @@ export type Notice = Message<"tailrace.v1.Notice"> & {
   isProblem: boolean;
 
   /**
-   * A description for people, phrased as the end of a sentence.
+   * A human-readable description, phrased as the end of a sentence.
    *
    * @generated from field: string what = 3;
    */
@@ -1143,8 +1143,9 @@ export const ClusterService: GenService<{
     output: typeof AddVoterResponseSchema;
   },
   /**
-   * Removes a node from the voters. Its streams then move to other nodes; stop it when it holds none. It does not
-   * become a voter again automatically, even if it had no vote before. Returns when the change is committed.
+   * Removes a node from the voters. Its streams then move to other nodes; stop it when it holds none. From then on the
+   * node is never made a voter automatically, even if it was not a voter when it was removed. Returns when the change
+   * is committed.
    *
    * @generated from rpc tailrace.v1.ClusterService.RemoveVoter
    */

@@ -96,7 +96,7 @@ export type CommitCursorRequest = Message<"tailrace.v1.CommitCursorRequest"> & {
   streamId?: bigint | undefined;
 
   /**
-   * Name of the cursor: 1 to 255 of [a-zA-Z0-9._/-].
+   * Name of the cursor: 1 to 255 characters from [a-zA-Z0-9._/-].
    *
    * @generated from field: string cursor = 3;
    */
@@ -405,7 +405,7 @@ export type ReceiveRecordsRequest = Message<"tailrace.v1.ReceiveRecordsRequest">
   streamId?: bigint | undefined;
 
   /**
-   * Name of the group: 1 to 255 of [a-zA-Z0-9._/-].
+   * Name of the group: 1 to 255 characters from [a-zA-Z0-9._/-].
    *
    * @generated from field: string group = 3;
    */
@@ -588,8 +588,8 @@ export const AcknowledgeRecordsRequestSchema: GenMessage<AcknowledgeRecordsReque
  */
 export type AcknowledgeRecordsResponse = Message<"tailrace.v1.AcknowledgeRecordsResponse"> & {
   /**
-   * Offsets that this lease has lost: it expired, and the records have gone or will go to another worker. All other
-   * offsets are acknowledged.
+   * Offsets that this lease no longer holds: it expired, and the records were or will be delivered to another worker.
+   * All other offsets are acknowledged.
    *
    * @generated from field: repeated uint64 lost_offsets = 1;
    */
@@ -674,7 +674,7 @@ export const ReleaseRecordsRequestSchema: GenMessage<ReleaseRecordsRequest> = /*
  */
 export type ReleaseRecordsResponse = Message<"tailrace.v1.ReleaseRecordsResponse"> & {
   /**
-   * Offsets that are done, or that this lease has lost. Nothing has changed for them.
+   * Offsets that are already acknowledged, or that this lease no longer holds. Nothing has changed for them.
    *
    * @generated from field: repeated uint64 lost_offsets = 1;
    */
@@ -751,7 +751,7 @@ export const ExtendLeaseRequestSchema: GenMessage<ExtendLeaseRequest> = /*@__PUR
  */
 export type ExtendLeaseResponse = Message<"tailrace.v1.ExtendLeaseResponse"> & {
   /**
-   * Offsets that are done, or that this lease has lost. Stop working on them.
+   * Offsets that are already acknowledged, or that this lease no longer holds. Stop working on them.
    *
    * @generated from field: repeated uint64 lost_offsets = 1;
    */
@@ -1157,7 +1157,7 @@ export const ConsumerService: GenService<{
     output: typeof CommitCursorResponseSchema;
   },
   /**
-   * Sets a cursor to any offset, also backwards.
+   * Sets a cursor to any offset, even an earlier one.
    *
    * @generated from rpc tailrace.v1.ConsumerService.SetCursor
    */
@@ -1197,7 +1197,7 @@ export const ConsumerService: GenService<{
     output: typeof DeleteCursorResponseSchema;
   },
   /**
-   * Leases records to a worker. Creates the group if it doesn't exist, at the first record of the stream.
+   * Leases records to a worker. If the group doesn't exist, it is created and starts at the first record of the stream.
    *
    * @generated from rpc tailrace.v1.ConsumerService.ReceiveRecords
    */

@@ -485,7 +485,7 @@ export type Setting = Message<"tailrace.v1.Setting"> & {
   value: string;
 
   /**
-   * The flag, the variable, the place in the file, or `default`.
+   * Where the value comes from: a flag, an environment variable, a place in the settings file, or `default`.
    *
    * @generated from field: string source = 3;
    */
@@ -761,7 +761,7 @@ export const ProfileResponseSchema: GenMessage<ProfileResponse> = /*@__PURE__*/
  */
 export type HeapType = Message<"tailrace.v1.HeapType"> & {
   /**
-   * The name of a class, or a kind of the runtime in parentheses, such as `(string)`.
+   * The name of a class, or an internal type of the runtime in parentheses, such as `(string)`.
    *
    * @generated from field: string name = 1;
    */

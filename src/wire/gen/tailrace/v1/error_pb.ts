@@ -102,7 +102,7 @@ export type ErrorDetail = Message<"tailrace.v1.ErrorDetail"> & {
   fate: Fate;
 
   /**
-   * Number of the request of an AppendStream that failed, from 0.
+   * For AppendStream: the number of the failed request, counted from 0.
    *
    * @generated from field: optional uint64 request_number = 12;
    */
@@ -405,7 +405,7 @@ export const Reason = {
   NOT_BUILT: 17,
 
   /**
-   * FAILED_PRECONDITION: the stream's settings have another version; see `settings_version` and `settings`.
+   * FAILED_PRECONDITION: the stream's settings are not at the expected version; see `settings_version` and `settings`.
    *
    * @generated from enum value: REASON_SETTINGS_CHANGED = 18;
    */
@@ -427,7 +427,7 @@ export const Reason = {
   CLUSTER_REFUSED: 20,
 
   /**
-   * FAILED_PRECONDITION: the access policy has another version than the expected one.
+   * FAILED_PRECONDITION: the access policy is not at the expected version.
    *
    * @generated from enum value: REASON_POLICY_CHANGED = 21;
    */

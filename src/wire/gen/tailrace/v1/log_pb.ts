@@ -32,8 +32,8 @@ export type AppendRequest = Message<"tailrace.v1.AppendRequest"> & {
   records: Record[];
 
   /**
-   * Name of the stream: 1 to 255 of [a-zA-Z0-9._/-], without an empty, `.` or `..` segment. Names that start with `_`
-   * are reserved for system streams.
+   * Name of the stream: 1 to 255 characters from [a-zA-Z0-9._/-], without an empty, `.` or `..` segment. Names that
+   * start with `_` are reserved for system streams.
    *
    * @generated from field: string stream = 2;
    */
@@ -56,8 +56,8 @@ export type AppendRequest = Message<"tailrace.v1.AppendRequest"> & {
 
   /**
    * Identifies the writer, for exactly-once appends: see Producer. It is checked first, then `fence`, then
-   * `expected_offset`, all in log order. So a retry is reported as a duplicate, and is not rejected because its first
-   * attempt succeeded.
+   * `expected_offset`, all in log order. So a retry of a stored batch is reported as a duplicate, and never fails the
+   * other two checks.
    *
    * @generated from field: tailrace.v1.Producer producer = 5;
    */
@@ -140,7 +140,7 @@ export type Producer = Message<"tailrace.v1.Producer"> & {
 
   /**
    * For batch 0, if an earlier attempt may have stored it: milliseconds since the first attempt. Otherwise 0. If the
-   * stream may have forgotten a producer in that time, an unknown producer fails with FAILED_PRECONDITION
+   * stream may have forgotten producers in that time, an unknown producer fails with FAILED_PRECONDITION
    * (`unknown_producer`) instead of being treated as new.
    *
    * @generated from field: uint32 retry_age_ms = 4;
@@ -226,7 +226,7 @@ export const AppendResponseSchema: GenMessage<AppendResponse> = /*@__PURE__*/
  */
 export type AppendStreamRequest = Message<"tailrace.v1.AppendStreamRequest"> & {
   /**
-   * The records, 1 to 10,000; or else `batch`.
+   * The records, 1 to 10,000. Set either this or `batch`.
    *
    * @generated from field: repeated tailrace.v1.Record records = 1;
    */
@@ -240,7 +240,7 @@ export type AppendStreamRequest = Message<"tailrace.v1.AppendStreamRequest"> & {
   stream: string;
 
   /**
-   * A serialized Records message, at most 4,128,768 bytes; or else `records`.
+   * A serialized Records message, at most 4,128,768 bytes. Set either this or `records`.
    *
    * @generated from field: bytes batch = 3;
    */
@@ -408,8 +408,8 @@ export type ReadRequest = Message<"tailrace.v1.ReadRequest"> & {
 
   /**
    * Soft limit in bytes of stored batches; 0 means 1 MiB; at most 4 MiB (`read_max_bytes`). At least one batch is
-   * returned. If it does not fit into a message of 4 MiB, the default limit of gRPC clients, only its first records
-   * are. At least one record is returned: to read a record above that size, raise the client's message limit.
+   * returned. If it does not fit into a message of 4 MiB, the default limit of gRPC clients, only its first records are
+   * returned. At least one record is returned: to read a record above that size, raise the client's message limit.
    *
    * @generated from field: uint32 max_bytes = 4;
    */
@@ -438,8 +438,8 @@ export type ReadRequest = Message<"tailrace.v1.ReadRequest"> & {
   streamId?: bigint | undefined;
 
   /**
-   * Do not read at or beyond this offset. Absent: up to the high watermark. If the read starts at an offset and this
-   * one is below the high watermark, the response never changes.
+   * Do not read at or beyond this offset. Absent: up to the high watermark. If the read starts at an offset and
+   * `end_offset` is below the high watermark, the response never changes.
    *
    * @generated from field: optional uint64 end_offset = 8;
    */

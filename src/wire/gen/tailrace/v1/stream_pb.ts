@@ -31,8 +31,9 @@ export type StreamSettings = Message<"tailrace.v1.StreamSettings"> & {
   segmentMaxBytes?: bigint | undefined;
 
   /**
-   * Age at which an append begins a new segment, in seconds: 60 to 31,622,400; 7 days by default. A smaller
-   * `retention_age_s` counts instead (at least 60), so that slow streams are not kept much longer.
+   * Age at which an append begins a new segment, in seconds: 60 to 31,622,400; 7 days by default. If `retention_age_s`
+   * is smaller, it is used instead (but at least 60), so that a slow stream does not keep records far beyond their
+   * retention.
    *
    * @generated from field: optional uint64 segment_max_age_s = 2;
    */
@@ -168,7 +169,7 @@ export type Stream = Message<"tailrace.v1.Stream"> & {
   nextIndex: bigint;
 
   /**
-   * Which requests it accepts.
+   * Which requests the stream accepts.
    *
    * @generated from field: tailrace.v1.StreamState state = 12;
    */
@@ -203,7 +204,7 @@ export const StreamSchema: GenMessage<Stream> = /*@__PURE__*/
  */
 export type CreateStreamRequest = Message<"tailrace.v1.CreateStreamRequest"> & {
   /**
-   * Name: 1 to 255 of [a-zA-Z0-9._/-], no empty, `.` or `..` segment, not beginning with `_`.
+   * Name: 1 to 255 characters from [a-zA-Z0-9._/-], no empty, `.` or `..` segment, not beginning with `_`.
    *
    * @generated from field: string name = 1;
    */
@@ -727,7 +728,7 @@ export const ReadLogResponseSchema: GenMessage<ReadLogResponse> = /*@__PURE__*/
  */
 export const StreamState = {
   /**
-   * All.
+   * All requests.
    *
    * @generated from enum value: STREAM_STATE_UNSPECIFIED = 0;
    */
@@ -775,7 +776,7 @@ export const StreamStateSchema: GenEnum<StreamState> = /*@__PURE__*/
  */
 export const StreamService: GenService<{
   /**
-   * Creates a stream. If it exists with the same settings, returns it. If it exists with others, fails with
+   * Creates a stream. If it exists with the same settings, returns it. If it exists with different settings, fails with
    * ALREADY_EXISTS.
    *
    * @generated from rpc tailrace.v1.StreamService.CreateStream

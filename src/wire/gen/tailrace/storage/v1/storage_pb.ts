@@ -402,7 +402,7 @@ export type AccessToken = Message<"tailrace.storage.v1.AccessToken"> & {
   createdUs: bigint;
 
   /**
-   * The token is rejected from this time on. The next change of the catalogue after that removes it.
+   * The token is rejected from this time on. It is removed when the next token is created.
    *
    * @generated from field: uint64 expires_us = 7;
    */

@@ -13,9 +13,13 @@ import type { LocalStreams } from "./streams.ts";
 
 function tokenOf(id: string, given: Partial<StoredToken> = {}): StoredToken {
   return {
-    ...{ id, secretHash: new Uint8Array(32).fill(7), operations: ["read"], streams: ["orders/*"] },
+    id,
+    secretHash: new Uint8Array(32).fill(7),
+    operations: ["read"],
+    streams: ["orders/*"],
     creator: { name: "cert:billing", roles: ["writer"], isAdministrator: false, serialNumber: "0a1b" },
-    ...{ createdMicros: 1_000_000, expiresMicros: 9e12 },
+    createdMicros: 1_000_000,
+    expiresMicros: 9e12,
     ...given,
   };
 }

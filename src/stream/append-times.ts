@@ -14,7 +14,8 @@ interface KnownTime {
 
 export class AppendTimes {
   readonly #log: StreamLog;
-  #newest: KnownTime | undefined;
+  #newestOffset = -1;
+  #newestMicros = 0;
   /** The last two lookups: usually the first record, and the last record of the oldest segment. */
   #lookedUp: readonly KnownTime[] = none;
 
@@ -24,12 +25,14 @@ export class AppendTimes {
 
   /** Records the append time of the newest record, which precedes `nextOffset`. */
   appended(nextOffset: number, micros: number): void {
-    this.#newest = { offset: nextOffset - 1, micros };
+    this.#newestOffset = nextOffset - 1;
+    this.#newestMicros = micros;
   }
 
   /** The time of the committed record at `offset`. @throws {TailraceError} The record was removed. */
   async of(offset: number): Promise<number> {
-    const known = [this.#newest, ...this.#lookedUp].find((time) => time?.offset === offset);
+    if (offset === this.#newestOffset) return this.#newestMicros;
+    const known = this.#lookedUp.find((time) => time.offset === offset);
     if (known !== undefined) return known.micros;
     const { replica } = this.#log;
     const request = { startOffset: offset, maxRecords: 1, maxBytes: 1, controlBatches: false };

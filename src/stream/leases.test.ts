@@ -233,7 +233,10 @@ const steps = fc.array(
     fc.record({
       kind: fc.constant("lease" as const),
       isCurrent: fc.boolean(),
-      ...{ from: offset, count: fc.nat(20), maxRecords: fc.integer({ min: 1, max: 10 }), ms: fc.nat(100) },
+      from: offset,
+      count: fc.nat(20),
+      maxRecords: fc.integer({ min: 1, max: 10 }),
+      ms: fc.nat(100),
     }),
     fc.record({ kind: fc.constant("acknowledge" as const), back: fc.nat(5), offsets: fc.uniqueArray(offset) }),
     fc.record({

@@ -55,7 +55,7 @@ async function appendOne(
     log.checkServed();
     if (log.isSystem && options.bySystem !== true) throw systemStream(log.name, "stream", "appended to");
     recordCount = checkRecords(payload, limits, field);
-    if (options.isUnlimited !== true) usage.check(payload.length, cannotAppend(log), log.name);
+    if (options.isUnlimited !== true) usage.check(payload.length, "append to", log.name);
   } catch (error) {
     if (mayBeDuplicate(log, error, options)) return await checkDuplicate(log, error, options, number);
     // Break the pipeline synchronously: the log could accept later appends before the caller sees this rejection.

@@ -42,7 +42,8 @@ describe("a first start", () => {
     const checkpoint = decodeCheckpoint(first.payload.subarray(checkpointPrefixBytes));
     assert.equal(checkpoint.name, "_meta");
     assert.deepEqual(checkpoint.catalogue, {
-      ...{ clusterId: streams.clusterId, streams: [] },
+      clusterId: streams.clusterId,
+      streams: [],
       chosen: { added: [], removed: [], lostDisks: [] },
     });
   });

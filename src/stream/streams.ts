@@ -415,7 +415,7 @@ class CatalogueStreams implements Streams<LogStream>, MetaListener {
       const todo = "Delete streams that you don't need. More streams fit if stream names and node ids are shorter";
       throw limitExceeded(what, { name: "catalogue_max_bytes", value: catalogueMaxBytes }, todo, facts);
     }
-    this.#context.usage.check(0, what, name);
+    this.#context.usage.check(0, "create", name);
     if (client !== undefined) this.#creationRate.take(client.subject ?? client.address, name);
     return this.#begin(name, settings);
   }

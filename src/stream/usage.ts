@@ -47,15 +47,15 @@ export class Usage {
 
   /**
    * Checks that a batch with a payload of this size stays within the limit.
-   * @param what The beginning of the error: `Cannot append to stream "a"`.
+   * @param verb Completes `Cannot ... stream "NAME"` in the error.
    * @throws {TailraceError} `limit`.
    */
-  check(payloadBytes: number, what: string, stream: string): void {
+  check(payloadBytes: number, verb: "append to" | "create", stream: string): void {
     const { maxBytes } = this.#options;
     if (maxBytes === 0 || this.usedBytes + batchHeaderBytes + payloadBytes <= maxBytes) return;
     const limit = { name: limitName("storedMaxBytes"), value: maxBytes };
     const todo = "Trim or delete streams, shorten their retention, or raise the node's limit. Reads still work";
-    throw limitExceeded(what, limit, todo, { stream, fate: "nothing_written" });
+    throw limitExceeded(`Cannot ${verb} stream "${stream}"`, limit, todo, { stream, fate: "nothing_written" });
   }
 
   /** Counts an append that is in flight. */

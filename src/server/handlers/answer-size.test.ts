@@ -13,9 +13,18 @@ const positions = 2 ** 53 - 1e6;
 /** A batch of a few bytes, whose header fields have the largest values. */
 function tinyBatch(at: number): StoredBatch {
   return {
-    ...{ kind: BatchKind.records, codec: 0, group: positions, term: positions, appendTimeMicros: 1.7e15 + 1 },
-    ...{ index: positions + at, baseOffset: positions + at, recordCount: 1, payloadBytes: 2 },
-    ...{ digest: new Uint8Array(32), header: new Uint8Array(128), payload: Uint8Array.of(0x0a, 0) },
+    kind: BatchKind.records,
+    codec: 0,
+    group: positions,
+    term: positions,
+    appendTimeMicros: 1.7e15 + 1,
+    index: positions + at,
+    baseOffset: positions + at,
+    recordCount: 1,
+    payloadBytes: 2,
+    digest: new Uint8Array(32),
+    header: new Uint8Array(128),
+    payload: Uint8Array.of(0x0a, 0),
   };
 }
 

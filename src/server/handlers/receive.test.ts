@@ -41,7 +41,11 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
   const dead = await streams.getForAppend("dead");
   const { name, id, logStart, highWatermark } = stream;
   const here: Here & Pick<Stream, "name" | "id" | "deleted"> = {
-    ...{ name, id, logStart, highWatermark, deleted: false },
+    name,
+    id,
+    logStart,
+    highWatermark,
+    deleted: false,
     read: (request) => stream.read(request),
     resolve: (start) => stream.resolve(start),
     confirm: async () => {},
@@ -59,12 +63,19 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
       kind: "serving",
       streams: { find, get: (wanted: string) => streams.get(wanted), cursors: async () => log },
     }),
-    ...{ drain: { isDraining: false }, permissions: new Permissions(), groups, receivers: new Receivers() },
-    ...{ limits: defaultLimits, clock: systemClock, metrics: { read: () => {} } },
+    drain: { isDraining: false },
+    permissions: new Permissions(),
+    groups,
+    receivers: new Receivers(),
+    limits: defaultLimits,
+    clock: systemClock,
+    metrics: { read: () => {} },
     answerMemory: new AnswerMemory(defaultLimits.answersMaxBytes, systemClock, undefined),
   } as unknown as ApiContext;
   return {
-    ...{ api, dead, id },
+    api,
+    dead,
+    id,
     trim: (offset: number) => stream.trim(offset),
     /** Leases records at another node, whose worker fails. It acknowledges only the offsets `done`. */
     fail: async ({ done = [], maxRecords = 1_000, key = 0n }: Failure = {}) => {
@@ -272,8 +283,13 @@ test("a worker that always loses records to others gets a response in time", asy
   };
   const api = {
     state: () => ({ kind: "serving", streams }),
-    ...{ drain: { isDraining: false }, permissions: new Permissions(), groups: others, receivers: new Receivers() },
-    ...{ limits: defaultLimits, clock: systemClock, answerMemory },
+    drain: { isDraining: false },
+    permissions: new Permissions(),
+    groups: others,
+    receivers: new Receivers(),
+    limits: defaultLimits,
+    clock: systemClock,
+    answerMemory,
   } as unknown as ApiContext;
   const request = create(ReceiveRecordsRequestSchema, { stream: "a", group: "g" });
   const exchange = { isForwarded: false } as Exchange;

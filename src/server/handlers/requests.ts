@@ -117,7 +117,8 @@ export function appendCommand(
   const payload = isBatch ? batch : records;
   const options = { ...conditionsOf(request), field: isBatch ? "batch" : "records" };
   const isRefusedElsewhere = request.routing === Routing.REFUSE;
-  return { stream, streamId: requestedStreamId(request), payload, message, isRefusedElsewhere, options };
+  const command = { stream, payload, message, isRefusedElsewhere, options };
+  return request.streamId === undefined ? command : { ...command, streamId: requestedStreamId(request) };
 }
 
 const unconditional: AppendOptions = {};

@@ -1,13 +1,13 @@
 /**
- * `npm run bench -- client`: the TypeScript client beside the raw calls of `npm run bench -- --peers`, in turns at the same node. The
- * raw calls send requests that were serialized before, and don't decode answers.
+ * `npm run bench -- client`: compares the TypeScript client with the raw calls of `npm run bench -- --peers`,
+ * alternating on the same node. The raw calls send pre-serialized requests, and don't decode responses.
  * @module
  */
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { http2 } from "../src/client/http2.ts";
 import { connect, type Tailrace } from "../src/client/index.ts";
-import { startAlone } from "./cluster/node.ts";
+import { startStandalone } from "./cluster/node.ts";
 import { compare, type Rounds, type Subject } from "./peers/compare.ts";
 import { compared, type Measurement } from "./peers/report.ts";
 import { rate, throughput } from "./peers/subjects.ts";
@@ -22,7 +22,7 @@ const batch = Array.from({ length: largeBytes / smallValue.length }, () => ({ va
 export async function benchClient(parent: string, rounds: Rounds): Promise<void> {
   const folder = fs.mkdtempSync(path.join(parent, "tailrace-bench-"));
   try {
-    const node = await startAlone(folder);
+    const node = await startStandalone(folder);
     const raw = tailraceAt(node);
     const appendLarge = await raw.largeAppends();
     for (let i = 0; i < storedBatches; i++) await appendLarge();

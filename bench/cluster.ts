@@ -16,14 +16,14 @@ import { grpcMethod } from "./cluster/grpc-method.ts";
 import { measureIdle } from "./cluster/idle.ts";
 import { measureLag } from "./cluster/lag.ts";
 import { type Figures, measure, told } from "./cluster/load.ts";
-import { type BenchNode, startAlone, startObserver, startThree } from "./cluster/node.ts";
+import { type BenchNode, startObserver, startStandalone, startThree } from "./cluster/node.ts";
 import { peerBytes } from "./cluster/peer-bytes.ts";
 
 const valueBytes = 100;
 const batchRecords = 1_000;
 const batchesInFlight = 8;
 const unaryInFlight = 64;
-/** For the catching up of an empty follower. */
+/** The amount of data that an empty follower has to catch up on. */
 const catchUpBytes = 512 << 20;
 const streams = 5_000;
 /** No stream has so many records: the leader rejects an append that expects this offset. */
@@ -48,7 +48,7 @@ interface OfOne {
 
 async function ofOne(folder: string): Promise<OfOne> {
   fs.mkdirSync(folder);
-  const node = await startAlone(folder);
+  const node = await startStandalone(folder);
   const figures = await throughput(node, "one");
   say("standalone, appends of 1,000 records", told(figures.batches, megabytes));
   say("standalone, appends of one record", told(figures.unary, appends));
@@ -113,7 +113,7 @@ async function fill(node: BenchNode, stream: string): Promise<void> {
   });
 }
 
-/** An observer with an empty disk, until it has in segments about what the leader has. */
+/** Starts an observer with an empty disk, and times it until its segments are about as large as the leader's. */
 async function catchUp(folder: string, nodes: readonly BenchNode[], leader: BenchNode): Promise<void> {
   const wantedBytes = 0.98 * leader.segmentBytes();
   const observer = await startObserver(folder, nodes);
@@ -130,7 +130,7 @@ async function catchUp(folder: string, nodes: readonly BenchNode[], leader: Benc
   await observer.end("SIGTERM");
 }
 
-/** With thousands of streams: what they cost while nothing happens, and when a node dies. */
+/** Measures the cost of thousands of streams while they are idle, and when a node dies. */
 async function ofMany(folder: string): Promise<void> {
   fs.mkdirSync(folder);
   const nodes = await startThree(folder);
@@ -140,7 +140,7 @@ async function ofMany(folder: string): Promise<void> {
   await Promise.all(nodes.map((node) => node.end("SIGKILL")));
 }
 
-/** Creates the stream, then finds its leader by an append that no node takes: only the leader rejects its offset. */
+/** Creates the stream, then finds its leader with an append that always fails: only the leader rejects its offset. */
 export async function leaderOf(nodes: readonly BenchNode[], stream: string): Promise<BenchNode> {
   const [first] = nodes;
   if (first !== undefined) await connected(first, ({ client }) => client.streams.createStream({ name: stream }));

@@ -1,6 +1,6 @@
 /**
- * How long appends take while the ring is freed, beside how long they take at rest: the same load, some streams with a ring
- * of 64 KiB for each. An append is *during freeing* when tails were flushed while it was on its way.
+ * Compares the latency of appends during journal reclamation and outside it, under the same load. The ring has 64 KiB
+ * for each stream. An append counts as during reclamation if a flush ran while it was in flight.
  * @module
  */
 import fs from "node:fs";
@@ -17,13 +17,13 @@ import type { DataFolder, GroupLog } from "../src/log/types.ts";
 const streams = 500;
 const ring = { journalFiles: 4, journalFileBytes: 8 << 20 };
 const payloadBytes = 500;
-/** The first lap makes the streams' folders and files, which happens once in a stream's life: it is told of apart. */
+/** The first lap creates the streams' folders and files. That happens once per stream, so it is reported separately. */
 const laps = 4;
 
 interface Case {
   readonly name: string;
   readonly inFlight: number;
-  /** Appends a second, all in flight together; none: as many as there can be. */
+  /** Total appends per second. If absent, the rate is unlimited. */
   readonly perSecond?: number;
 }
 
@@ -33,12 +33,12 @@ const cases: readonly Case[] = [
   { name: "64 in flight", inFlight: 64 },
 ];
 
-/** Whether tails are being flushed, and how often one began or ended. */
+/** Whether a flush is running, and how often one has started or ended. */
 class Flushes {
   underWay = 0;
   changes = 0;
 
-  /** The machine's disk, which tells of them. */
+  /** The real disk, instrumented to report flushes. */
   disk(): Disk {
     const disk = nodeDisk();
     return {
@@ -95,7 +95,7 @@ async function run({ name, inFlight, perSecond }: Case, parent: string): Promise
         `during it ${shown(freeing)}`.padEnd(30),
         `p99 ${ratio.toFixed(2)} times as long`.padEnd(26),
         `longest ${Math.max(rest.at(-1) ?? 0, freeing.at(-1) ?? 0).toFixed(0)} ms`.padEnd(18),
-        `${waits} appends waited for room`,
+        `${waits} appends waited for journal space`,
       ].join(""),
     );
     if (lap > 1) break;

@@ -17,7 +17,7 @@ const sizes = [
   { preset: "wan", members: 30, deaths: 40 },
 ] as const;
 
-/** Lifeguard, whole or without some of its parts. */
+/** Lifeguard, with all or some of its components. */
 interface Variant {
   readonly name: string;
   readonly without: Partial<GossipSettings>;

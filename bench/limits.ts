@@ -1,5 +1,5 @@
 /**
- * What this machine's disk can do at this moment: the measure for everything else in a run.
+ * Measures the current speed of this machine's disk, as the baseline for all other results of a run.
  * @module
  */
 import fs from "node:fs";

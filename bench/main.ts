@@ -50,7 +50,7 @@ const parts = new Map<string, (folder: string) => Promise<void> | void>([
   ["bulk", (folder) => benchPeers(folder, { ...peersOptions, isBulkOnly: true })],
 ]);
 
-// Servers that a benchmark started end when this process exits, but a signal alone would not let it exit in order.
+// A benchmark's servers are stopped when this process exits, but an unhandled signal would skip the exit handlers.
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1));
 
 const named = [...positionals, ...(["cluster", "peers"] as const).filter((name) => values[name])];

@@ -1,6 +1,6 @@
 /**
- * `npm run bench -- released`: a standalone node beside one of the released version, in turns on the same machine, with the median of
- * some rounds. The ratios tell whether this version is slower.
+ * `npm run bench -- released`: compares a standalone node with one of the released version, alternating on the same
+ * machine, and takes the median of several rounds. The ratios show whether this version is slower.
  * @module
  */
 import * as fs from "node:fs";
@@ -65,7 +65,7 @@ async function compareReads(pair: Pair): Promise<void> {
   });
 }
 
-/** Nodes of their own: the faster one has more data after the appends. */
+/** Uses separate nodes, because the faster node has more data after the appends. */
 async function compareStarts(folder: string, sources: string): Promise<void> {
   const pair = await startPair(folder, sources);
   for (const node of pair) await makeStreams(node);
@@ -94,7 +94,7 @@ async function startPair(folder: string, sources: string): Promise<Pair> {
   return pair;
 }
 
-/** Two clusters of three nodes, each asked at its leader. */
+/** Two clusters of three nodes. Requests go to their leaders. */
 async function compareClusters(folder: string, sources: string): Promise<void> {
   const folders = ["new-cluster", "released-cluster"].map((name) => path.join(folder, name));
   for (const name of folders) fs.mkdirSync(name);
@@ -107,14 +107,14 @@ async function compareClusters(folder: string, sources: string): Promise<void> {
   for (const node of [...now, ...then]) await node.end("SIGTERM");
 }
 
-/** What was measured of a node, by name and unit. */
+/** The measurements of a node, by name and unit. */
 type Figures = Readonly<Record<string, number>>;
 
-/** Prints a line for each figure. Where other processes use the CPUs, too, the CPU time tells more than a rate. */
+/** Prints a line for each figure. If other processes use the CPUs too, CPU time is more meaningful than a rate. */
 async function compare(what: string, pair: Pair, measured: (node: BenchNode) => Promise<Figures>): Promise<void> {
   const [now, then]: readonly [Figures[], Figures[]] = [[], []];
   for (let round = 0; round < rounds; round++) {
-    // The first of a round may run while the disk still writes for the other.
+    // The first node of a round may run while the disk is still writing for the other.
     const isNewFirst = round % 2 === 0;
     if (isNewFirst) now.push(await measured(pair[0]));
     then.push(await measured(pair[1]));

@@ -1,6 +1,6 @@
 /**
- * `npm run bench -- secured`: a node with TLS, tokens and an access policy beside one without, in turns on the same machine. Also
- * the time that a repeated decision of the policy takes.
+ * `npm run bench -- secured`: compares a node with TLS, tokens and an access policy to one without, alternating on the
+ * same machine. Also times a repeated policy decision.
  * @module
  */
 import { execFileSync } from "node:child_process";
@@ -18,14 +18,14 @@ import { TestAuthority } from "../test/support/certificates.ts";
 import { keySetText, signingKey, signToken } from "../test/support/key-server.ts";
 import { type Credentials, grpcStreams } from "./cluster/grpc-method.ts";
 import { measure } from "./cluster/load.ts";
-import { BenchNode, host, startAlone } from "./cluster/node.ts";
+import { BenchNode, host, startStandalone } from "./cluster/node.ts";
 import { batchOf } from "./cluster.ts";
 
 const rounds = 7;
 const duration = { warmMs: 300, measuredMs: 2_000 };
 const decisions = 1_000_000;
 const [issuer, audience] = ["https://login.example.com", "tailrace"];
-/** Rules of other callers, as a company has them. */
+/** Rules for other callers, as in a company's policy. */
 const otherRules = 100;
 const policy = JSON.stringify({
   rules: [
@@ -46,11 +46,11 @@ export async function benchSecured(parent: string): Promise<void> {
   timeDecisions();
   const folder = fs.mkdtempSync(path.join(parent, "tailrace-bench-"));
   try {
-    const [plain, secured] = [await startAlone(folder), await startSecured(folder)];
+    const [plain, secured] = [await startStandalone(folder), await startSecured(folder)];
     for (const { name, records, inFlight } of works) {
       const ratios: number[] = [];
       for (let round = 0; round < rounds; round++) {
-        // Another one begins each round: the first may run while the disk still writes for the other.
+        // Each round starts with a different node: the first may run while the disk is still writing for the other.
         const rates = new Map<BenchNode, number>();
         const order = [plain, secured.node];
         for (const node of round % 2 === 0 ? order : order.reverse()) {

@@ -33,7 +33,7 @@ export async function benchStart(parent: string): Promise<void> {
   }
 }
 
-/** Times from the start of the process until the node is ready, in turns with a full and an empty folder. */
+/** Measures the time from process start until the node is ready, alternating between a full and an empty folder. */
 async function afterCleanStop(folder: string): Promise<void> {
   const full = path.join(folder, "full");
   const filling = await startNode({ data: full });
@@ -77,7 +77,7 @@ async function withManyStreams(folder: string): Promise<void> {
   await restarted.end("SIGTERM");
 }
 
-/** Prints a line for each start: each is of the same folder as the kill left it. */
+/** Prints a line for each start. Each start gets the folder as the kill left it. */
 async function afterKill(folder: string): Promise<void> {
   const data = path.join(folder, "data");
   const { batches, ringBytesUsed } = await fillAndKill(data, streams);

@@ -1,6 +1,7 @@
 /**
- * `npm run bench -- tracing`: a node that is scraped and traces 1 % of its calls beside one that does neither, in turns on the same
- * machine. The calls are unary appends of one record: nothing else has as many calls for its bytes.
+ * `npm run bench -- tracing`: compares a node that is scraped and traces 1 % of its calls with one that does neither,
+ * alternating on the same machine. The calls are unary appends of one record, the workload with the most calls per
+ * byte.
  * @module
  */
 import * as fs from "node:fs";
@@ -11,7 +12,7 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { freePorts } from "../src/cli/serve/free-ports.ts";
 import { enveloped } from "../src/server/rpc/hot-unary.ts";
 import { AppendRequestSchema } from "../src/wire/gen/tailrace/v1/log_pb.ts";
-import { BenchNode, host, startAlone } from "./cluster/node.ts";
+import { BenchNode, host, startStandalone } from "./cluster/node.ts";
 import { http2Load } from "./peers/http2-load.ts";
 
 const ratioMin = 0.95;
@@ -35,7 +36,7 @@ export async function benchTracing(
   const tracing = ["--trace-endpoint", collector.url, "--trace-sample-ratio", "0.01"];
   const traced = new BenchNode("traced", { port, peerPort: 0, folder }, tracing);
   await traced.ready();
-  const plain = await startAlone(folder);
+  const plain = await startStandalone(folder);
   const pair = { plain: await appenderOf(plain), traced: await appenderOf(traced) };
   const results: { plain: Round; traced: Round }[] = [];
   try {
@@ -78,7 +79,7 @@ async function runRound(pair: Record<"plain" | "traced", Appender>, seconds: num
   const totalsOf = (appender: Appender) => ({ appender, calls: 0, ms: 0, beginCpuS: appender.node.cpuS() });
   const [plain, traced] = [totalsOf(pair.plain), totalsOf(pair.traced)];
   for (let turn = 0; turn < (1000 * seconds) / turnMs; turn++) {
-    // The second of a turn may run while the first still collects garbage or writes.
+    // The second node may run while the first is still collecting garbage or writing.
     for (const totals of turn % 2 === 0 ? [plain, traced] : [traced, plain]) {
       const { node, append } = totals.appender;
       const beginMs = performance.now();

@@ -14,7 +14,7 @@ const longFileTimeoutMs = 90 * 60_000;
 /**
  * Runs several files at a time, because most of them spend half their time waiting. Half of the lanes run the heavy
  * files, after the `apart` files have finished. A repeatable file that fails runs again at the end, on its own. If it
- * then passes, `unstable` in its result has the output of the first run.
+ * then passes, `unstable` in its result holds the output of the first run.
  */
 export async function runTestFiles(files, { isHeavy, isApart, isRepeatable, isLong }) {
   const reports = await mkdtemp(join(tmpdir(), "tailrace-test-"));

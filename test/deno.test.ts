@@ -24,7 +24,7 @@ const hasDeno = unless(fs.existsSync(deno), "npm did not install Deno");
 describe("a node on Deno", () => {
   test("outlives clients that close their connections", { ...hasDeno, timeout: 120_000 }, async () => {
     const node = await startNode({ data, program });
-    for (let number = 0; number < clients.count; number++) await comeAndGo(node.url);
+    for (let number = 0; number < clients.count; number++) await callAndDisconnect(node.url);
     const input = Buffer.from("one\ntwo\n");
     assert.equal((await runCli(node.url, ["append", "greetings"], input)).code, 0, node.output());
     assert.deepEqual((await runCli(node.url, ["read", "greetings"])).stdout, input);
@@ -42,7 +42,7 @@ describe("a node on Deno", () => {
 });
 
 /** One connection whose calls are mostly rejected, and which closes gracefully. */
-async function comeAndGo(url: string): Promise<void> {
+async function callAndDisconnect(url: string): Promise<void> {
   const session = http2.connect(url);
   let failure: Error | undefined;
   session.on("error", (error) => {

@@ -116,7 +116,7 @@ test("options that need a port say so", async () => {
   await assert.rejects(start({ tls: { cert: "a.crt", key: "a.key" } }), /tls is for the node's own port/);
 });
 
-test("a node of a cluster needs no port for clients, if it is told its URL", { timeout: 60_000 }, async () => {
+test("a node of a cluster needs no port for clients, if its URL is configured", { timeout: 60_000 }, async () => {
   const peerListen = { host: "127.0.0.1", port: 0 };
   const cluster = { peerListen, seeds: [], bootstrapExpect: 1, region: "a", role: "voter", votersWanted: 1 } as const;
   await assert.rejects(start({ cluster }), /has no API port/);
@@ -127,7 +127,7 @@ test("a node of a cluster needs no port for clients, if it is told its URL", { t
   await member.close();
 });
 
-test("a second node in the process has its own streams, and closes alone", { timeout: 30_000 }, async () => {
+test("a second node in the process has its own streams, and closes independently", { timeout: 30_000 }, async () => {
   const other = await start({ listen: { host: "127.0.0.1", port: 0 } });
   assert.equal((await fetch(`${other.url}/v1/streams/other/records`, text("first"))).status, 200);
   assert.equal((await other.app.request("/v1/streams/other/records")).status, 200);

@@ -194,7 +194,7 @@ function textsBelow(top: string, wanted: (name: string) => boolean): Buffer[] {
   for (const name of filesBelow(top)) {
     if (size >= text.mostBytes) break;
     if (!wanted(name)) continue;
-    const bytes = unlessRefused(() => (fs.statSync(name).size > text.mostBytes ? undefined : fs.readFileSync(name)));
+    const bytes = unlessUnreadable(() => (fs.statSync(name).size > text.mostBytes ? undefined : fs.readFileSync(name)));
     if (bytes === undefined || bytes.length === 0 || bytes.includes(0)) continue;
     if (linesOf(bytes).some(({ length }) => length > lineMaxBytes)) continue;
     texts.push(bytes.at(-1) === 10 ? bytes : Buffer.concat([bytes, Buffer.from("\n")]));
@@ -204,7 +204,7 @@ function textsBelow(top: string, wanted: (name: string) => boolean): Buffer[] {
 }
 
 function* filesBelow(folder: string): Generator<string> {
-  const entries = unlessRefused(() => fs.readdirSync(folder, { withFileTypes: true })) ?? [];
+  const entries = unlessUnreadable(() => fs.readdirSync(folder, { withFileTypes: true })) ?? [];
   for (const entry of entries.sort((one, other) => (one.name < other.name ? -1 : 1))) {
     const place = path.join(folder, entry.name);
     if (entry.isDirectory()) yield* filesBelow(place);
@@ -212,7 +212,7 @@ function* filesBelow(folder: string): Generator<string> {
   }
 }
 
-function unlessRefused<T>(use: () => T): T | undefined {
+function unlessUnreadable<T>(use: () => T): T | undefined {
   try {
     return use();
   } catch {

@@ -44,5 +44,5 @@ jobs:
       - name: Call a node on each runtime
         run: |
           npx bun test --timeout 120000 ./test/protocols/stock-clients.test.ts 2>&1 | tee output.txt
-          # A client that is missing must not pass for one that works.
+          # Fails the job if a client is missing, so that a skipped test doesn't count as a pass.
           if grep '^# skip' output.txt; then exit 1; fi

@@ -1,5 +1,6 @@
 /**
- * Time until all streams have a leader again: after the death of a node that led a third of them, and of all nodes.
+ * Measures the time until all streams have a leader again: after a node that led a third of them is killed, and after
+ * all nodes are.
  * @module
  */
 import { type Connection, connectTo } from "../../src/cli/connection.ts";
@@ -7,7 +8,7 @@ import type { BenchNode } from "./node.ts";
 
 const pollMs = 20;
 const waitMaxMs = 120_000;
-/** Leaders move to where they are to be after a cluster's start. */
+/** Time for leaders to move to their preferred nodes after the cluster starts. */
 const settleMaxMs = 60_000;
 
 /** Kills the last node. */
@@ -21,7 +22,7 @@ export async function measureFailover(
   const led = await settledLead(connectTo(killed.url), killed.name);
   await killed.end("SIGKILL");
   const beginMs = performance.now();
-  // First they must have noticed, or there would be nothing to wait for.
+  // Wait until the survivors notice the failure. Until then, all streams seem to have a leader.
   await until(async () => (await leaderless(others)) > 0, "no node noticed that the streams lost their leader");
   await until(async () => (await leaderless(others)) === 0, "some streams have no leader");
   const seconds = (performance.now() - beginMs) / 1000;
@@ -29,7 +30,7 @@ export async function measureFailover(
   for (const connection of others) connection.close();
 }
 
-/** Kills all that are up, and starts them. */
+/** Kills all running nodes, and restarts the cluster. */
 export async function measureRestart(
   nodes: readonly BenchNode[],
   say: (what: string, figures: string) => void,
@@ -49,7 +50,7 @@ export async function measureRestart(
   for (const connection of connections) connection.close();
 }
 
-/** How many streams a node leads, once that does not change any more. */
+/** The number of streams that a node leads, once that number is stable. */
 async function settledLead({ client, close }: Connection, name: string): Promise<number> {
   let before = -1;
   for (const sinceMs = performance.now(); performance.now() - sinceMs < settleMaxMs; ) {
@@ -63,7 +64,7 @@ async function settledLead({ client, close }: Connection, name: string): Promise
   return before;
 }
 
-/** Streams without a leader that is alive, as the one node says that knows of the most. */
+/** The highest number of streams without a live leader that any node reports. */
 async function leaderless(connections: readonly Connection[]): Promise<number> {
   const counts = connections.map(async ({ client }) => {
     const { cluster } = await client.cluster.getServers({});

@@ -1,13 +1,16 @@
 /**
- * A gRPC method with as little around it as there can be, so that a measurement is of the server: what Connect's client and
- * grpc-js cost for a call is more than many servers do, and not the same.
+ * A minimal gRPC client, so that benchmarks measure the server. Connect's client and grpc-js spend more CPU on a call
+ * than many servers do, and differ from each other.
  * @module
  */
 import * as http2 from "node:http2";
 
 /** Calls of one method, on one connection. */
 export interface GrpcMethod {
-  /** Resolves when the answer is there; nobody looks at it. @throws {Error} It says that the call failed. */
+  /**
+   * Resolves when the response arrives, without decoding it.
+   * @throws {Error} if the call fails.
+   */
   call(message: Uint8Array): Promise<void>;
   close(): void;
 }
@@ -40,9 +43,9 @@ export function grpcMethod(url: string, path: string): GrpcMethod {
   };
 }
 
-/** A call that takes messages one after the other, and answers each in its order. */
+/** A streaming call that responds to its messages in order. */
 export interface GrpcStream {
-  /** Resolves when the answer to this message is there. */
+  /** Resolves when the response to this message arrives. */
   send(message: Uint8Array): Promise<void>;
   close(): void;
 }

@@ -1,5 +1,5 @@
 /**
- * What streams cost that nobody uses: CPU and memory.
+ * Measures the CPU and memory that idle streams use.
  * @module
  */
 import { Code } from "@connectrpc/connect";
@@ -11,11 +11,11 @@ import type { BenchNode } from "./node.ts";
 const creationsInFlight = 64;
 const triesMax = 20;
 const retryMs = 500;
-/** Marks, checkpoints and elections come to rest. */
+/** Time for flushes, checkpoints and elections to finish. */
 const settleMs = 10_000;
 const measuredMs = 10_000;
 
-/** With one stream, then with as many as are asked for. */
+/** Measures with one stream, then with the requested number of streams. */
 export async function measureIdle(
   nodes: readonly BenchNode[],
   streams: number,
@@ -44,7 +44,7 @@ async function createStreams(nodes: readonly BenchNode[], end: number, start: nu
   for (const connection of connections) connection.close();
 }
 
-/** Again, as clients do, when nobody knows what became of it: to create what is there is no error. */
+/** Retries if the outcome is unknown, as clients do. Creating an existing stream is not an error. */
 async function create({ streams }: TailraceClient, name: string): Promise<void> {
   for (let left = triesMax; ; left--) {
     try {

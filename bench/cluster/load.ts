@@ -1,9 +1,9 @@
 /**
- * Many calls at a time, and how long they take.
+ * Generates concurrent calls, and measures their latency.
  * @module
  */
 
-/** What was measured. */
+/** The result of a measurement. */
 export interface Figures {
   readonly perS: number;
   readonly p50Ms: number;
@@ -33,7 +33,7 @@ export async function measure(
   return { perS: (1000 * times.length) / measuredMs, ...percentiles(times) };
 }
 
-/** Begins so many calls a second, however long the earlier ones take. */
+/** Starts calls at a fixed rate, however long the earlier ones take. */
 export async function measureAtRate(
   perS: number,
   call: () => Promise<unknown>,

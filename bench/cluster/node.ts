@@ -1,5 +1,5 @@
 /**
- * A node as a process of its own, and what it costs.
+ * Runs a node in a separate process, and measures its resource usage.
  * @module
  */
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
@@ -14,14 +14,14 @@ const readyMaxMs = 60_000;
 const ticksPerS = Number(execFileSync("getconf", ["CLK_TCK"], { encoding: "utf8" }));
 const sources = fileURLToPath(new URL("../../", import.meta.url));
 
-/** Where a node is. */
+/** The location of a node. */
 export interface NodePlace {
   readonly port: number;
   readonly peerPort: number;
   readonly folder: string;
-  /** The sources that it runs from, if they are not these. */
+  /** The sources to run. Defaults to this checkout. */
   readonly sources?: string;
-  /** Authorities of its certificate, in PEM. Left out: it has none, and speaks no TLS. */
+  /** The CAs of its certificate, in PEM. If absent, the node doesn't use TLS. */
   readonly ca?: string;
 }
 
@@ -48,7 +48,7 @@ export class BenchNode {
     process.once("exit", () => this.#child.kill("SIGKILL"));
   }
 
-  /** Starts it again, when it has ended. */
+  /** Restarts the node after it has exited. */
   start(): void {
     this.#child = this.#spawn();
   }
@@ -64,7 +64,7 @@ export class BenchNode {
     return child;
   }
 
-  /** Resolves when it serves. */
+  /** Resolves when the node is ready. */
   async ready(): Promise<void> {
     const beginMs = performance.now();
     while (performance.now() - beginMs < readyMaxMs) {
@@ -92,18 +92,18 @@ export class BenchNode {
     await this.#ended;
   }
 
-  /** CPU that it took so far, seconds. */
+  /** CPU time used so far, in seconds. */
   cpuS(): number {
     const fields = fs.readFileSync(`/proc/${this.#child.pid}/stat`, "utf8").split(") ")[1]?.split(" ") ?? [];
     return (Number(fields[11]) + Number(fields[12])) / ticksPerS;
   }
 
-  /** Memory that is its own, bytes. */
+  /** Anonymous memory, in bytes. */
   residentBytes(): number {
     return residentBytes(this.#child.pid);
   }
 
-  /** What its streams have in segments, bytes. */
+  /** Total size of the node's segments, in bytes. */
   segmentBytes(): number {
     const groups = path.join(this.data, "groups");
     if (!fs.existsSync(groups)) return 0;
@@ -115,21 +115,24 @@ export class BenchNode {
   }
 }
 
-/** Memory that is a process's own, not pages of files. */
+/** The anonymous memory of a process, which excludes file-backed pages. */
 export function residentBytes(pid: number | undefined): number {
   const [, kibibytes = "0"] = /^RssAnon:\s+(\d+) kB/m.exec(fs.readFileSync(`/proc/${pid}/status`, "utf8")) ?? [];
   return 1024 * Number(kibibytes);
 }
 
-/** A node that is alone, with no port for others. */
-export async function startAlone(folder: string): Promise<BenchNode> {
+/** Starts a standalone node, without a peer port. */
+export async function startStandalone(folder: string): Promise<BenchNode> {
   const [port = 0] = await freePorts(host, 1);
   const node = new BenchNode("alone", { port, peerPort: 0, folder }, []);
   await node.ready();
   return node;
 }
 
-/** Three nodes of one cluster, ready. @param from The sources that they run from, if they are not these. */
+/**
+ * Starts a cluster of three nodes, and waits until they are ready.
+ * @param from The sources to run. Defaults to this checkout.
+ */
 export async function startThree(folder: string, from?: string): Promise<BenchNode[]> {
   const names = ["n1", "n2", "n3"];
   const ports = await freePorts(host, 2 * names.length);
@@ -151,7 +154,7 @@ export async function startThree(folder: string, from?: string): Promise<BenchNo
   return nodes;
 }
 
-/** One more, which keeps a copy of everything and counts for nothing. */
+/** Adds an observer, which replicates all streams but doesn't vote. */
 export async function startObserver(folder: string, others: readonly BenchNode[]): Promise<BenchNode> {
   const [port = 0, peerPort = 0] = await freePorts(host, 2);
   const seeds = others.map((other) => `${host}:${other.peerPort}`).join(",");

@@ -8,7 +8,7 @@ import type { Call } from "./system.ts";
 
 const inFlight = 64;
 
-/** @param messages They are sent in turns. Each is sent once before this returns. */
+/** @param messages Sent in rotation. Each is sent once before this function returns. */
 export async function grpcCalls(url: string, path: string, messages: readonly Uint8Array[]): Promise<Call> {
   // Only this client says why a call fails.
   const method = grpcMethod(url, path);

@@ -3,7 +3,7 @@ import { randomInt, randomUUID } from "node:crypto";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { fileURLToPath } from "node:url";
-import { startAlone } from "../cluster/node.ts";
+import { startStandalone } from "../cluster/node.ts";
 import { compare, type Rounds, type Subject } from "./compare.ts";
 import type { FoundPrograms } from "./programs.ts";
 import type { Measurement } from "./report.ts";
@@ -14,7 +14,7 @@ const linesPerS = 2_500_000;
 
 /** `tailrace append` and `tailrace read` of a file of lines, beside a program that compresses the file. */
 export async function compareCommandLine(folder: string, _: FoundPrograms, rounds: Rounds): Promise<Measurement[]> {
-  const node = await startAlone(folder);
+  const node = await startStandalone(folder);
   const file = path.join(folder, "lines");
   writeLogLines(file, Math.ceil(linesPerS * rounds.seconds));
   const megabytes = fs.statSync(file).size / 1e6;

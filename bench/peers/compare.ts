@@ -3,7 +3,7 @@ import type { Measurement, Unit } from "./report.ts";
 /** One of the systems that do the same work. */
 export interface Subject {
   readonly name: string;
-  /** Does the work for so many seconds. Returns its figure. */
+  /** Runs the workload for this many seconds, and returns the result. */
   run(seconds: number): Promise<number>;
 }
 
@@ -13,7 +13,7 @@ export interface Rounds {
   readonly seconds: number;
 }
 
-/** Lets the subjects run in turns, so that all of them meet the same changes of the machine's speed. */
+/** Alternates between the subjects, so that changes in the machine's speed affect all of them alike. */
 export async function compare(
   { work, unit }: { work: string; unit: Unit },
   subjects: readonly Subject[],
@@ -22,7 +22,8 @@ export async function compare(
   console.error(`measuring: ${work}`);
   const sides = subjects.map((subject) => ({ subject, figures: [] as number[] }));
   for (let round = 0; round < rounds; round++) {
-    // Another subject begins each round: the first one may run while the disk still writes for the one before.
+    // Each round starts with a different subject: the first may run while the disk is still writing for the previous
+    // one.
     const first = round % sides.length;
     for (const { subject, figures } of [...sides.slice(first), ...sides.slice(0, first)]) {
       figures.push(await subject.run(seconds));

@@ -1,7 +1,7 @@
 /**
  * One HTTP/2 connection that sends the same kind of request as fast as it can. It does the framing itself, because `node:http2`
  * takes more CPU for a request than the servers that it would measure, and shares their cores.
- * - A call succeeds if the answer has status 200 and a body. A failed gRPC call has none.
+ * - A call succeeds if the response has status 200 and a body. A failed gRPC call has none.
  * - It can't tell why a call failed: `grpcMethod()` can.
  * @module
  */
@@ -9,7 +9,7 @@ import * as net from "node:net";
 
 /** Sends requests over one connection. */
 export interface Http2Load {
-  /** Resolves with the length of the answer's body when the request succeeded. */
+  /** Resolves with the length of the response's body when the request succeeded. */
   call(body: Uint8Array): Promise<number>;
   close(): void;
 }
@@ -31,11 +31,11 @@ const settingIds = { headerTableSize: 1, maxConcurrentStreams: 3, initialWindowS
 const defaultWindowBytes = 65_535;
 const windowMaxBytes = 2 ** 31 - 1;
 const defaultHeaderTableBytes = 4_096;
-/** What HPACK encodes `:status: 200` to, in each answer. */
+/** The HPACK encoding of `:status: 200`, which each response starts with. */
 const status200 = 0x88;
 const emptyFrame = new Uint8Array(0);
 
-/** @param headers Of each request. */
+/** @param headers Sent with each request. */
 export async function http2Load(url: string, headers: Readonly<Record<string, string>>): Promise<Http2Load> {
   const { hostname, port, host } = new URL(url);
   const socket = net.connect({ host: hostname, port: Number(port), noDelay: true });
@@ -49,7 +49,7 @@ class Connection implements Http2Load {
   readonly ready: Promise<void>;
   readonly #socket: net.Socket;
   readonly #calls = new Map<number, Call>();
-  /** Requests that wait until the server accepts more of them, or more bytes. */
+  /** Requests that wait for the server to allow more streams or more bytes. */
   readonly #waiting: { id: number; body: Uint8Array }[] = [];
   readonly #first: Uint8Array;
   readonly #later: Uint8Array;
@@ -58,7 +58,7 @@ class Connection implements Http2Load {
   #sendableBytes = defaultWindowBytes;
   #receivedBytes = 0;
   #serverIndexes = true;
-  /** The frame that is arriving, and how much of it is there. */
+  /** The incoming frame, and how much of it has arrived. */
   readonly #frame = Buffer.alloc(headerBytes + frameMaxBytes);
   #frameBytes = 0;
   /** Bytes of a DATA frame that have yet to arrive. */
@@ -120,7 +120,7 @@ class Connection implements Http2Load {
     return open < this.#concurrentMax && body.length <= this.#sendableBytes;
   }
 
-  /** Writes all frames of a turn at once. */
+  /** Writes all frames of one event loop turn at once. */
   #send(bytes: Uint8Array): void {
     if (this.#unsent.length === 0) {
       queueMicrotask(() => {
@@ -190,7 +190,7 @@ class Connection implements Http2Load {
     this.#calls.delete(id);
     this.#sendWaiting();
     if (call.hasStatus200 && call.bodyBytes > 0) call.resolve(call.bodyBytes);
-    else call.reject(new Error("The server answered with an error"));
+    else call.reject(new Error("The server returned an error"));
   }
 
   #takeSettings(payload: Buffer): void {
@@ -252,7 +252,7 @@ function indexes(count: number): Uint8Array {
   return Uint8Array.from({ length: count }, (_, i) => 0x80 | (61 + count - i));
 }
 
-/** The first header of an answer is its status. Before it there may be a new size of the table. */
+/** The first header of a response is its status. A table size update may precede it. */
 function statusOf(block: Buffer): number | undefined {
   return block.find((byte) => byte >> 5 !== 1);
 }

@@ -49,7 +49,7 @@ const protocol: Protocol = {
   messageAt,
 };
 
-/** Succeeds, too, if the stream exists with these settings. */
+/** Also succeeds if the stream already exists with these settings. */
 function createStream(name: string): Uint8Array {
   const settings = { name, subjects: [name], storage: "file", allow_direct: true };
   return request(`$JS.API.STREAM.CREATE.${name}`, Buffer.from(JSON.stringify(settings)));
@@ -69,7 +69,7 @@ function messageAt(bytes: Buffer, start: number): Message | undefined {
     case "HMSG": {
       const end = next + Number(words.at(-1)) + 2;
       if (end > bytes.length) return undefined;
-      // JetStream reports errors in JSON, the server in the first line of the headers.
+      // JetStream reports errors in JSON. The server itself reports them in the first line of the headers.
       const head = bytes.toString("latin1", next, Math.min(end, next + 100));
       const hasFailed = /^NATS\/1\.0 [45]|"error":/.test(head);
       return { end, kind: hasFailed ? "failure" : "answer" };

@@ -35,7 +35,10 @@ export class PeerProcess implements ServerProcess {
     return child;
   }
 
-  /** Resolves when `attempt` succeeds: the server takes requests. @throws {Error} It says why the server doesn't. */
+  /**
+   * Resolves when `attempt` succeeds, which shows that the server accepts requests.
+   * @throws {Error} with the reason if it doesn't.
+   */
   async takes(attempt: () => Promise<unknown>): Promise<void> {
     const beginMs = performance.now();
     for (;;) {

@@ -13,7 +13,7 @@ export interface Program {
   readonly command: string;
   /** Finds the version in what `--version` prints. */
   readonly versionIn: RegExp;
-  /** What the reader of a figure must know about its configuration. */
+  /** The parts of its configuration that affect the results. */
   readonly settings: string;
   readonly source: Source;
 }
@@ -30,7 +30,7 @@ export interface FoundProgram {
   readonly settings: string;
 }
 
-/** Those that are missing are undefined. */
+/** A missing program is undefined. */
 export type FoundPrograms = Readonly<Record<"etcd" | "redis" | "jetStream", FoundProgram | undefined>>;
 
 /** The program from PATH or from the folder of `go install`; undefined if it is in neither. */
@@ -48,7 +48,7 @@ export function installHint({ source }: Program): string {
   return source.kind === "apt" ? `apt-get install ${source.package}` : `Go module ${source.package}@${source.version}`;
 }
 
-/** @throws {Error} It says what failed, with the output. */
+/** @throws {Error} with the failed command and its output. */
 export function install(program: Program): void {
   console.error(`peers: installing ${program.name} (${installHint(program)})`);
   const { source } = program;

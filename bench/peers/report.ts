@@ -1,5 +1,5 @@
 /**
- * What a comparison with other systems found, as docs/performance.md and as JSON.
+ * Renders a comparison with other systems as docs/performance.md and as JSON.
  * @module
  */
 

@@ -14,7 +14,7 @@ import { type BulkSystem, type Call, largeBytes } from "./system.ts";
 import { longReadBytes, startTailrace } from "./tailrace.ts";
 
 const streams = 1_000;
-/** Values that are there before reads and starts are measured, for each second of a round. */
+/** Values that are preloaded before reads and starts are measured, for each second of a round. */
 const filledPerS = 500;
 const filledMin = 20;
 const fillsInFlight = 16;

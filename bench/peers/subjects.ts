@@ -22,7 +22,7 @@ export function rate({ name, call }: Client): Subject {
   return { name, run: async (seconds) => (await measure(smallInFlight, call, durations(seconds))).perS };
 }
 
-/** The time that 99 % of the calls stay below, in ms, at 1,000 calls a second. */
+/** The 99th percentile latency in ms, at 1,000 calls a second. */
 export function latency({ name, call }: Client): Subject {
   return { name, run: async (seconds) => (await measureAtRate(latencyCallsPerS, call, durations(seconds))).p99Ms };
 }
@@ -48,7 +48,7 @@ export function oneAtATime({ name, call }: Client, bytes: number): Subject {
   };
 }
 
-/** Time from the start after a kill until the system takes requests, in ms. */
+/** Time from the start after a kill until the system accepts requests, in ms. */
 export function restart({ name, process, ready }: System): Subject {
   return {
     name,
@@ -62,7 +62,7 @@ export function restart({ name, process, ready }: System): Subject {
   };
 }
 
-/** MB that the process has now. */
+/** The current memory of the process, in MB. */
 export function memory({ name, process }: System): Subject {
   return { name, run: async () => process.residentBytes() / 1e6 };
 }

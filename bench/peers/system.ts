@@ -1,17 +1,17 @@
-/** Sends the next request over one connection. Resolves with the length of the answer. */
+/** Sends the next request over one connection. Resolves with the length of the response. */
 export type Call = () => Promise<number>;
 
 /** A running server of tailrace or of a peer. */
 export interface System {
   readonly name: string;
   readonly process: ServerProcess;
-  /** Resolves when the server takes requests. */
+  /** Resolves when the server accepts requests. */
   ready(): Promise<void>;
   /** Each call appends 100 bytes, and resolves when they are durable. */
   smallAppends(): Promise<Call>;
 }
 
-/** A system that is made for more than small values. */
+/** A system that is also designed for large values. */
 export interface BulkSystem extends System {
   /** Each call appends 100 KB, and resolves when they are durable. */
   largeAppends(): Promise<Call>;
@@ -20,10 +20,10 @@ export interface BulkSystem extends System {
 }
 
 export interface ServerProcess {
-  /** Starts it again after its end. */
+  /** Restarts the server after it has exited. */
   start(): void;
   end(signal: "SIGKILL" | "SIGTERM"): Promise<void>;
-  /** Without the pages of files. */
+  /** Excludes file-backed pages. */
   residentBytes(): number;
 }
 

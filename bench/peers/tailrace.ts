@@ -7,7 +7,7 @@ import {
   TailRequestSchema,
 } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { grpcStreams } from "../cluster/grpc-method.ts";
-import { type BenchNode, startAlone } from "../cluster/node.ts";
+import { type BenchNode, startStandalone } from "../cluster/node.ts";
 import { batchOf } from "../cluster.ts";
 import { grpcCalls, restCalls } from "./calls.ts";
 import { type BulkSystem, type Call, largeBytes, smallValue } from "./system.ts";
@@ -21,17 +21,17 @@ export const longReadBytes = batchesPerLongRead * largeBytes;
 
 /** tailrace appends 100 KB as a batch of 1,000 records. */
 export interface Tailrace extends BulkSystem {
-  /** One call after the other appends to another of these streams. */
+  /** Successive calls append to these streams in rotation. */
   appendsTo(streams: readonly string[]): Promise<Call>;
   restAppends(): Promise<Call>;
-  /** Like largeReads(), but with the server's usual answers of 1 MB. */
+  /** Like largeReads(), but with the server's usual responses of 1 MB. */
   longReads(count: number): Promise<Call>;
   /** Each call follows the stream from its start to the end of so many batches. */
   tails(count: number): Promise<Call>;
 }
 
 export async function startTailrace(folder: string): Promise<Tailrace> {
-  return tailraceAt(await startAlone(folder));
+  return tailraceAt(await startStandalone(folder));
 }
 
 /** A node as one of the compared systems. */

@@ -2,7 +2,7 @@ import * as net from "node:net";
 import { host } from "../cluster/node.ts";
 import type { Call } from "./system.ts";
 
-/** A protocol in which a server answers requests in their order. */
+/** A protocol in which the server responds to requests in order. */
 export interface Protocol {
   /** Sent first. */
   readonly greeting: string;
@@ -20,7 +20,7 @@ export interface Message {
 const quotedCharacters = 200;
 
 export interface TcpCalls {
-  /** Resolves with the length of the answer. */
+  /** Resolves with the length of the response. */
   call(request: Uint8Array): Promise<number>;
   close(): void;
 }
@@ -44,7 +44,7 @@ export async function tcpCalls(port: number, protocol: Protocol): Promise<TcpCal
       if (next.kind === "answer") calls.shift()?.resolve(next.end - start);
       if (next.kind === "failure") {
         const answer = bytes.toString("latin1", start, Math.min(next.end, start + quotedCharacters)).trim();
-        calls.shift()?.reject(new Error(`The server answered: ${answer}`));
+        calls.shift()?.reject(new Error(`The server responded: ${answer}`));
       }
       start = next.end;
     }
@@ -64,7 +64,7 @@ export async function tcpCalls(port: number, protocol: Protocol): Promise<TcpCal
         return;
       }
       calls.push({ resolve, reject });
-      // All requests of a turn go out in one write.
+      // All requests of one event loop turn go out in one write.
       if (unsent.length === 0) {
         queueMicrotask(() => {
           const written = Buffer.concat(unsent);

@@ -6,13 +6,13 @@
 groups:
   - name: tailrace
     rules:
-      # Nodes that most of the scraped nodes miss. A node that is cut off misses all others, and is outvoted.
+      # Nodes that most of the scraped nodes report as missing. An isolated node reports all others, and is outvoted.
       - record: tailrace:node_missing
         expr: |-
           count by (job, namespace, node) (tailrace_node_state{state=~"dead|stopped"})
             > on (job, namespace) group_left () count by (job, namespace) (tailrace_node_info) / 2
-      # Without the view of nodes that are cut off. While no node is missing, the view of a minority doesn't count either: a follower
-      # that can't store batches knows no leader, although there is one.
+      # Ignores the view of isolated nodes. While no node is missing, the view of a minority doesn't count either: a
+      # follower that can't store batches knows no leader, although there is one.
       - record: tailrace:groups_leaderless:max
         expr: |-
           max by (job, namespace) (
@@ -53,7 +53,7 @@ groups:
         expr: process_open_fds / process_max_fds and on (job, namespace, instance) tailrace_streams_max
       - record: tailrace:memory:ratio
         expr: process_resident_memory_bytes / tailrace_memory_limit_bytes
-      # Of the limit that is closer: that of the node, or that of one client.
+      # The share used of whichever limit is closer: the node's or one client's.
       - record: tailrace:connections:ratio
         expr: |-
           tailrace_busiest_client_connections / (tailrace_client_connections_max > 0) > tailrace_connections / tailrace_connections_max

@@ -9,5 +9,5 @@ let server;
   server = Deno.serve({ ...address, onListen }, createApp(node).fetch);
   if (await Promise.race([node.failed, stopped.then(() => false)])) process.exitCode = 1;
 }
-// The node has ended its tails, for which the server would wait.
+// The node has ended its tails. Otherwise the server would wait for them.
 await server.shutdown();

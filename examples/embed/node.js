@@ -9,6 +9,6 @@ const server = serve({ ...address, fetch: createApp(node).fetch }, (bound) => {
   console.log(`Serving at http://${bound.address}:${bound.port}`);
 });
 if (await Promise.race([node.failed, stopped.then(() => false)])) process.exitCode = 1;
-// First the node: it ends its tails, for which the server would wait.
+// Close the node first. That ends its tails, which the server would otherwise wait for.
 await node.close();
 server.close();

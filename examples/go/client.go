@@ -48,8 +48,8 @@ func (c *Client) Close() {
 	}
 }
 
-// Append stores a record and returns its offset. If an answer is lost, the record is sent again until the context ends. The
-// producer makes sure that it is stored once.
+// Append stores a record and returns its offset. If a response is lost, the record is sent again until the context
+// ends. The producer makes sure that it is stored once.
 func (c *Client) Append(ctx context.Context, stream string, record *pb.Record) (uint64, error) {
 	producer := c.producers[stream]
 	if producer == nil {
@@ -61,7 +61,7 @@ func (c *Client) Append(ctx context.Context, stream string, record *pb.Record) (
 		Stream:   stream,
 		Records:  []*pb.Record{record},
 		Producer: producer,
-		// A node that isn't the leader names it, and the client goes there. By default, the node forwards the request.
+		// A follower returns the leader's address, and the client connects there. By default, it would forward the request.
 		Routing: pb.Routing_ROUTING_REFUSE,
 	}
 	var response *pb.AppendResponse
@@ -118,7 +118,7 @@ func ErrorDetail(err error) *pb.ErrorDetail {
 	return nil
 }
 
-// call tries a request until it succeeds, or fails for a reason that another node doesn't change.
+// call retries a request until it succeeds, or fails with an error that any other node would return too.
 func (c *Client) call(ctx context.Context, request func(pb.LogServiceClient) error) error {
 	for {
 		log, err := c.log()
@@ -142,7 +142,8 @@ func (c *Client) call(ctx context.Context, request func(pb.LogServiceClient) err
 	}
 }
 
-// isPassing tells whether the connection failed or the node can't serve the request now. A node that stops ends tails with EOF.
+// isPassing reports whether the connection failed or the node can't serve the request now. A node that stops ends tails
+// with EOF.
 func isPassing(err error) bool {
 	code := status.Code(err)
 	return err == io.EOF || code == codes.Unavailable || code == codes.DeadlineExceeded

@@ -84,7 +84,7 @@ func printRecords(client *Client, stream, from, to string) error {
 	return err
 }
 
-// explain adds what the node says about an error: its reason, and what to do.
+// explain adds the node's details to an error: its reason and hint.
 func explain(err error) string {
 	detail := ErrorDetail(err)
 	if detail == nil {

@@ -49,7 +49,8 @@ class Client:
         If an answer is lost, the record is sent again until the timeout. The producer makes sure that it is stored once.
         """
         producer = self._producers.setdefault(stream, Producer(id=uuid.uuid4().bytes))
-        # A node that isn't the leader names it, and the client goes there. By default, the node forwards the request.
+        # A follower returns the leader's address, and the client connects there. By default, it would forward the
+        # request.
         request = AppendRequest(stream=stream, records=[record], producer=producer, routing=ROUTING_REFUSE)
         deadline = time.monotonic() + timeout_s
         while True:

@@ -15,7 +15,7 @@ import { startSecuredCluster } from "./support/secured-cluster.ts";
 
 const rights = { subject: "cert:a", allow: ["append", "read"] as const, streams: ["mine"] };
 
-test("an access token works at once on every node, and ends on all when it is revoked", {
+test("an access token works at once on every node, and is rejected by all nodes after it is revoked", {
   timeout: 180_000,
 }, async () => {
   const folder = temporaryFolder();
@@ -64,7 +64,7 @@ test("an access token works at once on every node, and ends on all when it is re
     const { credential } = await create(node);
     for (const other of nodes) {
       assert.equal(await read(other, credential), 200, other.output());
-      // Only one node can serve it, and the other nodes pass the caller on to that one.
+      // Only one node has the stream, and the other nodes forward the caller's identity to that node.
       const append = { method: "POST", path: "/v1/streams/mine/records", body: "a" };
       assert.equal((await ask(other.url, append, credential)).status, 200, other.output());
     }

@@ -25,7 +25,7 @@ import { startSecuredCluster } from "./support/secured-cluster.ts";
 
 const rights: Rule = { subject: "cert:a", allow: ["append", "read"], streams: ["mine", "mine/*"] };
 
-test("C107: a caller with rights on one stream gets the same answers through every node, and no name of another", {
+test("C107: a caller with rights on one stream gets the same responses from every node, and sees no other stream's name", {
   timeout: 120_000,
 }, async () => {
   const folder = temporaryFolder();
@@ -99,7 +99,7 @@ test("a tail continues through every node when its client presents a newer token
   const admin = await known.certificate("admin", { roles: ["admin"] });
   const [first, ...others] = nodes.map(({ url }) => new RpcCaller(url, "gRPC", admin));
   assert.ok(first);
-  // Only one node has it, and the others read it there.
+  // Only one node has the stream, and the others read it from there.
   const created = await first.call(StreamService.method.createStream, {
     name: "mine/1",
     settings: { replicationFactor: 1 },

@@ -9,14 +9,14 @@ import { startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "./support/cluster.ts";
 import type { ClusterNode } from "./support/node-process.ts";
-import { lead, serversAt, untilSaid } from "./support/servers.ts";
+import { lead, serversAt, untilReported } from "./support/servers.ts";
 
 const timeout = 240_000;
 const data = temporaryFolder();
 const isReady = async (url: string) => (await fetch(`${url}/readyz`)).ok;
 
 const untilLeadsNothing = (node: ClusterNode) =>
-  untilSaid(node, "it leads nothing", ({ servers }) =>
+  untilReported(node, "it leads nothing", ({ servers }) =>
     servers.some(({ isSelf, isLeader, leads }) => isSelf && !isLeader && leads === 0n),
   );
 
@@ -34,7 +34,7 @@ test("nodes that are about to stop keep transferring their leadership away, and 
     // Each node is the first leader of one of three streams.
     for (const name of ["second", "third", "fourth"]) await append(name);
     b.announceStop();
-    await untilSaid(c, "it leads everything", ({ servers }) =>
+    await untilReported(c, "it leads everything", ({ servers }) =>
       servers.some(({ isSelf, isLeader, leads }) => isSelf && isLeader && leads === 4n),
     );
 

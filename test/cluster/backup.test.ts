@@ -30,7 +30,7 @@ interface Copied {
   readonly digest: string;
 }
 
-test("it has everything acknowledged before it, with equal digests, and readers resume where they were", {
+test("the restored cluster has all records acknowledged before the backup, with equal digests, and readers resume", {
   timeout: 300_000,
 }, async () => {
   const data = path.join(folder, "restored");

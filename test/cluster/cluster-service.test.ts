@@ -154,7 +154,7 @@ describe("a cluster of three nodes, an observer, and one more", () => {
       return n1?.holds === 0n && row(await told("n2"), "n4")?.holds === 9n && row(await told("n1"), "n1")?.leads === 0n;
     });
     for (const stream of streams) await client("n1").log.append({ stream, records: [{ value: new Uint8Array(1) }] });
-    // Three voters are wanted and three vote, so the removed node doesn't become one again.
+    // The cluster has the three voters that it needs, so the removed node doesn't become a voter again.
     assert.deepEqual((await told("n3")).cluster?.voters, ["n2", "n3", "n4"]);
   });
 
@@ -233,7 +233,7 @@ describe("a cluster of three nodes, an observer, and one more", () => {
   });
 });
 
-test("a node without space for appends reports that", { timeout }, async () => {
+test("a node reports that it has no space for appends", { timeout }, async () => {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-service-"));
   const start = (freeSpaceReserve: number) =>
     createNode({

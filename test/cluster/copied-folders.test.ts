@@ -20,7 +20,9 @@ const timeout = 120_000;
 const stream = "orders";
 
 describe("a copy of a node's data folder", () => {
-  test("stays out after its original is killed, so that no acknowledged record is lost", { timeout }, async () => {
+  test("is not admitted after its original is killed, so that no acknowledged record is lost", {
+    timeout,
+  }, async () => {
     await withCluster({ nodes: 5, start: 3, voters: 3 }, async (cluster) => {
       const [a, b, c, copy, disguised] = cluster.nodes;
       assert.ok(a && b && c && copy && disguised);
@@ -56,7 +58,7 @@ describe("a copy of a node's data folder", () => {
       await append(a, 64);
       await Promise.all([a.end("SIGKILL"), b.end("SIGKILL")]);
       c.start();
-      // The running copy stays out, and so does one that starts now, when no running node knows the original.
+      // Neither the running copy nor a new one is admitted, although no running node knows the original.
       disguised.start({ args: [] });
       await until(async () => /stays out/.test(await readiness(disguised)));
       assert.match(await readiness(copy), /stays out/);
@@ -93,7 +95,7 @@ describe("a copy of a node's data folder", () => {
   });
 });
 
-test("a node that had an access policy reveals nothing to anonymous callers while it stays out", {
+test("a node that had an access policy reveals nothing to anonymous callers while it is not admitted", {
   timeout,
 }, async () => {
   const folder = temporaryFolder();

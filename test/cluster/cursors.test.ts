@@ -111,7 +111,7 @@ class Consumer {
       try {
         for (let count = 0; count < 10; count++) {
           const { cursor: known } = await client.consumers.getCursor(named, { timeoutMs: 10_000 });
-          // An answer may have been lost.
+          // A response may have been lost.
           const offset = Number(known?.offset ?? 0);
           assert.ok(offset >= this.committed, `it is at ${offset} after ${this.committed} was committed`);
           const next = BigInt(offset + 1);

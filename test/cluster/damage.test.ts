@@ -30,22 +30,22 @@ const isCopiedAgain = /is corrupt on this node: copying it again/;
 
 const cases: Case[] = [
   {
-    what: "a byte that has flipped in a segment is mended from another node",
+    what: "a flipped byte in a segment is repaired from another node",
     spoil: (file) => flipByte(file, 3 * valueBytes),
     says: /was repaired/,
   },
   {
-    what: "a byte that has flipped in the checkpoint that a start reads: the segment is begun anew",
+    what: "a replica is rebuilt after a byte flips in the checkpoint that a start reads",
     spoil: (file) => flipByte(file, 150),
     says: isCopiedAgain,
   },
   {
-    what: "a segment that lost its end is begun anew",
+    what: "a replica is rebuilt if a segment has lost its end",
     spoil: (file) => fs.truncateSync(file, 2 * valueBytes),
     says: isCopiedAgain,
   },
   {
-    what: "a file that begins with another batch than its name says is begun anew",
+    what: "a replica is rebuilt if a segment's first batch doesn't match its file name",
     spoil: (file) => {
       const bytes = fs.readFileSync(file);
       fs.writeFileSync(file, bytes.subarray(batchHeader.bytes + bytes.readUInt32LE(batchHeader.payloadBytesAt)));
@@ -53,7 +53,7 @@ const cases: Case[] = [
     says: isCopiedAgain,
   },
   {
-    what: "a log is begun anew if more is corrupt in a row than another node sends at once",
+    what: "a replica is rebuilt if the corrupt range is larger than a peer sends at once",
     spoil: (file) => {
       for (let batch = 2; batch < 26; batch++) flipByte(file, batch * valueBytes);
     },
@@ -70,7 +70,7 @@ for (const { what, spoil, says, batches = 12 } of cases) {
       const last = others.at(-1);
       assert.ok(last);
       await append(first, batches);
-      // Until the node holds the stream, another node answers for it, so equal answers prove nothing.
+      // Until the node holds the stream, it forwards reads, so equal responses prove nothing.
       await until(() => votesIn(last, stream));
       await agreed(nodes, stream);
       const before = await recordsAt(first);
@@ -83,8 +83,7 @@ for (const { what, spoil, says, batches = 12 } of cases) {
       await until(() => says.test(last.output));
       await until(() => votesIn(last, stream));
       await agreed(nodes, stream);
-      // As the leader it knows that the append is committed. A follower may not have heard that yet when the others
-      // die.
+      // As the leader, the node knows that the append is committed. A follower may not know yet when the others die.
       await lead(last, stream);
       await append(last, 1);
       await agreed(nodes, stream);

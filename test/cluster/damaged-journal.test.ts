@@ -1,6 +1,6 @@
 /**
- * A node with a corrupt journal may have lost its promises, so it doesn't start. The test follows the hint in its
- * error.
+ * A node with a corrupt journal may have lost votes and acknowledged batches, so it doesn't start. The test follows the
+ * hint in its error.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -33,7 +33,7 @@ test("a node with a flipped byte in its journal says what to do, and recovers ev
     node.start();
     await node.ready();
     await caughtUp(node, cluster.others(node), stream);
-    // Only a voter can lead, so this shows that it has its vote back.
+    // Only a voter can lead, so this shows that the node is a voter again.
     await lead(node, stream);
     await load.nextAck(backMaxMs);
   });

@@ -24,7 +24,7 @@ const appendRequest = { stream, records: [{}] };
 
 let cluster: TestCluster;
 let nodes: ServedNode[] = [];
-/** While it is pending, the syncs of all nodes wait. */
+/** While this promise is pending, the syncs of all nodes wait. */
 let held: Promise<void> = Promise.resolve();
 /** The deadlines of forwarded appends. */
 const forwardedMs: number[] = [];
@@ -99,7 +99,7 @@ for (const role of ["leader", "follower"])
         return all.every((metrics) => metrics.get("tailrace_open_calls") === 0);
       });
 
-    // A busy machine may need several tries to answer in time. A node that ignores the deadline never does.
+    // A busy machine may need several tries to respond in time. A node that ignores the deadline never does.
     test("C043: an append whose sync is held fails on time, with an unknown outcome", { timeout }, async () => {
       await until(async () => {
         const node = await ready();

@@ -31,7 +31,7 @@ describe("a node's disk", () => {
         node.start();
         await node.ready();
         await caughtUp(node, cluster.others(node), stream);
-        // Only a voter can lead, so this shows that it has its vote back.
+        // Only a voter can lead, so this shows that the node is a voter again.
         await lead(node, stream);
         await load.nextAck(backMaxMs);
         assert.match(
@@ -49,7 +49,7 @@ describe("a node's disk", () => {
   }
 
   for (const which of ["a follower's", "the leader's"]) {
-    test(`is full, and it is ${which}: all answers stay true, and the node catches up when there is space`, {
+    test(`is full, and it is ${which}: all responses are correct, and the node catches up when there is space`, {
       ...skip,
       timeout,
     }, async () => {

@@ -4,12 +4,12 @@ import { test } from "node:test";
 import { runCli } from "../support/cli.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "./support/cluster.ts";
-import { lead, untilSaid } from "./support/servers.ts";
+import { lead, untilReported } from "./support/servers.ts";
 
 const warning =
   /"voters":\["a","b"\],"msg":"The cluster has two voters, a, b: while one of them is down, nothing can be appended\. /g;
 
-test("when one of three voters is removed, the leader's log and the status say that two are no better than one", {
+test("when one of three voters is removed, the leader's log and the status warn of the even number of voters", {
   timeout: 120_000,
 }, async () => {
   await withCluster({ nodes: 3 }, async ({ nodes }) => {
@@ -18,7 +18,7 @@ test("when one of three voters is removed, the leader's log and the status say t
     await lead(a, "_meta");
     const { code, stderr } = await runCli(b.url, ["cluster", "remove", c.id]);
     assert.equal(code, 0, stderr);
-    await untilSaid(a, "two vote", ({ cluster }) => cluster?.voters.length === 2);
+    await untilReported(a, "two vote", ({ cluster }) => cluster?.voters.length === 2);
     const { stdout } = await runCli(c.url, ["cluster", "status"]);
     assert.match(stdout.toString(), /There are two voters: while one of them is down, nothing can be appended/);
     // Any node may lead by then: under load, leadership may have moved.

@@ -7,7 +7,7 @@ import * as fs from "node:fs";
 import { test } from "node:test";
 import { whyNoCuts } from "./support/hosts.ts";
 import { caughtUp } from "./support/judge.ts";
-import { untilSaid } from "./support/servers.ts";
+import { untilReported } from "./support/servers.ts";
 import { backMaxMs, underLoad } from "./support/under-load.ts";
 
 test("a killed leader, a cut link, a lost disk and a new node cost no acknowledged record", {
@@ -51,7 +51,7 @@ test("a killed leader, a cut link, a lost disk and a new node cost no acknowledg
       const joining = cluster.node("d");
       joining.start();
       await joining.ready();
-      await untilSaid(joining, "it has joined", ({ servers }) => servers.length === cluster.nodes.length);
+      await untilReported(joining, "it has joined", ({ servers }) => servers.length === cluster.nodes.length);
     },
   );
 });

@@ -39,7 +39,7 @@ describe("fly.toml", { ...unless(whyNot === undefined, whyNot ?? "") }, () => {
   });
 
   test("the nodes have the platform's names", { timeout }, async () => {
-    // A node that is ready knows a leader. It hears of the others by gossip.
+    // A ready node knows a leader. It learns of the other nodes by gossip.
     await app.until(async () => (await app.serversAt("m1")).servers.length === app.machines.length);
     const { servers } = await app.serversAt("m1");
     assert.deepEqual(
@@ -120,7 +120,7 @@ describe("fly.toml", { ...unless(whyNot === undefined, whyNot ?? "") }, () => {
     const paths = files.map((file) => path.join(file.parentPath, file.name));
     const having = (text: string) => paths.filter((file) => fs.readFileSync(file).includes(text));
     assert.notDeepEqual(having("load/a"), []);
-    // It can't check for every address of the network, because the audit has the administrator's.
+    // The test can't search for every address of the network, because the audit contains the administrator's.
     assert.deepEqual([...addresses, machine.ipv6].flatMap(having), []);
   });
 

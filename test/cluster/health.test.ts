@@ -9,7 +9,7 @@ import { runCli } from "../support/cli.ts";
 import { unless } from "../support/skip.ts";
 import { withCluster } from "./support/cluster.ts";
 import type { ClusterNode } from "./support/node-process.ts";
-import { untilSaid } from "./support/servers.ts";
+import { untilReported } from "./support/servers.ts";
 
 const timeout = 120_000;
 const mounted = SmallVolume.mount(64 << 20);
@@ -63,11 +63,13 @@ describe("any node reports the health of another node", () => {
 const isWell = ({ health }: Server) => health === ServerHealth.SERVING;
 
 async function untilHealth(asked: ClusterNode, id: string, holds: (server: Server) => boolean): Promise<void> {
-  await untilSaid(asked, `${id} is so`, ({ servers }) => servers.some((server) => server.id === id && holds(server)));
+  await untilReported(asked, `${id} is so`, ({ servers }) =>
+    servers.some((server) => server.id === id && holds(server)),
+  );
 }
 
 async function untilAll(asked: ClusterNode, count: number, holds: (server: Server) => boolean): Promise<void> {
-  await untilSaid(asked, "all are well", ({ servers }) => servers.length === count && servers.every(holds));
+  await untilReported(asked, "all are well", ({ servers }) => servers.length === count && servers.every(holds));
 }
 
 /** The append may be rejected. It only has to run into the full disk. */

@@ -1,6 +1,6 @@
 /**
  * The high watermark that a node has shown never decreases there, even across restarts. A node that doesn't know the
- * commit index yet waits for a leader, or answers that it is not ready.
+ * commit index yet waits for a leader, or reports that it is not ready.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -76,7 +76,7 @@ test("no node shows less of a stream after a restart than before", { timeout: 30
   });
 });
 
-/** Keeps asking every node for every stream, and compares each answer with the earlier ones. */
+/** Keeps asking every node for every stream, and compares each response with the earlier ones. */
 class Watch {
   /** The highest offset shown, by node and stream. */
   readonly #shown = new Map<string, bigint>();
@@ -98,7 +98,10 @@ class Watch {
     this.#complete = new Set();
     while (this.#failure === undefined && this.#complete.size < this.#count) {
       const isLate = performance.now() - beginMs > waitMaxMs;
-      assert.ok(!isLate, `after ${waitMaxMs} ms only these are answered in full:\n${[...this.#complete].join("\n")}`);
+      assert.ok(
+        !isLate,
+        `after ${waitMaxMs} ms only these requests returned all records:\n${[...this.#complete].join("\n")}`,
+      );
       await new Promise((resolve) => setTimeout(resolve, 20));
     }
     if (this.#failure !== undefined) throw this.#failure;

@@ -22,7 +22,7 @@ const program = `
     else asking(to).then((said) => response.end(said), (error) => response.end(error.name));
   }).listen(${port}, "::", () => console.log("listens"));`;
 
-/** A server on a host that answers requests, and calls other hosts on demand. */
+/** A server on a host that responds to requests, and calls other hosts on demand. */
 class Asker {
   readonly host: Host;
   readonly #child: ChildProcess;
@@ -49,7 +49,7 @@ class Asker {
     return `http://[${this.host.ipv6}]:${port}`;
   }
 
-  /** The answer of another host, or "TimeoutError". */
+  /** The response of another host, or "TimeoutError". */
   async ask(url: string): Promise<string> {
     return await ask(`${this.url}?to=${encodeURIComponent(url)}`);
   }

@@ -41,7 +41,7 @@ describe("the Helm chart", { ...unless(whyNoKubernetes === undefined, whyNoKuber
     assert.equal(await runFromPage("tailrace read greetings"), "hello\n");
   });
 
-  test("nodes have the names and zones of their pods, and answer at their names", { timeout }, async () => {
+  test("nodes have the names and zones of their pods, and are reachable by those names", { timeout }, async () => {
     await untilVoters(kubernetes, nodes);
     const { servers } = await clusterView(kubernetes);
     assert.deepEqual(

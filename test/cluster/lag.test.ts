@@ -38,7 +38,7 @@ test("an isolated leader reports its lag with each local read, until it steps do
         assert.ok(lagMs >= afterMs - underWayMs, `it says ${lagMs} ms, ${afterMs} ms after it was cut off`);
       }
       const last = seen.at(-1);
-      assert.ok(last !== undefined && last.lagMs > 500, `it said ${last?.lagMs} ms at last`);
+      assert.ok(last !== undefined && last.lagMs > 500, `the last reported lag was ${last?.lagMs} ms`);
     } finally {
       there.close();
     }

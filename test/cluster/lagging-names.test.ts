@@ -36,7 +36,7 @@ async function ask(node: ClusterNode, rpc: string, request: object): Promise<Ans
   return (await response.json()) as Answer;
 }
 
-test("a lagging node answers for the stream that currently has a name", { timeout }, async () => {
+test("a lagging node resolves a name to the stream that currently has it", { timeout }, async () => {
   const { factor } = await Machine.look();
   await withCluster({ nodes: 3 }, async ({ nodes }) => {
     const [a, , c] = nodes;

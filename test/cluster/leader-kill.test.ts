@@ -9,7 +9,7 @@ import { backMaxMs, underLoad } from "./support/under-load.ts";
 
 const kills = 20;
 
-test(`${kills} times the leader is killed: appends resume well within a second, and all answers stay true`, {
+test(`${kills} times the leader is killed: appends resume well within a second, and all responses are correct`, {
   timeout: 240_000,
 }, async () => {
   const machine = await Machine.look();

@@ -14,7 +14,7 @@ import { runCli } from "../support/cli.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "./support/cluster.ts";
 import { ClusterNode } from "./support/node-process.ts";
-import { untilSaid } from "./support/servers.ts";
+import { untilReported } from "./support/servers.ts";
 
 const streams = Array.from({ length: 12 }, (_, i) => `s${i}`);
 
@@ -29,7 +29,7 @@ test("streams continue without the copies on two lost disks", { timeout: 240_000
 
     await Promise.all(lost.map((node) => node.end("SIGKILL")));
     const isDead = ({ id, state }: Server) => state === ServerState.DEAD && lost.some((node) => node.id === id);
-    await untilSaid(asked, "two nodes are dead", ({ servers }) => servers.filter(isDead).length === 2);
+    await untilReported(asked, "two nodes are dead", ({ servers }) => servers.filter(isDead).length === 2);
     const preview = await run(other, ["cluster", "recover", "d", "e", "--json"]);
     const stuck = preview.stdout
       .trim()
@@ -61,9 +61,9 @@ test("streams continue without the copies on two lost disks", { timeout: 240_000
     fs.rmSync(fresh.data, { recursive: true });
     fresh.start();
     await fresh.ready();
-    // It may answer that the node has not caught up yet. The change then completes by itself.
+    // The response may say that the node has not caught up yet. The change then completes by itself.
     await runCli(asked.url, ["cluster", "add", "d"]);
-    await untilSaid(asked, "d is a voter", ({ cluster: told }) => told?.voters.includes("d") === true);
+    await untilReported(asked, "d is a voter", ({ cluster: told }) => told?.voters.includes("d") === true);
   });
 });
 

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { describe, test } from "node:test";
 import { withCluster } from "./support/cluster.ts";
-import { untilSaid } from "./support/servers.ts";
+import { untilReported } from "./support/servers.ts";
 import { flipByte } from "./support/spoil.ts";
 import { smallJournal as args, fill, spoilMeta } from "./support/spoil-meta.ts";
 
@@ -30,7 +30,7 @@ describe("the start of _meta is lost", () => {
     await withCluster({ nodes: 3, voters: 1, args }, async (cluster) => {
       const [first, , last] = cluster.nodes;
       assert.ok(first && last);
-      await untilSaid(first, "all three vote", ({ cluster: told }) => told?.voters.length === 3);
+      await untilReported(first, "all three vote", ({ cluster: told }) => told?.voters.length === 3);
       await fill(first);
       await spoilMeta(cluster, last, (file) => fs.rmSync(file));
     });

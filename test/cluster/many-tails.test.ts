@@ -10,7 +10,7 @@ import { until } from "../support/until.ts";
 import { temporaryFolder } from "./support/node.ts";
 import { newCluster, ServedNode } from "./support/served-node.ts";
 
-test("do not delay appends to that node", { timeout: 120_000 }, async () => {
+test("tails of many remote streams do not delay appends to the node that has them", { timeout: 120_000 }, async () => {
   // A poll lasts half of `forwardMaxMs`: longer than the append may take.
   const limits = { forwardMaxMs: 60_000 };
   const peerCallsMax = 20;

@@ -170,7 +170,7 @@ describe("nodes that find each other", () => {
     assert.match(fresh.membership.waitsFor ?? "", /^Found 2 clusters and joins none of them: /);
   });
 
-  test("a seed name is resolved again while the node is alone, and all its addresses are probed", {
+  test("a seed name is resolved again while the node knows no peers, and all its addresses are probed", {
     timeout,
   }, async () => {
     const a = await start("a", { bootstrapExpect: 1 });
@@ -221,7 +221,7 @@ describe("nodes that find each other", () => {
     way.close();
   });
 
-  test("of two nodes with one id, the second is rejected while the first answers, and both log it", {
+  test("of two nodes with one id, the second is rejected while the first is alive, and both log it", {
     timeout,
   }, async () => {
     const a = await start("a", { bootstrapExpect: 3 });
@@ -249,7 +249,7 @@ describe("nodes that find each other", () => {
     await until(() => back.alive.join() === "a,b,c");
     const third = await start("b", { seeds: addresses(back), folder: `${folder}/third` });
     await until(() => third.timesLogged(/^Staying out of the cluster for now: node "c" at .* rejected this one/) === 1);
-    // By now it may have probed other nodes that the seed named. The message names the one that answered last.
+    // By now it may have probed other nodes that the seed named. The message names the one that responded last.
     assert.match(
       third.membership.waitsFor ?? "",
       /^Staying out of the cluster for now: node "[ac]" at .* two processes run as node "b"/,
@@ -276,7 +276,7 @@ describe("nodes that find each other", () => {
         socket.on("connect", () => socket.destroy());
       });
 
-    test("stays out permanently, whichever nodes are up and whatever address it advertises", { timeout }, async () => {
+    test("is never admitted, whichever nodes are up and whatever address it advertises", { timeout }, async () => {
       const { a, b } = await twoAndCopy();
       const copy = await startCopy({ seeds: addresses(a) });
       await until(() => copy.timesLogged(out) === 1);
@@ -302,14 +302,14 @@ describe("nodes that find each other", () => {
       assert.equal(back.timesLogged(out), 0);
     });
 
-    test("stays out if its settings name the address of the original", { timeout }, async () => {
+    test("is not admitted if its settings name the address of the original", { timeout }, async () => {
       const { a, b } = await twoAndCopy();
       const copy = await startCopy({ seeds: addresses(a), advertisePeer: b.address });
       await until(() => copy.timesLogged(out) === 1);
       await kill(copy);
     });
 
-    test("stays out if both advertise one host name with two addresses", { timeout }, async () => {
+    test("is not admitted if both advertise one host name with two addresses", { timeout }, async () => {
       const a = await start("a", { bootstrapExpect: 1, resolve });
       await a.membership.found;
       const b = await start("b", { seeds: addresses(a), host: "127.0.0.3" });
@@ -329,7 +329,9 @@ describe("nodes that find each other", () => {
       }
     });
 
-    test("exits when it finds its original, if it got in while that was unreachable", { timeout }, async () => {
+    test("exits when it finds its original, if it was admitted while the original was unreachable", {
+      timeout,
+    }, async () => {
       const { a, b } = await twoAndCopy();
       let isCut = true;
       const resolve = async () => (isCut ? Promise.reject(new Error("no such name")) : ["127.0.0.1"]);
@@ -421,7 +423,7 @@ describe("unexpected callers at the peer port", () => {
   ];
   for (const { name, bytes } of cases) {
     const isTold = !("Deno" in globalThis && bytes.startsWith("PRI"));
-    const skip = unless(isTold, "on Deno a server is not told of frames that can't be read");
+    const skip = unless(isTold, "Deno doesn't report unreadable frames to the server");
     test(`${name}: rejected, and logged once`, { timeout, ...skip }, async () => {
       for (let i = 0; i < 20; i++) await say(node.port, bytes);
       await until(() => node.timesLogged(/^127\.0\.0\.1 (sent|requested) .* the peer port/) === 1);

@@ -67,7 +67,7 @@ test("nodes are upgraded one after the other while clients append", options, asy
     await until(async () => {
       const { stdout } = await runCli(url, ["read", "upgraded", "--consistency", "linearizable"]);
       const lines = stdout.toString().trim().split("\n");
-      // A line whose answer was lost is sent again.
+      // A line whose response was lost is sent again.
       const once = lines.filter((line, at) => line !== lines[at - 1]);
       return once.length === count && once.every((line, at) => line === String(at));
     });
@@ -157,7 +157,7 @@ async function readThroughOthers(
       await append(largeValues);
       written.set(name, largeValues);
     } catch (error) {
-      // A node of this version has it.
+      // A node of this version has the stream.
       assert.equal(ConnectError.from(error).code, Code.ResourceExhausted);
       await append(["small"]);
       written.set(name, ["small"]);

@@ -38,10 +38,9 @@ test("a node frees the space of streams that move away, and gets them back as a 
       load.abandon();
     }
     await agreed(nodes, large);
-    // Its own copy is identical. That is what it serves while no other node answers.
+    // The node's own copy is identical. It serves that copy while no other node responds.
     const away = await holderOfBoth(nodes);
-    // As the leader it knows that all of the log is committed. A follower may not have heard that yet when the others
-    // die.
+    // As the leader, the node knows that the whole log is committed. A follower may not know yet when the others die.
     for (const stream of [large, history]) await lead(away, stream);
     const before = await Promise.all([large, history].map((stream) => finalLog(away, stream)));
     await Promise.all(cluster.others(away).map((node) => node.end("SIGKILL")));
@@ -158,7 +157,7 @@ async function withReaders(node: ClusterNode, work: (readers: Readers) => Promis
 async function until(holds: () => boolean | Promise<boolean>): Promise<void> {
   const begin = performance.now();
   while (!(await holds())) {
-    assert.ok(performance.now() - begin < moveMaxMs, `it did not come to hold: ${holds}`);
+    assert.ok(performance.now() - begin < moveMaxMs, `timed out waiting for: ${holds}`);
     await passed(50);
   }
 }

@@ -9,7 +9,7 @@ import { runCli } from "../support/cli.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "./support/cluster.ts";
 import type { ClusterNode } from "./support/node-process.ts";
-import { lead, untilSaid, votesIn } from "./support/servers.ts";
+import { lead, untilReported, votesIn } from "./support/servers.ts";
 
 const stream = "single";
 
@@ -60,7 +60,7 @@ test("the only copy of a stream is never abandoned silently", { timeout: 400_000
     const left = [first, ...others].find((node) => node !== third) ?? assert.fail();
     await lead(left, "_meta");
     await third.end("SIGKILL");
-    await untilSaid(left, "the stream has no leader", ({ cluster: told }) => told?.leaderless === 1n);
+    await untilReported(left, "the stream has no leader", ({ cluster: told }) => told?.leaderless === 1n);
     await until(async () => (await runCli(left.url, ["cluster", "recover", third.id])).code === 0);
     assert.match(await run(left, ["recover", third.id, "--accept-loss"]), /^single +none .* accepts appends$/m);
     await append(left, 0n);

@@ -9,7 +9,7 @@ const pauseMs = 4_000;
 describe("a process that is paused (SIGSTOP) and resumed", () => {
   test("as the leader is replaced, and learns that when it resumes", { timeout }, async () => {
     await underLoad("leader paused", { nodes: 3 }, async ({ cluster, load, stream }) => {
-      // Requests that arrive during the pause are answered before the node learns of the new leader.
+      // Requests that arrive during the pause are handled before the node learns of the new leader.
       for (const node of cluster.nodes) load.readAt(node);
       for (let time = 0; time < 3; time++) {
         const leader = await cluster.leaderOf(stream);

@@ -89,7 +89,7 @@ describe("requests to the peer port", () => {
       }
     });
 
-  test("of a node that names another one as the sender, are rejected", { timeout: 60_000 }, async () => {
+  test("are rejected if a node names another one as the sender", { timeout: 60_000 }, async () => {
     const files = await authority.peer("n2");
     const { stdout } = await runCli(node.url, ["cluster", "status"]);
     const [, clusterId = ""] = /^cluster ([0-9a-f]+),/.exec(stdout.toString()) ?? [];
@@ -171,7 +171,7 @@ test("the audit counts requests from non-nodes, and from nodes that use another 
   );
 });
 
-test("blocked certificates of nodes and of clients are rejected there, and their open calls end", {
+test("blocked certificates of nodes and of clients are rejected at the peer port, and their open calls end", {
   timeout: 60_000,
 }, async () => {
   const files = await authority.peer("n2");
@@ -212,7 +212,7 @@ test("a node keeps its certificate when the files change to that of another node
   const { certificate, key } = await authority.make({ kind: "peer", nodeId: "n3", hosts: [] });
   authority.write("peer-n1", { certificate, key });
   const why = /Ignoring the changed certificate files: .* belongs to node n3, but this is node n1\. Create one with/;
-  await node.until("it said why", () => why.test(node.output()) || undefined);
+  await node.until("it logged the reason", () => why.test(node.output()) || undefined);
   const session = http2.connect(peerUrl, { ca: authority.pem });
   await once(session, "connect");
   const { subject } = (session.socket as TLSSocket).getPeerCertificate();
@@ -316,13 +316,13 @@ describe("a node does not join", () => {
   for (const [name, { flags, why }] of Object.entries(cases))
     test(name, { timeout: 60_000 }, async () => {
       const stranger = serve(name, await flags());
-      await stranger.until("it said why", () => why.test(stranger.output()) || undefined);
+      await stranger.until("it logged the reason", () => why.test(stranger.output()) || undefined);
       const { stdout } = await runCli(node.url, ["cluster", "status"]);
       assert.match(stdout.toString(), / 1 node, /);
       await stranger.end("SIGTERM");
     });
 
-  test("and exits with the certificate of another node", { timeout: 60_000 }, async () => {
+  test("and exits if it has the certificate of another node", { timeout: 60_000 }, async () => {
     const stranger = serve("another", peerFlags(await authority.peer("n3"), authority));
     assert.equal(await stranger.ended, 1);
     assert.match(

@@ -60,7 +60,7 @@ const faults: Record<string, Fault> = {
   ...(whyNoCuts === undefined ? { cutOff, apart, oneWay } : {}),
 };
 
-test(`${lastsS} s of random faults, ${atOnce} at once: all answers stay true`, {
+test(`${lastsS} s of random faults, ${atOnce} at once: all responses are correct`, {
   timeout: (lastsS + 120) * 1_000,
 }, async () => {
   const random = seeded(chooseSeed("which faults"), 16);

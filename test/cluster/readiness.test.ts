@@ -1,4 +1,4 @@
-/** The answers of /readyz to load balancers and to rolling restarts. */
+/** The responses of /readyz to load balancers and to rolling restarts. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";

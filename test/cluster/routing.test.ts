@@ -192,7 +192,7 @@ describe("a follower", () => {
       assert.equal(again?.["created"] ?? false, false);
       const { error: exists } = await other.call("StreamService/CreateStream", { name });
       assert.equal(exists?.detail?.reason, Reason.STREAM_EXISTS);
-      // Another node may not know the stream yet. It asks the leader before it answers "not found".
+      // Another node may not know the stream yet. It asks the leader before it returns "not found".
       await answer(first((at + 2) % 3), "LogService/Append", { stream: name, records: records("0") });
       console.log(`a new stream took its first append after ${(performance.now() - sinceMs).toFixed(0)} ms`);
       const { error } = await caller.call("LogService/Read", { stream: `nothing/${node.id}` });
@@ -354,7 +354,7 @@ describe("a stream that this node does not have", () => {
     assert.deepEqual([below.error?.code, below.error?.detail?.logStart], ["out_of_range", 2n]);
   });
 
-  test("is listed, with the catalogue's data if none of its nodes answers", { timeout }, async () => {
+  test("is listed, with the catalogue's data if none of its nodes responds", { timeout }, async () => {
     const listed = async () => {
       const [page] = await answer(first(2), "StreamService/ListStreams", { prefix: "elsewhere" });
       return (page?.["streams"] ?? []) as { name: string; id: string; highWatermark?: string }[];

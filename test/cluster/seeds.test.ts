@@ -1,4 +1,4 @@
-/** Nodes with useless seeds: names that no name server answers for, and API ports. */
+/** Nodes with useless seeds: names whose lookups time out, and API ports. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as os from "node:os";

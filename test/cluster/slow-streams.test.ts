@@ -8,7 +8,7 @@ import { appendLarge, memoryOptions, Peaks } from "./support/memory.ts";
 const streams = Array.from({ length: 100 }, (_, i) => `stream-${i}`);
 
 test(
-  "a follower that is behind in a hundred streams costs their leader no more memory than in one",
+  "a follower that is behind in a hundred streams costs the leader no more memory than in one stream",
   memoryOptions,
   async () => {
     await withCluster({ nodes: 3 }, async ({ nodes }) => {

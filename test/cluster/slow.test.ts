@@ -15,7 +15,7 @@ const warmUp = 48;
 const behind = 160;
 /** A follower that is repeatedly paused and resumed for these times stays connected, but falls behind. */
 const [stillMs, onMs] = [180, 20];
-/** Limit for an append. One that waited for the slow follower would take as long as that is slow. */
+/** Time limit for an append. An append that waited for the slow follower would exceed it. */
 const appendMaxMs = 3_000;
 
 test(

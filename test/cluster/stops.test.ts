@@ -1,4 +1,4 @@
-/** A node is stopped while many appends are in flight at it. Every append that it accepted gets a true answer. */
+/** A node is stopped while many appends are in flight at it. Every append that it accepted gets a correct response. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
@@ -18,14 +18,14 @@ const stream = "stopped";
 const timeout = 120_000;
 /** The number of appends that each protocol's clients keep in flight. */
 const inFlight = 40;
-/** This many are answered before the node is stopped. */
+/** This many appends complete before the node is stopped. */
 const warmUp = 300;
 const graceMs = 8_000;
 /** Ending the process takes some time, too. */
 const lateMs = 1_000;
 
 /** The result of an append, as its client saw it. */
-type Told =
+type AppendResult =
   | { readonly kind: "acknowledged"; readonly offset: number }
   | { readonly kind: "surely failed" | "fate unknown" | "not answered" };
 
@@ -34,12 +34,12 @@ interface Sent {
   readonly value: string;
   readonly protocol: Protocol;
   readonly atMs: number;
-  told?: Told;
+  told?: AppendResult;
 }
 
 describe("a node that stops (SIGTERM) with many appends in flight", () => {
   for (const which of ["the leader", "a follower, which passes them on"]) {
-    test(`answers each append that it accepted: ${which}`, { timeout }, async () => {
+    test(`responds to each append that it accepted: ${which}`, { timeout }, async () => {
       await withCluster({ nodes: 3 }, async ({ nodes }) => {
         const [first, second, third] = nodes;
         assert.ok(first && second && third);
@@ -58,7 +58,7 @@ describe("a node that stops (SIGTERM) with many appends in flight", () => {
     });
   }
 
-  test("that can't be committed answers within its grace time that their outcome is unknown", {
+  test("reports an unknown outcome within its grace period if they can't be committed", {
     timeout,
   }, async () => {
     await withCluster({ nodes: 3, args: ["--shutdown-grace", `${graceMs / 1000}s`] }, async ({ nodes }) => {
@@ -78,7 +78,7 @@ describe("a node that stops (SIGTERM) with many appends in flight", () => {
       for (const node of [second, third]) node.resume();
       check(sent, await valuesAt([second, third]), stoppedAtMs);
       const unknown = sent.filter(({ told }) => told?.kind === "fate unknown");
-      // On a slow machine, some came after the node had stopped leading.
+      // On a slow machine, some appends arrived after the node had stopped leading.
       assert.ok(unknown.length > 0);
       console.log(`it ended ${tookMs.toFixed(0)} ms after SIGTERM`);
       assert.ok(tookMs <= graceMs + lateMs, `it took ${tookMs.toFixed(0)} ms of ${graceMs}`);
@@ -105,7 +105,7 @@ async function appendAt(node: ClusterNode, protocol: Protocol, sent: Sent[]): Pr
         const { startOffset } = await client.log.append({ stream, records });
         append.told = { kind: "acknowledged", offset: Number(startOffset) };
       } catch (error) {
-        append.told = toldBy(error);
+        append.told = resultOfError(error);
       }
     }
   };
@@ -113,7 +113,7 @@ async function appendAt(node: ClusterNode, protocol: Protocol, sent: Sent[]): Pr
   close();
 }
 
-function toldBy(error: unknown): Told {
+function resultOfError(error: unknown): AppendResult {
   const { kind, nothingWritten } = toRequestError(error);
   if (wasNotProcessed(error) || isRefused(error)) return { kind: "surely failed" };
   if (kind === "lost") return { kind: "not answered" };
@@ -126,10 +126,7 @@ function isRefused(error: unknown): boolean {
   return ("code" in error && error.code === "ECONNREFUSED") || isRefused(error.cause);
 }
 
-/**
- * Checks that every answer is true, and that every accepted append was answered: those that the node rejected are not
- * stored.
- */
+/** Checks that every response is correct, that every accepted append got one, and that no rejected append is stored. */
 function check(sent: readonly Sent[], log: readonly string[], stoppedAtMs: number): void {
   console.log(summary(sent, stoppedAtMs));
   assert.equal(new Set(log).size, log.length, "nothing is there twice");
@@ -140,15 +137,15 @@ function check(sent: readonly Sent[], log: readonly string[], stoppedAtMs: numbe
         assert.equal(log[told.offset], value);
         break;
       case "surely failed":
-        assert.ok(!there.has(value), `${value} was said to have failed, and is there`);
+        assert.ok(!there.has(value), `${value} was reported as failed, but is stored`);
         break;
       case "fate unknown":
         break;
       default:
-        assert.ok(atMs > stoppedAtMs, `${value} was not answered`);
+        assert.ok(atMs > stoppedAtMs, `${value} got no response`);
         // HTTP/1.1 can't tell a client that a request was not processed if the connection closes while it is in flight.
-        assert.notEqual(protocol, "gRPC", `${value} was not answered over HTTP/2`);
-        assert.ok(!there.has(value), `${value} was not answered, and is there`);
+        assert.notEqual(protocol, "gRPC", `${value} got no response over HTTP/2`);
+        assert.ok(!there.has(value), `${value} got no response, but is stored`);
     }
   }
 }

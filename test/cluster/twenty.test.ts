@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { withCluster } from "./support/cluster.ts";
 import { Machine } from "./support/figures.ts";
-import { untilDead, untilSaid } from "./support/servers.ts";
+import { untilDead, untilReported } from "./support/servers.ts";
 
 const nodes = 20;
 
@@ -12,7 +12,7 @@ test(`${nodes} nodes agree that one was killed`, { timeout: 240_000 }, async () 
   const machine = await Machine.look();
   await withCluster({ nodes, voters: 3 }, async (cluster) => {
     for (const node of cluster.nodes) {
-      await untilSaid(node, `all ${nodes} are alive`, ({ servers }) => {
+      await untilReported(node, `all ${nodes} are alive`, ({ servers }) => {
         return servers.filter(({ state }) => state === ServerState.ALIVE).length === nodes;
       });
     }

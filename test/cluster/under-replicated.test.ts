@@ -5,7 +5,7 @@ import { ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { runCli } from "../support/cli.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "./support/cluster.ts";
-import { lead, untilSaid } from "./support/servers.ts";
+import { lead, untilReported } from "./support/servers.ts";
 
 test("status and metrics report a stream until it has all its replicas, and metrics a node that is not ready", {
   timeout: 240_000,
@@ -18,7 +18,7 @@ test("status and metrics report a stream until it has all its replicas, and metr
     await using client = connect(a.url);
     const { streams } = client.services;
     await c.end("SIGTERM");
-    await untilSaid(a, "c is gone", ({ servers }) =>
+    await untilReported(a, "c is gone", ({ servers }) =>
       servers.some(({ id, state }) => id === "c" && state !== ServerState.ALIVE),
     );
     for (const name of ["orders", "single"]) await streams.createStream({ name, settings: { replicationFactor: 1n } });
@@ -32,7 +32,7 @@ test("status and metrics report a stream until it has all its replicas, and metr
 
     c.start();
     await c.ready();
-    await untilSaid(a, "no stream lacks replicas", ({ cluster }) => cluster?.underReplicated === 0n);
+    await untilReported(a, "no stream lacks replicas", ({ cluster }) => cluster?.underReplicated === 0n);
     assert.doesNotMatch(await status(), /fewer replicas/);
     assert.match(await metrics(), /^tailrace_streams_under_replicated 0$/m);
 

@@ -95,7 +95,7 @@ describe("a downgrade", unless(hasReleased(), `this clone does not have commit $
     assert.ok(status.endsWith(`\n\ndowngrade to 0.1.0: not possible, because ${why}\n`), status);
     await stop(node);
     await assert.rejects(startNode({ data, program: released }), /Cannot read the catalogue of streams in _meta/);
-    // The attempt has done no harm.
+    // The failed downgrade has changed nothing.
     const again = await startSecured(data);
     assert.equal(await run(again, ["read", "orders"]), "a\n");
     assert.deepEqual(await downgradeAt(again), { version: "0.1.0", isPossible: false, blockedBy: [name] });

@@ -276,7 +276,7 @@ describe("a cluster of three", () => {
   const server = async (asked: string, id: string): Promise<ServerStatus> =>
     present(
       (await told(asked)).servers.find((found) => found.id === id),
-      `node ${id} is told of`,
+      `node ${id} is reported`,
     );
 
   async function make(node: ViewedNode, group: number, replicas?: readonly string[]): Promise<void> {
@@ -470,7 +470,7 @@ describe("a cluster of three", () => {
   });
 
   test("a node is added even if the node that is asked learns of it a moment later", { timeout }, async () => {
-    // The leader rejects the change until it has heard from all voters.
+    // The leader rejects the change until all voters have responded.
     const removing = () => get("a").cluster.removeVoter("b", false, client);
     await until(() =>
       removing().then(
@@ -570,12 +570,12 @@ describe("a cluster of three", () => {
 
   const refusals = [
     {
-      name: "a node that nobody knows",
+      name: "an unknown node",
       ask: (view: LocalView) => view.addVoter("x", client),
       reason: "invalid_field",
     },
     {
-      name: "removing a node that nobody knows",
+      name: "removing an unknown node",
       ask: (view: LocalView) => view.removeVoter("x", false, client),
       reason: "invalid_field",
     },
@@ -667,7 +667,7 @@ describe("a cluster of three", () => {
     assert.equal(await value('tailrace_gossip_members{state="alive"}'), 3);
     assert.equal(await value('tailrace_gossip_members{state="dead"}'), 0);
     catalogue.states.delete("b");
-    assert.equal(await value('tailrace_gossip_members{state="dead"}'), 1, "a voter that was never heard of is down");
+    assert.equal(await value('tailrace_gossip_members{state="dead"}'), 1, "a voter that was never seen counts as dead");
     catalogue.placements.set(5, ["d"]);
     assert.equal(await value("tailrace_groups_leaderless"), 1, "no node has stream 5");
     await until(async () => (await value('tailrace_session_round_trip_seconds_count{node="b"}')) > 3);

@@ -5,7 +5,7 @@ import { runCli } from "../support/cli.ts";
 import { type Cluster, withCluster } from "./support/cluster.ts";
 import { caughtUp } from "./support/judge.ts";
 import type { ClusterNode } from "./support/node-process.ts";
-import { lead, untilSaid } from "./support/servers.ts";
+import { lead, untilReported } from "./support/servers.ts";
 import { backMaxMs, passed, underLoad } from "./support/under-load.ts";
 
 const timeout = 180_000;
@@ -26,7 +26,7 @@ describe("voters are", () => {
           await fresh.ready();
           await change(fresh, "add", fresh);
           await change(fresh, "remove", old);
-          await untilSaid(fresh, `${old.id} holds nothing`, ({ servers }) =>
+          await untilReported(fresh, `${old.id} holds nothing`, ({ servers }) =>
             servers.some(({ id, holds, isVoter }) => id === old.id && holds === 0n && !isVoter),
           );
           await caughtUp(
@@ -51,11 +51,11 @@ describe("voters are", () => {
       await fourth.ready();
       const founders = nodes.slice(0, 3);
       for (const { id } of founders) {
-        // On a slow machine the answer comes before the change is complete.
+        // On a slow machine the response arrives before the change is complete.
         await runCli(fourth.url, ["cluster", "remove", id]);
-        await untilSaid(fourth, `${id} votes no more`, ({ cluster }) => cluster?.voters.includes(id) === false);
+        await untilReported(fourth, `${id} votes no more`, ({ cluster }) => cluster?.voters.includes(id) === false);
       }
-      await untilSaid(fourth, "it votes alone", ({ cluster }) => cluster?.voters.join() === fourth.id);
+      await untilReported(fourth, "it votes alone", ({ cluster }) => cluster?.voters.join() === fourth.id);
       for (const founder of founders) assert.equal(await founder.end("SIGTERM"), 0);
       // The new node learns of the founding voters, none of which is left.
       fifth.start();
@@ -70,7 +70,7 @@ describe("voters are", () => {
       assert.ok(first);
       for (const node of others) node.start();
       for (const node of others) await node.ready();
-      await untilSaid(first, "all three vote", ({ cluster }) => cluster?.voters.length === 3);
+      await untilReported(first, "all three vote", ({ cluster }) => cluster?.voters.length === 3);
       // The stream's voters are added one at a time, and a node can't lead before it votes.
       for (const node of others) await lead(node, stream);
       await first.end("SIGKILL");

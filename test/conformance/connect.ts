@@ -9,7 +9,7 @@ import type { RuntimeProgram } from "../support/runtimes.ts";
 import { connectConformance } from "./go-programs.ts";
 import type { Outcomes } from "./outcomes.ts";
 
-/** What of the suite applies to tailrace. */
+/** The parts of the suite that apply to tailrace. */
 const features = fileURLToPath(new URL("suite.yaml", import.meta.url));
 /** tailrace supports Node 20, which has no zstd. */
 const skippedOnNode = ["--skip", "**/Compression:COMPRESSION_ZSTD/**"];

@@ -7,7 +7,7 @@ export interface Exception {
   /** Names of cases, as a run prints them. */
   readonly names: readonly string[];
   readonly reason: string;
-  /** Timing decides whether a case fails. Then it is enough that one of them does. */
+  /** Whether the cases fail depends on timing, so it is enough that one of them does. */
   readonly isRace?: true;
 }
 
@@ -31,7 +31,7 @@ export const connectExceptions: readonly Exception[] = [
       "Unexpected Requests/HTTPVersion:2/Protocol:PROTOCOL_CONNECT/TLS:false/unexpected-content-type",
     ],
     reason:
-      "tailrace answers 405 and 415 with an error of Connect, which says what to do and has a code. The suite expects the status " +
+      "tailrace returns 405 and 415 with a Connect error, which says what to do and has a code. The suite expects the status " +
       "alone, for which a client makes up the code `unknown`",
   },
   {

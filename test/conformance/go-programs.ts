@@ -1,5 +1,5 @@
 /**
- * The conformance programs, which are written in Go. `go.mod` pins their versions, and those of all that they are built from.
+ * The conformance programs, which are written in Go. `go.mod` pins their versions, and those of their dependencies.
  * @module
  */
 import { spawnSync } from "node:child_process";
@@ -14,8 +14,8 @@ export const h2spec = path.join(programs, "h2spec");
 export const connectConformance = path.join(programs, "connectconformance");
 
 /**
- * Builds the programs. That takes minutes once, and a second when they are there.
- * @throws {Error} Go is missing, or can't build them.
+ * Builds the programs. The first build takes minutes, and later ones a second.
+ * @throws {Error} if Go is missing or the build fails.
  */
 export function buildPrograms(): void {
   const cwd = path.dirname(fileURLToPath(import.meta.url));

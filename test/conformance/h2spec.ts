@@ -13,8 +13,8 @@ import { h2spec } from "./go-programs.ts";
 import type { Outcomes } from "./outcomes.ts";
 
 /**
- * Many cases send a wrong frame after the headers of a request, and expect an error. A node may answer before that frame arrives,
- * so they need a target that doesn't answer at once. This one reads the whole body of a POST first.
+ * Many cases send an invalid frame after the headers of a request, and expect an error. A node may respond before that
+ * frame arrives, so they need a target that doesn't respond at once. This target reads the whole body of a POST first.
  */
 const target = "/v1/streams/orders/records";
 /** In these sections the requests are GETs. This target waits a second for new records. */
@@ -29,7 +29,7 @@ export async function runH2spec({ program }: RuntimeProgram): Promise<Outcomes> 
   const node = await startNode({ data: path.join(folder, "data"), program });
   try {
     const { status } = await fetch(`${node.url}${target}`, { method: "POST", body: "a record" });
-    if (status !== 200) throw new Error(`The node answered an append with status ${status}`);
+    if (status !== 200) throw new Error(`An append failed with status ${status}`);
     const report = path.join(folder, "report.xml");
     const common = ["--strict", "--timeout", timeoutS, "--port", new URL(node.url).port, "--junit-report", report];
     const all = await resultsOf(report, [...common, "--path", target]);
@@ -42,7 +42,7 @@ export async function runH2spec({ program }: RuntimeProgram): Promise<Outcomes> 
   }
 }
 
-/** What went wrong in each case, by its name; empty if it passed. */
+/** The failure of each case, by name. Empty for a case that passed. */
 type Results = ReadonlyMap<string, string>;
 
 async function resultsOf(report: string, args: readonly string[]): Promise<Results> {

@@ -12,7 +12,7 @@ import { judge, type Outcomes } from "./outcomes.ts";
 
 interface Suite {
   readonly name: string;
-  /** What it runs against. */
+  /** The program under test. */
   readonly source: string;
   readonly run: (program: RuntimeProgram) => Promise<Outcomes>;
   readonly exceptions: readonly Exception[];
@@ -59,7 +59,7 @@ async function main(words: readonly string[]): Promise<boolean> {
   return isGood;
 }
 
-/** Those that the words name, or all. */
+/** The choices that the arguments name, or all if they name none. */
 function chosen(all: readonly string[], words: readonly string[]): readonly string[] {
   const named = all.filter((one) => words.includes(one));
   return named.length === 0 ? all : named;

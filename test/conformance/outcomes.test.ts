@@ -4,7 +4,7 @@ import { judge } from "./outcomes.ts";
 
 const exceptions = [{ names: ["a", "b"], reason: "a reason" }];
 
-test("a run is good if all that fails is a known exception", () => {
+test("a run passes if every failure is a known exception", () => {
   const failures = new Map([
     ["a", "timeout"],
     ["b", "timeout"],
@@ -15,25 +15,25 @@ test("a run is good if all that fails is a known exception", () => {
   });
 });
 
-test("a failure that is no known exception is a fault", () => {
+test("a failure that is not a known exception fails the run", () => {
   assert.deepEqual(judge({ cases: 3, failures: new Map([["a", "timeout"]]) }, []), {
     summary: "2 passed, 1 failed, known exceptions: 0",
     faults: ["a\n    timeout"],
   });
 });
 
-test("a known exception that does not fail is a fault", () => {
+test("a known exception that passes fails the run", () => {
   assert.deepEqual(judge({ cases: 3, failures: new Map([["a", "timeout"]]) }, exceptions).faults, [
     'Remove "b" from exceptions.ts: it passes, or there is no such case',
   ]);
 });
 
-test("of known exceptions that are a race, one must fail", () => {
+test("at least one case of a timing-dependent exception must fail", () => {
   const races = exceptions.map((exception) => ({ ...exception, isRace: true as const }));
   assert.deepEqual(judge({ cases: 3, failures: new Map([["a", "timeout"]]) }, races).faults, []);
   assert.equal(judge({ cases: 3, failures: new Map() }, races).faults.length, 2);
 });
 
-test("a run without cases is a fault", () => {
+test("a run without cases fails", () => {
   assert.deepEqual(judge({ cases: 0, failures: new Map() }, []).faults, ["No case ran"]);
 });

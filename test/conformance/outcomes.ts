@@ -8,15 +8,15 @@ import type { Exception } from "./exceptions.ts";
 export interface Outcomes {
   /** How many cases ran. */
   readonly cases: number;
-  /** What went wrong in the cases that failed, by their names. */
+  /** The failures, by case name. */
   readonly failures: ReadonlyMap<string, string>;
 }
 
-/** What a run has shown. */
+/** The verdict on a run. */
 export interface Verdict {
   /** Counts, in one line. */
   readonly summary: string;
-  /** Failed cases that are no known exceptions, and exceptions that are out of date. Empty if the run is good. */
+  /** Unexpected failures, and exceptions that are out of date. Empty if the run passed. */
   readonly faults: readonly string[];
 }
 

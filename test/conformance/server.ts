@@ -2,7 +2,7 @@
  * A server for the conformance suite of the Connect project. It serves the suite's own service by the code that serves tailrace's
  * RPCs: the port, its exchanges, and the adapter for connect's handlers.
  *
- * The suite starts one process for each protocol and version of HTTP. It writes what it wants to standard input, and reads the
+ * The suite starts one process for each protocol and version of HTTP. It writes its request to standard input, and reads the
  * address from standard output. Both are messages with their length before them.
  * @module
  */
@@ -73,7 +73,7 @@ async function readMessage(): Promise<Uint8Array> {
   throw new Error("The standard input ended before the whole request was there");
 }
 
-/** The suite knows no details of tailrace, and its service has errors without any. */
+/** The suite doesn't know tailrace's error details, and its service returns errors without them. */
 function mapError(): ErrorMapper {
   const map = errorMapper(pino(pino.destination(2)), requestMaxBytes);
   return (error, context) => {
@@ -87,7 +87,7 @@ function createHandlers(): ReadonlyMap<string, UniversalHandler> {
   const router = createConnectRouter({
     acceptCompression: [...compressions],
     readMaxBytes: requestMaxBytes,
-    // Answers repeat the requests as messages of any type.
+    // Responses repeat the requests as `Any` messages.
     jsonOptions: { registry: createRegistry(file_connectrpc_conformance_v1_service) },
   });
   router.service(ConformanceService, conformanceService);
@@ -95,8 +95,8 @@ function createHandlers(): ReadonlyMap<string, UniversalHandler> {
 }
 
 /**
- * The headers of a response are complete when its first message is there. The adapter sends them before, since no stream of tailrace
- * has headers of its own.
+ * The response headers are complete only once the first message is ready. The adapter sends them earlier, since no
+ * tailrace stream has custom headers.
  */
 function withHeaders(handler: UniversalHandler): UniversalHandler {
   const handle: UniversalHandler = Object.assign(async (request: Parameters<UniversalHandler>[0]) => {

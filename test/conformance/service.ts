@@ -1,5 +1,6 @@
 /**
- * The service that the conformance suite calls. Each request says what to answer; `service.proto` of the suite has the rules.
+ * The service that the conformance suite calls. Each request specifies its response; `service.proto` of the suite has
+ * the rules.
  * @module
  */
 import { create, type Message } from "@bufbuild/protobuf";
@@ -78,7 +79,9 @@ export const conformanceService: Partial<ServiceImpl<typeof ConformanceService>>
   },
 };
 
-/** The answers from number `sent` on, then the error if there is one. The first answer has the information on the request. */
+/**
+ * Yields the responses from number `sent` on, then the error if there is one. The first response describes the request.
+ */
 async function* answers(definition: StreamResponseDefinition, sent: number, info: ConformancePayload_RequestInfo) {
   const { responseData, responseDelayMs, error } = definition;
   for (const [index, data] of responseData.entries()) {

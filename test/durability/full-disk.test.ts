@@ -20,8 +20,8 @@ import { temporaryFolder } from "../support/data-folder.ts";
 import { endSegments } from "../support/end-segments.ts";
 import { startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
-import { Life } from "./support/kill-cycles.ts";
-import type { LoadOrders, Said } from "./support/said.ts";
+import { RestartedFolder } from "./support/kill-cycles.ts";
+import type { LoadOrders, SubjectReport } from "./support/said.ts";
 import { SmallVolume } from "./support/small-volume.ts";
 
 /** Large enough for all appends, so that only the filler file makes it full. */
@@ -55,7 +55,7 @@ describe("a volume that is full to its last byte", () => {
     timeout: 120_000,
   }, async () => {
     const data = path.join(volume().folder, "log");
-    const life = new Life("full disk", temporaryFolder(), { data, freeSpaceReserve: 0 });
+    const life = new RestartedFolder("full disk", temporaryFolder(), { data, freeSpaceReserve: 0 });
     const counts = { refused: 0, trimmed: 0, ackedAgain: 0, startsFull: 0 };
     for (let cycle = 0; cycle < cycles; cycle++) {
       const fillAt = life.random.between(200, 1500);
@@ -106,7 +106,7 @@ describe("a volume that is full to its last byte", () => {
     assert.ok(counts.trimmed > 0);
   });
 
-  test("C015: a node says which limit it is, reads, trims and deletes, and starts while it is full", {
+  test("C015: a node names the limit, reads, trims and deletes, and starts while it is full", {
     ...skip,
     timeout: 60_000,
   }, async () => {
@@ -139,13 +139,13 @@ describe("a volume that is full to its last byte", () => {
       }
     };
     volume().fill();
-    await refusedForRoom(appendSmall);
+    await appendUntilDiskFull(appendSmall);
     assert.deepEqual(await readAll("large", 0n), large);
     assert.deepEqual(await readAll("small", 0n), small);
     await streams.trimStream({ name: "large", logStart: 8n });
     await streams.deleteStream({ name: "deleted" });
     volume().fill();
-    await refusedForRoom(appendSmall);
+    await appendUntilDiskFull(appendSmall);
     assert.equal(await node.end("SIGKILL"), "SIGKILL");
     connection.close();
 
@@ -153,7 +153,7 @@ describe("a volume that is full to its last byte", () => {
     connection = connectTo(node.url);
     assert.deepEqual(await readAll("large", 8n), large.slice(8));
     assert.deepEqual(await readAll("small", 0n), small);
-    await refusedForRoom(appendSmall);
+    await appendUntilDiskFull(appendSmall);
     volume().empty();
     await untilTaken(appendSmall);
     assert.deepEqual(await readAll("small", 0n), small);
@@ -171,7 +171,7 @@ describe("a volume that is full to its last byte", () => {
       highWatermark = nextOffset ?? highWatermark;
     };
     for (let i = 0; i < 15; i++) await append(10);
-    await refusedForRoom(append);
+    await appendUntilDiskFull(append);
     await client.streams.trimStream({ name: "all", logStart: highWatermark });
     const { stream } = await client.streams.getStream({ name: "all" });
     assert.ok(stream && stream.storedBytes < 1000n, `${stream?.storedBytes} bytes`);
@@ -184,7 +184,7 @@ describe("a volume that is full to its last byte", () => {
     { name: "has created the segment but not written to it", fillsAt: ".log" },
     { name: "has created the segment but not its index", fillsAt: ".index" },
   ]) {
-    test(`C017: it gets full when a roll ${name}; the next append works when there is room`, {
+    test(`C017: it fills up when a roll ${name}; the next append succeeds once there is space`, {
       ...skip,
       timeout: 30_000,
     }, async () => {
@@ -280,9 +280,9 @@ function fillingDisk(ending: string, fill: () => void): Disk {
  * Appends until the error names the reserve. The node's view of the volume may be half a second old, so earlier appends
  * may hit the full volume itself.
  */
-async function refusedForRoom(append: () => Promise<void>): Promise<void> {
+async function appendUntilDiskFull(append: () => Promise<void>): Promise<void> {
   for (const end = performance.now() + againMs; ; ) {
-    const error = await firstRefusal(append);
+    const error = await firstRejection(append);
     const { code, message } = error;
     const [detail] = error.findDetails(ErrorDetailSchema);
     assert.equal(code, Code.ResourceExhausted, message);
@@ -294,7 +294,7 @@ async function refusedForRoom(append: () => Promise<void>): Promise<void> {
 }
 
 /** Paced, because a node checks its free space only twice a second, and appends could use up the journal in between. */
-async function firstRefusal(append: () => Promise<void>): Promise<ConnectError> {
+async function firstRejection(append: () => Promise<void>): Promise<ConnectError> {
   for (const end = performance.now() + againMs; performance.now() < end; ) {
     try {
       await append();
@@ -303,7 +303,7 @@ async function firstRefusal(append: () => Promise<void>): Promise<ConnectError> 
     }
     await new Promise((resolve) => setTimeout(resolve, paceMs));
   }
-  return assert.fail(`nothing was refused for ${againMs} ms`);
+  return assert.fail(`no append was rejected for ${againMs} ms`);
 }
 
 async function untilTaken(append: () => Promise<void>): Promise<void> {
@@ -321,11 +321,11 @@ async function untilTaken(append: () => Promise<void>): Promise<void> {
 class Count {
   readonly #counts = new Map<string, number>();
 
-  add([what]: Said): void {
+  add([what]: SubjectReport): void {
     this.#counts.set(what, this.of(what) + 1);
   }
 
-  of(what: Said[0]): number {
+  of(what: SubjectReport[0]): number {
     return this.#counts.get(what) ?? 0;
   }
 

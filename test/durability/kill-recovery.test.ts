@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { Life } from "./support/kill-cycles.ts";
+import { RestartedFolder } from "./support/kill-cycles.ts";
 import type { Change, LoadOrders } from "./support/said.ts";
 
 const lives = 10;
@@ -31,7 +31,7 @@ for (const { name, changes: made } of changes) {
       // This many changes can occasionally use up the journal's reserved space. One is then rejected and retried.
       changesAfterRefusals: 0,
     };
-    const life = new Life("recovery", temporaryFolder());
+    const life = new RestartedFolder("recovery", temporaryFolder());
     const { random } = life;
     let [kills, met] = [0, 0];
     for (let number = 0; number < lives; number++) {
@@ -50,7 +50,9 @@ for (const { name, changes: made } of changes) {
       }
     }
     await life.end();
-    console.log(`recovery: ${life.ledger.acknowledged} batches acknowledged; ${met} of ${kills} kills met a recovery`);
-    assert.ok(met >= metAtLeast, `only ${met} of ${kills} kills met a recovery`);
+    console.log(
+      `recovery: ${life.ledger.acknowledged} batches acknowledged; ${met} of ${kills} kills landed within a recovery`,
+    );
+    assert.ok(met >= metAtLeast, `only ${met} of ${kills} kills landed within a recovery`);
   });
 }

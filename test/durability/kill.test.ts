@@ -53,7 +53,7 @@ interface Written {
   attempts: Attempt[];
 }
 
-/** All receipts that were handed out, and the folder after the last kill as read by reader.py. */
+/** All receipts that the node returned, and the folder after the last kill as read by reader.py. */
 let killed: { readonly receipts: readonly AppendResponse[]; readonly read?: ReadByPage } | undefined;
 
 test(`kill -9, ${cycles} times`, { timeout: 900_000 }, async () => {

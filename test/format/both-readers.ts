@@ -10,7 +10,7 @@ import { fileURLToPath } from "node:url";
 import type { RecoveryReport } from "../../src/log/types.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { unless } from "../support/skip.ts";
-import { type BatchLine, openSmall, whatLogsSay } from "./folder.ts";
+import { type BatchLine, batchLinesOf, openSmall } from "./folder.ts";
 
 export const hasPython = spawnSync("python3", ["--version"]).status === 0;
 /** Options of a test that needs python3. */
@@ -47,7 +47,7 @@ export function readByPage(folder: string): ReadByPage {
 /** Reads a folder with the log. That recovers it, so run reader.py first. */
 export async function readByLog(folder: string): Promise<{ report: RecoveryReport; batches: BatchLine[] }> {
   const opened = await openSmall(folder);
-  const batches = await whatLogsSay(opened);
+  const batches = await batchLinesOf(opened);
   await opened.close();
   return { report: opened.report, batches };
 }

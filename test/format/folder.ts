@@ -126,7 +126,7 @@ export async function livedFolder(data: string, random: Seeded): Promise<{ folde
 }
 
 /** The contents of all logs of a folder. */
-export async function whatLogsSay(folder: DataFolder): Promise<BatchLine[]> {
+export async function batchLinesOf(folder: DataFolder): Promise<BatchLine[]> {
   const lines: BatchLine[] = [];
   for (const group of [...folder.groups()].sort((a, b) => a - b)) {
     const log = folder.log(group);

@@ -14,7 +14,7 @@ import { temporaryFolder } from "../support/data-folder.ts";
 import { unless } from "../support/skip.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
 import { newestFrame, python, readByPage } from "./both-readers.ts";
-import { openSmall, whatLogsSay } from "./folder.ts";
+import { batchLinesOf, openSmall } from "./folder.ts";
 import { describeStreams, type Kept } from "./folders/kept.ts";
 
 const folders = fileURLToPath(new URL("./folders/", import.meta.url));
@@ -40,10 +40,10 @@ describe("a kept data folder", () => {
       const { streams: listed, batches } = keptOf(format);
       const folder = await openSmall(unpacked(format));
       assert.equal(folder.report.kind, "recovered");
-      assert.deepEqual(await whatLogsSay(folder), batches);
+      assert.deepEqual(await batchLinesOf(folder), batches);
       const streams = await streamsOf(folder);
       assert.deepEqual(await describeStreams(streams), listed);
-      // A producer that sends its last batch again is known, and the fence is in force.
+      // A producer's repeated last batch is recognized as a duplicate, and the fence still applies.
       const produced = batches.filter(({ producer }) => producer !== null);
       const last = produced.at(-1);
       assert.ok(last?.producer);
@@ -114,11 +114,14 @@ describe("a folder of a newer version is rejected with a clear error", () => {
     });
   }
 
-  test("a batch's header in a segment says so, when it is read", { ...unpacking, timeout: 60_000 }, async () => {
+  test("when a batch header in a segment has that version, as soon as the batch is read", {
+    ...unpacking,
+    timeout: 60_000,
+  }, async () => {
     const data = unpacked(newest);
     change(segmentOf(data), (bytes) => changeBatch(bytes, 0));
     const folder = await openSmall(data);
-    await assert.rejects(whatLogsSay(folder), (error) => {
+    await assert.rejects(batchLinesOf(folder), (error) => {
       return error instanceof DataFolderError && /batch.*newer version/i.test(error.message);
     });
     await folder.close();
@@ -128,7 +131,7 @@ describe("a folder of a newer version is rejected with a clear error", () => {
     const data = unpacked(newest);
     change(segmentOf(data).replace(/log$/, "index"), (bytes) => sealed(withByte(bytes, 8, 9)));
     const folder = await openSmall(data);
-    assert.deepEqual(await whatLogsSay(folder), keptOf(newest).batches);
+    assert.deepEqual(await batchLinesOf(folder), keptOf(newest).batches);
     await folder.close();
   });
 });

@@ -11,7 +11,7 @@ import { runtimeCommand } from "../support/runtime.ts";
 import { chooseSeed, seeded } from "../support/seeded.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
 import { folderPlaces, python, readByLog, readByPage } from "./both-readers.ts";
-import { livedFolder, whatLogsSay } from "./folder.ts";
+import { batchLinesOf, livedFolder } from "./folder.ts";
 
 const { place, copied } = folderPlaces();
 
@@ -21,7 +21,7 @@ describe("reader.py", () => {
     const data = place();
     const { folder } = await livedFolder(data, random);
     const killed = copied(data);
-    const batches = await whatLogsSay(folder);
+    const batches = await batchLinesOf(folder);
     await folder.close();
 
     const clean = readByPage(data);
@@ -69,7 +69,7 @@ describe("reader.py", () => {
     for (const name of ["a", "b/c"]) await streams.create(name, { segmentMaxBytes: 1 << 20 });
     await streams.delete("a");
     await (await streams.getForAppend("a")).append(payloadOf("hello"));
-    const batches = await whatLogsSay(folder);
+    const batches = await batchLinesOf(folder);
     await folder.close();
     const read = readByPage(data);
     assert.deepEqual(read.errors, []);
@@ -91,7 +91,7 @@ describe("reader.py", () => {
       }
     }
     await stream.fence(new Uint8Array(0));
-    const batches = await whatLogsSay(folder);
+    const batches = await batchLinesOf(folder);
     await folder.close();
     const read = readByPage(data);
     assert.deepEqual(read.errors, []);

@@ -64,7 +64,7 @@ test("C123: the alert comes before the disk is down to its reserve", options, as
     await fill((await available()) - volumeBytes / 4);
     return async () => {
       await fill(volumeBytes / 100);
-      // A client would not notice for long: the node hands its streams over to other leaders.
+      // A client would not notice for a long time: the node hands its streams over to other leaders.
       if ((await Metrics.of(node.url)).get("tailrace_disk_full") === 1) return false;
       await append(node);
       return true;

@@ -31,7 +31,7 @@ test("no alert fires for a default node: at its start, idle and with appends", s
     await recording.hold(20);
     await recording.hold(20, () => Promise.all(Array.from({ length: 5 }, () => append(node, 10_000))));
     assert.deepEqual([...recording.alerts().keys()], []);
-    // The recording does show a fault.
+    // Checks that the recording can show a fault at all.
     await node.process.end("SIGKILL");
     await recording.hold(10);
     assert.deepEqual([...recording.alerts().keys()], ["TailraceScrapeFails a"]);

@@ -16,7 +16,7 @@ const [folder, otherFolder, standaloneFolder] = [temporaryFolder(), temporaryFol
 test("C119: the series of 5,000 deleted streams are gone", { timeout }, async () => {
   const nodes = await launchCluster(folder);
   await withNodes(nodes, async () => {
-    // The leader of a stream has more series than its followers, so the lines of all nodes count together.
+    // The leader of a stream has more series than its followers, so the test adds up the lines of all nodes.
     const count = async () => (await linesOf(nodes, /^[a-z]/)).length;
     const createAndDelete = (streams: number) =>
       withClient(nodes[0].url, async (client) => {

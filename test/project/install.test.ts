@@ -16,7 +16,7 @@ const timeout = 900_000;
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const { version } = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf8"));
 const folder = temporaryFolder();
-const options = { ...unless(fs.existsSync(path.join(root, ".git")), "this is no clone of the repository"), timeout };
+const options = { ...unless(fs.existsSync(path.join(root, ".git")), "this is not a clone of the repository"), timeout };
 
 for (const { npm, flags } of [
   { npm: "11", flags: [] },

@@ -1,6 +1,6 @@
 /**
- * The layers, as a table: what each part of src/ may import, and where the world may be touched. Tests beside the
- * sources, and what lies in a testdata/ folder, are free; nothing but they may import a test.
+ * The layers, as a table: what each part of src/ may import, and which parts may do I/O or read the clock. Tests beside
+ * the sources and files in testdata/ folders are exempt, and only they may import a test.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -9,22 +9,22 @@ import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 
 interface Layer {
-  /** A folder or a file below src/; the longest that a file's path begins with is its layer. */
+  /** A folder or a file below src/. A file belongs to the layer with the longest matching prefix. */
   readonly part: string;
-  /** Other parts that it may import; its own always. `all` is for the composition root. */
+  /** The other parts that it may import. `all` is for the composition root. */
   readonly imports: readonly string[] | "all";
-  /** Parts of which it may import types, so that what they do comes in as an argument. */
+  /** Parts from which it may import only types, so their behaviour must be passed in. */
   readonly typesOf?: readonly string[];
   /** Packages, and modules of the runtime, that it may import. */
   readonly packages?: readonly string[];
-  /** It may ask the clock, set timers and draw random numbers by itself. */
+  /** Whether it may read the clock, set timers and draw random numbers directly. */
   readonly touchesWorld?: true;
 }
 
 const layers: readonly Layer[] = [
   { part: "base", imports: [] },
   { part: "host", imports: ["base"], packages: ["node:*"], touchesWorld: true },
-  // It gathers output until the end of a turn of the event loop, and spreads large answers over several turns.
+  // It buffers output until the end of an event loop turn, and spreads large responses over several turns.
   { part: "http", imports: ["http/http2", "base"], typesOf: ["host"], packages: ["node:*"], touchesWorld: true },
   { part: "wire", imports: ["base"], packages: ["@bufbuild/protobuf"] },
   { part: "http/http2", imports: ["base"] },
@@ -203,7 +203,7 @@ const isFree = (file: string) => file.endsWith(".test.ts") || file.split("/").in
 const read = (file: string) => withoutComments(fs.readFileSync(path.join(source, file), "utf8"));
 
 describe("layers", () => {
-  test("every source file is in one", () => {
+  test("every source file belongs to a layer", () => {
     assert.ok(files.length > 0);
     assert.deepEqual(
       files.filter((file) => layerOf(file) === undefined),
@@ -292,7 +292,7 @@ function sourcesOf(layer: Layer): string[] {
   return files.filter((file) => layerOf(file) === layer && !isFree(file));
 }
 
-/** Why `file` may not have this import; `undefined`: it may. */
+/** Why `file` may not have this import. Undefined if the import is allowed. */
 function refusal(file: string, layer: Layer, { from, typesOnly }: Import): string | undefined {
   const why = `src/${file} imports ${from}`;
   if (!from.startsWith(".")) {

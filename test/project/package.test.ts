@@ -66,7 +66,7 @@ describe("the published package", () => {
     assert.equal(run("busybox", ["env", argument, program, "--version"], folder), `${manifest.version}\n`);
   });
 
-  test("has 16 threads for files, unless told otherwise", { ...hasTasks, timeout: 60_000 }, async () => {
+  test("has 16 threads for files, by default", { ...hasTasks, timeout: 60_000 }, async () => {
     const threads = async (wrapper: readonly string[]) => {
       const node = await startNode({ data: path.join(folder, "threads"), program: [...wrapper, program] });
       const count = fs.readdirSync(`/proc/${node.pid}/task`).length;

@@ -17,7 +17,7 @@ const mustHappen = [
 ];
 
 describe("producers' appends", () => {
-  test(`are stored once, in order, and answered correctly, in ${seeds} runs on the simulated disk`, {
+  test(`are stored once, in order, and get correct responses, in ${seeds} runs on the simulated disk`, {
     timeout: 300_000,
   }, async () => {
     const asked = process.env["TAILRACE_TEST_SEED"];
@@ -40,7 +40,7 @@ describe("producers' appends", () => {
     assert.deepEqual(
       mustHappen.filter((what) => !counts.has(what)),
       [],
-      "these never happened",
+      "these events never occurred",
     );
   });
 });

@@ -54,7 +54,7 @@ const fewer: Policy = {
   rules: subjects.map((subject) => ({ subject, allow: ["append", "read"], streams: ["kept"] })),
 };
 
-/** Calls that stay open, each with a request that is answered at once. */
+/** Calls that stay open, each with a request that gets a response at once. */
 const calls: readonly { name: string; method: DescMethod; request: (stream: string) => JsonObject }[] = [
   { name: "Tail", method: LogService.method.tail, request: (stream) => ({ streams: [{ stream }] }) },
   {
@@ -193,7 +193,7 @@ test("a read that waits for records ends when the policy forbids it", { timeout:
   const caller = new RpcCaller(node.url, "gRPC", await known.certificate("a"));
   const request = { stream: "lost", start: { latest: true }, waitMs: 9_000 };
   const reading = caller.call(LogService.method.read, request);
-  // Both are on one connection, so the node has the first when it answers the second.
+  // Both requests use one connection, so the node has received the first when it responds to the second.
   assert.equal((await caller.call(LogService.method.read, { ...request, waitMs: 1 })).error, undefined);
   node.permissions.use(fewer);
   const beginMs = performance.now();
@@ -212,7 +212,7 @@ test("a read that waits in a host server gets nothing that the policy forbids me
     const url = `http://localhost/v1/streams/lost/records?from=latest&wait_ms=${waitMs}`;
     return (await node.api.app.fetch(new Request(url, { headers }))).status;
   };
-  // The node checks the token once, so the second read waits before the third is answered.
+  // The node checks the token once, so the second read waits before the third completes.
   assert.equal(await read(1), 200);
   const reading = read(9_000);
   assert.equal(await read(1), 200);
@@ -322,7 +322,7 @@ async function assertEnds(call: OpenCall, code: string, beginMs: number): Promis
   assert.equal(error?.code, code, `${call.name}: ${error?.message}`);
   assert.equal(error?.detail?.reason, code === "unauthenticated" ? Reason.UNAUTHENTICATED : Reason.DENIED);
   assert.notEqual(error?.detail?.todo, "");
-  // All that was sent has been answered.
+  // Every request so far has got its response.
   assert.equal(error?.detail?.fate, call.name === "AppendStream" ? Fate.NOTHING_WRITTEN : Fate.UNSPECIFIED, call.name);
   assert.ok(atMs - beginMs < endMaxMs, `${call.name} ended after ${atMs - beginMs} ms`);
 }
@@ -457,7 +457,7 @@ describe("an open call outlives its token", () => {
     return await outcome;
   };
 
-  test("before its first request only if its client has presented a newer one to another node", {
+  test("that expires before the first request, only if its client has presented a newer one to another node", {
     timeout: 60_000,
   }, async () => {
     const { tls, headers } = await tokenFor("short", 1);
@@ -482,7 +482,7 @@ describe("an open call outlives its token", () => {
       const url = `http://localhost/v1/streams/kept/records?from=latest&wait_ms=${waitMs}`;
       return (await renewing.api.app.fetch(new Request(url, { headers }))).status;
     };
-    // The node checks the token once, so the second read waits before the third is answered.
+    // The node checks the token once, so the second read waits before the third completes.
     assert.equal(await read(1), 200);
     await clock.pass((lifetimeS - 10) * 1_000);
     const reading = read(30_000);

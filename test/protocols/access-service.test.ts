@@ -70,7 +70,7 @@ for (const [number, { name }] of callerKinds().entries())
         ...{ reason: Reason.CLUSTER_REFUSED, field: "" },
       },
       {
-        name: "text that is no policy",
+        name: "text that is not a policy",
         rpc: "SetPolicy",
         request: { policy: "rules" },
         ...{ reason: Reason.INVALID_FIELD, field: "policy" },

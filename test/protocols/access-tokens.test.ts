@@ -1,4 +1,4 @@
-/** Access tokens through AccessService: who may create, see and revoke them, and how they end. */
+/** Access tokens through AccessService: permissions to create, list and revoke them, and their expiry. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { JsonObject } from "@bufbuild/protobuf";
@@ -126,7 +126,7 @@ describe("CreateToken", () => {
     });
   }
 
-  test("serves neither tokens nor callers without a credential", { timeout }, async () => {
+  test("rejects access tokens and anonymous callers", { timeout }, async () => {
     const { credential } = await create(await known.certificate("a"));
     const request = { allow: ["read"], streams: ["orders/*"] };
     assert.equal((await call("createToken", request, credential))["code"], "permission_denied");

@@ -1,4 +1,7 @@
-/** AppendStream: requests are accepted ahead of the disk and answered in order, and the first failure ends the call. */
+/**
+ * AppendStream: requests are accepted ahead of the disk and get their responses in order, and the first failure ends
+ * the call.
+ */
 import assert from "node:assert/strict";
 import { after, before, beforeEach, describe, test } from "node:test";
 import type { MessageInitShape } from "@bufbuild/protobuf";
@@ -76,7 +79,7 @@ for (const [number, name] of ["gRPC", "Connect"].entries())
       return found;
     };
 
-    test("answers in order, however many requests there are", { timeout: 20_000 }, async () => {
+    test("responds in order, however many requests there are", { timeout: 20_000 }, async () => {
       const { offsets, code } = await send(client(), requests(200));
       assert.equal(code, undefined);
       assert.deepEqual(
@@ -98,7 +101,7 @@ for (const [number, name] of ["gRPC", "Connect"].entries())
       assert.equal((await sent).offsets.length, 10);
     });
 
-    test("an invalid request ends the call after the earlier ones are answered", async () => {
+    test("an invalid request ends the call after the earlier ones get their responses", async () => {
       const all = requests(6);
       all[3] = { batch: Uint8Array.of(9, 9, 9) };
       const { offsets, detail, code } = await send(client(), all);

@@ -1,4 +1,4 @@
-/** The audit: who did what to which stream, in the node's log and in the stream `_audit`. */
+/** The audit records of callers, operations and streams, in the node's log and in the stream `_audit`. */
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import * as path from "node:path";
@@ -296,7 +296,7 @@ describe("an entry", () => {
   });
 });
 
-test("callers without a credential are recorded with the stream, if the policy allows them some", {
+test("callers without a credential are recorded with the stream, if the policy grants them any permission", {
   timeout: 30_000,
 }, async () => {
   const node = await startAudited("anonymous", [{ subject: "anonymous", allow: ["read"], streams: ["open/a"] }]);

@@ -138,7 +138,7 @@ test("a read whose response was truncated returns all records or fails", { timeo
   for (const [name, createTransport] of Object.entries(transports)) {
     const client = createClient(createTransport());
     await appendBatch(client, { stream: "read", payload });
-    const { length } = (await wholeAnswer(client)).body;
+    const { length } = (await wholeResponse(client)).body;
     // A response that is truncated between two fields still parses. The other protocols frame the same bytes.
     const step = name === "fetch, Connect" ? 1 : 17;
     for (let bytes = 0; bytes < length; bytes += step) {
@@ -160,7 +160,7 @@ test("a read whose response was truncated returns all records or fails", { timeo
 });
 
 /** The response to a read of all records, as the proxy sees it. */
-async function wholeAnswer(client: TailraceClient): Promise<Answer> {
+async function wholeResponse(client: TailraceClient): Promise<Answer> {
   return new Promise((resolve, reject) => {
     proxy.changeNext((answer) => {
       resolve(answer);

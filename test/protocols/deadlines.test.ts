@@ -79,14 +79,14 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
       return error;
     };
 
-    test("C043: a blocked append is answered on time, with an unknown outcome", { timeout: 20_000 }, async () => {
+    test("C043: a blocked append fails on time, with an unknown outcome", { timeout: 20_000 }, async () => {
       gated.gate.beforeAppend = () => passed(1500);
       const error = await call("LogService/Append", append, 150);
-      // Some libraries end the call themselves before the server's answer arrives.
+      // Some libraries end the call themselves before the server's response arrives.
       assert.ok(error?.detail === undefined || error.detail.fate === 2);
     });
 
-    test("C043: a long-poll is answered on time", { timeout: 20_000 }, async () => {
+    test("C043: a long-poll ends on time", { timeout: 20_000 }, async () => {
       await call("LogService/Read", { stream: "quiet", start: { latest: true }, waitMs: 20_000 }, 150);
     });
 

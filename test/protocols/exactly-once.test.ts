@@ -102,7 +102,7 @@ for (const [number, { name: callerName, canStreamRequests }] of callerKinds().en
       await answer({});
     });
 
-    test("C053: a conditional append whose answer was lost is stored once", { timeout: 20_000 }, async () => {
+    test("C053: a conditional append whose response was lost is stored once", { timeout: 20_000 }, async () => {
       for (const condition of [{ producer: producer(0) }, {}]) {
         const lost = `${stream}/lost/${Object.keys(condition).length}`;
         await answer({ stream: lost, records: Array(5).fill({}) });

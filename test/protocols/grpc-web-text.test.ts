@@ -31,7 +31,7 @@ async function call(path: string, text: string) {
   return { type: answer.headers["content-type"], messages: frames.slice(0, -1), trailers: String(frames.at(-1)) };
 }
 
-test("reflection answers requests that were encoded one by one", async () => {
+test("reflection responds to requests that were encoded one by one", async () => {
   const request = create(ServerReflectionRequestSchema, { messageRequest: listServices });
   const text = Buffer.from(envelope(toBinary(ServerReflectionRequestSchema, request))).toString("base64");
   assert.match(text, /=$/);

@@ -54,7 +54,7 @@ describe("health", () => {
       client.close();
     });
 
-  test("answers callers without a valid credential", { timeout }, async () => {
+  test("serves callers without a valid credential", { timeout }, async () => {
     const known = await Credentials.create(temporaryFolder());
     const node = await startSecuredNode(known, { roles: new Map(), rules: [] });
     const expired = await known.certificate("old", { state: "expired" });

@@ -41,7 +41,7 @@ const anyRequests = {
   "no message": [],
   "half a prefix": [Uint8Array.of(0, 0)],
   "half a message": [envelope(append({})).subarray(0, -1)],
-  "a byte that is no message": [envelope(Uint8Array.of(0x0f))],
+  "a byte that is not a message": [envelope(Uint8Array.of(0x0f))],
   "a name that is not UTF-8": [envelope(Uint8Array.of(0x12, 1, 0xff))],
   "an empty message": [envelope(new Uint8Array(0))],
   "a message that claims 4 GiB": [Uint8Array.of(0, 255, 255, 255, 255)],
@@ -92,7 +92,7 @@ const calls = {
   },
 };
 
-const timeouts = { "with a deadline": "5S", "with a deadline that is no time": "soon", "with no time left": "0n" };
+const timeouts = { "with a deadline": "5S", "with a malformed deadline": "soon", "with no time left": "0n" };
 
 /** The response as a program sees it. The two paths word their errors for malformed requests differently. */
 async function answerTo(method: string, headers: Record<string, string>, parts: readonly Uint8Array[]) {

@@ -388,7 +388,7 @@ describe("over HTTP/2", () => {
     test(name, { timeout: 20_000 }, async () => {
       const begin = performance.now();
       const got = await rawRequest(node.url, request);
-      assert.ok(performance.now() - begin < 1500, "it is answered at once");
+      assert.ok(performance.now() - begin < 1500, "the response must arrive at once");
       assert.equal(got.status, status);
       assert.match(got.body.toString("latin1") + JSON.stringify(got.trailers) + JSON.stringify(got.headers), answer);
       if (request.path === append || request.path === appendStream) {

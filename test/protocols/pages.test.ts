@@ -118,7 +118,7 @@ describe("pages", () => {
     assert.deepEqual([name, /^\d+\.\d+\.\d+/.test(version)], ["tailrace", true]);
   });
 
-  test("HEAD is answered as GET, without a body", async () => {
+  test("HEAD gets the same response as GET, without a body", async () => {
     const response = await fetch(`${node.url}/healthz`, { method: "HEAD" });
     assert.deepEqual([response.status, await response.text()], [200, ""]);
   });

@@ -41,7 +41,9 @@ describe("reflection", () => {
 
   for (const protocol of protocols)
     for (const service of publicServices.filter((name) => name.startsWith("grpc.reflection.")))
-      test(`${protocol.name}: ${service} answers each request of a call, also after errors`, { timeout }, async () => {
+      test(`${protocol.name}: ${service} responds to each request of a call, also after errors`, {
+        timeout,
+      }, async () => {
         const log = "tailrace/v1/log.proto";
         const cases: [Question, unknown][] = [
           [symbol("tailrace.v1.LogService"), [log, "google/protobuf/timestamp.proto", "tailrace/v1/record.proto"]],
@@ -114,7 +116,7 @@ describe("reflection", () => {
     await limited.close();
   });
 
-  test("an open call is answered at once, and doesn't delay a stop", { timeout }, async () => {
+  test("an open call gets its responses at once, and doesn't delay a stop", { timeout }, async () => {
     const stopping = await startTestNode({ settings: { drainGraceMs: 2 * timeout } });
     const tool = new StandardClient(stopping.url);
     const seen = tool.keepReflecting();

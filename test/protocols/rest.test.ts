@@ -121,7 +121,7 @@ describe("REST", () => {
     for (const [query, expected] of cases) assert.deepEqual(await lines("places", query), expected, query);
   });
 
-  test("answers in the form that the client prefers", async () => {
+  test("responds in the format that the client prefers", async () => {
     await post("forms", "x");
     for (const [accept, type] of [
       ["application/json, text/plain, */*", "application/json"],

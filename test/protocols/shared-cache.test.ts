@@ -88,7 +88,7 @@ describe("behind a caching nginx", unless(hasNginx, "nginx is not installed"), (
     assert.deepEqual(await through(range, { "if-none-match": tag }), ["HIT", 304]);
   });
 
-  test("a stream that was created again is never answered from the old one's cache", { timeout }, async () => {
+  test("a stream that was created again is never served from the old one's cache", { timeout }, async () => {
     const range = "again/records?from=0&end=1";
     const oldId = await appendLines(node.url, "again", "old");
     for (const target of [range, `${range}&stream_id=${oldId}`])

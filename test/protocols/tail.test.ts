@@ -256,7 +256,7 @@ async function readBytes(): Promise<number> {
   return Number(bytes);
 }
 
-test("clients that go in the middle of a tail leave nothing behind", { timeout: 60_000 }, async () => {
+test("clients that disconnect in the middle of a tail leave nothing behind", { timeout: 60_000 }, async () => {
   await append("left", "one");
   const transports = [
     () => createGrpcTransport({ baseUrl: node.url, sessionManager: session }),

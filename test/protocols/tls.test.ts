@@ -82,7 +82,7 @@ for (const { runtime, program } of runtimePrograms)
         });
       });
 
-      test(`REST answers in both versions of HTTP by ${version}`, { timeout: 30_000 }, async () => {
+      test(`REST works in both versions of HTTP with ${version}`, { timeout: 30_000 }, async () => {
         const url = `${node.url}/v1/streams/rest/records`;
         const session = http2.connect(node.url, trust());
         const headers = { "content-type": "text/plain" };

@@ -50,7 +50,7 @@ function story({ answers }: { readonly answers: readonly JsonObject[] }): string
   ]);
 }
 
-async function assertStory(call: Pick<OpenCall, "answers">, expected: readonly string[]): Promise<void> {
+async function assertEvents(call: Pick<OpenCall, "answers">, expected: readonly string[]): Promise<void> {
   await until(() => story(call).length >= expected.length);
   assert.deepEqual(story(call), expected);
 }
@@ -64,7 +64,7 @@ for (const [at, protocol] of rpcProtocols.entries()) {
     await node.streams.create(b, {});
     await node.streams.delete(a);
     const { stream } = await node.streams.create(a, {});
-    await assertStory(call, [`+${a}`, "|", `+${b}`, `-${a}`, `+${a}`]);
+    await assertEvents(call, [`+${a}`, "|", `+${b}`, `-${a}`, `+${a}`]);
     assert.deepEqual(call.answers.flatMap(({ changes = [] }) => changes).at(-1), { name: a, id: `${stream.id}` });
     const frames = call.answers.length;
     await until(() => call.answers.length > frames + 1);
@@ -77,8 +77,8 @@ test("system streams are sent only under their own prefix", { timeout }, async (
   const [all, system] = [await watch(callerOf(url), {}), await watch(callerOf(url), { prefix: "_c" })];
   await streams.cursors();
   await streams.create("a", {});
-  await assertStory(all, ["|", "+a"]);
-  await assertStory(system, ["|", "+_consumers"]);
+  await assertEvents(all, ["|", "+a"]);
+  await assertEvents(system, ["|", "+_consumers"]);
 });
 
 test("changes during the list are neither missed nor sent twice", { timeout }, async () => {
@@ -130,10 +130,10 @@ test("a watch shows what the caller may read, and ends when a permission or the 
   await streams.create("secret/b", {});
   await streams.delete("secret/a");
   await streams.create("mine/b", {});
-  await assertStory(call, ["+mine/a", "|", "+mine/b"]);
+  await assertEvents(call, ["+mine/a", "|", "+mine/b"]);
 
   permissions.use(reading("mine/*", "later"));
-  await assertStory(call, ["+mine/a", "|", "+mine/b", "+later"]);
+  await assertEvents(call, ["+mine/a", "|", "+mine/b", "+later"]);
   const unaffected = await watch(caller, { prefix: "none/" });
   permissions.use(reading("mine/*"));
   const { error } = await call.ended;

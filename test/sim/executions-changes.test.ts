@@ -22,7 +22,7 @@ import {
 import { storedBytes } from "./support/planted.ts";
 import { calls } from "./support/scripted-disk.ts";
 
-/** Only synced data survives, but all changes of names do. */
+/** Only synced file contents survive, but all directory changes do. */
 const namesSurvive = { ...nothingSurvives, name: () => true };
 
 /** Checkpoints of a log, after the first. */
@@ -122,7 +122,7 @@ describe("a log that is replaced by a checkpoint", () => {
     ["a power cut interrupted", (machine: Machine) => machine.powerCut(allSurvives)],
     ["the full journal rejected", undefined],
   ] as const) {
-    execution(`its files don't pass for those of a log that is rebuilt later, if ${how} it`, async (machine) => {
+    execution(`has no files that are mistaken for those of a later rebuilt log, if ${how} it`, async (machine) => {
       const checkpoint = await theirCheckpoint(machine);
       let { disk, folder, log } = await machine.open();
       await append(log, "a");

@@ -84,7 +84,7 @@ describe("torn frames", () => {
   );
 
   execution(
-    "a payload can't pass for a frame",
+    "a payload is never mistaken for a frame",
     async (machine) => {
       const { folder, disk, log } = await machine.open();
       await append(log, "a");

@@ -144,12 +144,12 @@ describe("after a clean stop", () => {
       await overwrite(machine, indexPath, index);
       assert.deepEqual(await labels((await machine.open()).log), [...early.acknowledged, "later"]);
     },
-    // The next frame is behind the clean one, or in another file.
+    // The next frame follows the clean one, or in another file.
     { variants: Array.from({ length: 16 }, (_, frames) => frames + 1) },
   );
 
   execution(
-    "the index can't hide frames behind lost ones",
+    "the index can't hide frames after lost ones",
     async (machine) => {
       await stopped(machine);
       await overwrite(machine, indexPath, contentOf(machine, indexPath));

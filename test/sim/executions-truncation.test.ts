@@ -187,7 +187,7 @@ describe("a truncation that removes segments", () => {
 });
 
 describe("a truncation of unflushed batches", () => {
-  execution("also ends the appends that wait behind a large write", async (machine) => {
+  execution("also rejects the appends that wait behind a large write", async (machine) => {
     const leader = await machine.open();
     await append(leader.log, "a", large);
     await appendAll(leader.log, ["b", "c", "d"]);
@@ -205,7 +205,7 @@ describe("a truncation of unflushed batches", () => {
     const truncated = log.truncateSuffix(3);
     flush.release();
     await truncated;
-    await machine.until("all are answered", () => appended.every(({ outcome }) => outcome !== "waits"));
+    await machine.until("all appends have completed", () => appended.every(({ outcome }) => outcome !== "waits"));
     assert.deepEqual(
       appended.map(({ outcome }) => outcome === "done"),
       [true, true, false, false],

@@ -262,7 +262,7 @@ describe("a replicated batch", () => {
     assert.deepEqual(await labels(log), ["a", "o"]);
   });
 
-  execution("is rejected with all batches behind it if another one takes its index", async (machine) => {
+  execution("is rejected with all later batches if another one takes its index", async (machine) => {
     machine.segmentMaxBytes = 3000;
     const verified = await leaderHas(machine, [{ label: "a", bytes: large }, { label: "b" }]);
     machine.segmentMaxBytes = 1 << 30;
@@ -297,7 +297,7 @@ describe("a replicated batch", () => {
   });
 
   execution(
-    "is rejected with all batches behind it if there is no space, and accepted once there is",
+    "is rejected with all later batches if there is no space, and accepted once there is",
     async (machine, first) => {
       const verified = await leaderHas(machine, [{ label: "a" }, { label: "b", bytes: first }, { label: "c" }]);
       const { log, disk, ends } = await opened(machine);

@@ -23,7 +23,7 @@ async function records(log: GroupLog): Promise<number> {
   return (await readAll(log)).filter(({ kind }) => kind === BatchKind.records).length;
 }
 
-/** Runs a story with many seeds. */
+/** Runs a scenario with many seeds. */
 function story(name: string, steps: (machine: Machine) => Promise<void>, times = seeds): void {
   test(name, { timeout: 60_000 }, async () => {
     for (let seed = 1; seed <= times; seed++) {

@@ -43,7 +43,7 @@ describe("stored_max_bytes", () => {
         [Code.ResourceExhausted, Reason.LIMIT, "stored_max_bytes", 10n << 20n, Fate.NOTHING_WRITTEN],
       );
     }
-    assert.equal(warnings(), 1, "it is said again after a start");
+    assert.equal(warnings(), 1, "the warning is repeated after a start");
     const byRest = await fetch(`${node.url}/v1/streams/full/records`, {
       method: "POST",
       body: new Uint8Array(recordOf(34)),
@@ -54,7 +54,7 @@ describe("stored_max_bytes", () => {
     assert.deepEqual(valuesOf(await node.read("full", 33n)), [recordOf(33)]);
   });
 
-  test("trims, retention and deletions make room", { timeout }, async () => {
+  test("trims, retention and deletions free capacity", { timeout }, async () => {
     await node.trim("full", 8n);
     await node.append("full", recordOf(34));
     await node.client.streams.updateStream({ name: "full", settings: { retentionBytes: 2n << 20n } });

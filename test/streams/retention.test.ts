@@ -168,7 +168,7 @@ describe("settings and retention of a real node", () => {
       }
     }
     const moved = [...starts.values()].filter((logStart) => logStart > 0n).length;
-    assert.ok(moved > 0, "none was emptied in any life");
+    assert.ok(moved > 0, "no stream was emptied in any run");
     await until(async () => {
       const ends = await Promise.all(names.map((name) => node.ends(name)));
       return ends.every(([logStart, end]) => logStart === 16n && end === 16n);

@@ -169,7 +169,7 @@ export function getSecurely(url: string, tls: https.AgentOptions): Promise<{ sta
       answer.on("error", reject);
       answer.on("end", () => resolve({ status: answer.statusCode ?? 0, body: Buffer.concat(chunks).toString() }));
     });
-    request.on("timeout", () => request.destroy(new Error(`${url} did not answer in time`)));
+    request.on("timeout", () => request.destroy(new Error(`${url} timed out`)));
     request.on("error", reject);
   });
 }

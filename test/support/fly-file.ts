@@ -32,21 +32,21 @@ export class FlyFile {
 
   number(path: string): number {
     const value = this.value(path);
-    assert.ok(typeof value === "number", `${path} is no number`);
+    assert.ok(typeof value === "number", `${path} is not a number`);
     return value;
   }
 
   /** A duration such as `30s`, in seconds. */
   seconds(path: string): number {
     const ms = parseDurationMs(this.text(path));
-    assert.ok(ms !== undefined, `${path} is no time`);
+    assert.ok(ms !== undefined, `${path} is not a duration`);
     return ms / 1000;
   }
 
   /** The tables of an array, each with its own values. */
   tables(path: string): FlyFile[] {
     const value = this.value(path);
-    assert.ok(Array.isArray(value), `${path} is no array of tables`);
+    assert.ok(Array.isArray(value), `${path} is not an array of tables`);
     return value.map((table) => {
       assert.ok(table instanceof Map);
       return new FlyFile(table);
@@ -56,7 +56,7 @@ export class FlyFile {
   /** A table of strings. */
   texts(path: string): Record<string, string> {
     const table = this.value(path);
-    assert.ok(table instanceof Map, `${path} is no table`);
+    assert.ok(table instanceof Map, `${path} is not a table`);
     return Object.fromEntries([...table.keys()].map((key) => [key, this.text(`${path}.${key}`)]));
   }
 }

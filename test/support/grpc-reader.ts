@@ -40,7 +40,7 @@ export async function readByGrpc(url: string, stream: string): Promise<GrpcRecor
         method.responseDeserialize,
         { stream, start: { offset } },
         (error, answer) => {
-          if (answer === undefined) reject(error ?? new Error("neither answer nor error"));
+          if (answer === undefined) reject(error ?? new Error("the call returned neither a response nor an error"));
           else resolve(answer);
         },
       );
@@ -50,7 +50,7 @@ export async function readByGrpc(url: string, stream: string): Promise<GrpcRecor
     const answer = await read(offset);
     records.push(...answer.batches.flatMap((batch) => batch.records));
     if (answer.nextOffset === answer.highWatermark) break;
-    assert.notEqual(answer.nextOffset, offset, "a read that is not at the end gives something");
+    assert.notEqual(answer.nextOffset, offset, "a read before the end made no progress");
     offset = answer.nextOffset;
   }
   client.close();

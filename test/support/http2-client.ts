@@ -12,7 +12,7 @@ export class Http2Client implements ServerEvents {
   /** The connection's events since they were last taken. */
   #events: string[] = [];
   readonly #log: FrameLog;
-  /** Called with each event of a call, to answer within it. */
+  /** Called with each event of a call, so that a test can respond synchronously. */
   readonly #react: (connection: ServerConnection, streamId: number, event: string) => void;
 
   constructor(

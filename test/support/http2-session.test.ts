@@ -57,7 +57,7 @@ describe("a request that fails", () => {
     },
     { code: "ECONNRESET", message: "socket hang up", isSure: false },
   ]) {
-    test(`with "${message}" ${isSure ? "was surely not" : "may have been"} looked at`, () => {
+    test(`with "${message}" ${isSure ? "was certainly not" : "may have been"} processed`, () => {
       const cause = Object.assign(new Error(message), { code });
       assert.equal(wasNotProcessed(new Error("it failed", { cause })), isSure);
     });

@@ -23,7 +23,7 @@ const pingIntervalMs = 5_000;
 const windowBytes = 8 << 20;
 /** An error code of HTTP/2. */
 const inadequateSecurity = 0xc;
-/** Node cancels pings beyond 10 that have no answer. */
+/** Node cancels further pings while 10 are unacknowledged. */
 const openPingsMax = 2;
 
 /** A session manager for connect-node. */
@@ -32,7 +32,7 @@ export class Http2Session {
   readonly #notReached: NotReached;
   readonly #readTls: () => Promise<SecureContextOptions>;
   readonly #silenceMaxMs: number;
-  /** Of the last connection. */
+  /** Belongs to the last connection. */
   #tls: SecureContextOptions | undefined;
   #session: Promise<http2.ClientHttp2Session> | undefined;
 

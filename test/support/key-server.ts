@@ -39,7 +39,7 @@ export class KeyServer {
   readonly #server: http.Server;
   /** Requests so far. */
   requests = 0;
-  /** How it answers. */
+  /** How the server responds. */
   answer: http.RequestListener = (_, response) => void response.writeHead(404).end();
 
   private constructor() {

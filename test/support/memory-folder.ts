@@ -1,7 +1,7 @@
 /**
  * An in-memory data folder that replaces `log/` in tests of higher layers. Frames are written one at a time, each one
  * turn of the event loop after its content was queued, and are kept for the test to inspect. A test can hold a frame
- * back, reject it for lack of room, and reopen the folder with only its durable content.
+ * back, reject it for lack of space, and reopen the folder with only its durable content.
  */
 import { createHash } from "node:crypto";
 import { BatchKind, type ProducerStamp, type StoredBatch } from "../../src/base/batch.ts";
@@ -36,7 +36,7 @@ interface Gathered {
   readonly reject: (error: Error) => void;
 }
 
-interface Stamped {
+interface AssignedBatch {
   readonly lines: string[];
   readonly taken: Gathered[];
   readonly appended: (AppendedBatch | undefined)[];
@@ -57,7 +57,7 @@ export class MemoryFolder implements DataFolder {
   readonly noRoom = undefined;
   readonly failed = new Promise<Error>(() => {});
   readonly frames: Frame[] = [];
-  /** How many frames to reject for lack of room. */
+  /** How many frames to reject for lack of space. */
   refuse = 0;
   /** If set, a checkpoint follows after this many batches, regardless of the stream's settings. */
   rollAfterBatches: number | undefined;
@@ -124,7 +124,7 @@ export class MemoryFolder implements DataFolder {
   }
 
   rebuild({ group }: NewGroup): Promise<GroupLog> {
-    return Promise.reject(new Error(`group ${group} in memory has one life`));
+    return Promise.reject(new Error(`in-memory group ${group} cannot be rebuilt`));
   }
 
   async close(): Promise<void> {}
@@ -186,8 +186,8 @@ export class MemoryFolder implements DataFolder {
   }
 
   /** Assigns positions. Batches that are not admitted are rejected, and not returned. */
-  #stamp(gathered: readonly Gathered[]): Stamped {
-    const stamped: Stamped = { lines: [], taken: [], appended: [] };
+  #stamp(gathered: readonly Gathered[]): AssignedBatch {
+    const stamped: AssignedBatch = { lines: [], taken: [], appended: [] };
     for (const waiting of gathered) {
       const { log, batch, reject } = waiting;
       const refusal = batch && log.machine.admit(batch, log.end);
@@ -240,7 +240,7 @@ class MemoryLog implements GroupLog {
   }
 
   truncateSuffix(index: number): Promise<void> {
-    return Promise.reject(new Error(`group ${this.group} in memory can't be cut to ${index}`));
+    return Promise.reject(new Error(`in-memory group ${this.group} cannot be truncated to ${index}`));
   }
 
   async selfCheck(): Promise<undefined> {}
@@ -248,7 +248,7 @@ class MemoryLog implements GroupLog {
   ignoreCorruption(): void {}
 
   repair(index: number): Promise<{ belowIndex: number }> {
-    return Promise.reject(new Error(`batch ${index} of group ${this.group} in memory can't be mended`));
+    return Promise.reject(new Error(`batch ${index} of in-memory group ${this.group} cannot be repaired`));
   }
 
   async segmentBelow(offset: number): Promise<number> {
@@ -273,17 +273,17 @@ class MemoryLog implements GroupLog {
   }
 
   async truncatePrefix(checkpointIndex: number): Promise<void> {
-    if (this.batches[checkpointIndex]?.kind !== BatchKind.checkpoint) throw new Error("only a checkpoint is a base");
+    if (this.batches[checkpointIndex]?.kind !== BatchKind.checkpoint) throw new Error("the base must be a checkpoint");
     this.#baseIndex = Math.max(checkpointIndex, this.#baseIndex);
     this.#folder.keep(this);
   }
 
   install(): Promise<void> {
-    return Promise.reject(new Error(`group ${this.group} in memory can't begin anew`));
+    return Promise.reject(new Error(`in-memory group ${this.group} cannot install a checkpoint`));
   }
 
   appendStored(): Promise<AppendedBatch> {
-    return Promise.reject(new Error(`group ${this.group} in memory follows nobody`));
+    return Promise.reject(new Error(`in-memory group ${this.group} cannot replicate batches`));
   }
 
   get end(): LogPosition {
@@ -336,7 +336,7 @@ class MemoryLog implements GroupLog {
       this.#folder.gather({
         log: this,
         batch,
-        resolve: (appended) => (appended === undefined ? reject(new Error("not stamped")) : resolve(appended)),
+        resolve: (appended) => (appended === undefined ? reject(new Error("no offset assigned")) : resolve(appended)),
         reject,
       });
     });
@@ -349,7 +349,7 @@ class MemoryLog implements GroupLog {
   }
 
   setCommit(index: number): void {
-    if (index > this.#durableCount) throw new Error("commit beyond what is durable");
+    if (index > this.#durableCount) throw new Error("cannot commit beyond the durable end");
     if (index <= this.#commitIndex) return;
     this.#commitIndex = index;
     this.machine.committed(index);
@@ -367,7 +367,7 @@ class MemoryLog implements GroupLog {
   }
 
   async read({ from, belowIndex, maxBytes }: LogReadRequest): Promise<StoredBatch[]> {
-    if (belowIndex > this.#durableCount) throw new Error("read beyond what is durable");
+    if (belowIndex > this.#durableCount) throw new Error("cannot read beyond the durable end");
     const isAtOrAfter = (batch: StoredBatch): boolean =>
       "index" in from
         ? batch.index >= from.index
@@ -393,7 +393,7 @@ class MemoryLog implements GroupLog {
 
   async lastCheckpoint(): Promise<StoredBatch> {
     const found = this.batches.slice(0, this.#durableCount).findLast(({ kind }) => kind === BatchKind.checkpoint);
-    if (found === undefined) throw new Error("a log begins with a checkpoint");
+    if (found === undefined) throw new Error("the log has no checkpoint");
     return found;
   }
 

@@ -10,16 +10,16 @@ export interface ExpectedRejection {
 
 /** Checks that a promise rejects with the expected error, which must have a message and a hint. */
 export async function assertRejectsWith(work: Promise<unknown>, expected: ExpectedRejection): Promise<void> {
-  await assert.rejects(work, (error) => isRefusal(error, expected));
+  await assert.rejects(work, (error) => isExpectedRejection(error, expected));
 }
 
 /** Checks that a call throws the expected error, which must have a message and a hint. */
 export function assertThrowsWith(work: () => unknown, expected: ExpectedRejection): void {
-  assert.throws(work, (error) => isRefusal(error, expected));
+  assert.throws(work, (error) => isExpectedRejection(error, expected));
 }
 
-function isRefusal(error: unknown, { reason, message, facts }: ExpectedRejection): boolean {
-  assert.ok(error instanceof TailraceError, `a refusal, not ${String(error)}`);
+function isExpectedRejection(error: unknown, { reason, message, facts }: ExpectedRejection): boolean {
+  assert.ok(error instanceof TailraceError, `expected a TailraceError, got ${String(error)}`);
   assert.equal(error.reason, reason);
   assert.notEqual(error.todo, "");
   if (message !== undefined) assert.match(error.message, message);

@@ -279,7 +279,7 @@ function replaced<T extends object>(target: T, instead: Partial<NoInfer<T>>): T 
 /** Waits for the disk. */
 export async function until(holds: () => boolean): Promise<void> {
   for (let i = 0; !holds(); i++) {
-    assert.ok(i < 2000, "it comes in time");
+    assert.ok(i < 2000, "timed out waiting for the disk");
     await new Promise((resolve) => setTimeout(resolve, 1));
   }
 }

@@ -32,7 +32,7 @@ async function* pages(url: string, stream: string, accept: string): AsyncGenerat
     const next = answer.headers.get("tailrace-next-offset");
     assert.ok(next !== null);
     if (next === answer.headers.get("tailrace-high-watermark")) return;
-    assert.notEqual(next, from, "a read that is not at the end gives something");
+    assert.notEqual(next, from, "a read before the end made no progress");
     from = next;
   }
 }

@@ -99,7 +99,7 @@ export function valuesOf({ batches }: ReadResponse): Uint8Array[] {
 
 export async function refusal(work: Promise<unknown>): Promise<{ code: Code; detail: ErrorDetail | undefined }> {
   const error = await work.then(
-    () => assert.fail("it is refused"),
+    () => assert.fail("expected a rejection"),
     (cause: unknown) => ConnectError.from(cause),
   );
   return { code: error.code, detail: error.findDetails(ErrorDetailSchema)[0] };

@@ -55,10 +55,10 @@ export class StoredChain {
     assert.equal(view.getUint16(4, true), 0x5254, "magic");
     assert.equal(view.getUint32(12, true), payload.length, "payload length");
     assert.equal(view.getUint32(92, true), crc32(payload), "payload CRC");
-    assert.equal(index, this.#nextIndex, "indexes are dense");
-    assert.equal(startOffset, this.#nextOffset, "offsets are dense");
-    assert.ok(term >= this.#term, "terms never go back");
-    assert.ok(appendTimeMicros >= this.#appendTimeMicros, "append times never go back");
+    assert.equal(index, this.#nextIndex, "indexes must be consecutive");
+    assert.equal(startOffset, this.#nextOffset, "offsets must be consecutive");
+    assert.ok(term >= this.#term, "terms must not decrease");
+    assert.ok(appendTimeMicros >= this.#appendTimeMicros, "append times must not decrease");
     assert.equal(Number(batch.index), index);
     assert.equal(Number(batch.startOffset), startOffset);
     assert.equal(batch.recordCount, records);

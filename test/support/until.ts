@@ -9,7 +9,7 @@ export const waitMaxMs = 90_000;
 export async function until(holds: () => boolean | Promise<boolean>, last = () => ""): Promise<void> {
   const beginMs = performance.now();
   while (!(await holds())) {
-    if (performance.now() - beginMs > waitMaxMs) throw new Error(`it did not come to hold: ${holds}\n${last()}`);
+    if (performance.now() - beginMs > waitMaxMs) throw new Error(`timed out waiting for: ${holds}\n${last()}`);
     await new Promise((resolve) => setTimeout(resolve, 10));
   }
 }

@@ -90,7 +90,7 @@ traced(
   { limits: { batchMaxRecords: 2 } },
 );
 
-traced("other calls have a server span, which a mistake of the caller doesn't fail", {}, async (node) => {
+traced("other calls have a server span, which a caller's error doesn't mark as failed", {}, async (node) => {
   await restAppend(node.url, "orders", {}, "abc");
   const [read, missing] = [callerSpan(), callerSpan()];
   await node.client.read({ stream: "orders" }, read);
@@ -139,22 +139,26 @@ traced("a mounted app continues the caller's trace", {}, async ({ node, stop }) 
   assert.deepEqual(treeOf(await stop(), caller.spanId), ["rest/list_streams"]);
 });
 
-traced("a caller's decision not to sample counts, and an invalid one doesn't", { sampleRatio: 1 }, async (node) => {
-  const { traceId, spanId } = callerSpan();
-  const isTraced = async (traceparent: string) =>
-    (await restAppend(node.url, "orders", { traceparent })).headers.has("traceresponse");
-  assert.equal(await isTraced(`00-${traceId}-${spanId}-00`), false);
-  assert.equal(await isTraced(`01-${traceId}-${spanId}-00-later`), false);
-  const invalid = [
-    "x",
-    `ff-${traceId}-${spanId}-00`,
-    `00-${"0".repeat(32)}-${spanId}-00`,
-    `00-${traceId}-${spanId}-00-x`,
-  ];
-  for (const traceparent of invalid) assert.equal(await isTraced(traceparent), true, traceparent);
-  await node.stop();
-  assert.deepEqual(node.receiver.trace(traceId), []);
-});
+traced(
+  "a caller's decision not to sample is honoured, and an invalid one is ignored",
+  { sampleRatio: 1 },
+  async (node) => {
+    const { traceId, spanId } = callerSpan();
+    const isTraced = async (traceparent: string) =>
+      (await restAppend(node.url, "orders", { traceparent })).headers.has("traceresponse");
+    assert.equal(await isTraced(`00-${traceId}-${spanId}-00`), false);
+    assert.equal(await isTraced(`01-${traceId}-${spanId}-00-later`), false);
+    const invalid = [
+      "x",
+      `ff-${traceId}-${spanId}-00`,
+      `00-${"0".repeat(32)}-${spanId}-00`,
+      `00-${traceId}-${spanId}-00-x`,
+    ];
+    for (const traceparent of invalid) assert.equal(await isTraced(traceparent), true, traceparent);
+    await node.stop();
+    assert.deepEqual(node.receiver.trace(traceId), []);
+  },
+);
 
 traced("callers can't have more calls traced than the limit, not even as nodes", { callerMaxPerS: 2 }, async (node) => {
   const asNode = {
@@ -197,7 +201,7 @@ traced("a long AppendStream has spans for only some of its appends", {}, async (
 });
 
 traced(
-  "a failing collector is logged once, and nothing is recorded until it answers",
+  "a failing collector is logged once, and nothing is recorded until it responds",
   { sampleRatio: 1 },
   async (node) => {
     const { receiver, logged } = node;

@@ -119,7 +119,7 @@ for (const { runtime, program } of runtimePrograms)
     test("a client that reads nothing is disconnected, and a slow one is not", { timeout: 30_000 }, async () => {
       await appendBig(node.url);
       const beginMs = performance.now();
-      // Enough to leave no room for another response.
+      // Enough to leave no memory for another response.
       const stalled = Array.from({ length: 2 }, () => takeSlowly(node.url, { pauseMs: 5000 }));
       const slow = await takeSlowly(node.url, { bytesPerS: 4_000_000 });
       assert.deepEqual([slow.isWhole, slow.takenBytes > 16_000_000], [true, true]);
@@ -205,7 +205,7 @@ for (const { runtime, program } of runtimePrograms)
     });
   });
 
-/** Appends more than the largest answer has. */
+/** Appends more data than the largest response holds. */
 async function appendBig(url: string): Promise<void> {
   const megabyte = { method: "POST", headers: { "content-type": "text/plain" }, body: "m".repeat(1_000_000) };
   for (let count = 0; count < 12; count++) assert.equal((await fetch(url + big.split("?")[0], megabyte)).status, 200);

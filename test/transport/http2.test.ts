@@ -116,7 +116,7 @@ describe("a client that breaks a limit", () => {
       next: () => frame(FrameType.continuation, 0, 1, Buffer.concat([Buffer.from([0, 1, 97, 127, 129, 124]), endless])),
     },
     {
-      what: "pings whose answers it does not read",
+      what: "pings whose acknowledgements it does not read",
       limit: /controlFramesMax/,
       first: () => frame(FrameType.ping, 0, 0, new Uint8Array(8)),
       next: () => Buffer.alloc(17_000_000, frame(FrameType.ping, 0, 0, new Uint8Array(8))),

@@ -155,7 +155,7 @@ describe("a node on loopback", () => {
       );
     });
 
-  test("answers the preflights of pages that may call, also about private networks", async () => {
+  test("allows the preflights of permitted pages, including those for private networks", async () => {
     const preflight = (origin: string) =>
       ask(node, "OPTIONS", "/tailrace.v1.LogService/Append", {
         origin,

@@ -62,9 +62,10 @@ zone:
   lookupImage: curlimages/curl:8.11.1
 
 shutdown:
-  # A deleted pod hands its leadership over, and serves for so long while Services and load balancers stop sending connections to it.
+  # A deleted pod hands its leadership over, and serves this long while Services and load balancers stop sending
+  # connections to it.
   drainSeconds: 5
-  # Then it gets SIGTERM, and has so long to answer its requests (--shutdown-grace).
+  # Then the pod gets SIGTERM, and has this long to finish its requests (--shutdown-grace).
   graceSeconds: 25
 
 # The Service for clients.
@@ -83,7 +84,8 @@ podDisruptionBudget:
 networkPolicy:
   # Only nodes of this release can reach the peer port.
   enabled: true
-  # Who can reach the client port besides the pods of this release, as in "from" of a NetworkPolicy. Empty: everybody.
+  # The sources that can reach the client port besides this release's pods, as in "from" of a NetworkPolicy. Empty
+  # allows all.
   clients: []
 
 serviceMonitor:

@@ -55,8 +55,8 @@ public final class Client implements AutoCloseable {
   }
 
   /**
-   * Stores a record and returns its offset. If an answer is lost, the record is sent again until the timeout. The producer
-   * makes sure that it is stored once.
+   * Stores a record and returns its offset. If a response is lost, the record is sent again until the timeout. The
+   * producer makes sure that it is stored once.
    */
   public long append(String stream, Record record, Duration timeout) throws InterruptedException {
     Producer.Builder producer = producers.computeIfAbsent(stream, name -> newProducer());
@@ -65,7 +65,8 @@ public final class Client implements AutoCloseable {
             .setStream(stream)
             .addRecords(record)
             .setProducer(producer)
-            // A node that isn't the leader names it, and the client goes there. By default, the node forwards the request.
+            // A follower returns the leader's address, and the client connects there. By default, it would forward the
+            // request.
             .setRouting(Routing.ROUTING_REFUSE)
             .build();
     long begin = System.nanoTime();

@@ -53,7 +53,7 @@ public final class Main {
         });
   }
 
-  /** Adds what the node says about an error: its reason, and what to do. */
+  /** Adds the node's details to an error: its reason and hint. */
   private static String explain(StatusRuntimeException error) {
     ErrorDetail detail = Client.errorDetail(error);
     if (detail.equals(ErrorDetail.getDefaultInstance())) return error.getMessage();

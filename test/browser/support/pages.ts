@@ -28,7 +28,7 @@ export interface Pages {
   close(): Promise<void>;
 }
 
-/** @param options.token Answers GET /token. */
+/** @param options.token The response to GET /token. */
 export async function startPages(options: { script?: string; token?: () => string } = {}): Promise<Pages> {
   const { script = bundlePage(createWebApp(), code), token } = options;
   const server = http.createServer(({ url }, response) => {

@@ -1,6 +1,6 @@
 /**
  * Changes the state of streams during faults: trims, retention, settings, fences, creations and deletions, each through
- * any node that answers. At the end, every acknowledged change must be in effect on all nodes.
+ * any node that responds. At the end, every acknowledged change must be in effect on all nodes.
  * @module
  */
 import assert from "node:assert/strict";
@@ -28,7 +28,7 @@ const briefly = "changing/brief/";
 const requestMaxMs = 2_000;
 const valueBytes = { least: 20_000, most: 120_000 };
 const restMs = { least: 20, most: 200 };
-/** Most records that an explicit trim leaves. */
+/** The maximum number of records that an explicit trim leaves. */
 const leftMax = 30;
 
 interface Written {
@@ -190,7 +190,7 @@ export class Changing {
       );
       if (answer === undefined) return;
       if (answer instanceof Error) throw answer;
-      assert.ok(answer.logStart >= logStart, `a trim to ${logStart} was answered with log start ${answer.logStart}`);
+      assert.ok(answer.logStart >= logStart, `a trim to ${logStart} returned log start ${answer.logStart}`);
       this.#trimmed = Math.max(this.#trimmed, Number(answer.logStart));
       await this.#rest(10);
     }
@@ -207,7 +207,7 @@ export class Changing {
       if (answer instanceof Error && answer.detail?.reason !== Reason.SETTINGS_CHANGED) throw answer;
       // A rejection means that an unacknowledged try succeeded. The state is never older than what was acknowledged.
       const version = Number(now?.settingsVersion ?? 0n);
-      assert.ok(version > this.#settingsVersion, `settings had version ${this.#settingsVersion}, and have ${version}`);
+      assert.ok(version > this.#settingsVersion, `settings version ${version} is not above ${this.#settingsVersion}`);
       this.#settingsVersion = version;
       await this.#rest(5);
     }
@@ -230,7 +230,10 @@ export class Changing {
         );
       const refused = await append(last)();
       if (refused === undefined) return;
-      assert.ok(refused instanceof Error && refused.conflict?.kind === "fenced", `${last} was taken under ${next}`);
+      assert.ok(
+        refused instanceof Error && refused.conflict?.kind === "fenced",
+        `fence ${next} accepted token ${last}`,
+      );
       const own = await append(next)();
       if (own === undefined) return;
       if (own instanceof Error) throw own;
@@ -267,12 +270,12 @@ export class Changing {
     try {
       const { stream } = await client.streams.getStream({ name: kept });
       assert.ok(stream);
-      assert.ok(stream.logStart >= this.#trimmed, `${node.id}: a trim to ${this.#trimmed} was taken back`);
-      assert.ok(stream.settingsVersion >= this.#settingsVersion, `${node.id}: settings were taken back`);
+      assert.ok(stream.logStart >= this.#trimmed, `${node.id}: a trim to ${this.#trimmed} was rolled back`);
+      assert.ok(stream.settingsVersion >= this.#settingsVersion, `${node.id}: settings were rolled back`);
       await this.#judgeRecords(client, stream, node.id);
       const { fence } = (await client.streams.getStream({ name: fenced })).stream ?? {};
       const token = new TextDecoder().decode(fence);
-      assert.ok(this.#tokens.includes(token), `${node.id}: ${token} is in force, and not ${this.#tokens.join(" or ")}`);
+      assert.ok(this.#tokens.includes(token), `${node.id}: the fence is ${token}, not ${this.#tokens.join(" or ")}`);
       const { streams } = await client.streams.listStreams({ prefix: briefly, pageSize: 1000 });
       const left = streams.map(({ name }) => name).filter((name) => !this.#heldBriefly.has(name));
       assert.deepEqual(left, [], `${node.id} has streams that were deleted`);
@@ -299,11 +302,11 @@ export class Changing {
       next = answer.nextOffset;
     }
     const missing = [...this.#written].filter(([offset]) => offset >= logStart && !found.has(offset));
-    assert.deepEqual(missing, [], `${node} lacks what was acknowledged`);
+    assert.deepEqual(missing, [], `${node} lacks acknowledged records`);
     const newest = new Map<number, number>();
     for (const [offset, { writer, number }] of [...found].sort(([a], [b]) => a - b)) {
       const before = newest.get(writer);
-      assert.ok(before === undefined || number === before + 1, `${node}: ${number} of ${writer} behind ${before}`);
+      assert.ok(before === undefined || number === before + 1, `${node}: ${writer} has ${number} after ${before}`);
       newest.set(writer, number);
       const acknowledged = this.#written.get(offset);
       if (acknowledged) assert.deepEqual({ writer, number }, acknowledged, `${node} at ${offset}`);

@@ -127,7 +127,7 @@ export class ClusterClient {
 
   #open(): NodeClient {
     const node = this.#nodes[this.#at];
-    if (node === undefined) throw new Error("a client has at least one node to go to");
+    if (node === undefined) throw new Error("a client needs at least one node");
     this.#connection ??= connect(this.protocol, node.url, node.tls);
     return this.#connection.client;
   }
@@ -148,7 +148,7 @@ export class ClusterClient {
     const isKnown = index !== undefined && startOffset !== undefined && nextOffset !== undefined;
     const first = isKnown && { index: toPosition(index, "index"), baseOffset: toPosition(startOffset, "start_offset") };
     if (duplicate) return { kind: "duplicate", returned, ...(first && { first }) };
-    if (!first) throw new Error("an append was answered without its place");
+    if (!first) throw new Error("the response to an append has no offset");
     return { kind: "ok", returned, ...first, nextOffset: toPosition(nextOffset, "next_offset"), digest: hex(digest) };
   }
 

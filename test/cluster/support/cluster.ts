@@ -22,7 +22,7 @@ const askMaxMs = 2_000;
 /** More processes starting at once would only slow each other down. */
 const startsAtOnce = 3;
 /** Characters of each node's output that are printed when a test fails. */
-const toldMax = 6_000;
+const printedMax = 6_000;
 
 export interface ClusterOptions extends Pick<NodeOptions, "args" | "family"> {
   readonly nodes: number;
@@ -45,9 +45,9 @@ export async function withCluster(options: ClusterOptions, body: (cluster: Clust
     // In every test: no node may exit because of another one's behaviour, or fail a call with an internal error.
     const faults = ["ends by a fault of its own", "failed because of a bug", "Internal error in a"];
     const faulty = cluster.nodes.filter(({ output }) => faults.some((fault) => output.includes(fault)));
-    if (faulty.length > 0) throw new Error(`${faulty.map(({ id }) => id).join(", ")} met faults of their own`);
+    if (faulty.length > 0) throw new Error(`${faulty.map(({ id }) => id).join(", ")} exited or had internal errors`);
   } catch (error) {
-    for (const node of cluster.nodes) console.log(`---- node ${node.id}:\n${node.output.slice(-toldMax)}`);
+    for (const node of cluster.nodes) console.log(`---- node ${node.id}:\n${node.output.slice(-printedMax)}`);
     throw error;
   } finally {
     await cluster.close();
@@ -121,7 +121,7 @@ export class Cluster {
       for (const node of among) if (node.isUp && (await isLeading(node, stream))) return node;
       await new Promise((resolve) => setTimeout(resolve, 20));
     }
-    throw new Error(`nobody leads ${stream} after ${waitMaxMs} ms`);
+    throw new Error(`${stream} has no leader after ${waitMaxMs} ms`);
   }
 
   /** All links of a host, including those to the test's clients. */

@@ -60,7 +60,7 @@ export class FlyMachine {
   }
 
   get ipv6(): string {
-    assert.ok(this.host.ipv6, "a machine's host has an IPv6 address");
+    assert.ok(this.host.ipv6, "the machine's host has no IPv6 address");
     return this.host.ipv6;
   }
 
@@ -133,7 +133,7 @@ export class FlyMachine {
         response.resume();
         resolve(response.statusCode === 200);
       });
-      request.on("timeout", () => request.destroy(new Error("it is late")));
+      request.on("timeout", () => request.destroy(new Error("the health check timed out")));
       request.on("error", () => resolve(false));
       request.end();
     });
@@ -159,5 +159,5 @@ export class FlyMachine {
 
 function signalNamed(name: string): "SIGINT" | "SIGTERM" {
   if (name === "SIGINT" || name === "SIGTERM") return name;
-  throw new Error(`a node does not stop by ${name}`);
+  throw new Error(`${name} is not a signal that stops a node`);
 }

@@ -1,5 +1,5 @@
 /**
- * The final check after faults: all nodes have the same log, and it explains every answer that a client got.
+ * The final check after faults: all nodes have the same log, and it explains every response that a client got.
  * @module
  */
 import assert from "node:assert/strict";
@@ -21,7 +21,7 @@ import type { Load } from "./load.ts";
 import type { ClusterNode } from "./node-process.ts";
 import { votesIn } from "./servers.ts";
 
-const toldMax = 10;
+const printedMax = 10;
 /** The number of nodes that hold a stream, if the cluster has that many. */
 const usualVoters = 3;
 
@@ -36,18 +36,16 @@ export async function judge(load: Load, nodes: readonly ClusterNode[], stream: s
   const violations = checkHistory(load.recorder.operations, new Map([[stream, log]]));
   console.log(`${stream}: ${log.length} batches; ${load.recorder.summary}`);
   const sentences = violations.map(({ sentence }) => sentence);
-  assert.equal(sentences.length, 0, `${sentences.length} violations:\n${sentences.slice(0, toldMax).join("\n")}`);
+  assert.equal(sentences.length, 0, `${sentences.length} violations:\n${sentences.slice(0, printedMax).join("\n")}`);
   assert.deepEqual(load.outOfPlace, []);
   const records = log.filter(({ count }) => count > 0);
   await load.stopFollowing(records.length);
   for (const followed of load.followed) checkFollowed(followed, records);
 }
 
-/**
- * Resolves when a stream has its usual number of voters. Until then, other nodes answer for those that will hold it.
- */
+/** Resolves when a stream has its usual number of voters. Until then, its future replicas forward requests. */
 async function held(nodes: readonly ClusterNode[], stream: string): Promise<void> {
-  // A single node always answers for itself.
+  // A single node always serves its own copy.
   if (nodes.length === 1) return;
   const begin = performance.now();
   for (;;) {
@@ -75,7 +73,7 @@ export async function agreed(nodes: readonly ClusterNode[], stream: string): Pro
       const told = nodes.map(
         ({ id }, i) => `${id}: ${all[i] ? `index ${all[i].index}, digest ${all[i].digest}` : "no answer"}`,
       );
-      throw new Error(`nodes do not come to have the same ${stream} within ${waitMaxMs} ms:\n${told.join("\n")}`);
+      throw new Error(`the replicas of ${stream} still differ after ${waitMaxMs} ms:\n${told.join("\n")}`);
     }
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
@@ -106,7 +104,7 @@ export async function finalLog(node: ClusterNode, stream: string): Promise<LogBa
   }
 }
 
-/** Asks at the peer port, where requests are never forwarded, so the answer is the node's own copy. */
+/** Reads at the peer port, where requests are never forwarded, so the result is the node's own copy. */
 async function endAt(node: ClusterNode, stream: string): Promise<{ index: number; digest: string } | undefined> {
   const connection = connectTo(node.peerUrl);
   try {
@@ -134,7 +132,7 @@ async function readAll(client: TailraceClient, stream: string): Promise<LogBatch
     });
     // A read that starts inside a batch returns the whole batch, and repeats the control batches at its offset.
     const fresh = answer.batches.filter(({ index }) => index >= BigInt(log.length));
-    assert.notEqual(fresh.length, 0, `batch ${log.length} of ${stream} is not given`);
+    assert.notEqual(fresh.length, 0, `batch ${log.length} of ${stream} was not returned`);
     log.push(...fresh.map((batch) => logBatch(batch, answer.streamId)));
     next = Number(answer.nextOffset);
   }
@@ -143,7 +141,7 @@ async function readAll(client: TailraceClient, stream: string): Promise<LogBatch
 
 function logBatch(batch: Batch, streamId: bigint): LogBatch {
   const header = readHeader(batch.header, Number(streamId), systemHash);
-  assert.ok(header, `the header of batch ${batch.index} is no header`);
+  assert.ok(header, `the header of batch ${batch.index} is invalid`);
   const { kind, producer } = header;
   if (kind !== BatchKind.records) {
     const { index, baseOffset, digest } = header;

@@ -114,7 +114,7 @@ export class Load {
       await Promise.race([sleep(20), Promise.all(this.#following)]);
       if (performance.now() - begin < waitMaxMs) continue;
       const given = this.followed.map(({ length }) => length).join(", ");
-      throw new Error(`those that follow were given ${given} of ${batches} batches within ${waitMaxMs} ms`);
+      throw new Error(`the tails received ${given} of ${batches} batches within ${waitMaxMs} ms`);
     }
     this.#leaving.abort();
     await Promise.all(this.#following);
@@ -122,7 +122,7 @@ export class Load {
 
   /**
    * Resolves with the milliseconds until the first acknowledgement of an append that starts after this call.
-   * @throws {Error} None came within `waitMaxMs`.
+   * @throws {Error} if no acknowledgement arrives within `waitMaxMs`.
    */
   async nextAck(waitMaxMs: number): Promise<number> {
     const beginMs = performance.now();

@@ -30,7 +30,7 @@ export interface MemberNodeOptions extends Partial<ClusterOptions> {
   readonly port?: number;
   readonly resolve?: Resolve;
   readonly disk?: Disk;
-  /** The node answers no join request until this resolves. */
+  /** The node responds to no join request until this resolves. */
   readonly opensAfter?: Promise<void>;
   /** How far its clock is ahead, seconds. */
   readonly aheadSeconds?: number;

@@ -40,7 +40,7 @@ export class Peaks {
     const told = more.map(({ id, before, bytes }) => `${id} ${inMiB(before)} and ${inMiB(bytes)} more`).join(", ");
     console.log(`memory, MiB: ${told}; at most ${inMiB(boundBytes)} more`);
     for (const { id, bytes } of more)
-      assert.ok(bytes <= boundBytes, `node ${id} came to hold ${inMiB(bytes)} MiB more`);
+      assert.ok(bytes <= boundBytes, `the memory of node ${id} grew by ${inMiB(bytes)} MiB`);
   }
 }
 

@@ -1,5 +1,5 @@
 /**
- * A name server on a test host, whose answers can change while it runs: dnsmasq with a hosts file.
+ * A name server on a test host, whose records can change while it runs: dnsmasq with a hosts file.
  * @module
  */
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
@@ -38,10 +38,13 @@ export class NameServer {
     this.#address = address;
   }
 
-  /** Starts the server, and resolves when it answers. @param folder The folder for its hosts file. */
+  /**
+   * Starts the server, and resolves when it responds.
+   * @param folder The folder for its hosts file.
+   */
   static async start(host: Host, folder: string): Promise<NameServer> {
     const address = host.ipv6;
-    if (address === undefined) throw new Error("a name server's host has an IPv6 address");
+    if (address === undefined) throw new Error("the name server's host has no IPv6 address");
     const file = path.join(folder, "names");
     fs.writeFileSync(file, "");
     const [command = "", ...rest] = [
@@ -57,7 +60,7 @@ export class NameServer {
         said += chunk;
         if (said.includes("started, version")) resolve();
       });
-      child.once("exit", () => reject(new Error(`the name server ended: ${said}`)));
+      child.once("exit", () => reject(new Error(`the name server exited: ${said}`)));
     });
     return new NameServer(child, file, address);
   }

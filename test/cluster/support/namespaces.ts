@@ -26,7 +26,7 @@ process.once("exit", () => {
 
 /** Why this machine can't create namespaces. Undefined if it can. Also removes the leftovers of killed runs. */
 export function whyNoNamespaces(): string | undefined {
-  if (process.platform !== "linux") return "there are no network namespaces but on Linux";
+  if (process.platform !== "linux") return "network namespaces need Linux";
   const probe = `${prefix}${process.pid}-probe`;
   try {
     removeLeftOvers();
@@ -98,7 +98,7 @@ export class Namespaces implements Hosts {
   }
 
   async weather(weather: Weather, links?: readonly Link[]): Promise<void> {
-    if (!this.#tap) throw new Error("a bridge has no weather: make the hosts with `switched`");
+    if (!this.#tap) throw new Error("a bridge has no delay or loss: create the hosts with `switched`");
     const portOf = (name: string) => this.#members.indexOf(this.#member(name)) + 1;
     await this.#tap.weather(
       weather,
@@ -172,7 +172,7 @@ export class Namespaces implements Hosts {
       const [from, to] = [this.#member(link.from), this.#member(link.to)];
       bySender.set(from, [...(bySender.get(from) ?? []), ...neighbour(from, to, hardwareOf(to))]);
     }
-    await Promise.all([...bySender].map(([from, lines]) => ipBatchAside(lines, from.namespace)));
+    await Promise.all([...bySender].map(([from, lines]) => ipBatchAsync(lines, from.namespace)));
   }
 
   #member(name: string): NamespaceHost {
@@ -193,7 +193,7 @@ function freeNetwork(start: number): { ipv4: string; ipv6: string } {
     const ipv4 = `198.${18 + ((i >> 8) & 1)}.${i & 255}`;
     if (!taken.includes(` ${ipv4}.`)) return { ipv4, ipv6: `fd54:5452:${(i & 0xffff).toString(16)}` };
   }
-  throw new Error("all networks for tests are taken: 198.18.0.0/15");
+  throw new Error("all test networks in 198.18.0.0/15 are in use");
 }
 
 function namespacesOf(start: string): string[] {
@@ -231,7 +231,7 @@ function ipBatch(lines: readonly string[], namespace: string | undefined): void 
 }
 
 /** The asynchronous version, for use during a test. */
-function ipBatchAside(lines: readonly string[], namespace: string | undefined): Promise<void> {
+function ipBatchAsync(lines: readonly string[], namespace: string | undefined): Promise<void> {
   return new Promise((resolve, reject) => {
     const child = execFile("ip", batchArgs(namespace), (error) => (error ? reject(error) : resolve()));
     child.stdin?.end(lines.join("\n"));

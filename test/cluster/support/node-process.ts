@@ -86,7 +86,7 @@ export class ClusterNode {
   get peakBytes(): number {
     const status = fs.readFileSync(`/proc/${this.#running().pid}/status`, "utf8");
     const [, kib] = /^VmHWM:\s+(\d+) kB$/m.exec(status) ?? [];
-    if (kib === undefined) throw new Error(`the system does not tell what node ${this.id} holds`);
+    if (kib === undefined) throw new Error(`cannot read the peak memory of node ${this.id}`);
     return Number(kib) * 1024;
   }
 
@@ -99,7 +99,7 @@ export class ClusterNode {
 
   /** Starts its process with the existing data folder. Does not wait for it to be ready. */
   start(changed: Partial<NodeOptions> = {}): void {
-    if (this.isUp) throw new Error(`node ${this.id} is up`);
+    if (this.isUp) throw new Error(`node ${this.id} is already running`);
     this.#outputBefore = this.output;
     this.#options = { ...this.#options, ...changed };
     const { host, args = [] } = this.#options;

@@ -65,7 +65,7 @@ export class TestNode {
         isRefused,
         isLost: () => false,
         onProtocolError: () => {},
-        endLog: () => Promise.reject(new Error("no test ends a log")),
+        endLog: () => Promise.reject(new Error("endLog is not supported in tests")),
       },
       () => driver,
     );

@@ -11,7 +11,7 @@ import type { ClusterNode } from "./node-process.ts";
 const answerMaxMs = 2_000;
 const transferMaxMs = 10_000;
 
-/** The cluster as a node knows it. Undefined if the node does not answer. */
+/** The cluster as a node knows it. Undefined if the node does not respond. */
 export async function serversAt(node: ClusterNode): Promise<GetServersResponse | undefined> {
   const connection = connectTo(node.url);
   try {
@@ -24,7 +24,7 @@ export async function serversAt(node: ClusterNode): Promise<GetServersResponse |
 }
 
 /** Resolves when a node's cluster status meets a condition. */
-export async function untilSaid(
+export async function untilReported(
   node: ClusterNode,
   what: string,
   isSaid: (answer: GetServersResponse) => boolean,
@@ -35,13 +35,13 @@ export async function untilSaid(
     if (answer && isSaid(answer)) return;
     if (performance.now() - begin > waitMaxMs) {
       const told = answer ? answer.servers.map(({ id, state, isVoter }) => ({ id, state, isVoter })) : "nothing";
-      throw new Error(`node ${node.id} does not say that ${what} within ${waitMaxMs} ms, but ${JSON.stringify(told)}`);
+      throw new Error(`timed out waiting until ${what}; node ${node.id} reports ${JSON.stringify(told)}`);
     }
     await new Promise((resolve) => setTimeout(resolve, 100));
   }
 }
 
-/** Whether a node's replica of a stream votes. Then it has caught up, and answers from its own copy. */
+/** Whether a node's replica of a stream votes. Then it has caught up, and serves reads from its own copy. */
 export async function votesIn({ url, tls }: ClusterNode, stream: string): Promise<boolean> {
   const page = `${url}/metrics`;
   const told = tls.ca === undefined ? await getText(page, undefined) : (await getSecurely(page, tls)).body;
@@ -57,7 +57,7 @@ export async function lead(node: Pick<ClusterNode, "id" | "url">, stream: string
     const why = await transfer(node, stream);
     if (why === undefined) return;
     if (performance.now() - begin > waitMaxMs) {
-      throw new Error(`node ${node.id} does not come to lead ${stream} within ${waitMaxMs} ms: ${why}`);
+      throw new Error(`node ${node.id} does not lead ${stream} after ${waitMaxMs} ms: ${why}`);
     }
     await new Promise((resolve) => setTimeout(resolve, 200));
   }
@@ -90,7 +90,7 @@ export async function untilDead(node: ClusterNode, id: string): Promise<number> 
         return performance.now() - begin;
       }
     }
-    throw new Error(`node ${node.id} ended what it tells of the cluster`);
+    throw new Error(`node ${node.id} ended the WatchServers call`);
   } finally {
     connection.close();
   }

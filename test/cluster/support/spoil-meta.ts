@@ -36,10 +36,10 @@ export async function spoilMeta(cluster: Cluster, node: ClusterNode, spoil: (fil
   const metrics = await (await fetch(`${node.url}/metrics`)).text();
   assert.match(metrics, /^tailrace_replicas_renewed_total 1$/m);
   for (const name of ["_meta", ...streams]) await agreed(cluster.nodes, name);
-  // Its old replica must be gone. With that still among the voters, the next loss would be one too many.
+  // The node's old replica must be gone. If it were still a voter, the next loss would cost the majority.
   const replaced = `The old replica of ${node.id} is no longer a voter of the cluster`;
   await until(() => cluster.nodes.some(({ output }) => output.includes(replaced)));
-  // Only a voter can lead, so this shows that it has its vote back.
+  // Only a voter can lead, so this shows that the node is a voter again.
   await lead(node, "_meta");
 }
 

@@ -19,7 +19,7 @@ export class TapSwitch {
     const bun = path.join(root, "node_modules", ".bin", "bun");
     this.#child = spawn(bun, [program], { stdio: ["pipe", "pipe", "inherit"] });
     this.#ended = once(this.#child, "exit");
-    if (!this.#child.stdout) throw new Error("a child with pipes has an output");
+    if (!this.#child.stdout) throw new Error("the switch process has no standard output");
     this.#said = createInterface(this.#child.stdout)[Symbol.asyncIterator]();
   }
 
@@ -49,6 +49,6 @@ export class TapSwitch {
   async #order(order: object): Promise<void> {
     this.#child.stdin?.write(`${JSON.stringify(order)}\n`);
     const { done } = await this.#said.next();
-    if (done) throw new Error("the program of the switch has ended");
+    if (done) throw new Error("the switch process has exited");
   }
 }

@@ -95,7 +95,7 @@ function obey(order: Order): void {
   const request = Buffer.alloc(interfaceRequestBytes);
   request.write(order.plug);
   request.writeUInt16LE(wholeFrames, nameBytes);
-  if (libc.ioctl(file, setInterface, request) < 0) throw new Error(`the system makes no device ${order.plug}`);
+  if (libc.ioctl(file, setInterface, request) < 0) throw new Error(`cannot create device ${order.plug}`);
   ports.push({ number: order.number, file });
 }
 
@@ -119,7 +119,7 @@ function take(from: Port, port: Port, packet: Uint8Array): void {
     send(port, packet);
     return;
   }
-  // Its place is nearly always at the end of the queue.
+  // The packet nearly always belongs at the end of the queue.
   let at = queue.length;
   while (at > 0 && (queue[at - 1]?.atMs ?? 0) > due.atMs) at--;
   queue.splice(at, 0, due);

@@ -23,7 +23,8 @@ export interface UnderLoadOptions extends ClusterOptions, Pick<LoadOptions, "rep
 }
 
 /**
- * Runs `fault` on a cluster under load. Afterwards checks that appends succeed again, and that all answers were true.
+ * Runs `fault` on a cluster under load. Afterwards checks that appends succeed again, and that all responses were
+ * correct.
  */
 export async function underLoad(
   name: string,

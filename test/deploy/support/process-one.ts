@@ -8,7 +8,7 @@ import type { ServerProcess } from "../../support/node-process.ts";
 import { until } from "../../support/until.ts";
 import { initOf, readyUrl } from "./image.ts";
 
-/** Resolves with the status of the answer; 0 without one. */
+/** Resolves with the status of the response, or 0 if there is none. */
 export async function append(url: string, body: string): Promise<number> {
   const request = { method: "POST", headers: { "content-type": "text/plain" }, body };
   const answer = await fetch(`${url}/v1/streams/s/records`, request).catch(() => undefined);

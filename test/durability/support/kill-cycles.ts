@@ -7,7 +7,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { chooseSeed, type Seeded, seeded } from "../../support/seeded.ts";
 import { Ledger } from "./ledger.ts";
-import type { Found, LoadOrders, Orders, Said } from "./said.ts";
+import type { Found, LoadOrders, Orders, SubjectReport } from "./said.ts";
 import { type End, runSubject } from "./subject-process.ts";
 
 /** When a process is killed. */
@@ -28,7 +28,7 @@ const serialsEach = 1_000_000;
 const groupsEach = 10_000;
 
 /** One data folder, and the successive processes that open it. */
-export class Life {
+export class RestartedFolder {
   readonly random: Seeded;
   readonly ledger = new Ledger();
   readonly #more: Pick<Orders, "data" | "dump" | "freeSpaceReserve">;
@@ -43,7 +43,7 @@ export class Life {
   /** Starts a process, checks what it found, and lets it run until it ends, killed or not. */
   async run(
     load: LoadOrders | undefined,
-    killAfter: (said: Said, begun: ReadonlyMap<string, number>) => number | undefined,
+    killAfter: (said: SubjectReport, begun: ReadonlyMap<string, number>) => number | undefined,
   ): Promise<End> {
     const start = this.#starts++;
     const orders: Orders = {
@@ -86,7 +86,7 @@ export class Life {
 
 /** Runs a load in a new folder and kills it in a phase, 20 times. */
 export async function killCycles(name: string, folder: string, load: LoadOrders, kill: KillIn): Promise<void> {
-  const life = new Life(name, folder);
+  const life = new RestartedFolder(name, folder);
   const { random } = life;
   let met = 0;
   for (let cycle = 0; cycle < cycles; cycle++) {

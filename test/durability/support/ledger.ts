@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { crc32 } from "node:zlib";
 import { payloadOf, recordsOf } from "./payloads.ts";
-import type { FoundGroup, Said } from "./said.ts";
+import type { FoundGroup, SubjectReport } from "./said.ts";
 
 const headerBytes = 128;
 const [digestAt, digestBytes] = [96, 32];
@@ -52,7 +52,7 @@ export class Ledger {
   /** How many batches were acknowledged in all. */
   acknowledged = 0;
 
-  take(said: Said): void {
+  take(said: SubjectReport): void {
     switch (said[0]) {
       case "making":
         this.#groups.set(said[1], {
@@ -166,8 +166,8 @@ export class Ledger {
     const { baseIndex, term, batches } = found;
     if (known.pending && this.#isMade(known, known.pending, found)) this.#settle(known);
     known.pending = undefined;
-    assert.equal(baseIndex, known.baseIndex, `group ${number} begins elsewhere`);
-    assert.ok(term >= known.term, `group ${number}: the vote in term ${known.term} is forgotten`);
+    assert.equal(baseIndex, known.baseIndex, `group ${number} has the wrong base index`);
+    assert.ok(term >= known.term, `group ${number}: the vote in term ${known.term} was lost`);
     known.term = term;
     let lastSerial = -1;
     const left = new Set(known.kept.keys());

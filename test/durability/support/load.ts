@@ -15,7 +15,7 @@ import type { DataFolder, GroupLog } from "../../../src/log/types.ts";
 import { endSegments } from "../../support/end-segments.ts";
 import { type Seeded, seeded } from "../../support/seeded.ts";
 import { payloadOf, recordsOf } from "./payloads.ts";
-import type { Change, LoadOrders, Orders, Said } from "./said.ts";
+import type { Change, LoadOrders, Orders, SubjectReport } from "./said.ts";
 
 /** Sizes of batches that are too large for the journal. */
 const large = { from: 70 << 10, to: 200 << 10 };
@@ -27,14 +27,19 @@ const dayMicros = 86_400e6;
 const hexDigits = 32;
 
 /** Runs the load until the process is killed, or something fails. */
-export async function runLoad(folder: DataFolder, orders: Orders, load: LoadOrders, say: (said: Said) => void) {
+export async function runLoad(
+  folder: DataFolder,
+  orders: Orders,
+  load: LoadOrders,
+  say: (said: SubjectReport) => void,
+) {
   await new Load(folder, orders, load, say).run();
 }
 
 class Load {
   readonly #folder: DataFolder;
   readonly #load: LoadOrders;
-  readonly #say: (said: Said) => void;
+  readonly #say: (said: SubjectReport) => void;
   readonly #random: Seeded;
   readonly #groups: number[];
   /** Groups with a change in progress. Each has at most one at a time. */
@@ -44,7 +49,7 @@ class Load {
   #serial: number;
   #nextGroup: number;
 
-  constructor(folder: DataFolder, orders: Orders, load: LoadOrders, say: (said: Said) => void) {
+  constructor(folder: DataFolder, orders: Orders, load: LoadOrders, say: (said: SubjectReport) => void) {
     this.#folder = folder;
     this.#load = load;
     this.#say = say;

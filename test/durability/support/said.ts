@@ -59,7 +59,7 @@ export interface Found {
   readonly files: readonly string[];
 }
 
-export type Said =
+export type SubjectReport =
   | readonly ["opening"]
   | readonly ["open", { readonly kind: string; readonly keptBytes: number; readonly truncatedBytes: number }]
   | readonly ["found", Found]

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
 import { runtimeCommand } from "../../support/runtime.ts";
-import type { Orders, Said } from "./said.ts";
+import type { Orders, SubjectReport } from "./said.ts";
 
 const command = runtimeCommand("./subject", import.meta.url);
 
@@ -30,7 +30,7 @@ export interface End {
  */
 export async function runSubject(
   orders: Orders,
-  hear: (said: Said, begun: ReadonlyMap<string, number>) => number | undefined,
+  hear: (said: SubjectReport, begun: ReadonlyMap<string, number>) => number | undefined,
 ): Promise<End> {
   const [runtime, ...args] = command;
   const child = spawn(runtime, [...args, JSON.stringify(orders)], {
@@ -52,7 +52,7 @@ export async function runSubject(
     try {
       for (const line of all.toString("utf8", 0, end).split("\n")) {
         if (line === "" || wrong !== undefined) continue;
-        const said: Said = JSON.parse(line);
+        const said: SubjectReport = JSON.parse(line);
         note(said, underWay, begun);
         killAfterMicros = hear(said, begun) ?? killAfterMicros;
       }
@@ -91,7 +91,7 @@ const changes = new Map([
 ]);
 const endings = new Map([...changes].map(([begins, over]) => [over, begins]));
 
-function note(said: Said, underWay: Set<string>, begun: Map<string, number>): void {
+function note(said: SubjectReport, underWay: Set<string>, begun: Map<string, number>): void {
   assert.notEqual(said[0], "failed", said[0] === "failed" ? said[1] : "");
   const begins = said[0] === "begins" ? said[1] : changes.has(said[0]) || said[0] === "opening" ? said[0] : undefined;
   const over = said[0] === "over" ? said[1] : said[0] === "open" ? "opening" : endings.get(said[0]);

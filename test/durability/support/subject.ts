@@ -11,7 +11,7 @@ import { systemRandom } from "../../../src/host/random.ts";
 import { openDataFolder } from "../../../src/log/data-folder.ts";
 import type { DataFolder, GroupLog } from "../../../src/log/types.ts";
 import { runLoad } from "./load.ts";
-import type { Found, FoundGroup, Orders, Said } from "./said.ts";
+import type { Found, FoundGroup, Orders, SubjectReport } from "./said.ts";
 import { watchedDisk } from "./watched-disk.ts";
 
 const stdout = 1;
@@ -82,7 +82,7 @@ async function dumpLog(log: GroupLog, file: number): Promise<FoundGroup> {
 }
 
 /** Writes a report synchronously. Retries while the pipe is full, because its reader may be busy. */
-function say(said: Said): void {
+function say(said: SubjectReport): void {
   const line = Buffer.from(`${JSON.stringify(said)}\n`);
   for (let written = 0; written < line.length; ) {
     try {

@@ -135,7 +135,7 @@ async function appendByHttp(url = "", body: string, query = ""): Promise<Respons
   return await fetch(`${url}/v1/streams/${stream}/records${query}`, { method: "POST", headers, body });
 }
 
-/** Asks for an append that no node can accept: the leader answers with another reason than the others. */
+/** Finds the leader with an append that always fails: the leader returns a different reason than the followers. */
 async function leaderOf(urls: readonly string[]): Promise<string> {
   let leader = "";
   await until(async () => {

@@ -1,5 +1,5 @@
 /**
- * What is said of a data folder that is kept, beside it.
+ * The description that is stored beside a kept data folder.
  * @module
  */
 import type { Streams } from "../../../src/stream/types.ts";
@@ -12,7 +12,7 @@ export interface KeptStream {
   readonly settings: object;
   readonly logStart: number;
   readonly highWatermark: number;
-  /** Hexadecimal; empty: none. */
+  /** Hexadecimal. Empty if there is none. */
   readonly fence: string;
   readonly digest: string;
 }
@@ -23,7 +23,7 @@ export interface Kept {
   readonly batches: readonly BatchLine[];
 }
 
-/** The streams of an open folder, the system's not. */
+/** The user streams of an open folder. */
 export async function describeStreams(streams: Streams): Promise<KeptStream[]> {
   const page = streams.list({ prefix: "", limit: 1000 });
   return await Promise.all(

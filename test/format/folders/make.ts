@@ -1,6 +1,6 @@
 /**
- * Makes the data folder that is kept of a released format, and what it holds: `bun test/format/folders/make.ts TO`. It is run
- * once for a format, by its last version; from then on the newest code must read what it made.
+ * Creates the kept data folder of a released format, and its description: `bun test/format/folders/make.ts TO`. Run it
+ * once per format, with the last version that writes that format. All later versions must read the result.
  */
 import { execFileSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -14,7 +14,7 @@ import { openDataFolder } from "../../../src/log/data-folder.ts";
 import type { DataFolder } from "../../../src/log/types.ts";
 import type { Stream, Streams } from "../../../src/stream/types.ts";
 import { payloadOf, streamsOf } from "../../support/streams.ts";
-import { whatLogsSay } from "../folder.ts";
+import { batchLinesOf } from "../folder.ts";
 import { describeStreams, type Kept } from "./kept.ts";
 
 const [to = ""] = process.argv.slice(2);
@@ -26,11 +26,11 @@ const clock: Clock = { ...systemClock, nowMicros: () => micros };
 const first = await open();
 await fill(await streamsOf(first, { clock }));
 await first.close();
-// A second life, so that a clean stop, a new term and a new incarnation are in it; it ends without a word.
+// A second run, so that the folder has a clean stop, a new term and a new incarnation. This run ends uncleanly.
 const folder = await open();
 const streams = await streamsOf(folder, { clock });
 await goOn(streams);
-const kept: Kept = { streams: await describeStreams(streams), batches: await whatLogsSay(folder) };
+const kept: Kept = { streams: await describeStreams(streams), batches: await batchLinesOf(folder) };
 fs.mkdirSync(to, { recursive: true });
 const packing = ["--sort=name", "--mtime=@0", "--owner=0", "--group=0", "--numeric-owner", "--exclude=lock"];
 execFileSync("tar", [...packing, "-C", work, "-czf", path.join(to, "data.tar.gz"), "data"]);
@@ -51,12 +51,12 @@ async function fill(streams: Streams): Promise<void> {
   await produced.fence(new TextEncoder().encode("the first"));
   for (let sequence = 0; sequence < 9; sequence++) {
     for (const writer of [1, 2]) await produce(produced, writer, sequence);
-    // A segment ends at its age.
+    // A segment is sealed when it reaches its maximum age.
     micros += 25_000_000;
   }
   const { stream: trimmed } = await streams.create("trimmed", { ...small, retentionAgeS: 86_400 });
   for (let at = 0; at < 8; at++) {
-    // Large enough to go to its segment at once.
+    // Large enough to be written directly to a segment.
     await trimmed.append(payloadOf(`${at} `.repeat(40_000), "beside it"));
     micros += 25_000_000;
   }

@@ -101,7 +101,7 @@ export class Recording {
   }
 }
 
-/** @throws {Error} The node doesn't answer with its metrics. */
+/** @throws {Error} if the node doesn't return its metrics. */
 export async function metricsOf({ url, ca }: LoopbackNode): Promise<string> {
   const page = `${url}/metrics`;
   const answer = ca === undefined ? await fetch(page) : await getSecurely(page, { ca });

@@ -26,7 +26,7 @@ export class Scenes {
     ...unless(this.#volume instanceof SmallVolume, `no tmpfs can be mounted: ${this.#volume}`),
   };
 
-  /** A new folder, on a volume with room. */
+  /** A new folder, on a volume with free space. */
   folder(): string {
     assert.ok(this.#volume instanceof SmallVolume);
     return fs.mkdtempSync(path.join(this.#volume.folder, "scene-"));

@@ -61,7 +61,10 @@ export class History {
   async startOver(log: GroupLog): Promise<void> {
     this.#reading = this.#read(log, log.base.index);
     await this.#reading;
-    assert.ok(log.commit.index >= this.log.length, `the log ends at ${log.commit.index}, and had ${this.log.length}`);
+    assert.ok(
+      log.commit.index >= this.log.length,
+      `the log ends at ${log.commit.index}, but had reached ${this.log.length}`,
+    );
   }
 
   async #read(log: GroupLog, from: number): Promise<void> {

@@ -14,7 +14,7 @@ export interface Conditions {
   readonly expectedOffset?: number;
 }
 
-/** The expected answer to an append. */
+/** The expected response to an append. */
 export type Expected =
   | { readonly kind: "taken" }
   | { readonly kind: "duplicate"; readonly first: StoredBatch }
@@ -51,7 +51,7 @@ export class NaiveState {
     });
   }
 
-  /** The expected answer to the next append. */
+  /** The expected response to the next append. */
   expect({ producer, fence = new Uint8Array(0), expectedOffset }: Conditions): Expected {
     const byProducer = producer && this.#expectProducer(producer);
     if (byProducer) return byProducer;

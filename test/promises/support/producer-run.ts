@@ -80,7 +80,7 @@ class Run {
       if (kind !== "power cut" && random.chance(0.2)) this.#disk.powerCut();
     }
     const end = await this.#life(this.#lives + 1, { kind: "close", atCall: 0, steps: 0 });
-    must(end === "closed", "the last life ends by itself");
+    must(end === "closed", "the last process must stop cleanly");
     this.#history.check();
     this.#writers.checkAllThere(this.#history);
   }

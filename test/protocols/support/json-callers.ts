@@ -55,7 +55,7 @@ function requestOf(rpc: string, requests: JsonObject | JsonObject[], timeoutMs: 
   const isStream = methodOf(rpc).methodKind !== "unary";
   const timeout = timeoutMs === undefined ? {} : { "connect-timeout-ms": String(timeoutMs) };
   const headers = { "content-type": isStream ? "application/connect+json" : "application/json", ...timeout };
-  assert.ok(!Array.isArray(requests), "HTTP/1.1 streams no requests");
+  assert.ok(!Array.isArray(requests), "HTTP/1.1 cannot stream requests");
   const message = Buffer.from(JSON.stringify(requests));
   return { isStream, headers, body: new Uint8Array(isStream ? framed(message) : message) };
 }
@@ -87,7 +87,7 @@ function outcomeOfFrames(body: Buffer): Outcome {
 }
 
 function explain(json: JsonObject): NonNullable<Outcome["error"]> {
-  const error = errorFromJson(json, undefined, new ConnectError("not an error of Connect", Code.Unknown));
+  const error = errorFromJson(json, undefined, new ConnectError("not a Connect error", Code.Unknown));
   const [detail] = error.findDetails(ErrorDetailSchema);
   return { code: codeToString(error.code), message: error.rawMessage, detail };
 }

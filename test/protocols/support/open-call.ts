@@ -3,7 +3,7 @@ import type { DescMethod, JsonObject } from "@bufbuild/protobuf";
 import { Waker } from "../../../src/base/waker.ts";
 import { explain, type RpcCaller } from "./secured-node.ts";
 
-/** A call whose answers are collected until it ends. */
+/** A call whose responses are collected until it ends. */
 export class OpenCall {
   readonly name: string;
   readonly answers: JsonObject[] = [];

@@ -36,7 +36,7 @@ export function rawRequest(url: string, request: RawRequest, session = http2.con
   session.on("error", () => {});
   return new Promise((resolve, reject) => {
     const stream = session.request({ ":method": method, ":path": path, ...headers });
-    const timer = setTimeout(() => done(() => reject(new Error(`no answer within ${timeoutMs} ms`))), timeoutMs);
+    const timer = setTimeout(() => done(() => reject(new Error(`no response within ${timeoutMs} ms`))), timeoutMs);
     const chunks: Buffer[] = [];
     let answer: http2.IncomingHttpHeaders = {};
     let trailers: http2.IncomingHttpHeaders = {};
@@ -104,7 +104,7 @@ export function detailIn({ headers, trailers, body }: RawAnswer): ErrorDetail | 
   const [json] = /\{"(?:error|code)":.*\}/s.exec(body.toString()) ?? [];
   if (json !== undefined) {
     const answer: { error?: JsonValue } = JSON.parse(json);
-    const parsed = errorFromJson(answer.error ?? JSON.parse(json), undefined, new ConnectError("no error of Connect"));
+    const parsed = errorFromJson(answer.error ?? JSON.parse(json), undefined, new ConnectError("not a Connect error"));
     return parsed.findDetails(ErrorDetailSchema)[0];
   }
   return findTrailerError(inBody)?.findDetails(ErrorDetailSchema)[0];

@@ -250,7 +250,7 @@ export function ask(
         resolve({ status, headers: received, body: Buffer.concat(chunks).toString() });
       });
     });
-    request.on("timeout", () => request.destroy(new Error(`${method} ${target} was not answered in time`)));
+    request.on("timeout", () => request.destroy(new Error(`${method} ${target} timed out`)));
     request.on("error", reject);
     request.end(body);
   });

@@ -88,7 +88,7 @@ export class StandardClient {
     return collected(answers, ({ status }) => statusName(status));
   }
 
-  /** Sends all questions in one call. */
+  /** Sends all requests in one call. */
   async reflect(questions: readonly Question[], service = ServerReflection.typeName as string) {
     const method = {
       ...ServerReflection.method.serverReflectionInfo,

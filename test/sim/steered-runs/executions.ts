@@ -366,11 +366,11 @@ export async function lackingTerm(stage: Stage): Promise<void> {
     stage.nodes.every((node) => director.core(node)?.log.commit === director.core(a)?.log.end),
   );
   a.kill();
-  const x = await aloneWithItsTerm(director, [b, c]);
+  const x = await electAndKillBeforeReplication(director, [b, c]);
   a.start();
   const others = stage.nodes.filter((node) => node !== x);
   await director.until(() => others.every((node) => director.core(node) !== undefined));
-  const y = await aloneWithItsTerm(director, others);
+  const y = await electAndKillBeforeReplication(director, others);
   x.start();
   await director.append(
     stage.nodes.filter((node) => node !== y),
@@ -381,7 +381,7 @@ export async function lackingTerm(stage: Stage): Promise<void> {
 }
 
 /** One of two nodes is elected, writes the first batch of its term without replicating it, and dies. */
-async function aloneWithItsTerm(director: Director, two: readonly Node[]): Promise<Node> {
+async function electAndKillBeforeReplication(director: Director, two: readonly Node[]): Promise<Node> {
   const [leader, ...others] = await director.leader(two);
   director.part([leader], others);
   director.ask(leader, { kind: "leaderNeeded" });

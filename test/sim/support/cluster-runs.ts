@@ -17,12 +17,12 @@ export function clusterRuns({ parts, ...must }: ClusterRuns): void {
   const mustCover = isLong ? must.mustCover : must.mustCover.filter((what) => !rare.includes(what));
   const counts = new Map<string, number>();
   for (const part of parts) randomRuns(clusterSimulation, { ...part, mustCover: [], longFactor: 12 }, counts);
-  test("cover each role change, message, rule, fault, answer and kind of start", () => {
+  test("cover each role change, message, rule, fault, response and kind of start", () => {
     for (const what of mustCover) console.log(`${String(counts.get(what) ?? 0).padStart(9)}  ${what}`);
     assert.deepEqual(
       mustCover.filter((what) => !counts.has(what)),
       [],
-      "these never happened",
+      "these events never occurred",
     );
   });
 }

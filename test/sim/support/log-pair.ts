@@ -188,7 +188,7 @@ async function followOnce(
   const batches = await log.read(request);
   const bytes = Buffer.concat(batches.flatMap(({ header, payload }: StoredBatch) => [header, payload]));
   const run = verifyStored(bytes, { after: end, group, hash: systemHash });
-  assert.equal(run.rejected, undefined, "the leader's batches follow the same batch on the follower");
+  assert.equal(run.rejected, undefined, "the follower rejected batches that continue its log");
   // The follower may have rolled back batches meanwhile. Then these come too early.
   const appends = run.batches.map((batch) => follower.settled(follower.log.appendStored(batch)));
   if (how.waits) await Promise.all(appends);

@@ -15,7 +15,7 @@ import { dataFolder, journal, type Machine, type OpenProcess, store } from "./ma
 export async function flip(machine: Machine, path: string, at: number): Promise<void> {
   const process = machine.disk.attach();
   const file = await process.open(path, { create: false });
-  assert.ok(file, `${path} is not there`);
+  assert.ok(file, `${path} does not exist`);
   const byte = new Uint8Array(1);
   await file.read(byte, at);
   await file.write([byte.map((value) => value ^ 1)], at);

@@ -32,6 +32,6 @@ export function randomRuns<Script, Profile extends string>(
     console.log(`${seeds} runs${steered} from seed ${from} on in ${report.seconds.toFixed(1)} s`);
     for (const what of mustCover) console.log(`${String(report.counts.get(what) ?? 0).padStart(9)}  ${what}`);
     assert.deepEqual(report.failed, []);
-    assert.deepEqual(report.missing, [], "these never happened");
+    assert.deepEqual(report.missing, [], "these events never occurred");
   });
 }

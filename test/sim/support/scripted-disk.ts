@@ -163,7 +163,7 @@ export class ScriptedDisk implements Disk {
 
   #checkRoom(call: DiskCall, now: "before" | "behind"): void {
     for (const [match, when] of this.#refused) {
-      if (when === now && match(call)) throw new NoRoomError("the test has no room for it", "ENOSPC");
+      if (when === now && match(call)) throw new NoRoomError("injected failure: no space left", "ENOSPC");
     }
   }
 }

@@ -10,7 +10,7 @@ import { calls } from "./scripted-disk.ts";
 /** Size of a file as processes see it. */
 export function sizeOf(machine: Machine, path: string): number {
   const file = machine.disk.find(path);
-  assert.ok(file instanceof FileNode, `${path} is not there`);
+  assert.ok(file instanceof FileNode, `${path} does not exist`);
   return file.size;
 }
 

@@ -30,7 +30,7 @@ export interface Receiver {
   readonly url: string;
   readonly spans: ReceivedSpan[];
   readonly requests: { readonly path: string; readonly headers: http.IncomingHttpHeaders; readonly bytes: number }[];
-  /** The HTTP status of its answers; a test may change it. */
+  /** The HTTP status of its responses; a test may change it. */
   answer: number | "never";
   trace(traceId: string): ReceivedSpan[];
   close(): Promise<void>;

@@ -34,7 +34,7 @@ export function readAnswer(url: string, request: Http1Request): Promise<Http1Ans
     const socket = net.connect(Number(port), hostname.replace(/^\[|\]$/g, ""));
     const chunks: Buffer[] = [];
     socket.setTimeout(answerMaxMs, () =>
-      socket.destroy(new Error(`${method} ${path}: no answer in ${answerMaxMs} ms`)),
+      socket.destroy(new Error(`${method} ${path}: no response in ${answerMaxMs} ms`)),
     );
     socket.on("data", (chunk: Buffer) => chunks.push(chunk));
     socket.on("error", reject);

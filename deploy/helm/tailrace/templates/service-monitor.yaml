@@ -8,7 +8,7 @@ metadata:
   labels:
     {{- merge (include "tailrace.labels" . | fromYaml) .Values.serviceMonitor.labels | toYaml | nindent 4 }}
 spec:
-  # Only one of the two Services, or each node would be scraped twice.
+  # Selects only one of the two Services, or each node would be scraped twice.
   selector:
     matchLabels:
       {{- include "tailrace.releaseLabels" . | nindent 6 }}

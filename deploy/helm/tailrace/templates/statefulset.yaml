@@ -112,7 +112,7 @@ spec:
             - { name: TAILRACE_SEEDS, value: {{ include "tailrace.peersHost" . | quote }} }
             - { name: TAILRACE_ADVERTISE_API, value: "https://$(TAILRACE_NODE_ID).{{ include "tailrace.peersHost" . }}:8400" }
             {{- if not .Values.restore.from }}
-            # All nodes, so that two groups of them can't form two clusters. After a restore, nodes only join.
+            # Lists all nodes, so that two groups of them can't form two clusters. After a restore, nodes only join.
             - { name: TAILRACE_BOOTSTRAP_EXPECT, value: {{ quote .Values.replicas }} }
             {{- end }}
             - { name: TAILRACE_VOTERS_WANTED, value: {{ quote .Values.replicas }} }

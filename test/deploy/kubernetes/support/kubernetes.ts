@@ -50,7 +50,7 @@ export class Kubernetes {
   /** The pods of the StatefulSet. */
   readonly pods = new Map<string, Pod>();
   manifests: readonly Manifest[] = [];
-  /** The fewest pods that were ready and not deleted, since a test has set this. */
+  /** The lowest number of ready, undeleted pods since a test last reset this field. */
   fewestReady = 0;
   /** Called with each pod of the StatefulSet before it starts. */
   beforeStart: (pod: Pod) => Promise<void> = async () => {};

@@ -54,7 +54,7 @@ export class Pod {
   readonly host: Host;
   readonly template: PodTemplate;
   isReady = false;
-  /** Readiness probes that the node has answered with an error status. */
+  /** Readiness probes for which the node returned an error status. */
   unreadyAnswers = 0;
   readonly #options: PodOptions;
   readonly #volumes = new Map<string, string>();

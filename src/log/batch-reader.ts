@@ -1,6 +1,5 @@
-import { present } from "../base/assert.ts";
 import { type BatchHeader, BatchKind, type ProducerStamp, type StoredBatch } from "../base/batch.ts";
-import { readU16, readU32, readU64, sameBytes, viewOf } from "../base/bytes.ts";
+import { readU16, readU32, readU64, sameBytes } from "../base/bytes.ts";
 import { DataFolderError } from "../base/disk-errors.ts";
 import type { Hash } from "../host/hash.ts";
 import {
@@ -49,8 +48,8 @@ function decodeHeader(bytes: Uint8Array, group: number): BatchHeader | undefined
   const payloadBytes = readU32(bytes, at.payloadBytesAt);
   const recordCount = readU32(bytes, at.recordsAt);
   const kind = kinds[bytes[at.kindAt] ?? 0];
-  if (kind === undefined || !isOfThisVersion(bytes, recordCount))
-    throw newerVersion(describeUnknown(viewOf(bytes), recordCount));
+  const unknown = unknownValueIn(bytes);
+  if (kind === undefined || unknown !== undefined) throw newerVersion(`A batch with ${unknown}`);
   const header: BatchHeader = {
     kind,
     codec: bytes[at.codecAt] ?? 0,
@@ -87,32 +86,16 @@ function producerIn(bytes: Uint8Array): ProducerStamp {
   };
 }
 
-/** Whether a valid header has no values of a newer version. The kind is checked elsewhere. */
-function isOfThisVersion(bytes: Uint8Array, recordCount: number): boolean {
-  return (
-    bytes[at.versionAt] === formatVersion &&
-    bytes[at.codecAt] === 0 &&
-    bytes[at.paddingAt] === 0 &&
-    (readU16(bytes, at.flagsAt) & at.flagsToKnow) === 0 &&
-    readU32(bytes, at.offsetSpanAt) === recordCount
-  );
-}
-
-function describeUnknown(view: DataView, recordCount: number): string {
-  const flags = view.getUint16(at.flagsAt, true);
-  const fields: [name: string, value: number, isKnown: boolean][] = [
-    ["version", view.getUint8(at.versionAt), view.getUint8(at.versionAt) === formatVersion],
-    ["kind", view.getUint8(at.kindAt), kinds[view.getUint8(at.kindAt)] !== undefined],
-    ["codec", view.getUint8(at.codecAt), view.getUint8(at.codecAt) === 0],
-    ["padding", view.getUint8(at.paddingAt), view.getUint8(at.paddingAt) === 0],
-    ["flags", flags, (flags & at.flagsToKnow) === 0],
-    ["offset span", view.getUint32(at.offsetSpanAt, true), view.getUint32(at.offsetSpanAt, true) === recordCount],
-  ];
-  const [name, value] = present(
-    fields.find(([, , isKnown]) => !isKnown),
-    "the header has no unknown value",
-  );
-  return `A batch with ${name} ${value}`;
+/** Names the first value of a newer version in a valid header; `undefined` if there is none. */
+function unknownValueIn(bytes: Uint8Array): string | undefined {
+  if (bytes[at.versionAt] !== formatVersion) return `version ${bytes[at.versionAt]}`;
+  if (kinds[bytes[at.kindAt] ?? 0] === undefined) return `kind ${bytes[at.kindAt]}`;
+  if (bytes[at.codecAt] !== 0) return `codec ${bytes[at.codecAt]}`;
+  if (bytes[at.paddingAt] !== 0) return `padding ${bytes[at.paddingAt]}`;
+  const flags = readU16(bytes, at.flagsAt);
+  if ((flags & at.flagsToKnow) !== 0) return `flags ${flags}`;
+  const span = readU32(bytes, at.offsetSpanAt);
+  return span === readU32(bytes, at.recordsAt) ? undefined : `offset span ${span}`;
 }
 
 /** Reads a batch at the start of `bytes`; `undefined` if it is incomplete or a checksum is wrong. */

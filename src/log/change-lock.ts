@@ -10,23 +10,25 @@ import type { LogContext } from "./context.ts";
 import { isCorruption } from "./corruption-errors.ts";
 import type { WriteQueue } from "./write-queue.ts";
 
+interface ChangeEvents {
+  /** A change is about to begin. */
+  changing(): void;
+  /** A read found corruption. */
+  corrupted(error: TailraceError): void;
+}
+
 /** The lock of one log. */
 export class ChangeLock {
   readonly #queue: WriteQueue;
   readonly #context: LogContext;
-  readonly #events: { changing(): void; corrupted(error: TailraceError): void };
+  readonly #events: ChangeEvents;
   #changes: Promise<void> = Promise.resolve();
   /** Number of running and waiting changes. */
   #changing = 0;
   /** Number of changes started since the log was opened. */
   #changesBegun = 0;
 
-  /** @param events Called before a change begins, and when a read finds corruption. */
-  constructor(
-    queue: WriteQueue,
-    context: LogContext,
-    events: { changing(): void; corrupted(error: TailraceError): void },
-  ) {
+  constructor(queue: WriteQueue, context: LogContext, events: ChangeEvents) {
     this.#queue = queue;
     this.#context = context;
     this.#events = events;

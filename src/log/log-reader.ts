@@ -14,6 +14,7 @@ import { corruptAt, isCorruption, missingIn } from "./corruption-errors.ts";
 import { batchHeader } from "./format.ts";
 import type { LogState } from "./log-state.ts";
 import { readRing } from "./ring-reader.ts";
+import type { ReadLimit } from "./segment.ts";
 import type { Segments, Wanted } from "./segments.ts";
 import type { LogReadRequest } from "./types.ts";
 import type { UnflushedBatch } from "./unflushed.ts";
@@ -197,7 +198,7 @@ export class LogReader {
    * Reads some batches from the first one wanted on, without a gap.
    * @throws {TailraceError} `damaged`: a batch is missing.
    */
-  async #inOrder(wanted: Wanted, limit: { belowIndex: number; maxBytes: number }): Promise<StoredBatch[]> {
+  async #inOrder(wanted: Wanted, limit: ReadLimit): Promise<StoredBatch[]> {
     const batches = await this.#step(wanted, limit);
     const { base, durable } = this.#log;
     if (batches.length > 0) this.#checkOrder(wanted, batches);
@@ -210,7 +211,7 @@ export class LogReader {
   }
 
   /** Reads some batches from the first one wanted on; empty if there is none. */
-  async #step(wanted: Wanted, limit: { belowIndex: number; maxBytes: number }): Promise<StoredBatch[]> {
+  async #step(wanted: Wanted, limit: ReadLimit): Promise<StoredBatch[]> {
     const { unflushed } = this.#log;
     for (;;) {
       const { startIndex } = unflushed;
@@ -230,10 +231,7 @@ export class LogReader {
   /**
    * Returns `undefined` if the base moved during the read, because a segment that was to be read may have been removed.
    */
-  async #readSegments(
-    wanted: Wanted,
-    limit: { belowIndex: number; maxBytes: number },
-  ): Promise<StoredBatch[] | undefined> {
+  async #readSegments(wanted: Wanted, limit: ReadLimit): Promise<StoredBatch[] | undefined> {
     const { index } = this.#log.base;
     try {
       return await this.#segments.read(wanted, limit);
@@ -244,10 +242,7 @@ export class LogReader {
   }
 
   /** Returns `undefined` if the batches were flushed during the read. */
-  async #readUnflushed(
-    wanted: Wanted,
-    limit: { belowIndex: number; maxBytes: number },
-  ): Promise<StoredBatch[] | undefined> {
+  async #readUnflushed(wanted: Wanted, limit: ReadLimit): Promise<StoredBatch[] | undefined> {
     const { unflushed, group } = this.#log;
     const { journal, hash } = this.#context;
     const batches: StoredBatch[] = [];
@@ -275,7 +270,7 @@ export class LogReader {
    * Returns copies of batches that are still being written. They are copied synchronously, because after an `await`
    * they may be durable or rolled back.
    */
-  #readUnsynced(wanted: Wanted, limit: { belowIndex: number; maxBytes: number; isFirst: boolean }): StoredBatch[] {
+  #readUnsynced(wanted: Wanted, limit: ReadLimit & { isFirst: boolean }): StoredBatch[] {
     const batches: StoredBatch[] = [];
     let bytes = 0;
     for (const unsynced of this.#queue.unsynced(wanted.key === "index" ? wanted.value : 0)) {

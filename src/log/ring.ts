@@ -68,12 +68,9 @@ export class Ring {
   constructor(context: RingContext, found: RingState) {
     this.#context = context;
     const { journalFileBytes } = context.settings;
-    this.#files = found.files.map((file) => ({
-      ...file,
-      logicalPosition: file.slot === found.slot ? 0 : -(file.slot + 1) * journalFileBytes,
-      readers: 0,
-      onReadsDone: () => {},
-    }));
+    this.#files = found.files.map((file) =>
+      ringFile(file, file.slot === found.slot ? 0 : -(file.slot + 1) * journalFileBytes),
+    );
     this.#live = this.#files.filter(({ firstFrame }) => firstFrame > 0).sort((a, b) => a.firstFrame - b.firstFrame);
     this.#current = present(
       this.#files.find(({ slot }) => slot === found.slot),
@@ -218,15 +215,7 @@ export class Ring {
     const slot = this.#freeSlot();
     const opened = await disk.open(`${folder}/${slot}`, { create: true }).catch(ignoreNoRoom);
     if (!opened) return undefined;
-    const made = {
-      slot,
-      file: opened,
-      filledBytes: 0,
-      firstFrame: 0,
-      logicalPosition: 0,
-      readers: 0,
-      onReadsDone: () => {},
-    };
+    const made = ringFile({ slot, file: opened, filledBytes: 0, firstFrame: 0 }, 0);
     try {
       await this.#fill(made, filledBytes);
       syncs.folder += 1;
@@ -316,6 +305,10 @@ export class Ring {
     const { journalFillBytes, journalFileBytes } = this.#context.settings;
     return Math.min(journalFillBytes, journalFileBytes - file.filledBytes);
   }
+}
+
+function ringFile(file: RingState["files"][number], logicalPosition: number): RingFile {
+  return { ...file, logicalPosition, readers: 0, onReadsDone: () => {} };
 }
 
 /** Returns `undefined` if the disk is full: the journal continues with its existing files. */

@@ -29,6 +29,12 @@ export interface SegmentContext {
   readonly indexes: IndexMemory;
 }
 
+/** `maxBytes` is a soft limit: the first batch may exceed it. */
+export interface ReadLimit {
+  readonly belowIndex: number;
+  readonly maxBytes: number;
+}
+
 /** End of a segment, and the index after its last batch. */
 export interface SegmentEnd {
   readonly position: number;
@@ -128,7 +134,7 @@ export class Segment {
   async read(
     from: { key: IndexKey; value: number },
     wanted: (header: BatchHeader) => boolean,
-    limit: { belowIndex: number; maxBytes: number },
+    limit: ReadLimit,
   ): Promise<{ batches: StoredBatch[]; end?: SegmentEnd }> {
     return await this.#scanFrom(
       (index) => readStart(index, from),
@@ -169,7 +175,7 @@ export class Segment {
     batches: StoredBatch[],
     file: DiskFile,
     start: ScanStart,
-    limit: { belowIndex: number; maxBytes: number; wanted: (header: BatchHeader) => boolean },
+    limit: ReadLimit & { wanted: (header: BatchHeader) => boolean },
   ): Promise<SegmentEnd | undefined> {
     let { position, index: nextIndex } = start;
     let bytes = 0;

@@ -8,6 +8,7 @@ import { present } from "../base/assert.ts";
 import type { BatchHeader, StoredBatch } from "../base/batch.ts";
 import { isCorruption, missingIn } from "./corruption-errors.ts";
 import type { LogState } from "./log-state.ts";
+import type { ReadLimit } from "./segment.ts";
 import { Segment, type SegmentContext } from "./segment.ts";
 import type { IndexKey } from "./segment-index.ts";
 import type { SegmentSize } from "./types.ts";
@@ -116,7 +117,7 @@ export class Segments {
   }
 
   /** Reads batches from the first one wanted on, up to the end of its segment. */
-  async read(from: Wanted, limit: { belowIndex: number; maxBytes: number }): Promise<StoredBatch[]> {
+  async read(from: Wanted, limit: ReadLimit): Promise<StoredBatch[]> {
     // Removing segments replaces the array, so this reference keeps all its segments during the read.
     const segments = this.#segments;
     for (let at = await lastBelow(segments, from); at < countNonEmpty(segments); ) {

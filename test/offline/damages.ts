@@ -113,7 +113,7 @@ export const corruptions: readonly Corruption[] = [
       fs.writeFileSync(path.join(data, "id"), new Uint8Array(128));
       return { file: "id", from: 0 };
     },
-    says: /identifies this folder/,
+    says: /the rest of the folder can't be read without it/,
   },
   {
     name: "a segment missing in the middle",

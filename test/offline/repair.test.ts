@@ -317,7 +317,10 @@ describe("a catalogue that lost batches is rebuilt from the remaining streams", 
     const folder = await cleanly();
     const data = copied(folder.data);
     corruptions.find(({ name }) => name === "a frame of the journal")?.spoil(data, folder.large, folder.small);
-    assert.match((await repair(data)).stdout.toString(), /catalogue \(_meta\): rebuilt .*, 2 of them/);
+    assert.match(
+      (await repair(data)).stdout.toString(),
+      /catalogue \(_meta\): rebuilt from the remaining streams \(2\)/,
+    );
     assert.equal((await repair(data, "--accept-loss")).code, 0);
     await assertServed(data, largeRecords);
     await assertCatalogue(data, folder.large);

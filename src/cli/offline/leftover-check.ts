@@ -11,21 +11,20 @@ import type { CheckedLog } from "./log-check.ts";
 import { draftName } from "./new-journal.ts";
 
 const ours = new Set(["id", "lock", "journal", "groups", "bootstrap", "bootstrap.new", "policy"]);
-/** Files that a node removes at startup. */
-const temporary = new Set(["leftover", "id.new"]);
+const removedAtStart = "left over from a crash. The next start removes it";
+/** Descriptions of the other top-level names that tailrace creates. */
+const explanations = new Map([
+  ["leftover", removedAtStart],
+  ["id.new", removedAtStart],
+  [draftName, "from an interrupted repair. Run the repair again"],
+  ["aside", "files that a repair moved aside"],
+]);
 
 /** Reports unexpected names at the top level of the folder. */
 export async function foreignFiles(disk: DiskReads, path: string): Promise<Finding[]> {
-  const names = (await disk.list(path)) ?? [];
-  return names.sort().flatMap((name): Finding[] => {
-    if (ours.has(name) || isVolumeEntry(name)) return [];
-    if (temporary.has(name))
-      return [{ kind: "note", file: name, position: 0, what: "left over from a crash. The next start removes it" }];
-    if (name === draftName) {
-      return [{ kind: "note", file: name, position: 0, what: "from an interrupted repair. Run the repair again" }];
-    }
-    if (name === "aside") return [{ kind: "note", file: name, position: 0, what: "files that a repair moved aside" }];
-    return [{ kind: "note", file: name, position: 0, what: "not part of the data folder" }];
+  const names = ((await disk.list(path)) ?? []).filter((name) => !ours.has(name) && !isVolumeEntry(name));
+  return names.sort().map((file) => {
+    return { kind: "note", file, position: 0, what: explanations.get(file) ?? "not part of the data folder" };
   });
 }
 
@@ -55,7 +54,7 @@ export async function leftoverFiles(
   for (const name of names) {
     const file = `${folder}/${name}`;
     if (isVolumeEntry(name) || excess.has(file) || misplaced.has(file)) continue;
-    if (leftovers.has(name)) found.push(leftover(file, "left over from a crash. The next start removes it"));
+    if (leftovers.has(name)) found.push(leftover(file, removedAtStart));
     else if (!isSegmentFile(name)) found.push({ ...leftover(file, "not part of the data folder"), kind: "note" });
   }
   return found;

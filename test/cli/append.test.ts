@@ -242,7 +242,7 @@ describe("rejections", () => {
       assert.equal(code, 1);
       assert.match(
         stderr,
-        /^tailrace: standard input, line 1 is longer .*record_max_bytes is 100.* Nothing was appended\.\n$/,
+        /^tailrace: standard input, line 1 exceeds .*record_max_bytes is 100.* Nothing was appended\.\n$/,
       );
     } finally {
       await small.end("SIGTERM");

@@ -284,7 +284,7 @@ describe("an input that has grown", () => {
     const third = await run([...args, file("told.log", "a\nb\nc\nd\n")]);
     assert.match(third.stdout, /^appended 1 record to grown\/told, 3 were there already: offset 3/);
     const { stderr } = await run([...args, file("told.log", `a\nb\nc\nd\n${"x".repeat(2 << 20)}\n`)]);
-    assert.match(stderr, /told\.log, line 5 is longer/);
+    assert.match(stderr, /told\.log, line 5 exceeds/);
   });
 
   test("in the last of several files", { timeout }, async () => {
@@ -411,7 +411,7 @@ describe("an input that is cut short", () => {
     assert.equal(code, 1);
     assert.match(
       stderr,
-      /^tailrace: standard input, line 3 is longer .* 2 records were appended, the last one at offset 1\.\n$/,
+      /^tailrace: standard input, line 3 exceeds .* 2 records were appended, the last one at offset 1\.\n$/,
     );
     assert.equal((await run(args, Buffer.from("a\nb\nx\nc\n"))).code, 0);
     assert.equal((await content("short/long")).toString(), "a\nb\nx\nc\n");

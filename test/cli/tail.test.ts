@@ -130,7 +130,7 @@ describe("tail", () => {
     const run = startCli(secured.url, ["tail", "*", ...flags]);
     await untilLines(run, 2);
     secured.permissions.use(reading("a"));
-    await until(() => run.stderr().includes('"b" may no longer be read'), run.stderr);
+    await until(() => run.stderr().includes('"b" is no longer followed'), run.stderr);
     for (const name of ["b", "a"]) await append(name, "2");
     await untilLines(run, 3);
     secured.permissions.use(reading("a", "b"));

@@ -184,7 +184,7 @@ const certificateCases: Readonly<Record<string, CertificateCase>> = {
   "a certificate of another authority": {
     files: async () => other.write("other", await other.make(client)),
     code: 1,
-    says: /certificate is not trusted \(\w+\)\. Append any .* or use one signed by an authority in this node's --client-ca.* showed \S+other\.crt/,
+    says: /certificate is not trusted \(\w+\)\. Append any .* or use one signed by an authority in this node's --client-ca.* presented \S+other\.crt/,
   },
   "a certificate without its intermediate one": {
     files: async () => intermediate.write("leaf", await intermediate.make(client)),

@@ -8,7 +8,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { fileURLToPath } from "node:url";
 import { create, toBinary } from "@bufbuild/protobuf";
-import { createAccess } from "../src/access/access.ts";
+import { Access } from "../src/access/access.ts";
 import { parsePolicy } from "../src/access/policy.ts";
 import type { Subject } from "../src/access/subject.ts";
 import { administratorRole } from "../src/certs/identity.ts";
@@ -119,7 +119,7 @@ async function appendRate(
 }
 
 function timeDecisions(): void {
-  const access = createAccess(parsePolicy(policy));
+  const access = new Access(parsePolicy(policy));
   const subject: Subject = { name: `jwt:${issuer}:bench`, roles: [], isAdministrator: false };
   let allowed = 0;
   const beginMs = performance.now();

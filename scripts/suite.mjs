@@ -65,8 +65,7 @@ export const longer = [
 ];
 
 /**
- * Files that load the machine, or in which nodes wait for each other. Two of them run at a time; in `npm run
- * test:long`, one.
+ * Files that load the machine, or in which nodes wait for each other. At most two of them run at a time.
  */
 export const heavy = [
   "test/cluster/",

@@ -31,8 +31,11 @@ export async function runTestFiles(files, { isHeavy, isApart, isRepeatable, isLo
   const light = files.filter((file) => !isHeavy(file) && !isApart(file));
   const apartDone = runNext(files.filter(isApart));
   const heavyLane = () => apartDone.then(() => runNext(heavy)).then(() => runNext(light));
-  const lanePairs = isLong ? 1 : 2;
-  await Promise.all(Array.from({ length: lanePairs }, () => Promise.all([heavyLane(), runNext(light)])));
+  // The long suite has only two lanes, so both may run heavy files.
+  const lanes = isLong
+    ? [heavyLane(), runNext(light).then(heavyLane)]
+    : [heavyLane(), runNext(light), heavyLane(), runNext(light)];
+  await Promise.all(lanes);
 
   for (const first of results.filter((result) => result.failed > 0 && isRepeatable(result.name))) {
     console.log(`${first.name} failed: running it again by itself`);

@@ -19,8 +19,8 @@ import { diskAdvice, freeSpaceReserve } from "./base/disk-advice.ts";
 import { DataFolderError, DiskError } from "./base/disk-errors.ts";
 import type { AcceptedExposure } from "./base/exposure.ts";
 import type { Limits } from "./base/limits.ts";
-import { isOutOfMemory, outOfMemoryMessage } from "./base/out-of-memory.ts";
 import type { StreamSettings } from "./base/stream-settings.ts";
+import { asError } from "./base/thrown.ts";
 import type { TlsOptions } from "./base/tls-options.ts";
 import type { TracingOptions } from "./base/trace.ts";
 import { version } from "./base/version.ts";
@@ -33,6 +33,7 @@ import { inspectionOf } from "./host/inspection.ts";
 import { LogLevel } from "./host/log-level.ts";
 import { memoryLimitBytes } from "./host/memory-limit.ts";
 import { nodeDisk } from "./host/node-disk.ts";
+import { isOutOfMemory, outOfMemoryMessage } from "./host/out-of-memory.ts";
 import { systemRandom } from "./host/random.ts";
 import { openDataFolder } from "./log/data-folder.ts";
 import { FullDiskWatch } from "./log/full-disk-watch.ts";
@@ -62,8 +63,8 @@ import {
 import { Distribution, secondsBuckets } from "./server/metrics/scraped-metrics.ts";
 import { checkedSettings, explainStart, fewThreads, openCredentials, openPeerPort } from "./start-checks.ts";
 import { ClockWatch, type LastTime } from "./stream/clock-watch.ts";
+import { type LocalStreams, openStreams } from "./stream/local-streams.ts";
 import { metaGroup } from "./stream/meta-log.ts";
-import { type LocalStreams, openStreams } from "./stream/streams.ts";
 import type { Streams } from "./stream/types.ts";
 import type { NodeTracer } from "./trace/tracer.ts";
 
@@ -198,7 +199,7 @@ async function startNode(
   };
   let broken: (error: unknown) => void = () => {};
   const fault = new Promise<Error>((resolve) => {
-    broken = (error) => resolve(error instanceof Error ? error : new Error(String(error)));
+    broken = (error) => resolve(asError(error));
   });
   let cluster: ClusterNode | undefined;
   let folder: DataFolder | undefined;
@@ -375,7 +376,7 @@ async function startNode(
       const which = why.code === freeSpaceReserve ? "Appends" : "Some appends";
       logger.error(`${which} are rejected: ${why.message}. ${diskAdvice(why.code).todo}`);
     },
-    hasRoomAgain: () => logger.info("The disk has enough free space again: appends are accepted"),
+    hasSpaceAgain: () => logger.info("The disk has enough free space again: appends are accepted"),
   });
   const clusterId = Buffer.from(streams.clusterId).toString("hex");
   const view =

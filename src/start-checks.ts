@@ -6,7 +6,8 @@
 import type { Logger } from "pino";
 import { type JwtSettings, JwtVerifier } from "./access/jwt.ts";
 import { diskAdvice } from "./base/disk-advice.ts";
-import { DiskError, NoRoomError } from "./base/disk-errors.ts";
+import { DiskError, NoSpaceError } from "./base/disk-errors.ts";
+import { HintedError } from "./base/hinted-error.ts";
 import { defaultLimits, type Limits, limitName, limitsAtMost, optionalLimits } from "./base/limits.ts";
 import type { StreamSettings } from "./base/stream-settings.ts";
 import type { TlsOptions } from "./base/tls-options.ts";
@@ -20,13 +21,8 @@ import { withoutKeys } from "./server/auth/security-notices.ts";
 import { builtInSettings, fillSettings } from "./stream/settings.ts";
 
 /** The node can't start with the given options. `todo` tells the operator how to fix them. */
-export class StartError extends Error {
+export class StartError extends HintedError {
   override readonly name = "StartError";
-  readonly todo: string;
-  constructor(message: string, todo: string) {
-    super(message);
-    this.todo = todo;
-  }
 }
 
 /** The error for a peer port without certificates, which can't distinguish nodes from other callers. */
@@ -187,7 +183,7 @@ export function explainStart(error: unknown, dataFolder: string): unknown {
   const what = `Cannot use the data folder ${dataFolder}`;
   if (error instanceof RangeError)
     return new StartError(`${what}: ${error.message}`, "Change journal_files or journal_file_bytes");
-  if (!(error instanceof NoRoomError || error instanceof DiskError)) return error;
+  if (!(error instanceof NoSpaceError || error instanceof DiskError)) return error;
   if (error.code === "ENOTDIR" || error.code === "EEXIST") {
     return new StartError(
       `${what}: the path is a file, or has a file as a parent`,

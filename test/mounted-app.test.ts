@@ -103,7 +103,7 @@ test("a client that reads nothing of a long response is disconnected", { timeout
   await strict.app.request("/v1/streams/a/records", text("x".repeat(500_000)));
   const answer = await strict.app.request("/tailrace.v1.LogService/Read", json({ stream: "a" }));
   await strict.close();
-  await assert.rejects(answer.text(), /cut off an answer/);
+  await assert.rejects(answer.text(), /aborted the response/);
 });
 
 test("without a port, pages of other origins are rejected", async () => {
@@ -113,7 +113,7 @@ test("without a port, pages of other origins are rejected", async () => {
 });
 
 test("options that need a port say so", async () => {
-  await assert.rejects(start({ tls: { cert: "a.crt", key: "a.key" } }), /tls is for the node's own port/);
+  await assert.rejects(start({ tls: { cert: "a.crt", key: "a.key" } }), /tls requires the option listen/);
 });
 
 test("a node of a cluster needs no port for clients, if its URL is configured", { timeout: 60_000 }, async () => {

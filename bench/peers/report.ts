@@ -32,14 +32,14 @@ export function pageOf({ command, machine, systems, measurements }: Report): str
   return [
     "# Performance",
     "",
-    "tailrace beside other systems, on one machine that also runs the client. Each system acknowledges an append when it is on disk.",
+    "This page compares tailrace with other systems, on one machine that also runs the client. Each system acknowledges an append when it is on disk.",
     "Absolute figures depend on the machine: compare the ratios.",
     "",
     compared(measurements),
     "",
     `Measured with \`${command}\`. Figures are medians of the rounds, and a ratio is the median of the`,
     "rounds' ratios.",
-    "Of ms and MB, less is better.",
+    "For times and memory, lower is better.",
     "",
     ...table(
       ["system", "version", "settings"],

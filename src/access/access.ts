@@ -69,8 +69,6 @@ export class Access {
   }
 }
 
-export const createAccess = (policy: Policy): Access => new Access(policy);
-
 /**
  * casbin's model. `r.subjects` lists all names under which rules can match the caller. User input is passed only as
  * values, and never becomes part of an expression.

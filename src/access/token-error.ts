@@ -1,3 +1,5 @@
+import { HintedError } from "../base/hinted-error.ts";
+
 /** Why a bearer token is rejected. All reasons except `key_set_unavailable` mean that the token itself is invalid. */
 export type TokenErrorReason =
   | "expired"
@@ -14,14 +16,12 @@ export type TokenErrorReason =
  * A rejected bearer token. The message and the hint contain no part of the token except claim names, and no value of a
  * setting. So they are safe to log, and to send to an unauthenticated caller.
  */
-export class TokenError extends Error {
+export class TokenError extends HintedError {
   override readonly name = "TokenError";
   readonly reason: TokenErrorReason;
-  readonly todo: string;
 
   constructor(reason: TokenErrorReason, message: string, todo: string) {
-    super(message);
+    super(message, todo);
     this.reason = reason;
-    this.todo = todo;
   }
 }

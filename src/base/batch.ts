@@ -18,7 +18,7 @@ export const BatchKind = {
 export type BatchKind = (typeof BatchKind)[keyof typeof BatchKind];
 
 /** Identifies a producer's batch, so that a retried append is recognized. */
-export interface ProducerStamp {
+export interface ProducerPosition {
   /** 16 bytes, not all zero. */
   readonly id: Uint8Array;
   /** Starts at 0, and is below 2^32. A higher epoch fences off lower ones. */
@@ -48,7 +48,7 @@ export interface BatchHeader {
   readonly term: number;
   readonly appendTimeMicros: number;
   /** Absent if the append had no producer. */
-  readonly producer?: ProducerStamp | undefined;
+  readonly producer?: ProducerPosition | undefined;
   /** Digest of the whole log up to and including this batch: 32 bytes. */
   readonly digest: Uint8Array;
 }

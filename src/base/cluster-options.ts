@@ -5,7 +5,7 @@
 import type { TlsOptions } from "./tls-options.ts";
 
 /** Maximum number of voters at bootstrap. A replica's stored state can hold this many maximum-length names. */
-export const foundersMax = 12;
+export const bootstrapVotersMax = 12;
 
 export interface ClusterOptions {
   /** Address of the peer port. Port 0 picks a free one. */

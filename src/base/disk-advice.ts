@@ -5,10 +5,10 @@ export interface DiskAdvice {
   readonly todo: string;
 }
 
-/** Code of a `NoRoomError` when a volume has no free inode. The system reports that as ENOSPC, like a full disk. */
+/** Code of a `NoSpaceError` when a volume has no free inode. The system reports that as ENOSPC, like a full disk. */
 export const noInodes = "ENOSPC_INODES";
 
-/** Code of a `NoRoomError` when appends would use the space that is reserved for deletions and restarts. */
+/** Code of a `NoSpaceError` when appends would use the space that is reserved for deletions and restarts. */
 export const freeSpaceReserve = "free_space_reserve";
 
 /** Code of a `DiskError` when the program that locks a data folder is not installed. */
@@ -18,7 +18,7 @@ const freeUpSpace =
   "Free up space on the volume of the node's data folder, then try again. Reads and deletions still work";
 
 /**
- * @param code The `code` of a `NoRoomError` or `DiskError`: the system's error code, or the name of a tailrace limit.
+ * @param code The `code` of a `NoSpaceError` or `DiskError`: the system's error code, or the name of a tailrace limit.
  */
 export function diskAdvice(code: string | undefined): DiskAdvice {
   switch (code) {

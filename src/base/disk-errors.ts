@@ -6,8 +6,8 @@
 import { HintedError } from "./hinted-error.ts";
 
 /** A write ran out of a resource before it was acknowledged. Its partial data can be truncated. */
-export class NoRoomError extends Error {
-  override readonly name: string = "NoRoomError";
+export class NoSpaceError extends Error {
+  override readonly name: string = "NoSpaceError";
   /**
    * The system's code, such as `ENOSPC` (volume full) or `EMFILE` (too many open files), or the node's own limit, such
    * as `free_space_reserve`.

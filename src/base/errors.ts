@@ -3,7 +3,7 @@
  * code with a `tailrace.v1.ErrorDetail`, and the command line prints it as one line.
  * @module
  */
-import type { ProducerStamp } from "./batch.ts";
+import type { ProducerPosition } from "./batch.ts";
 import type { VersionedSettings } from "./stream-settings.ts";
 import { withoutTokenSecrets } from "./token-secrets.ts";
 
@@ -98,7 +98,7 @@ export interface ErrorFacts {
   /** The stream's current settings. */
   readonly settings?: VersionedSettings;
   /** The epoch and sequence that would be accepted from the producer. */
-  readonly producer?: ProducerStamp;
+  readonly producer?: ProducerPosition;
   /** The current fence token. Empty if there is none. */
   readonly fence?: Uint8Array;
   readonly retryAfterMs?: number;

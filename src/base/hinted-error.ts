@@ -1,4 +1,4 @@
-/** An error for the operator, with a hint that says how to fix the problem. */
+/** An error with a hint that says how to fix the problem. */
 export class HintedError extends Error {
   readonly todo: string;
 

@@ -17,8 +17,8 @@ export class NotReachedError extends Error {
 }
 
 /** The server did not process the request, because the server is closing the connection or has too many requests. */
-export class NotTakenError extends Error {
-  override readonly name = "NotTakenError";
+export class NotAcceptedError extends Error {
+  override readonly name = "NotAcceptedError";
 }
 
 /** Whether an error or one of its causes is a refused connection. */
@@ -29,7 +29,7 @@ export function isRefused(error: unknown): boolean {
 
 /** Whether an error or one of its causes shows that the request was never sent, or never processed. */
 export function wasNotProcessed(error: unknown): boolean {
-  return hasNoConnection(error) || wasNotTaken(error);
+  return hasNoConnection(error) || wasNotAccepted(error);
 }
 
 function hasNoConnection(error: unknown): boolean {
@@ -40,14 +40,14 @@ function hasNoConnection(error: unknown): boolean {
  * Whether an error or one of its causes shows that the server refused the request without processing it (RFC 9113,
  * section 8.7). Such a request certainly had no effect.
  */
-export function wasNotTaken(error: unknown): boolean {
+export function wasNotAccepted(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
-  if (error instanceof NotTakenError) return true;
+  if (error instanceof NotAcceptedError) return true;
   // The remaining cases are errors of the runtimes' own clients.
   const code = errorCodeOf(error);
   const isRefused = code === "ERR_HTTP2_STREAM_ERROR" && error.message.includes("NGHTTP2_REFUSED_STREAM");
   // Bun uses this code for a refused stream. All runtimes use it for a request made after GOAWAY.
-  return isRefused || code === "ERR_HTTP2_GOAWAY_SESSION" || wasNotTaken(error.cause);
+  return isRefused || code === "ERR_HTTP2_GOAWAY_SESSION" || wasNotAccepted(error.cause);
 }
 
 /** Describes a failure to connect, in a sentence that starts with the authority, such as "http://HOST:PORT". */
@@ -78,7 +78,7 @@ export function tlsProblem(error: unknown): TlsProblem | undefined {
 }
 
 /** Whether retrying is futile, even after certificates are renewed. */
-export function isLasting(problem: TlsProblem | undefined): boolean {
+export function isPermanent(problem: TlsProblem | undefined): boolean {
   return problem === "server has none" || problem === "server requires it" || problem === "no HTTP/2";
 }
 

@@ -6,10 +6,10 @@
  * @module
  */
 import { joinBytes } from "./bytes.ts";
+import { parseIsoTime } from "./iso-time.ts";
 import { jsonField, jsonStringBytes, quote } from "./json-field.ts";
 import { timeMaxSeconds, timeMinSeconds } from "./records.ts";
 import { encodeKey, encodeTime, type RecordTime } from "./records-writer.ts";
-import { parseWrittenTime } from "./written-time.ts";
 
 /** A longer field is not used as a key, because copying it into the key could make the record too large. */
 const keyMaxBytes = 4096;
@@ -84,7 +84,7 @@ function keyOf(field: Uint8Array | undefined): Uint8Array | undefined {
 function timeOf(field: Uint8Array | undefined): RecordTime | undefined {
   if (field === undefined || field.length > timeMaxBytes) return undefined;
   const text = utf8.decode(field[0] === quote ? jsonStringBytes(field) : field);
-  const time = unixTime(text) ?? writtenTime(text);
+  const time = unixTime(text) ?? isoTime(text);
   return time !== undefined && time.seconds >= timeMinSeconds && time.seconds <= timeMaxSeconds ? time : undefined;
 }
 
@@ -107,10 +107,10 @@ function unixTime(text: string): RecordTime | undefined {
 /**
  * Parses RFC 3339. A time without a zone is ignored, because its meaning would depend on the machine that parses it.
  */
-function writtenTime(text: string): RecordTime | undefined {
-  // Split off the fraction to keep its nanoseconds: `parseWrittenTime` would round it to microseconds.
+function isoTime(text: string): RecordTime | undefined {
+  // Split off the fraction to keep its nanoseconds: `parseIsoTime` would round it to microseconds.
   const [, before = text, fraction = "", zone = ""] = /^(.*:\d\d:\d\d)[.,](\d+)(.*)$/.exec(text) ?? [];
-  const time = parseWrittenTime(before + zone);
+  const time = parseIsoTime(before + zone);
   if (time === undefined || time.fault !== undefined || !time.hasZone) return undefined;
   return { seconds: Math.round(time.micros / 1e6), nanos: Number(fraction.slice(0, 9).padEnd(9, "0")) };
 }

@@ -5,7 +5,7 @@ import fc from "../../test/support/properties.ts";
 import { type Record, RecordsSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
 import { TailraceError } from "./errors.ts";
 import { defaultLimits, type Limits } from "./limits.ts";
-import { checkRecords, cutRecords, eachRecord, recordHeader, recordValue } from "./records.ts";
+import { checkRecords, eachRecord, recordHeader, recordValue, sliceRecords } from "./records.ts";
 import { encodeHeader, RecordsWriter } from "./records-writer.ts";
 
 const limits: Limits = {
@@ -201,13 +201,13 @@ test("protobuf-es reads any accepted payload with the same record count, in bina
   assert.ok(takenCount > 100, `only ${takenCount} payloads were taken`);
 });
 
-test("cutRecords() returns the bytes of the requested records", () => {
+test("sliceRecords() returns the bytes of the requested records", () => {
   fc.assert(
     fc.property(anyRecords, fc.nat(5), fc.nat(5), (records, skip, take) => {
       const payload = toBinary(RecordsSchema, records);
       const first = Math.min(skip, records.records.length);
       const count = Math.min(take, records.records.length - first);
-      const cut = cutRecords(payload, first, count);
+      const cut = sliceRecords(payload, first, count);
       const wanted = create(RecordsSchema, { records: records.records.slice(first, first + count) });
       assert.deepEqual(cut, toBinary(RecordsSchema, wanted));
       assert.equal(cut.buffer, payload.buffer);
@@ -215,8 +215,8 @@ test("cutRecords() returns the bytes of the requested records", () => {
   );
 });
 
-test("cutRecords() asserts that the requested records exist", () => {
-  assert.throws(() => cutRecords(record(), 0, 2), { name: "AssertionError" });
+test("sliceRecords() asserts that the requested records exist", () => {
+  assert.throws(() => sliceRecords(record(), 0, 2), { name: "AssertionError" });
 });
 
 test("eachRecord(), recordValue() and recordHeader() agree with protobuf-es", () => {

@@ -64,7 +64,7 @@ export function checkRecords(payload: Uint8Array, limits: Limits, field: string)
  * Returns `take` records after the first `skip`, as a view that is itself a serialized Records. The payload must have
  * been checked, and must have enough records.
  */
-export function cutRecords(payload: Uint8Array, skip: number, take: number): Uint8Array {
+export function sliceRecords(payload: Uint8Array, skip: number, take: number): Uint8Array {
   let at = 0;
   for (let count = 0; count < skip; count++) at = recordEndAt(payload, at);
   const start = at;

@@ -1,10 +1,6 @@
-/** A certificate or key is unusable. `todo` is the hint for the user. */
-export class CertificateError extends Error {
-  override readonly name = "CertificateError";
-  readonly todo: string;
+import { HintedError } from "../base/hinted-error.ts";
 
-  constructor(message: string, todo: string) {
-    super(message);
-    this.todo = todo;
-  }
+/** A certificate or key is unusable. `todo` is the hint for the user. */
+export class CertificateError extends HintedError {
+  override readonly name = "CertificateError";
 }

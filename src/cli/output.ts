@@ -1,3 +1,4 @@
+import { errorMessageOf } from "../base/thrown.ts";
 import { codeOf } from "../host/system-errors.ts";
 import { CommandError, OutputClosedError } from "./exit.ts";
 import { terminalSafeJson } from "./one-line.ts";
@@ -52,6 +53,6 @@ export function jsonLine(facts: object): string {
 function writeFailure(error: unknown): Error {
   const code = codeOf(error);
   if (code === "EPIPE") return new OutputClosedError();
-  const why = code === "ENOSPC" ? "the disk is full" : error instanceof Error ? error.message : String(error);
+  const why = code === "ENOSPC" ? "the disk is full" : errorMessageOf(error);
   return new CommandError(`cannot write to standard output: ${why}.`);
 }

@@ -3,6 +3,7 @@
  * reaches nginx's default limit after the first megabyte.
  * @module
  */
+import { CallResetError } from "../http/http2-client.ts";
 
 /** A proxy answered a streaming call with status 413. It may have forwarded the first batches. */
 export class BodyTooLargeError extends Error {
@@ -19,14 +20,8 @@ const nginxHint = 'In nginx, the limit is 1 MB by default: set "client_max_body_
 export function proxyLimitHint(error: Error): string {
   if (causeOf(error, BodyTooLargeError)) return `Raise the proxy's limit on request bodies. ${nginxHint}`;
   // Once the response has begun, nginx can only reset the stream. It does the same if it loses the node.
-  if (!wasReset(error)) return "";
+  if (!causeOf(error, CallResetError)) return "";
   return `If there is a proxy in front of the node, the call may have exceeded its limit on request bodies. ${nginxHint}`;
-}
-
-/** Whether the server reset the call. If the connection ended instead, the error has the field `cause`. */
-function wasReset(error: unknown): boolean {
-  if (!(error instanceof Error)) return false;
-  return error.name === "CallEndedError" ? !("cause" in error) : wasReset(error.cause);
 }
 
 /** Finds an error of this type in the chain of causes. */

@@ -3,7 +3,7 @@
  * @module
  */
 import { Code, ConnectError } from "@connectrpc/connect";
-import { isLasting, tlsProblem, wasNotTaken } from "../base/http2-errors.ts";
+import { isPermanent, tlsProblem, wasNotAccepted } from "../base/http2-errors.ts";
 import { type ErrorDetail, ErrorDetailSchema, Fate, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { toPosition } from "../wire/position.ts";
 
@@ -91,7 +91,7 @@ export class RequestError extends Error {
    * and node is not transient.
    */
   get isPassing(): boolean {
-    if (this.kind === "unreachable") return !isLasting(tlsProblem(this));
+    if (this.kind === "unreachable") return !isPermanent(tlsProblem(this));
     if (this.kind === "lost") return true;
     // NOT_LEADER is permanent, because this request forbids forwarding. The detail names the leader.
     return this.code === Code.Unavailable && this.detail?.reason !== Reason.NOT_LEADER;
@@ -212,7 +212,7 @@ export function toRequestError(error: unknown, signal?: AbortSignal): RequestErr
   if (signal?.aborted) return new RequestError("aborted", Code.Canceled, rawMessage, undefined, error);
   const [detail] = connectError.findDetails(ErrorDetailSchema);
   if (detail) return new RequestError("refused", code, rawMessage, detail, error);
-  if (connectError.cause instanceof NotConnectedError || wasNotTaken(connectError.cause)) {
+  if (connectError.cause instanceof NotConnectedError || wasNotAccepted(connectError.cause)) {
     return new RequestError("unreachable", code, rawMessage, undefined, error);
   }
   const isBroken = brokenCodes.includes(code) || isWithoutMessage(connectError);

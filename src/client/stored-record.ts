@@ -4,7 +4,7 @@
  */
 import { fromBinary } from "@bufbuild/protobuf";
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
-import { cutRecords, eachRecord, onlyValue } from "../base/records.ts";
+import { eachRecord, onlyValue, sliceRecords } from "../base/records.ts";
 import { type Batch, type Record as RecordMessage, RecordSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
 import { toMicros } from "../wire/timestamp.ts";
 import type { Codec } from "./codec.ts";
@@ -82,7 +82,7 @@ const noHeaders = Object.freeze([]);
 
 /** The records in a batch that belong to the requested range. */
 function fieldsIn(batch: Batch): Fields[] {
-  const payload = cutRecords(batch.payload, batch.skip, recordsOf(batch));
+  const payload = sliceRecords(batch.payload, batch.skip, recordsOf(batch));
   const records: Fields[] = [];
   eachRecord(payload, (start, end) => {
     const value = onlyValue(payload, start, end);

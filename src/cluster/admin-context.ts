@@ -6,16 +6,16 @@
 
 import { invalidField, TailraceError } from "../base/errors.ts";
 import type { Member, MemberList } from "../base/member.ts";
+import { sleep } from "../base/sleep.ts";
 import type { Clock } from "../host/clock.ts";
-import { sleep } from "../host/sleep.ts";
 import type { Group } from "../raft/group.ts";
 import type { NodeId, ReplicaId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 import { NotLeaderError, OutcomeUnknownError, RejectedError } from "../replica/replica-errors.ts";
 import type { ServerHealth } from "../server/api/cluster-view.ts";
 import type { NodeCopies } from "../server/peer/copies.ts";
+import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
-import type { LocalStreams } from "../stream/streams.ts";
 import type { CatalogueNeed } from "../wire/catalogue.ts";
 import { nodesOf } from "./group-status.ts";
 

@@ -11,10 +11,10 @@ import { present } from "../base/assert.ts";
 import { sameBytes } from "../base/bytes.ts";
 import { newClusterId } from "../base/cluster-id.ts";
 import type { ClusterOptions } from "../base/cluster-options.ts";
-import { messageOf } from "../base/error-message.ts";
-import { isRefused } from "../base/http2-errors.ts";
 import type { Limits } from "../base/limits.ts";
 import { type Member, mayBeUp } from "../base/member.ts";
+import { sleep } from "../base/sleep.ts";
+import { errorMessageOf } from "../base/thrown.ts";
 import type { ReplicationTraces } from "../base/trace.ts";
 import { machineAddresses } from "../host/addresses.ts";
 import { systemClock, type Timer } from "../host/clock.ts";
@@ -22,7 +22,6 @@ import { systemHash } from "../host/hash.ts";
 import { lookupToConnect, resolveHost } from "../host/name-lookup.ts";
 import { nodeDisk } from "../host/node-disk.ts";
 import { systemRandom } from "../host/random.ts";
-import { sleep } from "../host/sleep.ts";
 import type { TlsFiles } from "../host/tls-files.ts";
 import type { Exchange } from "../http/exchange.ts";
 import { Http2Client, type SecuredConnection } from "../http/http2-client.ts";
@@ -32,7 +31,7 @@ import { advertisedAddress } from "../membership/advertised-address.ts";
 import { type Membership, openMembership } from "../membership/membership.ts";
 import { clusterOf, createMeta, firstBatchOf, newMetaLog } from "../membership/meta-creation.ts";
 import { ThrottledLog } from "../membership/throttled-log.ts";
-import type { JoinAnswer } from "../membership/types.ts";
+import type { JoinResponse } from "../membership/types.ts";
 import { loadsOf, place } from "../placement/place.ts";
 import { Reconciler } from "../placement/reconciler.ts";
 import { diskOf, lanSettings, type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
@@ -56,9 +55,8 @@ import { checkPeerServer, type ExpectedServer, whyNotOwn } from "../server/peer/
 import { PeerNetwork } from "../server/peer/peer-network.ts";
 import { blockedCallsMaxMs, createPeerPort, type PeerPort, type PeerPortOptions } from "../server/peer/peer-port.ts";
 import { Transports } from "../server/peer/transports.ts";
+import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
-import type { LocalStreams } from "../stream/streams.ts";
-import { ClusterAdmin } from "./cluster-admin.ts";
 import { logRaftEvents } from "./event-log.ts";
 import { leaderOf } from "./group-status.ts";
 import { LeadershipDrain, transfersAtOnce } from "./leadership-drain.ts";
@@ -402,7 +400,8 @@ export class ClusterNode {
     const forward = present(this.#forward, "a node that serves forwards requests");
     const nodes = withDeparted(membership, streams, () => driver.core.group(metaGroup));
     const askHealthOf = (node: NodeId) => this.#askHealth(node);
-    const changes = new ClusterAdmin({
+    const view = new LocalView({
+      clusterId,
       driver,
       streams,
       nodes,
@@ -416,15 +415,6 @@ export class ClusterNode {
         node === driver.options.node
           ? this.#copies(voters)
           : await this.#ask(node, (transport) => askCopies(transport, clusterId, node, voters)),
-    });
-    const view = new LocalView({
-      clusterId,
-      driver,
-      streams,
-      nodes,
-      health,
-      changes,
-      clock: systemClock,
       votersWanted: cluster.votersWanted,
       watch: this.#watch,
       healths: new PeerHealthCache(askHealthOf, systemClock),
@@ -587,7 +577,7 @@ export class ClusterNode {
     folder: DataFolder,
     clusterId: string | undefined,
     cluster: ClusterOptions,
-    firstBatch: () => JoinAnswer | undefined,
+    firstBatch: () => JoinResponse | undefined,
   ): Promise<Membership> {
     const { version, api, logger, dataFolder } = this.#options;
     const apiUrl =
@@ -632,13 +622,12 @@ export class ClusterNode {
         hash: systemHash,
         addressOf: (node) => membership.addressOf(node),
         connect: (url, node) => this.#connect(url, { node }),
-        isRefused,
         traces,
         isLost: (replica) => this.#isLost(diskOf(replica)),
         endLog: (group) => this.#joined?.logs.replica(group)?.end() ?? Promise.reject(new NotLeaderError(group, null)),
         onProtocolError: (node, error) => {
           const sender = node === "" ? "another node" : `node ${JSON.stringify(node)}`;
-          this.#throttledLog.report(sender, `Invalid message from ${sender}: ${messageOf(error)}`);
+          this.#throttledLog.report(sender, `Invalid message from ${sender}: ${errorMessageOf(error)}`);
         },
       },
       () => driver,

@@ -1,29 +1,20 @@
 /**
- * This node's view of the cluster, for clients. It is built from the local replicas, the catalogue and gossip. Changes
- * are made by `cluster-admin.ts`.
+ * This node's view of the cluster, for clients. It is built from the local replicas, the catalogue and gossip. The
+ * operations that change the cluster are inherited from `ClusterAdmin`.
  * @module
  */
 import { type Member, type MemberList, mayBeUp } from "../base/member.ts";
 import { isSystemName } from "../base/stream-name.ts";
 import type { Group } from "../raft/group.ts";
 import { diskOf, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
-import type {
-  ClusterChanges,
-  ClusterStatus,
-  ClusterView,
-  LeaderlessStream,
-  LeadershipMoved,
-  LeadershipRequest,
-  RecoveredStream,
-  ServerStatus,
-} from "../server/api/cluster-view.ts";
+import type { ClusterStatus, ClusterView, LeaderlessStream, ServerStatus } from "../server/api/cluster-view.ts";
 import type { ClusterTokens } from "../server/auth/access-tokens.ts";
+import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
-import type { LocalStreams } from "../stream/streams.ts";
 import type { Client, Stream } from "../stream/types.ts";
-import type { StoredPolicy, StoredStream, StoredToken } from "../wire/catalogue.ts";
+import type { StoredPolicy, StoredStream } from "../wire/catalogue.ts";
 import { downgradeOf } from "../wire/downgrade.ts";
-import type { ClusterAdminOptions } from "./cluster-admin.ts";
+import { ClusterAdmin, type ClusterAdminOptions } from "./cluster-admin.ts";
 import { isLed, leaderOf, nodesOf } from "./group-status.ts";
 import { type LedGroup, lagsOf } from "./lag.ts";
 import { replicaSomewhere } from "./lost-copies.ts";
@@ -31,8 +22,7 @@ import type { PeerHealthCache } from "./peer-health.ts";
 import type { ReplicationWatch } from "./replication-watch.ts";
 import { type HeldStream, underReplicated } from "./under-replicated.ts";
 
-export interface LocalViewOptions extends Pick<ClusterAdminOptions, "driver" | "nodes" | "health" | "clock"> {
-  readonly changes: ClusterChanges;
+export interface LocalViewOptions extends ClusterAdminOptions {
   readonly clusterId: string;
   readonly streams: ClusterAdminOptions["streams"] & Pick<LocalStreams, "onChange">;
   /** The stream with this id. Undefined if it is deleted. */
@@ -55,7 +45,7 @@ export interface LocalViewOptions extends Pick<ClusterAdminOptions, "driver" | "
 /** The client identity for requests that the node makes on its own behalf. */
 const internalClient: Client = { address: "" };
 
-export class LocalView implements ClusterView {
+export class LocalView extends ClusterAdmin implements ClusterView {
   readonly tokens: ClusterTokens;
   readonly #options: LocalViewOptions;
   /** The last known state of each node, and the time at which this node saw it change to that state. */
@@ -63,6 +53,7 @@ export class LocalView implements ClusterView {
   readonly #stop: () => void;
 
   constructor(options: LocalViewOptions) {
+    super(options);
     const { streams, caughtUp } = options;
     this.#options = options;
     this.tokens = {
@@ -143,38 +134,6 @@ export class LocalView implements ClusterView {
   async policy(client: Client): Promise<StoredPolicy | undefined> {
     await this.#options.caughtUp(client, "Cannot read the access policy");
     return this.#options.streams.policy;
-  }
-
-  setPolicy(policy: StoredPolicy, client: Client): Promise<void> {
-    return this.#options.changes.setPolicy(policy, client);
-  }
-
-  createToken(token: StoredToken, client: Client): Promise<void> {
-    return this.#options.changes.createToken(token, client);
-  }
-
-  revokeToken(id: string, client: Client): Promise<void> {
-    return this.#options.changes.revokeToken(id, client);
-  }
-
-  addVoter(node: string, client: Client): Promise<readonly string[]> {
-    return this.#options.changes.addVoter(node, client);
-  }
-
-  removeVoter(node: string, force: boolean, client: Client): Promise<readonly string[]> {
-    return this.#options.changes.removeVoter(node, force, client);
-  }
-
-  transferLeadership(request: LeadershipRequest, client: Client): Promise<LeadershipMoved> {
-    return this.#options.changes.transferLeadership(request, client);
-  }
-
-  recoverStreams(
-    lostNodes: readonly string[],
-    acceptLoss: boolean,
-    client: Client,
-  ): Promise<readonly RecoveredStream[]> {
-    return this.#options.changes.recoverStreams(lostNodes, acceptLoss, client);
   }
 
   /** When a node entered its current state. Undefined if the recorded time belongs to an earlier state. */

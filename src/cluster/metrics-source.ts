@@ -7,8 +7,8 @@ import { type Group, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 import type { ClusterFacts, GroupMetrics, GroupRole, NodeState } from "../server/metrics/cluster-metrics.ts";
+import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
-import type { LocalStreams } from "../stream/streams.ts";
 import { behind, followersOf, isLed } from "./group-status.ts";
 import type { ReplicationWatch } from "./replication-watch.ts";
 

@@ -4,8 +4,8 @@
  * @module
  */
 
+import { sleep } from "../base/sleep.ts";
 import type { Clock } from "../host/clock.ts";
-import { sleep } from "../host/sleep.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { ServerHealth } from "../server/api/cluster-view.ts";
 

@@ -24,7 +24,7 @@ class World {
   }
 
   beats(to: string, n: number): void {
-    this.says(to, { kind: "beat", n, echoed: 0 });
+    this.says(to, { kind: "heartbeat", n, lastAcked: 0 });
   }
 
   hears(from: string, ...messages: FollowerMessage[]): void {
@@ -32,7 +32,7 @@ class World {
   }
 
   echoes(from: string, n: number): void {
-    this.hears(from, { kind: "echo", n });
+    this.hears(from, { kind: "heartbeatResponse", n });
   }
 
   happens(group: number, term: number, ...events: RaftEvent[]): void {
@@ -51,9 +51,9 @@ describe("ReplicationWatch", () => {
     world.nowMs = 3;
     world.echoes("c", 1);
     world.nowMs = 100;
-    world.says("b", { kind: "commit", group: 1, term: 1, commit: 5 }, { kind: "beat", n: 2, echoed: 0 });
+    world.says("b", { kind: "commit", group: 1, term: 1, commit: 5 }, { kind: "heartbeat", n: 2, lastAcked: 0 });
     world.nowMs = 104;
-    world.hears("b", { kind: "ack", group: 1, term: 1, durable: 5, credit: 9 }, { kind: "echo", n: 2 });
+    world.hears("b", { kind: "ack", group: 1, term: 1, durable: 5, credit: 9 }, { kind: "heartbeatResponse", n: 2 });
     assert.deepEqual(world.trips, [
       ["c", 3],
       ["b", 4],

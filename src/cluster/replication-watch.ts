@@ -123,7 +123,7 @@ export class ReplicationWatch {
 
   #onSent({ from }: Hello, messages: readonly LeaderMessage[]): void {
     for (const message of messages) {
-      if (message.kind !== "beat") continue;
+      if (message.kind !== "heartbeat") continue;
       const nowMs = this.#options.nowMs();
       const heartbeats: Heartbeats = this.#heartbeats.get(from) ?? new Map();
       this.#heartbeats.set(from, heartbeats);
@@ -136,8 +136,8 @@ export class ReplicationWatch {
 
   #onReceived({ from }: Hello, messages: readonly FollowerMessage[]): void {
     for (const message of messages) {
-      const heartbeats = message.kind === "echo" ? this.#heartbeats.get(from) : undefined;
-      if (message.kind !== "echo" || heartbeats === undefined) continue;
+      const heartbeats = message.kind === "heartbeatResponse" ? this.#heartbeats.get(from) : undefined;
+      if (message.kind !== "heartbeatResponse" || heartbeats === undefined) continue;
       const nowMs = this.#options.nowMs();
       this.#countMissed(from, heartbeats, nowMs - this.#options.missedAfterMs);
       const sentAtMs = heartbeats.get(message.n);

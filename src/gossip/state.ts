@@ -5,7 +5,7 @@
 import { Broadcasts } from "./broadcasts.ts";
 import { infoBytes, messageBytes, textBytes } from "./message-size.ts";
 import type { GossipSettings } from "./settings.ts";
-import type { Effect, MemberInfo, MessageBody, NodeId, Refusal, Rumor, Sender, Tags } from "./types.ts";
+import type { Effect, MemberInfo, MessageBody, NodeId, ReachedLimit, Rumor, Sender, Tags } from "./types.ts";
 import { View } from "./view.ts";
 
 /** Whether this process holds its name (its node id) in the cluster. */
@@ -144,7 +144,7 @@ export interface Gossip {
   readonly effects: Effect[];
   readonly counters: Counters;
   /** The time of the last report, for name conflicts and for each limit. */
-  readonly reportedAtMs: Map<"conflict" | Refusal["limit"], number>;
+  readonly reportedAtMs: Map<"conflict" | ReachedLimit["limit"], number>;
 }
 
 export interface GossipOptions {
@@ -267,12 +267,12 @@ export function broadcast(g: Gossip, rumor: Rumor): void {
 }
 
 /** Reports that a limit was reached, at most once a minute for each limit. */
-export function reportLimit(g: Gossip, refusal: Refusal): void {
-  if (shouldReport(g, refusal.limit, 60_000)) g.effects.push({ kind: "refused", refusal });
+export function reportLimit(g: Gossip, reached: ReachedLimit): void {
+  if (shouldReport(g, reached.limit, 60_000)) g.effects.push({ kind: "limitReached", reached });
 }
 
 /** Rate-limits reports. Returns true, and records the time, if `what` wasn't reported within `intervalMs`. */
-export function shouldReport(g: Gossip, what: "conflict" | Refusal["limit"], intervalMs: number): boolean {
+export function shouldReport(g: Gossip, what: "conflict" | ReachedLimit["limit"], intervalMs: number): boolean {
   const last = g.reportedAtMs.get(what);
   if (last !== undefined && g.nowMs - last < intervalMs) return false;
   g.reportedAtMs.set(what, g.nowMs);

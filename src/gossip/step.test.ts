@@ -132,7 +132,7 @@ function check(effect: Effect, there: Set<string>): void {
       return;
     }
     case "conflict":
-    case "refused":
+    case "limitReached":
     case "gone":
       return;
   }

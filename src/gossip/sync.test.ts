@@ -82,8 +82,8 @@ describe("a sync", () => {
     });
     const sender = { cluster: "c", id: "d", instance: "1", incarnation: 1, address: "d" };
     const effects = step(b, { kind: "message", nowMs: 0, message: { kind: "syncRest", sender, entries } });
-    const refusal = { limit: "tagsMaxBytes", value: settings.tagsMaxBytes, what: "c0" } as const;
-    assert.deepEqual(effects, [{ kind: "refused", refusal }]);
+    const reached = { limit: "tagsMaxBytes", value: settings.tagsMaxBytes, what: "c0" } as const;
+    assert.deepEqual(effects, [{ kind: "limitReached", reached }]);
     assert.equal(b.view.tombstones.size, 0);
     assert.ok(exchange(a, b, syncWith(a, "b")).length < 5);
   });

@@ -123,7 +123,7 @@ export type Effect =
   /** Another process uses this member's id. Each side reports it at most once per `conflictIntervalMs`. */
   | { readonly kind: "conflict"; readonly conflict: Conflict }
   /** A member, rumor, probe request or seed was dropped because of a limit. Reported at most once a minute for each limit. */
-  | { readonly kind: "refused"; readonly refusal: Refusal }
+  | { readonly kind: "limitReached"; readonly reached: ReachedLimit }
   /** This member has left, and ignores all further inputs. */
   | { readonly kind: "gone" };
 
@@ -143,7 +143,7 @@ export interface Conflict {
 }
 
 /** A limit that was reached. */
-export interface Refusal {
+export interface ReachedLimit {
   readonly limit: "membersMax" | "tombstonesMax" | "broadcastsMax" | "relaysMax" | "tagsMaxBytes" | "seedsMax";
   readonly value: number;
   /** The id or address that was rejected or dropped. */

@@ -7,7 +7,7 @@ import { after, before, describe, test } from "node:test";
 import { runtimeCommand } from "../../test/support/runtime.ts";
 import { unless } from "../../test/support/skip.ts";
 import { present } from "../base/assert.ts";
-import { DiskError, NoRoomError } from "../base/disk-errors.ts";
+import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import type { DiskFile } from "./disk.ts";
 import { nodeDisk } from "./node-disk.ts";
 import { syncWriteMaxBytes } from "./node-file.ts";
@@ -184,7 +184,7 @@ describe("failures name the operation, the path and the system's error code", ()
   for (const bytes of [10, syncWriteMaxBytes + 1]) {
     test(`no room for ${bytes} bytes`, hasFull, async () => {
       const file = present(await disk.open(full, { create: false }), "it is there");
-      await assert.rejects(file.write([pattern(bytes)], 0), { name: "NoRoomError", code: "ENOSPC" });
+      await assert.rejects(file.write([pattern(bytes)], 0), { name: "NoSpaceError", code: "ENOSPC" });
       await assert.rejects(file.sync(), { name: "DiskError", code: "EINVAL" });
       await file.close();
     });
@@ -198,7 +198,7 @@ describe("failures name the operation, the path and the system's error code", ()
     for (const bytes of [40_000, 60_000, 200_000]) {
       const place = path.join(folder, `limited-${bytes}`);
       const told = execFileSync("sh", ["-c", script, ...child, "write", place, String(bytes)], { encoding: "utf8" });
-      assert.equal(told, `${JSON.stringify(bytes > 51_200 ? "NoRoomError EFBIG" : "written")}\n`);
+      assert.equal(told, `${JSON.stringify(bytes > 51_200 ? "NoSpaceError EFBIG" : "written")}\n`);
     }
   });
 
@@ -232,7 +232,7 @@ describe("a small volume", () => {
       const fill = async () => {
         for (; size <= 2 << 20; size += bytes) await file.write([pattern(100), pattern(bytes - 100)], size);
       };
-      await assert.rejects(fill(), { name: "NoRoomError", code: "ENOSPC" });
+      await assert.rejects(fill(), { name: "NoSpaceError", code: "ENOSPC" });
       await file.truncate(size - bytes);
       await file.write([pattern(bytes)], size - bytes);
       await file.sync();
@@ -253,5 +253,5 @@ describe("a small volume", () => {
 });
 
 test("lack of room and fatal failures have different classes", () => {
-  assert.ok(!(new NoRoomError("") instanceof DiskError));
+  assert.ok(!(new NoSpaceError("") instanceof DiskError));
 });

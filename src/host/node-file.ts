@@ -1,6 +1,6 @@
 import * as fs from "node:fs";
 import { assert } from "../base/assert.ts";
-import { NoRoomError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
 import type { DiskFile } from "./disk.ts";
 import { diskFailure, failWith, syncFailure } from "./system-errors.ts";
 
@@ -89,7 +89,7 @@ export class NodeFile implements DiskFile {
       const some = rest.length > partsMax ? rest.slice(0, partsMax) : rest;
       const written = onThisThread ? this.#writeInline(some, position) : await this.#writeInPool(some, position);
       // A write may be short, at a size limit or on a full volume. The next call then fails with the reason.
-      if (written === 0) throw new NoRoomError(`Cannot write to ${this.#path}: the system wrote no more bytes`);
+      if (written === 0) throw new NoSpaceError(`Cannot write to ${this.#path}: the system wrote no more bytes`);
       position += written;
       if (position < end) rest = after(rest, written);
     }

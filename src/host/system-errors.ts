@@ -8,7 +8,7 @@ import * as fs from "node:fs";
 import { constants } from "node:os";
 import { dirname } from "node:path";
 import { noInodes } from "../base/disk-advice.ts";
-import { DiskError, NoRoomError } from "../base/disk-errors.ts";
+import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import { errorMessageOf } from "../base/thrown.ts";
 
 const exhaustionCodes = new Set(["ENOSPC", "EDQUOT", "EFBIG", "EMFILE", "ENFILE"]);
@@ -22,12 +22,12 @@ export function codeOf(error: unknown): string | undefined {
 }
 
 /** The error for any failed call except a sync. @param what The start of the message, such as "Cannot open". */
-export function diskFailure(what: string, path: string, error: unknown): NoRoomError | DiskError {
+export function diskFailure(what: string, path: string, error: unknown): NoSpaceError | DiskError {
   const code = codeOf(error);
   if (code === "ENOSPC" && hasNoInodes(path)) {
-    return new NoRoomError(`${what} ${path}: no free inodes (ENOSPC)`, noInodes);
+    return new NoSpaceError(`${what} ${path}: no free inodes (ENOSPC)`, noInodes);
   }
-  if (code !== undefined && exhaustionCodes.has(code)) return new NoRoomError(sentence(what, path, error), code);
+  if (code !== undefined && exhaustionCodes.has(code)) return new NoSpaceError(sentence(what, path, error), code);
   return new DiskError(sentence(what, path, error), code);
 }
 

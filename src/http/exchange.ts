@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { ClientUse } from "../base/client-use.ts";
+import type { ClientUsage } from "../base/client-usage.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { TrustedProxies } from "../host/trusted-proxies.ts";
 import { ErrorCode } from "./http2/errors.ts";
@@ -117,9 +117,9 @@ export abstract class Exchange {
   /** The client has too many connections. */
   isExcess = false;
   /** The client bypassed the trusted proxies: it connected without TLS, which only they may do. */
-  isPastProxies = false;
+  hasBypassedProxies = false;
   /** The client whose limits apply to the request. Undefined if none apply. */
-  client: ClientUse | undefined;
+  client: ClientUsage | undefined;
   readonly #clock: Clock;
   #answerStallMaxMs: number;
   #stallReason: ResetReason = "canceled";
@@ -165,12 +165,17 @@ export abstract class Exchange {
   protected flushHead(): void {}
 
   /** Called when the request's handler has ended, with a response or by cancellation. */
-  over(): void {}
+  handlerEnded(): void {}
 
   /** The client's address, also behind trusted proxies. */
   get clientAddress(): string {
     const { remoteAddress } = this;
     return this.#proxies?.clientOf(remoteAddress, this.header("x-forwarded-for")) ?? remoteAddress;
+  }
+
+  /** The request's `content-type` in lower case, because media types are case-insensitive. Empty if there is none. */
+  get contentType(): string {
+    return this.header("content-type")?.toLowerCase() ?? "";
   }
 
   get isHttp2(): boolean {
@@ -292,7 +297,7 @@ export abstract class Exchange {
    * Disconnects the client if it reads nothing for `maxMs`, even if it was allowed to pause. Used when this node is
    * stopping and the client can continue at another node.
    */
-  hurry(maxMs: number): void {
+  shortenStallLimit(maxMs: number): void {
     this.mayPause = undefined;
     this.#stallReason = "unavailable";
     this.#answerStallMaxMs = Math.min(this.#answerStallMaxMs, maxMs);

@@ -108,7 +108,7 @@ const servers = {
           data: (chunk) => chunks.push(chunk),
           end: () => {
             void exchange.send(200, {}, chunks);
-            exchange.over();
+            exchange.handlerEnded();
           },
         });
       },
@@ -346,7 +346,7 @@ describe("a server at its limit of calls for a connection", () => {
     let refused = 0;
     const respond = (exchange: Exchange) => {
       void exchange.send(200, {}, []);
-      exchange.over();
+      exchange.handlerEnded();
     };
     const port = new Port({
       clock: systemClock,

@@ -13,8 +13,8 @@ import * as tls from "node:tls";
 import { assert, present } from "../base/assert.ts";
 import {
   ClosedAfterTlsError,
+  NotAcceptedError,
   NotReachedError,
-  NotTakenError,
   notConnected,
   TlsRequiredError,
 } from "../base/http2-errors.ts";
@@ -108,6 +108,9 @@ export interface ClientRequest {
 class CallEndedError extends Error {
   override readonly name = "CallEndedError";
 }
+
+/** The server reset the call, and the connection is still open. */
+export class CallResetError extends CallEndedError {}
 
 type Options = Required<Omit<Http2ClientOptions, "tls">> & { readonly tls?: ClientTls | undefined };
 
@@ -448,10 +451,10 @@ class ClientSocket implements ClientEvents {
   /** Why a call ended early. */
   errorOf(errorCode: number): Error {
     if (errorCode === ErrorCode.refusedStream) {
-      return new NotTakenError(`${this.#authority} rejected the request without processing it`);
+      return new NotAcceptedError(`${this.#authority} rejected the request without processing it`);
     }
     if (!this.connection.isClosed) {
-      return new CallEndedError(`the call to ${this.#authority} was reset with HTTP/2 error code ${errorCode}`);
+      return new CallResetError(`the call to ${this.#authority} was reset with HTTP/2 error code ${errorCode}`);
     }
     const { goAwayMessage } = this.connection;
     const cause = this.#failure;

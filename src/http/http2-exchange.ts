@@ -12,7 +12,7 @@ import {
   type ResponseHeaders,
   resetCodes,
 } from "./exchange.ts";
-import { type HeaderBlock, responseHeaders, responseTrailers } from "./http2/hpack.ts";
+import { encodeFields, type HeaderBlock, responseHeaders } from "./http2/hpack.ts";
 import type { RequestHead } from "./http2/message-head.ts";
 import type { CallEvents, ServerConnection } from "./http2/server-connection.ts";
 
@@ -130,10 +130,10 @@ export class Http2Exchange extends Exchange implements CallEvents {
   onClose(errorCode: number | undefined): void {
     this.closed(errorCode === undefined);
     if (!this.#isReceived) this.#reader?.gone?.();
-    if (!this.#isServed) this.over();
+    if (!this.#isServed) this.handlerEnded();
   }
 
-  override over(): void {
+  override handlerEnded(): void {
     this.#connection.handlerEnded(this.#streamId);
   }
 
@@ -218,7 +218,7 @@ function without(headers: ResponseHeaders, others: ResponseHeaders): ResponseHea
 function blockOf(headers: ResponseHeaders): HeaderBlock {
   const known = encoded.get(headers);
   if (known !== undefined) return known;
-  const block = responseTrailers(Object.entries(headers));
+  const block = encodeFields(Object.entries(headers));
   if (Object.isFrozen(headers)) encoded.set(headers, block);
   return block;
 }

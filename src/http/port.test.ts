@@ -459,7 +459,7 @@ describe("a client that reads nothing of its response", () => {
         exchange.whenClosed((isWhole) => {
           isComplete = isWhole;
         });
-        void Promise.resolve(answer(exchange)).then(() => exchange.over());
+        void Promise.resolve(answer(exchange)).then(() => exchange.handlerEnded());
       };
       const body = async (client: Http2Socket) => {
         client.send(settings([4, 0]), headers(1, fields, endStream));
@@ -594,7 +594,7 @@ test("a stopping port notifies clients with their next response, or after 2 s", 
   await until(() => active.ended.has(1) && uploading.ended.has(3) && port.connections === 3);
 
   isStopping = true;
-  port.avoid();
+  port.askAllToReconnect();
   await Promise.all([active.read(), uploading.read()]);
   assert.deepEqual([active.goAway, uploading.goAway], [undefined, undefined]);
   active.send(headers(3, fields, endStream));

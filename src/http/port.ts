@@ -3,9 +3,11 @@
  * it. This class counts, checks and closes the connections.
  * @module
  */
+
 import * as http from "node:http";
 import type * as net from "node:net";
 import { writeHostPort } from "../base/host-port.ts";
+import { sleep } from "../base/sleep.ts";
 import { errorCodeOf } from "../base/thrown.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { ClientCertificate, Exchange, ExchangeOptions } from "./exchange.ts";
@@ -37,8 +39,6 @@ export interface PortSettings {
   /** Largest flow-control window of an HTTP/2 call. It is reached if the call is read as fast as data arrives. */
   readonly windowBytes: number;
 }
-
-export { ListenError, openServers } from "./listen.ts";
 
 /** The address of a port. */
 export interface Address {
@@ -172,16 +172,16 @@ export class Port {
   }
 
   /** Closes the connections whose client certificate matches, once their calls have ended. */
-  closeThose(isUnwanted: (certificate: ClientCertificate) => boolean): void {
+  closeByCertificate(isUnwanted: (certificate: ClientCertificate) => boolean): void {
     for (const { certificate, close } of [...this.#connections]) {
       if (certificate !== undefined && isUnwanted(certificate)) close();
     }
   }
 
   /** Asks all clients to reconnect, so that they can move to other nodes. Repeats the request until the port closes. */
-  avoid(): void {
+  askAllToReconnect(): void {
     for (const connection of this.#connections) this.#askToReconnect(connection);
-    this.#reminder = this.#clock.after(leaveMaxMs, () => this.avoid());
+    this.#reminder = this.#clock.after(leaveMaxMs, () => this.askAllToReconnect());
   }
 
   /**
@@ -192,7 +192,7 @@ export class Port {
   async close(graceMs = closeMaxMs, readMaxMs = closeMaxMs): Promise<void> {
     this.#sweep?.cancel();
     this.#reminder?.cancel();
-    if (this.#connections.size > 0) await new Promise<void>((resolve) => this.#clock.after(flushMs, resolve));
+    if (this.#connections.size > 0) await sleep(this.#clock, flushMs);
     const closed = Promise.all(
       this.#servers.map((server) => new Promise<void>((resolve) => server.close(() => resolve()))),
     );

@@ -1,4 +1,4 @@
-import { type BatchHeader, BatchKind, type ProducerStamp, type StoredBatch } from "../base/batch.ts";
+import { type BatchHeader, BatchKind, type ProducerPosition, type StoredBatch } from "../base/batch.ts";
 import { readU16, readU32, readU64, sameBytes } from "../base/bytes.ts";
 import { DataFolderError } from "../base/disk-errors.ts";
 import type { Hash } from "../host/hash.ts";
@@ -78,7 +78,7 @@ function hasProducer(bytes: Uint8Array): boolean {
   return (readU32(bytes, id) | readU32(bytes, id + 4) | readU32(bytes, id + 8) | readU32(bytes, id + 12)) !== 0;
 }
 
-function producerIn(bytes: Uint8Array): ProducerStamp {
+function producerIn(bytes: Uint8Array): ProducerPosition {
   return {
     id: bytes.slice(at.producerIdAt, at.producerIdAt + producerIdBytes),
     epoch: readU32(bytes, at.producerEpochAt),

@@ -3,7 +3,7 @@
  * @module
  */
 
-import { BatchKind, type ProducerStamp } from "../base/batch.ts";
+import { BatchKind, type ProducerPosition } from "../base/batch.ts";
 import { joinBytes, putU16, putU32, putU64 } from "../base/bytes.ts";
 import type { Hash } from "../host/hash.ts";
 import { batchHeader as at, checkpointPrefixBytes, digestBytes, formatVersion } from "./format.ts";
@@ -17,7 +17,7 @@ export interface BatchFields {
   readonly recordCount: number;
   readonly term: number;
   readonly appendTimeMicros: number;
-  readonly producer?: ProducerStamp | undefined;
+  readonly producer?: ProducerPosition | undefined;
 }
 
 /**

@@ -1,5 +1,5 @@
-import type { NoRoomError } from "../base/disk-errors.ts";
-import type { Slots } from "../base/slots.ts";
+import type { NoSpaceError } from "../base/disk-errors.ts";
+import type { Semaphore } from "../base/semaphore.ts";
 import type { Clock } from "../host/clock.ts";
 import type { FlushedPositions } from "./flushed-positions.ts";
 import type { Journal } from "./journal.ts";
@@ -24,7 +24,7 @@ export interface LogContext extends WriterContext {
   readonly clock: Clock;
   readonly settings: LogSettings;
   /** Limits concurrent flushes. Runtimes have few I/O threads, and more flushes would delay journal syncs. */
-  readonly flushSlots: Slots;
+  readonly flushSlots: Semaphore;
   readonly journal: Journal;
   readonly flushedPositions: FlushedPositions;
   readonly counters: LogCounters;
@@ -34,7 +34,7 @@ export interface LogContext extends WriterContext {
    */
   rejection(reserveUsable: number): Error | undefined;
   /** The disk had no space for appends that `rejection` had accepted. */
-  rejected(error: NoRoomError): void;
+  rejected(error: NoSpaceError): void;
   /** A flushed position has advanced. It is written with one of the next frames. */
   flushedPositionMoved(group: number): void;
   /** The log's part of the snapshot grew, or shrank if `bytes` is negative. */

@@ -7,7 +7,7 @@ import * as path from "node:path";
 import { after, describe, test } from "node:test";
 import { endSegments } from "../../test/support/end-segments.ts";
 import { BatchKind, type StoredBatch } from "../base/batch.ts";
-import { DataFolderError, NoRoomError } from "../base/disk-errors.ts";
+import { DataFolderError, NoSpaceError } from "../base/disk-errors.ts";
 import { TailraceError } from "../base/errors.ts";
 import { systemClock } from "../host/clock.ts";
 import type { Disk } from "../host/disk.ts";
@@ -458,7 +458,7 @@ test("a start with a full journal and a full disk completes after its flush was 
     ...real,
     async open(file, options) {
       const opened = await real.open(file, options);
-      if (opened && file.endsWith(".log")) opened.write = () => Promise.reject(new NoRoomError("full", "ENOSPC"));
+      if (opened && file.endsWith(".log")) opened.write = () => Promise.reject(new NoSpaceError("full", "ENOSPC"));
       return opened;
     },
     async remove(file) {
@@ -470,7 +470,7 @@ test("a start with a full journal and a full disk completes after its flush was 
   const data = newPath();
   const folder = await open(data, {}, full);
   const log = make(folder);
-  await assert.rejects(append(log, 1000, 10_000), NoRoomError);
+  await assert.rejects(append(log, 1000, 10_000), NoSpaceError);
   const batches = await all(log);
   const copy = killed(data);
   await folder.close();

@@ -9,9 +9,9 @@
 
 import { assert, present } from "../base/assert.ts";
 import { BatchKind } from "../base/batch.ts";
-import { DataFolderError, DiskError, NoRoomError } from "../base/disk-errors.ts";
+import { DataFolderError, DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import { limitExceeded, TailraceError } from "../base/errors.ts";
-import { Slots } from "../base/slots.ts";
+import { Semaphore } from "../base/semaphore.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Disk, FolderLock } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
@@ -23,6 +23,7 @@ import { FlushedPositions } from "./flushed-positions.ts";
 import { FolderSyncs, noSyncs } from "./folder-syncs.ts";
 import { digestBytes, frameHeader, noteMaxBytes, RecordKind } from "./format.ts";
 import { type FrameBuilder, recordBytes } from "./frame-writer.ts";
+import { FreeSpaceWatch } from "./free-space-watch.ts";
 import { JournaledLog } from "./group-log.ts";
 import { newGroupState, type SegmentPosition, stateBytes, writeState } from "./group-state.ts";
 import { IndexMemory } from "./index-memory.ts";
@@ -36,7 +37,6 @@ import { groupStateOf, isFlushed, type LogState, logStateOf } from "./log-state.
 import { writeRebuiltLog } from "./rebuilt-log.ts";
 import { recoverLogs } from "./recovery.ts";
 import { type OpenedRing, openRing } from "./ring-open.ts";
-import { FreeSpaceWatch } from "./room-watch.ts";
 import { Segments } from "./segments.ts";
 import type { LogOptions } from "./settings.ts";
 import { StartRecords } from "./start-records.ts";
@@ -161,7 +161,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
       handles: new FileHandles(disk, settings.segmentHandles),
       indexes: new IndexMemory(settings.indexMemoryBytes),
       // rule flushes-at-once: at most two flushes sync concurrently, however many are waiting
-      flushSlots: new Slots(2),
+      flushSlots: new Semaphore(2),
       folderSyncs: new FolderSyncs(disk, syncs),
       journal: this.#journal,
       flushedPositions: this.flushedPositions,
@@ -235,7 +235,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
     };
   }
 
-  get noRoom(): NoRoomError | undefined {
+  get noRoom(): NoSpaceError | undefined {
     return this.#freeSpace.lack(this.#unflushedBytes());
   }
 
@@ -470,7 +470,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
       if (!this.#failure) await this.#writeIndex(await this.#journal.close({ isClean }));
     } catch (error) {
       // An unclean stop loses nothing: recovery only has more to read. A permanent failure was already reported.
-      const isKnown = error instanceof NoRoomError || (error instanceof DiskError && this.#failure !== undefined);
+      const isKnown = error instanceof NoSpaceError || (error instanceof DiskError && this.#failure !== undefined);
       if (!isKnown) throw error;
     } finally {
       await this.#closeFiles().finally(() => this.#lock.release());

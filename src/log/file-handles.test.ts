@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { NoRoomError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
 import type { Disk, DiskFile } from "../host/disk.ts";
 import { FileHandles } from "./file-handles.ts";
 
@@ -20,7 +20,7 @@ function notedDisk(paths: readonly string[]): { disk: Disk; log: string[]; isFul
     lock: unused,
     async open(path, { create }) {
       await undefined;
-      if (noted.isFull) throw new NoRoomError("full");
+      if (noted.isFull) throw new NoSpaceError("full");
       if (create) there.add(path);
       if (!there.has(path)) return undefined;
       log.push(`open ${path}`);
@@ -93,7 +93,7 @@ describe("file handles", () => {
     const noted = notedDisk(["/a"]);
     const handles = new FileHandles(noted.disk, 5);
     noted.isFull = true;
-    await assert.rejects(handles.use("/a", false, nothing), NoRoomError);
+    await assert.rejects(handles.use("/a", false, nothing), NoSpaceError);
     noted.isFull = false;
     assert.equal(await handles.use("/a", false, async (file) => file !== undefined), true);
   });

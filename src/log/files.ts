@@ -4,7 +4,7 @@
  */
 
 import { present } from "../base/assert.ts";
-import { DiskError, NoRoomError } from "../base/disk-errors.ts";
+import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import type { Disk, DiskFile, DiskReads } from "../host/disk.ts";
 
 /** Calls `work` with the open file. Returns `undefined` if the file doesn't exist. */
@@ -59,6 +59,6 @@ export async function numberedNames(disk: DiskReads, folder: string): Promise<st
 }
 
 /** Whether a system call failed, for lack of space or for another reason. */
-export function isDiskFailure(error: unknown): error is NoRoomError | DiskError {
-  return error instanceof NoRoomError || error instanceof DiskError;
+export function isDiskFailure(error: unknown): error is NoSpaceError | DiskError {
+  return error instanceof NoSpaceError || error instanceof DiskError;
 }

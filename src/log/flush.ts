@@ -10,9 +10,11 @@
  */
 
 import { assert, present } from "../base/assert.ts";
-import { NoRoomError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
 import { none, orNone } from "../base/lists.ts";
-import type { Slots } from "../base/slots.ts";
+import type { Semaphore } from "../base/semaphore.ts";
+import { sleep } from "../base/sleep.ts";
+import { asError } from "../base/thrown.ts";
 import { hasValidHeader } from "./batch-reader.ts";
 import type { LogContext } from "./context.ts";
 import { corruptJournaledBatch } from "./corruption-errors.ts";
@@ -45,7 +47,7 @@ export interface FlushSource {
   /** Called when a flush has ended. */
   flushed(succeeded: boolean): void;
   /** The disk is full. All batches that are not durable lose their positions. */
-  flushRejected(error: NoRoomError): void;
+  flushRejected(error: NoSpaceError): void;
 }
 
 interface Flush {
@@ -85,7 +87,7 @@ export class Flusher {
   readonly #source: FlushSource;
   /** Running flushes, in order. */
   #flushes: readonly Flush[] = none;
-  #rejection: NoRoomError | undefined;
+  #rejection: NoSpaceError | undefined;
   /** System error code of the last rejected flush. */
   #lastRejectionCode: string | undefined;
   /** Whether a direct write was rejected. Rejected flushes from the journal lose nothing. */
@@ -162,7 +164,7 @@ export class Flusher {
 
   /**
    * Flushes all batches that are unflushed now, while `isWanted` returns true.
-   * @throws {NoRoomError}
+   * @throws {NoSpaceError}
    * @throws {Error} The disk failed.
    */
   async flushAll(isWanted: () => boolean): Promise<void> {
@@ -180,7 +182,7 @@ export class Flusher {
         // Waits for the rollback first: the caller may reject queued appends or close the folder.
         await this.idle();
         if (this.#broken) throw this.#broken;
-        throw new NoRoomError(`no space to flush the log of group ${this.#log.group}`, this.#lastRejectionCode);
+        throw new NoSpaceError(`no space to flush the log of group ${this.#log.group}`, this.#lastRejectionCode);
       }
     }
   }
@@ -355,12 +357,12 @@ export class Flusher {
   }
 
   #failed(error: unknown): void {
-    if (error instanceof NoRoomError) {
+    if (error instanceof NoSpaceError) {
       this.#rejection = error;
       this.#lastRejectionCode = error.code;
       return;
     }
-    this.#broken = error instanceof Error ? error : new Error(String(error));
+    this.#broken = asError(error);
     this.#context.failed(this.#broken);
   }
 
@@ -368,7 +370,7 @@ export class Flusher {
    * Runs when the disk was found full and all running flushes have ended. Rolls back their bytes, then reports the
    * rejection.
    */
-  #endRejection(rejection: NoRoomError): void {
+  #endRejection(rejection: NoSpaceError): void {
     this.#rollingBack ??= this.#rollBack()
       .then(() => {
         this.#rejection = undefined;
@@ -390,9 +392,9 @@ export class Flusher {
         await this.#writer.rollBack();
         return;
       } catch (error) {
-        if (!(error instanceof NoRoomError)) throw error;
+        if (!(error instanceof NoSpaceError)) throw error;
       }
-      await new Promise<void>((resolve) => this.#context.clock.after(rollBackRetryMs, resolve));
+      await sleep(this.#context.clock, rollBackRetryMs);
       const failure = this.#context.failure();
       if (failure) throw failure;
     }
@@ -401,10 +403,10 @@ export class Flusher {
 
 /** One of the slots that limit concurrent flushes. */
 class Slot {
-  readonly #slots: Slots;
+  readonly #slots: Semaphore;
   #held = false;
 
-  constructor(slots: Slots) {
+  constructor(slots: Semaphore) {
     this.#slots = slots;
   }
 

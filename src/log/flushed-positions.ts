@@ -3,7 +3,7 @@
  * after a short delay.
  * @module
  */
-import { markBody, RecordKind } from "./format.ts";
+import { RecordKind, segmentPositionBody } from "./format.ts";
 import type { FrameBuilder } from "./frame-writer.ts";
 import { writeSegmentPosition } from "./group-state.ts";
 import { flushedPositionOf, isFlushed, type LogState } from "./log-state.ts";
@@ -69,8 +69,8 @@ export class FlushedPositions {
     if (!this.#waiting.has(group)) return true;
     const state = this.#stateOf(group);
     if (state) {
-      if (!frame.fits(markBody.bytes)) return false;
-      const at = frame.add(RecordKind.mark, group, state.logNumber, markBody.bytes);
+      if (!frame.fits(segmentPositionBody.bytes)) return false;
+      const at = frame.add(RecordKind.mark, group, state.logNumber, segmentPositionBody.bytes);
       writeSegmentPosition(frame.bytes, at, flushedPositionOf(state));
     }
     this.#waiting.delete(group);

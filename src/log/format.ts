@@ -108,13 +108,13 @@ export const RecordKind = {
 export type RecordKind = (typeof RecordKind)[keyof typeof RecordKind];
 
 /** Body of a vote record: term, then disk id and generation of the replica voted for, or zeros if none. */
-export const voteBody = { bytes: 32, termAt: 0, diskIdAt: 8, lifeAt: 24 } as const;
+export const voteBody = { bytes: 32, termAt: 0, diskIdAt: 8, generationAt: 24 } as const;
 
 /**
  * Body of `mark` (flushed position) and `cut` (truncation) records: a position in the segments, with the term, time and
  * digest of the preceding batch.
  */
-export const markBody = {
+export const segmentPositionBody = {
   bytes: 88,
   endAt: 0,
   segmentAt: 8,
@@ -130,10 +130,10 @@ export const markBody = {
 export const baseBody = { bytes: 16, indexAt: 0, offsetAt: 8 } as const;
 
 /** Body of a log record: base and end of the new log. The record has the new log number. */
-export const logBody = { bytes: 104, baseAt: 0, markAt: 16 } as const;
+export const logBody = { bytes: 104, baseAt: 0, flushedAt: 16 } as const;
 
 /** Body of `life` records: the replica generation. */
-export const lifeBody = { bytes: 8, lifeAt: 0 } as const;
+export const generationBody = { bytes: 8, generationAt: 0 } as const;
 
 /** Body of floor records. */
 export const floorBody = { bytes: 16, termAt: 0, indexAt: 8 } as const;
@@ -142,11 +142,11 @@ export const floorBody = { bytes: 16, termAt: 0, indexAt: 8 } as const;
 export const stateBody = {
   bytes: 232,
   flagsAt: 0,
-  lifeAt: 4,
+  generationAt: 4,
   voteAt: 8,
   floorAt: 40,
   baseAt: 56,
-  markAt: 72,
+  flushedAt: 72,
   /** End of the journaled batches: index, next offset, append time, term and digest. */
   endAt: 160,
   noteBytesAt: 224,

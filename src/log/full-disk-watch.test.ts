@@ -1,28 +1,28 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ManualClock } from "../../test/support/manual-clock.ts";
-import { NoRoomError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
 import { FullDiskWatch } from "./full-disk-watch.ts";
 
 test("a full disk is reported once, and once when it has space again", async () => {
   const clock = new ManualClock(1e15);
-  let noRoom: NoRoomError | undefined = new NoRoomError("1 byte is free", "ENOSPC");
+  let noRoom: NoSpaceError | undefined = new NoSpaceError("1 byte is free", "ENOSPC");
   const told: string[] = [];
   const watch = new FullDiskWatch({
     clock,
     noRoom: () => noRoom,
     becameFull: ({ message }) => told.push(message),
-    hasRoomAgain: () => told.push("has room"),
+    hasSpaceAgain: () => told.push("has room"),
   });
   await clock.pass(30_000);
   assert.deepEqual(told, ["1 byte is free"]);
   noRoom = undefined;
   await clock.pass(30_000);
   assert.deepEqual(told, ["1 byte is free", "has room"]);
-  noRoom = new NoRoomError("none is free", "ENOSPC");
+  noRoom = new NoSpaceError("none is free", "ENOSPC");
   await clock.pass(5_000);
   assert.deepEqual(told, ["1 byte is free", "has room", "none is free"]);
-  noRoom = new NoRoomError("the quota is used up", "EDQUOT");
+  noRoom = new NoSpaceError("the quota is used up", "EDQUOT");
   await clock.pass(30_000);
   assert.equal(told.at(-1), "the quota is used up");
   watch.stop();

@@ -3,15 +3,15 @@
  * the clients would know.
  * @module
  */
-import type { NoRoomError } from "../base/disk-errors.ts";
+import type { NoSpaceError } from "../base/disk-errors.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 
 export interface FullDiskWatchOptions {
   readonly clock: Clock;
   /** The error if appends are rejected for lack of space, otherwise undefined. */
-  readonly noRoom: () => NoRoomError | undefined;
-  readonly becameFull: (why: NoRoomError) => void;
-  readonly hasRoomAgain: () => void;
+  readonly noRoom: () => NoSpaceError | undefined;
+  readonly becameFull: (why: NoSpaceError) => void;
+  readonly hasSpaceAgain: () => void;
 }
 
 const checkEveryMs = 5_000;
@@ -19,7 +19,7 @@ const checkEveryMs = 5_000;
 /** Checks every 5 seconds until stopped. Polling keeps a disk that hovers around full from flooding the log output. */
 export class FullDiskWatch {
   readonly #options: FullDiskWatchOptions;
-  #reported: NoRoomError | undefined;
+  #reported: NoSpaceError | undefined;
   #timer: Timer | undefined;
 
   constructor(options: FullDiskWatchOptions) {
@@ -32,12 +32,12 @@ export class FullDiskWatch {
   }
 
   #check(): void {
-    const { clock, noRoom, becameFull, hasRoomAgain } = this.#options;
+    const { clock, noRoom, becameFull, hasSpaceAgain } = this.#options;
     const why = noRoom();
     const reported = this.#reported;
     this.#reported = why;
     if (why && why.code !== reported?.code) becameFull(why);
-    if (!why && reported) hasRoomAgain();
+    if (!why && reported) hasSpaceAgain();
     this.#timer = clock.after(checkEveryMs, () => this.#check());
   }
 }

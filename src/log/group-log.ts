@@ -357,7 +357,7 @@ export class JournaledLog implements GroupLog {
 
   /**
    * Flushes all batches that are only in the journal. Does nothing if the log is being removed.
-   * @throws {NoRoomError}
+   * @throws {NoSpaceError}
    */
   async flushAll(): Promise<void> {
     await this.#removal;

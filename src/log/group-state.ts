@@ -10,9 +10,9 @@ import {
   digestBytes,
   floorBody,
   logBody,
-  markBody,
   noteBody,
   positionBody,
+  segmentPositionBody,
   stateBody,
   voteBody,
 } from "./format.ts";
@@ -78,31 +78,34 @@ const noDigest = new Uint8Array(digestBytes);
 export const noFloor: Floor = { term: 0, index: 0 };
 
 export function writeSegmentPosition(into: Uint8Array, at: number, position: SegmentPosition): void {
-  putU64(into, at + markBody.endAt, position.end.index);
-  putU64(into, at + markBody.segmentAt, position.segment);
-  putU64(into, at + markBody.positionAt, position.position);
-  putU64(into, at + markBody.nextOffsetAt, position.end.offset);
-  putU64(into, at + markBody.appendTimeAt, position.end.appendTimeMicros);
-  putU64(into, at + markBody.termAt, position.end.term);
-  putU64(into, at + markBody.commitAt, position.commitIndex);
-  into.set(position.end.digest, at + markBody.digestAt);
+  putU64(into, at + segmentPositionBody.endAt, position.end.index);
+  putU64(into, at + segmentPositionBody.segmentAt, position.segment);
+  putU64(into, at + segmentPositionBody.positionAt, position.position);
+  putU64(into, at + segmentPositionBody.nextOffsetAt, position.end.offset);
+  putU64(into, at + segmentPositionBody.appendTimeAt, position.end.appendTimeMicros);
+  putU64(into, at + segmentPositionBody.termAt, position.end.term);
+  putU64(into, at + segmentPositionBody.commitAt, position.commitIndex);
+  into.set(position.end.digest, at + segmentPositionBody.digestAt);
 }
 
 // Recovery reads thousands of states, so their fields are decoded in place through a single view.
 
 export function readSegmentPosition(body: Uint8Array, at = 0, view = viewOf(body)): SegmentPosition {
-  const index = getU64(view, at + markBody.endAt);
+  const index = getU64(view, at + segmentPositionBody.endAt);
   return {
     end: {
       index,
-      offset: getU64(view, at + markBody.nextOffsetAt),
-      appendTimeMicros: getU64(view, at + markBody.appendTimeAt),
-      term: getU64(view, at + markBody.termAt),
-      digest: index === 0 ? noDigest : body.slice(at + markBody.digestAt, at + markBody.digestAt + digestBytes),
+      offset: getU64(view, at + segmentPositionBody.nextOffsetAt),
+      appendTimeMicros: getU64(view, at + segmentPositionBody.appendTimeAt),
+      term: getU64(view, at + segmentPositionBody.termAt),
+      digest:
+        index === 0
+          ? noDigest
+          : body.slice(at + segmentPositionBody.digestAt, at + segmentPositionBody.digestAt + digestBytes),
     },
-    segment: getU64(view, at + markBody.segmentAt),
-    position: getU64(view, at + markBody.positionAt),
-    commitIndex: getU64(view, at + markBody.commitAt),
+    segment: getU64(view, at + segmentPositionBody.segmentAt),
+    position: getU64(view, at + segmentPositionBody.positionAt),
+    commitIndex: getU64(view, at + segmentPositionBody.commitAt),
   };
 }
 
@@ -119,12 +122,12 @@ export function readBase(body: Uint8Array, at = 0, view = viewOf(body)): Base {
 }
 
 export function writeLogBegin(into: Uint8Array, at: number, base: Base, mark: SegmentPosition): void {
-  writeSegmentPosition(into, at + logBody.markAt, mark);
+  writeSegmentPosition(into, at + logBody.flushedAt, mark);
   writeBase(into, at + logBody.baseAt, base);
 }
 
 export function readLogBegin(body: Uint8Array): { base: Base; flushed: SegmentPosition } {
-  return { flushed: readSegmentPosition(body, logBody.markAt), base: readBase(body, logBody.baseAt) };
+  return { flushed: readSegmentPosition(body, logBody.flushedAt), base: readBase(body, logBody.baseAt) };
 }
 
 export function writeVote(into: Uint8Array, at: number, vote: Vote): void {
@@ -132,14 +135,14 @@ export function writeVote(into: Uint8Array, at: number, vote: Vote): void {
   putU64(into, at + voteBody.termAt, vote.term);
   if (!vote.votedFor) return;
   into.set(vote.votedFor.diskId, at + voteBody.diskIdAt);
-  putU32(into, at + voteBody.lifeAt, vote.votedFor.life);
+  putU32(into, at + voteBody.generationAt, vote.votedFor.life);
 }
 
 export function readVote(body: Uint8Array, at = 0, view = viewOf(body)): Vote {
   const term = getU64(view, at + voteBody.termAt);
   const diskId = body.slice(at + voteBody.diskIdAt, at + voteBody.diskIdAt + 16);
   if (allZero(diskId)) return { term };
-  const votedFor: Replica = { diskId, life: view.getUint32(at + voteBody.lifeAt, true) };
+  const votedFor: Replica = { diskId, life: view.getUint32(at + voteBody.generationAt, true) };
   return { term, votedFor };
 }
 
@@ -163,7 +166,7 @@ function readPosition(body: Uint8Array, at: number, view: DataView): LogPosition
 
 /** Length of the body of a state record. */
 export function stateBytes({ note, openTruncation }: Pick<GroupState, "note" | "openTruncation">): number {
-  return openTruncation ? openTruncationAt(note.length) + markBody.bytes : stateBody.bytes + note.length;
+  return openTruncation ? openTruncationAt(note.length) + segmentPositionBody.bytes : stateBody.bytes + note.length;
 }
 
 /** Position of an open truncation in a state record. */
@@ -175,11 +178,11 @@ export function writeState(into: Uint8Array, at: number, state: GroupState): voi
   into.fill(0, at, at + stateBytes(state));
   const flags = (state.hasFiles ? stateBody.placed : 0) | (state.openTruncation ? stateBody.openCut : 0);
   putU32(into, at + stateBody.flagsAt, flags);
-  putU32(into, at + stateBody.lifeAt, state.life);
+  putU32(into, at + stateBody.generationAt, state.life);
   writeVote(into, at + stateBody.voteAt, state.vote);
   writeFloor(into, at + stateBody.floorAt, state.floor);
   writeBase(into, at + stateBody.baseAt, state.base);
-  writeSegmentPosition(into, at + stateBody.markAt, state.flushed);
+  writeSegmentPosition(into, at + stateBody.flushedAt, state.flushed);
   writePosition(into, at + stateBody.endAt, state.end);
   putU32(into, at + stateBody.noteBytesAt, state.note.length);
   into.set(state.note, at + stateBody.noteAt);
@@ -196,13 +199,13 @@ export function readState(body: Uint8Array): GroupState {
   const noteBytes = view.getUint32(stateBody.noteBytesAt, true);
   return {
     vote: readVote(body, stateBody.voteAt, view),
-    life: view.getUint32(stateBody.lifeAt, true),
+    life: view.getUint32(stateBody.generationAt, true),
     floor: readFloor(body, stateBody.floorAt, view),
     base: readBase(body, stateBody.baseAt, view),
     hasFiles: (flags & stateBody.placed) !== 0,
     openTruncation:
       (flags & stateBody.openCut) !== 0 ? readSegmentPosition(body, openTruncationAt(noteBytes), view) : undefined,
-    flushed: readSegmentPosition(body, stateBody.markAt, view),
+    flushed: readSegmentPosition(body, stateBody.flushedAt, view),
     end: readPosition(body, stateBody.endAt, view),
     note: body.slice(stateBody.noteAt, stateBody.noteAt + noteBytes),
   };

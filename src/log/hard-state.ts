@@ -9,7 +9,7 @@ import type { HardState, Vote } from "./types.ts";
 
 /**
  * Saves a vote, a floor and a note in one frame.
- * @throws {NoRoomError} Nothing was saved.
+ * @throws {NoSpaceError} Nothing was saved.
  */
 export async function saveHardState(state: LogState, context: LogContext, hardState: HardState): Promise<void> {
   const { vote, floor, note } = hardState;

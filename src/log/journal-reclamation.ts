@@ -8,7 +8,8 @@
  * @module
  */
 
-import { NoRoomError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
+import { asError } from "../base/thrown.ts";
 import type { LogContext } from "./context.ts";
 import type { JournaledLog } from "./group-log.ts";
 import { isPinning, Relocation } from "./relocation.ts";
@@ -63,7 +64,7 @@ export class JournalReclamation {
 
   /**
    * Moves all unflushed batches out of the oldest file, because appends wait for it.
-   * @throws {NoRoomError}
+   * @throws {NoSpaceError}
    */
   async reclaimNow(slot: number): Promise<void> {
     await this.#relocateCorrupt(slot);
@@ -79,7 +80,7 @@ export class JournalReclamation {
     const corrupt = this.#pinning(slot).filter(({ state }) => state.corruption !== undefined);
     const bytes = corrupt.reduce((sum, { state }) => sum + state.unflushed.bytes, 0);
     if (bytes > this.#context.settings.reservedBytes / 4)
-      throw new NoRoomError("unflushed batches of corrupt streams fill the journal");
+      throw new NoSpaceError("unflushed batches of corrupt streams fill the journal");
     await new Relocation(corrupt, slot, this.#context, { urgent: true }).run();
   }
 
@@ -171,8 +172,7 @@ export class JournalReclamation {
     this.#current = undefined;
     // If the disk is full, the batches stay in the journal, and nothing is lost. Try again later.
     this.#retryAtMs = this.#context.clock.monotonicMs() + retryMs;
-    if (!(error instanceof NoRoomError))
-      this.#context.failed(error instanceof Error ? error : new Error(String(error)));
+    if (!(error instanceof NoSpaceError)) this.#context.failed(asError(error));
   }
 
   /** Logs with unflushed batches in a file. */

@@ -8,7 +8,7 @@ import type { BatchHeader } from "../base/batch.ts";
 import { viewOf } from "../base/bytes.ts";
 import type { Hash } from "../host/hash.ts";
 import { batchBytes, digestInFrameFollows, newerVersion, readHeaderInFrame } from "./batch-reader.ts";
-import { FrameKind, lifeBody, RecordKind, recordHeader } from "./format.ts";
+import { FrameKind, generationBody, RecordKind, recordHeader } from "./format.ts";
 import { type Frame, type FrameRecord, recordsOf } from "./frame-reader.ts";
 import {
   type GroupState,
@@ -192,7 +192,7 @@ function applyHardState(group: ReplayedGroup, { kind, body }: FrameRecord): bool
       group.state.vote = readVote(body);
       return true;
     case RecordKind.life:
-      group.state.life = viewOf(body).getUint32(lifeBody.lifeAt, true);
+      group.state.life = viewOf(body).getUint32(generationBody.generationAt, true);
       return true;
     case RecordKind.floor:
       group.state.floor = readFloor(body);

@@ -11,7 +11,8 @@
 
 import { assert } from "../base/assert.ts";
 import { roundUp } from "../base/bytes.ts";
-import { NoRoomError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
+import { asError } from "../base/thrown.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Hash } from "../host/hash.ts";
 import type { FlushedPositions } from "./flushed-positions.ts";
@@ -40,7 +41,7 @@ export interface Contributor {
    * The disk or the journal is full. The records from the last `contribute` call, or those still waiting to be added,
    * were not written.
    */
-  rejected(error: NoRoomError): void;
+  rejected(error: NoSpaceError): void;
 }
 
 /** The journal's view of its data folder. */
@@ -50,7 +51,7 @@ export interface JournalHost {
   writeSnapshot(frame: FrameBuilder): void;
   /**
    * Called when the journal is full. Moves all unflushed batches out of a file.
-   * @throws {NoRoomError}
+   * @throws {NoSpaceError}
    */
   reclaimFile(slot: number): Promise<void>;
   frameWritten(): void;
@@ -250,7 +251,7 @@ export class Journal {
     this.#running = write()
       .catch((error: unknown) => {
         this.#stopped = true;
-        this.#failure = error instanceof Error ? error : new Error(String(error));
+        this.#failure = asError(error);
         this.#context.failed(this.#failure);
       })
       .finally(() => {
@@ -271,7 +272,7 @@ export class Journal {
       try {
         await this.#writeReady(ready);
       } catch (error) {
-        if (!(error instanceof NoRoomError)) throw error;
+        if (!(error instanceof NoSpaceError)) throw error;
         this.#positionsDue = false;
         this.#context.host.flushedPositions.rejected();
         // rule write-records-once: urgent records may have been written while a file was reclaimed
@@ -285,7 +286,7 @@ export class Journal {
    * After a rejected frame, rejects the contributors that can't add their records again. Returns the others, which wait
    * for the next frame.
    */
-  #rejectOrRequeue(contributors: readonly Contributor[], error: NoRoomError): Contributor[] {
+  #rejectOrRequeue(contributors: readonly Contributor[], error: NoSpaceError): Contributor[] {
     this.#reject(
       contributors.filter(({ repeats }) => !repeats),
       error,
@@ -295,7 +296,7 @@ export class Journal {
     return again;
   }
 
-  #reject(contributors: readonly Contributor[], error: NoRoomError): void {
+  #reject(contributors: readonly Contributor[], error: NoSpaceError): void {
     for (const contributor of contributors) {
       this.#ready.delete(contributor);
       this.#readyFirst.delete(contributor);
@@ -346,7 +347,7 @@ export class Journal {
     try {
       await this.#write(frame, 0);
     } catch (error) {
-      if (!(error instanceof NoRoomError)) throw error;
+      if (!(error instanceof NoSpaceError)) throw error;
       this.#context.host.flushedPositions.rejected();
       this.#rejectOrRequeue(contributors, error);
       return false;
@@ -427,7 +428,7 @@ export class Journal {
     try {
       await this.#nextFile();
     } catch (error) {
-      if (!(error instanceof NoRoomError)) throw error;
+      if (!(error instanceof NoSpaceError)) throw error;
     }
   }
 
@@ -439,7 +440,7 @@ export class Journal {
     try {
       await this.#nextFile();
     } catch (error) {
-      const isFull = error instanceof NoRoomError;
+      const isFull = error instanceof NoSpaceError;
       const made = isFull ? await this.#makeFile(1) : undefined;
       if (!made) throw error;
       await this.#continueIn(made);
@@ -481,9 +482,9 @@ export class Journal {
     }
     // Writing a frame for each rejected append would use up the space that is reserved for reclamation.
     if (this.#ring.live.length === 1)
-      throw new NoRoomError("the journal has only one file, and the disk has no space for another");
+      throw new NoSpaceError("the journal has only one file, and the disk has no space for another");
     const frame = this.#begin(0);
-    if (!frame) throw new NoRoomError("the journal's reserved space is used up");
+    if (!frame) throw new NoSpaceError("the journal's reserved space is used up");
     // Flushed positions that don't fit into this frame go into the next file's snapshot. Until that is written,
     // recovery derives them from the segments.
     host.flushedPositions.write(frame);
@@ -491,7 +492,7 @@ export class Journal {
     await this.#write(frame, 0);
     this.#positionsWritten();
     const { freeFile } = this.#ring;
-    if (!freeFile) throw new NoRoomError("no journal file could be reclaimed");
+    if (!freeFile) throw new NoSpaceError("no journal file could be reclaimed");
     return freeFile;
   }
 
@@ -510,7 +511,7 @@ export class Journal {
       // No space is left for urgent records. They can't wait for reclamation, which may depend on them.
       this.#reject(
         [...this.#ready].filter(({ urgent }) => urgent),
-        new NoRoomError("the journal is full"),
+        new NoSpaceError("the journal is full"),
       );
       const arrived = new Promise<void>((resolve) => {
         this.#onUrgent = resolve;

@@ -3,7 +3,7 @@
  * @module
  */
 
-import { NoRoomError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
 import type { Disk } from "../host/disk.ts";
 import { numberedNames } from "./files.ts";
 
@@ -28,7 +28,7 @@ async function move(disk: Disk, path: string, folder: string, name: string): Pro
     await disk.rename(folder, leftover);
     await disk.remove(leftover);
   } catch (error) {
-    if (!(error instanceof NoRoomError)) throw error;
+    if (!(error instanceof NoSpaceError)) throw error;
     await disk.remove(folder);
   }
 }

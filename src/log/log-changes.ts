@@ -8,7 +8,7 @@
 import { assert, present } from "../base/assert.ts";
 import { BatchKind } from "../base/batch.ts";
 import { sameBytes } from "../base/bytes.ts";
-import { DiskError, NoRoomError } from "../base/disk-errors.ts";
+import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import type { Disk } from "../host/disk.ts";
 import { readBatch } from "./batch-reader.ts";
 import type { LogContext } from "./context.ts";
@@ -66,7 +66,7 @@ export async function truncateSuffix(log: ChangedLog, index: number, note?: Uint
     await finishTruncation(log);
   } catch (error) {
     // The truncation is committed. The next flush or recovery completes it.
-    if (!(error instanceof NoRoomError)) throw error;
+    if (!(error instanceof NoSpaceError)) throw error;
   }
 }
 
@@ -106,7 +106,7 @@ function openTruncation({ state, context }: ChangedLog, to: SegmentPosition): vo
 
 /**
  * Applies a recorded truncation to the files, and records that it is complete.
- * @throws {NoRoomError}
+ * @throws {NoSpaceError}
  */
 export async function finishTruncation({ state, segments, context }: Omit<ChangedLog, "reader">): Promise<void> {
   const place = state.openTruncation;
@@ -187,7 +187,7 @@ export async function installLog(log: ChangedLog, checkpoint: Uint8Array): Promi
       context.flushedPositions.drop(state.group);
     });
   } catch (error) {
-    if (error instanceof NoRoomError) await disk.remove(folder);
+    if (error instanceof NoSpaceError) await disk.remove(folder);
     throw error;
   }
   await context.handles.removeFolder(oldFolder, () => disk.remove(oldFolder));
@@ -195,7 +195,7 @@ export async function installLog(log: ChangedLog, checkpoint: Uint8Array): Promi
 
 /**
  * Creates a file with these contents, and syncs it.
- * @throws {NoRoomError}
+ * @throws {NoSpaceError}
  */
 async function writeFile(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
   const file = await createFile(disk, path);

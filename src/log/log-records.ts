@@ -5,7 +5,7 @@
  */
 
 import type { LogContext } from "./context.ts";
-import { floorBody, markBody, RecordKind, voteBody } from "./format.ts";
+import { floorBody, RecordKind, segmentPositionBody, voteBody } from "./format.ts";
 import type { FrameBuilder } from "./frame-writer.ts";
 import {
   noteBytes,
@@ -44,13 +44,18 @@ export function noteRecord(note: Uint8Array): LogRecord {
 
 /** A flushed position or a truncation. */
 export function positionRecord(kind: RecordKind, position: SegmentPosition, flags = 0): LogRecord {
-  return { kind, bodyBytes: markBody.bytes, flags, write: (into, at) => writeSegmentPosition(into, at, position) };
+  return {
+    kind,
+    bodyBytes: segmentPositionBody.bytes,
+    flags,
+    write: (into, at) => writeSegmentPosition(into, at, position),
+  };
 }
 
 /**
  * Writes records of a log in one frame.
  * @param written Called as soon as the records are durable, before the next snapshot.
- * @throws {NoRoomError} None of the records were written.
+ * @throws {NoSpaceError} None of the records were written.
  * @throws {Error} The data folder failed.
  */
 export function writeRecords(

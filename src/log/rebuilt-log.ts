@@ -9,7 +9,7 @@ import { BatchKind } from "../base/batch.ts";
 import { putU32 } from "../base/bytes.ts";
 import { firstCheckpoint } from "./batch-writer.ts";
 import type { LogContext } from "./context.ts";
-import { batchHeader, lifeBody, noteMaxBytes, RecordKind } from "./format.ts";
+import { batchHeader, generationBody, noteMaxBytes, RecordKind } from "./format.ts";
 import type { FrameBuilder } from "./frame-writer.ts";
 import { newGroupState } from "./group-state.ts";
 import { addRecords, floorRecord, type LogRecord, noteRecord, voteRecord, writeUrgent } from "./log-records.ts";
@@ -62,8 +62,8 @@ export function writeRebuiltLog<T>(
 
 function generationRecord(life: number): LogRecord {
   const write = (into: Uint8Array, at: number) => {
-    into.fill(0, at, at + lifeBody.bytes);
-    putU32(into, at + lifeBody.lifeAt, life);
+    into.fill(0, at, at + generationBody.bytes);
+    putU32(into, at + generationBody.generationAt, life);
   };
-  return { kind: RecordKind.life, bodyBytes: lifeBody.bytes, write };
+  return { kind: RecordKind.life, bodyBytes: generationBody.bytes, write };
 }

@@ -7,7 +7,7 @@
  * @module
  */
 
-import type { NoRoomError } from "../base/disk-errors.ts";
+import type { NoSpaceError } from "../base/disk-errors.ts";
 import { readBatch } from "./batch-reader.ts";
 import type { LogContext } from "./context.ts";
 import { corruptJournaledBatch } from "./corruption-errors.ts";
@@ -47,7 +47,7 @@ export class Relocation implements Contributor {
 
   /**
    * Resolves when every batch that can be relocated has been copied.
-   * @throws {NoRoomError}
+   * @throws {NoSpaceError}
    */
   async run(): Promise<void> {
     for (const log of this.#logs) await this.#readUnflushed(log);
@@ -88,7 +88,7 @@ export class Relocation implements Contributor {
     if (this.#logs.length === 0) this.#settle?.resolve();
   }
 
-  rejected(error: NoRoomError): void {
+  rejected(error: NoSpaceError): void {
     this.#copies = [];
     this.#settle?.reject(error);
   }

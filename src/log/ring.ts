@@ -9,7 +9,7 @@
  */
 import { assert, present } from "../base/assert.ts";
 import { sameBytes } from "../base/bytes.ts";
-import { DiskError, NoRoomError } from "../base/disk-errors.ts";
+import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import type { Disk, DiskFile } from "../host/disk.ts";
 import { frameHeader } from "./format.ts";
 import type { LogSettings } from "./settings.ts";
@@ -175,7 +175,7 @@ export class Ring {
    * Writes and syncs the next frame.
    * @param reserveBytes Bytes to allocate after the frame, so that the node can write its startup records after a
    *   restart even if the disk is full.
-   * @throws {NoRoomError} The frame was not written, or was rolled back.
+   * @throws {NoSpaceError} The frame was not written, or was rolled back.
    */
   async append(frame: Uint8Array, reserveBytes: number, onSync?: () => void): Promise<void> {
     const end = this.#head + frame.length;
@@ -187,7 +187,7 @@ export class Ring {
 
   /**
    * Continues in a free file, with this frame at its beginning.
-   * @throws {NoRoomError} The current file doesn't change.
+   * @throws {NoSpaceError} The current file doesn't change.
    */
   async continueIn(file: RingFile, frame: Uint8Array, number: number): Promise<void> {
     // rule wait-for-readers: the batches are in segments by now, but an earlier read may still be using this file
@@ -245,7 +245,7 @@ export class Ring {
       await file.file.write([frame], position);
     } catch (error) {
       // rule roll-back-rejected-frame
-      if (error instanceof NoRoomError) await this.#rollBack(file, frame, position);
+      if (error instanceof NoSpaceError) await this.#rollBack(file, frame, position);
       throw error;
     }
     const filledBytes = await this.#zeroAhead(file, end, Math.max(frame.length, zeros.length));
@@ -267,7 +267,7 @@ export class Ring {
     try {
       await file.file.write([header.fill(0)], position);
     } catch (error) {
-      if (!(error instanceof NoRoomError)) throw error;
+      if (!(error instanceof NoSpaceError)) throw error;
       throw new DiskError(`A rejected frame of the journal can't be rolled back: ${error.message}`, error.code);
     }
     this.#context.syncs.other += 1;
@@ -296,7 +296,7 @@ export class Ring {
       return file.filledBytes + bytes;
     } catch (error) {
       // The disk is full. Frames that need this space will be rejected.
-      if (!(error instanceof NoRoomError)) throw error;
+      if (!(error instanceof NoSpaceError)) throw error;
       return file.filledBytes;
     }
   }
@@ -313,7 +313,7 @@ function ringFile(file: RingState["files"][number], logicalPosition: number): Ri
 
 /** Returns `undefined` if the disk is full: the journal continues with its existing files. */
 function ignoreNoRoom(error: unknown): undefined {
-  if (!(error instanceof NoRoomError)) throw error;
+  if (!(error instanceof NoSpaceError)) throw error;
 }
 
 /** `bytes` zeros, as views of one shared buffer. */

@@ -3,7 +3,7 @@
  * @module
  */
 
-import { DiskError, NoRoomError } from "../base/disk-errors.ts";
+import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import type { DiskFile } from "../host/disk.ts";
 import type { FlushContents } from "./flush-contents.ts";
 import type { FolderSyncs } from "./folder-syncs.ts";
@@ -40,7 +40,7 @@ export class SegmentWriter {
 
   /**
    * Seals the active segment and begins the next one.
-   * @throws {NoRoomError}
+   * @throws {NoSpaceError}
    * @throws {DiskError}
    */
   async begin(firstIndex: number): Promise<void> {
@@ -91,7 +91,7 @@ export class SegmentWriter {
       if (synced && isNew) await this.#syncFolders();
       return synced;
     } catch (error) {
-      if (error instanceof NoRoomError && isNew) {
+      if (error instanceof NoSpaceError && isNew) {
         this.#segments.abandonLast();
         if (isOpened) this.#abandoned.add(path);
       }
@@ -111,7 +111,7 @@ export class SegmentWriter {
   /**
    * Removes the bytes of rejected flushes, and syncs the removal: otherwise the bytes could reappear after a power
    * failure.
-   * @throws {NoRoomError} The rollback must be retried before anything else is written.
+   * @throws {NoSpaceError} The rollback must be retried before anything else is written.
    */
   async rollBack(): Promise<void> {
     const { handles, counters, folderSyncs } = this.#context;

@@ -19,8 +19,6 @@ import type { IndexMemory } from "./index-memory.ts";
 import { firstHeader } from "./segment-files.ts";
 import { type IndexedBatch, type IndexKey, indexedBatch, SegmentIndex } from "./segment-index.ts";
 
-export { isCorruption };
-
 /** Dependencies of a segment. */
 export interface SegmentContext {
   readonly disk: Disk;

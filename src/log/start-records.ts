@@ -1,5 +1,5 @@
-import type { NoRoomError } from "../base/disk-errors.ts";
-import { markBody, RecordKind } from "./format.ts";
+import type { NoSpaceError } from "../base/disk-errors.ts";
+import { RecordKind, segmentPositionBody } from "./format.ts";
 import type { FrameBuilder } from "./frame-writer.ts";
 import type { Contributor } from "./journal.ts";
 import { addRecords, type LogRecord, positionRecord } from "./log-records.ts";
@@ -20,7 +20,7 @@ export class StartRecords implements Contributor {
   contribute(frame: FrameBuilder): boolean {
     for (let found = this.#logs[0]; found; found = this.#logs[0]) {
       const { state, dropped } = found;
-      if (!frame.fits(markBody.bytes, markBody.bytes, 0)) return false;
+      if (!frame.fits(segmentPositionBody.bytes, segmentPositionBody.bytes, 0)) return false;
       const flushed = flushedPositionOf(state);
       const records: LogRecord[] = [];
       // rule record-recovered-position
@@ -40,7 +40,7 @@ export class StartRecords implements Contributor {
     for (const { state } of this.#added) state.openTruncation = undefined;
   }
 
-  rejected(error: NoRoomError): void {
+  rejected(error: NoSpaceError): void {
     throw error;
   }
 }

@@ -1,5 +1,5 @@
-import type { BatchHeader, BatchKind, ProducerStamp, StoredBatch } from "../base/batch.ts";
-import type { NoRoomError } from "../base/disk-errors.ts";
+import type { BatchHeader, BatchKind, ProducerPosition, StoredBatch } from "../base/batch.ts";
+import type { NoSpaceError } from "../base/disk-errors.ts";
 import type { WriteTrace } from "../base/trace.ts";
 import type { VerifiedBatch } from "./stored-batch.ts";
 
@@ -60,7 +60,7 @@ export interface Proposal {
   /** Number of records; 0 for control batches. */
   readonly recordCount: number;
   /** The producer's id, epoch and sequence number, for the batch header. */
-  readonly producer?: ProducerStamp | undefined;
+  readonly producer?: ProducerPosition | undefined;
   /** For trims and deletions: the batch may use the disk space that is reserved for operations that free space. */
   readonly freesSpace?: boolean;
   /** Begins a new segment before this batch, unless the active segment holds nothing but its checkpoint. */
@@ -198,7 +198,7 @@ export interface GroupLog {
   setSegmentLimits(limits: SegmentLimits | undefined): void;
   /**
    * Appends a batch, and resolves when it is durable. Batches get their positions in the order of the calls.
-   * @throws {NoRoomError} The disk is full. Nothing was written.
+   * @throws {NoSpaceError} The disk is full. Nothing was written.
    * @throws {TailraceError} `limit`: the write queue is full.
    */
   append(proposal: Proposal): Promise<AppendedBatch>;
@@ -208,7 +208,7 @@ export interface GroupLog {
    * @param batch Verified by `verifyStored` for the position where it will be appended, usually `end`.
    * @throws {BatchRejectedError} The batch did not continue the log when its turn came. Replicated batches queued after
    * it are rejected too.
-   * @throws {NoRoomError} As `append`.
+   * @throws {NoSpaceError} As `append`.
    * @throws {TailraceError} As `append`.
    */
   appendStored(batch: VerifiedBatch, options?: StoredAppendOptions): Promise<AppendedBatch>;
@@ -216,7 +216,7 @@ export interface GroupLog {
   whenDurable(index: number): Promise<void>;
   /**
    * Resolves when the state is durable and applied.
-   * @throws {NoRoomError} The disk is full. Nothing was saved.
+   * @throws {NoSpaceError} The disk is full. Nothing was saved.
    */
   save(state: HardState): Promise<void>;
   /**
@@ -264,7 +264,7 @@ export interface GroupLog {
   /**
    * Removes all batches from `index` on, and saves `note` in the same frame. `index` must be above the base and not
    * below the commit index.
-   * @throws {NoRoomError} Nothing was changed.
+   * @throws {NoSpaceError} Nothing was changed.
    */
   truncateSuffix(index: number, note?: Uint8Array): Promise<void>;
   /** Index of the newest checkpoint that begins a synced segment at or below `offset`; the base if there is none. */
@@ -398,7 +398,7 @@ export interface DataFolder {
    * Why the disk rejects appends; `undefined` if it has free space. The value may be up to half a second old. All
    * appends are rejected if the code is `free_space_reserve`, otherwise only some.
    */
-  readonly noRoom: NoRoomError | undefined;
+  readonly noRoom: NoSpaceError | undefined;
   /**
    * Resolves with the error when a write or sync has failed permanently. Nothing is acknowledged after that, and the
    * node must exit.
@@ -417,7 +417,7 @@ export interface DataFolder {
    * corrupt and other replicas have the data. Term, vote and floor are kept. Resolves when the new log is durable and
    * the old files are removed. Calls on the old `GroupLog` are rejected from then on.
    * @param why The cause given in the errors of the old log. The default says that the log was lost.
-   * @throws {NoRoomError} The disk is full. The old log is unchanged.
+   * @throws {NoSpaceError} The disk is full. The old log is unchanged.
    */
   rebuild(group: NewGroup, why?: string): Promise<GroupLog>;
   /** Deletes a group and its files. Resolves when the deletion is durable and the files are removed. */

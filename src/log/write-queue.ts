@@ -12,14 +12,14 @@
 
 import { assert } from "../base/assert.ts";
 import { BatchKind, type StoredBatch } from "../base/batch.ts";
-import type { NoRoomError } from "../base/disk-errors.ts";
+import type { NoSpaceError } from "../base/disk-errors.ts";
 import { limitExceeded } from "../base/errors.ts";
 import { none, orNone, pushed } from "../base/lists.ts";
 import type { LogContext } from "./context.ts";
 import { corruptLog } from "./corruption-errors.ts";
 import { type DirectWriteLimit, Flusher, type FlushSource } from "./flush.ts";
 import type { DirectWrite } from "./flush-contents.ts";
-import { batchMaxBytes, frameHeader, markBody, noteBody, noteMaxBytes, voteBody } from "./format.ts";
+import { batchMaxBytes, frameHeader, noteBody, noteMaxBytes, segmentPositionBody, voteBody } from "./format.ts";
 import { type FrameBuilder, recordBytes } from "./frame-writer.ts";
 import { setNote } from "./hard-state.ts";
 import type { Contributor } from "./journal.ts";
@@ -246,7 +246,7 @@ export class WriteQueue implements Contributor, FlushSource {
     this.#schedule();
   }
 
-  rejected(error: NoRoomError): void {
+  rejected(error: NoSpaceError): void {
     // If a direct write began in the meantime, the queued appends are not rejected: they wait for that write.
     if (this.#journaling.length > 0 || !this.flusher.holdsJournal) this.#rejectAll(error);
   }
@@ -289,7 +289,7 @@ export class WriteQueue implements Contributor, FlushSource {
     this.#schedule();
   }
 
-  flushRejected(error: NoRoomError): void {
+  flushRejected(error: NoSpaceError): void {
     this.#rejectAll(error);
   }
 
@@ -345,7 +345,7 @@ export class WriteQueue implements Contributor, FlushSource {
     return all;
   }
 
-  #rejectAll(error: NoRoomError): void {
+  #rejectAll(error: NoSpaceError): void {
     this.#context.rejected(error);
     const { end } = this;
     const rejected = this.#takeAll();
@@ -505,7 +505,7 @@ function appendRejection(
 
 /** Size of the largest batch that can be journaled: one frame, minus the other records that may accompany the batch. */
 function journaledBatchMaxBytes({ frameMaxBytes }: LogSettings): number {
-  const overheads = [markBody.bytes, voteBody.bytes, noteBody.noteAt + noteMaxBytes, 0].map(recordBytes);
+  const overheads = [segmentPositionBody.bytes, voteBody.bytes, noteBody.noteAt + noteMaxBytes, 0].map(recordBytes);
   return overheads.reduce((left, bytes) => left - bytes, frameMaxBytes - frameHeader.bytes);
 }
 

@@ -71,13 +71,13 @@ export class BootstrapFile {
 
   /**
    * Resolves when the state is durable.
-   * @throws {NoRoomError | DiskError} The state may not be durable.
+   * @throws {NoSpaceError | DiskError} The state may not be durable.
    */
   async saveAgreement(agreement: BootstrapState): Promise<void> {
     await this.#update((contents) => ({ ...contents, agreement }));
   }
 
-  /** Durably records that another process was started with this disk id. @throws {NoRoomError | DiskError} */
+  /** Durably records that another process was started with this disk id. @throws {NoSpaceError | DiskError} */
   async addClaim(instance: string): Promise<void> {
     await this.#update((contents) => ({ ...contents, claims: [...contents.claims, instance].slice(-claimsMax) }));
   }
@@ -96,7 +96,7 @@ export class BootstrapFile {
     });
   }
 
-  /** Durably records that the folder is a copy. Undefined clears the record. @throws {NoRoomError | DiskError} */
+  /** Durably records that the folder is a copy. Undefined clears the record. @throws {NoSpaceError | DiskError} */
   async saveCopy(copy: CopyRecord | undefined): Promise<void> {
     await this.#update((contents) => ({ ...contents, copy }));
   }

@@ -6,7 +6,7 @@
 
 import type { Logger } from "pino";
 import { setNewest } from "../base/bounded-map.ts";
-import { messageOf } from "../base/error-message.ts";
+import { errorMessageOf } from "../base/thrown.ts";
 import type { Clock } from "../host/clock.ts";
 import type { NodeId } from "../raft/types.ts";
 import { KnownPeers } from "./known-peers.ts";
@@ -118,7 +118,7 @@ export class Discovery {
       this.#send(handshake.peerAddress, { claim: claimOf(handshake) }),
     );
     const seeds = seedResolver(options.seeds, options.resolve, (seed, error) => {
-      throttledLog.report(`seed ${seed}`, `Cannot resolve the seed ${seed}: ${messageOf(error)}`);
+      throttledLog.report(`seed ${seed}`, `Cannot resolve the seed ${seed}: ${errorMessageOf(error)}`);
     });
     this.#prober = new Prober({ seeds, clock, intervalMs, onRound, probe: (address) => this.probe(address) });
   }
@@ -270,7 +270,7 @@ export class Discovery {
         return false;
       }
       if (clock.monotonicMs() < this.#logSilenceFromMs) return false;
-      throttledLog.report(address, `No node answers at ${address}: ${messageOf(error)}`);
+      throttledLog.report(address, `No node answers at ${address}: ${errorMessageOf(error)}`);
       return false;
     }
   }

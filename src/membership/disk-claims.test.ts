@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { NoRoomError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
 import type { Disk } from "../host/disk.ts";
 import { systemHash } from "../host/hash.ts";
 import { SimDisk } from "../sim/disk.ts";
@@ -20,7 +20,7 @@ class Machine {
 
   /** Starts a process on a folder that has this disk id. */
   async start(folder: string, { diskId = "d1", hasFolder = true, isFull = false } = {}) {
-    const rename = () => Promise.reject(new NoRoomError("the volume is full"));
+    const rename = () => Promise.reject(new NoSpaceError("the volume is full"));
     const disk = isFull ? { ...this.disk, rename } : this.disk;
     await this.disk.makeFolder(folder);
     this.#starts += 1;

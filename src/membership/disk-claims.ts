@@ -79,7 +79,7 @@ export class DiskClaims {
   /**
    * Decides whether the folder is shared or a copy, after an active node has confirmed this process's claim.
    * @param original The peer address of that node.
-   * @throws {DataFolderError | NoRoomError | DiskError} The folder can't be read or written.
+   * @throws {DataFolderError | NoSpaceError | DiskError} The folder can't be read or written.
    */
   async resolve(original: string): Promise<Verdict> {
     const { own, file } = this.#options;

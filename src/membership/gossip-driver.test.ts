@@ -28,7 +28,7 @@ test("reports when the suspicion of a member begins and ends", async () => {
       },
       changed() {},
       conflict() {},
-      refused() {},
+      limitReached() {},
     });
     drivers.set(id, driver);
   }

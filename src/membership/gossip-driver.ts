@@ -6,7 +6,7 @@
 import type { GossipSettings } from "../gossip/settings.ts";
 import { createGossip, type Gossip } from "../gossip/state.ts";
 import { step, wakeAtMs } from "../gossip/step.ts";
-import type { Conflict, Effect, Input, MemberEvent, Message, NodeId, Refusal, Tags } from "../gossip/types.ts";
+import type { Conflict, Effect, Input, MemberEvent, Message, NodeId, ReachedLimit, Tags } from "../gossip/types.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 
 /** `Input` without `nowMs`, which the driver adds. */
@@ -29,7 +29,7 @@ export interface GossipDriverOptions {
   /** Called when another process uses this node's name. */
   readonly conflict: (conflict: Conflict) => void;
   /** Called when gossip drops data because of a limit. */
-  readonly refused: (refusal: Refusal) => void;
+  readonly limitReached: (reached: ReachedLimit) => void;
 }
 
 export class GossipDriver {
@@ -83,7 +83,7 @@ export class GossipDriver {
   }
 
   #execute(effect: Effect): void {
-    const { send, changed, conflict, refused } = this.#options;
+    const { send, changed, conflict, limitReached } = this.#options;
     switch (effect.kind) {
       case "send":
         send(effect.to, effect.message);
@@ -94,8 +94,8 @@ export class GossipDriver {
       case "conflict":
         conflict(effect.conflict);
         return;
-      case "refused":
-        refused(effect.refusal);
+      case "limitReached":
+        limitReached(effect.reached);
         return;
       case "gone":
         this.#gone();

@@ -56,7 +56,7 @@ export class GossipMembers {
         );
         if (heldBy === "other") displaced(otherAddress);
       },
-      refused: ({ limit, value, what }) =>
+      limitReached: ({ limit, value, what }) =>
         logger.warn(
           { limit, value },
           `Gossip has reached its limit ${limit} (${value}) and dropped data about ${what}`,

@@ -13,7 +13,7 @@ import type { Random } from "../host/random.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { Resolve } from "./seeds.ts";
 import type { ThrottledLog } from "./throttled-log.ts";
-import type { JoinAnswer, MemberNet } from "./types.ts";
+import type { JoinResponse, MemberNet } from "./types.ts";
 
 export interface MembershipSettings {
   /** Interval at which the seeds are resolved and probed while gossip knows no other member. */
@@ -46,7 +46,7 @@ export interface MembershipOptions {
   /** Whether an operator declared the disk of a node lost; the disk's id is hexadecimal. */
   readonly isLost: (node: NodeId, diskId: string) => boolean;
   /** Returns the response to a join request, or undefined while this node has no cluster. */
-  readonly firstBatch: () => JoinAnswer | undefined;
+  readonly firstBatch: () => JoinResponse | undefined;
   readonly net: MemberNet;
   readonly resolve: Resolve;
   readonly throttledLog: ThrottledLog;

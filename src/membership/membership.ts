@@ -14,12 +14,12 @@
 
 import { setNewest } from "../base/bounded-map.ts";
 import { newClusterId } from "../base/cluster-id.ts";
-import { foundersMax } from "../base/cluster-options.ts";
+import { bootstrapVotersMax } from "../base/cluster-options.ts";
 import { DataFolderError } from "../base/disk-errors.ts";
-import { messageOf } from "../base/error-message.ts";
 import { invalidField, TailraceError } from "../base/errors.ts";
 import { Listeners } from "../base/listeners.ts";
 import { type Member, type MemberList, mayBeUp } from "../base/member.ts";
+import { errorMessageOf } from "../base/thrown.ts";
 import { infoBytes } from "../gossip/message-size.ts";
 import type { Message } from "../gossip/types.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
@@ -31,7 +31,7 @@ import { Discovery } from "./discovery.ts";
 import { DiskClaims } from "./disk-claims.ts";
 import { GossipMembers } from "./gossip-members.ts";
 import { defaultMembershipSettings, type MembershipOptions, type MembershipSettings } from "./membership-options.ts";
-import type { Callback, Found, Handshake, HandshakeResponse, JoinAnswer, MemberService } from "./types.ts";
+import type { Callback, Found, Handshake, HandshakeResponse, JoinResponse, MemberService } from "./types.ts";
 
 /**
  * Starts looking for other nodes. The peer port must already be open.
@@ -93,7 +93,8 @@ export class Membership implements MemberList, MemberService {
   constructor(options: MembershipOptions, file: BootstrapFile) {
     const { nodeId, diskId, clusterId, clock, random, logger, net } = options;
     const { role, bootstrapExpect = 0, seeds } = options.options;
-    if (bootstrapExpect > foundersMax) throw new RangeError(`bootstrapExpect must be at most ${foundersMax}`);
+    if (bootstrapExpect > bootstrapVotersMax)
+      throw new RangeError(`bootstrapExpect must be at most ${bootstrapVotersMax}`);
     this.#options = options;
     this.#settings = { ...defaultMembershipSettings, ...options.settings };
     const { probeIntervalMs, slowProbeIntervalMs } = this.#settings;
@@ -234,7 +235,7 @@ export class Membership implements MemberList, MemberService {
     this.#bootstrap.receive(message);
   }
 
-  onJoin(clusterId: string, node: NodeId): JoinAnswer {
+  onJoin(clusterId: string, node: NodeId): JoinResponse {
     if (clusterId !== this.#clusterId) {
       const why = `node "${this.#options.nodeId}" belongs to another cluster`;
       throw invalidField("cluster_id", why, "Repeat the handshake");
@@ -422,7 +423,7 @@ export class Membership implements MemberList, MemberService {
         this.#enterCluster({ kind: "joined", clusterId, ...response });
         break;
       } catch (error) {
-        const why = messageOf(error);
+        const why = errorMessageOf(error);
         throttledLog.report(
           `join ${peerAddress}`,
           `Cannot join cluster ${clusterId} at node "${node}" (${peerAddress}) yet: ${why}`,

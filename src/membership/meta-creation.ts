@@ -41,7 +41,7 @@ export function firstBatchOf(clusterId: string, voters: readonly ReplicaId[]): F
   return { checkpoint, startOffset, appendTimeMicros: clusterTimeMicros(clusterId) };
 }
 
-/** Creates `_meta`, and resolves when it is durable. @throws {NoRoomError} Nothing was created. */
+/** Creates `_meta`, and resolves when it is durable. @throws {NoSpaceError} Nothing was created. */
 export async function createMeta(folder: DataFolder, firstBatch: FirstMetaBatch): Promise<void> {
   await folder.create(newMetaLog(firstBatch)).made;
 }

@@ -3,7 +3,7 @@
  * @module
  */
 import { setNewest } from "../base/bounded-map.ts";
-import { messageOf } from "../base/error-message.ts";
+import { errorMessageOf } from "../base/thrown.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Handshake, HandshakeResponse } from "./types.ts";
 
@@ -69,7 +69,7 @@ export class ReachabilityChecks {
         : `node "${node}" answers at that address instead of "${handshake.node}"`;
       return { why, rival };
     } catch (error) {
-      return { why: messageOf(error), rival: undefined };
+      return { why: errorMessageOf(error), rival: undefined };
     }
   }
 }

@@ -12,7 +12,7 @@ import type { BootstrapMessage } from "./bootstrap.ts";
 export type Found =
   /** Bootstrapped. Each of `replicas` creates an identical `_meta` from these values. */
   | { readonly kind: "bootstrapped"; readonly clusterId: string; readonly replicas: readonly ReplicaId[] }
-  | ({ readonly kind: "joined"; readonly clusterId: string } & JoinAnswer);
+  | ({ readonly kind: "joined"; readonly clusterId: string } & JoinResponse);
 
 /** Batch 0 of `_meta` (group 0). A joining node gets this batch from a member, and uses it to create its own log. */
 export interface FirstMetaBatch {
@@ -22,7 +22,7 @@ export interface FirstMetaBatch {
 }
 
 /** The response to a join request. */
-export interface JoinAnswer {
+export interface JoinResponse {
   readonly firstBatch: FirstMetaBatch;
   readonly voters: readonly ReplicaId[];
 }
@@ -98,7 +98,7 @@ export interface MemberNet {
   /** The message may be lost. @param ownAddress Where the receiver sends its response. */
   propose(address: string, message: BootstrapMessage, ownAddress: string): void;
   /** @throws {Error} The node can't serve the request now. */
-  join(address: string, clusterId: string, node: NodeId): Promise<JoinAnswer>;
+  join(address: string, clusterId: string, node: NodeId): Promise<JoinResponse>;
   /** The message may be lost. */
   gossip(address: string, message: Message): void;
   /** Closes all connections. */
@@ -110,6 +110,6 @@ export interface MemberService {
   onHandshake(handshake: Handshake, callback?: Callback): Promise<HandshakeResponse>;
   onBootstrap(message: BootstrapMessage, address: string): void;
   /** @throws {TailraceError} This node is not a member of that cluster, or not yet. */
-  onJoin(clusterId: string, node: NodeId): JoinAnswer;
+  onJoin(clusterId: string, node: NodeId): JoinResponse;
   onGossip(message: Message): void;
 }

@@ -150,7 +150,7 @@ export class FollowerSessions {
       this.#quorumChanged(session, session.contactAtMs);
     }
     for (const message of messages) {
-      if (message.kind === "echo") this.#heartbeatAcked(session, message.n);
+      if (message.kind === "heartbeatResponse") this.#heartbeatAcked(session, message.n);
       else this.#stepGroup(session, message);
     }
   }
@@ -178,7 +178,7 @@ export class FollowerSessions {
     for (const session of this.#sessions.values()) {
       if (session.groups.size === 0) continue;
       isServing = true;
-      this.#queue(session, { kind: "beat", n: this.#heartbeat, echoed: session.lastAcked });
+      this.#queue(session, { kind: "heartbeat", n: this.#heartbeat, lastAcked: session.lastAcked });
     }
     this.#heartbeatAtMs = isServing ? nowMs + settings.heartbeatMs : Number.POSITIVE_INFINITY;
   }
@@ -210,7 +210,7 @@ export class FollowerSessions {
     for (const group of session.groups) this.#node.inGroup(group, (found) => sessionEnded(found, from, this.#node));
   }
 
-  #stepGroup(session: FollowerSession, message: Exclude<FollowerMessage, { kind: "echo" }>): void {
+  #stepGroup(session: FollowerSession, message: Exclude<FollowerMessage, { kind: "heartbeatResponse" }>): void {
     const { hello } = session;
     // A node can only fetch for the replicas on its current disk.
     const isForeign = message.kind === "fetch" && diskOf(message.replica) !== `${hello.from}/${hello.disk}`;

@@ -75,7 +75,7 @@ test("a follower's lag is the time since the last message from its upstream", ()
   assert.equal(follower.lagMs, 0);
   follower.nowMs = 70;
   assert.equal(follower.lagMs, 70);
-  follower.receive({ kind: "beat", n: 1, echoed: 0 });
+  follower.receive({ kind: "heartbeat", n: 1, lastAcked: 0 });
   assert.equal(follower.lagMs, 0);
   follower.step({ kind: "sessionClosed", to: "2", number: 1, refused: false });
   assert.equal(follower.lagMs, undefined);
@@ -87,7 +87,7 @@ test("a follower that lacks committed batches lags from the time it learned of t
   follower.nowMs = 10;
   follower.receive({ kind: "commit", group, term: 1, commit: 2 });
   follower.nowMs = 50;
-  follower.receive({ kind: "beat", n: 1, echoed: 0 });
+  follower.receive({ kind: "heartbeat", n: 1, lastAcked: 0 });
   assert.equal(follower.lagMs, 40);
   follower.receiveBatch();
   follower.nowMs = 60;
@@ -137,7 +137,7 @@ test("a leader's lag is the time since its last contact with a majority, or sinc
   elected.accept(leader);
   elected.nowMs = 200;
   assert.equal(elected.lagMs, 120, "a majority needs one of the two others");
-  elected.receiveFrom(third, { kind: "echo", n: 1 });
+  elected.receiveFrom(third, { kind: "heartbeatResponse", n: 1 });
   assert.equal(elected.lagMs, 0);
   elected.nowMs = 900;
   assert.equal(elected.lagMs, 700, "both are silent");
@@ -147,7 +147,7 @@ test("a leader without sessions lags from the time it lost the majority", () => 
   const elected = new Leader();
   elected.accept(third);
   elected.nowMs = 300;
-  elected.receiveFrom(third, { kind: "echo", n: 1 });
+  elected.receiveFrom(third, { kind: "heartbeatResponse", n: 1 });
   elected.step({ kind: "ended", hello: helloOf(third) });
   elected.nowMs = 700;
   assert.equal(elected.lagMs, 400);

@@ -3,7 +3,7 @@
  * clock, disk or network. The driver passes inputs with the current time, and executes the returned effects.
  * @module
  */
-import { Deadlines } from "../base/deadlines.ts";
+import { Deadlines } from "./deadlines.ts";
 import type { Effect } from "./effects.ts";
 import { FollowerSessions } from "./follower-sessions.ts";
 import { type Group, isCampaigning, openGroup, upstreamOf } from "./group.ts";

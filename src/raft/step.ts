@@ -119,7 +119,7 @@ export function stepInput(g: Group, input: GroupInput, context: StepContext): vo
 /** Handles a message from a follower. */
 export function stepFollowerMessage(
   g: Group,
-  message: Exclude<FollowerMessage, { kind: "echo" }>,
+  message: Exclude<FollowerMessage, { kind: "heartbeatResponse" }>,
   node: NodeId,
   context: StepContext,
 ): void {
@@ -146,7 +146,7 @@ export function stepFollowerMessage(
 /** Handles a message from the upstream. */
 export function stepLeaderMessage(
   g: Group,
-  message: Exclude<LeaderMessage, { kind: "beat" }>,
+  message: Exclude<LeaderMessage, { kind: "heartbeat" }>,
   node: NodeId,
   context: StepContext,
 ): void {

@@ -90,7 +90,7 @@ export type FollowerMessage =
   | (Header & { readonly kind: "unfetch" })
   | (Header & { readonly kind: "badBatch"; readonly index: number })
   /** Acknowledges heartbeat `n`. */
-  | { readonly kind: "echo"; readonly n: number };
+  | { readonly kind: "heartbeatResponse"; readonly n: number };
 
 /** Messages from leader to follower. Small messages may overtake batches in a session. */
 export type LeaderMessage =
@@ -113,7 +113,7 @@ export type LeaderMessage =
   /** The two logs have different batches at `index`. The leader verified its own log, and found it valid. */
   | (Header & { readonly kind: "disagree"; readonly index: number })
   /** Heartbeat `n`. It also names the latest heartbeat whose response has arrived. */
-  | { readonly kind: "beat"; readonly n: number; readonly echoed: number };
+  | { readonly kind: "heartbeat"; readonly n: number; readonly lastAcked: number };
 
 interface CallHeader extends Header {
   readonly from: ReplicaId;

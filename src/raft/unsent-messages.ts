@@ -51,7 +51,7 @@ function isSupersededToLeader(earlier: FollowerMessage, later: FollowerMessage):
       return earlier.kind !== "unfetch";
     case "ack":
     case "badBatch":
-    case "echo":
+    case "heartbeatResponse":
       return earlier.kind === later.kind;
   }
 }
@@ -70,7 +70,7 @@ function isSupersededToFollower(earlier: LeaderMessage, later: LeaderMessage): b
       return false;
     case "commit":
     case "disagree":
-    case "beat":
+    case "heartbeat":
       return earlier.kind === later.kind;
   }
 }

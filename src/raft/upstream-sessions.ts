@@ -115,13 +115,13 @@ export class UpstreamSessions {
     const { nowMs } = this.#node;
     session.contactAtMs = nowMs;
     for (const message of messages) {
-      if (message.kind !== "beat") {
+      if (message.kind !== "heartbeat") {
         this.#node.inGroup(message.group, (found) => stepLeaderMessage(found, message, node, this.#node));
         continue;
       }
-      this.#queue(session, { kind: "echo", n: message.n });
-      if (message.echoed <= session.lastAcked) continue;
-      session.lastAcked = message.echoed;
+      this.#queue(session, { kind: "heartbeatResponse", n: message.n });
+      if (message.lastAcked <= session.lastAcked) continue;
+      session.lastAcked = message.lastAcked;
       session.lastAckedAtMs = nowMs;
     }
   }

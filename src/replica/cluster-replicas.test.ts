@@ -4,8 +4,8 @@ import { openFolder, temporaryFolder } from "../../test/support/data-folder.ts";
 import { idleMachine } from "../../test/support/replica-node.ts";
 import { until } from "../../test/support/until.ts";
 import { present } from "../base/assert.ts";
-import { foundersMax } from "../base/cluster-options.ts";
-import { NoRoomError } from "../base/disk-errors.ts";
+import { bootstrapVotersMax } from "../base/cluster-options.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
 import { TailraceError } from "../base/errors.ts";
 import { defaultLimits } from "../base/limits.ts";
 import { systemClock } from "../host/clock.ts";
@@ -86,7 +86,9 @@ test("the longest names of all voters of a stream, and of a replacement, fit int
 });
 
 test("the longest names of all founders of a cluster fit into a replica's note", () => {
-  const voters = Array.from({ length: foundersMax }, () => replicaOf(replicaId("n".repeat(63), "ff".repeat(16), 0)));
+  const voters = Array.from({ length: bootstrapVotersMax }, () =>
+    replicaOf(replicaId("n".repeat(63), "ff".repeat(16), 0)),
+  );
   assert.ok(encodeVoters(voters).length <= noteMaxBytes);
 });
 
@@ -98,7 +100,7 @@ describe("ClusterReplicas", () => {
         const log = present(folder.log(id), "it was made");
         return replaced(log, {
           async *controlBatches(index) {
-            if (refusals-- > 0) throw new NoRoomError("too many open files", "EMFILE");
+            if (refusals-- > 0) throw new NoSpaceError("too many open files", "EMFILE");
             yield* log.controlBatches(index);
           },
         });

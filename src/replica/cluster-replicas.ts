@@ -6,8 +6,8 @@
  */
 import { present } from "../base/assert.ts";
 import { sameBytes } from "../base/bytes.ts";
-import { NoRoomError } from "../base/disk-errors.ts";
-import { Slots } from "../base/slots.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
+import { Semaphore } from "../base/semaphore.ts";
 import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { DataFolder, GroupLog, NewGroup } from "../log/types.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
@@ -61,7 +61,7 @@ export class ClusterReplicas implements Replicas {
   readonly #busy = new Map<number, Promise<void>>();
   /** Groups whose logs can't be repaired in place and must be rebuilt. */
   readonly #beyondRepair = new Set<number>();
-  readonly #slots = new Slots(openingMax);
+  readonly #slots = new Semaphore(openingMax);
   #known = 0;
   #wasCatalogueKnown = false;
 
@@ -312,7 +312,7 @@ export class ClusterReplicas implements Replicas {
       try {
         return await driver.open(replica);
       } catch (error) {
-        if (!(error instanceof NoRoomError) || !replica.isOpen) throw error;
+        if (!(error instanceof NoSpaceError) || !replica.isOpen) throw error;
       } finally {
         this.#slots.release();
       }

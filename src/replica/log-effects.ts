@@ -4,7 +4,7 @@
  */
 import { isBug } from "../base/assert.ts";
 import { BatchKind } from "../base/batch.ts";
-import { DiskError, NoRoomError } from "../base/disk-errors.ts";
+import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import { TailraceError } from "../base/errors.ts";
 import type { Hash } from "../host/hash.ts";
 import { checkpointPrefix, digestFollows, readBatch } from "../log/batch-reader.ts";
@@ -156,7 +156,7 @@ function write(replica: ReplicaGroup, effect: EffectOf<"write">): void {
 /** Reports a rejected append to the core. A disk error has already failed the folder; other errors are bugs. */
 function batchRejected(replica: ReplicaGroup, error: unknown, rejection: GroupInput): void {
   const isRejection =
-    error instanceof NoRoomError || error instanceof BatchRejectedError || error instanceof TailraceError;
+    error instanceof NoSpaceError || error instanceof BatchRejectedError || error instanceof TailraceError;
   if (isRejection) replica.feed(rejection);
   else if (!(error instanceof DiskError)) replica.driver.broken(error);
   if (isCorruption(error)) replica.feed({ kind: "corruptionFound" });
@@ -198,7 +198,7 @@ function read(replica: ReplicaGroup, effect: EffectOf<"read">): void {
   log.read({ from: { index: from }, belowIndex: below, maxBytes, unsynced: true }).then(
     (batches) => report(batches.map(coreBatch)),
     (error: unknown) => {
-      if (error instanceof NoRoomError) driver.options.clock.after(retryMs, () => read(replica, effect));
+      if (error instanceof NoSpaceError) driver.options.clock.after(retryMs, () => read(replica, effect));
       // The batches were truncated or trimmed. The core knows what to send instead.
       else report([]);
       if (isBug(error)) driver.broken(error);
@@ -264,6 +264,6 @@ async function digestsOf({ log, state }: ReplicaGroup) {
 
 /** Retries if the disk was full or the process was out of file handles. */
 function retryOrFail({ driver }: ReplicaGroup, error: unknown, retry: () => void): void {
-  if (error instanceof NoRoomError) driver.options.clock.after(retryMs, retry);
+  if (error instanceof NoSpaceError) driver.options.clock.after(retryMs, retry);
   else driver.reportIfBug(error);
 }

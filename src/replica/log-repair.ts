@@ -3,8 +3,10 @@
  * can only be rebuilt.
  * @module
  */
+
 import { AssertionError } from "../base/assert.ts";
 import { DiskError } from "../base/disk-errors.ts";
+import { errorMessageOf } from "../base/thrown.ts";
 import type { GroupLog } from "../log/types.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { ReplicaGroup } from "./replica-group.ts";
@@ -68,7 +70,7 @@ export async function repairFromOthers(replica: ReplicaGroup, index: number): Pr
     } catch (error) {
       // Other nodes may send anything, so only a failed assertion counts as a local bug.
       if (error instanceof AssertionError || error instanceof DiskError) throw error;
-      why = `${node}: ${error instanceof Error ? error.message : String(error)}`;
+      why = `${node}: ${errorMessageOf(error)}`;
     }
     if (attempt % Math.max(others.length, 1) === 0) {
       // Voters that were still catching up may have sent too little. So the repair counts as hopeless only if their

@@ -3,9 +3,9 @@ import { describe, test } from "node:test";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import { anyState, idleMachine, records } from "../../test/support/replica-node.ts";
 import type { BatchHeader } from "../base/batch.ts";
-import { NoRoomError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
 import { defaultLimits } from "../base/limits.ts";
-import { Slots } from "../base/slots.ts";
+import { Semaphore } from "../base/semaphore.ts";
 import { MachineLoader } from "./machine-loader.ts";
 import { StandaloneReplicas } from "./standalone.ts";
 import type { GroupMachine } from "./types.ts";
@@ -41,12 +41,12 @@ describe("MachineLoader", () => {
   test("the machine learns what is committed only when it has all batches", async () => {
     const log = await logOfTwoRecords();
     const { machine, events } = notedMachine();
-    const loader = new MachineLoader(log, machine, new Slots(1));
+    const loader = new MachineLoader(log, machine, new Semaphore(1));
     const read = log.read.bind(log);
     log.read = async () => {
-      throw new NoRoomError("too many open files", "EMFILE");
+      throw new NoSpaceError("too many open files", "EMFILE");
     };
-    await assert.rejects(loader.load(), { name: "NoRoomError" });
+    await assert.rejects(loader.load(), { name: "NoSpaceError" });
     assert.equal(loader.isLoaded, false);
     loader.committed(4);
     assert.deepEqual(events, ["restore 0"]);
@@ -60,7 +60,7 @@ describe("MachineLoader", () => {
   test("the machine counts as loaded only when it knows what is committed", async () => {
     const log = await logOfTwoRecords();
     const { machine, events } = notedMachine();
-    const loader = new MachineLoader(log, machine, new Slots(1));
+    const loader = new MachineLoader(log, machine, new Semaphore(1));
     let isOver = false;
     const loading = loader.load().finally(() => {
       isOver = true;
@@ -75,7 +75,7 @@ describe("MachineLoader", () => {
   test("a log that was replaced is loaded again from its new base", async () => {
     const log = await logOfTwoRecords();
     const { machine, events } = notedMachine();
-    const loader = new MachineLoader(log, machine, new Slots(1));
+    const loader = new MachineLoader(log, machine, new Semaphore(1));
     await loader.load();
     loader.truncate(0);
     loader.committed(4);
@@ -108,7 +108,7 @@ describe("MachineLoader", () => {
         for (const index of uncommitted) if (index < end) uncommitted.delete(index);
       },
     };
-    const loader = new MachineLoader(log, machine, new Slots(1));
+    const loader = new MachineLoader(log, machine, new Semaphore(1));
     // The last two batches are not committed.
     log.setCommit(log.durableEnd.index - 2);
     await loader.load();

@@ -9,7 +9,7 @@
 import { present } from "../base/assert.ts";
 import { type BatchHeader, BatchKind, type StoredBatch } from "../base/batch.ts";
 import { none } from "../base/lists.ts";
-import type { Slots } from "../base/slots.ts";
+import type { Semaphore } from "../base/semaphore.ts";
 import type { GroupLog } from "../log/types.ts";
 import { type CheckpointState, decodeVoters, type StoredReplica, type TermStart } from "../wire/checkpoint.ts";
 import { decodeStoredCheckpoint } from "./checkpoints.ts";
@@ -28,7 +28,7 @@ export class MachineLoader {
   hasProducers = false;
   readonly #log: GroupLog;
   readonly #machine: GroupMachine;
-  readonly #slots: Slots;
+  readonly #slots: Semaphore;
   /** The machine has all batches below this index; undefined while it has no state. */
   #next: number | undefined;
   /** The machine has applied all batches of the log, and knows which are committed. */
@@ -40,7 +40,7 @@ export class MachineLoader {
   #truncations = 0;
 
   /** @param slots Limits how many replicas load concurrently. */
-  constructor(log: GroupLog, machine: GroupMachine, slots: Slots) {
+  constructor(log: GroupLog, machine: GroupMachine, slots: Semaphore) {
     this.#log = log;
     this.#machine = machine;
     this.#slots = slots;

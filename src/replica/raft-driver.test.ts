@@ -23,7 +23,7 @@ import {
 import { AssertionError, present } from "../base/assert.ts";
 import { BatchKind } from "../base/batch.ts";
 import { joinBytes } from "../base/bytes.ts";
-import { NoRoomError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
 import { TailraceError } from "../base/errors.ts";
 import { defaultLimits } from "../base/limits.ts";
 import { systemHash } from "../host/hash.ts";
@@ -62,7 +62,7 @@ describe("RaftDriver", () => {
     let refusals = 2;
     const node = await ReplicaNode.make((log) => ({
       save: (promised) => {
-        if (refusals-- > 0) return Promise.reject(new NoRoomError("the disk is full"));
+        if (refusals-- > 0) return Promise.reject(new NoSpaceError("the disk is full"));
         return log.save(promised);
       },
     }));
@@ -85,7 +85,7 @@ describe("RaftDriver", () => {
     const floors: number[] = [];
     const node = await ReplicaNode.make(
       (log) => ({
-        save: (promised) => (isFull ? Promise.reject(new NoRoomError("the disk is full")) : log.save(promised)),
+        save: (promised) => (isFull ? Promise.reject(new NoSpaceError("the disk is full")) : log.save(promised)),
         install: (bytes) => {
           floors.push(log.floor.index);
           return log.install(bytes);
@@ -264,7 +264,7 @@ describe("RaftDriver", () => {
     let isFull = false;
     const node = await ReplicaNode.make((log) => ({
       truncateSuffix: (index, note) =>
-        isFull ? Promise.reject(new NoRoomError("the disk is full")) : log.truncateSuffix(index, note),
+        isFull ? Promise.reject(new NoSpaceError("the disk is full")) : log.truncateSuffix(index, note),
     }));
     await node.wins();
     for (const text of ["a", "b"]) node.replica.append(records(text)).catch(() => {});
@@ -573,7 +573,7 @@ describe("RaftDriver", () => {
     for (const { error, isFault } of [
       { error: new AssertionError("an invariant does not hold"), isFault: true },
       { error: new TailraceError("not_ready", words), isFault: false },
-      { error: new NoRoomError("the disk is full"), isFault: false },
+      { error: new NoSpaceError("the disk is full"), isFault: false },
     ]) {
       const faults: unknown[] = [];
       let asked = 0;

@@ -6,7 +6,7 @@
  */
 
 import { joinBytes } from "../base/bytes.ts";
-import { DiskError, NoRoomError } from "../base/disk-errors.ts";
+import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import { TailraceError } from "../base/errors.ts";
 import type { ReplicationTraces } from "../base/trace.ts";
 import type { Clock, Timer } from "../host/clock.ts";
@@ -199,7 +199,7 @@ export class RaftDriver {
    * `TailraceError`, and the data folder reports disk errors itself.
    */
   reportIfBug(error: unknown): void {
-    if (error instanceof TailraceError || error instanceof DiskError || error instanceof NoRoomError) return;
+    if (error instanceof TailraceError || error instanceof DiskError || error instanceof NoSpaceError) return;
     this.broken(error);
   }
 

@@ -6,7 +6,7 @@
 import { present } from "../base/assert.ts";
 import { type BatchHeader, BatchKind } from "../base/batch.ts";
 import { sameBytes } from "../base/bytes.ts";
-import { NoRoomError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
 import { limitExceeded } from "../base/errors.ts";
 import { Listeners } from "../base/listeners.ts";
 import { noteMaxBytes } from "../log/format.ts";
@@ -211,7 +211,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
       // The disk may have rejected the truncation, which is then retried.
       const { end } = state.log;
       const isTruncated = at.index === end && at.term === (state.log.termAt(end - 1) ?? at.term);
-      if (!isTruncated) return new NoRoomError(`the log of group ${this.group} could not be truncated yet`);
+      if (!isTruncated) return new NoSpaceError(`the log of group ${this.group} could not be truncated yet`);
     }
     if (proposal instanceof ControlProposal) return undefined;
     if (!takesAppends(state)) return this.notLeader();
@@ -262,7 +262,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
 
   /**
    * Drops the files below a committed checkpoint. A follower that needs them restarts from that checkpoint.
-   * @throws {NoRoomError}
+   * @throws {NoSpaceError}
    */
   async truncatePrefix(baseIndex: number): Promise<void> {
     const { log } = this;
@@ -362,7 +362,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     const baseIndex = this.takeDueBase();
     if (baseIndex <= this.log.base.index) return;
     this.truncatePrefix(baseIndex).catch((error: unknown) => {
-      if (error instanceof NoRoomError || isCorruption(error)) this.retryTrim(baseIndex);
+      if (error instanceof NoSpaceError || isCorruption(error)) this.retryTrim(baseIndex);
       else this.driver.reportIfBug(error);
     });
   }
@@ -432,7 +432,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
       this.logFailed(error);
       // If the disk is full, transfer leadership, unless the append has a producer. Such an append may be a duplicate,
       // so the caller first checks it once more on this node, and then transfers leadership itself.
-      if (error instanceof NoRoomError && proposal.producer === undefined) this.transferAway();
+      if (error instanceof NoSpaceError && proposal.producer === undefined) this.transferAway();
       if (!(error instanceof RolledBackError)) throw error;
       // The batch may have been sent to followers before the disk rejected it, and they may keep it.
       const { index, term } = error.batch;

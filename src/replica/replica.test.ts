@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { anyState, gate, idleMachine, ReplicaNode, records, second, until } from "../../test/support/replica-node.ts";
 import { type BatchHeader, BatchKind } from "../base/batch.ts";
-import { NoRoomError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
 import { defaultLimits } from "../base/limits.ts";
 import { decodeFence, encodeFence } from "../wire/checkpoint.ts";
 import { replicaOf } from "./core-batch.ts";
@@ -148,7 +148,7 @@ describe("Replica", () => {
     const node = await ReplicaNode.make(
       (log) => ({
         headers: async function* (index) {
-          if (refusals-- > 0) throw new NoRoomError("too many open files", "EMFILE");
+          if (refusals-- > 0) throw new NoSpaceError("too many open files", "EMFILE");
           yield* log.headers(index);
         },
       }),
@@ -156,7 +156,7 @@ describe("Replica", () => {
     );
     refusals = 1;
     const replica = replicaWith(node.replica, new NotedMachine());
-    await assert.rejects(replica.append(records("a")), { name: "NoRoomError" });
+    await assert.rejects(replica.append(records("a")), { name: "NoSpaceError" });
     assert.equal((await replica.append(records("a"))).baseOffset, 0);
     node.driver.stop();
   });

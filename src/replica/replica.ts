@@ -13,7 +13,7 @@ import { limitExceeded } from "../base/errors.ts";
 import { type Limits, limitName } from "../base/limits.ts";
 import { Listeners } from "../base/listeners.ts";
 import { none, orNone, pushed } from "../base/lists.ts";
-import { Slots } from "../base/slots.ts";
+import { Semaphore } from "../base/semaphore.ts";
 import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { AppendedBatch, GroupLog, LogPosition, LogReadRequest, Proposal, SegmentSize } from "../log/types.ts";
 import { type CheckpointState, decodeTrim } from "../wire/checkpoint.ts";
@@ -25,7 +25,7 @@ import type { Consensus, GroupMachine, Leadership, ReplicaMachine } from "./type
 /** Shared by the replicas of a node. */
 export interface SharedLimits {
   /** Limits how many replicas load their state concurrently. After a restart, many may need to. */
-  readonly loading: Slots;
+  readonly loading: Semaphore;
   readonly waitingMaxBytes: number;
   /** Bytes of appends that wait until their replica is ready. */
   waitingBytes: number;
@@ -35,7 +35,7 @@ export interface SharedLimits {
 const loadingMax = 4;
 
 export function sharedLimits({ appendQueueMaxBytes }: Limits): SharedLimits {
-  return { loading: new Slots(loadingMax), waitingMaxBytes: appendQueueMaxBytes, waitingBytes: 0 };
+  return { loading: new Semaphore(loadingMax), waitingMaxBytes: appendQueueMaxBytes, waitingBytes: 0 };
 }
 
 export interface ReplicaOptions {
@@ -177,7 +177,7 @@ export class Replica implements ReplicaMachine {
 
   /**
    * Appends a batch; resolves when it is committed. Batches are appended in the order of the calls.
-   * @throws {NoRoomError} Nothing was written.
+   * @throws {NoSpaceError} Nothing was written.
    * @throws {NotLeaderError} Nothing was written.
    * @throws {OutcomeUnknownError} The batch may be in the log, or may still be committed.
    * @throws {TailraceError} `limit`: too many appends are waiting. `not_built`: this node can't lead the log.
@@ -204,7 +204,7 @@ export class Replica implements ReplicaMachine {
   /**
    * Resolves once the batch at `index` is committed.
    * @throws {NotLeaderError} This node has stopped leading: another batch may get the position.
-   * @throws {NoRoomError} The disk rejected the batch.
+   * @throws {NoSpaceError} The disk rejected the batch.
    */
   async whenCommitted(index: number): Promise<void> {
     const term = this.#consensus.leadingTerm;
@@ -257,7 +257,7 @@ export class Replica implements ReplicaMachine {
     this.#consensus.transferAway();
   }
 
-  /** Drops the files below a committed checkpoint. @throws {NoRoomError} The files are kept. */
+  /** Drops the files below a committed checkpoint. @throws {NoSpaceError} The files are kept. */
   truncatePrefix(baseIndex: number): Promise<void> {
     return this.#consensus.truncatePrefix(baseIndex);
   }

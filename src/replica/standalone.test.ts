@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import { idleMachine } from "../../test/support/replica-node.ts";
 import { BatchKind } from "../base/batch.ts";
-import { NoRoomError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
 import { TailraceError } from "../base/errors.ts";
 import { defaultLimits } from "../base/limits.ts";
 import { builtInSettings } from "../stream/settings.ts";
@@ -122,11 +122,11 @@ describe("StandaloneReplicas", () => {
     await turns(4);
     const second = replica.append(records());
     folder.release();
-    await assert.rejects(first, NoRoomError);
+    await assert.rejects(first, NoSpaceError);
     const appended = await second;
     assert.deepEqual([appended.index, appended.baseOffset, appended.term], [2, 0, 1]);
     folder.refuse = 1;
-    await assert.rejects(replica.append(records()), NoRoomError);
+    await assert.rejects(replica.append(records()), NoSpaceError);
     assert.equal((await replica.append(records())).index, 3);
   });
 
@@ -135,11 +135,11 @@ describe("StandaloneReplicas", () => {
     folder.refuse = 1;
     const { replica, made } = make(folder);
     const appended = replica.append(records());
-    await assert.rejects(made, NoRoomError);
+    await assert.rejects(made, NoSpaceError);
     const behind = replica.append(records());
-    await assert.rejects(appended, NoRoomError);
-    await assert.rejects(behind, NoRoomError);
-    await assert.rejects(replica.append(records()), NoRoomError);
+    await assert.rejects(appended, NoSpaceError);
+    await assert.rejects(behind, NoSpaceError);
+    await assert.rejects(replica.append(records()), NoSpaceError);
     assert.equal(folder.log(1), undefined);
     assert.deepEqual(folder.frames, []);
     const again = make(folder);
@@ -153,7 +153,7 @@ describe("StandaloneReplicas", () => {
       const replica = open(folder);
       if (start === 2) {
         folder.refuse = 1;
-        await assert.rejects(replica.append(records()), NoRoomError);
+        await assert.rejects(replica.append(records()), NoSpaceError);
       }
       await replica.append(records(600));
       await replica.append(records(600));

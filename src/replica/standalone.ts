@@ -7,7 +7,7 @@
  */
 import { type BatchHeader, BatchKind } from "../base/batch.ts";
 import { sameBytes } from "../base/bytes.ts";
-import { NoRoomError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
 import { TailraceError } from "../base/errors.ts";
 import type { Limits } from "../base/limits.ts";
 import type { AppendedBatch, DataFolder, GroupLog, LogPosition, Proposal, StateMachine } from "../log/types.ts";
@@ -166,7 +166,7 @@ class SoleVoter implements Consensus, StateMachine {
       if (baseIndex > log.base.index) await log.truncatePrefix(baseIndex);
     } catch (error) {
       // On a full disk, the files stay until the node restarts.
-      if (!(error instanceof NoRoomError)) throw error;
+      if (!(error instanceof NoSpaceError)) throw error;
     }
   }
 

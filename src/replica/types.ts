@@ -92,7 +92,7 @@ export interface Consensus {
   append(proposal: Proposal): Promise<AppendedBatch>;
   /** Resolves with a read index, which is above every batch that any node acknowledged before the call. */
   linearize(): Promise<number>;
-  /** Drops the files below a committed checkpoint. @throws {NoRoomError} The files are kept. */
+  /** Drops the files below a committed checkpoint. @throws {NoSpaceError} The files are kept. */
   truncatePrefix(baseIndex: number): Promise<void>;
   /** The state machine was loaded. Drops files below `logStart` that remained after a crash. */
   loaded(logStart: number): Promise<void>;
@@ -157,13 +157,13 @@ export interface Replicas {
   /**
    * Removes the local log of a stream that moved to other nodes. The replica leaves replication at once. Resolves when its
    * files are removed. If the stream is placed here again, it is opened as an empty log and fetched.
-   * @throws {NoRoomError} The log is unchanged, and may be opened again.
+   * @throws {NoSpaceError} The log is unchanged, and may be opened again.
    */
   leave(stream: StoredStream): Promise<void>;
   /**
    * Makes this node's replica the only voter of a stream, as recorded in the catalogue. The group is closed meanwhile.
    * Resolves when the change is durable and the log may be opened again.
-   * @throws {NoRoomError} The log is unchanged, and may be opened again.
+   * @throws {NoSpaceError} The log is unchanged, and may be opened again.
    */
   forceSoleVoter(stream: StoredStream): Promise<void>;
   /**

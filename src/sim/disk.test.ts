@@ -1,7 +1,7 @@
 /** The simulated disk keeps the promises of docs/disk.md, and no others. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { DiskError, NoRoomError } from "../base/disk-errors.ts";
+import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import type { Disk, DiskFile } from "../host/disk.ts";
 import { type DiskFaults, SimDisk } from "./disk.ts";
 import { SimRandom } from "./random.ts";
@@ -256,11 +256,11 @@ describe("on a full disk", () => {
     await machine.run(async (process) => {
       const file = await opened(process, "/a");
       await file.write([sectors(1, 16)], 0);
-      await assert.rejects(file.write([sectors(2, 32)], 8192), NoRoomError);
+      await assert.rejects(file.write([sectors(2, 32)], 8192), NoSpaceError);
       assert.equal(await file.size(), 5 * 4096);
       await file.write([sectors(3, 40)], 0);
-      await assert.rejects(process.makeFolder("/folder"), NoRoomError);
-      await assert.rejects(opened(process, "/b"), NoRoomError);
+      await assert.rejects(process.makeFolder("/folder"), NoSpaceError);
+      await assert.rejects(opened(process, "/b"), NoSpaceError);
       await file.truncate(4096);
       await opened(process, "/b");
       assert.deepEqual(await process.space("/"), { freeBytes: 4 * 4096, totalBytes: 5 * 4096 });
@@ -273,7 +273,7 @@ describe("on a full disk", () => {
     await machine.run(async (process) => {
       const file = await opened(process, "/a");
       await file.write([sectors(1, 8)], 0);
-      await assert.rejects(file.write([sectors(2, 8)], 0), NoRoomError);
+      await assert.rejects(file.write([sectors(2, 8)], 0), NoSpaceError);
     });
   });
 });

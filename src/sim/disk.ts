@@ -7,7 +7,7 @@
  *   independently.
  * @module
  */
-import { DiskError, NoRoomError } from "../base/disk-errors.ts";
+import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import type { Disk, DiskSpace } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
 import { FileNode, type FileSurvival } from "./file-node.ts";
@@ -211,7 +211,7 @@ export class SimDisk {
     this.#recount();
   }
 
-  /** Writes as much as fits. @throws {NoRoomError} if the volume is full. A part may have been written. */
+  /** Writes as much as fits. @throws {NoSpaceError} if the volume is full. A part may have been written. */
   write(file: FileNode, path: string, parts: readonly Uint8Array[], at: number): void {
     this.onWrite?.(path, parts, at);
     let length = 0;
@@ -229,7 +229,7 @@ export class SimDisk {
     file.write(firstOf(parts, this.faults.copyOnWrite ? this.random.between(0, fit) : fit), at);
     this.#usedBytes += blocks(file.size) - before;
     this.count("write without space");
-    throw new NoRoomError("no space left on the simulated disk", "ENOSPC");
+    throw new NoSpaceError("no space left on the simulated disk", "ENOSPC");
   }
 
   truncate(file: FileNode, size: number): void {
@@ -248,9 +248,9 @@ export class SimDisk {
     this.#locks.delete(path);
   }
 
-  /** @throws {NoRoomError} if the volume is full. */
+  /** @throws {NoSpaceError} if the volume is full. */
   allocate(bytes: number, path: string): void {
-    if (this.space.freeBytes < Math.max(bytes, 1)) throw new NoRoomError(`${path}: no space left`, "ENOSPC");
+    if (this.space.freeBytes < Math.max(bytes, 1)) throw new NoSpaceError(`${path}: no space left`, "ENOSPC");
     this.#usedBytes += bytes;
   }
 

@@ -184,8 +184,8 @@ export class GossipNet {
         this.#watch.onConflict?.(process, effect.conflict);
         break;
       }
-      case "refused":
-        this.#trace(process, `drops ${effect.refusal.what}: ${effect.refusal.limit}`);
+      case "limitReached":
+        this.#trace(process, `drops ${effect.reached.what}: ${effect.reached.limit}`);
         break;
       case "gone":
         this.#trace(process, "has left");

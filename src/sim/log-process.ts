@@ -2,7 +2,7 @@
  * One process that uses the data folder: it starts, works, and ends with a clean shutdown, a kill or a power cut.
  * @module
  */
-import { DataFolderError, DiskError, NoRoomError } from "../base/disk-errors.ts";
+import { DataFolderError, DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import { openDataFolder } from "../log/data-folder.ts";
 import type { DataFolder } from "../log/types.ts";
 import type { SimDisk } from "./disk.ts";
@@ -168,7 +168,7 @@ export class LogProcess {
       if (error instanceof DiskError && this.#mayFail) return "failed";
       // An existing folder must open on a full disk, too, unless overwriting needs space.
       const mayReject = !this.#world.isMade || plan.copyOnWrite;
-      if (!(error instanceof NoRoomError) || !mayReject) throw error;
+      if (!(error instanceof NoSpaceError) || !mayReject) throw error;
       disk.totalBytes = plan.volumeBytes * 4;
       disk.count("start rejected: no space");
       return "failed";

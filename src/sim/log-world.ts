@@ -1,4 +1,4 @@
-import { DiskError, NoRoomError } from "../base/disk-errors.ts";
+import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import { TailraceError } from "../base/errors.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Hash } from "../host/hash.ts";
@@ -63,7 +63,7 @@ export function outcomeOf(
 ): "refused" | "unknown" | "damaged" {
   if (error instanceof DiskError && hasFailed()) return "unknown";
   if (error instanceof BatchRejectedError) return "refused";
-  if (error instanceof NoRoomError) {
+  if (error instanceof NoSpaceError) {
     world.disk.count(`rejected: ${error.code ?? "no room"}`);
     return "refused";
   }

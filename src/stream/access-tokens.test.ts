@@ -9,7 +9,7 @@ import type { StoredToken } from "../wire/catalogue.ts";
 import { checkpointPrefixBytes } from "../wire/checkpoint.ts";
 import { CheckpointSchema } from "../wire/gen/tailrace/storage/v1/storage_pb.ts";
 import { tokenLimits } from "./access-tokens.ts";
-import type { LocalStreams } from "./streams.ts";
+import type { LocalStreams } from "./local-streams.ts";
 
 function tokenOf(id: string, given: Partial<StoredToken> = {}): StoredToken {
   return {

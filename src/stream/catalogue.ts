@@ -2,7 +2,7 @@
  * The streams of a cluster, derived from the records of `_meta`. All nodes apply the same changes in the same order,
  * and so reach the same state. A change that is invalid at its position, such as creating a name that already exists,
  * has no effect on any node.
- * See also: how a node reacts to a change (`streams.ts`).
+ * See also: how a node reacts to a change (`local-streams.ts`).
  * @module
  */
 import { DataFolderError } from "../base/disk-errors.ts";

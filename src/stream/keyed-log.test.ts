@@ -6,15 +6,15 @@ import { defaultLimits, type Limits } from "../base/limits.ts";
 import { systemClock } from "../host/clock.ts";
 import { OutcomeUnknownError, RejectedError } from "../replica/replica-errors.ts";
 import { KeyedLog, spareRecords } from "./keyed-log.ts";
-import type { LogStream } from "./log-stream.ts";
+import type { LocalStream } from "./local-stream.ts";
 
 /** Any system stream will do. */
-async function systemStream(folder = new MemoryFolder()): Promise<LogStream> {
+async function systemStream(folder = new MemoryFolder()): Promise<LocalStream> {
   return await (await streamsOf(folder)).cursors();
 }
 
 function keyedLog(
-  stream: LogStream,
+  stream: LocalStream,
   options: { limits?: Partial<Limits>; isObsolete?: (key: string) => boolean } = {},
 ) {
   const { limits, isObsolete = () => false } = options;
@@ -22,16 +22,16 @@ function keyedLog(
 }
 
 /** A property of a stream, with methods bound to the stream. */
-function bound(stream: LogStream, name: string | symbol): unknown {
+function bound(stream: LocalStream, name: string | symbol): unknown {
   const value = Reflect.get(stream, name, stream);
   return typeof value === "function" ? value.bind(stream) : value;
 }
 
 /** A stream with some of its behaviour overridden. */
 function wrapped(
-  stream: LogStream,
+  stream: LocalStream,
   other: { append: () => Promise<never>; highWatermark: () => number; nextIndex: () => number },
-): LogStream {
+): LocalStream {
   return new Proxy(stream, {
     get(_, name) {
       if (name === "append") return other.append;

@@ -10,9 +10,11 @@
  *   the records before them are trimmed. So the log has at most about three records per key, plus `spareRecords`.
  * @module
  */
+
 import { assert } from "../base/assert.ts";
 import { limitExceeded, TailraceError } from "../base/errors.ts";
 import type { Limits } from "../base/limits.ts";
+import { sleep } from "../base/sleep.ts";
 import type { Clock } from "../host/clock.ts";
 import { isLeadershipError, RejectedError } from "../replica/replica-errors.ts";
 import { decodeKeyedRecords, encodeKeyedRecords } from "../wire/keyed-records.ts";
@@ -141,7 +143,7 @@ export class KeyedLog {
       this.#waiting.splice(0, settlers.length);
       for (const settle of settlers) settle();
       // Yield to the event loop. On a standalone node, read-only transactions would otherwise never yield.
-      if (batch.visits >= visitsMax) await new Promise<void>((resolve) => this.#options.clock.after(0, resolve));
+      if (batch.visits >= visitsMax) await sleep(this.#options.clock, 0);
     }
     this.#isRunning = false;
   }

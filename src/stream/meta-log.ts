@@ -5,7 +5,7 @@
  */
 import { present } from "../base/assert.ts";
 import { type BatchHeader, BatchKind } from "../base/batch.ts";
-import { NoRoomError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
 import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
 import { emptyState, type GroupMachine, type GroupState, type Replicas } from "../replica/types.ts";
@@ -117,7 +117,7 @@ export class MetaLog {
   /** Loads the catalogue if it is not loaded, as happens after the log was replaced by a checkpoint. */
   #load(): void {
     this.replica.ready()?.catch((error: unknown) => {
-      if (error instanceof NoRoomError) this.#listener?.delayed(() => this.#load());
+      if (error instanceof NoSpaceError) this.#listener?.delayed(() => this.#load());
       else this.#listener?.broken(error);
     });
   }

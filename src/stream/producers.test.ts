@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "../../test/support/properties.ts";
-import type { ProducerStamp } from "../base/batch.ts";
+import type { ProducerPosition } from "../base/batch.ts";
 import { type ProducedBatch, type ProducerLimits, Producers, RecentBatches, type Verdict } from "./producers.ts";
 import { UndoList } from "./undo-list.ts";
 
@@ -14,7 +14,7 @@ const idOf = (producer: number) => new Uint8Array(16).fill(producer + 1);
 
 /** An entry of the naive log. */
 type Entry =
-  | { readonly kind: "batch"; readonly stamp: ProducerStamp; readonly batch: ProducedBatch }
+  | { readonly kind: "batch"; readonly stamp: ProducerPosition; readonly batch: ProducedBatch }
   | { readonly kind: "checkpoint"; readonly logTimeMicros: number };
 
 interface NaiveProducer {
@@ -49,7 +49,7 @@ function stateOf(log: readonly Entry[]): Map<number, NaiveProducer> {
   return known;
 }
 
-function verdictOf(state: Map<number, NaiveProducer>, { id, epoch, sequence }: ProducerStamp): Verdict {
+function verdictOf(state: Map<number, NaiveProducer>, { id, epoch, sequence }: ProducerPosition): Verdict {
   const known = state.get(id[0] ?? 0);
   if (known === undefined) {
     return sequence === 0 ? { kind: "next" } : { kind: "unknown_producer", expected: { epoch, sequence: 0 } };
@@ -109,7 +109,7 @@ class Pair {
   log: Entry[] = [];
   #committed = 0;
   #nowMicros = 1000;
-  readonly #sent: ProducerStamp[] = [];
+  readonly #sent: ProducerPosition[] = [];
 
   run(step: Step): void {
     switch (step.kind) {
@@ -174,7 +174,7 @@ class Pair {
     assert.ok(this.producers.batchCount <= this.producers.count + limits.recentMaxAll);
   }
 
-  #judge(stamp: ProducerStamp, state = stateOf(this.log)): Verdict {
+  #judge(stamp: ProducerPosition, state = stateOf(this.log)): Verdict {
     const verdict = this.producers.classify(stamp);
     const expected = verdictOf(state, stamp);
     // For batches before the last one, the receipt may be forgotten.
@@ -186,7 +186,7 @@ class Pair {
     return verdict;
   }
 
-  #send(stamp: ProducerStamp): void {
+  #send(stamp: ProducerPosition): void {
     this.#sent.push(stamp);
     if (this.#judge(stamp).kind !== "next") return;
     const index = this.log.length;
@@ -196,7 +196,7 @@ class Pair {
     this.log.push({ kind: "batch", stamp, batch });
   }
 
-  #nextOf(number: number): ProducerStamp {
+  #nextOf(number: number): ProducerPosition {
     const known = stateOf(this.log).get(number + 1);
     const sequence = (known?.batches.at(-1)?.sequence ?? -1) + 1;
     return { id: idOf(number), epoch: known?.epoch ?? 0, sequence };

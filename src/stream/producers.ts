@@ -11,7 +11,7 @@
  * @module
  */
 import { assert, present } from "../base/assert.ts";
-import type { ProducerStamp } from "../base/batch.ts";
+import type { ProducerPosition } from "../base/batch.ts";
 import type { StoredProducer } from "../wire/checkpoint.ts";
 import type { UndoList } from "./undo-list.ts";
 
@@ -133,7 +133,7 @@ export class Producers {
   }
 
   /** Classifies a batch that is to be appended at the end of the log. */
-  classify({ id, epoch, sequence }: ProducerStamp): Verdict {
+  classify({ id, epoch, sequence }: ProducerPosition): Verdict {
     const known = this.#known.get(keyOf(id));
     if (!known)
       return sequence === 0 ? { kind: "next" } : { kind: "unknown_producer", expected: { epoch, sequence: 0 } };
@@ -148,7 +148,7 @@ export class Producers {
   }
 
   /** For a retry of a producer's first batch: whether the producer may have been forgotten since the first attempt. */
-  mayHaveForgotten({ id, retryAgeMs }: ProducerStamp, nowMicros: number): boolean {
+  mayHaveForgotten({ id, retryAgeMs }: ProducerPosition, nowMicros: number): boolean {
     if (retryAgeMs === undefined || this.#known.has(keyOf(id))) return false;
     const sinceMicros = nowMicros - 1_000 * (retryAgeMs + retryDelayMaxMs);
     if (sinceMicros < this.#forgottenBefore(nowMicros)) return true;
@@ -160,7 +160,7 @@ export class Producers {
   }
 
   /** Records the producer's next batch. */
-  add({ id, epoch }: ProducerStamp, batch: ProducedBatch): void {
+  add({ id, epoch }: ProducerPosition, batch: ProducedBatch): void {
     const key = keyOf(id);
     const known = this.#known.get(key);
     if (known?.epoch === epoch) this.#append(key, known, batch);

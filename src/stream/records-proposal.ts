@@ -1,4 +1,4 @@
-import { BatchKind, type ProducerStamp } from "../base/batch.ts";
+import { BatchKind, type ProducerPosition } from "../base/batch.ts";
 import type { TailraceError } from "../base/errors.ts";
 import type { Limits } from "../base/limits.ts";
 import type { WriteTrace } from "../base/trace.ts";
@@ -18,7 +18,7 @@ export class RecordsProposal implements Proposal {
   readonly kind = BatchKind.records;
   readonly payload: Uint8Array;
   readonly recordCount: number;
-  readonly producer: ProducerStamp | undefined;
+  readonly producer: ProducerPosition | undefined;
   readonly conditions: AppendOptions;
   /** The position of this append in its pipeline. */
   readonly number: number;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ManualClock } from "../../test/support/manual-clock.ts";
-import { NoRoomError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
 import { ClosedError, NotLeaderError, OutcomeUnknownError, RejectedError } from "../replica/replica-errors.ts";
 import { type RetainedStream, RetentionSchedule } from "./retention-schedule.ts";
 
@@ -131,7 +131,7 @@ describe("RetentionSchedule", () => {
     const { clock, streams } = newSchedule(2);
     const [first, second] = streams;
     assert.ok(first && second);
-    first.failure = new NoRoomError("full");
+    first.failure = new NoSpaceError("full");
     await clock.pass(10_000);
     assert.equal(second.checks.length, 1);
     await clock.pass(10_000);

@@ -5,7 +5,7 @@
  * - A slow check, such as a trim that waits for a majority, continues in the background and delays no other stream.
  * @module
  */
-import { DiskError, NoRoomError } from "../base/disk-errors.ts";
+import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import { TailraceError } from "../base/errors.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import { isLeadershipError } from "../replica/replica-errors.ts";
@@ -166,7 +166,7 @@ export class RetentionSchedule {
       if (stream.isRetentionDue(nowMicros)) await stream.retain(nowMicros);
     } catch (error) {
       // The stream was deleted, is corrupt or has another leader, or the disk is full. The next round tries again.
-      const isDiskError = error instanceof NoRoomError || error instanceof DiskError;
+      const isDiskError = error instanceof NoSpaceError || error instanceof DiskError;
       const isExpected = isDiskError || error instanceof TailraceError || isLeadershipError(error);
       if (!isExpected && !this.#isStopped) throw error;
     }

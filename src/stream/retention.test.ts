@@ -7,34 +7,34 @@ import fc from "../../test/support/properties.ts";
 import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import type { StreamSettings } from "../base/stream-settings.ts";
-import { LogStream } from "./log-stream.ts";
+import { LocalStream } from "./local-stream.ts";
 import { firstKept } from "./retention.ts";
 
 const second = 1e6;
 
 /** A stream in a memory folder: three batches in each segment, each 1 ms after the one before. */
-async function openStream(folder: MemoryFolder, settings?: Partial<StreamSettings>): Promise<LogStream> {
+async function openStream(folder: MemoryFolder, settings?: Partial<StreamSettings>): Promise<LocalStream> {
   folder.rollAfterBatches = 3;
   const streams = await streamsOf(folder);
   const stream = settings === undefined ? streams.get("a") : (await streams.create("a", settings)).stream;
-  assert.ok(stream instanceof LogStream);
+  assert.ok(stream instanceof LocalStream);
   await stream.ready();
   return stream;
 }
 
-async function append(stream: LogStream, count: number): Promise<void> {
+async function append(stream: LocalStream, count: number): Promise<void> {
   for (let record = 0; record < count; record++) await stream.append(payloadOf("x"));
 }
 
 /** Runs a check if it is due. Returns whether it was. */
-async function check(stream: LogStream, nowMicros: number): Promise<boolean> {
+async function check(stream: LocalStream, nowMicros: number): Promise<boolean> {
   if (!stream.isRetentionDue(nowMicros)) return false;
   await stream.retain(nowMicros);
   return true;
 }
 
 /** First indexes of the segments of the stream's log. */
-function segments(folder: MemoryFolder, stream: LogStream): number[] {
+function segments(folder: MemoryFolder, stream: LocalStream): number[] {
   return (folder.log(stream.id)?.segmentSizes() ?? []).map(({ firstIndex }) => firstIndex);
 }
 
@@ -62,7 +62,7 @@ describe("retention of a stream whose log is being created", () => {
     const folder = await openFolder(temporaryFolder());
     const streams = await streamsOf(folder, { defaults: { retentionAgeS: 1 } });
     const stream = await streams.getForAppend("a");
-    assert.ok(stream instanceof LogStream);
+    assert.ok(stream instanceof LocalStream);
     const appended = stream.append(payloadOf("x"));
     assert.equal(folder.log(stream.id)?.durableEnd.index, 0);
     assert.equal(await check(stream, 0), true);
@@ -77,7 +77,7 @@ test("the catalogue keeps only its last two segments, and loses no stream across
   folder.rollAfterBatches = 3;
   const streams = await streamsOf(folder);
   const meta = streams.get("_meta");
-  assert.ok(meta instanceof LogStream);
+  assert.ok(meta instanceof LocalStream);
   await streams.create("kept", {});
   for (let i = 0; i < 20; i++) {
     await streams.create(`a${i}`, {});

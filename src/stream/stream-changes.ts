@@ -4,7 +4,7 @@
  * @module
  */
 import { BatchKind } from "../base/batch.ts";
-import { NoRoomError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
 import { TailraceError } from "../base/errors.ts";
 import type { StreamSettings } from "../base/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
@@ -200,7 +200,7 @@ export class StreamChanges {
     try {
       await replica.truncatePrefix(baseIndex);
     } catch (error) {
-      const isExpected = error instanceof NoRoomError || error instanceof TailraceError;
+      const isExpected = error instanceof NoSpaceError || error instanceof TailraceError;
       if (!isExpected && !this.#log.isDeleted && !this.#log.context.isStopped) throw error;
     }
   }

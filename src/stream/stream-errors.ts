@@ -2,9 +2,9 @@
  * The errors of stream requests.
  * @module
  */
-import type { ProducerStamp } from "../base/batch.ts";
+import type { ProducerPosition } from "../base/batch.ts";
 import { diskAdvice } from "../base/disk-advice.ts";
-import { NoRoomError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
 import { type ErrorFacts, invalidField, type Reason, TailraceError } from "../base/errors.ts";
 import { type StreamSettings, settingName, type VersionedSettings } from "../base/stream-settings.ts";
 import { auditName } from "./audit-settings.ts";
@@ -156,7 +156,7 @@ export function pipelineBroken(name: string): TailraceError {
 /** The batch is not the producer's next one. */
 export function notNext(
   name: string,
-  sent: ProducerStamp,
+  sent: ProducerPosition,
   verdict: Exclude<Verdict, { kind: "next" | "duplicate" }>,
 ): TailraceError {
   const { epoch, sequence } = verdict.expected;
@@ -188,9 +188,9 @@ export function nodeStopping(): TailraceError {
   return new TailraceError("not_ready", words, { retryAfterMs: 1000, fate: "nothing_written" });
 }
 
-/** Converts a `NoRoomError` into a `disk_full` error. Other errors are returned unchanged. */
+/** Converts a `NoSpaceError` into a `disk_full` error. Other errors are returned unchanged. */
 export function explainNoRoom(error: unknown, what: string, facts: ErrorFacts): unknown {
-  if (!(error instanceof NoRoomError)) return error;
+  if (!(error instanceof NoSpaceError)) return error;
   return new TailraceError("disk_full", { what, ...diskAdvice(error.code) }, { ...facts, fate: "nothing_written" });
 }
 

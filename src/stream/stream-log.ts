@@ -4,7 +4,7 @@
  *   creation and the append share one journal frame. If the disk is too full for that, the stream stays empty, and the
  *   next append tries again.
  * - An idle stream has no timer, no listener and no buffer.
- * See also: reads and appends (`log-stream.ts`, `stream-appends.ts`), trims, settings and fences (`stream-changes.ts`).
+ * See also: reads (`local-stream.ts`), appends (`append-records.ts`), trims, settings and fences (`stream-changes.ts`).
  * @module
  */
 
@@ -213,7 +213,7 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   /**
    * Creates the log if it doesn't exist; resolves when that is durable.
-   * @throws {NoRoomError} The call may be retried.
+   * @throws {NoSpaceError} The call may be retried.
    */
   async createLog(): Promise<void> {
     // The log exists, but could not be opened yet.
@@ -224,7 +224,7 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   /**
    * Gives up the log on this node: the stream moved to other nodes.
-   * @throws {NoRoomError} The log may be attached again.
+   * @throws {NoSpaceError} The log may be attached again.
    */
   leave(): Promise<void> {
     return this.#detached((logs) => logs.leave(this.stored));
@@ -232,7 +232,7 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   /**
    * Makes the local replica the only voter, because the others are permanently lost.
-   * @throws {NoRoomError} As `leave`.
+   * @throws {NoSpaceError} As `leave`.
    */
   forceSoleVoter(): Promise<void> {
     return this.#detached((logs) => logs.forceSoleVoter(this.stored));

@@ -6,7 +6,7 @@
  *   are.
  * @module
  */
-import { type BatchHeader, BatchKind, type ProducerStamp } from "../base/batch.ts";
+import { type BatchHeader, BatchKind, type ProducerPosition } from "../base/batch.ts";
 import { sameBytes } from "../base/bytes.ts";
 import { TailraceError } from "../base/errors.ts";
 import type { Limits } from "../base/limits.ts";
@@ -104,7 +104,7 @@ export class StreamMachine {
   }
 
   /** Classifies a producer's batch against the end of the log. Undefined if the producers are not loaded. */
-  classifyProducer(producer: ProducerStamp): Verdict | undefined {
+  classifyProducer(producer: ProducerPosition): Verdict | undefined {
     return this.#producers?.classify(producer);
   }
 

@@ -6,7 +6,7 @@ import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { BatchKind } from "../base/batch.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, decodeTrim } from "../wire/checkpoint.ts";
-import { LogStream } from "./log-stream.ts";
+import { LocalStream } from "./local-stream.ts";
 import type { Stream } from "./types.ts";
 
 async function streamOf(folder: MemoryFolder): Promise<Stream> {
@@ -61,7 +61,7 @@ describe("trim()", () => {
     const folder = new MemoryFolder();
     folder.rollAfterBatches = 3;
     const stream = await streamOf(folder);
-    assert.ok(stream instanceof LogStream);
+    assert.ok(stream instanceof LocalStream);
     await appendMany(stream, 9);
     const { replica } = stream.log;
     assert.ok(replica);

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { ProducerStamp, StoredBatch } from "../base/batch.ts";
+import type { ProducerPosition, StoredBatch } from "../base/batch.ts";
 import type { StreamSettings, VersionedSettings } from "../base/stream-settings.ts";
 import type { Span, WriteTrace } from "../base/trace.ts";
 import type { CatalogueEvent } from "./catalogue.ts";
@@ -33,7 +33,7 @@ export interface ForgottenDuplicate {
   readonly startOffset?: undefined;
 }
 
-export type AppendAnswer = Receipt | ForgottenDuplicate;
+export type AppendResult = Receipt | ForgottenDuplicate;
 
 /** State shared by pipelined appends. Nothing after a rejected append is stored. */
 export interface PipelineState {
@@ -49,7 +49,7 @@ export interface PipelineState {
 /** Conditions of an append. They are checked in this order, at its position in the log. */
 export interface AppendOptions {
   /** The producer and the number of its batch: a repeated batch gets the receipt of its first append. */
-  readonly producer?: ProducerStamp;
+  readonly producer?: ProducerPosition;
   /** Must equal the stream's current fence token. If absent, the stream must have none. */
   readonly fence?: Uint8Array;
   /** The offset that the batch must get. */
@@ -148,7 +148,7 @@ export interface Stream {
    *   promise settles.
    */
   append(payload: Uint8Array, options?: AppendOptions & { readonly producer?: undefined }): Promise<Receipt>;
-  append(payload: Uint8Array, options: AppendOptions): Promise<AppendAnswer>;
+  append(payload: Uint8Array, options: AppendOptions): Promise<AppendResult>;
   /**
    * Sets the fence token, of at most 64 bytes. Later appends must carry this token. If the token is empty, they must
    * carry no token. Resolves with the next offset at the fence, once the fence has taken effect.

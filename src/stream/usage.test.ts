@@ -5,7 +5,7 @@ import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import fc from "../../test/support/properties.ts";
 import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { payloadOf, type StreamsTestOptions, streamsOf } from "../../test/support/streams.ts";
-import type { LocalStreams } from "./streams.ts";
+import type { LocalStreams } from "./local-streams.ts";
 
 /** Size of all logs in the folder. */
 function stored(folder: MemoryFolder): number {

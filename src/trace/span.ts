@@ -4,10 +4,12 @@
  * expensive.
  * @module
  */
+
 import * as otel from "@opentelemetry/api";
 import { millisToHrTime } from "@opentelemetry/core";
 import { RandomIdGenerator, type ReadableSpan, type SpanProcessor } from "@opentelemetry/sdk-trace";
 import { present } from "../base/assert.ts";
+import { errorMessageOf } from "../base/thrown.ts";
 import { TokenBucket } from "../base/token-bucket.ts";
 import type { Attributes, Span, TracedPosition } from "../base/trace.ts";
 import type { Traceparent } from "../base/traceparent.ts";
@@ -207,7 +209,7 @@ export class RecordedSpan implements Span {
 }
 
 function failed(error: unknown): otel.SpanStatus {
-  return { code: otel.SpanStatusCode.ERROR, message: error instanceof Error ? error.message : String(error) };
+  return { code: otel.SpanStatusCode.ERROR, message: errorMessageOf(error) };
 }
 
 export function positionAttributes({ index, baseOffset, nextOffset }: TracedPosition): Attributes {

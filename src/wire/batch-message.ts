@@ -1,7 +1,7 @@
 import { create, fromBinary } from "@bufbuild/protobuf";
 import { WireType } from "@bufbuild/protobuf/wire";
 import type { StoredBatch } from "../base/batch.ts";
-import { cutRecords, recordsTag } from "../base/records.ts";
+import { recordsTag, sliceRecords } from "../base/records.ts";
 import { type Batch, BatchSchema, RecordsSchema } from "./gen/tailrace/v1/record_pb.ts";
 import { fromPosition } from "./position.ts";
 import { fromMicros } from "./timestamp.ts";
@@ -29,10 +29,10 @@ export function toBatchMessage(batch: StoredBatch, skip: number, take: number, f
   });
   switch (form) {
     case "records":
-      message.records = fromBinary(RecordsSchema, cutRecords(payload, skip, take)).records;
+      message.records = fromBinary(RecordsSchema, sliceRecords(payload, skip, take)).records;
       return message;
     case "recordBytes":
-      if (take > 0) message.$unknown = [recordsField(cutRecords(payload, skip, take))];
+      if (take > 0) message.$unknown = [recordsField(sliceRecords(payload, skip, take))];
       return message;
     case "stored":
       message.header = batch.header;

@@ -55,7 +55,7 @@ test("a policy that locks out its author is rejected", { timeout }, async () => 
   assert.equal(code, 1);
   assert.match(
     stderr,
-    /it doesn't allow "anonymous", who sets it, to change it again\. Connect with an administrator's/,
+    /it would not allow the caller, "anonymous", to change the policy again\. Connect with an administrator's/,
   );
   assert.deepEqual(await acl(["allow", "anonymous", "administer"]), {
     ...succeeds('+ { "subject": "anonymous", "allow": ["administer"] }', "the access policy has version 1"),
@@ -104,7 +104,7 @@ test("check explains the decision", { timeout }, async () => {
   );
   assert.deepEqual(await acl(["check", "cert:a", "append", "orders/eu"]), {
     code: 1,
-    stdout: 'denied: No rule allows "cert:a" to append "orders/eu". It is covered by rules[1]\n',
+    stdout: 'denied: No rule allows "cert:a" to append "orders/eu". Rules for this subject: rules[1]\n',
     stderr:
       "tailrace: a certificate with the role admin may do everything. If this certificate has that role, add --role admin.\n",
   });
@@ -138,7 +138,7 @@ test("the output of show can be edited and set, unless the policy changed in bet
     code: 1,
     stdout: "",
     stderr:
-      "tailrace: Cannot set the access policy: its version is 6, not 5. Read the current policy, then replace version 6.\n",
+      "tailrace: Cannot set the access policy: its version is 6, not 5. Read the current policy, then send the change again with the expected version 6.\n",
   });
   const changed = await acl(["set", file, "--expect-version", "6"]);
   assert.equal(changed.stdout.split("\n").at(-2), "the access policy has version 7");
@@ -167,11 +167,11 @@ const mistakes = [
   { args: ["allow", "cert:c", "write", "a"], says: /^tailrace: Invalid operation: "write"/ },
   { args: ["allow", "cert:c", "read"], code: 2, says: /^tailrace: name the streams that cert:c may read/ },
   { args: ["block", "billing"], says: /^tailrace: Invalid caller: "billing" is not a subject/ },
-  { args: ["block", "anonymous"], says: /it blocks "anonymous", who sets it/ },
+  { args: ["block", "anonymous"], says: /it would block the caller, "anonymous"/ },
   { args: ["unblock", "cert:z"], says: /^tailrace: cert:z is not blocked/ },
   { args: ["remove", "cert:z"], says: /^tailrace: no rule for cert:z/ },
   { args: ["check", "role:ops", "observe"], says: /^tailrace: Invalid subject: "role:ops" is not a caller/ },
-  { args: ["check", "cert:a", "observe", "orders"], says: /^tailrace: Invalid stream: observe concerns the whole/ },
+  { args: ["check", "cert:a", "observe", "orders"], says: /^tailrace: Invalid stream: observe applies to the whole/ },
   { args: ["check", "cert:a", "read"], says: /^tailrace: Invalid stream/ },
 ];
 test("mistakes are reported, and change nothing", { timeout }, async () => {

@@ -210,7 +210,7 @@ describe("rejections", () => {
       name: "a bad name",
       stream: "a//b",
       code: 1,
-      says: /^tailrace: Invalid stream: "a\/\/b" has an empty part\. Use .*\n$/,
+      says: /^tailrace: Invalid stream: "a\/\/b" has an empty path segment\. Use .*\n$/,
     },
     { name: "a name of the system's", stream: "_meta", code: 1, says: /^tailrace: .*_meta.*\n$/ },
   ];

@@ -377,7 +377,7 @@ describe("another input of the same producer", () => {
       {
         code: 1,
         stderr:
-          `tailrace: Cannot append to stream "other/epoch" in the producer's epoch 0: it is in epoch 1. Stop if another ` +
+          `tailrace: Cannot append to stream "other/epoch" in epoch 0: the producer is already in epoch 1. Stop if another ` +
           "writer has taken over. To continue the input that was appended last, give --epoch 1.\n",
       },
     );

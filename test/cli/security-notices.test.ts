@@ -61,7 +61,7 @@ describe("a key set", () => {
     [
       "has a private key",
       privateKey,
-      /Cannot use the key set \S+4\.json .*: key 1 of 1: it is a private key, so whoever/,
+      /Cannot use the key set \S+4\.json .*: key 1 of 1: it is a private key, so anyone/,
     ],
   ];
   for (const [index, [name, text, says]] of contents.entries()) {

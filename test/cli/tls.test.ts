@@ -169,7 +169,7 @@ const certificateCases: Readonly<Record<string, CertificateCase>> = {
   },
   "no certificate": {
     code: 1,
-    says: /the caller is not known\. Connect with a client certificate \(tailrace --cert and --key\), or send a token/,
+    says: /the caller is not authenticated\. Connect with a client certificate \(tailrace --cert and --key\), or send a token/,
   },
   "an expired certificate": {
     files: async () => authority.write("old", await authority.make(client, "expired")),

@@ -139,7 +139,7 @@ test("a certificate grants only what it may do, for no longer than it is valid",
   const { expires, created, creator } = JSON.parse(stdout);
   assert.equal(creator, "cert:billing");
   assert.ok(Date.parse(expires) - Date.parse(created) <= lifetimeMs);
-  const shorter = "it expires at \\S+ with the credential that created it, earlier than requested\\.";
+  const shorter = "it expires at \\S+, earlier than requested, because your own credential expires then\\.";
   assert.match(stderr, new RegExp(`^tailrace: ${shorter}\\n$`));
   const printed = await run(billing, create);
   const id = printed.stdout.split("_")[1];

@@ -203,7 +203,7 @@ test("a policy blocks the certificate of a node, which the status names, but not
   });
   const both = path.join(folder, "both.json");
   writeFileSync(both, JSON.stringify({ blocked: [second, third], rules: [] }));
-  const noMajority = "and the cluster would have no majority of its voters. Renew the certificate of each node";
+  const noMajority = "and the cluster would have no majority of its voters. Renew the certificate on each node";
   assert.match(await run(0, "acl", "set", both), new RegExp(`the peer certificate of n2, n3, ${noMajority}`));
   assert.match(await run(1, "acl", "block", `${second}`), /the peer certificate of n2, and this node would be cut off/);
   assert.match(await run(0, "acl", "block", `${third}`), /has version 2/);

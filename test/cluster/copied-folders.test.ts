@@ -120,7 +120,7 @@ test("a node that had an access policy reveals nothing to anonymous callers whil
   for (const page of ["/", "/version", "/metrics", "/v1/cluster", "/v1/streams"]) {
     const [status, text] = await told(page);
     assert.equal(status, 503, page);
-    assert.match(text, /may not know the access policy yet|the node stays out of its cluster/);
+    assert.match(text, /may not know the access policy yet|the node cannot join its cluster/);
   }
   for (const node of [copy, original]) await node.end("SIGTERM");
 });

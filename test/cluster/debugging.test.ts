@@ -212,7 +212,7 @@ test("an observer gets a bundle without logs, profiles and streams, and changes 
   for (const name of ["log.ndjson", "cpu.cpuprofile", "heap.txt"]) {
     assert.ok(readme.includes(`nodes/n2/${name}: Cannot administer the cluster`), readme);
   }
-  assert.match(readme, /1 of 1 streams.*: the caller may not read them/);
+  assert.match(readme, /1 of 1 streams.*: you lack permission to read them/);
   assertNoSecrets(files, secrets);
   const { code, stdout } = await runCli(urlOf(2), ["debug", "log-level", "silent", ...asObserver]);
   assert.deepEqual([code, stdout.toString().match(/Cannot administer/g)?.length], [1, 3]);

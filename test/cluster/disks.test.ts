@@ -36,7 +36,7 @@ describe("a node's disk", () => {
         await load.nextAck(backMaxMs);
         assert.match(
           node.output,
-          /was a voter of this cluster with another disk\. With this empty one it is a new replica/,
+          /was a voter of this cluster with another disk\. It now has an empty disk, so it joins as a new replica/,
         );
         // One line and one count for each log that it voted in: the stream's, and `_meta`.
         for (const of of ["the cluster", "the stream with id \\d+"]) {

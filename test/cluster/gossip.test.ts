@@ -46,7 +46,7 @@ class GossipNode {
       send: (to, message) => sendGossip(transports, to, message),
       changed: (event) => this.events.push(event),
       conflict: ({ otherAddress }) => this.conflicts.push(otherAddress),
-      ...{ refused() {}, suspicionChanged() {} },
+      ...{ limitReached() {}, suspicionChanged() {} },
     });
   }
 

@@ -25,7 +25,7 @@ test("streams continue without the copies on two lost disks", { timeout: 240_000
     await append(asked, streams, "first", 0);
 
     const early = await run(asked, ["cluster", "recover", "d", "e", "--accept-loss"], 1);
-    assert.match(early.stderr, /node "d" answers, and its data is not lost/);
+    assert.match(early.stderr, /node "d" is running and still has its data/);
 
     await Promise.all(lost.map((node) => node.end("SIGKILL")));
     const isDead = ({ id, state }: Server) => state === ServerState.DEAD && lost.some((node) => node.id === id);

@@ -162,12 +162,12 @@ describe("nodes that find each other", () => {
     const fresh = await start("e", { seeds: addresses(a, c) });
     await until(() => fresh.timesLogged(/^The seeds belong to different clusters: .*This node joins neither/) === 1);
     await until(
-      () => again.timesLogged(/"c" at .* belongs to cluster .*: they don't exchange data\. Correct --seeds/) === 1,
+      () => again.timesLogged(/"c" at .* belongs to cluster .*, so they don't exchange data\. Correct --seeds/) === 1,
     );
     await until(() => again.alive.join() === "a,b");
     assert.equal(clusterOf(fresh), undefined);
     await until(() => [c, d].every(({ alive }) => alive.join() === "c,d"));
-    assert.match(fresh.membership.waitsFor ?? "", /^Found 2 clusters and joins none of them: /);
+    assert.match(fresh.membership.waitsFor ?? "", /^Found 2 clusters, so this node joins none of them: /);
   });
 
   test("a seed name is resolved again while the node knows no peers, and all its addresses are probed", {
@@ -208,7 +208,9 @@ describe("nodes that find each other", () => {
     const b = await start("b", { seeds: addresses(a), advertisePeer: nobody.address });
     const c = await start("c", { seeds: addresses(a), advertisePeer: a.address });
     await until(() => b.timesLogged(/^Other nodes can't reach this node at .*\. Set --advertise-peer/) === 1);
-    await until(() => c.timesLogged(/Set --advertise-peer .* the node "a" answers there, not "c"\)$/) === 1);
+    await until(
+      () => c.timesLogged(/Set --advertise-peer .* node "a" answers at that address instead of "c"\)$/) === 1,
+    );
     for (const node of [b, c])
       await until(() => node.timesLogged(new RegExp(nobody.address)) + node.timesLogged(/"a"/) > 0);
     const way = net.createServer((socket) => {
@@ -231,7 +233,7 @@ describe("nodes that find each other", () => {
     await until(
       () =>
         other.timesLogged(
-          /^Staying out of the cluster for now: node "a" at .* rejected this one: two processes run as/,
+          /^Staying out of the cluster for now: node "a" at .* rejected this node: two processes run as/,
         ) > 0,
     );
     await until(() => a.timesLogged(/^Two processes run as node "b": one at .*, another at .*\. Stop one/) === 1);
@@ -248,7 +250,9 @@ describe("nodes that find each other", () => {
     const back = await start("c", { seeds: addresses(a) });
     await until(() => back.alive.join() === "a,b,c");
     const third = await start("b", { seeds: addresses(back), folder: `${folder}/third` });
-    await until(() => third.timesLogged(/^Staying out of the cluster for now: node "c" at .* rejected this one/) === 1);
+    await until(
+      () => third.timesLogged(/^Staying out of the cluster for now: node "c" at .* rejected this node/) === 1,
+    );
     // By now it may have probed other nodes that the seed named. The message names the one that responded last.
     assert.match(
       third.membership.waitsFor ?? "",
@@ -388,7 +392,7 @@ describe("nodes that find each other", () => {
     await until(
       () =>
         c.timesLogged(
-          /^The clock of node "a" at .* is (4\.[5-9]|5\.0) s behind this node's\. Synchronize both with a time server$/,
+          /^The clock of node "a" at .* is (4\.[5-9]|5\.0) s behind this node's clock\. Synchronize both clocks with a time server$/,
         ) === 1,
     );
     await until(() => a.timesLogged(/^The clock of node "c" at .* is (4\.[5-9]|5\.0) s ahead of this node's/) === 1);
@@ -440,7 +444,7 @@ describe("unexpected callers at the peer port", () => {
       await assert.rejects(client.greet({ greeting: { protocol: 9, nodeId: "z", version: "7.0" } }), {
         code: Code.Unimplemented,
         rawMessage:
-          'The node "z" of version "7.0" can\'t connect to this node: it uses version 9 of the peer protocol, this node version 1',
+          'The node "z" of version "7.0" can\'t connect to this node: it uses version 9 of the peer protocol, but this node uses version 1',
       });
       await assert.rejects(client.greet({ greeting: { protocol: 1, nodeId: "a/b", version: "7.0" } }), {
         code: Code.InvalidArgument,
@@ -458,7 +462,7 @@ describe("unexpected callers at the peer port", () => {
     session.close();
     assert.equal(
       node.timesLogged(
-        /^127\.0\.0\.1 sent a request to the peer port .*: it uses version 9 of the peer protocol, this node version 1$/,
+        /^127\.0\.0\.1 sent a request to the peer port .*: it uses version 9 of the peer protocol, but this node uses version 1$/,
       ),
       1,
     );

@@ -384,7 +384,7 @@ test("a released node ignores the audit stream, but replicates it like any other
   await until(async () => (await created()).length === 1, output);
   await ledBy("n2");
   await create("b");
-  await until(() => first.output().includes("The stream _audit can't be written now"), output);
+  await until(() => first.output().includes("Cannot append to the stream _audit"), output);
   assert.deepEqual(await created(), ["a"]);
   await ledBy("n1");
   await until(async () => (await created()).length === 2, output);

@@ -40,7 +40,7 @@ test("the only copy of a stream is never abandoned silently", { timeout: 400_000
     await second.end("SIGTERM");
     for (const flags of [[], ["--force"]]) {
       const rejected = await run(asked, ["remove", second.id, ...flags], 1);
-      assert.match(rejected, /it does not answer, and it has the only copy of single\. Start it with its data/);
+      assert.match(rejected, /it does not answer, and it has the only copy of single\. Start the node with its data/);
     }
     assert.match(await run(asked, ["status"], 1), new RegExp(`"tailrace cluster recover ${second.id}"`));
     assert.match(await run(asked, ["recover", second.id]), /^single +none +all records/m);

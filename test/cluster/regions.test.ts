@@ -161,7 +161,7 @@ describe("three regions", { ...unless(whyNot === undefined, whyNot ?? "") }, () 
       await app.add(["lhr2", "lhr3"], "lhr");
       await app.allPass();
       await app.deploy("lhr");
-      await app.run(["cluster", "status"], /still a voter: fra1, fra2, fra3\. Run "tailrace cluster add lhr1"/);
+      await app.run(["cluster", "status"], /still voters: fra1, fra2, fra3\. Run "tailrace cluster add lhr1"/);
       for (const number of [1, 2, 3]) {
         await app.run(["cluster", "add", `lhr${number}`]);
         await app.run(["cluster", "remove", `fra${number}`]);

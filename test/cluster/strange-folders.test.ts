@@ -30,7 +30,7 @@ describe("a node on a data folder", () => {
       moved.start({ seeds: [alone.peerAddress] });
       const names = (node: ClusterNode, theirs: string, ours: string) =>
         new RegExp(
-          `"Node ."${node.id}." at ${node.peerAddress} belongs to cluster ${theirs}, this node to ${ours}: they don't exchange data`,
+          `"Node ."${node.id}." at ${node.peerAddress} belongs to cluster ${theirs}, but this node belongs to ${ours}, so they don't exchange data`,
           "g",
         );
       // It probes at least once a second until its own cluster's nodes have found it.

@@ -68,7 +68,7 @@ test("a cluster moves to TLS and an access policy as docs/security.md says, whil
     await restartAll(scene, (node) => ({ args: withCertificates(node, "--client-ca", authority.ca) }));
     const asAdministrator = ["--cert", admin.cert, "--key", admin.key];
     assert.equal(await acl(second, "remove", "anonymous", ...asAdministrator), "done");
-    assert.match(await acl(second, "show"), /the caller is not known/);
+    assert.match(await acl(second, "show"), /the caller is not authenticated/);
 
     const tries = Math.max(...scene.load.appended.map(({ tries }) => tries));
     assert.ok(tries <= defaultTriesMax, `an append took ${tries} tries`);

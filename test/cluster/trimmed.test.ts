@@ -55,7 +55,7 @@ test("a follower behind the log start restarts at a checkpoint, and then holds a
     for (const { name } of streams) await agreed(nodes, name);
     assert.equal((await Metrics.of(away.url)).get("tailrace_replicas_restarted_total"), streams.length);
     for (const [name, id] of ids) {
-      const line = `(id ${id}) was too far behind on this node: copying it again from the leader's first checkpoint`;
+      const line = `(id ${id}) fell too far behind on this node: copying it again from the leader's first checkpoint`;
       await until(() => away.output.includes(line));
       // The checkpoint is all that it needs: it can lead, and others follow it.
       await lead(away, name);

@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import * as path from "node:path";
 import { before, describe, test } from "node:test";
 import { type Clock, systemClock } from "../../src/host/clock.ts";
-import { LogStream } from "../../src/stream/log-stream.ts";
+import { LocalStream } from "../../src/stream/local-stream.ts";
 import { TestAuthority } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";
 import { openFolder, temporaryFolder } from "../support/data-folder.ts";
@@ -130,7 +130,7 @@ async function writeTrimmedMeta(data: string): Promise<void> {
     await streams.delete("passing");
   }
   const meta = streams.get("_meta");
-  assert.ok(meta instanceof LogStream);
+  assert.ok(meta instanceof LocalStream);
   await until(async () => {
     if (meta.isRetentionDue(clock.nowMicros())) await meta.retain(clock.nowMicros());
     return (folder.log(meta.id)?.segmentSizes()[0]?.firstIndex ?? 0) > 0;

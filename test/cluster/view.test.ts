@@ -12,7 +12,6 @@ import { BatchKind } from "../../src/base/batch.ts";
 import { TailraceError } from "../../src/base/errors.ts";
 import type { Exposure } from "../../src/base/exposure.ts";
 import type { Member } from "../../src/base/member.ts";
-import { ClusterAdmin } from "../../src/cluster/cluster-admin.ts";
 import { LocalView } from "../../src/cluster/local-view.ts";
 import { metricsSource } from "../../src/cluster/metrics-source.ts";
 import { ReplicationWatch } from "../../src/cluster/replication-watch.ts";
@@ -158,7 +157,7 @@ class ViewedNode {
         catalogue.policy = policy;
       },
     };
-    this.changes = new ClusterAdmin({
+    this.cluster = new LocalView({
       driver,
       streams,
       nodes,
@@ -168,12 +167,11 @@ class ViewedNode {
       copiesOf: async () => undefined,
       askWhetherReads: async (other) =>
         catalogue.states.get(other) === "alive" ? !catalogue.older.has(other) : undefined,
-      health: () => catalogue.healthOf(id),
+      health: () => (catalogue.open.has(id) ? catalogue.healthOf(id) : { kind: "serving" }),
       askHealthOf: async (other) => (catalogue.states.get(other) === "alive" ? catalogue.healthOf(other) : undefined),
-    });
-    this.cluster = new LocalView({
-      ...{ clusterId: "c1", driver, streams, nodes, watch, changes: this.changes, votersWanted: 3, clock: systemClock },
-      health: () => ({ kind: "serving" }),
+      clusterId: "c1",
+      watch,
+      votersWanted: 3,
       streamOf: () => undefined,
       askDiskOf: async () => undefined,
       caughtUp: async () => {},
@@ -187,7 +185,6 @@ class ViewedNode {
     this.#timer = setInterval(() => this.#follow(), 20);
   }
 
-  readonly changes: ClusterAdmin;
   readonly roundTrip: (node: string, ms: number) => void;
 
   static async start(
@@ -268,7 +265,7 @@ describe("a cluster of three", () => {
     if (peers) return clusterAt(peers, id);
     const node = nodes.get(id);
     if (!node) throw new UnreachableError(`node ${id} is not there`);
-    return node.changes;
+    return node.cluster;
   };
   const get = (id: string) => present(nodes.get(id), `node ${id} is there`);
   const leaderOf = (group: number) => [...nodes.values()].find((node) => node.leads(group));
@@ -420,7 +417,7 @@ describe("a cluster of three", () => {
     });
     catalogue.become("c", "suspect");
     assert.equal(heard, 1);
-    await get("c").changes.transferLeadership({ kind: "stream", name: "orders", to: "b" }, client);
+    await get("c").cluster.transferLeadership({ kind: "stream", name: "orders", to: "b" }, client);
     assert.ok(heard > 1);
     stop();
     const before = heard;
@@ -496,7 +493,7 @@ describe("a cluster of three", () => {
     await until(() => meta()?.pendingFetches.size === 1);
     const refusal = await refused(get(leader).cluster.removeVoter(stays, false, client));
     assert.equal(refusal.reason, "cluster_refused");
-    assert.match(refusal.message, new RegExp(`without it, ${down} must be up`));
+    assert.match(refusal.message, new RegExp(`no majority while ${down} is down`));
     assert.deepEqual(catalogue.chosen, { added: [], removed: [], lostDisks: [] });
     const left = [leader, stays].sort();
     assert.deepEqual(await get(stays).cluster.removeVoter(down, true, client), left);

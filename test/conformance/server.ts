@@ -122,8 +122,8 @@ async function serve(exchange: Exchange): Promise<void> {
   } else {
     const call = new Call("0", path, exchange);
     exchange.whenClosed((isComplete) => (isComplete ? call.finish() : call.end("canceled")));
-    const kind = requestKind(exchange.method, exchange.header("content-type"), query);
+    const kind = requestKind(exchange.method, exchange.contentType, query);
     await serveByConnect(api, exchange, kind, handler, call);
   }
-  exchange.over();
+  exchange.handlerEnded();
 }

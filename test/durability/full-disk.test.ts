@@ -6,7 +6,7 @@ import * as path from "node:path";
 import { beforeEach, describe, test } from "node:test";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { BatchKind } from "../../src/base/batch.ts";
-import { NoRoomError } from "../../src/base/disk-errors.ts";
+import { NoSpaceError } from "../../src/base/disk-errors.ts";
 import { connectTo } from "../../src/cli/connection.ts";
 import { systemClock } from "../../src/host/clock.ts";
 import type { Disk } from "../../src/host/disk.ts";
@@ -207,7 +207,7 @@ describe("a volume that is full to its last byte", () => {
       let refused = 0;
       for (let i = 0; i < 200 && refused < 3; i++) {
         await append().catch((error: unknown) => {
-          assert.ok(error instanceof NoRoomError, String(error));
+          assert.ok(error instanceof NoSpaceError, String(error));
           refused++;
         });
       }

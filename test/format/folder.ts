@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { BatchKind, type ProducerStamp } from "../../src/base/batch.ts";
+import { BatchKind, type ProducerPosition } from "../../src/base/batch.ts";
 import { systemClock } from "../../src/host/clock.ts";
 import { systemHash } from "../../src/host/hash.ts";
 import { nodeDisk } from "../../src/host/node-disk.ts";
@@ -155,7 +155,7 @@ export async function batchLinesOf(folder: DataFolder): Promise<BatchLine[]> {
   return lines;
 }
 
-function lineOf({ id, epoch, sequence }: ProducerStamp): string {
+function lineOf({ id, epoch, sequence }: ProducerPosition): string {
   return `${Buffer.from(id).toString("hex")} ${epoch} ${sequence}`;
 }
 

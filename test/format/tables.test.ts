@@ -10,10 +10,10 @@ import {
   frameHeader,
   idFile,
   indexFile,
-  markBody,
   positionBody,
   RecordKind,
   recordHeader,
+  segmentPositionBody,
   stateBody,
 } from "../../src/log/format.ts";
 
@@ -48,7 +48,7 @@ describe("tables of docs/format.md", () => {
     { start: "### Index files", places: [...placesOf(indexHeader), indexFile.headerBytes] },
     { start: "### Frames\n", places: [...placesOf(frameHeader), frameHeader.bytes] },
     { start: "### Records\n", places: [...placesOf(recordHeader), recordHeader.bytes] },
-    { start: "**mark**, 88 bytes", places: placesOf(markBody) },
+    { start: "**mark**, 88 bytes", places: placesOf(segmentPositionBody) },
     {
       start: "**state**, 232 bytes",
       places: [

@@ -4,7 +4,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
 import { connectTo } from "../../src/cli/connection.ts";
-import type { LocalStreams } from "../../src/stream/streams.ts";
+import type { LocalStreams } from "../../src/stream/local-streams.ts";
 import { checkpointPrefixBytes } from "../../src/wire/checkpoint.ts";
 import { once } from "../format/both-readers.ts";
 import { runCli } from "../support/cli.ts";

@@ -346,7 +346,7 @@ test("a node that may not know the policy yet tells callers to try again", { tim
   }
   node.permissions.isOnCopy = true;
   for (const credential of [await known.certificate("a"), known.none]) {
-    assert.match((await ask(node.url, read, credential)).body, /the node stays out of its cluster/);
+    assert.match((await ask(node.url, read, credential)).body, /the node cannot join its cluster/);
   }
   node.permissions.isOnCopy = false;
   node.permissions.isStarting = false;

@@ -445,7 +445,7 @@ describe("a caller who may change a stream, but not read it, learns nothing else
       by: "configure",
       method: updateStream,
       request: { name: stream, settings: { retentionAgeS: "1000" }, expectedSettingsVersion: "9" },
-      gets: () => `Cannot change the settings of stream "${stream}": its settings have another version`,
+      gets: () => `Cannot change the settings of stream "${stream}": the settings are not at the expected version`,
     },
     {
       name: "from a trim",

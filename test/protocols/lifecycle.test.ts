@@ -7,7 +7,7 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { createConnectTransport, createGrpcTransport } from "@connectrpc/connect-node";
 import { createClient } from "../../src/client/index.ts";
 import { Flag, FrameType } from "../../src/http/http2/frames.ts";
-import { ListenError } from "../../src/http/port.ts";
+import { ListenError } from "../../src/http/listen.ts";
 import { ErrorDetailSchema, Fate, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { TailRequestSchema } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { frame, headers, settings } from "../support/http2-frames.ts";

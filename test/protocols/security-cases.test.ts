@@ -8,7 +8,7 @@ import { tokenReadIntervalMs } from "../../src/access/key-set.ts";
 import { systemClock } from "../../src/host/clock.ts";
 import { lookupToConnect } from "../../src/host/name-lookup.ts";
 import { Flag, FrameType } from "../../src/http/http2/frames.ts";
-import { type HeaderFields, responseTrailers } from "../../src/http/http2/hpack.ts";
+import { encodeFields, type HeaderFields } from "../../src/http/http2/hpack.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { frame } from "../support/http2-frames.ts";
 import { encodePart, KeyServer, signingKey } from "../support/key-server.ts";
@@ -137,7 +137,7 @@ describe("C105: a request with large headers is rejected, and others on its conn
       [":authority", "localhost"],
       ...more,
     ];
-    const block = responseTrailers(fields);
+    const block = encodeFields(fields);
     const frames: Uint8Array[] = [];
     const partBytes = 16_000;
     for (let at = 0; at < block.length; at += partBytes) {

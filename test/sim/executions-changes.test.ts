@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { BatchKind, type StoredBatch } from "../../src/base/batch.ts";
-import { NoRoomError } from "../../src/base/disk-errors.ts";
+import { NoSpaceError } from "../../src/base/disk-errors.ts";
 import type { GroupLog } from "../../src/log/types.ts";
 import {
   allSurvives,
@@ -98,7 +98,7 @@ describe("a log that is replaced by a checkpoint", () => {
       const { disk, log } = await machine.open();
       await append(log, "a", large);
       const allow = disk.refuse(calls("write", path));
-      await assert.rejects(log.install(storedBytes(checkpoint)), NoRoomError);
+      await assert.rejects(log.install(storedBytes(checkpoint)), NoSpaceError);
       allow();
       assert.deepEqual(await names(machine, `${dataFolder}/groups/1`), ["1"]);
     });

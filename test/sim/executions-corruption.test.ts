@@ -47,7 +47,7 @@ async function staysCorrupt(machine: Machine, end: (typeof endings)[string], rea
     const life = await machine.open();
     assert.match(
       life.log.corruption ?? "",
-      /is bad at byte \d+, and a valid batch follows at byte \d+$/,
+      /is corrupt at byte \d+, and a valid batch follows at byte \d+$/,
       `start ${start}`,
     );
     assert.deepEqual(await labels(life.log), readable);

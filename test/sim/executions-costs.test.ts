@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { BatchKind, batchHeaderBytes } from "../../src/base/batch.ts";
-import { NoRoomError } from "../../src/base/disk-errors.ts";
+import { NoSpaceError } from "../../src/base/disk-errors.ts";
 import type { GroupLog } from "../../src/log/types.ts";
 import { UnflushedBatches } from "../../src/log/unflushed.ts";
 import {
@@ -102,7 +102,7 @@ describe("disk space", () => {
           await append(log, label, bytes).then(
             () => acknowledged.push(label),
             (error: unknown) => {
-              assert.ok(error instanceof NoRoomError);
+              assert.ok(error instanceof NoSpaceError);
               isFull = true;
             },
           );

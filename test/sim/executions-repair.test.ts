@@ -149,8 +149,8 @@ describe("a log with corrupt bytes", () => {
     const cases: { what: string; from?: number; bytes: Uint8Array; why: RegExp }[] = [
       { what: "nothing", bytes: new Uint8Array(0), why: /the next stored batch does not follow it/ },
       { what: "another payload", bytes: other, why: /its payload does not match its checksum/ },
-      { what: "the next batch", bytes: storedBytes(next), why: /its index is 3/ },
-      { what: "half of it", bytes: storedBytes(batch).subarray(0, 300), why: /its bytes end in its payload/ },
+      { what: "the next batch", bytes: storedBytes(next), why: /batch 3 is where batch 2 should be/ },
+      { what: "half of it", bytes: storedBytes(batch).subarray(0, 300), why: /its payload is incomplete/ },
       { what: "too few", from: index - 1, bytes: storedBytes(before), why: /the next stored batch does not follow it/ },
       {
         what: "an unflushed batch",

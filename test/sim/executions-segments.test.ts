@@ -80,7 +80,7 @@ describe("torn writes and corruption", () => {
     machine.kill();
     await flip(machine, store(), (positions[0] ?? 0) + 20);
     const again = await machine.open();
-    assert.match(again.log.corruption ?? "", /is bad at byte \d+, and a valid batch follows at byte \d+$/);
+    assert.match(again.log.corruption ?? "", /is corrupt at byte \d+, and a valid batch follows at byte \d+$/);
     await assert.rejects(
       append(again.log, "f"),
       (error) => error instanceof TailraceError && error.reason === "damaged",
@@ -99,7 +99,7 @@ describe("torn writes and corruption", () => {
     const again = await machine.open();
     assert.match(
       again.log.corruption ?? "",
-      /is bad at byte \d+, and the next segment begins with batch \d+, not \d+$/,
+      /is corrupt at byte \d+, and the next segment begins with batch \d+, not \d+$/,
     );
     assert.deepEqual(await machine.stores(), stores);
   });
@@ -114,7 +114,7 @@ describe("torn writes and corruption", () => {
     await file?.truncate(3000);
     await file?.sync();
     process.kill();
-    assert.match((await machine.open()).log.corruption ?? "", /has 3000 bytes, and \d+ were synced$/);
+    assert.match((await machine.open()).log.corruption ?? "", /has 3000 bytes, but \d+ were synced$/);
   });
 
   execution("acknowledged bytes survive when their sector is rewritten", async (machine) => {

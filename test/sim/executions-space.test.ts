@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { BatchKind } from "../../src/base/batch.ts";
 import { joinBytes } from "../../src/base/bytes.ts";
-import { NoRoomError } from "../../src/base/disk-errors.ts";
+import { NoSpaceError } from "../../src/base/disk-errors.ts";
 import { systemHash } from "../../src/host/hash.ts";
 import { verifyStored } from "../../src/log/stored-batch.ts";
 import {
@@ -38,7 +38,7 @@ describe("rejected writes", () => {
       const { disk, log } = await machine.open();
       await append(log, "a");
       const allow = disk.refuse((call) => calls("write", journal(0))(call) && call.bytes > 64, "behind");
-      await assert.rejects(append(log, "b"), NoRoomError);
+      await assert.rejects(append(log, "b"), NoSpaceError);
       allow();
       machine.powerCut(survives);
       assert.deepEqual(await labels((await machine.open()).log), ["a"]);
@@ -48,7 +48,7 @@ describe("rejected writes", () => {
       const { disk, log } = await machine.open();
       await append(log, "a", large);
       const allow = disk.refuse(calls("write", store()), "behind");
-      await assert.rejects(append(log, "b", large), NoRoomError);
+      await assert.rejects(append(log, "b", large), NoSpaceError);
       allow();
       machine.powerCut(survives);
       assert.deepEqual(await labels((await machine.open()).log), ["a"]);
@@ -60,7 +60,7 @@ describe("rejected writes", () => {
       await append(log, "a", large);
       // A checkpoint, and a batch after it.
       const allow = disk.refuse(calls("write", store(2)), "behind");
-      await assert.rejects(append(log, "b", large), NoRoomError);
+      await assert.rejects(append(log, "b", large), NoSpaceError);
       allow();
       machine.powerCut(survives);
       assert.deepEqual(await labels((await machine.open()).log), ["a"]);
@@ -108,7 +108,7 @@ describe("too many open files", () => {
       await first.folder.close();
       const { folder, disk, log } = await machine.open();
       const allow = disk.refuse(calls("open", `${dataFolder}/groups/`));
-      await assert.rejects(append(log, "b", large), NoRoomError);
+      await assert.rejects(append(log, "b", large), NoSpaceError);
       const small = watch(append(machine.logOf(folder, 2), "s"));
       await machine.until("another log goes on", () => small.outcome === "done");
       allow();
@@ -132,7 +132,7 @@ describe("too many open files", () => {
         const rejected = watch(append(log, "b", large));
         await machine.pass(100);
         allow();
-        await machine.until("it is rejected", () => rejected.outcome instanceof NoRoomError);
+        await machine.until("it is rejected", () => rejected.outcome instanceof NoSpaceError);
         await append(log, "c", large);
         if (survives) machine.powerCut(survives);
         else await folder.close();
@@ -154,7 +154,7 @@ describe("too many open files", () => {
     assert.equal(refused.outcome, "waits");
     makeRoom();
     allow();
-    await machine.until("it is rolled back", () => refused.outcome instanceof NoRoomError);
+    await machine.until("it is rolled back", () => refused.outcome instanceof NoSpaceError);
     await append(log, "c", large);
     machine.powerCut(allSurvives);
     assert.deepEqual(await labels((await machine.open()).log), ["a", "c"]);

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { BatchKind } from "../../src/base/batch.ts";
-import { NoRoomError } from "../../src/base/disk-errors.ts";
+import { NoSpaceError } from "../../src/base/disk-errors.ts";
 import { systemHash } from "../../src/host/hash.ts";
 import { BatchRejectedError, type VerifiedBatch, verifyStored } from "../../src/log/stored-batch.ts";
 import type { GroupLog, LogPosition } from "../../src/log/types.ts";
@@ -145,7 +145,7 @@ describe("an unsynced batch", () => {
       assert.deepEqual(await readOn(log, 2), [2]);
       const roomAgain = disk.refuse(calls("write", bytes === large ? store(0) : journal(0)));
       hold.release();
-      await machine.until("it is rejected", () => b.outcome instanceof NoRoomError);
+      await machine.until("it is rejected", () => b.outcome instanceof NoSpaceError);
       assert.deepEqual(ends, [2]);
       assert.deepEqual(log.end, log.durableEnd);
       assert.deepEqual(await readOn(log, 1), [1]);
@@ -254,7 +254,7 @@ describe("a replicated batch", () => {
     assert.deepEqual(await readOn(log, 1), [1, 2, 3]);
     const roomAgain = disk.refuse(calls("write", journal(0)));
     sync.release();
-    await machine.until("they are rejected", () => waiting.every(({ outcome }) => outcome instanceof NoRoomError));
+    await machine.until("they are rejected", () => waiting.every(({ outcome }) => outcome instanceof NoSpaceError));
     assert.deepEqual(ends, [2]);
     assert.deepEqual(log.end, a.end);
     roomAgain();
@@ -307,7 +307,7 @@ describe("a replicated batch", () => {
       const writes = calls("write", first === large ? "/where/data/groups/" : journal(0));
       const roomAgain = disk.refuse(writes);
       const appends = [b, c].map((batch) => watch(log.appendStored(batch)));
-      await machine.until("both are rejected", () => appends.every(({ outcome }) => outcome instanceof NoRoomError));
+      await machine.until("both are rejected", () => appends.every(({ outcome }) => outcome instanceof NoSpaceError));
       assert.deepEqual(ends, [2]);
       assert.deepEqual(log.end, a.end);
       const [early] = [watch(log.appendStored(c))];

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { BatchKind, type StoredBatch } from "../../src/base/batch.ts";
-import { DiskError, NoRoomError } from "../../src/base/disk-errors.ts";
+import { DiskError, NoSpaceError } from "../../src/base/disk-errors.ts";
 import { TailraceError } from "../../src/base/errors.ts";
 import { segmentName } from "../../src/log/format.ts";
 import { FolderNode } from "../../src/sim/folder-node.ts";
@@ -106,7 +106,7 @@ describe("if a frame finds no space", () => {
     assert.ok(checkpoint);
     // Enough space for two folders and a name, but not for the file's content.
     machine.fill(8193);
-    await assert.rejects(log.install(storedBytes(checkpoint)), NoRoomError);
+    await assert.rejects(log.install(storedBytes(checkpoint)), NoSpaceError);
     assert.deepEqual(await labels(log), ["a"]);
     machine.disk.totalBytes = roomy;
     await folder.close();
@@ -145,7 +145,7 @@ describe("a lost journal file", () => {
     await append(log, "in the second file");
     await folder.close();
     await lose(machine, journal(1));
-    await assert.rejects(machine.open(), /it had 2 files, and has 1/);
+    await assert.rejects(machine.open(), /it should have 2 files, but has 1/);
   });
 });
 

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { BatchKind } from "../../src/base/batch.ts";
-import { DiskError, NoRoomError } from "../../src/base/disk-errors.ts";
+import { DiskError, NoSpaceError } from "../../src/base/disk-errors.ts";
 import type { GroupLog } from "../../src/log/types.ts";
 import { passTime } from "../../src/sim/timeline.ts";
 import { kibibyte, Machine, readAll, roomy } from "./support/machine.ts";
@@ -124,14 +124,14 @@ describe("a write that found no space", () => {
       const outcomes = await Promise.allSettled([append(log, 9000), append(log, 12_000), append(log, 300)]);
       for (const outcome of outcomes) {
         assert.equal(outcome.status, "rejected");
-        assert.ok(outcome.status === "rejected" && outcome.reason instanceof NoRoomError);
+        assert.ok(outcome.status === "rejected" && outcome.reason instanceof NoSpaceError);
       }
       assert.deepEqual(await machine.stores(), before);
       machine.disk.totalBytes = roomy;
       await machine.pass(600);
     }
     machine.fill();
-    await assert.rejects(append(log, 15_000), NoRoomError);
+    await assert.rejects(append(log, 15_000), NoSpaceError);
     machine.powerCut();
     machine.disk.totalBytes = roomy;
     const again = await machine.open();
@@ -168,7 +168,7 @@ describe("a write that found no space", () => {
     const failed = folder.failed.then(() => "failed");
     const refused = append(log).then(
       () => "taken",
-      (error: unknown) => (error instanceof NoRoomError ? "refused" : "failed"),
+      (error: unknown) => (error instanceof NoSpaceError ? "refused" : "failed"),
     );
     const outcome = await Promise.race([refused, failed]);
     machine.kill();

@@ -38,7 +38,9 @@ describe("a volume that rejects writes", () => {
     assert.match(refusal.message, /the node's disk has no free inodes for new files/);
     assert.match(refusal.findDetails(ErrorDetailSchema)[0]?.todo ?? "", /inodes/);
     assert.ok(!((await append("s0")) instanceof ConnectError), "a stream that has its files goes on");
-    await until(() => /Some appends are rejected: .* no free inodes .*df -i shows them/.test(node.output()));
+    await until(() =>
+      /Some appends are rejected: .* no free inodes .*df -i shows how many are free/.test(node.output()),
+    );
     assert.match(await (await fetch(`${node.url}/metrics`)).text(), /^tailrace_disk_full 1$/m);
     const { code, stdout } = await runCli(node.url, ["cluster", "status"]);
     assert.equal(code, 1);

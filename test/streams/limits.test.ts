@@ -50,7 +50,7 @@ describe("stored_max_bytes", () => {
     });
     assert.equal(byRest.status, 429);
     const status = await runCli(node.url, ["cluster", "status"]);
-    assert.match(status.stdout.toString(), /the limit stored_max_bytes: appends that don't fit are rejected/);
+    assert.match(status.stdout.toString(), /the limit stored_max_bytes is \d+: appends that don't fit are rejected/);
     assert.deepEqual(valuesOf(await node.read("full", 33n)), [recordOf(33)]);
   });
 

@@ -6,11 +6,11 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { fromBinary } from "@bufbuild/protobuf";
 import { noInodes } from "../../src/base/disk-advice.ts";
-import { NoRoomError } from "../../src/base/disk-errors.ts";
+import { NoSpaceError } from "../../src/base/disk-errors.ts";
 import { TailraceError } from "../../src/base/errors.ts";
 import type { Disk } from "../../src/host/disk.ts";
 import { nodeDisk } from "../../src/host/node-disk.ts";
-import type { LocalStreams } from "../../src/stream/streams.ts";
+import type { LocalStreams } from "../../src/stream/local-streams.ts";
 import type { Receipt } from "../../src/stream/types.ts";
 import { RecordsSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";
 import { openFolder, temporaryFolder } from "../support/data-folder.ts";
@@ -30,7 +30,7 @@ function fickleDisk(): { disk: Disk; isFull: boolean } {
         if (file === undefined) return undefined;
         const write = file.write.bind(file);
         file.write = (parts, at) => {
-          if (fickle.isFull) return Promise.reject(new NoRoomError("the test's disk is full", "ENOSPC"));
+          if (fickle.isFull) return Promise.reject(new NoSpaceError("the test's disk is full", "ENOSPC"));
           return write(parts, at);
         };
         return file;
@@ -106,10 +106,10 @@ describe("a disk that is intermittently full", () => {
 
 describe("an append that the disk rejects", () => {
   const refusals = [
-    { code: "ENOSPC", message: /disk is full \(ENOSPC\)/, todo: /^Free space/ },
+    { code: "ENOSPC", message: /disk is full \(ENOSPC\)/, todo: /^Free up space/ },
     { code: noInodes, message: /no free inodes/, todo: /inodes/ },
     { code: "EDQUOT", message: /disk quota .* is used up/, todo: /quota/ },
-    { code: "EFBIG", message: /may not write such large files/, todo: /ulimit -f/ },
+    { code: "EFBIG", message: /a file has reached the size limit/, todo: /ulimit -f/ },
     { code: "EMFILE", message: /the node has too many files open/, todo: /ulimit -n/ },
     { code: "ENFILE", message: /the node's machine has too many files open/, todo: /fs\.file-max/ },
   ];
@@ -119,7 +119,7 @@ describe("an append that the disk rejects", () => {
       let isRefusing = false;
       const open: Disk["open"] = (path, options) => {
         const isRefused = isRefusing && path.includes("/groups/");
-        return isRefused ? Promise.reject(new NoRoomError("refused", code)) : real.open(path, options);
+        return isRefused ? Promise.reject(new NoSpaceError("refused", code)) : real.open(path, options);
       };
       const folder = await openFolder(temporaryFolder(), { ...real, open });
       const stream = await (await streamsOf(folder)).getForAppend("a");
@@ -148,7 +148,7 @@ describe("a node with too many open files", () => {
     const real = nodeDisk();
     const open: Disk["open"] = (path, options) => {
       const isRefused = areTooMany && path.includes("/groups/");
-      return isRefused ? Promise.reject(new NoRoomError("no file can be opened", "EMFILE")) : real.open(path, options);
+      return isRefused ? Promise.reject(new NoSpaceError("no file can be opened", "EMFILE")) : real.open(path, options);
     };
     const folder = await openFolder(data, { ...real, open });
     const streams = await streamsOf(folder);

@@ -7,7 +7,7 @@ import { fromBinary } from "@bufbuild/protobuf";
 import { BatchKind } from "../../src/base/batch.ts";
 import { RecordsWriter } from "../../src/base/records-writer.ts";
 import type { DataFolder } from "../../src/log/types.ts";
-import type { LocalStreams } from "../../src/stream/streams.ts";
+import type { LocalStreams } from "../../src/stream/local-streams.ts";
 import type { Receipt, Stream } from "../../src/stream/types.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../../src/wire/checkpoint.ts";
 import { RecordsSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";

@@ -7,7 +7,7 @@ import { readUint32, writeUint32 } from "../../src/base/big-endian.ts";
 import { sameBytes } from "../../src/base/bytes.ts";
 import { ErrorCode } from "../../src/http/http2/errors.ts";
 import { Flag, FrameReader, FrameType, writeFrameHeader } from "../../src/http/http2/frames.ts";
-import { HeaderDecoder, type HeaderFields, responseTrailers } from "../../src/http/http2/hpack.ts";
+import { encodeFields, HeaderDecoder, type HeaderFields } from "../../src/http/http2/hpack.ts";
 
 export const bytesOf = (text: string) => new TextEncoder().encode(text);
 export const textOf = (bytes: Uint8Array) => new TextDecoder().decode(bytes);
@@ -29,7 +29,7 @@ export function frame(type: number, flags: number, streamId: number, payload: Ui
 
 /** A request's headers or trailers, in a single frame. */
 export function headers(streamId: number, fields: HeaderFields = post, flags: number = 0): Uint8Array {
-  return frame(FrameType.headers, Flag.endHeaders | flags, streamId, responseTrailers(fields));
+  return frame(FrameType.headers, Flag.endHeaders | flags, streamId, encodeFields(fields));
 }
 
 export function data(streamId: number, text: string, flags: number = 0): Uint8Array {

@@ -4,8 +4,8 @@
  * back, reject it for lack of space, and reopen the folder with only its durable content.
  */
 import { createHash } from "node:crypto";
-import { BatchKind, type ProducerStamp, type StoredBatch } from "../../src/base/batch.ts";
-import { NoRoomError } from "../../src/base/disk-errors.ts";
+import { BatchKind, type ProducerPosition, type StoredBatch } from "../../src/base/batch.ts";
+import { NoSpaceError } from "../../src/base/disk-errors.ts";
 import { stateless } from "../../src/log/log-state.ts";
 import type {
   AppendedBatch,
@@ -170,7 +170,7 @@ export class MemoryFolder implements DataFolder {
       if (this.refuse > 0) {
         this.refuse--;
         for (const log of logs) log.rollBack();
-        for (const { reject } of taken) reject(new NoRoomError("no room"));
+        for (const { reject } of taken) reject(new NoSpaceError("no room"));
         continue;
       }
       this.frames.push(frame.lines);
@@ -330,7 +330,7 @@ class MemoryLog implements GroupLog {
   append(batch: Proposal): Promise<AppendedBatch> {
     if (this.refused) return Promise.reject(this.refused);
     if (this.#folder.isFull && batch.freesSpace !== true)
-      return Promise.reject(new NoRoomError("the reserve is kept", "free_space_reserve"));
+      return Promise.reject(new NoSpaceError("the reserve is kept", "free_space_reserve"));
     if (this.#limits === undefined) throw new Error("endSegmentsBy was not called");
     return new Promise((resolve, reject) => {
       this.#folder.gather({
@@ -443,7 +443,7 @@ class MemoryLog implements GroupLog {
   rollBack(): void {
     this.batches.length = this.#durableCount;
     this.machine.truncate(this.#durableCount);
-    for (const { reject } of this.#awaited.splice(0)) reject(new NoRoomError("no room"));
+    for (const { reject } of this.#awaited.splice(0)) reject(new NoSpaceError("no room"));
     this.#stampedVote = undefined;
   }
 
@@ -474,7 +474,7 @@ class MemoryLog implements GroupLog {
     appendTimeMicros: number,
     term: number,
     baseOffset?: number,
-    producer?: ProducerStamp,
+    producer?: ProducerPosition,
   ): StoredBatch {
     const end = positionAfter(this.batches, this.batches.length);
     const digest = createHash("sha256")

@@ -5,8 +5,8 @@ import { type Clock, systemClock } from "../../src/host/clock.ts";
 import type { DataFolder } from "../../src/log/types.ts";
 import { StandaloneReplicas } from "../../src/replica/standalone.ts";
 import type { Replicas } from "../../src/replica/types.ts";
+import { type LocalStreams, openStreams } from "../../src/stream/local-streams.ts";
 import { builtInSettings } from "../../src/stream/settings.ts";
-import { type LocalStreams, openStreams } from "../../src/stream/streams.ts";
 
 /** Absent options have their defaults. Retention runs by itself only if an interval is given. */
 export interface StreamsTestOptions {

@@ -4,12 +4,12 @@
  */
 import { accessTokenId } from "../../access/access-token.ts";
 import type { AccessToken } from "../../wire/gen/tailrace/v1/access_pb.ts";
-import { columns } from "../cluster/printer.ts";
 import { withClient } from "../connection.ts";
 import { exitCodes } from "../exit.ts";
 import { notice } from "../notice.ts";
 import { printResult, standardOutput } from "../output.ts";
 import { isoOf } from "../read/json-printer.ts";
+import { columns } from "../table.ts";
 
 export interface TokensOptions {
   readonly server: string;

@@ -2,7 +2,7 @@
  * Lines that exceed the record size limit of the format, the node or the stream.
  * @module
  */
-import { cutRecords, eachRecord } from "../../base/records.ts";
+import { eachRecord, sliceRecords } from "../../base/records.ts";
 import type { AppendError } from "../../client/index.ts";
 import { CommandError } from "../exit.ts";
 import type { LineBatch } from "./line-batcher.ts";
@@ -34,7 +34,7 @@ export function findLongLine({ cause }: AppendError, batch: LineBatch): LongLine
     inputBytes += end - start;
   });
   if (!isFound) return undefined;
-  const before = { ...batch, records, inputBytes, payload: cutRecords(batch.payload, 0, records) };
+  const before = { ...batch, records, inputBytes, payload: sliceRecords(batch.payload, 0, records) };
   return { error: new LongLineError(placeOf(batch, records), Number(limit.value)), before };
 }
 

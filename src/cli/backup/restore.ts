@@ -9,7 +9,7 @@
 import * as path from "node:path";
 import { present } from "../../base/assert.ts";
 import { newClusterId } from "../../base/cluster-id.ts";
-import { NoRoomError } from "../../base/disk-errors.ts";
+import { NoSpaceError } from "../../base/disk-errors.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { Disk } from "../../host/disk.ts";
 import { systemHash } from "../../host/hash.ts";
@@ -65,7 +65,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
       await checkEmpty(disk, folder);
       return await restoreInto(disk, folder, { store, manifest, nodeId: options.nodeId });
     } catch (error) {
-      if (!(error instanceof NoRoomError)) throw error;
+      if (!(error instanceof NoSpaceError)) throw error;
       throw new CommandError(
         `${error.message}. Make the volume large enough for all streams, then run the command again.`,
       );

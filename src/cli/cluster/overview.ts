@@ -3,8 +3,10 @@
  * that it leads, and the lag of their followers.
  * @module
  */
+
 import { create } from "@bufbuild/protobuf";
 import { isRefused, type TlsProblem, tlsProblem } from "../../base/http2-errors.ts";
+import { errorMessageOf } from "../../base/thrown.ts";
 import { RequestError } from "../../client/index.ts";
 import {
   type Cluster,
@@ -82,7 +84,7 @@ async function ask({ id, apiUrl: url }: Server): Promise<Answer | Unreached> {
   try {
     return await withClient(url, (client) => client.cluster.getServers({ namesMax }, { timeoutMs: askTimeoutMs }));
   } catch (error) {
-    const why = error instanceof Error ? error.message : String(error);
+    const why = errorMessageOf(error);
     const problem = tlsProblem(error);
     const isCertificate = problem !== undefined && serverCertificateProblems.includes(problem);
     const serverHint = error instanceof RequestError && error.todo !== "" ? error.todo : undefined;

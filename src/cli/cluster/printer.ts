@@ -173,5 +173,3 @@ function lagWords({ lag }: Server): string {
   ].join(", ");
   return `${stream}:${amount === "" ? "" : ` ${amount}`} (${lagReasonName(reason)})`;
 }
-
-export { columns };

@@ -25,7 +25,7 @@ export interface MeasureOptions {
   readonly signal: AbortSignal;
 }
 
-/** @throws {DiskError | NoRoomError} */
+/** @throws {DiskError | NoSpaceError} */
 export async function measureDisk(
   file: DiskFile,
   { mount, availableBytes, signal }: MeasureOptions,

@@ -4,7 +4,7 @@
  */
 import type * as net from "node:net";
 import { writeHostPort } from "../../base/host-port.ts";
-import { openServers } from "../../http/port.ts";
+import { openServers } from "../../http/listen.ts";
 import type { ServedNodeOptions } from "../serve/serve.ts";
 import { type Finding, problemOf } from "./finding.ts";
 

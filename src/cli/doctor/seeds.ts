@@ -2,10 +2,12 @@
  * Resolves the seeds as a node does, and sends each address one request. The response also shows the seed's clock.
  * @module
  */
+
 import * as http from "node:http";
 import * as https from "node:https";
 import { present } from "../../base/assert.ts";
 import { type HostPort, readHostPort, writeHostPort } from "../../base/host-port.ts";
+import { errorMessageOf } from "../../base/thrown.ts";
 import { NameNotFoundError, resolveHost } from "../../host/name-lookup.ts";
 import { codeOf } from "../../host/system-errors.ts";
 import type { TlsKeys } from "../../host/tls-files.ts";
@@ -75,7 +77,7 @@ async function probe(name: string, address: HostPort, keys: TlsKeys | undefined)
         },
       };
     }
-    const message = `Cannot reach ${name}: ${error instanceof Error ? error.message : error}`;
+    const message = `Cannot reach ${name}: ${errorMessageOf(error)}`;
     const hint = `Open port ${address.port} between the nodes. Either all nodes need certificates from the same authority, or no node may have one`;
     return { finding: { check, status: "warning", message, hint } };
   }

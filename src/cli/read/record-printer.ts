@@ -1,4 +1,4 @@
-import { cutRecords } from "../../base/records.ts";
+import { sliceRecords } from "../../base/records.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { OutputBuffer } from "./output-buffer.ts";
 
@@ -32,5 +32,5 @@ export abstract class RecordPrinter {
 
 /** Skips `skip` records of the batch, and returns the bytes of the next `take`. */
 export function recordsToPrint({ payload, recordCount }: Batch, skip: number, take: number): Uint8Array {
-  return take === recordCount ? payload : cutRecords(payload, skip, take);
+  return take === recordCount ? payload : sliceRecords(payload, skip, take);
 }

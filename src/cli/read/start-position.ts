@@ -2,7 +2,7 @@
  * Parses `--from` and `--until`.
  * @module
  */
-import { parseWrittenTime } from "../../base/written-time.ts";
+import { parseIsoTime } from "../../base/iso-time.ts";
 import type { StartPosition } from "../../client/index.ts";
 import { positionLimit } from "../../wire/position.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
@@ -37,7 +37,7 @@ export function startOf(text: string, nowMs: number): StartPosition {
  * in every run, and may be in the future.
  */
 export function notBeforeOf(text: string): number {
-  const time = parseWrittenTime(text);
+  const time = parseIsoTime(text);
   return time === undefined || time.fault !== undefined ? 0 : time.micros;
 }
 
@@ -50,7 +50,7 @@ export function endOf(text: string, nowMs: number): { untilOffset?: number; unti
 }
 
 function notAPosition(flag: string, text: string, words: string): CommandError {
-  const fault = parseWrittenTime(text)?.fault ?? "is not a position";
+  const fault = parseIsoTime(text)?.fault ?? "is not a position";
   return new CommandError(`${flag} ${text} ${fault}. Give ${words}.`, exitCodes.usage);
 }
 
@@ -58,7 +58,7 @@ function notAPosition(flag: string, text: string, words: string): CommandError {
 function parseTime(text: string, nowMs: number): number | undefined {
   const ageMs = parseDurationMs(text.replace(/ ago$/, ""));
   if (ageMs !== undefined) return Math.max(0, nowMs - ageMs) * 1000;
-  const time = parseWrittenTime(text);
+  const time = parseIsoTime(text);
   return time === undefined || time.fault !== undefined ? undefined : time.micros;
 }
 

@@ -4,7 +4,7 @@
  */
 import { InvalidArgumentError } from "commander";
 import { present } from "../../base/assert.ts";
-import { type ClusterOptions, foundersMax } from "../../base/cluster-options.ts";
+import { bootstrapVotersMax, type ClusterOptions } from "../../base/cluster-options.ts";
 import { isNodeId } from "../../base/node-id.ts";
 import type { TlsOptions } from "../../base/tls-options.ts";
 import { SettingsConflict } from "./conflict.ts";
@@ -40,9 +40,9 @@ export function clusterOptions(settings: Settings, peerTls?: TlsOptions): Cluste
   if (role === "observer" && seeds.length === 0) {
     throw new SettingsConflict("An observer needs a cluster to follow: name some of its nodes with --seeds", ["role"]);
   }
-  if (bootstrapExpect !== undefined && bootstrapExpect > foundersMax) {
+  if (bootstrapExpect !== undefined && bootstrapExpect > bootstrapVotersMax) {
     throw new SettingsConflict(
-      `A cluster can start with ${foundersMax} voters at most: ` +
+      `A cluster can start with ${bootstrapVotersMax} voters at most: ` +
         "lower --bootstrap-expect, and let other nodes join later",
       ["bootstrapExpect"],
     );

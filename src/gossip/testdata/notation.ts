@@ -82,8 +82,8 @@ export function effectText(effect: Effect): string {
       const { id, ownAddress, otherAddress, heldBy } = effect.conflict;
       return `conflict ${id}: own ${ownAddress}, other ${otherAddress}, held by ${heldBy}`;
     }
-    case "refused":
-      return `dropped ${effect.refusal.what}: ${effect.refusal.limit} is ${effect.refusal.value}`;
+    case "limitReached":
+      return `dropped ${effect.reached.what}: ${effect.reached.limit} is ${effect.reached.value}`;
     case "gone":
       return "gone";
   }

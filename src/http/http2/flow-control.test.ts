@@ -5,7 +5,7 @@ import { bytesOf, frame, headers, number, post, settings } from "../../../test/s
 import fc from "../../../test/support/properties.ts";
 import { ErrorCode } from "./errors.ts";
 import { Flag, FrameType } from "./frames.ts";
-import { responseHeaders, responseTrailers } from "./hpack.ts";
+import { encodeFields, responseHeaders } from "./hpack.ts";
 
 const ok = responseHeaders(200, []);
 const end = Flag.endStream;
@@ -84,7 +84,7 @@ test("responses respect the client's windows, and arrive whole once those are la
           written.set(streamId, before + text);
         }
         if (kind === "end") {
-          client.connection.end(streamId, responseTrailers([["x", "y"]]));
+          client.connection.end(streamId, encodeFields([["x", "y"]]));
           ended.add(streamId);
         }
         if (kind === "extend") extend(streamId, bytes);

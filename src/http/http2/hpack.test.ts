@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "../../../test/support/properties.ts";
 import { ConnectionError, ErrorCode } from "./errors.ts";
-import { HeaderDecoder, responseHeaders, responseTrailers } from "./hpack.ts";
+import { encodeFields, HeaderDecoder, responseHeaders } from "./hpack.ts";
 import { roleOf } from "./message-head.ts";
 
 interface Example {
@@ -220,7 +220,7 @@ test("encoded response headers can be decoded", () => {
         const decoder = new HeaderDecoder({ ...options, headersMaxBytes: Number.POSITIVE_INFINITY });
         const expected = fields.map(([name, value]) => `${name}: ${value}`);
         assert.deepEqual(decodeBytes(decoder, responseHeaders(status, fields)), [`:status: ${status}`, ...expected]);
-        assert.deepEqual(decodeBytes(decoder, responseTrailers(fields)), expected);
+        assert.deepEqual(decodeBytes(decoder, encodeFields(fields)), expected);
         assert.equal(decoder.tableBytes, 0);
       },
     ),

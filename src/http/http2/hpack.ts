@@ -175,7 +175,7 @@ export type HeaderBlock = Uint8Array;
 
 /** Encodes the headers of a response. */
 export function responseHeaders(status: number, fields: HeaderFields): HeaderBlock {
-  return responseTrailers([[":status", String(status)], ...fields]);
+  return encodeFields([[":status", String(status)], ...fields]);
 }
 
 /** The index of a name in a table, and the indexes of its values. */
@@ -192,7 +192,7 @@ staticFields.forEach(({ name, value }, i) => {
 });
 
 /** Encodes fields without the dynamic table: trailers, or a part of the headers. */
-export function responseTrailers(fields: HeaderFields): HeaderBlock {
+export function encodeFields(fields: HeaderFields): HeaderBlock {
   const bytes: number[] = [];
   for (const [name, value] of fields) {
     const known = staticNames.get(name);

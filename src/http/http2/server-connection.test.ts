@@ -17,12 +17,12 @@ import {
 import fc from "../../../test/support/properties.ts";
 import { ErrorCode } from "./errors.ts";
 import { Flag, FrameType, frameMinMaxBytes } from "./frames.ts";
-import { type HeaderFields, responseHeaders, responseTrailers } from "./hpack.ts";
+import { encodeFields, type HeaderFields, responseHeaders } from "./hpack.ts";
 import type { ServerConnection } from "./server-connection.ts";
 
 const ok = responseHeaders(200, []);
 const okText = "headers :status: 200";
-const trailers = responseTrailers([["grpc-status", "0"]]);
+const trailers = encodeFields([["grpc-status", "0"]]);
 const end = Flag.endStream;
 
 /** Answers each request when it is complete. */
@@ -72,7 +72,7 @@ describe("a call", () => {
 
   test("has headers of several frames", () => {
     const client = Http2Client.ready();
-    const block = responseTrailers(post);
+    const block = encodeFields(post);
     client.send(
       frame(FrameType.headers, end, 1, block.subarray(0, 3)),
       frame(FrameType.continuation, 0, 1),
@@ -88,7 +88,7 @@ describe("a call", () => {
     client.send(
       frame(FrameType.headers, Flag.endHeaders | Flag.padded | Flag.priority, 1, [
         ...[2, 0, 0, 0, 0, 9],
-        ...responseTrailers(post),
+        ...encodeFields(post),
         ...[0, 0],
       ]),
       frame(FrameType.priority, 0, 7, [0, 0, 0, 0, 9]),
@@ -674,7 +674,7 @@ function anyStream() {
 }
 
 function cutHeaders(streamId: number, at: number): Uint8Array[] {
-  const block = responseTrailers(post);
+  const block = encodeFields(post);
   return [
     frame(FrameType.headers, 0, streamId, block.subarray(0, at)),
     frame(FrameType.continuation, Flag.endHeaders, streamId, block.subarray(at)),

@@ -311,7 +311,7 @@ export class Cluster implements World {
   #isTraced(parcel: Parcel): boolean {
     const kind = kindOf(parcel);
     if (this.traced.has(kind)) return true;
-    return this.traced.has("messages") && kind !== "beat" && kind !== "echo";
+    return this.traced.has("messages") && kind !== "heartbeat" && kind !== "heartbeatResponse";
   }
 }
 

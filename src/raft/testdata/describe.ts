@@ -22,8 +22,8 @@ export function describeMessage(message: FollowerMessage | LeaderMessage | Call)
       return `unfetch term=${message.term}`;
     case "badBatch":
       return `badBatch at ${message.index}`;
-    case "echo":
-      return `echo ${message.n}`;
+    case "heartbeatResponse":
+      return `heartbeatResponse ${message.n}`;
     case "following":
       return `following term=${message.term} commit=${message.commit}`;
     case "batches":
@@ -41,8 +41,8 @@ export function describeMessage(message: FollowerMessage | LeaderMessage | Call)
       return kind;
     case "disagree":
       return `disagree at ${message.index}`;
-    case "beat":
-      return `beat ${message.n}`;
+    case "heartbeat":
+      return `heartbeat ${message.n}`;
     case "vote": {
       const { pre, term, last } = message;
       return `${pre ? "pre-vote" : "vote"}? term=${term} last=${last.term} end=${last.end}`;

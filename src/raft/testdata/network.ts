@@ -127,7 +127,7 @@ export class Network {
     const blocks = (earlier: Parcel) => {
       if (parcel.cargo.lane === "up") return true;
       const kind = kindOf(earlier);
-      return kind === "batches" ? kindOf(parcel) === "batches" : kind !== "beat";
+      return kind === "batches" ? kindOf(parcel) === "batches" : kind !== "heartbeat";
     };
     return this.#before(parcel).some((earlier) => this.#isHeld(earlier) && blocks(earlier));
   }

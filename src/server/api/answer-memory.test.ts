@@ -2,21 +2,21 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bareExchange } from "../../../test/support/bare-exchange.ts";
 import { ManualClock } from "../../../test/support/manual-clock.ts";
-import { ClientUse } from "../../base/client-use.ts";
+import { ClientUsage } from "../../base/client-usage.ts";
 import { defaultLimits } from "../../base/limits.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import { AnswerMemory } from "./answer-memory.ts";
 import { Call } from "./call.ts";
 
 const newMemory = (maxBytes: number) => new AnswerMemory(maxBytes, new ManualClock(), undefined);
-const newClient = () => new ClientUse(defaultLimits, 0);
+const newClient = () => new ClientUsage(defaultLimits, 0);
 
 /** Begins or queues a read. The returned function ends it, as if its response was sent or its client disconnected. */
-function read(memory: AnswerMemory, client: ClientUse, bytes = 1): () => void {
+function read(memory: AnswerMemory, client: ClientUsage, bytes = 1): () => void {
   return open(memory, client, bytes).close;
 }
 
-function open(memory: AnswerMemory, client: ClientUse, bytes: number): { exchange: Exchange; close: () => void } {
+function open(memory: AnswerMemory, client: ClientUsage, bytes: number): { exchange: Exchange; close: () => void } {
   const listeners: (() => void)[] = [];
   const exchange = { client, isClosed: false, whenClosed: (listener: () => void) => listeners.push(listener) };
   const call = new Call("1", "LogService/Read", bareExchange());

@@ -1,5 +1,5 @@
 import { present } from "../../base/assert.ts";
-import type { ClientUse } from "../../base/client-use.ts";
+import type { ClientUsage } from "../../base/client-usage.ts";
 import { limitExceeded, type TailraceError } from "../../base/errors.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { Exchange } from "../../http/exchange.ts";
@@ -31,7 +31,7 @@ export class AnswerMemory {
   readonly #waitMaxMs: number | undefined;
   readonly #held = new WeakMap<Exchange, number>();
   /** Waiting reads of each client in order of arrival. The first client has the next turn. */
-  readonly #waiting = new Map<ClientUse | undefined, Set<Waiting>>();
+  readonly #waiting = new Map<ClientUsage | undefined, Set<Waiting>>();
   #bytes = 0;
 
   /** @param waitMaxMs How long a response waits for memory. If undefined, it waits for as long as its call lasts. */
@@ -88,7 +88,7 @@ export class AnswerMemory {
   }
 
   /** Whether `bytes` can be reserved. A client that holds no memory yet may take all the memory that is left. */
-  #fits(client: ClientUse | undefined, bytes: number): boolean {
+  #fits(client: ClientUsage | undefined, bytes: number): boolean {
     // A single response always fits, even if it is larger than the limit.
     if (this.#bytes === 0) return true;
     const freeBytes = this.#maxBytes - this.#bytes - bytes;

@@ -9,6 +9,7 @@ import type { Logger } from "pino";
 import type { Registry } from "prom-client";
 import type { JwtVerifier } from "../../access/jwt.ts";
 import type { Limits } from "../../base/limits.ts";
+import { sleep } from "../../base/sleep.ts";
 import type { StreamSettings } from "../../base/stream-settings.ts";
 import type { Tracer } from "../../base/trace.ts";
 import type { Clock } from "../../host/clock.ts";
@@ -222,7 +223,7 @@ export function createApi(options: ApiOptions): Api {
     peerDenied: (exchange, failure) => api.audit.peerDenied(exchange, failure),
     async close({ drainMaxMs = settings.drainGraceMs, answerMaxMs = 0, closeMaxMs, giveUp = () => {} } = {}) {
       const drained = drain.begin();
-      port.avoid();
+      port.askAllToReconnect();
       await Promise.race([drained, sleep(clock, drainMaxMs)]);
       if (drain.openCalls > 0) {
         giveUp();
@@ -234,12 +235,6 @@ export function createApi(options: ApiOptions): Api {
       await Promise.all([port.close(leftMs, lastResponsesMaxMs), mounted.close(mountedMaxMs)]);
     },
   };
-}
-
-function sleep(clock: Clock, delayMs: number): Promise<void> {
-  return new Promise((resolve) => {
-    clock.after(delayMs, resolve);
-  });
 }
 
 /** Generates call ids from a counter and the start time, so that they are unique across restarts. */

@@ -3,7 +3,7 @@
  * @module
  */
 import { anonymousCaller } from "../auth/callers.ts";
-import type { ReadAnswer } from "../handlers/read.ts";
+import type { ReadOutput } from "../handlers/read.ts";
 import type { ApiContext } from "./context.ts";
 
 /** For responses that may differ next time: empty reads, reads at the end, errors, and reads without a stream id. */
@@ -27,7 +27,7 @@ const tagDigestBytes = 12;
  */
 export function cacheControl(
   { callers, permissions }: ApiContext,
-  answer: ReadAnswer,
+  answer: ReadOutput,
   { stream, streamId }: { readonly stream: string; readonly streamId: number | undefined },
 ): string {
   if (!answer.isImmutable || streamId === undefined) return noStore;
@@ -42,7 +42,7 @@ export function cacheControl(
  * reports the current end of the stream, and may be compressed.
  */
 export function entityTag(
-  { isImmutable, batches, nextOffset }: ReadAnswer,
+  { isImmutable, batches, nextOffset }: ReadOutput,
   representation: string,
 ): string | undefined {
   const first = batches[0];

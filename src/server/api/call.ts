@@ -1,12 +1,12 @@
 import type { ConnectError } from "@connectrpc/connect";
 import { clientOf } from "../../access/subject.ts";
-import { networkOf } from "../../base/client-address.ts";
 import type { Span, TracedRequest } from "../../base/trace.ts";
 import { parseTraceparent } from "../../base/traceparent.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import type { Client, Routing } from "../../stream/types.ts";
 import { type Caller, encodeCaller } from "../auth/caller.ts";
+import { networkOf } from "../auth/client-address.ts";
 import type { ApiContext } from "./context.ts";
 import { CallEndedError, type ErrorContext } from "./errors.ts";
 

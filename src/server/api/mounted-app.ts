@@ -3,9 +3,11 @@
  * handlers as a request to the node's own port.
  * @module
  */
+
 import { Code } from "@connectrpc/connect";
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { type Context, Hono } from "hono";
+import { sleep } from "../../base/sleep.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import { FetchExchange } from "../../http/fetch-exchange.ts";
 import { type Incoming, NodeExchange, type Outgoing } from "../../http/node-exchange.ts";
@@ -57,7 +59,7 @@ export function createMountedApp(api: ApiContext, routes: ApiApp, listener: (exc
     app,
     async close(maxMs) {
       const answered = [...open].map((exchange) => new Promise((resolve) => exchange.whenClosed(resolve)));
-      await Promise.race([Promise.all(answered), new Promise<void>((resolve) => api.clock.after(maxMs, resolve))]);
+      await Promise.race([Promise.all(answered), sleep(api.clock, maxMs)]);
       for (const exchange of open) exchange.destroy();
     },
   };

@@ -58,12 +58,12 @@ export function createRequestListener({ api, app, rpcs, origins, isBehindProxies
   const bypassesProxies = ({ isForwarded, remoteAddress }: Exchange) =>
     isBehindProxies && !isForwarded && !api.proxies?.has(remoteAddress) && !isLoopback(remoteAddress);
   return (exchange: Exchange): void => {
-    exchange.isPastProxies = bypassesProxies(exchange);
+    exchange.hasBypassedProxies = bypassesProxies(exchange);
     // The node that forwarded a request has checked its origin.
     const rejected = exchange.isForwarded ? undefined : origins.rejected(exchange);
     if (rejected !== undefined) reject(exchange, rejected);
     else if (rpcs.accepts(exchange)) rpcs.serve(exchange);
-    else void serveByHono(api, app, exchange).finally(() => exchange.over());
+    else void serveByHono(api, app, exchange).finally(() => exchange.handlerEnded());
   };
 }
 

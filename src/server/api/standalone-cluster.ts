@@ -1,5 +1,5 @@
 import { TailraceError } from "../../base/errors.ts";
-import type { LocalStreams } from "../../stream/streams.ts";
+import type { LocalStreams } from "../../stream/local-streams.ts";
 import type { Streams } from "../../stream/types.ts";
 import type { StoredPolicy, StoredToken } from "../../wire/catalogue.ts";
 import { downgradeOf } from "../../wire/downgrade.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Logger } from "pino";
-import type { ProducerStamp } from "../../base/batch.ts";
+import type { ProducerPosition } from "../../base/batch.ts";
 import { TailraceError } from "../../base/errors.ts";
 import { limitName } from "../../base/limits.ts";
 import { RecordsWriter } from "../../base/records-writer.ts";
@@ -28,7 +28,7 @@ const sizeLimits: readonly string[] = [
 ];
 
 /** Appends a serialized `tailrace.v1.Records`. Idempotent for a given producer and sequence. */
-export type AuditAppend = (payload: Uint8Array, producer: ProducerStamp) => Promise<void>;
+export type AuditAppend = (payload: Uint8Array, producer: ProducerPosition) => Promise<void>;
 
 export interface AuditStreamOptions {
   readonly clock: Clock;
@@ -43,7 +43,7 @@ export class AuditStream {
   readonly #queue: string[] = [];
   #queuedLength = 0;
   #dropped = 0;
-  #producer: ProducerStamp;
+  #producer: ProducerPosition;
   #running: Promise<void> = Promise.resolve();
   #isRunning = false;
   #isClosed = false;
@@ -144,7 +144,7 @@ export class AuditStream {
     timer.cancel();
   }
 
-  #newProducer(): ProducerStamp {
+  #newProducer(): ProducerPosition {
     return { id: this.#options.producerId(), epoch: 0, sequence: 0 };
   }
 }

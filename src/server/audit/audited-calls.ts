@@ -8,11 +8,11 @@ import { Code, type ConnectError } from "@connectrpc/connect";
 import { codeToString } from "@connectrpc/connect/protocol-connect";
 import { pageOperations, restRpcs, rpcRequirements } from "../../access/operations.ts";
 import { anonymous } from "../../access/subject.ts";
-import { networkOf } from "../../base/client-address.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import { detailOf, reasonOf } from "../api/errors.ts";
 import type { Caller } from "../auth/caller.ts";
 import { type Callers, subjectOf, unverifiedNames } from "../auth/callers.ts";
+import { networkOf } from "../auth/client-address.ts";
 import { apiServices } from "../rpc/public-services.ts";
 import type { AuditLog, RequestIds } from "./audit-log.ts";
 

@@ -22,7 +22,7 @@ import type { Permissions } from "./permissions.ts";
 
 /** The parts of a request that authentication reads. */
 export type Credentials = Pick<Exchange, "certificate" | "header" | "isForwarded"> &
-  Partial<Pick<Exchange, "isPastProxies" | "closeConnection">>;
+  Partial<Pick<Exchange, "hasBypassedProxies" | "closeConnection">>;
 
 export interface CallersOptions {
   readonly clock: Clock;
@@ -73,7 +73,7 @@ export class Callers {
 
   /** Whether a request was not admitted. Such a client must learn nothing about the node. */
   isUnadmitted(request: Credentials): boolean {
-    return request.isPastProxies || (!this.isOpen && !this.#admitted.has(request));
+    return request.hasBypassedProxies || (!this.isOpen && !this.#admitted.has(request));
   }
 
   /**

@@ -5,8 +5,7 @@
  * @module
  */
 import { anonymous, clientOf } from "../../access/subject.ts";
-import { networkOf } from "../../base/client-address.ts";
-import { ClientUse } from "../../base/client-use.ts";
+import { ClientUsage } from "../../base/client-usage.ts";
 import { limitExceeded, TailraceError } from "../../base/errors.ts";
 import { type Limits, limitName } from "../../base/limits.ts";
 import { RecentValues } from "../../base/recent-values.ts";
@@ -17,6 +16,7 @@ import type { ClientConnection } from "../../http/port.ts";
 import type { Call } from "../api/call.ts";
 import { sessionToken } from "./browser-session.ts";
 import { type Callers, proxiesBypassed } from "./callers.ts";
+import { networkOf } from "./client-address.ts";
 
 /** Limit on the idle clients that are remembered. */
 const clientsMax = 10_000;
@@ -46,8 +46,8 @@ export class ClientLimits {
   readonly #clock: Clock;
   readonly #callers: Callers;
   readonly #proxies: TrustedProxies | undefined;
-  readonly #clients = new RecentValues<ClientUse>(clientsMax, ({ calls, connections }) => calls + connections > 0);
-  readonly #connected = new Set<ClientUse>();
+  readonly #clients = new RecentValues<ClientUsage>(clientsMax, ({ calls, connections }) => calls + connections > 0);
+  readonly #connected = new Set<ClientUsage>();
   /** Caches `networkOf`. */
   readonly #networks = new RecentValues<string>(clientsMax);
 
@@ -93,7 +93,7 @@ export class ClientLimits {
       else reject(error);
     };
     if (request.isExcess) reject(this.#error("clientConnectionsMax", retryAfterMs));
-    else if (request.isPastProxies) reject(proxiesBypassed());
+    else if (request.hasBypassedProxies) reject(proxiesBypassed());
     else if (callers.isOpen) begin();
     else this.#authenticate(request, begin, reject);
   }
@@ -191,17 +191,17 @@ export class ClientLimits {
     });
   }
 
-  #byAddress(address: string): ClientUse {
+  #byAddress(address: string): ClientUsage {
     const known = this.#networks.get(address);
     const network = known ?? networkOf(address);
     if (known === undefined) this.#networks.set(address, network);
     return this.#byName(network);
   }
 
-  #byName(name: string): ClientUse {
+  #byName(name: string): ClientUsage {
     const known = this.#clients.get(name);
     if (known !== undefined) return known;
-    const client = new ClientUse(this.#limits, this.#clock.monotonicMs());
+    const client = new ClientUsage(this.#limits, this.#clock.monotonicMs());
     this.#clients.set(name, client);
     return client;
   }

@@ -2,8 +2,10 @@
  * Ends open calls when a policy change forbids them, or when the caller's credential expires or is revoked.
  * @module
  */
+
 import type { Operation } from "../../access/operations.ts";
 import type { TailraceError } from "../../base/errors.ts";
+import { sleep } from "../../base/sleep.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { Call } from "../api/call.ts";
 import { AccessTokens } from "./access-tokens.ts";
@@ -49,7 +51,7 @@ export class OpenCalls {
   /** Ends the open calls for which `whyNot` returns a reason. */
   async #review(whyNot: (use: Use) => TailraceError | undefined): Promise<void> {
     for (const [at, use] of [...this.#open].entries()) {
-      if (at > 0 && at % checkedPerTurnMax === 0) await new Promise<void>((wake) => this.#clock.after(0, wake));
+      if (at > 0 && at % checkedPerTurnMax === 0) await sleep(this.#clock, 0);
       const why = this.#open.has(use) ? whyNot(use) : undefined;
       if (why !== undefined) use.call.end(why);
     }

@@ -4,7 +4,9 @@
  * before a token expires.
  * @module
  */
+
 import { RecentValues } from "../../base/recent-values.ts";
+import { sleep } from "../../base/sleep.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { Caller } from "./caller.ts";
 
@@ -66,7 +68,7 @@ export class Renewals {
 
   #ask(): Query {
     const names = new Set<string>();
-    const answered = new Promise<void>((resolve) => this.#clock.after(batchDelayMs, resolve)).then(async () => {
+    const answered = sleep(this.#clock, batchDelayMs).then(async () => {
       if (this.#next === query) this.#next = undefined;
       for (const caller of await this.askOthers([...names])) if (names.has(caller.subject.name)) this.add(caller);
     });

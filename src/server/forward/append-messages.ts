@@ -4,7 +4,7 @@
  */
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { varintBytes, writeVarint } from "../../base/varint.ts";
-import type { AppendAnswer, AppendOptions } from "../../stream/types.ts";
+import type { AppendOptions, AppendResult } from "../../stream/types.ts";
 import { AppendRequestSchema, type AppendResponse, AppendResponseSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { toMicros } from "../../wire/timestamp.ts";
@@ -41,11 +41,11 @@ export function conditions({ producer, fence, expectedOffset }: AppendOptions) {
 }
 
 /** @param response A serialized AppendResponse. */
-export function readAppendResponse(response: Uint8Array): AppendAnswer {
+export function readAppendResponse(response: Uint8Array): AppendResult {
   return appendAnswer(fromBinary(AppendResponseSchema, response));
 }
 
-export function appendAnswer(answer: AppendResponse): AppendAnswer {
+export function appendAnswer(answer: AppendResponse): AppendResult {
   const streamId = toPosition(answer.streamId, "stream_id");
   const { startOffset, nextOffset, index, appendTime, digest, duplicate } = answer;
   if (startOffset === undefined || nextOffset === undefined || index === undefined || appendTime === undefined) {

@@ -7,7 +7,7 @@ import { TailraceError } from "../../base/errors.ts";
 import { defaultLimits } from "../../base/limits.ts";
 import { ClosedError, OutcomeUnknownError } from "../../replica/replica-errors.ts";
 import { emptyState, type Replicas } from "../../replica/types.ts";
-import { LogStream } from "../../stream/log-stream.ts";
+import { LocalStream } from "../../stream/local-stream.ts";
 import { RecentBatches } from "../../stream/producers.ts";
 import { builtInSettings } from "../../stream/settings.ts";
 import { pastEnd, streamNotFound, streamReplaced } from "../../stream/stream-errors.ts";
@@ -66,7 +66,7 @@ function streamOf(
   );
   if (group.replica) log.attach(group.replica);
   const context = routeContext(peers, holders);
-  const local = new LogStream(log);
+  const local = new LocalStream(log);
   return { stream: new ClusterStream({ context, local, views: new WeakMap(), client }), log };
 }
 

@@ -11,9 +11,9 @@ import { TailraceError } from "../../base/errors.ts";
 import type { VersionedSettings } from "../../base/stream-settings.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { NotLeaderError, RejectedError } from "../../replica/replica-errors.ts";
-import type { LogStream } from "../../stream/log-stream.ts";
+import type { LocalStream } from "../../stream/local-stream.ts";
 import { pastEnd } from "../../stream/stream-errors.ts";
-import type { AppendAnswer, AppendOptions, Client, PipelineState, Receipt, Start, Stream } from "../../stream/types.ts";
+import type { AppendOptions, AppendResult, Client, PipelineState, Receipt, Start, Stream } from "../../stream/types.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { appendMessage, appendPath, readAppendResponse, withStreamId } from "./append-messages.ts";
@@ -28,16 +28,16 @@ import type { ForwardedRequest, LeaderRequest, StreamRequest } from "./served-st
 export interface ClusterStreamOptions {
   readonly context: RouteContext;
   /** The stream as this node knows it. */
-  readonly local: LogStream;
+  readonly local: LocalStream;
   /** This node's views of the copies on other nodes. A stream gets one when it is first read there. */
-  readonly views: WeakMap<LogStream, RemoteView>;
+  readonly views: WeakMap<LocalStream, RemoteView>;
   readonly client: Client;
 }
 
 export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" | "describe" | "extent" | "readLog"> {
   readonly #context: RouteContext;
-  readonly #local: LogStream;
-  readonly #views: WeakMap<LogStream, RemoteView>;
+  readonly #local: LocalStream;
+  readonly #views: WeakMap<LocalStream, RemoteView>;
   readonly #client: Client;
   readonly #route: LeaderRoute;
   #pipelined: { readonly of: PipelineState; readonly appends: PipelinedAppends } | undefined;
@@ -79,8 +79,8 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
   }
 
   append(payload: Uint8Array, options?: AppendOptions & { readonly producer?: undefined }): Promise<Receipt>;
-  append(payload: Uint8Array, options: AppendOptions): Promise<AppendAnswer>;
-  append(payload: Uint8Array, options: AppendOptions = {}): Promise<AppendAnswer> {
+  append(payload: Uint8Array, options: AppendOptions): Promise<AppendResult>;
+  append(payload: Uint8Array, options: AppendOptions = {}): Promise<AppendResult> {
     const { pipeline, ...rest } = options;
     if (pipeline === undefined) return this.#append(payload, rest);
     if (this.#pipelined?.of !== pipeline) this.#pipelined = { of: pipeline, appends: this.#newPipeline(pipeline) };
@@ -216,7 +216,7 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     return answer(await this.#context.peers.call(node, path, message(this.id), callOptions));
   }
 
-  #append(payload: Uint8Array, options: AppendOptions): Promise<AppendAnswer> {
+  #append(payload: Uint8Array, options: AppendOptions): Promise<AppendResult> {
     return this.atLeader({
       verb: "append to stream",
       here: (stream) => stream.append(payload, options),

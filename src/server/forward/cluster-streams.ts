@@ -5,22 +5,22 @@
  * @module
  */
 import type { DescMessage, MessageInitShape } from "@bufbuild/protobuf";
-import type { ProducerStamp } from "../../base/batch.ts";
+import type { ProducerPosition } from "../../base/batch.ts";
 import { TailraceError } from "../../base/errors.ts";
 import type { StreamSettings, VersionedSettings } from "../../base/stream-settings.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { NotLeaderError } from "../../replica/replica-errors.ts";
 import { auditName } from "../../stream/audit-settings.ts";
 import { consumersName } from "../../stream/consumer-settings.ts";
-import type { LogStream } from "../../stream/log-stream.ts";
+import type { LocalStream } from "../../stream/local-stream.ts";
+import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaName } from "../../stream/meta-log.ts";
 import { streamNotFound } from "../../stream/stream-errors.ts";
-import type { LocalStreams } from "../../stream/streams.ts";
 import type { CatalogueListener, Client, StreamPage, Streams } from "../../stream/types.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { StreamService } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
-import { givenSettingsMessage } from "../handlers/settings-message.ts";
+import { settingsMessage } from "../handlers/settings-message.ts";
 import { ClusterStream } from "./cluster-stream.ts";
 import { describe, settingsIn } from "./describe.ts";
 import { groupOf, LeaderRoute, type LeaderWork, type RouteContext } from "./leader-route.ts";
@@ -31,7 +31,7 @@ import type { ServedStream } from "./served-stream.ts";
 import { Waits } from "./waits.ts";
 
 /** This node's streams, which follow the catalogue. */
-export interface KnownStreams extends Streams<LogStream> {
+export interface KnownStreams extends Streams<LocalStream> {
   create: LocalStreams["create"];
   audit: LocalStreams["audit"];
   /** Resolves once all changes of the catalogue that are committed here are applied. */
@@ -52,7 +52,7 @@ export class ClusterStreams implements Streams<ServedStream> {
    * Views of streams that aren't on this node. The map is weak, so a view is freed when its stream is deleted, no
    * matter which node deletes it.
    */
-  readonly #views = new WeakMap<LogStream, RemoteView>();
+  readonly #views = new WeakMap<LocalStream, RemoteView>();
 
   constructor({ local, createOnAppend, ...options }: ClusterStreamsOptions) {
     this.#local = local;
@@ -103,7 +103,7 @@ export class ClusterStreams implements Streams<ServedStream> {
     settings: Partial<StreamSettings>,
     client: Client = itself,
   ): Promise<{ stream: ServedStream; created: boolean }> {
-    const current = (existing: LogStream) => this.#currentSettings(existing, client);
+    const current = (existing: LocalStream) => this.#currentSettings(existing, client);
     return await this.#create(name, client, () => this.#local.create(name, settings, client, current), settings);
   }
 
@@ -180,7 +180,7 @@ export class ClusterStreams implements Streams<ServedStream> {
   }
 
   /** Appends entries to `_audit`, and creates it if necessary. A retry with the same sequence is stored once. */
-  async appendToAudit(payload: Uint8Array, producer: ProducerStamp): Promise<void> {
+  async appendToAudit(payload: Uint8Array, producer: ProducerPosition): Promise<void> {
     const { clusterId } = this.#context.peers;
     const there = this.#rpc(PeerService.method.createAudit, { clusterId });
     await this.#createSystem(auditName, { here: () => this.#local.audit(), there });
@@ -223,7 +223,7 @@ export class ClusterStreams implements Streams<ServedStream> {
   async #create(
     name: string,
     client: Client,
-    here: () => Promise<{ stream: LogStream; created: boolean }>,
+    here: () => Promise<{ stream: LocalStream; created: boolean }>,
     settings: Partial<StreamSettings> = {},
   ): Promise<{ stream: ServedStream; created: boolean }> {
     const { peers } = this.#context;
@@ -235,7 +235,7 @@ export class ClusterStreams implements Streams<ServedStream> {
         return { id: stream.id, created: isNew };
       },
       there: async (node, callOptions) => {
-        const request = { name, settings: givenSettingsMessage(settings) };
+        const request = { name, settings: settingsMessage(settings) };
         const answer = await callPeer(peers, node, StreamService.method.createStream, request, callOptions);
         return { id: toPosition(answer.stream?.id ?? 0n, "id"), created: answer.created };
       },
@@ -249,7 +249,7 @@ export class ClusterStreams implements Streams<ServedStream> {
   }
 
   /** Settings of a stream as its leader has them. */
-  async #currentSettings(local: LogStream, client: Client): Promise<StreamSettings> {
+  async #currentSettings(local: LocalStream, client: Client): Promise<StreamSettings> {
     const stream = this.#served(local, asItself(client));
     try {
       await stream.confirm();
@@ -280,7 +280,7 @@ export class ClusterStreams implements Streams<ServedStream> {
     return new LeaderRoute(this.#context, groupOf(this.#local.get(metaName)), client);
   }
 
-  #served(local: LogStream, client: Client): ClusterStream {
+  #served(local: LocalStream, client: Client): ClusterStream {
     return new ClusterStream({ context: this.#context, local, views: this.#views, client });
   }
 

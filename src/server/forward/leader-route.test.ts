@@ -287,7 +287,7 @@ describe("a lost response", () => {
     const second = () => {
       tries += 1;
       return tries === 1
-        ? Promise.reject(new RejectedError("a later leader wrote another batch at its position"))
+        ? Promise.reject(new RejectedError("a later leader replaced the batch before it was committed"))
         : Promise.resolve("done");
     };
     assert.equal(await lead({ here: second, repeats: false }), "done");

@@ -14,7 +14,7 @@ import type { Clock, Timer } from "../../host/clock.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { ClosedError, NotLeaderError, OutcomeUnknownError, RejectedError } from "../../replica/replica-errors.ts";
 import type { Leadership } from "../../replica/types.ts";
-import type { LogStream } from "../../stream/log-stream.ts";
+import type { LocalStream } from "../../stream/local-stream.ts";
 import type { Client } from "../../stream/types.ts";
 import { NoResponseError, type PeerCallOptions, type Peers, UnreachableError } from "./peers.ts";
 import { afterUnknownOutcome, noLeader, notLeader, outcomeUnknown, type RequestLabel } from "./rejections.ts";
@@ -357,7 +357,7 @@ export class LeaderRoute {
 }
 
 /** The group of a stream as this node knows it. */
-export function groupOf({ id, log }: LogStream): RoutedGroup {
+export function groupOf({ id, log }: LocalStream): RoutedGroup {
   return {
     id,
     get replica() {

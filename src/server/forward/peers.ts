@@ -12,7 +12,7 @@ import {
   toBinary,
 } from "@bufbuild/protobuf";
 import type { NodeAddress } from "../../base/errors.ts";
-import type { AppendAnswer, AppendOptions, Client, ReadRequest, ReadResult, Start } from "../../stream/types.ts";
+import type { AppendOptions, AppendResult, Client, ReadRequest, ReadResult, Start } from "../../stream/types.ts";
 import type { ReadRequest as ReadMessage } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { nodeIdentity } from "../auth/caller.ts";
 
@@ -79,7 +79,7 @@ export interface PeerReadAnswer extends ServedReadResult {
 export interface PeerAppendStream {
   /** False once the call has failed or was ended. Further appends are not sent. */
   readonly isOpen: boolean;
-  append(payload: Uint8Array, options: Omit<AppendOptions, "pipeline">): Promise<AppendAnswer>;
+  append(payload: Uint8Array, options: Omit<AppendOptions, "pipeline">): Promise<AppendResult>;
   /** Ends the call once all appends are answered. */
   end(): void;
   /** Stops waiting for responses. */

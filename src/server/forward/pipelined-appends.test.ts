@@ -4,14 +4,14 @@ import fc from "../../../test/support/properties.ts";
 import { TailraceError } from "../../base/errors.ts";
 import { NotLeaderError } from "../../replica/replica-errors.ts";
 import { offsetTaken, pipelineBroken } from "../../stream/stream-errors.ts";
-import type { AppendAnswer, AppendOptions, PipelineState } from "../../stream/types.ts";
+import type { AppendOptions, AppendResult, PipelineState } from "../../stream/types.ts";
 import { failureHere, failureThere } from "./leader-route.ts";
 import { NoResponseError, UnreachableError } from "./peers.ts";
 import { type Pipeline, PipelinedAppends } from "./pipelined-appends.ts";
 import { notLeader } from "./rejections.ts";
 
 const timeout = 60_000;
-const answerAt = (startOffset: number): AppendAnswer => ({
+const answerAt = (startOffset: number): AppendResult => ({
   streamId: 1,
   startOffset,
   nextOffset: startOffset + 1,
@@ -69,7 +69,7 @@ class ScriptedLeaders {
     };
   };
 
-  readonly appendOne = async ([value = -1]: Uint8Array): Promise<AppendAnswer> => {
+  readonly appendOne = async ([value = -1]: Uint8Array): Promise<AppendResult> => {
     await this.#turn();
     return answerAt(this.#place(value, true));
   };

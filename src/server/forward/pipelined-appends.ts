@@ -7,7 +7,7 @@
  * @module
  */
 import { pipelineBroken } from "../../stream/stream-errors.ts";
-import type { AppendAnswer, AppendOptions, PipelineState } from "../../stream/types.ts";
+import type { AppendOptions, AppendResult, PipelineState } from "../../stream/types.ts";
 import type { Failure } from "./leader-route.ts";
 import { afterUnknownOutcome, hasReason, type RequestLabel } from "./rejections.ts";
 
@@ -15,7 +15,7 @@ import { afterUnknownOutcome, hasReason, type RequestLabel } from "./rejections.
 export interface Pipeline {
   /** Whether its node is still the leader. */
   readonly isCurrent: boolean;
-  append(payload: Uint8Array, options: AppendOptions): Promise<AppendAnswer>;
+  append(payload: Uint8Array, options: AppendOptions): Promise<AppendResult>;
   /** Classifies the error of an append. */
   failure(error: unknown): Failure["kind"];
   /** Converts an error for the client. */
@@ -29,15 +29,15 @@ export interface PipelinedAppendsOptions {
   /** Opens a pipeline to the current leader. Undefined if no leader is known. */
   readonly open: () => Pipeline | undefined;
   /** Sends one append to the leader, whichever node that is or becomes. */
-  readonly appendOne: (payload: Uint8Array, options: AppendOptions) => Promise<AppendAnswer>;
+  readonly appendOne: (payload: Uint8Array, options: AppendOptions) => Promise<AppendResult>;
 }
 
 interface Entry {
   readonly payload: Uint8Array;
   readonly options: AppendOptions;
-  readonly resolve: (answer: AppendAnswer) => void;
+  readonly resolve: (answer: AppendResult) => void;
   readonly reject: (error: unknown) => void;
-  attempt: { readonly pipeline: Pipeline; readonly outcome: Promise<AppendAnswer> } | undefined;
+  attempt: { readonly pipeline: Pipeline; readonly outcome: Promise<AppendResult> } | undefined;
   /** An earlier attempt may have stored the append. It has a producer, so it can be retried. */
   mayBeDone: boolean;
 }
@@ -63,7 +63,7 @@ export class PipelinedAppends {
     };
   }
 
-  append(payload: Uint8Array, options: AppendOptions): Promise<AppendAnswer> {
+  append(payload: Uint8Array, options: AppendOptions): Promise<AppendResult> {
     return new Promise((resolve, reject) => {
       const entry: Entry = { payload, options, resolve, reject, attempt: undefined, mayBeDone: false };
       const isFirst = this.#waiting.push(entry) === 1;
@@ -110,7 +110,7 @@ export class PipelinedAppends {
     if (this.#isEnded) this.#pipeline?.end();
   }
 
-  async #outcomeOf(entry: Entry): Promise<AppendAnswer> {
+  async #outcomeOf(entry: Entry): Promise<AppendResult> {
     const { payload, options, attempt } = entry;
     if (attempt !== undefined) {
       try {

@@ -3,14 +3,14 @@
  * @module
  */
 import { TailraceError } from "../../base/errors.ts";
-import type { LogStream } from "../../stream/log-stream.ts";
+import type { LocalStream } from "../../stream/local-stream.ts";
 import type { Client, PipelineState } from "../../stream/types.ts";
 import { failureHere, failureThere, type LeaderRoute, type RouteContext } from "./leader-route.ts";
 import { NoResponseError, UnreachableError } from "./peers.ts";
 import type { Pipeline } from "./pipelined-appends.ts";
 import { noLeader, outcomeUnknown, type RequestLabel } from "./rejections.ts";
 
-export function localPipeline(local: LogStream, route: LeaderRoute, label: RequestLabel): Pipeline {
+export function localPipeline(local: LocalStream, route: LeaderRoute, label: RequestLabel): Pipeline {
   const pipeline: PipelineState = { isBroken: false };
   return {
     get isCurrent() {
@@ -26,7 +26,7 @@ export function localPipeline(local: LogStream, route: LeaderRoute, label: Reque
 interface ForwardedPipelineOptions {
   readonly context: RouteContext;
   readonly node: string;
-  readonly local: LogStream;
+  readonly local: LocalStream;
   readonly route: LeaderRoute;
   readonly label: RequestLabel;
   readonly client: Client;

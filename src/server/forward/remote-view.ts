@@ -3,7 +3,9 @@
  * Reads are monotonic: each node that is asked must have at least what clients have already seen.
  * @module
  */
+
 import { TailraceError } from "../../base/errors.ts";
+import { sleep } from "../../base/sleep.ts";
 import type { Client } from "../../stream/types.ts";
 import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { isDown, otherHolders, type RouteContext, withinDeadline } from "./leader-route.ts";
@@ -189,7 +191,7 @@ export class RemoteView {
         const isQuiet =
           error instanceof TailraceError && error.reason === "not_ready" && error.facts.nextOffset !== undefined;
         isReadable &&= isQuiet;
-        if (!isQuiet && !this.#isDeleted) await new Promise<void>((resolve) => clock.after(pollRetryMs, resolve));
+        if (!isQuiet && !this.#isDeleted) await sleep(clock, pollRetryMs);
       }
       if (this.#highWatermark > before || this.#isDeleted) for (const listener of [...this.#listeners]) listener();
     }

@@ -3,7 +3,7 @@
  * @module
  */
 import { create } from "@bufbuild/protobuf";
-import { type Access, createAccess } from "../../access/access.ts";
+import { Access } from "../../access/access.ts";
 import { isClusterOperation } from "../../access/operations.ts";
 import {
   checkOperation,
@@ -98,7 +98,7 @@ export async function checkAccess(
  * accept certificates yet.
  */
 function checkNotLockedOut(subject: Subject, policy: Policy): void {
-  const access = createAccess(policy);
+  const access = new Access(policy);
   if (access.decide(subject, "administer")) return;
   const entry = access.blockOf(subject);
   if (entry !== undefined) {
@@ -114,7 +114,7 @@ function checkNotLockedOut(subject: Subject, policy: Policy): void {
  * the block. Several nodes can share a certificate.
  */
 function checkNodesNotBlocked({ voters, servers }: ClusterStatus, policy: Policy): void {
-  const access = createAccess(policy);
+  const access = new Access(policy);
   const isBlocked = ({ health }: ServerStatus) => access.blocksCertificate(health?.peerSerialNumber ?? "");
   const nodes = servers.filter(({ id, isSelf }) => isSelf || voters.includes(id));
   const blocked = nodes.filter(isBlocked);
@@ -144,7 +144,7 @@ function cannotSetPolicy(why: string, todo: string): TailraceError {
 const accesses = new WeakMap<StoredPolicy, Access>();
 
 function accessOf(policy: StoredPolicy): Access {
-  const access = accesses.get(policy) ?? createAccess(parsePolicy(policy.text));
+  const access = accesses.get(policy) ?? new Access(parsePolicy(policy.text));
   accesses.set(policy, access);
   return access;
 }

@@ -10,7 +10,7 @@ import { invalidField, TailraceError } from "../../base/errors.ts";
 import { checkStreamName } from "../../base/stream-name.ts";
 import type { Span } from "../../base/trace.ts";
 import { Waker } from "../../base/waker.ts";
-import type { AppendAnswer, PipelineState } from "../../stream/types.ts";
+import type { AppendResult, PipelineState } from "../../stream/types.ts";
 import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
@@ -25,7 +25,7 @@ import { streamForAppend } from "./stream-for-append.ts";
 const rejectionTurns = 16;
 
 interface InFlight {
-  readonly outcome: Promise<AppendAnswer>;
+  readonly outcome: Promise<AppendResult>;
   readonly payloadBytes: number;
 }
 
@@ -37,7 +37,7 @@ export async function* appendStream(
   api: ApiContext,
   requests: AsyncIterable<() => AppendCommand>,
   call: Call,
-): AsyncGenerator<AppendAnswer> {
+): AsyncGenerator<AppendResult> {
   const intake = new Intake(api, requests, call);
   const stops = [call.onEnd(intake.stop), api.drain.onDrain(intake.drain)];
   let number = 0;
@@ -221,7 +221,7 @@ class Intake {
   }
 }
 
-function endWith(span: Span, outcome: Promise<AppendAnswer>): void {
+function endWith(span: Span, outcome: Promise<AppendResult>): void {
   outcome.then(
     (answer) => {
       span.appended(answer);

@@ -1,16 +1,16 @@
-import type { AppendAnswer } from "../../stream/types.ts";
+import type { AppendResult } from "../../stream/types.ts";
 import { appendedRange } from "../../wire/append-response.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
 import { appendMessage, appendPath, withStreamId } from "../forward/append-messages.ts";
 import { atLeader, type LeaderRequest } from "../forward/served-stream.ts";
-import { appendResponseBytes } from "./answers.ts";
 import type { AppendCommand } from "./requests.ts";
+import { appendResponseBytes } from "./responses.ts";
 import { findSuccessor } from "./stream-by-name.ts";
 import { knownStream, streamForAppend } from "./stream-for-append.ts";
 
 /** The result of an append: from the local stream, or a serialized AppendResponse from another node. */
-type Appended = AppendAnswer | Uint8Array;
+type Appended = AppendResult | Uint8Array;
 
 /**
  * Appends one batch; resolves with a serialized AppendResponse. Fails with a ConnectError that states the append's

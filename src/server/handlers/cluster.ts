@@ -6,6 +6,7 @@
 import { create } from "@bufbuild/protobuf";
 import { invalidField } from "../../base/errors.ts";
 import { isNodeId } from "../../base/node-id.ts";
+import { sleepAtMost } from "../../base/sleep.ts";
 import { Waker } from "../../base/waker.ts";
 import {
   type AddVoterRequest,
@@ -31,7 +32,6 @@ import type { Call } from "../api/call.ts";
 import type { LeadershipRequest } from "../api/cluster-view.ts";
 import { type ApiContext, openCluster } from "../api/context.ts";
 import { clusterMessage, recoveredMessage, serverMessage } from "./cluster-messages.ts";
-import { sleepAtMost } from "./sleep.ts";
 
 const namesMaxDefault = 10;
 const namesMaxLimit = 1000;

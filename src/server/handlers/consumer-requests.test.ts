@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MemoryFolder } from "../../../test/support/memory-folder.ts";
 import { payloadOf, streamsOf } from "../../../test/support/streams.ts";
-import type { LogStream } from "../../stream/log-stream.ts";
+import type { LocalStream } from "../../stream/local-stream.ts";
 import type { ApiContext } from "../api/context.ts";
 import { checkEnd } from "./consumer-requests.ts";
 
@@ -10,7 +10,7 @@ test("a position that the leader has is accepted by a node that lags", async () 
   const streams = await streamsOf(new MemoryFolder());
   const led = await streams.getForAppend("a");
   await led.append(payloadOf("1", "2", "3"));
-  const lagging = new Proxy<LogStream>(led, {
+  const lagging = new Proxy<LocalStream>(led, {
     get(_, name) {
       if (name === "highWatermark") return 1;
       if (name === "confirm") return () => Promise.reject(new Error("this node lags"));

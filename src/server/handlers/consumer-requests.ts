@@ -17,9 +17,9 @@ import { type ApiContext, openStreams } from "../api/context.ts";
 import { describeAtLeader } from "../forward/describe.ts";
 import { itself, type UnaryMethod } from "../forward/peers.ts";
 import { atLeader, type ForwardedRequest, forwarded, type ServedStream } from "../forward/served-stream.ts";
-import { describeAll, pageClient, pageSizeOf } from "./catalogue.ts";
 import { requestedStreamId } from "./requests.ts";
 import { withStream } from "./stream-by-name.ts";
+import { describeAll, pageClient, pageSizeOf } from "./streams.ts";
 
 const verb = "access the cursors and groups in stream";
 

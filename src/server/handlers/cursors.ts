@@ -25,7 +25,6 @@ import { fromPosition, toPosition } from "../../wire/position.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
-import { changeStream } from "./catalogue.ts";
 import {
   addLag,
   atConsumersLeader,
@@ -36,6 +35,7 @@ import {
   listConsumers,
   withNamedStream,
 } from "./consumer-requests.ts";
+import { changeStream } from "./streams.ts";
 
 const { method } = ConsumerService;
 

@@ -11,6 +11,7 @@ import { invalidField, TailraceError } from "../../base/errors.ts";
 import { logLevelMaxS, logLevels } from "../../base/log-levels.ts";
 import { cpuProfileMaxMs } from "../../base/profile-limits.ts";
 import { redactedJson } from "../../base/redact.ts";
+import { sleepAtMost } from "../../base/sleep.ts";
 import { Waker } from "../../base/waker.ts";
 import type { Inspection } from "../../host/inspection.ts";
 import type { LogLevel } from "../../host/log-level.ts";
@@ -42,7 +43,6 @@ import {
 import { fromMicros } from "../../wire/timestamp.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext, NodeState } from "../api/context.ts";
-import { sleepAtMost } from "./sleep.ts";
 
 /** A setting with its secrets redacted. */
 export interface ShownSetting {

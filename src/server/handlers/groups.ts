@@ -33,7 +33,6 @@ import { fromPosition, optionalPosition, toPosition } from "../../wire/position.
 import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import { itself } from "../forward/peers.ts";
-import { changeStream } from "./catalogue.ts";
 import {
   addLag,
   atConsumersLeader,
@@ -45,6 +44,7 @@ import {
   listConsumers,
   withNamedStream,
 } from "./consumer-requests.ts";
+import { changeStream } from "./streams.ts";
 
 const { method } = ConsumerService;
 

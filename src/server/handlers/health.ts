@@ -56,7 +56,7 @@ export async function* watchHealth(
   const stops = [
     call.onEnd(waker.wake),
     api.drain.onDrain(() => {
-      call.exchange.hurry(lastStatusMaxMs);
+      call.exchange.shortenStallLimit(lastStatusMaxMs);
       waker.wake();
     }),
     readiness.follow((ready) => {

@@ -22,7 +22,7 @@ import { requestedStreamId } from "./requests.ts";
 import { withStream } from "./stream-by-name.ts";
 
 /** Soft limit: a larger first batch is returned alone. */
-const answerMaxBytes = 2 << 20;
+const responseMaxBytes = 2 << 20;
 
 export async function readLog(api: ApiContext, request: ReadLogRequest, call: Call): Promise<ReadLogResponse> {
   // Needs `administer`, because it returns records that a trim has hidden from readers.
@@ -44,7 +44,7 @@ export async function readLog(api: ApiContext, request: ReadLogRequest, call: Ca
         digest,
       });
     }
-    const batches = await stream.readLog({ startIndex, endIndex, maxBytes: answerMaxBytes });
+    const batches = await stream.readLog({ startIndex, endIndex, maxBytes: responseMaxBytes });
     return create(ReadLogResponseSchema, {
       streamId: id,
       batches: joinBytes(batches.flatMap(({ header, payload }) => [header, payload])),
@@ -52,7 +52,7 @@ export async function readLog(api: ApiContext, request: ReadLogRequest, call: Ca
   };
   const there = forwarded(StreamService.method.readLog, request);
   return await withStream(api, { name: request.name, streamId }, call, async (stream) => {
-    if (endIndex > 0) await reserveMemory(api, call, answerMaxBytes);
+    if (endIndex > 0) await reserveMemory(api, call, responseMaxBytes);
     return await call.race(
       atLeader(stream, { verb: "read the log of stream", here, there, repeats: true, isRead: true }),
     );

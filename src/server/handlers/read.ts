@@ -6,12 +6,12 @@ import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import type { ServedReadResult } from "../forward/peers.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
-import { answerMaxBytes, fittingBatches } from "./answer-size.ts";
 import type { ReadQuery } from "./requests.ts";
+import { fittingBatches, responseMaxBytes } from "./response-size.ts";
 import { findSuccessor } from "./stream-by-name.ts";
 
 /** The result of a read. */
-export interface ReadAnswer {
+export interface ReadOutput {
   readonly batches: readonly BatchSlice[];
   /**
    * A serialized ReadResponse from another node. If it is present, it holds the batches and `batches` is empty. Only
@@ -34,7 +34,7 @@ export interface ReadAnswer {
  * Reads committed records once, and waits for the first record as long as the query allows. Fails with a ConnectError.
  * @param request Returns the query, or throws if the request is invalid.
  */
-export async function read(api: ApiContext, request: () => ReadQuery, call: Call): Promise<ReadAnswer> {
+export async function read(api: ApiContext, request: () => ReadQuery, call: Call): Promise<ReadOutput> {
   try {
     const query = request();
     if (query.waitMs > 0) await api.openCalls.follow(call, "read", query.stream);
@@ -56,7 +56,7 @@ export async function read(api: ApiContext, request: () => ReadQuery, call: Call
     await waitUntil(api, stream, () => isReadable(stream, startOffset, query), endMs, call);
     if (query.waitMs > 0 && stream.deleted) throw deleted(stream);
     // A forwarded read is not limited here: the forwarding node trims the response for its client.
-    const fits = call.routing === "forwarded" ? Number.POSITIVE_INFINITY : answerMaxBytes(query.maxBytes);
+    const fits = call.routing === "forwarded" ? Number.POSITIVE_INFINITY : responseMaxBytes(query.maxBytes);
     await reserveMemory(api, call, Math.min(query.maxBytes, fits));
     const answer = await call.race(readOnce(stream, startOffset, query, fits));
     const bytes = answer.response?.length ?? answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
@@ -83,7 +83,7 @@ export async function reserveMemory({ answerMemory }: ApiContext, call: Call, by
 }
 
 /** Payloads are sent without a copy, so a slow client keeps their whole read buffers in memory. */
-function retainedBytes({ batches }: ReadAnswer): number {
+function retainedBytes({ batches }: ReadOutput): number {
   let bytes = 0;
   let last: ArrayBufferLike | undefined;
   for (const { batch } of batches) {
@@ -104,7 +104,7 @@ async function readOnce(
   startOffset: number,
   query: ReadQuery,
   fitsBytes: number,
-): Promise<ReadAnswer> {
+): Promise<ReadOutput> {
   const { endOffset, startIndex, maxRecords, form, message } = query;
   const { highWatermark: seenBefore } = stream;
   const found: ServedReadResult = await stream.read({

@@ -6,7 +6,7 @@
 import { createHash } from "node:crypto";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { invalidField, TailraceError } from "../../base/errors.ts";
-import { cutRecords, eachRecord, recordKey } from "../../base/records.ts";
+import { eachRecord, recordKey, sliceRecords } from "../../base/records.ts";
 import { checkStreamName } from "../../base/stream-name.ts";
 import { checkConsumerName } from "../../stream/consumer-log.ts";
 import type { GroupName } from "../../stream/groups.ts";
@@ -40,12 +40,12 @@ import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import { itself, pathOf } from "../forward/peers.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
-import { answerMaxBytes } from "./answer-size.ts";
 import { atConsumersLeader, type ConsumerRequest, withNamedStream } from "./consumer-requests.ts";
 import { acknowledgeDead, leaseMsOf, releaseUnread } from "./groups.ts";
 import { nodeLags, reserveMemory } from "./read.ts";
 import type { GroupReceivers } from "./receivers.ts";
 import { maxBytesOf, waitMsOf } from "./requests.ts";
+import { responseMaxBytes } from "./response-size.ts";
 
 interface ReceiveQuery {
   readonly maxRecords: number;
@@ -291,7 +291,7 @@ class Receiver {
       streamId: fromPosition(stream.id),
       group: name.name,
       maxRecords: query.maxRecords,
-      maxBytes: Math.min(query.maxBytes, answerMaxBytes(query.maxBytes)),
+      maxBytes: Math.min(query.maxBytes, responseMaxBytes(query.maxBytes)),
       leaseMs: query.leaseMs,
       logStart: fromPosition(logStart),
       startOffset: fromPosition(startOffset),
@@ -452,14 +452,14 @@ function leasing(api: ApiContext, request: LeaseRecordsRequest, call: Call): Con
 
 function addRecords(records: StoredRecords, { batch, skip, take }: BatchSlice): void {
   const { appendTimeMicros, baseOffset } = batch;
-  const payload = cutRecords(batch.payload, skip, take);
+  const payload = sliceRecords(batch.payload, skip, take);
   let offset = baseOffset + skip;
   eachRecord(payload, (start, end) => records.set(offset++, { payload, start, end, appendTimeMicros }));
 }
 
 /** Copies the records out of their batch, so that they don't keep the whole batch in memory. */
 function detached({ batch, skip, take }: BatchSlice): BatchSlice {
-  const payload = new Uint8Array(cutRecords(batch.payload, skip, take));
+  const payload = new Uint8Array(sliceRecords(batch.payload, skip, take));
   return { batch: { ...batch, baseOffset: batch.baseOffset + skip, payload }, skip: 0, take };
 }
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { RecentValues } from "../../base/recent-values.ts";
-import { Slots } from "../../base/slots.ts";
+import { Semaphore } from "../../base/semaphore.ts";
 import { Waker } from "../../base/waker.ts";
 
 /**
@@ -41,8 +41,8 @@ export class GroupReceivers {
   waiting = 0;
   /** Records that this node is moving to the dead-letter stream: the last lease of each, by offset. */
   readonly moving = new Map<number, bigint>();
-  readonly turns = new Slots(turnsMax);
-  readonly #watch = new Slots(1);
+  readonly turns = new Semaphore(turnsMax);
+  readonly #watch = new Semaphore(1);
 
   /** Waits to become the watching worker. Resolves with false if `end` resolves first. */
   async watch(end: Promise<void>): Promise<boolean> {

@@ -2,7 +2,7 @@
  * Converts requests to the form that the handlers use: validated, and with numbers instead of bigints.
  * @module
  */
-import type { ProducerStamp } from "../../base/batch.ts";
+import type { ProducerPosition } from "../../base/batch.ts";
 import { allZero } from "../../base/bytes.ts";
 import { invalidField, limitExceeded, TailraceError } from "../../base/errors.ts";
 import { type Limits, limitName } from "../../base/limits.ts";
@@ -39,7 +39,7 @@ export interface AppendCommand {
 }
 
 /** How a response carries records; `stored` has control batches too. */
-export type AnswerForm = "records" | "payload" | "stored";
+export type ResponseForm = "records" | "payload" | "stored";
 
 /** A read of one stream. */
 export interface ReadQuery {
@@ -50,7 +50,7 @@ export interface ReadQuery {
   readonly maxRecords?: number | undefined;
   readonly maxBytes: number;
   readonly waitMs: number;
-  readonly form: AnswerForm;
+  readonly form: ResponseForm;
   /** The read must see everything that was acknowledged before it. */
   readonly isLinearizable: boolean;
   /** Wait until this node has the records below this offset. */
@@ -82,7 +82,7 @@ export interface TailedStream {
 /** A tail of one or more streams. */
 export interface TailQuery {
   readonly streams: readonly TailedStream[];
-  readonly form: AnswerForm;
+  readonly form: ResponseForm;
   readonly maxBytes: number;
   readonly heartbeatMs: number;
 }
@@ -133,7 +133,7 @@ export function conditionsOf({ producer, expectedOffset, fence }: AppendRequest 
   };
 }
 
-function producerOf({ id, epoch, sequence, retryAgeMs }: Producer): ProducerStamp {
+function producerOf({ id, epoch, sequence, retryAgeMs }: Producer): ProducerPosition {
   const todo = "Choose 16 random bytes once, and send them with every append";
   if (id.length !== producerIdBytes) throw invalidField("producer.id", `it has ${id.length} bytes, not 16`, todo);
   if (allZero(id)) throw invalidField("producer.id", "it is all zeros", todo);
@@ -210,11 +210,6 @@ export function requestedStreamId({ streamId }: { readonly streamId?: bigint | u
   return optionalPosition(streamId, "stream_id");
 }
 
-/** The id that the stream must still have; absent if the request has none. */
-export function streamIdOf(streamId: bigint | undefined, field: string): { streamId?: number } {
-  return streamId === undefined ? {} : { streamId: toPosition(streamId, field) };
-}
-
 function startOf(position: Position | undefined, absent: Start, field: string): Start {
   if (position === undefined) return absent;
   const { at } = position;
@@ -253,7 +248,7 @@ export function maxBytesOf(maxBytes: number, limits: Limits): number {
   return maxBytes === 0 ? Math.min(defaultMaxBytes, limits.readMaxBytes) : maxBytes;
 }
 
-export function formOf(form: Form | number): AnswerForm {
+export function formOf(form: Form | number): ResponseForm {
   switch (form) {
     case Form.UNSPECIFIED:
       return "records";

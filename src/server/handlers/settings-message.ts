@@ -8,13 +8,8 @@ import { settingNames } from "../../stream/settings.ts";
 import { type StreamSettings as SettingsMessage, StreamSettingsSchema } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 
-/** A message with all settings. */
-export function settingsMessage(settings: StreamSettings): SettingsMessage {
-  return givenSettingsMessage(settings);
-}
-
 /** A message with only the given settings. */
-export function givenSettingsMessage(settings: Partial<StreamSettings>): SettingsMessage {
+export function settingsMessage(settings: Partial<StreamSettings>): SettingsMessage {
   const given = settingNames.flatMap((name) => {
     const value = settings[name];
     return value === undefined ? [] : [[name, fromPosition(value)] as const];

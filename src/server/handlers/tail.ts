@@ -9,6 +9,7 @@
  */
 
 import { TailraceError } from "../../base/errors.ts";
+import { sleepAtMost } from "../../base/sleep.ts";
 import { Waker } from "../../base/waker.ts";
 import type { CatalogueEvent } from "../../stream/catalogue.ts";
 import type { BatchSlice } from "../../stream/types.ts";
@@ -16,9 +17,8 @@ import type { AnswerMemory } from "../api/answer-memory.ts";
 import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
-import { answerMaxBytes, partsOf } from "./answer-size.ts";
 import type { TailedStream, TailQuery } from "./requests.ts";
-import { sleepAtMost } from "./sleep.ts";
+import { partsOf, responseMaxBytes } from "./response-size.ts";
 import { withStream } from "./stream-by-name.ts";
 
 /** A frame of a tail. `stream` is the stream's number in the request. */
@@ -96,7 +96,7 @@ export async function* tail(
   const memory = new ReadMemory(api.tailMemory, call, waker);
   const leave = () => {
     waker.wake();
-    call.exchange.hurry(lastFramesStallMaxMs);
+    call.exchange.shortenStallLimit(lastFramesStallMaxMs);
   };
   const stops = [call.onEnd(waker.wake), api.drain.onDrain(leave)];
   api.metrics.tailOpened();
@@ -263,7 +263,7 @@ class FollowedStream {
     memory.correct(this.#isBulk ? bytes : memoryPerByte * bytes);
     for (const slice of slices) {
       api.metrics.read(call, slice.take, slice.batch.payload.length);
-      for (const part of partsOf(slice, query.form, answerMaxBytes(query.maxBytes))) {
+      for (const part of partsOf(slice, query.form, responseMaxBytes(query.maxBytes))) {
         const { batch, skip, take } = part;
         await api.turns.take(batch.payload.length);
         if (take > 0) this.#nextOffset = batch.baseOffset + skip + take;

@@ -10,6 +10,7 @@
 
 import { create } from "@bufbuild/protobuf";
 import { limitExceeded } from "../../base/errors.ts";
+import { sleepAtMost } from "../../base/sleep.ts";
 import { coversStream } from "../../base/stream-pattern.ts";
 import { Waker } from "../../base/waker.ts";
 import type { CatalogueEvent } from "../../stream/catalogue.ts";
@@ -24,7 +25,6 @@ import { fromPosition } from "../../wire/position.ts";
 import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import { heartbeatMsOf } from "./requests.ts";
-import { sleepAtMost } from "./sleep.ts";
 
 /** Limit on the changes that are queued for a client. */
 const watchMaxChanges = 10_000;
@@ -44,7 +44,7 @@ export async function* watch(api: ApiContext, request: WatchRequest, call: Call)
   const waker = new Waker();
   const leave = () => {
     waker.wake();
-    call.exchange.hurry(lastFrameStallMaxMs);
+    call.exchange.shortenStallLimit(lastFrameStallMaxMs);
   };
   const stops = [call.onEnd(leave), api.drain.onDrain(leave)];
   try {

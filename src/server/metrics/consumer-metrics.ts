@@ -14,8 +14,8 @@ import { isLeadershipError } from "../../replica/replica-errors.ts";
 import { consumersName } from "../../stream/consumer-settings.ts";
 import type { Cursors } from "../../stream/cursors.ts";
 import type { Groups } from "../../stream/groups.ts";
-import type { LogStream } from "../../stream/log-stream.ts";
-import type { LocalStreams } from "../../stream/streams.ts";
+import type { LocalStream } from "../../stream/local-stream.ts";
+import type { LocalStreams } from "../../stream/local-streams.ts";
 import type { Streams } from "../../stream/types.ts";
 import { describe } from "../forward/describe.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
@@ -184,7 +184,7 @@ class ConsumerLags {
 }
 
 /** A sole voter counts as the leader even before an election, because it elects itself only on demand. */
-function isLedHere({ log }: LogStream): boolean {
+function isLedHere({ log }: LocalStream): boolean {
   if (log.replica === undefined) return false;
   const { kind } = log.replica.leadership;
   return kind === "here" || (kind === "unknown" && log.stored.nodes.length <= 1);

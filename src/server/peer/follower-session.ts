@@ -4,6 +4,7 @@
  */
 
 import { create } from "@bufbuild/protobuf";
+import { isRefused } from "../../base/http2-errors.ts";
 import type { ReplicationTraces } from "../../base/trace.ts";
 import type { Hash } from "../../host/hash.ts";
 import type { Hello } from "../../raft/inputs.ts";
@@ -28,7 +29,6 @@ export interface FollowerSessionOptions {
   readonly driver: RaftDriver;
   readonly clusterId: string;
   readonly hash: Hash;
-  readonly isRefused: (error: unknown) => boolean;
   readonly onProtocolError: (node: NodeId, error: unknown) => void;
   readonly traces?: ReplicationTraces | undefined;
 }
@@ -80,7 +80,7 @@ export class FollowerSession implements SessionReader {
   }
 
   onEnd(error: unknown): void {
-    const { to, driver, isRefused, onProtocolError } = this.#options;
+    const { to, driver, onProtocolError } = this.#options;
     if (isProtocolError(error) && !this.#isEnded) onProtocolError(to, error);
     this.#outbox.end();
     driver.sessionClosed(to, this.number, isRefused(error));

@@ -12,7 +12,7 @@ import { RequestQueue } from "../../base/request-queue.ts";
 import type { Span } from "../../base/trace.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
 import type { ClientRequest, ResponseFields, ResponseReader } from "../../http/http2-client.ts";
-import type { AppendAnswer, AppendOptions } from "../../stream/types.ts";
+import type { AppendOptions, AppendResult } from "../../stream/types.ts";
 import {
   AppendStreamRequestSchema,
   AppendStreamResponseSchema,
@@ -38,7 +38,7 @@ export interface ForwardedAppendStreamOptions {
 }
 
 interface Unanswered {
-  readonly resolve: (answer: AppendAnswer) => void;
+  readonly resolve: (answer: AppendResult) => void;
   readonly reject: (error: unknown) => void;
 }
 
@@ -76,7 +76,7 @@ export class ForwardedAppendStream implements PeerAppendStream, ResponseReader {
     return this.#isOpen;
   }
 
-  append(payload: Uint8Array, options: Omit<AppendOptions, "pipeline">): Promise<AppendAnswer> {
+  append(payload: Uint8Array, options: Omit<AppendOptions, "pipeline">): Promise<AppendResult> {
     if (!this.#isOpen) return Promise.reject(new UnreachableError("the call has ended"));
     const request = create(AppendStreamRequestSchema, {
       batch: payload,

@@ -7,7 +7,7 @@
 import { Code, ConnectError, type ServiceImpl } from "@connectrpc/connect";
 import { TailraceError } from "../../base/errors.ts";
 import { auditName } from "../../stream/audit-settings.ts";
-import type { LocalStreams } from "../../stream/streams.ts";
+import type { LocalStreams } from "../../stream/local-streams.ts";
 import type { Client } from "../../stream/types.ts";
 import { decodeMetaChange } from "../../wire/catalogue.ts";
 import type { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";

@@ -10,7 +10,7 @@ import {
   toBinary,
 } from "@bufbuild/protobuf";
 import type { BootstrapMessage } from "../../membership/bootstrap.ts";
-import type { Handshake, HandshakeResponse, JoinAnswer } from "../../membership/types.ts";
+import type { Handshake, HandshakeResponse, JoinResponse } from "../../membership/types.ts";
 import {
   AcquaintanceSchema,
   GreetingSchema,
@@ -78,7 +78,7 @@ describe("a round trip preserves", () => {
 
   test("the response to a join", () => {
     const firstBatch = { checkpoint: new Uint8Array([1, 2]), startOffset: 0, appendTimeMicros: 2 ** 51 };
-    const answer: JoinAnswer = { firstBatch, voters: [replica] };
+    const answer: JoinResponse = { firstBatch, voters: [replica] };
     assert.deepEqual(readJoinResponse(sent(JoinResponseSchema, joinResponse(answer))), answer);
   });
 });

@@ -3,12 +3,12 @@
  * @module
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
-import { foundersMax } from "../../base/cluster-options.ts";
+import { bootstrapVotersMax } from "../../base/cluster-options.ts";
 import { invalidField, TailraceError } from "../../base/errors.ts";
 import { readHostPort } from "../../base/host-port.ts";
 import { isNodeId } from "../../base/node-id.ts";
 import type { BootstrapMessage } from "../../membership/bootstrap.ts";
-import type { Callback, Handshake, HandshakeResponse, JoinAnswer } from "../../membership/types.ts";
+import type { Callback, Handshake, HandshakeResponse, JoinResponse } from "../../membership/types.ts";
 import type {
   Greeting,
   GreetingSchema,
@@ -147,10 +147,10 @@ export function readPropose({ from, kind }: ProposeRequest): BootstrapMessage {
       const { clusterId, replicas } = kind.value;
       checkClusterId(clusterId);
       for (const replica of replicas) checkReplica(replica, "propose.replicas");
-      if (replicas.length === 0 || replicas.length > foundersMax || new Set(replicas).size < replicas.length) {
+      if (replicas.length === 0 || replicas.length > bootstrapVotersMax || new Set(replicas).size < replicas.length) {
         throw invalidField(
           "propose.replicas",
-          `there must be 1 to ${foundersMax} distinct replicas`,
+          `there must be 1 to ${bootstrapVotersMax} distinct replicas`,
           "Send a valid list",
         );
       }
@@ -167,7 +167,7 @@ export function readPropose({ from, kind }: ProposeRequest): BootstrapMessage {
   }
 }
 
-export function joinResponse({ firstBatch, voters }: JoinAnswer): MessageInitShape<typeof JoinResponseSchema> {
+export function joinResponse({ firstBatch, voters }: JoinResponse): MessageInitShape<typeof JoinResponseSchema> {
   return {
     checkpoint: firstBatch.checkpoint,
     startOffset: fromPosition(firstBatch.startOffset),
@@ -177,7 +177,12 @@ export function joinResponse({ firstBatch, voters }: JoinAnswer): MessageInitSha
 }
 
 /** @throws {TailraceError} if the message is invalid. */
-export function readJoinResponse({ checkpoint, startOffset, appendTimeMicros, voters }: WireJoinResponse): JoinAnswer {
+export function readJoinResponse({
+  checkpoint,
+  startOffset,
+  appendTimeMicros,
+  voters,
+}: WireJoinResponse): JoinResponse {
   for (const voter of voters) checkReplica(voter, "voters");
   return {
     firstBatch: {

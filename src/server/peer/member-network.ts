@@ -10,7 +10,7 @@ import {
   type Callback,
   type Handshake,
   type HandshakeResponse,
-  type JoinAnswer,
+  type JoinResponse,
   LateResponseError,
   type MemberNet,
   type MemberService,
@@ -79,7 +79,7 @@ export class MemberNetwork implements MemberNet {
       });
   }
 
-  async join(address: string, clusterId: string, nodeId: NodeId): Promise<JoinAnswer> {
+  async join(address: string, clusterId: string, nodeId: NodeId): Promise<JoinResponse> {
     return readJoinResponse(await this.#client(address).join({ clusterId, nodeId }, { timeoutMs: joinTimeoutMs }));
   }
 

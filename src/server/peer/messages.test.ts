@@ -58,7 +58,7 @@ const followerMessages: readonly FollowerMessage[] = [
   { kind: "ack", ...about, durable: 7, credit: 1 << 20 },
   { kind: "unfetch", ...about },
   { kind: "badBatch", ...about, index: 8 },
-  { kind: "echo", n: 77 },
+  { kind: "heartbeatResponse", n: 77 },
 ];
 
 const leaderMessages: readonly LeaderMessage[] = [
@@ -72,7 +72,7 @@ const leaderMessages: readonly LeaderMessage[] = [
   { kind: "notYet", group: 3 },
   { kind: "gone", group: 3 },
   { kind: "disagree", ...about, index: 4 },
-  { kind: "beat", n: 5, echoed: 4 },
+  { kind: "heartbeat", n: 5, lastAcked: 4 },
 ];
 
 const ends = { from: `a/${disk}/0`, to: `b/${disk}/1` };

@@ -35,7 +35,7 @@ export function readHello({ nodeId, diskId, incarnation, number }: HelloMessage)
 }
 
 export function followerMessage(message: FollowerMessage): MessageInitShape<typeof FollowerMessageSchema> {
-  if (message.kind === "echo") return { kind: { case: "echo", value: fromPosition(message.n) } };
+  if (message.kind === "heartbeatResponse") return { kind: { case: "echo", value: fromPosition(message.n) } };
   const group = fromPosition(message.group);
   const term = fromPosition(message.term);
   switch (message.kind) {
@@ -91,7 +91,7 @@ export function readFollowerMessage(message: WireFollowerMessage): FollowerMessa
     case "badBatch":
       return { kind: "badBatch", group, term, index: toPosition(message.kind.value, "bad_batch") };
     case "echo":
-      return { kind: "echo", n: toPosition(message.kind.value, "echo") };
+      return { kind: "heartbeatResponse", n: toPosition(message.kind.value, "echo") };
     case undefined:
       throw unknownKind();
   }
@@ -101,8 +101,8 @@ export function leaderMessage(
   message: LeaderMessage,
   follower?: FollowerTraces,
 ): MessageInitShape<typeof LeaderMessageSchema> {
-  if (message.kind === "beat") {
-    const value = { n: fromPosition(message.n), echoed: fromPosition(message.echoed) };
+  if (message.kind === "heartbeat") {
+    const value = { n: fromPosition(message.n), echoed: fromPosition(message.lastAcked) };
     return { kind: { case: "beat", value } };
   }
   const group = fromPosition(message.group);
@@ -193,7 +193,11 @@ export function readLeaderMessage(
     case "disagree":
       return { kind: "disagree", group, term, index: toPosition(kind.value, "disagree") };
     case "beat":
-      return { kind: "beat", n: toPosition(kind.value.n, "n"), echoed: toPosition(kind.value.echoed, "echoed") };
+      return {
+        kind: "heartbeat",
+        n: toPosition(kind.value.n, "n"),
+        lastAcked: toPosition(kind.value.echoed, "echoed"),
+      };
     case undefined:
       throw unknownKind();
   }

@@ -21,8 +21,6 @@ import { type PeerConnection, peerTransport } from "./peer-transport.ts";
 export interface PeerNetworkOptions extends PeerServiceOptions {
   readonly node: NodeId;
   readonly hash: Hash;
-  /** Whether an error means that nothing listens at the address. */
-  readonly isRefused: (error: unknown) => boolean;
   /** URL of a node's peer port. Undefined if it isn't known. */
   readonly addressOf: (node: NodeId) => string | undefined;
   readonly connect: (address: string, node: NodeId) => PeerConnection;

@@ -116,7 +116,7 @@ export function createPeerPort(options: PeerPortOptions): PeerPort {
   const open = new Set<Exchange>();
   const isBlocked = options.isBlocked ?? (() => false);
   // Nodes keep their connections open, and present a renewed certificate only on a new connection.
-  const closeBlocked = () => port.closeThose(({ serialNumber }) => isBlocked(serialNumber));
+  const closeBlocked = () => port.closeByCertificate(({ serialNumber }) => isBlocked(serialNumber));
   /**
    * The last rejected request of each blocked node. The map is bounded, because it records only certificates that the
    * cluster's authority issued.
@@ -305,7 +305,7 @@ async function serve(exchange: Exchange, answer: Serve, options: PeerPortOptions
     exchange.destroy();
   } finally {
     void body.return();
-    exchange.over();
+    exchange.handlerEnded();
   }
 }
 

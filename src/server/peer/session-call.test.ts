@@ -19,7 +19,7 @@ describe("a session between two nodes", () => {
     const memory = new BodyMemory(Number.POSITIVE_INFINITY);
     const options = { memory, framing: "prefixed" as const, explain: (reason: unknown) => reason };
     const body = new RequestBody(exchange, { onEnd: () => () => {} }, options);
-    void serveSession(exchange, body, handler).finally(() => exchange.over());
+    void serveSession(exchange, body, handler).finally(() => exchange.handlerEnded());
   };
   const port = new Port({
     clock: systemClock,

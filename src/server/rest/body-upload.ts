@@ -7,10 +7,12 @@
  *   are split to fit from then on.
  * @module
  */
+
 import { clone, create, fromBinary } from "@bufbuild/protobuf";
 import type { ConnectError } from "@connectrpc/connect";
 import { present } from "../../base/assert.ts";
 import { recordsWithin } from "../../base/records.ts";
+import { sleep } from "../../base/sleep.ts";
 import { AppendedPartSchema, ErrorDetailSchema, Fate, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { type AppendResponse, AppendResponseSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import type { Call } from "../api/call.ts";
@@ -105,7 +107,7 @@ export class BodyUpload {
         if (detail?.fate !== Fate.NOTHING_WRITTEN || isAbandoned) this.#uncertain = batch;
         const waitMs = detail?.reason === Reason.LIMIT && !this.#uncertain ? detail.retryAfterMs : undefined;
         if (isOnly || waitMs === undefined || api.clock.monotonicMs() + waitMs > endMs) throw error;
-        await call.race(new Promise<void>((resolve) => api.clock.after(waitMs, resolve)));
+        await call.race(sleep(api.clock, waitMs));
       } finally {
         call.fate = "nothing_written";
         call.span = whole;

@@ -4,7 +4,7 @@
  */
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { invalidField } from "../../base/errors.ts";
-import { parseWrittenTime } from "../../base/written-time.ts";
+import { parseIsoTime } from "../../base/iso-time.ts";
 import type { AppendOptions } from "../../stream/types.ts";
 import { AppendRequestSchema, Consistency, type PositionSchema, Routing } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { toPosition } from "../../wire/position.ts";
@@ -102,7 +102,7 @@ export function startOf(from = "earliest"): MessageInitShape<typeof PositionSche
   if (/^\d+$/.test(from)) return { at: { case: "offset", value: BigInt(from) } };
   if (/^-\d+$/.test(from)) return { at: { case: "beforeEnd", value: BigInt(from.slice(1)) } };
   // An unescaped + of a time zone offset arrives as a space.
-  const time = parseWrittenTime(from.replace(/(\d[T ]\d\d:\d\d\S*) (\d\d(?::?\d\d)?)$/i, "$1+$2"));
+  const time = parseIsoTime(from.replace(/(\d[T ]\d\d:\d\d\S*) (\d\d(?::?\d\d)?)$/i, "$1+$2"));
   const shown = quoted(from);
   if (time === undefined) {
     const todo =

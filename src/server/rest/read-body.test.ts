@@ -4,14 +4,14 @@ import { payloadOf } from "../../../test/support/streams.ts";
 import { BatchKind } from "../../base/batch.ts";
 import { EventLoopTurns } from "../../http/event-loop-turns.ts";
 import type { BatchSlice } from "../../stream/types.ts";
-import type { ReadAnswer } from "../handlers/read.ts";
+import type { ReadOutput } from "../handlers/read.ts";
 import { recordsResponse } from "./read-body.ts";
 
 const batches = 20;
 const recordsEach = 1_000;
 
 /** A response with many small records. */
-function answerOf(): ReadAnswer {
+function answerOf(): ReadOutput {
   const payload = payloadOf(...new Array<string>(recordsEach).fill("x"));
   const none = new Uint8Array(0);
   const batch = {

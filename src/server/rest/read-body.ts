@@ -7,14 +7,14 @@ import { Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { createGzip } from "node:zlib";
 import { type JsonValue, toJson } from "@bufbuild/protobuf";
-import { cutRecords, eachRecord, recordValue } from "../../base/records.ts";
+import { eachRecord, recordValue, sliceRecords } from "../../base/records.ts";
 import type { EventLoopTurns } from "../../http/event-loop-turns.ts";
 import type { BatchSlice } from "../../stream/types.ts";
 import { ReadResponseSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { BatchSchema, type Record, RecordSchema } from "../../wire/gen/tailrace/v1/record_pb.ts";
-import { answerCost } from "../handlers/answer-size.ts";
-import { readResponse } from "../handlers/answers.ts";
-import type { ReadAnswer } from "../handlers/read.ts";
+import type { ReadOutput } from "../handlers/read.ts";
+import { decodingCost } from "../handlers/response-size.ts";
+import { readResponse } from "../handlers/responses.ts";
 import type { Format } from "./format.ts";
 import { recordMembers, type ValueForm } from "./record-json.ts";
 import { allFields } from "./request.ts";
@@ -53,7 +53,7 @@ interface Body {
 }
 
 export async function recordsResponse(
-  answer: ReadAnswer,
+  answer: ReadOutput,
   { format, values }: Representation,
   options: BodyOptions,
 ): Promise<Response> {
@@ -80,7 +80,7 @@ export async function recordsResponse(
  * A ReadResponse as JSON, built record by record. Building it as one message and one string would take several times
  * the memory. Also, on Node the protobuf library is slow with large values.
  */
-async function batchesJson(answer: ReadAnswer, slices: AsyncIterable<BatchSlice>): Promise<Body> {
+async function batchesJson(answer: ReadOutput, slices: AsyncIterable<BatchSlice>): Promise<Body> {
   const text = new TextParts();
   text.add('{"batches":[');
   for await (const slice of slices) {
@@ -100,7 +100,7 @@ async function batchesJson(answer: ReadAnswer, slices: AsyncIterable<BatchSlice>
 }
 
 /** A list of records, followed by the other fields of a ReadResponse. */
-async function recordsJson(answer: ReadAnswer, slices: AsyncIterable<BatchSlice>, form: ValueForm): Promise<Body> {
+async function recordsJson(answer: ReadOutput, slices: AsyncIterable<BatchSlice>, form: ValueForm): Promise<Body> {
   const text = new TextParts();
   text.add('{"records":[');
   let comma = "";
@@ -121,7 +121,7 @@ async function ndjson(slices: AsyncIterable<BatchSlice>, form: ValueForm): Promi
 }
 
 /** The fields of a ReadResponse that follow its batches, and the closing brace. */
-function positions(answer: ReadAnswer): string {
+function positions(answer: ReadOutput): string {
   const response = readResponse({ ...answer, batches: [] }, "records", "json");
   return end(toJson(ReadResponseSchema, response, allFields), ["batches"]);
 }
@@ -172,15 +172,15 @@ class TextParts {
 async function valuesOf(slices: AsyncIterable<BatchSlice>): Promise<Uint8Array[]> {
   const values: Uint8Array[] = [];
   for await (const { batch, skip, take } of slices) {
-    const payload = cutRecords(batch.payload, skip, take);
+    const payload = sliceRecords(batch.payload, skip, take);
     eachRecord(payload, (start, end) => values.push(recordValue(payload, start, end)));
   }
   return values;
 }
 
-async function* inTurns({ batches }: ReadAnswer, turns: EventLoopTurns): AsyncGenerator<BatchSlice> {
+async function* inTurns({ batches }: ReadOutput, turns: EventLoopTurns): AsyncGenerator<BatchSlice> {
   for (const slice of batches) {
-    const turn = turns.take(answerCost([slice]));
+    const turn = turns.take(decodingCost([slice]));
     if (turn !== undefined) await turn;
     yield slice;
   }

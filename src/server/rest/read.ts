@@ -9,7 +9,7 @@ import type { RequestContext } from "../api/app.ts";
 import { cacheControl, entityTag, matchesTag } from "../api/caching.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
-import { type ReadAnswer, read } from "../handlers/read.ts";
+import { type ReadOutput, read } from "../handlers/read.ts";
 import { jsonMaxRecords, readQuery } from "../handlers/requests.ts";
 import { acceptedIn, formatOf } from "./format.ts";
 import {
@@ -80,7 +80,7 @@ function maxRecordsOf({ format, values }: Representation, asked: number): number
   return Math.min(asked === 0 ? jsonMaxRecords : asked, jsonMaxRecords);
 }
 
-function positionHeaders(answer: ReadAnswer, query: Query): Record<string, string> {
+function positionHeaders(answer: ReadOutput, query: Query): Record<string, string> {
   const { streamId, logStart, nextOffset, highWatermark, lagMs } = answer;
   const headers: Record<string, string> = {
     "tailrace-stream-id": String(streamId),

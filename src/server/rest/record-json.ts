@@ -9,7 +9,7 @@
 import { isUtf8 } from "node:buffer";
 import { fromBinary, toJsonString } from "@bufbuild/protobuf";
 import { TimestampSchema } from "@bufbuild/protobuf/wkt";
-import { cutRecords, eachRecord, onlyValue } from "../../base/records.ts";
+import { eachRecord, onlyValue, sliceRecords } from "../../base/records.ts";
 import type { BatchSlice } from "../../stream/types.ts";
 import { type Record, RecordSchema } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
@@ -22,7 +22,7 @@ const otherLineBreaks = /[\u0085\u2028\u2029]/g;
 
 /** Yields the members of each record's object, without the braces. Decodes records lazily. */
 export function* recordMembers({ batch, skip, take }: BatchSlice, form: ValueForm): Generator<string> {
-  const payload = cutRecords(batch.payload, skip, take);
+  const payload = sliceRecords(batch.payload, skip, take);
   const bounds: number[] = [];
   eachRecord(payload, (start, end) => bounds.push(start, end));
   const appendTime = toJsonString(TimestampSchema, fromMicros(batch.appendTimeMicros));

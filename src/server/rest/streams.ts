@@ -22,7 +22,7 @@ import type { RequestContext } from "../api/app.ts";
 import { noStore } from "../api/caching.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
-import { createStream, deleteStream, getStream, listStreams, trimStream, updateStream } from "../handlers/catalogue.ts";
+import { createStream, deleteStream, getStream, listStreams, trimStream, updateStream } from "../handlers/streams.ts";
 import { bigintOf, numberOf, type Query, queryOf } from "./query.ts";
 import { allFields, bodyOf, json, streamOf } from "./request.ts";
 

@@ -51,7 +51,7 @@ export async function serveByConnect(
   const { methodKind } = handler.method;
   const isOneMessage = methodKind === "unary" || methodKind === "server_streaming" || isHalfDuplex;
   // Connect's handler rejects gRPC-Web text for calls that stream requests.
-  const isText = isOneMessage && isWebText(exchange.header("content-type"));
+  const isText = isOneMessage && isWebText(exchange.contentType);
   const explain = (reason: unknown): ConnectError => api.mapError(reason, call.context);
   const abort = new AbortController();
   call.onEnd((reason) => abort.abort(explain(reason)));
@@ -65,7 +65,7 @@ export async function serveByConnect(
     const header = handlerHeaders(api, exchange, kind, call);
     let request = methodKind === "unary" ? checkedRequest(api, body, call) : body;
     if (isText) {
-      header.set("content-type", binaryTypeOf(header.get("content-type") ?? ""));
+      header.set("content-type", binaryTypeOf(exchange.contentType));
       request = decodedText(request, explain);
     }
     // A proxy stops sending the request once the response begins, so the request is received first.

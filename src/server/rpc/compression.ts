@@ -6,12 +6,14 @@
  * - Bodies that are truncated or corrupt, or have trailing bytes, are rejected.
  * @module
  */
+
 import { promisify } from "node:util";
 import * as zlib from "node:zlib";
 import { Code, ConnectError } from "@connectrpc/connect";
 import type { Compression } from "@connectrpc/connect/protocol";
 import { joinBytes, plainBytes } from "../../base/bytes.ts";
 import { invalidField, TailraceError } from "../../base/errors.ts";
+import { errorMessageOf } from "../../base/thrown.ts";
 import { type ErrorDetail, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import type { BodyMemory } from "./body-memory.ts";
 import { ChunkDecoder, type Decoder } from "./chunk-decoder.ts";
@@ -272,7 +274,7 @@ async function decompressOnce(
 function corrupt(name: string, error: unknown): TailraceError {
   if (error instanceof TailraceError) return error;
   const todo = "Send the complete compressed body, or omit the Content-Encoding header";
-  const why = error instanceof Error ? error.message : String(error);
+  const why = errorMessageOf(error);
   return invalidField("body", `it is not valid ${name}: ${why}`, todo);
 }
 
@@ -374,7 +376,7 @@ export const compressions: readonly Compression[] = encodings.map(({ name, compr
     } catch (error) {
       // This error has no `ErrorDetail` yet. `completeErrors` adds it to the response.
       const isTooLarge = error instanceof TailraceError && error.reason === "limit";
-      const message = error instanceof Error ? error.message : String(error);
+      const message = errorMessageOf(error);
       throw new ConnectError(message, isTooLarge ? Code.ResourceExhausted : Code.InvalidArgument);
     }
   },

@@ -11,8 +11,8 @@ const textType = "application/grpc-web-text";
 /** Base64 has 4 characters for 3 bytes. */
 const groupChars = 4;
 
-export function isWebText(contentType: string | undefined): boolean {
-  return contentType?.startsWith(textType) === true;
+export function isWebText(contentType: string): boolean {
+  return contentType.startsWith(textType);
 }
 
 /** The content type of the decoded request. */

@@ -2,8 +2,10 @@
  * Append, AppendStream, Read and Tail on serialized messages: records are never decoded or encoded.
  * @module
  */
+
 import { type DescMessage, fromBinary, type MessageShape } from "@bufbuild/protobuf";
 import { recycle } from "../../base/buffer-pool.ts";
+import { errorMessageOf } from "../../base/thrown.ts";
 import type { AppendOptions, BatchSlice } from "../../stream/types.ts";
 import { encodeAppendStreamResponse } from "../../wire/append-response.ts";
 import {
@@ -15,11 +17,11 @@ import {
 import { malformedRequest, splitRecords } from "../../wire/split-records.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
-import { appendResponseBytes, readResponseParts, tailResponseParts } from "../handlers/answers.ts";
 import { append } from "../handlers/append.ts";
 import { appendStream } from "../handlers/append-stream.ts";
 import { read } from "../handlers/read.ts";
-import { type AnswerForm, type AppendCommand, appendCommand, readQuery, tailQuery } from "../handlers/requests.ts";
+import { type AppendCommand, appendCommand, type ResponseForm, readQuery, tailQuery } from "../handlers/requests.ts";
+import { appendResponseBytes, readResponseParts, tailResponseParts } from "../handlers/responses.ts";
 import { tail } from "../handlers/tail.ts";
 
 /** A serialized message, whole or in parts. Messages with stored batches stay in parts, to avoid a copy. */
@@ -82,7 +84,7 @@ async function* commandsOf(requests: AsyncIterable<Uint8Array>): AsyncGenerator<
 
 export function hotRead(api: ApiContext): HotHandler {
   return async (request, call) => {
-    let form: AnswerForm = "records";
+    let form: ResponseForm = "records";
     const query = () => {
       const message = parse(ReadRequestSchema, request);
       const checked = readQuery(message, api.limits);
@@ -100,7 +102,7 @@ export function hotTail(api: ApiContext): HotStreamHandler {
   return {
     takes: "one",
     async *responses(request, call) {
-      let form: AnswerForm = "records";
+      let form: ResponseForm = "records";
       const query = () => {
         const checked = tailQuery(parse(TailRequestSchema, request), api.limits);
         form = checked.form;
@@ -124,6 +126,6 @@ function parse<Schema extends DescMessage>(schema: Schema, bytes: Uint8Array): M
   try {
     return fromBinary(schema, bytes);
   } catch (error) {
-    throw malformedRequest(error instanceof Error ? error.message : String(error));
+    throw malformedRequest(errorMessageOf(error));
   }
 }

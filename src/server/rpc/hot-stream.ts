@@ -33,7 +33,7 @@ const endStream = createEndStreamSerialization(undefined);
 /** Undefined if connect's handlers must serve the call. */
 export function hotStreamProtocol(exchange: Exchange, { takes }: HotStreamHandler): HotProtocol | undefined {
   if (hotProtocol(exchange) === "grpc") return "grpc";
-  const isConnect = exchange.method === "POST" && exchange.header("content-type") === connectHeaders["content-type"];
+  const isConnect = exchange.method === "POST" && exchange.contentType === connectHeaders["content-type"];
   return isConnect && (exchange.isHttp2 || takes === "one") && isIdentity(exchange.header("connect-content-encoding"))
     ? "connect"
     : undefined;

@@ -22,7 +22,7 @@ export type HotProtocol = "grpc" | "connect";
 /** The protocol of the request, if it can be served here. */
 export function hotProtocol(exchange: Exchange): HotProtocol | undefined {
   if (exchange.method !== "POST") return undefined;
-  switch (exchange.header("content-type")) {
+  switch (exchange.contentType) {
     case "application/grpc":
     case "application/grpc+proto":
       return exchange.isHttp2 && isIdentity(exchange.header("grpc-encoding")) ? "grpc" : undefined;

@@ -8,7 +8,7 @@
 import { type DescField, type DescMessage, type DescService, ScalarType } from "@bufbuild/protobuf";
 import { TimestampSchema } from "@bufbuild/protobuf/wkt";
 import { invalidField, TailraceError } from "../../base/errors.ts";
-import { parseWrittenTime } from "../../base/written-time.ts";
+import { parseIsoTime } from "../../base/iso-time.ts";
 import { rejectionOf } from "../api/errors.ts";
 
 /** Fields whose values are checked. */
@@ -119,7 +119,7 @@ function checkInteger(field: string, value: string, isString: boolean): void {
 }
 
 function checkTime(field: string, value: string): void {
-  const fault = parseWrittenTime(value)?.fault;
+  const fault = parseIsoTime(value)?.fault;
   if (fault === undefined) return;
   throw invalidField(field, `${value.slice(0, valueMaxChars)} ${fault}`, "Use a time such as 2026-01-31T12:00:00Z");
 }

@@ -15,10 +15,9 @@ const enveloped: [prefix: string, protocol: RpcProtocol][] = [
 ];
 
 /** @param query The part of the URL after the `?`. A Connect GET request states its encoding there. */
-export function requestKind(method: string | undefined, contentType: string | undefined, query: string): RequestKind {
+export function requestKind(method: string | undefined, type: string, query: string): RequestKind {
   if (method === "GET")
     return { protocol: "connect", isJson: !/(^|&)encoding=proto(&|$)/.test(query), isEnveloped: false };
-  const type = contentType ?? "";
   for (const [prefix, protocol] of enveloped) {
     if (type.startsWith(prefix)) return { protocol, isJson: type.includes("+json"), isEnveloped: true };
   }

@@ -28,7 +28,7 @@ export async function* reflect(
 ): AsyncGenerator<ServerReflectionResponse> {
   // Tools keep this call open for as long as they run.
   const stop = api.drain.onDrain(() => {
-    call.exchange.hurry(lastResponsesMaxMs);
+    call.exchange.shortenStallLimit(lastResponsesMaxMs);
     call.end(stopping());
   });
   try {

@@ -90,9 +90,7 @@ export function createRpcServer(api: ApiContext, cors: Cors): RpcServer {
       if (rpcs.has(path)) return true;
       // The REST interface accepts a body of any type as a record.
       if (path.startsWith(restPrefix)) return false;
-      return (
-        exchange.method === "POST" && /^application\/(grpc|connect|proto)/.test(exchange.header("content-type") ?? "")
-      );
+      return exchange.method === "POST" && /^application\/(grpc|connect|proto)/.test(exchange.contentType);
     },
     serve(exchange) {
       exchange.extraHeaders = extraHeaders(cors, exchange);
@@ -130,7 +128,7 @@ export function createRpcServer(api: ApiContext, cors: Cors): RpcServer {
   function serveOther(call: Call, rpc: Rpc, kind: RequestKind): Promise<string> {
     const { exchange } = call;
     // Reflection also serves clients that can't stream: they send all their requests first.
-    const canStream = kind.protocol === "grpc" || (exchange.isHttp2 && !isWebText(exchange.header("content-type")));
+    const canStream = kind.protocol === "grpc" || (exchange.isHttp2 && !isWebText(exchange.contentType));
     const isHalfDuplex = rpc.streamsRequests && rpc.isStandard && !canStream;
     if (rpc.streamsRequests && !exchange.isHttp2 && kind.isEnveloped && !isHalfDuplex) {
       call.failure = needsHttp2(call);
@@ -167,7 +165,7 @@ function pathOf({ url }: Exchange): string {
 
 function kindOf(exchange: Exchange): RequestKind {
   const query = exchange.url.slice(pathOf(exchange).length + 1);
-  return requestKind(exchange.method, exchange.header("content-type"), query);
+  return requestKind(exchange.method, exchange.contentType, query);
 }
 
 /** A response to GET can be cached only if the handler allows it. */
@@ -188,7 +186,7 @@ function reportWhenDone(
 ): void {
   const startMs = api.clock.monotonicMs();
   void served.then((code) => {
-    call.exchange.over();
+    call.exchange.handlerEnded();
     const durationMs = api.clock.monotonicMs() - startMs;
     api.metrics.called(name, protocol, code, isStream ? undefined : durationMs / 1000);
     api.reports.ended(call, protocol, code, durationMs);
@@ -261,7 +259,7 @@ function needsHttp2({ id, fate }: Call): ConnectError {
 
 /** Sends an error in the request's protocol, without calling a handler. */
 function reject(exchange: Exchange, protocol: RpcProtocol, error: ConnectError): void {
-  const contentType = exchange.header("content-type") ?? "";
+  const contentType = exchange.contentType;
   switch (protocol) {
     case "grpc":
       if (exchange.isHttp2) sendGrpcError(exchange, error);
@@ -283,5 +281,5 @@ function reject(exchange: Exchange, protocol: RpcProtocol, error: ConnectError):
         void exchange.send(status, { "content-type": "application/json" }, [errorToJsonBytes(error, undefined)]);
       }
   }
-  exchange.over();
+  exchange.handlerEnded();
 }

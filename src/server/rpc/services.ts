@@ -32,11 +32,8 @@ import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
 import { ReadinessWatch } from "../api/readiness.ts";
 import { checkAccess, getPolicy, setPolicy } from "../handlers/access.ts";
-import { answerCost } from "../handlers/answer-size.ts";
-import { appendResponse, type Encoding, readResponse, tailResponse } from "../handlers/answers.ts";
 import { append } from "../handlers/append.ts";
 import { appendStream } from "../handlers/append-stream.ts";
-import { createStream, deleteStream, getStream, listStreams, trimStream, updateStream } from "../handlers/catalogue.ts";
 import {
   addVoter,
   getServers,
@@ -67,9 +64,12 @@ import {
   formOf,
   jsonMaxRecords,
   readQuery,
-  streamIdOf,
+  requestedStreamId,
   tailQuery,
 } from "../handlers/requests.ts";
+import { decodingCost } from "../handlers/response-size.ts";
+import { appendResponse, type Encoding, readResponse, tailResponse } from "../handlers/responses.ts";
+import { createStream, deleteStream, getStream, listStreams, trimStream, updateStream } from "../handlers/streams.ts";
 import { tail } from "../handlers/tail.ts";
 import { createToken, listTokens, revokeToken } from "../handlers/tokens.ts";
 import { watch } from "../handlers/watch.ts";
@@ -187,9 +187,9 @@ async function readOnce(
     return { ...checked, maxRecords: Math.min(checked.maxRecords ?? jsonMaxRecords, jsonMaxRecords) };
   };
   const answer = await read(api, query, callOf(context));
-  if (encoding === "json") await api.turns.take(answerCost(answer.batches));
+  if (encoding === "json") await api.turns.take(decodingCost(answer.batches));
   if (context.requestMethod === "GET") {
-    const { streamId } = streamIdOf(request.streamId, "stream_id");
+    const streamId = requestedStreamId(request);
     context.responseHeader.set("cache-control", cacheControl(api, answer, { stream: request.stream, streamId }));
   }
   return readResponse(answer, formOf(request.form), encoding);

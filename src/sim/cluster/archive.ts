@@ -3,7 +3,7 @@
  * archive.
  * @module
  */
-import { BatchKind, type ProducerStamp } from "../../base/batch.ts";
+import { BatchKind, type ProducerPosition } from "../../base/batch.ts";
 import type { GroupLog } from "../../log/types.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import type { LogBatch } from "../history/history.ts";
@@ -62,7 +62,7 @@ export class Archive {
 }
 
 /** A batch's producer in the form that histories record. */
-export function recordedProducer({ id, epoch, sequence }: ProducerStamp): {
+export function recordedProducer({ id, epoch, sequence }: ProducerPosition): {
   id: string;
   epoch: number;
   sequence: number;

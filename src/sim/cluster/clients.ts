@@ -3,7 +3,7 @@
  * Producers repeat an append with the same sequence until they know its outcome.
  * @module
  */
-import type { ProducerStamp } from "../../base/batch.ts";
+import type { ProducerPosition } from "../../base/batch.ts";
 import type { NodeId } from "../../raft/types.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import { NotLeaderError, RejectedError } from "../../replica/replica-errors.ts";
@@ -96,7 +96,7 @@ export class SimClient {
 
   async #append(
     group: number,
-    options: { producer?: ProducerStamp; expectedOffset?: number },
+    options: { producer?: ProducerPosition; expectedOffset?: number },
     tries: number,
   ): Promise<boolean> {
     const outcome = await this.#appendValue(group, { ...this.#newValue(), ...options }, tries);
@@ -263,7 +263,7 @@ export class SimClient {
     if (error instanceof RejectedError) return { kind: "refused" };
     const name = error instanceof Error ? error.name : "";
     if (name === "OutcomeUnknownError" || name === "DiskError") return { kind: "unknown" };
-    if (name === "NoRoomError" || name === "TailraceError") return { kind: "refused" };
+    if (name === "NoSpaceError" || name === "TailraceError") return { kind: "refused" };
     this.#world.fail(error);
     return { kind: "unknown" };
   }

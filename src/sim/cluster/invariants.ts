@@ -298,7 +298,7 @@ export class Invariants {
 
   /** Checks a message to a leader. */
   #sentToLeader(node: NodeId, message: FollowerMessage, groupOf: GroupOf): void {
-    if (message.kind === "echo") return;
+    if (message.kind === "heartbeatResponse") return;
     const g = groupOf(message.group);
     if (!g) return;
     const { promises } = this.#factsOf(g.group);

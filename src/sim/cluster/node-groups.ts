@@ -2,7 +2,7 @@
  * The groups of a simulated node: opens, rebuilds and removes them as the catalogue of a real cluster would require.
  * @module
  */
-import { NoRoomError } from "../../base/disk-errors.ts";
+import { NoSpaceError } from "../../base/disk-errors.ts";
 import type { GroupLog, NewGroup } from "../../log/types.ts";
 import { hasMovedAway, isLeaving, mayLeave, upstreamCommit } from "../../placement/moved-away.ts";
 import { type NodeId, nodeOf, replicaId } from "../../raft/types.ts";
@@ -150,7 +150,7 @@ export class NodeGroups {
         await work();
         return;
       } catch (error) {
-        if (!(error instanceof NoRoomError)) throw error;
+        if (!(error instanceof NoSpaceError)) throw error;
         count(this.#world, "a group waited for space");
       }
       await new Promise<void>((resolve) => clock.after(spaceRetryMs, resolve));

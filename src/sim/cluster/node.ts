@@ -353,7 +353,7 @@ export class SimNode {
   #failed(error: unknown): void {
     this.#world.trace?.(`${this.id} ends: ${error instanceof Error ? error.message : error}`);
     count(this.#world, "a disk failed");
-    if (!(error instanceof Error) || !(error.name === "DiskError" || error.name === "NoRoomError"))
+    if (!(error instanceof Error) || !(error.name === "DiskError" || error.name === "NoSpaceError"))
       this.#world.fail(error);
     this.#kill();
     this.#world.timeline.after(this.#random.between(50, 1000), () => this.start());

@@ -2,7 +2,7 @@
  * One stream of a simulated node: runs the real code of `stream/` on a replica of the simulated cluster.
  * @module
  */
-import type { ProducerStamp } from "../../base/batch.ts";
+import type { ProducerPosition } from "../../base/batch.ts";
 import { TailraceError } from "../../base/errors.ts";
 import { defaultLimits } from "../../base/limits.ts";
 import { eachRecord, recordValue } from "../../base/records.ts";
@@ -12,12 +12,12 @@ import { Replica } from "../../replica/replica.ts";
 import { ClosedError } from "../../replica/replica-errors.ts";
 import type { ReplicaGroup } from "../../replica/replica-group.ts";
 import { emptyState, type Replicas } from "../../replica/types.ts";
-import { LogStream } from "../../stream/log-stream.ts";
+import { LocalStream } from "../../stream/local-stream.ts";
 import { RecentBatches } from "../../stream/producers.ts";
 import type { RetainedStream } from "../../stream/retention-schedule.ts";
 import { builtInSettings } from "../../stream/settings.ts";
 import { type StreamContext, StreamLog } from "../../stream/stream-log.ts";
-import type { AppendAnswer as StreamAnswer } from "../../stream/types.ts";
+import type { AppendResult as StreamAnswer } from "../../stream/types.ts";
 import { Usage } from "../../stream/usage.ts";
 import type { Process } from "./node.ts";
 import { count, type World } from "./world.ts";
@@ -25,7 +25,7 @@ import { count, type World } from "./world.ts";
 export interface AppendRequest {
   readonly value: string;
   readonly count: number;
-  readonly producer?: ProducerStamp;
+  readonly producer?: ProducerPosition;
   readonly expectedOffset?: number;
 }
 
@@ -62,7 +62,7 @@ export class SimStream implements RetainedStream {
   readonly #world: World;
   readonly #group: ReplicaGroup;
   readonly #replica: Replica;
-  readonly #stream: LogStream;
+  readonly #stream: LocalStream;
   readonly #waiting: (() => void)[] = [];
   /** Whether retention is dropping records right now. */
   isRetaining = false;
@@ -80,7 +80,7 @@ export class SimStream implements RetainedStream {
     );
     this.#replica = new Replica({ consensus: group, machine: log, shared });
     log.attach(this.#replica);
-    this.#stream = new LogStream(log);
+    this.#stream = new LocalStream(log);
     group.log.onCommit(() => this.#wake());
     group.onRole(() => this.#wake());
   }

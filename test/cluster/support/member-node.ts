@@ -18,7 +18,7 @@ import { type Membership, openMembership } from "../../../src/membership/members
 import type { MembershipSettings } from "../../../src/membership/membership-options.ts";
 import type { Resolve } from "../../../src/membership/seeds.ts";
 import { ThrottledLog } from "../../../src/membership/throttled-log.ts";
-import type { Found, JoinAnswer } from "../../../src/membership/types.ts";
+import type { Found, JoinResponse } from "../../../src/membership/types.ts";
 import { MemberNetwork } from "../../../src/server/peer/member-network.ts";
 import { createPeerPort, type PeerPort } from "../../../src/server/peer/peer-port.ts";
 import { Transports } from "../../../src/server/peer/transports.ts";
@@ -89,7 +89,7 @@ export class MemberNode {
     const address = url.slice("http://".length);
     const kept = await keptIn(folder);
     const diskId = await diskOf(folder);
-    let firstBatch: JoinAnswer | undefined = kept && firstBatchOf(kept);
+    let firstBatch: JoinResponse | undefined = kept && firstBatchOf(kept);
     membership = await openMembership({
       ...{ nodeId: id, diskId, version: "test", folder, throttledLog, clock, logger },
       ...(kept ? { clusterId: kept.clusterId } : {}),
@@ -157,7 +157,7 @@ async function keptIn(folder: string): Promise<Found | undefined> {
   return text === undefined ? undefined : JSON.parse(text);
 }
 
-function firstBatchOf(found: Found): JoinAnswer {
+function firstBatchOf(found: Found): JoinResponse {
   const voters = found.kind === "bootstrapped" ? found.replicas : found.voters;
   const checkpoint = new TextEncoder().encode(`cluster ${found.clusterId}`);
   return { firstBatch: { checkpoint, startOffset: 0, appendTimeMicros: 7 }, voters };

@@ -5,7 +5,6 @@
 import * as fs from "node:fs/promises";
 import * as os from "node:os";
 import * as path from "node:path";
-import { isRefused } from "../../../src/base/http2-errors.ts";
 import { systemClock } from "../../../src/host/clock.ts";
 import { systemHash } from "../../../src/host/hash.ts";
 import { nodeDisk } from "../../../src/host/node-disk.ts";
@@ -62,7 +61,6 @@ export class TestNode {
       {
         ...{ clusterId: "test", node: id, hash: systemHash, addressOf: (node) => addresses.get(node) },
         connect: (address) => new Http2Client(address, { clock: systemClock }),
-        isRefused,
         isLost: () => false,
         onProtocolError: () => {},
         endLog: () => Promise.reject(new Error("endLog is not supported in tests")),

@@ -6,7 +6,6 @@
 import { pino } from "pino";
 import { Registry } from "prom-client";
 import { present } from "../../../src/base/assert.ts";
-import { isRefused, wasNotProcessed } from "../../../src/base/http2-errors.ts";
 import { defaultLimits, type Limits } from "../../../src/base/limits.ts";
 import { systemClock } from "../../../src/host/clock.ts";
 import type { Disk } from "../../../src/host/disk.ts";
@@ -30,9 +29,9 @@ import { StandaloneCluster } from "../../../src/server/api/standalone-cluster.ts
 import { ClusterStreams } from "../../../src/server/forward/cluster-streams.ts";
 import { Forward } from "../../../src/server/peer/forward.ts";
 import { PeerNetwork } from "../../../src/server/peer/peer-network.ts";
+import { type LocalStreams, openStreams } from "../../../src/stream/local-streams.ts";
 import { metaGroup, metaName } from "../../../src/stream/meta-log.ts";
 import { builtInSettings } from "../../../src/stream/settings.ts";
-import { type LocalStreams, openStreams } from "../../../src/stream/streams.ts";
 import { noneChosen } from "../../../src/wire/catalogue.ts";
 import { openPeerPort } from "./peer-port.ts";
 
@@ -142,7 +141,7 @@ export class ServedNode {
     };
     const endLog = (group: number) => logs.replica(group)?.end() ?? Promise.reject(new NotLeaderError(group, null));
     const network = new PeerNetwork(
-      { ...way, hash: systemHash, isRefused, isLost: () => false, onProtocolError: () => {}, endLog },
+      { ...way, hash: systemHash, isLost: () => false, onProtocolError: () => {}, endLog },
       () => driver,
     );
     const driver: RaftDriver = new RaftDriver({
@@ -167,7 +166,7 @@ export class ServedNode {
       broken: (error) => driver.broken(error),
     });
     const forward = new Forward({
-      ...{ ...way, wasNotProcessed, clock: systemClock, answerMaxMs: limits.forwardMaxMs },
+      ...{ ...way, clock: systemClock, answerMaxMs: limits.forwardMaxMs },
       apiUrlOf: (node) => cluster.apiUrls.get(node) ?? "",
     });
     const streams: ClusterStreams = new ClusterStreams({

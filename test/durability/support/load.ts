@@ -5,7 +5,7 @@
  */
 
 import { BatchKind } from "../../../src/base/batch.ts";
-import { NoRoomError } from "../../../src/base/disk-errors.ts";
+import { NoSpaceError } from "../../../src/base/disk-errors.ts";
 import { TailraceError } from "../../../src/base/errors.ts";
 import { systemClock } from "../../../src/host/clock.ts";
 import { systemHash } from "../../../src/host/hash.ts";
@@ -145,7 +145,7 @@ class Load {
   }
 
   #rejectionCause(error: unknown): string {
-    if (!(error instanceof NoRoomError) || this.#load.changesAfterRefusals === undefined) throw error;
+    if (!(error instanceof NoSpaceError) || this.#load.changesAfterRefusals === undefined) throw error;
     this.#rejections += 1;
     return `${error.code}: ${error.message}`;
   }

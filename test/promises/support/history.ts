@@ -8,7 +8,7 @@ import { BatchKind, type StoredBatch } from "../../../src/base/batch.ts";
 import type { TailraceError } from "../../../src/base/errors.ts";
 import { RecordsWriter } from "../../../src/base/records-writer.ts";
 import type { GroupLog } from "../../../src/log/types.ts";
-import type { AppendAnswer } from "../../../src/stream/types.ts";
+import type { AppendResult } from "../../../src/stream/types.ts";
 import { type Conditions, type Expected, hex, NaiveState, summaryOfCheckpoint, summaryOfState } from "./naive-log.ts";
 
 /** One append, numbered in call order. Its payload contains the number. */
@@ -16,7 +16,7 @@ export interface Call extends Conditions {
   readonly number: number;
   readonly recordCount: number;
   /** Absent if the node died before it responded. */
-  outcome?: { readonly answer: AppendAnswer } | { readonly rejection: TailraceError };
+  outcome?: { readonly answer: AppendResult } | { readonly rejection: TailraceError };
 }
 
 /** Number of a producer's batches since the last checkpoint whose receipts are kept, not counting the last one. */
@@ -196,7 +196,7 @@ function isRejectionOf({ reason, facts }: TailraceError, expected: Expected): bo
   }
 }
 
-function isReceiptOf(answer: AppendAnswer, { index, baseOffset, recordCount, appendTimeMicros, digest }: StoredBatch) {
+function isReceiptOf(answer: AppendResult, { index, baseOffset, recordCount, appendTimeMicros, digest }: StoredBatch) {
   return (
     answer.startOffset !== undefined &&
     answer.index === index &&

@@ -3,13 +3,13 @@
  * right. The responses of streams are compared with it.
  * @module
  */
-import { BatchKind, type ProducerStamp, type StoredBatch } from "../../../src/base/batch.ts";
+import { BatchKind, type ProducerPosition, type StoredBatch } from "../../../src/base/batch.ts";
 import { sameBytes } from "../../../src/base/bytes.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, decodeFence, decodeTrim } from "../../../src/wire/checkpoint.ts";
 
 /** The conditions of an append. */
 export interface Conditions {
-  readonly producer?: ProducerStamp;
+  readonly producer?: ProducerPosition;
   readonly fence?: Uint8Array;
   readonly expectedOffset?: number;
 }
@@ -21,7 +21,7 @@ export type Expected =
   | {
       readonly kind: "rejected";
       readonly reason: "unknown_producer" | "stale_epoch" | "sequence_gap";
-      readonly producer: ProducerStamp;
+      readonly producer: ProducerPosition;
     }
   | { readonly kind: "rejected"; readonly reason: "fenced"; readonly fence: Uint8Array }
   | { readonly kind: "rejected"; readonly reason: "offset_taken"; readonly nextOffset: number };
@@ -62,7 +62,7 @@ export class NaiveState {
     return { kind: "taken" };
   }
 
-  #expectProducer({ id, epoch, sequence }: ProducerStamp): Expected | undefined {
+  #expectProducer({ id, epoch, sequence }: ProducerPosition): Expected | undefined {
     const known = this.producers.get(keyOf(id));
     const rejected = (
       reason: "unknown_producer" | "stale_epoch" | "sequence_gap",

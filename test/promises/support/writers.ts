@@ -3,7 +3,7 @@
  * in an old epoch. Also appends without a producer, and fences.
  * @module
  */
-import type { ProducerStamp } from "../../../src/base/batch.ts";
+import type { ProducerPosition } from "../../../src/base/batch.ts";
 import { TailraceError } from "../../../src/base/errors.ts";
 import type { GroupLog } from "../../../src/log/types.ts";
 import type { Tally } from "../../../src/sim/disk.ts";
@@ -210,7 +210,7 @@ export class Writers {
   /** @param isSure Always sends the current fence token. */
   async #send(
     context: WriterContext,
-    more: { producer?: ProducerStamp; expectedOffset?: number },
+    more: { producer?: ProducerPosition; expectedOffset?: number },
     isSure = false,
   ): Promise<Call> {
     const { history, stream, random, isAlive } = context;

@@ -490,7 +490,7 @@ export const cluster: Mutants = {
       broken: "a retry is answered before its first copy is committed",
       rule: "answer-from-committed-state",
       before: 'if (denial.kind === "rejected")',
-      fails: "src/stream/stream-appends.test.ts > a retry is answered only when the first append is durable",
+      fails: "src/stream/append-records.test.ts > a retry is answered only when the first append is durable",
       runs: { seeds: 20, profile: "uncommitted duplicate", says: /invariant 9: / },
     },
     {
@@ -498,7 +498,7 @@ export const cluster: Mutants = {
       rule: "restore-producers",
       instead: "",
       fails:
-        "src/stream/stream-appends.test.ts > duplicates are recognized after a restart, with receipts since the last checkpoint",
+        "src/stream/append-records.test.ts > duplicates are recognized after a restart, with receipts since the last checkpoint",
       runs: { seeds: 10, profile: "elections", says: /invariant 9: |of producer \d+ was rejected/ },
     },
     {

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { Slots } from "../../../src/base/slots.ts";
+import { Semaphore } from "../../../src/base/semaphore.ts";
 import { isLong } from "../../support/long.ts";
 import { type Mutant, type Mutants, type Outcome, tryMutant } from "./runner.ts";
 
@@ -27,7 +27,7 @@ export function testEach(list: Mutants): void {
 }
 
 function runAll(list: Mutants): Map<Mutant, Promise<Outcome>> {
-  const slots = new Slots(atOnce);
+  const slots = new Semaphore(atOnce);
   const run = async (mutant: Mutant) => {
     await slots.acquire();
     try {

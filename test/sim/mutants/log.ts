@@ -23,13 +23,13 @@ export const log: Mutants = {
       broken: "the index stays while the journal continues",
       rule: "remove-index-before-writing",
       instead: "",
-      fails: "test/sim/executions-index.test.ts > the index can't hide frames behind lost ones",
+      fails: "test/sim/executions-index.test.ts > the index can't hide frames after lost ones",
     },
     {
       broken: "a removed index comes back after a power cut",
       rule: "sync-removed-index",
       instead: "",
-      fails: "test/sim/executions-index.test.ts > the index can't hide frames behind lost ones",
+      fails: "test/sim/executions-index.test.ts > the index can't hide frames after lost ones",
     },
     {
       broken: "a node that has found corruption writes an index",
@@ -190,7 +190,7 @@ export const log: Mutants = {
       broken: "the checksum of frames has a key that everybody knows",
       rule: "secret-crc-key",
       instead: "return { nodeId, diskId: random.bytes(16), crcKey: 0 };",
-      fails: "test/sim/executions-frames.test.ts > a payload can't pass for a frame",
+      fails: "test/sim/executions-frames.test.ts > a payload is never mistaken for a frame",
     },
     {
       broken: "a corrupt frame in the middle of the journal passes for its end",
@@ -416,7 +416,7 @@ export const log: Mutants = {
     {
       broken: "sixteen flushes sync at the same time",
       rule: "flushes-at-once",
-      instead: "flushSlots: new Slots(16),",
+      instead: "flushSlots: new Semaphore(16),",
       fails: "test/sim/executions-costs.test.ts > at most two flushes sync at once, however many are waiting",
     },
     {
@@ -683,7 +683,7 @@ export const log: Mutants = {
       broken: "a truncation leaves batches of the old leader in the queue",
       rule: "truncate-queued-batches",
       instead: "",
-      fails: "test/sim/executions-truncation.test.ts > also ends the appends that wait behind a large write",
+      fails: "test/sim/executions-truncation.test.ts > also rejects the appends that wait behind a large write",
     },
     {
       broken: "followers reject what their leader has accepted when their disks fill up together",
@@ -696,7 +696,7 @@ export const log: Mutants = {
       rule: "new-log-number",
       instead: "const logNumber = old.logNumber + 1;",
       fails:
-        "test/sim/executions-changes.test.ts > its files don't pass for those of a log that is rebuilt later, if the full journal rejected it",
+        "test/sim/executions-changes.test.ts > has no files that are mistaken for those of a later rebuilt log, if the full journal rejected it",
     },
     {
       broken: "a rebuilt log inherits the flushed position of the lost one",
@@ -755,7 +755,7 @@ export const log: Mutants = {
       broken: "a batch from the leader is stored behind another one than it follows",
       rule: "stored-batch-fits-end",
       instead: "return undefined;",
-      fails: "test/sim/executions-unsynced.test.ts > is rejected with all batches behind it if another one takes",
+      fails: "test/sim/executions-unsynced.test.ts > is rejected with all later batches if another one takes",
       runs: { seeds: 1000 },
     },
     {
@@ -769,7 +769,7 @@ export const log: Mutants = {
       broken: "of the stored batches that wait only the first is rejected",
       rule: "reject-later-stored-batches",
       instead: "this.#reject([this.#queued.takeFirst(next)], rejection);",
-      fails: "test/sim/executions-unsynced.test.ts > is rejected with all batches behind it if another one takes",
+      fails: "test/sim/executions-unsynced.test.ts > is rejected with all later batches if another one takes",
     },
     {
       broken: "a read misses a batch that became durable meanwhile",

@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { BatchKind, type StoredBatch } from "../../../src/base/batch.ts";
 import { sameBytes } from "../../../src/base/bytes.ts";
-import { DiskError, NoRoomError } from "../../../src/base/disk-errors.ts";
+import { DiskError, NoSpaceError } from "../../../src/base/disk-errors.ts";
 import { TailraceError } from "../../../src/base/errors.ts";
 import { systemHash } from "../../../src/host/hash.ts";
 import { openDataFolder } from "../../../src/log/data-folder.ts";
@@ -69,7 +69,7 @@ export class Side {
         this.#begin(folder, process);
         return;
       } catch (error) {
-        if (!(error instanceof DiskError) && !(error instanceof NoRoomError)) throw error;
+        if (!(error instanceof DiskError) && !(error instanceof NoSpaceError)) throw error;
         process.kill();
         this.disk.totalBytes = roomy;
       }
@@ -130,7 +130,7 @@ export class Side {
       // Errors in a killed process don't count.
       if (this.#process !== process || !process.isAlive) return false;
       const isRejection =
-        error instanceof NoRoomError || error instanceof TailraceError || error instanceof BatchRejectedError;
+        error instanceof NoSpaceError || error instanceof TailraceError || error instanceof BatchRejectedError;
       assert.ok(isRejection || error instanceof DiskError, `${this.name}: ${error}`);
       return false;
     }

@@ -3,7 +3,7 @@
  * right after it.
  * @module
  */
-import { NoRoomError } from "../../../src/base/disk-errors.ts";
+import { NoSpaceError } from "../../../src/base/disk-errors.ts";
 import type { Disk, DiskFile, DiskSpace, FolderLock, OpenOptions } from "../../../src/host/disk.ts";
 
 /** One call of the disk. */
@@ -163,7 +163,7 @@ export class ScriptedDisk implements Disk {
 
   #checkRoom(call: DiskCall, now: "before" | "behind"): void {
     for (const [match, when] of this.#refused) {
-      if (when === now && match(call)) throw new NoRoomError("injected failure: no space left", "ENOSPC");
+      if (when === now && match(call)) throw new NoSpaceError("injected failure: no space left", "ENOSPC");
     }
   }
 }

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Slots } from "./slots.ts";
+import { Semaphore } from "./semaphore.ts";
 
 test("admits a limited number at once, and the others in order of arrival", async () => {
-  const slots = new Slots(2);
+  const slots = new Semaphore(2);
   const got: number[] = [];
   const all = [1, 2, 3, 4, 5].map((who) => slots.acquire().then(() => got.push(who)));
   await Promise.all(all.slice(0, 2));

@@ -6,7 +6,7 @@ import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { defaultLimits } from "../base/limits.ts";
-import type { AppendAnswer, AppendOptions, Stream } from "./types.ts";
+import type { AppendOptions, AppendResult, Stream } from "./types.ts";
 
 const id = new Uint8Array(16).fill(5);
 const other = new Uint8Array(16).fill(6);
@@ -18,7 +18,7 @@ async function newStream(folder = new MemoryFolder()): Promise<{ folder: MemoryF
   return { folder, stream };
 }
 
-function send(stream: Stream, sequence: number, more: AppendOptions = {}, epoch = 0): Promise<AppendAnswer> {
+function send(stream: Stream, sequence: number, more: AppendOptions = {}, epoch = 0): Promise<AppendResult> {
   return stream.append(payloadOf(`${epoch}.${sequence}`), { ...more, producer: { id, epoch, sequence } });
 }
 
@@ -153,7 +153,7 @@ describe("appends of a producer", () => {
     const folder = new MemoryFolder();
     folder.rollAfterBatches = 4;
     const { stream } = await newStream(folder);
-    const receipts: AppendAnswer[] = [];
+    const receipts: AppendResult[] = [];
     for (let sequence = 0; sequence < 7; sequence++) receipts.push(await send(stream, sequence));
     const again = (await streamsOf(folder.reopen())).get("a");
     // Of batches before the second-to-last checkpoint, it knows only that they are duplicates.

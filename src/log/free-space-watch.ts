@@ -3,7 +3,7 @@
  * @module
  */
 import { freeSpaceReserve, noInodes } from "../base/disk-advice.ts";
-import { NoRoomError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../base/disk-errors.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Disk, DiskSpace } from "../host/disk.ts";
 
@@ -25,7 +25,7 @@ export class FreeSpaceWatch {
   #space: DiskSpace | undefined;
   #checkedMs = Number.NEGATIVE_INFINITY;
   #isChecking = false;
-  #newestRejection: { error: NoRoomError; atMs: number } | undefined;
+  #newestRejection: { error: NoSpaceError; atMs: number } | undefined;
 
   constructor(disk: Disk, clock: Clock, path: string, reserve: number, failed: (error: Error) => void) {
     this.#disk = disk;
@@ -43,7 +43,7 @@ export class FreeSpaceWatch {
    * @param unflushedBytes Space that segments will need for batches that are only in the journal.
    * @param reserveUsable Fraction of the reserve that the appends may use, from 0 to 1.
    */
-  rejection(unflushedBytes: number, reserveUsable = 0): NoRoomError | undefined {
+  rejection(unflushedBytes: number, reserveUsable = 0): NoSpaceError | undefined {
     if (this.#clock.monotonicMs() - this.#checkedMs >= checkEveryMs && !this.#isChecking) {
       this.check().catch((error: Error) => this.#failed(error));
     }
@@ -52,7 +52,7 @@ export class FreeSpaceWatch {
     const reserveBytes = reserveBytesOf(totalBytes, this.#reserve) * (1 - reserveUsable);
     if (freeBytes - unflushedBytes >= reserveBytes) return undefined;
     const kept = Math.ceil(reserveBytes);
-    return new NoRoomError(
+    return new NoSpaceError(
       `the volume of ${this.#path} has ${freeBytes} bytes free. ${unflushedBytes} of them are needed for ` +
         `unflushed batches, and the limit free_space_reserve keeps ${kept} free`,
       freeSpaceReserve,
@@ -68,16 +68,16 @@ export class FreeSpaceWatch {
   }
 
   /** The disk had no space for an append that `rejection` had accepted. */
-  rejected(error: NoRoomError): void {
+  rejected(error: NoSpaceError): void {
     this.#newestRejection = { error, atMs: this.#clock.monotonicMs() };
   }
 
   /** Why some or all appends are rejected now. Without free inodes, only appends that need a new file fail. */
-  lack(unflushedBytes: number): NoRoomError | undefined {
+  lack(unflushedBytes: number): NoSpaceError | undefined {
     const rejection = this.rejection(unflushedBytes);
     if (rejection) return rejection;
     if (this.#space?.freeInodes === 0) {
-      return new NoRoomError(`the volume of ${this.#path} has no free inodes for new files`, noInodes);
+      return new NoSpaceError(`the volume of ${this.#path} has no free inodes for new files`, noInodes);
     }
     const newest = this.#newestRejection;
     return newest && this.#clock.monotonicMs() - newest.atMs < rejectedForMs ? newest.error : undefined;

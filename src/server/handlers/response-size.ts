@@ -5,14 +5,14 @@
  * - Batches in form STORED are never split: their digest covers all their bytes.
  * @module
  */
-import { cutRecords, recordsWithin } from "../../base/records.ts";
+import { recordsWithin, sliceRecords } from "../../base/records.ts";
 import type { BatchSlice } from "../../stream/types.ts";
-import type { AnswerForm } from "./requests.ts";
+import type { ResponseForm } from "./requests.ts";
 
 /** The largest message that gRPC clients accept by default. */
 const clientMaxBytes = 4 << 20;
 /** Reserved for the other fields of a response. */
-const answerFieldsMaxBytes = 16 << 10;
+const responseFieldsMaxBytes = 16 << 10;
 /** Upper bound for the fields of a batch without its payload. In form STORED there is the stored header, too. */
 const batchFieldsMaxBytes = 128;
 const storedHeaderMaxBytes = 136;
@@ -26,19 +26,19 @@ const recordBytes = 256;
  * Upper bound for the batches in one response, fields included.
  * @param maxBytes The request's `max_bytes`: a client that asks for more than 4 MiB accepts larger responses.
  */
-export function answerMaxBytes(maxBytes: number): number {
-  return Math.max(maxBytes, clientMaxBytes) - answerFieldsMaxBytes;
+export function responseMaxBytes(maxBytes: number): number {
+  return Math.max(maxBytes, clientMaxBytes) - responseFieldsMaxBytes;
 }
 
 /** The `EventLoopTurns` cost of decoding these batches. Records count too, because even small ones take time. */
-export function answerCost(slices: readonly BatchSlice[]): number {
+export function decodingCost(slices: readonly BatchSlice[]): number {
   return slices.reduce((sum, { batch, take }) => sum + batch.payload.length + take * recordBytes, 0);
 }
 
 /** Returns as many leading batches as fit into one response, or the first part of a first batch that is too large. */
 export function fittingBatches(
   slices: readonly BatchSlice[],
-  form: AnswerForm,
+  form: ResponseForm,
   maxBytes: number,
 ): readonly BatchSlice[] {
   let bytes = 0;
@@ -52,7 +52,7 @@ export function fittingBatches(
 }
 
 /** Splits a slice into as many parts as it needs. */
-export function* partsOf(slice: BatchSlice, form: AnswerForm, maxBytes: number): Generator<BatchSlice> {
+export function* partsOf(slice: BatchSlice, form: ResponseForm, maxBytes: number): Generator<BatchSlice> {
   if (form === "stored" || messageBytes(slice, form) <= maxBytes) {
     yield slice;
     return;
@@ -67,13 +67,13 @@ export function* partsOf(slice: BatchSlice, form: AnswerForm, maxBytes: number):
   }
 }
 
-function messageBytes({ batch }: BatchSlice, form: AnswerForm): number {
+function messageBytes({ batch }: BatchSlice, form: ResponseForm): number {
   return batch.payload.length + batchFieldsMaxBytes + (form === "stored" ? storedHeaderMaxBytes : 0);
 }
 
 /** Returns a batch with as many leading records as fit, but at least one. */
 function firstPart({ batch, skip, take: most }: BatchSlice, maxBytes: number): BatchSlice {
-  const wanted = cutRecords(batch.payload, skip, most);
+  const wanted = sliceRecords(batch.payload, skip, most);
   const { records: take, bytes } = recordsWithin(wanted, maxBytes - batchFieldsMaxBytes);
   const payload = wanted.subarray(0, bytes);
   const part = { ...batch, payload, payloadBytes: bytes, baseOffset: batch.baseOffset + skip, recordCount: take };

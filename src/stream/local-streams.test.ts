@@ -9,7 +9,7 @@ import { idleMachine } from "../../test/support/replica-node.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { policyLimits } from "../access/policy.ts";
 import { BatchKind, type StoredBatch } from "../base/batch.ts";
-import { DataFolderError, NoRoomError } from "../base/disk-errors.ts";
+import { DataFolderError, NoSpaceError } from "../base/disk-errors.ts";
 import { limitExceeded } from "../base/errors.ts";
 import { defaultLimits } from "../base/limits.ts";
 import { streamNameMaxBytes } from "../base/stream-name.ts";
@@ -22,8 +22,8 @@ import { checkpointPrefixBytes, decodeCheckpoint, encodeCheckpoint } from "../wi
 import { CheckpointSchema } from "../wire/gen/tailrace/storage/v1/storage_pb.ts";
 import { tokenLimits } from "./access-tokens.ts";
 import { Catalogue, catalogueMaxBytes } from "./catalogue.ts";
+import type { LocalStreams } from "./local-streams.ts";
 import { builtInSettings } from "./settings.ts";
-import type { LocalStreams } from "./streams.ts";
 
 function names(streams: LocalStreams, prefix = ""): string[] {
   return streams.list({ prefix, limit: 1000 }).streams.map(({ name }) => name);
@@ -77,7 +77,7 @@ describe("a first start", () => {
     const read = log.read.bind(log);
     let refusals = 1;
     log.read = async (request) => {
-      if (refusals-- > 0) throw new NoRoomError("too many open files", "EMFILE");
+      if (refusals-- > 0) throw new NoSpaceError("too many open files", "EMFILE");
       return await read(request);
     };
     await streams.create("a", {});

@@ -11,11 +11,11 @@ import type { ProducedBatch } from "./producers.ts";
 import { breakPipeline, NotAdmitted, RecordsProposal } from "./records-proposal.ts";
 import { explainNoRoom, systemStream } from "./stream-errors.ts";
 import type { StreamLog } from "./stream-log.ts";
-import type { AppendAnswer, AppendOptions, PipelineState } from "./types.ts";
+import type { AppendOptions, AppendResult, PipelineState } from "./types.ts";
 
 const noRecords = new Uint8Array(0);
 
-export function appendRecords(log: StreamLog, payload: Uint8Array, options: AppendOptions): Promise<AppendAnswer> {
+export function appendRecords(log: StreamLog, payload: Uint8Array, options: AppendOptions): Promise<AppendResult> {
   return options.pipeline
     ? appendPipelined(log, payload, options, options.pipeline)
     : appendOne(log, payload, options, 0);
@@ -26,7 +26,7 @@ async function appendPipelined(
   payload: Uint8Array,
   options: AppendOptions,
   pipeline: PipelineState,
-): Promise<AppendAnswer> {
+): Promise<AppendResult> {
   const number = (pipeline.begun ?? 0) + 1;
   pipeline.begun = number;
   try {
@@ -43,7 +43,7 @@ async function appendOne(
   payload: Uint8Array,
   options: AppendOptions,
   number: number,
-): Promise<AppendAnswer> {
+): Promise<AppendResult> {
   const { field = "batch", pipeline } = options;
   // The stream's own limits are stored in its log, which after a restart is not read until the first append. Until
   // then, check the records against the node's limits.
@@ -106,7 +106,7 @@ async function checkDuplicate(
   rejection: TailraceError,
   options: AppendOptions,
   number: number,
-): Promise<AppendAnswer> {
+): Promise<AppendResult> {
   const { limits } = log.context;
   try {
     await send(log, new RecordsProposal(noRecords, 0, { options, number, limits, rejection }));
@@ -119,7 +119,7 @@ async function checkDuplicate(
 }
 
 /** Returns the receipt if a failed append is a duplicate. Otherwise throws the error for the client. */
-async function resolveFailure(log: StreamLog, error: unknown, options: AppendOptions): Promise<AppendAnswer> {
+async function resolveFailure(log: StreamLog, error: unknown, options: AppendOptions): Promise<AppendResult> {
   if (log.isDeleted) throw log.deletedDuringAppend(error);
   if (error instanceof NotAdmitted) return await resolveDenial(log, error);
   const duplicate = committedDuplicate(log, options);
@@ -128,7 +128,7 @@ async function resolveFailure(log: StreamLog, error: unknown, options: AppendOpt
 }
 
 /** The response reveals the state that the append was checked against, so it waits until that state is committed. */
-async function resolveDenial(log: StreamLog, { denial, basis }: NotAdmitted): Promise<AppendAnswer> {
+async function resolveDenial(log: StreamLog, { denial, basis }: NotAdmitted): Promise<AppendResult> {
   const { name, stored, replica } = log;
   try {
     // rule answer-from-committed-state
@@ -144,7 +144,7 @@ async function resolveDenial(log: StreamLog, { denial, basis }: NotAdmitted): Pr
 }
 
 /** A committed duplicate gets its receipt even if the log rejects appends. */
-function committedDuplicate(log: StreamLog, { producer }: AppendOptions): AppendAnswer | undefined {
+function committedDuplicate(log: StreamLog, { producer }: AppendOptions): AppendResult | undefined {
   const { replica, machine } = log;
   const verdict = producer && machine.classifyProducer(producer);
   if (replica === undefined || verdict?.kind !== "duplicate") return undefined;
@@ -155,7 +155,7 @@ function committedDuplicate(log: StreamLog, { producer }: AppendOptions): Append
 function receiptOf(
   log: StreamLog,
   { startOffset, recordCount, index, appendTimeMicros, digest }: ProducedBatch,
-): AppendAnswer {
+): AppendResult {
   const nextOffset = startOffset + recordCount;
   const streamId = log.stored.id;
   return { streamId, startOffset, nextOffset, index, appendTimeMicros, digest, duplicate: true };

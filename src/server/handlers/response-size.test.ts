@@ -4,9 +4,9 @@ import { toBinary } from "@bufbuild/protobuf";
 
 import { BatchKind, type StoredBatch } from "../../base/batch.ts";
 import { ReadResponseSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { answerMaxBytes, fittingBatches } from "./answer-size.ts";
-import { readResponse } from "./answers.ts";
-import type { AnswerForm } from "./requests.ts";
+import type { ResponseForm } from "./requests.ts";
+import { fittingBatches, responseMaxBytes } from "./response-size.ts";
+import { readResponse } from "./responses.ts";
 
 const positions = 2 ** 53 - 1e6;
 
@@ -28,10 +28,10 @@ function tinyBatch(at: number): StoredBatch {
   };
 }
 
-for (const form of ["records", "payload", "stored"] satisfies AnswerForm[])
+for (const form of ["records", "payload", "stored"] satisfies ResponseForm[])
   test(`a response of many small batches fits into 4 MiB in form ${form}`, () => {
     const slices = Array.from({ length: 40_000 }, (_, at) => ({ batch: tinyBatch(at), skip: 0, take: 1 }));
-    const batches = fittingBatches(slices, form, answerMaxBytes(4 << 20));
+    const batches = fittingBatches(slices, form, responseMaxBytes(4 << 20));
     const ends = { streamId: positions, nextOffset: positions, logStart: 0, highWatermark: positions };
     const answer = { batches, ...ends, lagMs: 1, retentionAgeS: 0, isImmutable: false };
     const { length } = toBinary(ReadResponseSchema, readResponse(answer, form, "protobuf"));

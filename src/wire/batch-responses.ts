@@ -5,7 +5,7 @@
  * @module
  */
 import type { StoredBatch } from "../base/batch.ts";
-import { cutRecords } from "../base/records.ts";
+import { sliceRecords } from "../base/records.ts";
 import { varintBytes, writeVarint } from "../base/varint.ts";
 import { writeField, writeTime } from "./write-fields.ts";
 
@@ -83,7 +83,7 @@ class PartsWriter {
     // A payload is a serialized Records. Its field `records` has the same number in a Batch, so the bytes can be
     // embedded as they are.
     const isCut = form === "records" && (take < batch.recordCount || take === 0);
-    const payload = isCut ? cutRecords(batch.payload, skip, take) : batch.payload;
+    const payload = isCut ? sliceRecords(batch.payload, skip, take) : batch.payload;
     const fieldsBytes = writeFields(slice, form);
     const payloadTagBytes = form === "records" ? 0 : 1 + varintBytes(payload.length);
     const bytes = this.#bytes;

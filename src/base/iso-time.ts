@@ -5,7 +5,7 @@
  */
 
 /** Microseconds since 1970, or a `fault`. A fault is worded to follow the invalid text, as in "TEXT does not exist". */
-export type WrittenTime =
+export type IsoTime =
   | { readonly micros: number; readonly hasZone: boolean; readonly fault?: undefined }
   | { readonly fault: string };
 
@@ -16,7 +16,7 @@ const pattern =
  * Parses a date with an optional time: `2026-05-01`, `2026-05-01 12:00`, `2026-05-01T12:00:00.5+02:00`. Without a zone
  * it is local time. Fractions of a microsecond are rounded up. Returns undefined if the text does not look like a time.
  */
-export function parseWrittenTime(text: string): WrittenTime | undefined {
+export function parseIsoTime(text: string): IsoTime | undefined {
   const match = pattern.exec(text);
   if (match === null) return /^\d{4}-\d\d-\d\d(?!\d)/.test(text) ? { fault: "is not a valid time" } : undefined;
   const [, date, minutes = "00:00", seconds = "00", fraction = "0", sign, zoneHours = "0", zoneMinutes = "0"] = match;

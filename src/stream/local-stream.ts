@@ -1,22 +1,22 @@
 /**
  * One stream on this node, as used by the request handlers.
- * See also: appends (`stream-appends.ts`), trims, settings and fences (`stream-changes.ts`), the records of a read
- * (`slices.ts`), the lifecycle (`stream-log.ts`), all streams (`streams.ts`).
+ * See also: appends (`append-records.ts`), trims, settings and fences (`stream-changes.ts`), the records of a read
+ * (`slices.ts`), the lifecycle (`stream-log.ts`), all streams (`local-streams.ts`).
  * @module
  */
 
 import type { StoredBatch } from "../base/batch.ts";
 import { TailraceError } from "../base/errors.ts";
 import type { StreamSettings, VersionedSettings } from "../base/stream-settings.ts";
+import { appendRecords } from "./append-records.ts";
 import type { RetainedStream } from "./retention-schedule.ts";
 import { readSlices } from "./slices.ts";
-import { appendRecords } from "./stream-appends.ts";
 import { StreamChanges } from "./stream-changes.ts";
 import { belowLogStart, notStored, pastEnd } from "./stream-errors.ts";
 import type { StreamLog } from "./stream-log.ts";
 import type {
-  AppendAnswer,
   AppendOptions,
+  AppendResult,
   BatchRange,
   LogExtent,
   ReadRequest,
@@ -30,7 +30,7 @@ import type {
 /** Position of a log that doesn't exist yet. */
 const emptyPosition = { index: 0, digest: new Uint8Array(32) };
 
-export class LogStream implements Stream, RetainedStream {
+export class LocalStream implements Stream, RetainedStream {
   readonly log: StreamLog;
   readonly #changes: StreamChanges;
 
@@ -79,8 +79,8 @@ export class LogStream implements Stream, RetainedStream {
   }
 
   append(payload: Uint8Array, options?: AppendOptions & { readonly producer?: undefined }): Promise<Receipt>;
-  append(payload: Uint8Array, options: AppendOptions): Promise<AppendAnswer>;
-  append(payload: Uint8Array, options: AppendOptions = {}): Promise<AppendAnswer> {
+  append(payload: Uint8Array, options: AppendOptions): Promise<AppendResult>;
+  append(payload: Uint8Array, options: AppendOptions = {}): Promise<AppendResult> {
     return appendRecords(this.log, payload, options);
   }
 

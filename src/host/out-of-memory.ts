@@ -1,4 +1,4 @@
-import { errorCodeOf } from "./thrown.ts";
+import { errorCodeOf } from "../base/thrown.ts";
 
 /** The last log line of a node that has run out of memory. */
 export const outOfMemoryMessage =

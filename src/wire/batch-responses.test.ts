@@ -5,8 +5,8 @@ import fc from "../../test/support/properties.ts";
 import { BatchKind, type StoredBatch } from "../base/batch.ts";
 import { joinBytes } from "../base/bytes.ts";
 import { RecordsWriter } from "../base/records-writer.ts";
-import { encodeReadBatches, encodeTailBatch } from "./batch-answers.ts";
 import { toBatchMessage } from "./batch-message.ts";
+import { encodeReadBatches, encodeTailBatch } from "./batch-responses.ts";
 import { ReadResponseSchema, TailResponseSchema } from "./gen/tailrace/v1/log_pb.ts";
 
 type Numbers = Pick<StoredBatch, "baseOffset" | "index" | "term" | "appendTimeMicros">;

@@ -4,10 +4,10 @@
  */
 import { create, toBinary } from "@bufbuild/protobuf";
 import { AssertionError } from "../../base/assert.ts";
-import type { AppendAnswer, BatchSlice } from "../../stream/types.ts";
+import type { AppendResult, BatchSlice } from "../../stream/types.ts";
 import { encodeAppendResponse } from "../../wire/append-response.ts";
-import { encodeReadBatches, encodeTailBatch } from "../../wire/batch-answers.ts";
 import { type BatchForm, toBatchMessage } from "../../wire/batch-message.ts";
+import { encodeReadBatches, encodeTailBatch } from "../../wire/batch-responses.ts";
 import {
   type AppendResponse,
   AppendResponseSchema,
@@ -20,8 +20,8 @@ import {
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { fromPosition } from "../../wire/position.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
-import type { ReadAnswer } from "./read.ts";
-import type { AnswerForm } from "./requests.ts";
+import type { ReadOutput } from "./read.ts";
+import type { ResponseForm } from "./requests.ts";
 import type { TailFrame } from "./tail.ts";
 
 /** How a response is encoded. JSON needs decoded records; protobuf takes the stored bytes. */
@@ -29,7 +29,7 @@ export type Encoding = "json" | "protobuf";
 
 const uint32Max = 2 ** 32 - 1;
 
-export function appendResponse(receipt: AppendAnswer): AppendResponse {
+export function appendResponse(receipt: AppendResult): AppendResponse {
   const streamId = fromPosition(receipt.streamId);
   if (receipt.startOffset === undefined) return create(AppendResponseSchema, { streamId, duplicate: true });
   return create(AppendResponseSchema, {
@@ -44,11 +44,11 @@ export function appendResponse(receipt: AppendAnswer): AppendResponse {
 }
 
 /** A serialized AppendResponse. */
-export function appendResponseBytes(answer: AppendAnswer): Uint8Array {
+export function appendResponseBytes(answer: AppendResult): Uint8Array {
   return answer.duplicate ? toBinary(AppendResponseSchema, appendResponse(answer)) : encodeAppendResponse(answer);
 }
 
-export function readResponse(answer: ReadAnswer, form: AnswerForm, encoding: Encoding): ReadResponse {
+export function readResponse(answer: ReadOutput, form: ResponseForm, encoding: Encoding): ReadResponse {
   return create(ReadResponseSchema, {
     batches: answer.batches.map((slice) => batchMessage(slice, form, encoding)),
     streamId: fromPosition(answer.streamId),
@@ -65,7 +65,7 @@ const endReasons = {
   reconnect: TailEndReason.RECONNECT,
 };
 
-export function tailResponse(frame: TailFrame, form: AnswerForm, encoding: Encoding): TailResponse {
+export function tailResponse(frame: TailFrame, form: ResponseForm, encoding: Encoding): TailResponse {
   switch (frame.kind) {
     case "batch": {
       const value = batchMessage(frame.slice, form, encoding);
@@ -100,20 +100,20 @@ export function tailResponse(frame: TailFrame, form: AnswerForm, encoding: Encod
   }
 }
 
-function batchMessage({ batch, skip, take }: BatchSlice, form: AnswerForm, encoding: Encoding): Batch {
+function batchMessage({ batch, skip, take }: BatchSlice, form: ResponseForm, encoding: Encoding): Batch {
   const batchForm: BatchForm = form === "records" && encoding === "protobuf" ? "recordBytes" : form;
   return toBatchMessage(batch, skip, take, batchForm);
 }
 
 /** A serialized ReadResponse, in parts. */
-export function readResponseParts(answer: ReadAnswer, form: AnswerForm): Uint8Array[] {
+export function readResponseParts(answer: ReadOutput, form: ResponseForm): Uint8Array[] {
   const parts = encodeReadBatches(answer.batches, form);
   parts.push(toBinary(ReadResponseSchema, readResponse({ ...answer, batches: [] }, form, "protobuf")));
   return parts;
 }
 
 /** A serialized TailResponse, in parts. */
-export function tailResponseParts(frame: TailFrame, form: AnswerForm): Uint8Array[] {
+export function tailResponseParts(frame: TailFrame, form: ResponseForm): Uint8Array[] {
   if (frame.kind === "batch") return encodeTailBatch(frame.stream, frame.slice, form);
   return [toBinary(TailResponseSchema, tailResponse(frame, form, "protobuf"))];
 }

@@ -2,8 +2,10 @@
  * The handlers of StreamService.
  * @module
  */
+
 import { create } from "@bufbuild/protobuf";
 import { invalidField, TailraceError } from "../../base/errors.ts";
+import { sleep } from "../../base/sleep.ts";
 import { checkStreamName } from "../../base/stream-name.ts";
 import { withoutState } from "../../stream/stream-errors.ts";
 import type { Client, StreamPage } from "../../stream/types.ts";
@@ -191,7 +193,7 @@ async function readablePage(
     if (some.next === undefined) return { streams };
     last = some.next;
     // A policy decision can take 0.1 ms, so yield to other calls.
-    await call.race(new Promise<void>((resolve) => api.clock.after(0, resolve)));
+    await call.race(sleep(api.clock, 0));
   }
 }
 

@@ -2,7 +2,7 @@ import type { Limits } from "./limits.ts";
 import { TokenBucket } from "./token-bucket.ts";
 
 /** The resources that one client uses on a node. */
-export class ClientUse {
+export class ClientUsage {
   connections = 0;
   /** Open calls, tails included. */
   calls = 0;

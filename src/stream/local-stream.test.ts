@@ -6,7 +6,7 @@ import fc from "../../test/support/properties.ts";
 import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { RecordsSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
-import { LogStream } from "./log-stream.ts";
+import { LocalStream } from "./local-stream.ts";
 import type { Start, Stream } from "./types.ts";
 
 async function newStream(folder = new MemoryFolder()): Promise<Stream> {
@@ -27,7 +27,7 @@ async function readValues(stream: Stream, startOffset = 0): Promise<string[]> {
   }
 }
 
-describe("LogStream", () => {
+describe("LocalStream", () => {
   test("reads return all appended records, across checkpoints and restarts, from any offset", async () => {
     await fc.assert(
       fc.asyncProperty(
@@ -61,11 +61,11 @@ describe("LogStream", () => {
     /**
      * A stream that is trimmed, with its files, during the next read of its log. Later requests see the new log start.
      */
-    async function trimmedWithin(): Promise<{ stream: LogStream; logStart: number }> {
+    async function trimmedWithin(): Promise<{ stream: LocalStream; logStart: number }> {
       const folder = new MemoryFolder();
       folder.rollAfterBatches = 3;
       const stream = await newStream(folder);
-      assert.ok(stream instanceof LogStream);
+      assert.ok(stream instanceof LocalStream);
       for (let record = 0; record < 9; record++) await stream.append(payloadOf("x"));
       const { log } = stream;
       const { replica } = log;

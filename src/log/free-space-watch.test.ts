@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { DiskError, NoRoomError } from "../base/disk-errors.ts";
+import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Disk, DiskSpace } from "../host/disk.ts";
-import { FreeSpaceWatch } from "./room-watch.ts";
+import { FreeSpaceWatch } from "./free-space-watch.ts";
 
 const mebibyte = 1 << 20;
 const gibibyte = 1 << 30;
@@ -44,7 +44,7 @@ describe("FreeSpaceWatch", () => {
     const { world, rooms } = watched({ freeBytes: gibibyte, totalBytes: gibibyte, freeInodes: 1 });
     await rooms.check();
     assert.equal(rooms.lack(0), undefined);
-    const error = new NoRoomError("the quota is used up", "EDQUOT");
+    const error = new NoSpaceError("the quota is used up", "EDQUOT");
     rooms.rejected(error);
     world.nowMs = 29_999;
     assert.equal(rooms.lack(0), error);
@@ -67,7 +67,7 @@ describe("FreeSpaceWatch", () => {
       await rooms.check();
       assert.equal(rooms.rejection(1000), undefined);
       const refusal = rooms.rejection(1001);
-      assert.ok(refusal instanceof NoRoomError);
+      assert.ok(refusal instanceof NoSpaceError);
       assert.match(
         refusal.message,
         new RegExp(

@@ -1,5 +1,5 @@
 /** A counting semaphore. Waiters are served in order of arrival. */
-export class Slots {
+export class Semaphore {
   #free: number;
   readonly #waiting: (() => void)[] = [];
 

@@ -8,7 +8,7 @@
  * @module
  */
 import { present } from "../base/assert.ts";
-import { DiskError, NoRoomError } from "../base/disk-errors.ts";
+import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import { limitExceeded, TailraceError } from "../base/errors.ts";
 import { type Limits, limitName } from "../base/limits.ts";
 import { checkNoSecret, checkStreamName, isSystemName } from "../base/stream-name.ts";
@@ -21,7 +21,7 @@ import { auditName, auditSettings } from "./audit-settings.ts";
 import { type CatalogueEvent, catalogueMaxBytes } from "./catalogue.ts";
 import { consumerSettings, consumersName } from "./consumer-settings.ts";
 import { CreationRate } from "./creation-rate.ts";
-import { LogStream } from "./log-stream.ts";
+import { LocalStream } from "./local-stream.ts";
 import { type FirstStart, type MetaListener, MetaLog, metaGroup } from "./meta-log.ts";
 import { RecentBatches } from "./producers.ts";
 import { RetentionSchedule } from "./retention-schedule.ts";
@@ -81,14 +81,14 @@ const readRetryMs = 100;
 
 interface Creation {
   readonly settings: StreamSettings;
-  readonly stream: Promise<LogStream>;
+  readonly stream: Promise<LocalStream>;
 }
 
-class CatalogueStreams implements Streams<LogStream>, MetaListener {
+class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   readonly #options: StreamsOptions;
   readonly #meta: MetaLog;
   readonly #context: StreamContext;
-  readonly #byName = new Map<string, LogStream>();
+  readonly #byName = new Map<string, LocalStream>();
   readonly #names: SortedNames;
   readonly #creations = new Map<string, Creation>();
   readonly #creationRate: CreationRate;
@@ -156,7 +156,7 @@ class CatalogueStreams implements Streams<LogStream>, MetaListener {
 
   /**
    * Gives up a stream's log on this node after the stream moved to other nodes.
-   * @throws {NoRoomError} Nothing was done.
+   * @throws {NoSpaceError} Nothing was done.
    */
   async leave(group: number): Promise<void> {
     await this.byId(group)?.log.leave();
@@ -164,7 +164,7 @@ class CatalogueStreams implements Streams<LogStream>, MetaListener {
 
   /**
    * Makes this node's replica the only voter of a stream whose other replicas are lost.
-   * @throws {NoRoomError} Nothing was done.
+   * @throws {NoSpaceError} Nothing was done.
    */
   async forceSoleVoter(group: number): Promise<void> {
     await this.byId(group)?.log.forceSoleVoter();
@@ -178,7 +178,7 @@ class CatalogueStreams implements Streams<LogStream>, MetaListener {
     await this.#meta.append({ kind: "deleted", id });
   }
 
-  byId(group: number): LogStream | undefined {
+  byId(group: number): LocalStream | undefined {
     const name = this.#meta.catalogue.stream(group)?.creation.name;
     const stream = name === undefined ? undefined : this.#byName.get(name);
     return stream?.id === group ? stream : undefined;
@@ -275,16 +275,16 @@ class CatalogueStreams implements Streams<LogStream>, MetaListener {
     this.#options.broken(error);
   }
 
-  get(name: string, streamId?: number): LogStream {
+  get(name: string, streamId?: number): LocalStream {
     this.#checkServed();
     return this.#find(name, streamId, "stream");
   }
 
-  async find(name: string, streamId?: number): Promise<LogStream> {
+  async find(name: string, streamId?: number): Promise<LocalStream> {
     return this.get(name, streamId);
   }
 
-  async getForAppend(name: string, streamId?: number, client?: Client): Promise<LogStream> {
+  async getForAppend(name: string, streamId?: number, client?: Client): Promise<LocalStream> {
     this.#checkServed();
     if (isSystemName(name)) throw systemStream(name, "stream", "appended to");
     const mayCreate = this.#options.createOnAppend && streamId === undefined && !this.#byName.has(name);
@@ -300,8 +300,8 @@ class CatalogueStreams implements Streams<LogStream>, MetaListener {
     name: string,
     given: Partial<StreamSettings>,
     client?: Client,
-    current: (existing: LogStream) => Promise<StreamSettings> = localSettings,
-  ): Promise<{ stream: LogStream; created: boolean }> {
+    current: (existing: LocalStream) => Promise<StreamSettings> = localSettings,
+  ): Promise<{ stream: LocalStream; created: boolean }> {
     this.#checkServed();
     checkStreamName(name, "name");
     if (isSystemName(name)) throw systemStream(name, "name", "created");
@@ -342,11 +342,11 @@ class CatalogueStreams implements Streams<LogStream>, MetaListener {
   }
 
   /** The audit stream. It is created if it doesn't exist. */
-  audit(): Promise<LogStream> {
+  audit(): Promise<LocalStream> {
     return this.#system(auditName, auditSettings);
   }
 
-  cursors(): Promise<LogStream> {
+  cursors(): Promise<LocalStream> {
     return this.#system(consumersName, consumerSettings);
   }
 
@@ -356,7 +356,7 @@ class CatalogueStreams implements Streams<LogStream>, MetaListener {
   }
 
   /** Returns a system stream, and creates it if it doesn't exist. */
-  async #system(name: string, settings: StreamSettings): Promise<LogStream> {
+  async #system(name: string, settings: StreamSettings): Promise<LocalStream> {
     this.#checkServed();
     const known = this.#byName.get(name);
     const stream = known ?? (await (this.#creations.get(name) ?? this.#begin(name, settings)).stream);
@@ -366,7 +366,7 @@ class CatalogueStreams implements Streams<LogStream>, MetaListener {
 
   async listable(): Promise<void> {}
 
-  list(request: { prefix: string; after?: string; limit: number }): StreamPage<LogStream> {
+  list(request: { prefix: string; after?: string; limit: number }): StreamPage<LocalStream> {
     this.#checkServed();
     const { names, hasMore } = this.#names.page(request);
     const streams = names.flatMap((name) => this.#byName.get(name) ?? []);
@@ -381,8 +381,8 @@ class CatalogueStreams implements Streams<LogStream>, MetaListener {
     this.#meta.stop();
   }
 
-  #add(stored: StoredStream): LogStream {
-    const stream = new LogStream(new StreamLog(stored, undefined, this.#context));
+  #add(stored: StoredStream): LocalStream {
+    const stream = new LocalStream(new StreamLog(stored, undefined, this.#context));
     this.#byName.set(stream.name, stream);
     return stream;
   }
@@ -392,7 +392,7 @@ class CatalogueStreams implements Streams<LogStream>, MetaListener {
     if (stream?.log === log) this.#retention.segmentStarted(stream);
   }
 
-  #find(name: string, streamId: number | undefined, field: string): LogStream {
+  #find(name: string, streamId: number | undefined, field: string): LocalStream {
     const stream = this.#byName.get(name);
     if (stream === undefined) {
       checkStreamName(name, field);
@@ -427,7 +427,7 @@ class CatalogueStreams implements Streams<LogStream>, MetaListener {
     return creation;
   }
 
-  async #create(name: string, settings: StreamSettings): Promise<LogStream> {
+  async #create(name: string, settings: StreamSettings): Promise<LocalStream> {
     const state = { name, settings: { version: 1, ...settings }, ...emptyState };
     const { creation, nodes } = this.#options.logs.describeNew(state, 0);
     try {
@@ -441,7 +441,7 @@ class CatalogueStreams implements Streams<LogStream>, MetaListener {
     }
   }
 
-  async #delete(stream: LogStream): Promise<number> {
+  async #delete(stream: LocalStream): Promise<number> {
     const { id, name } = stream;
     const { logs } = this.#options;
     try {
@@ -500,7 +500,7 @@ class CatalogueStreams implements Streams<LogStream>, MetaListener {
    * In a cluster a log is created at once, because other nodes depend on it. A standalone node creates it with the
    * first append.
    */
-  #createLogIfPlaced({ log }: LogStream): void {
+  #createLogIfPlaced({ log }: LocalStream): void {
     const { logs } = this.#options;
     const needsLog = log.stored.nodes.length > 0 && log.replica === undefined && logs.holds(log.stored);
     // If the log exists but could not be opened yet, leave it to `reconcile`.
@@ -525,19 +525,19 @@ class CatalogueStreams implements Streams<LogStream>, MetaListener {
   }
 }
 
-function metaStream(meta: MetaLog, context: StreamContext): LogStream {
+function metaStream(meta: MetaLog, context: StreamContext): LocalStream {
   const creation = { name: meta.state.name, startOffset: 0, checkpoint: new Uint8Array(0) };
   const stored = { id: metaGroup, createdMicros: meta.createdMicros, creation, nodes: [], isDeleting: false };
   const log = new StreamLog(stored, meta.state, context);
   log.attach(meta.replica);
-  return new LogStream(log);
+  return new LocalStream(log);
 }
 
 function cannotCreate(name: string): string {
   return `Cannot create stream "${name}"`;
 }
 
-async function localSettings(existing: LogStream): Promise<StreamSettings> {
+async function localSettings(existing: LocalStream): Promise<StreamSettings> {
   await existing.ready();
   return existing.settings;
 }
@@ -548,5 +548,5 @@ async function localSettings(existing: LogStream): Promise<StreamSettings> {
  */
 function leaveForLater(error: unknown): void {
   const isLimit = error instanceof TailraceError && error.reason === "limit";
-  if (!isLimit && !(error instanceof NoRoomError)) throw error;
+  if (!isLimit && !(error instanceof NoSpaceError)) throw error;
 }

@@ -1,0 +1,18 @@
+import type { Waker } from "./waker.ts";
+
+/** The timers of a `Clock`. */
+interface Timers {
+  after(delayMs: number, wake: () => void): { cancel(): void };
+}
+
+/** Resolves after `delayMs`. Like every timer of a `Clock`, it doesn't keep the process alive. */
+export function sleep(clock: Timers, delayMs: number): Promise<void> {
+  return new Promise((resolve) => clock.after(delayMs, resolve));
+}
+
+/** Sleeps until `waker` is woken, but for at most `delayMs`. */
+export async function sleepAtMost(clock: Timers, waker: Waker, delayMs: number): Promise<void> {
+  const timer = clock.after(Math.max(delayMs, 0), waker.wake);
+  await waker.sleep();
+  timer.cancel();
+}

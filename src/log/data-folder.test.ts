@@ -679,7 +679,7 @@ function contentsOf(folder: string): Map<string, string> {
 }
 
 describe("the hard state of a replica", () => {
-  const votedFor = { diskId: new Uint8Array(16).fill(3), life: 2 };
+  const votedFor = { diskId: new Uint8Array(16).fill(3), generation: 2 };
   const note = new Uint8Array(100).fill(9);
 
   test("is kept across a crash, and in the snapshot of a new journal file", async () => {
@@ -732,7 +732,7 @@ describe("the hard state of a replica", () => {
     await log.save({ vote: { term: 5, votedFor } });
     await log.save({ vote: { term: 5, votedFor } });
     await assert.rejects(log.save({ vote: { term: 4 } }), /term 4/);
-    const other = { diskId: new Uint8Array(16).fill(4), life: 0 };
+    const other = { diskId: new Uint8Array(16).fill(4), generation: 0 };
     await assert.rejects(log.save({ vote: { term: 5, votedFor: other } }), /votes twice in term 5/);
     await folder.close();
   });

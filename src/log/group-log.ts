@@ -119,8 +119,8 @@ export class JournaledLog implements GroupLog {
     return this.state.commit;
   }
 
-  get life(): number {
-    return this.state.life;
+  get generation(): number {
+    return this.state.generation;
   }
 
   get vote(): Vote {

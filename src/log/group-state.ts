@@ -34,7 +34,7 @@ export interface SegmentPosition {
 /** The state of a group in a snapshot. */
 export interface GroupState {
   readonly vote: Vote;
-  readonly life: number;
+  readonly generation: number;
   readonly floor: Floor;
   readonly base: { readonly index: number; readonly offset: number };
   readonly hasFiles: boolean;
@@ -62,7 +62,7 @@ export function newGroupState(startOffset: number, note: Uint8Array): Omit<Group
   const flushed = nothingFlushed(base);
   return {
     vote: { term: 0 },
-    life: 0,
+    generation: 0,
     floor: noFloor,
     base,
     hasFiles: false,
@@ -135,14 +135,14 @@ export function writeVote(into: Uint8Array, at: number, vote: Vote): void {
   putU64(into, at + voteBody.termAt, vote.term);
   if (!vote.votedFor) return;
   into.set(vote.votedFor.diskId, at + voteBody.diskIdAt);
-  putU32(into, at + voteBody.generationAt, vote.votedFor.life);
+  putU32(into, at + voteBody.generationAt, vote.votedFor.generation);
 }
 
 export function readVote(body: Uint8Array, at = 0, view = viewOf(body)): Vote {
   const term = getU64(view, at + voteBody.termAt);
   const diskId = body.slice(at + voteBody.diskIdAt, at + voteBody.diskIdAt + 16);
   if (allZero(diskId)) return { term };
-  const votedFor: Replica = { diskId, life: view.getUint32(at + voteBody.generationAt, true) };
+  const votedFor: Replica = { diskId, generation: view.getUint32(at + voteBody.generationAt, true) };
   return { term, votedFor };
 }
 
@@ -178,7 +178,7 @@ export function writeState(into: Uint8Array, at: number, state: GroupState): voi
   into.fill(0, at, at + stateBytes(state));
   const flags = (state.hasFiles ? stateBody.placed : 0) | (state.openTruncation ? stateBody.openCut : 0);
   putU32(into, at + stateBody.flagsAt, flags);
-  putU32(into, at + stateBody.generationAt, state.life);
+  putU32(into, at + stateBody.generationAt, state.generation);
   writeVote(into, at + stateBody.voteAt, state.vote);
   writeFloor(into, at + stateBody.floorAt, state.floor);
   writeBase(into, at + stateBody.baseAt, state.base);
@@ -199,7 +199,7 @@ export function readState(body: Uint8Array): GroupState {
   const noteBytes = view.getUint32(stateBody.noteBytesAt, true);
   return {
     vote: readVote(body, stateBody.voteAt, view),
-    life: view.getUint32(stateBody.generationAt, true),
+    generation: view.getUint32(stateBody.generationAt, true),
     floor: readFloor(body, stateBody.floorAt, view),
     base: readBase(body, stateBody.baseAt, view),
     hasFiles: (flags & stateBody.placed) !== 0,

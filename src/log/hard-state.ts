@@ -41,5 +41,5 @@ function checkVote({ group, vote: known }: LogState, vote: Vote): void {
 }
 
 function sameVote({ votedFor: a }: Vote, { votedFor: b }: Vote): boolean {
-  return a !== undefined && b !== undefined && a.life === b.life && sameBytes(a.diskId, b.diskId);
+  return a !== undefined && b !== undefined && a.generation === b.generation && sameBytes(a.diskId, b.diskId);
 }

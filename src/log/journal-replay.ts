@@ -192,7 +192,7 @@ function applyHardState(group: ReplayedGroup, { kind, body }: FrameRecord): bool
       group.state.vote = readVote(body);
       return true;
     case RecordKind.life:
-      group.state.life = viewOf(body).getUint32(generationBody.generationAt, true);
+      group.state.generation = viewOf(body).getUint32(generationBody.generationAt, true);
       return true;
     case RecordKind.floor:
       group.state.floor = readFloor(body);

@@ -14,7 +14,7 @@ export interface LogState {
   readonly group: number;
   logNumber: number;
   vote: Vote;
-  readonly life: number;
+  readonly generation: number;
   floor: Floor;
   base: { readonly index: number; readonly offset: number };
   note: Uint8Array;
@@ -62,7 +62,7 @@ export function logStateOf(
     group,
     logNumber,
     vote: state.vote,
-    life: state.life,
+    generation: state.generation,
     floor: state.floor,
     base: state.base,
     note: state.note,
@@ -83,7 +83,7 @@ export function logStateOf(
 export function groupStateOf(log: LogState): GroupState {
   return {
     vote: log.vote,
-    life: log.life,
+    generation: log.generation,
     floor: log.floor,
     base: log.base,
     hasFiles: isFlushed(log),

@@ -1,6 +1,6 @@
 /**
  * Rebuilds a replica whose log was lost on this disk. It gets an empty log with a new batch 0, and the next generation
- * (`life`). Term, vote and floor are kept, because the old replica may have reported them to others.
+ * (`generation`). Term, vote and floor are kept, because the old replica may have reported them to others.
  * @module
  */
 
@@ -34,7 +34,7 @@ export function writeRebuiltLog<T>(
   // rule new-log-number
   const logNumber = old.logNumber + 2;
   // rule new-replica-generation
-  const life = old.life + 1;
+  const generation = old.generation + 1;
   const batch0 = firstCheckpoint({ group, index: 0, baseOffset, term: 0, appendTimeMicros }, checkpointState, hash);
   let ringPosition = 0;
   const made: LogRecord = {
@@ -46,24 +46,35 @@ export function writeRebuiltLog<T>(
     },
   };
   const add = (frame: FrameBuilder) => {
-    const records = [made, generationRecord(life), voteRecord(old.vote), floorRecord(old.floor), noteRecord(note)];
+    const records = [
+      made,
+      generationRecord(generation),
+      voteRecord(old.vote),
+      floorRecord(old.floor),
+      noteRecord(note),
+    ];
     return addRecords(frame, { group, logNumber }, records);
   };
   return writeUrgent(journal, add, () => {
     const unflushed = new UnflushedBatches(0);
     unflushed.push({ ringPosition, bytes: batch0.length, baseOffset, appendTimeMicros, kind: BatchKind.checkpoint });
     const { vote, floor } = old;
-    const state = logStateOf(group, logNumber, { ...newGroupState(baseOffset, note), vote, life, floor }, unflushed);
+    const state = logStateOf(
+      group,
+      logNumber,
+      { ...newGroupState(baseOffset, note), vote, generation, floor },
+      unflushed,
+    );
     const digest = batch0.slice(batchHeader.digestAt, batchHeader.bytes);
     setEnd(state, { index: 1, offset: baseOffset, appendTimeMicros, term: 0, digest });
     return created(state);
   });
 }
 
-function generationRecord(life: number): LogRecord {
+function generationRecord(generation: number): LogRecord {
   const write = (into: Uint8Array, at: number) => {
     into.fill(0, at, at + generationBody.bytes);
-    putU32(into, at + generationBody.generationAt, life);
+    putU32(into, at + generationBody.generationAt, generation);
   };
   return { kind: RecordKind.life, bodyBytes: generationBody.bytes, write };
 }

@@ -119,7 +119,7 @@ describe("a log with replicated batches", () => {
     for (let term = 1; term <= 4; term++) {
       const [leader, follower] = term % 2 === 0 ? [one.log, other.log] : [other.log, one.log];
       endSegments(leader, limits, state);
-      const votedFor = { diskId: new Uint8Array(16).fill(term), life: 0 };
+      const votedFor = { diskId: new Uint8Array(16).fill(term), generation: 0 };
       const change = { kind: BatchKind.leaderChange, payload: new Uint8Array(4), recordCount: 0 };
       await leader.append({ ...change, begins: { term, votedFor } });
       for (let round = 0; round < 5; round++) {

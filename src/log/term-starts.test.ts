@@ -32,7 +32,7 @@ function appendRecords(log: GroupLog, bytes: number): Promise<unknown> {
 }
 
 function beginTerm(log: GroupLog, term: number): Promise<unknown> {
-  const begins = { term, votedFor: { diskId: new Uint8Array(16).fill(1), life: 0 } };
+  const begins = { term, votedFor: { diskId: new Uint8Array(16).fill(1), generation: 0 } };
   return log.append({ kind: BatchKind.leaderChange, payload: new Uint8Array(4), recordCount: 0, begins });
 }
 

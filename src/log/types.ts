@@ -8,7 +8,7 @@ export interface Replica {
   /** 16 bytes. */
   readonly diskId: Uint8Array;
   /** Generation of the replica: how often this group's log was lost on that disk and rebuilt. */
-  readonly life: number;
+  readonly generation: number;
 }
 
 /** A position between two batches, with the term, time and digest of the preceding batch. */
@@ -178,7 +178,7 @@ export interface GroupLog {
   /** Index after the last batch that is known to be committed, and the offset there. */
   readonly commit: { readonly index: number; readonly offset: number };
   /** Generation of this replica, see `Replica`. */
-  readonly life: number;
+  readonly generation: number;
   /** The newest durable term, and the vote in it. */
   readonly vote: Vote;
   /** See `Floor`. Zeros if the replica never discarded batches. */
@@ -413,7 +413,7 @@ export interface DataFolder {
    */
   create(group: NewGroup): { log: GroupLog; made: Promise<void> };
   /**
-   * Replaces a group's log with an empty one, as a new replica (`life` is one higher), for example if the log is
+   * Replaces a group's log with an empty one, as a new replica (`generation` is one higher), for example if the log is
    * corrupt and other replicas have the data. Term, vote and floor are kept. Resolves when the new log is durable and
    * the old files are removed. Calls on the old `GroupLog` are rejected from then on.
    * @param why The cause given in the errors of the old log. The default says that the log was lost.

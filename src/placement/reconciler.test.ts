@@ -389,7 +389,7 @@ test("a stream of a former standalone node gets its other replicas, though anoth
   };
   const settings = { version: 1, ...builtInSettings };
   // A standalone node doesn't name itself.
-  const creation = creationOf({ name: "s", settings, ...emptyState }, 0, [{ diskId: bytesOf(disks.a), life: 0 }]);
+  const creation = creationOf({ name: "s", settings, ...emptyState }, 0, [{ diskId: bytesOf(disks.a), generation: 0 }]);
   const placed: Placement[] = [];
   const members = Object.keys(disks).map((id) => ({ id, state: "alive", role: "voter", region: "" }));
   const reconciler = new Reconciler({

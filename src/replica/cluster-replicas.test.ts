@@ -80,7 +80,7 @@ function replaced<T extends object>(target: T, instead: Partial<NoInfer<T>>): T 
 test("the longest names of all voters of a stream, and of a replacement, fit into a replica's note", () => {
   const voters = Array.from({ length: 8 }, (_, at) => ({
     ...replicaOf(replicaId(`${at}`.repeat(63), "ff".repeat(16), 0)),
-    life: 2 ** 32 - 1,
+    generation: 2 ** 32 - 1,
   }));
   assert.ok(encodeVoters(voters).length <= noteMaxBytes);
 });
@@ -164,10 +164,10 @@ describe("ClusterReplicas", () => {
   });
 
   test("a log that others can't repair is rebuilt once they have all of it, unless it belongs to the only voter", async () => {
-    for (const { others, isElsewhere, life } of [
-      { others: [second], isElsewhere: true, life: 1 },
-      { others: [second], isElsewhere: false, life: 0 },
-      { others: [], isElsewhere: true, life: 0 },
+    for (const { others, isElsewhere, generation } of [
+      { others: [second], isElsewhere: true, generation: 1 },
+      { others: [second], isElsewhere: false, generation: 0 },
+      { others: [], isElsewhere: true, generation: 0 },
     ]) {
       const { logs, driver, stream } = await logsOf(() => ({}), others);
       let losses = 0;
@@ -175,8 +175,8 @@ describe("ClusterReplicas", () => {
       await until(() => driver.core.group(group) !== undefined);
       driver.group(group)?.repairFailed({ offset: 0, why: "what follows does not fit", isElsewhere });
       await logs.prepare([stream]);
-      assert.deepEqual([losses, driver.options.folder.log(group)?.life], [life, life]);
-      assert.equal(logs.replica(group) === undefined, life > 0);
+      assert.deepEqual([losses, driver.options.folder.log(group)?.generation], [generation, generation]);
+      assert.equal(logs.replica(group) === undefined, generation > 0);
       driver.stop();
     }
   });

@@ -123,7 +123,7 @@ export class ClusterReplicas implements Replicas {
     const members = this.#options.driver.core.group(metaGroup)?.log.voters ?? [];
     const voters = nodes.flatMap((node) => {
       const member = members.findLast((voter) => nodeOf(voter) === node);
-      return member === undefined ? [] : [{ ...replicaOf(member), life: 0 }];
+      return member === undefined ? [] : [{ ...replicaOf(member), generation: 0 }];
     });
     return { creation: creationOf(state, startOffset, voters), nodes };
   }
@@ -141,7 +141,7 @@ export class ClusterReplicas implements Replicas {
     const { folder, driver } = this.#options;
     const { log: created, made } = folder.create(newGroup(log));
     // A stream that was moved here, or created while this node was down, may have records on other nodes.
-    const isComplete = created.life === 0 && this.#isFirstVoter(log.creation) && this.#isCatalogueKnown();
+    const isComplete = created.generation === 0 && this.#isFirstVoter(log.creation) && this.#isCatalogueKnown();
     const state = decodeCheckpoint(createdStateBytes(log.creation));
     const { group, replica } = this.#add(created, machine, { created: state, isComplete });
     const opened = this.#start(group, made);
@@ -245,10 +245,10 @@ export class ClusterReplicas implements Replicas {
     return this.#beyondRepair.has(id) || (nodes.length > 1 && log.corruption !== undefined);
   }
 
-  #isSoleVoter({ note, life }: GroupLog): boolean {
+  #isSoleVoter({ note, generation }: GroupLog): boolean {
     const [voter, ...others] = decodeVoters(note);
     if (voter === undefined || others.length > 0) return false;
-    return voter.life === life && sameBytes(voter.diskId, this.#options.folder.diskId);
+    return voter.generation === generation && sameBytes(voter.diskId, this.#options.folder.diskId);
   }
 
   #isPlacedHere(nodes: readonly NodeId[]): boolean {
@@ -264,7 +264,7 @@ export class ClusterReplicas implements Replicas {
    */
   #isPlaceholder({ id, nodes }: Pick<StoredStream, "id" | "nodes">): boolean {
     const log = this.#options.folder.log(id);
-    if (id === metaGroup || log === undefined || log.life === 0 || log.durableEnd.index > 1) return false;
+    if (id === metaGroup || log === undefined || log.generation === 0 || log.durableEnd.index > 1) return false;
     return !this.#isCatalogueKnown() || (nodes.length > 0 && !this.#isPlacedHere(nodes));
   }
 
@@ -275,9 +275,9 @@ export class ClusterReplicas implements Replicas {
     return this.#wasCatalogueKnown;
   }
 
-  #self({ life }: GroupLog): ReplicaId {
+  #self({ generation }: GroupLog): ReplicaId {
     const { driver, folder } = this.#options;
-    return replicaId(driver.options.node, hexOf(folder.diskId), life);
+    return replicaId(driver.options.node, hexOf(folder.diskId), generation);
   }
 
   /** Opens the group once its log is durable. */

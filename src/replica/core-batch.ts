@@ -66,13 +66,13 @@ export function beforeOf(payload: Uint8Array): { readonly term: number; readonly
   return { term: getU64(viewOf(payload), 0), digest: payload.slice(8, 40) };
 }
 
-export function nameOf({ nodeId = "", diskId, life }: StoredReplica): ReplicaId {
-  return replicaId(nodeId, hexOf(diskId), life);
+export function nameOf({ nodeId = "", diskId, generation }: StoredReplica): ReplicaId {
+  return replicaId(nodeId, hexOf(diskId), generation);
 }
 
 export function replicaOf(name: ReplicaId): StoredReplica {
-  const [life = "", disk = "", ...node] = name.split("/").reverse();
-  return { nodeId: node.reverse().join("/"), diskId: bytesOf(disk), life: Number(life) };
+  const [generation = "", disk = "", ...node] = name.split("/").reverse();
+  return { nodeId: node.reverse().join("/"), diskId: bytesOf(disk), generation: Number(generation) };
 }
 
 /** Encodes bytes as lowercase hexadecimal. */

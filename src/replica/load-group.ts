@@ -62,8 +62,11 @@ function isUnnamed(voter: ReplicaId, self: ReplicaId): boolean {
 }
 
 /** The journal stores only the disk id and generation of the replica voted for. The voter sets supply its node id. */
-function votedFor(vote: { readonly diskId: Uint8Array; readonly life: number }, sets: readonly VoterSet[]): ReplicaId {
-  const end = `/${hexOf(vote.diskId)}/${vote.life}`;
+function votedFor(
+  vote: { readonly diskId: Uint8Array; readonly generation: number },
+  sets: readonly VoterSet[],
+): ReplicaId {
+  const end = `/${hexOf(vote.diskId)}/${vote.generation}`;
   for (const { voters } of sets) for (const voter of voters) if (voter.endsWith(end)) return voter;
   return `?${end}`;
 }

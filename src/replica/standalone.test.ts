@@ -168,7 +168,7 @@ describe("StandaloneReplicas", () => {
         .filter(({ kind, index }) => kind === BatchKind.leaderChange && index < checkpoint.index)
         .map(({ term, index }) => ({ term, index }));
       assert.deepEqual(said.termStarts, began);
-      assert.deepEqual(said.voters, [{ diskId: folder.diskId, life: 0 }]);
+      assert.deepEqual(said.voters, [{ diskId: folder.diskId, generation: 0 }]);
       assert.deepEqual(said.settings, state.settings);
       assert.equal(said.name, "orders");
     }
@@ -176,7 +176,7 @@ describe("StandaloneReplicas", () => {
 
   test("a log with other voters is rejected with not_built", async () => {
     const folder = new MemoryFolder();
-    const voters = [{ diskId: new Uint8Array(16).fill(1), life: 0 }];
+    const voters = [{ diskId: new Uint8Array(16).fill(1), generation: 0 }];
     const { made } = folder.create({
       group: 1,
       checkpointState: encodeCheckpoint({ ...state, voters, termStarts: [] }),

@@ -64,7 +64,7 @@ export class StandaloneReplicas implements Replicas {
 
   /** The voter is identified by its disk id only, because the folder may later become part of a cluster. */
   describeNew(state: GroupState, startOffset: number): NewStream {
-    const voters = [{ diskId: this.#folder.diskId, life: 0 }];
+    const voters = [{ diskId: this.#folder.diskId, generation: 0 }];
     return { creation: creationOf(state, startOffset, voters), nodes: [] };
   }
 

@@ -80,7 +80,7 @@ async function isDone(change: Change, model: GroupModel, log: GroupLog): Promise
     case "install":
       return log.base.index === change.checkpoint.index;
     case "renew":
-      return log.life === change.life;
+      return log.generation === change.generation;
     case "cut": {
       if (log.durableEnd.index <= change.index) return true;
       // The batch at this index is either the one that was to be truncated, or a new batch that replaced it.
@@ -200,7 +200,7 @@ function nextGeneration(
   const place = { index: 0, baseOffset: startOffset, term: 0, appendTimeMicros };
   const checkpoint = checkpointAt({ group, ...place }, new Uint8Array(digestBytes), state, world.hash);
   const made = { group, checkpointState: state, startOffset, appendTimeMicros, note };
-  return { kind: "renew", group: made, checkpoint, life: log.life + 1 };
+  return { kind: "renew", group: made, checkpoint, generation: log.generation + 1 };
 }
 
 /** A checkpoint that another replica's log may have at a later index. */

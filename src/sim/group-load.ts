@@ -157,7 +157,7 @@ export class GroupLoad {
     const { model, log } = this;
     if (model.promises.isSaving || model.stage !== "made") return;
     const term = Math.max(log.vote.term, log.durableEnd.term, model.termSeen) + 1;
-    const vote = { term, votedFor: { diskId: this.#context.folder.diskId, life: 0 } };
+    const vote = { term, votedFor: { diskId: this.#context.folder.diskId, generation: 0 } };
     await this.#submit(
       { kind: BatchKind.leaderChange, payload: new Uint8Array(12), recordCount: 0, begins: vote },
       { vote },
@@ -255,7 +255,7 @@ function newNote(random: SimRandom): Uint8Array {
 
 function newPromise(random: SimRandom, { promises }: GroupModel): HardState {
   const { vote, floor } = promises;
-  const other = { diskId: random.bytes(16), life: random.between(0, 3) };
+  const other = { diskId: random.bytes(16), generation: random.between(0, 3) };
   const term = vote.term + random.between(vote.votedFor ? 1 : 0, 3);
   const what = random.between(1, 7);
   return {

@@ -118,7 +118,7 @@ function sameVote(a: Vote, b: Vote): boolean {
   if (a.term !== b.term) return false;
   const [to, other] = [a.votedFor, b.votedFor];
   if (!to || !other) return to === other;
-  return to.life === other.life && sameBytes(to.diskId, other.diskId);
+  return to.generation === other.generation && sameBytes(to.diskId, other.diskId);
 }
 
 function sameFloor(a: Floor, b: Floor): boolean {

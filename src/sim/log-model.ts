@@ -20,7 +20,7 @@ export type Change =
   | { readonly kind: "cut"; readonly index: number }
   | { readonly kind: "drop"; readonly checkpointIndex: number }
   | { readonly kind: "install"; readonly checkpoint: StoredBatch }
-  | { readonly kind: "renew"; readonly group: NewGroup; readonly checkpoint: StoredBatch; readonly life: number };
+  | { readonly kind: "renew"; readonly group: NewGroup; readonly checkpoint: StoredBatch; readonly generation: number };
 
 /** The life cycle of a group. */
 export type Stage = "making" | "made" | "refused" | "removing" | "gone";
@@ -56,7 +56,7 @@ export class GroupModel {
   /** The commit index that was passed to the log. */
   commit = 0;
   /** The replica generation: how many times the log was rebuilt. */
-  life = 0;
+  generation = 0;
   /** The change in flight, perhaps interrupted by the end of the process. */
   change: Change | undefined;
   /** Incremented when a change begins or ends. A read can't be checked if this counter changed while it ran. */
@@ -188,7 +188,7 @@ export class GroupModel {
       case "renew":
         this.#beginWith(change.checkpoint);
         this.promises.done({ note: change.group.note });
-        this.life = change.life;
+        this.generation = change.generation;
         break;
     }
     this.change = undefined;

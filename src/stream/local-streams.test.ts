@@ -448,7 +448,7 @@ describe("setPolicy()", () => {
     const diskId = new Uint8Array(16);
     const nodes = ["0123456789abcdef", "123456789abcdef0", "23456789abcdef01"];
     const common = { settings: { version: 1, ...builtInSettings }, ...emptyState, termStarts: [] };
-    const voters = nodes.map((nodeId) => ({ nodeId, diskId, life: 1 }));
+    const voters = nodes.map((nodeId) => ({ nodeId, diskId, generation: 1 }));
     const streams = Array.from({ length: defaultLimits.streamsMax }, (_, at) => {
       const name = String(at).padStart(streamNameMaxBytes, "-");
       const state = encodeCheckpoint({ ...common, name, voters });

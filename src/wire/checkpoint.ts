@@ -29,7 +29,7 @@ export const checkpointPrefixBytes = 40;
 export interface StoredReplica {
   readonly diskId: Uint8Array;
   /** The replica's generation. */
-  readonly life: number;
+  readonly generation: number;
   /** The node that has the disk. Absent on a standalone node. */
   readonly nodeId?: string;
 }
@@ -176,19 +176,19 @@ export function decodeFence(payload: Uint8Array): Uint8Array {
   return fromBinary(FenceSchema, payload).token;
 }
 
-function toReplica({ diskId, life, nodeId = "" }: StoredReplica): Replica {
-  return create(ReplicaSchema, { diskId, life, nodeId });
+function toReplica({ diskId, generation, nodeId = "" }: StoredReplica): Replica {
+  return create(ReplicaSchema, { diskId, life: generation, nodeId });
 }
 
 /** Thousands of streams have the same few voters, so the decoded objects are cached and shared. */
 const knownReplicas = new RecentValues<StoredReplica>(1024);
 
-function fromReplica({ diskId, life, nodeId }: Replica): StoredReplica {
-  const key = `${diskId.join()} ${life} ${nodeId}`;
+function fromReplica({ diskId, life: generation, nodeId }: Replica): StoredReplica {
+  const key = `${diskId.join()} ${generation} ${nodeId}`;
   let replica = knownReplicas.get(key);
   if (replica === undefined) {
     // A copy, because a view would retain the whole read buffer.
-    replica = { diskId: new Uint8Array(diskId), life, ...(nodeId === "" ? {} : { nodeId }) };
+    replica = { diskId: new Uint8Array(diskId), generation, ...(nodeId === "" ? {} : { nodeId }) };
     knownReplicas.set(key, replica);
   }
   return replica;

@@ -412,7 +412,7 @@ describe("a stream that this node does not have", () => {
     // The catalogue places it here. The replica starts empty, before it has heard from a leader.
     await placed("a", "b", "c");
     await comesHere();
-    assert.equal(c.driver.group(id)?.log.life, 0);
+    assert.equal(c.driver.group(id)?.log.generation, 0);
 
     const follow = new AbortController();
     const tail = followed(c.url, "moving", follow.signal);
@@ -427,7 +427,7 @@ describe("a stream that this node does not have", () => {
 
     await placed("a", "b", "c");
     await comesHere();
-    assert.equal(c.driver.group(id)?.log.life, 1);
+    assert.equal(c.driver.group(id)?.log.generation, 1);
     await append();
     await until(() => tail.values.length === values.length);
     follow.abort();

@@ -55,13 +55,13 @@ describe("a volume that is full to its last byte", () => {
     timeout: 120_000,
   }, async () => {
     const data = path.join(volume().folder, "log");
-    const life = new RestartedFolder("full disk", temporaryFolder(), { data, freeSpaceReserve: 0 });
+    const restarted = new RestartedFolder("full disk", temporaryFolder(), { data, freeSpaceReserve: 0 });
     const counts = { refused: 0, trimmed: 0, ackedAgain: 0, startsFull: 0 };
     for (let cycle = 0; cycle < cycles; cycle++) {
-      const fillAt = life.random.between(200, 1500);
+      const fillAt = restarted.random.between(200, 1500);
       const seen = new Count();
       let stage: "room" | "full" | "room again" | "full again" = "room";
-      const { how } = await life.run({ ...load, changesAfterRefusals: 20 }, (said) => {
+      const { how } = await restarted.run({ ...load, changesAfterRefusals: 20 }, (said) => {
         seen.add(said);
         if (stage === "room" && seen.of("acked") >= fillAt) {
           volume().fill();
@@ -80,7 +80,7 @@ describe("a volume that is full to its last byte", () => {
           seen.clear();
         } else if (stage === "full again") {
           volume().fill();
-          if (seen.of("refused") > 10) return life.random.between(0, 1000);
+          if (seen.of("refused") > 10) return restarted.random.between(0, 1000);
         }
         return undefined;
       });
@@ -88,7 +88,7 @@ describe("a volume that is full to its last byte", () => {
 
       let isRoom = false;
       seen.clear();
-      const again = await life.run({ ...load, changesAfterRefusals: Number.MAX_SAFE_INTEGER }, (said) => {
+      const again = await restarted.run({ ...load, changesAfterRefusals: Number.MAX_SAFE_INTEGER }, (said) => {
         seen.add(said);
         if (!isRoom && seen.of("refused") > 3) {
           counts.startsFull++;
@@ -100,8 +100,8 @@ describe("a volume that is full to its last byte", () => {
       });
       assert.equal(again.how, "SIGKILL");
     }
-    await life.end();
-    console.log(`full disk: ${life.ledger.acknowledged} batches acknowledged, ${JSON.stringify(counts)}`);
+    await restarted.end();
+    console.log(`full disk: ${restarted.ledger.acknowledged} batches acknowledged, ${JSON.stringify(counts)}`);
     assert.equal(counts.startsFull, cycles);
     assert.ok(counts.trimmed > 0);
   });

@@ -31,27 +31,27 @@ for (const { name, changes: made } of changes) {
       // This many changes can occasionally use up the journal's reserved space. One is then rejected and retried.
       changesAfterRefusals: 0,
     };
-    const life = new RestartedFolder("recovery", temporaryFolder());
-    const { random } = life;
+    const restarted = new RestartedFolder("recovery", temporaryFolder());
+    const { random } = restarted;
     let [kills, met] = [0, 0];
     for (let number = 0; number < lives; number++) {
       const appends = random.between(1, appendsMax);
       let acked = 0;
-      const { how } = await life.run(load, (said) => {
+      const { how } = await restarted.run(load, (said) => {
         if (said[0] === "acked") acked += 1;
         return acked === appends ? 0 : undefined;
       });
       assert.equal(how, "SIGKILL");
       for (let again = random.between(1, killsMax); again > 0; again--) {
         const after = random.between(0, withinMicros);
-        const { underWay } = await life.run(undefined, (said) => (said[0] === "opening" ? after : undefined));
+        const { underWay } = await restarted.run(undefined, (said) => (said[0] === "opening" ? after : undefined));
         kills++;
         if (underWay.has("opening")) met++;
       }
     }
-    await life.end();
+    await restarted.end();
     console.log(
-      `recovery: ${life.ledger.acknowledged} batches acknowledged; ${met} of ${kills} kills landed within a recovery`,
+      `recovery: ${restarted.ledger.acknowledged} batches acknowledged; ${met} of ${kills} kills landed within a recovery`,
     );
     assert.ok(met >= metAtLeast, `only ${met} of ${kills} kills landed within a recovery`);
   });

@@ -58,7 +58,7 @@ export function openLogs(folder: DataFolder, random: Seeded): GroupLog[] {
       bytesOf(`state ${index}`),
     );
     const term = Math.max(log.vote.term, log.durableEnd.term) + 1;
-    const begins = { term, votedFor: { diskId: folder.diskId, life: 0 } };
+    const begins = { term, votedFor: { diskId: folder.diskId, generation: 0 } };
     void log.append({ kind: BatchKind.leaderChange, payload: bytesOf("me"), recordCount: 0, begins });
     return log;
   });

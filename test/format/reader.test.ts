@@ -47,7 +47,7 @@ describe("reader.py", () => {
     const random = seeded(chooseSeed("reader.py"), 1000);
     const data = place();
     const acknowledged: string[] = [];
-    for (let life = 0; life < 3; life++) {
+    for (let run = 0; run < 3; run++) {
       acknowledged.push(...(await appendUntilKilled(data, random.between(0, 2 ** 31), random.between(100, 800))));
       const read = readByPage(data);
       assert.deepEqual(read.errors, []);

@@ -77,9 +77,9 @@ export function copied(data: string): string {
 export async function oneOfThree(data: string, wanted?: readonly number[]): Promise<void> {
   const folder = await openFolder(data);
   const others: StoredReplica[] = [1, 2].map((number) => {
-    return { diskId: new Uint8Array(16).fill(number), life: 0, nodeId: `other-${number}` };
+    return { diskId: new Uint8Array(16).fill(number), generation: 0, nodeId: `other-${number}` };
   });
-  const payload = encodeVoters([{ diskId: folder.diskId, life: 0, nodeId: "self" }, ...others]);
+  const payload = encodeVoters([{ diskId: folder.diskId, generation: 0, nodeId: "self" }, ...others]);
   for (const group of wanted ?? [...folder.groups()]) {
     await folder.log(group)?.append({ kind: BatchKind.voters, payload, recordCount: 0, note: payload });
   }

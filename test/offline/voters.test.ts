@@ -16,7 +16,7 @@ import { payloadOf, streamsOf } from "../support/streams.ts";
 import { flip, oneOfThree } from "./folders.ts";
 
 const disk = { ...nodeDisk(), lock: async () => ({ release: async () => {} }) };
-const elsewhere = { diskId: new Uint8Array(16).fill(9), life: 0, nodeId: "elsewhere" };
+const elsewhere = { diskId: new Uint8Array(16).fill(9), generation: 0, nodeId: "elsewhere" };
 
 /**
  * A node of a cluster of three. Of its streams, "own" has no other replica, and "other" is led by another node alone.

@@ -166,12 +166,12 @@ describe("a log whose prefix is truncated", () => {
   /** Creates at least three committed segments. Returns the checkpoint that will become the base. */
   async function trimmed(machine: Machine) {
     machine.segmentMaxBytes = 4000;
-    const life = await machine.open();
-    await appendAll(life.log, ["a", "b", "c", "d", "e", "f"], large);
-    const [, , base] = await checkpoints(life.log);
+    const opened = await machine.open();
+    await appendAll(opened.log, ["a", "b", "c", "d", "e", "f"], large);
+    const [, , base] = await checkpoints(opened.log);
     assert.ok(base);
-    life.log.setCommit(life.log.durableEnd.index);
-    return { ...life, base };
+    opened.log.setCommit(opened.log.durableEnd.index);
+    return { ...opened, base };
   }
 
   execution("syncs its record before it removes files", async (machine) => {

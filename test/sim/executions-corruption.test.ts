@@ -23,7 +23,7 @@ import { sizeOf } from "./support/segment-file.ts";
 const largeBytes = 7 * mebibyte;
 
 /** How a process ends. */
-const endings: Record<string, (machine: Machine, life: OpenProcess) => Promise<void>> = {
+const endings: Record<string, (machine: Machine, opened: OpenProcess) => Promise<void>> = {
   "a kill": async (machine) => machine.kill(),
   "a power cut": async (machine) => machine.powerCut(nothingSurvives),
   "a clean stop": async (_, { folder }) => await folder.close(),
@@ -44,14 +44,14 @@ function segments({ disk }: Machine): string[] {
 async function staysCorrupt(machine: Machine, end: (typeof endings)[string], readable: string[]): Promise<void> {
   const before = segments(machine);
   for (let start = 0; start < 3; start++) {
-    const life = await machine.open();
+    const opened = await machine.open();
     assert.match(
-      life.log.corruption ?? "",
+      opened.log.corruption ?? "",
       /is corrupt at byte \d+, and a valid batch follows at byte \d+$/,
       `start ${start}`,
     );
-    assert.deepEqual(await labels(life.log), readable);
-    await end(machine, life);
+    assert.deepEqual(await labels(opened.log), readable);
+    await end(machine, opened);
     assert.deepEqual(segments(machine), before, `start ${start}`);
   }
 }

@@ -58,9 +58,9 @@ describe("journal reclamation", () => {
   execution(
     "reclamation flushes the largest logs first, and relocates small ones",
     async (machine) => {
-      const life = await machine.open();
-      await tails(machine, life);
-      const { folder, disk } = life;
+      const opened = await machine.open();
+      await tails(machine, opened);
+      const { folder, disk } = opened;
       const usedAgain = (call: DiskCall) =>
         calls("write", journal(0))(call) && call.at === 0 && call.bytes < 64 * kibibyte;
       await fillRing(machine.logOf(folder, 10), () => !disk.calls.some(usedAgain));
@@ -75,9 +75,9 @@ describe("journal reclamation", () => {
   execution(
     "at most two flushes sync at once, however many are waiting",
     async (machine) => {
-      const life = await machine.open();
-      await tails(machine, life);
-      const { folder, disk } = life;
+      const opened = await machine.open();
+      await tails(machine, opened);
+      const { folder, disk } = opened;
       const hold = disk.hold(calls("sync", ofSegments));
       watch(fillRing(machine.logOf(folder, 10), () => true));
       await machine.until("the journal is full", () => folder.metrics.ringWaits > 0);

@@ -81,11 +81,11 @@ describe("syncs of segments", () => {
   });
 
   execution("a batch is not acknowledged before its predecessors are durable", async (machine) => {
-    const life = await machine.open();
-    const { disk, log } = life;
+    const opened = await machine.open();
+    const { disk, log } = opened;
     await append(log, "z", large);
     const before = watch(append(log, "a", large));
-    await holdFlush(machine, life);
+    await holdFlush(machine, opened);
     const frames = disk.calls.filter(calls("write", journal(0))).length;
     const after = watch(append(log, "b"));
     await machine.pass(50);
@@ -98,11 +98,11 @@ describe("syncs of segments", () => {
   execution(
     "a flush after a failed one does not count",
     async (machine) => {
-      const life = await machine.open();
-      const { folder, log } = life;
+      const opened = await machine.open();
+      const { folder, log } = opened;
       await append(log, "z", large);
       const first = watch(append(log, "a", large));
-      const hold = await holdFlush(machine, life);
+      const hold = await holdFlush(machine, opened);
       const second = watch(append(log, "b", large));
       await machine.pass(50);
       await failFirstSync(machine, folder, () => hold.release());
@@ -144,13 +144,13 @@ describe("flushed positions", () => {
   execution(
     "the flushed position covers only synced segment bytes",
     async (machine) => {
-      const life = await machine.open();
-      await append(life.log, "z", large);
-      await append(life.log, "s");
+      const opened = await machine.open();
+      await append(opened.log, "z", large);
+      await append(opened.log, "s");
       await machine.pass(50);
-      watch(append(life.log, "a", large));
-      await holdFlush(machine, life);
-      await append(machine.logOf(life.folder, 2), "other");
+      watch(append(opened.log, "a", large));
+      await holdFlush(machine, opened);
+      await append(machine.logOf(opened.folder, 2), "other");
       await machine.pass(50);
       machine.powerCut(nothingSurvives);
       const again = await machine.open();
@@ -180,11 +180,11 @@ describe("flushed positions", () => {
   execution(
     "a flushed position applies only to its own log",
     async (machine) => {
-      const life = await machine.open();
-      const other = machine.logOf(life.folder, 2);
-      await append(life.log, "s");
-      watch(append(life.log, "a", large));
-      await holdFlush(machine, life);
+      const opened = await machine.open();
+      const other = machine.logOf(opened.folder, 2);
+      await append(opened.log, "s");
+      watch(append(opened.log, "a", large));
+      await holdFlush(machine, opened);
       await append(other, "x", large);
       // Its flushed position is now in a frame, while the first log has nothing in a segment.
       await machine.pass(50);

@@ -119,7 +119,7 @@ describe("after a clean stop", () => {
         if (closing.outcome === "done") {
           const next = machine.begin();
           const cutStart = next.disk.hold(() => --left <= 0);
-          const opening = watch(next.life);
+          const opening = watch(next.opened);
           await machine.until("it starts", () => cutStart.held.length > 0 || opening.outcome === "done");
           isOver = opening.outcome === "done";
         }

@@ -27,7 +27,7 @@ import { calls } from "./support/scripted-disk.ts";
 const batch0: NewGroup = {
   ...{ group: 1, checkpointState: new Uint8Array(9), startOffset: 0, appendTimeMicros: 1, note: new Uint8Array([7]) },
 };
-const vote = { term: 5, votedFor: { diskId: new Uint8Array(16).fill(3), life: 2 } };
+const vote = { term: 5, votedFor: { diskId: new Uint8Array(16).fill(3), generation: 2 } };
 const floor = { term: 4, index: 77 };
 /** An upper bound for the disk calls of a rebuild. */
 const deathsMax = 24;
@@ -40,9 +40,9 @@ async function damaged(machine: Machine): Promise<OpenProcess> {
   await appendAll(first.log, ["b", "c"]);
   await first.folder.close();
   await flip(machine, store(0), 600);
-  const life = await machine.open();
-  await assert.rejects(readFirst(life.log), (error) => error instanceof TailraceError && error.reason === "damaged");
-  return life;
+  const opened = await machine.open();
+  await assert.rejects(readFirst(opened.log), (error) => error instanceof TailraceError && error.reason === "damaged");
+  return opened;
 }
 
 /** Reads the first batch of records. */
@@ -60,7 +60,7 @@ describe("a rebuilt log", () => {
     const renewed = await folder.rebuild(batch0);
     assert.equal(folder.log(1), renewed);
     const check = (now: typeof renewed) => {
-      assert.deepEqual([now.life, now.corruption, now.note], [1, undefined, batch0.note]);
+      assert.deepEqual([now.generation, now.corruption, now.note], [1, undefined, batch0.note]);
       assert.deepEqual([now.vote, now.floor, now.base], [vote, floor, { index: 0, offset: 0 }]);
     };
     check(renewed);
@@ -78,10 +78,10 @@ describe("a rebuilt log", () => {
     assert.deepEqual(await labels(again.log), ["d", "e", "f"]);
     assert.deepEqual(await names(machine, "groups/1"), ["3"]);
     const third = await again.folder.rebuild(batch0);
-    assert.deepEqual([third.life, third.durableEnd.index], [2, 1]);
+    assert.deepEqual([third.generation, third.durableEnd.index], [2, 1]);
     await again.folder.close();
     const last = await machine.open();
-    assert.deepEqual([last.log.life, await labels(last.log)], [2, []]);
+    assert.deepEqual([last.log.generation, await labels(last.log)], [2, []]);
   });
 
   execution("is unchanged until its record is synced", async (machine) => {
@@ -91,7 +91,7 @@ describe("a rebuilt log", () => {
     await machine.until("its record is about to be synced", () => sync.held.length > 0);
     machine.powerCut(nothingSurvives);
     const again = await machine.open();
-    assert.equal(again.log.life, 0);
+    assert.equal(again.log.generation, 0);
     assert.equal(again.log.durableEnd.index, 4);
     await assert.rejects(readFirst(again.log), /is corrupt at byte/);
   });
@@ -106,7 +106,7 @@ describe("a rebuilt log", () => {
     await append(renewed, "d");
     machine.powerCut(allSurvives);
     const again = await machine.open();
-    assert.deepEqual([again.log.life, await labels(again.log)], [1, ["d"]]);
+    assert.deepEqual([again.log.generation, await labels(again.log)], [1, ["d"]]);
     assert.deepEqual(await names(machine, "groups"), []);
   });
 
@@ -122,7 +122,7 @@ describe("a rebuilt log", () => {
     await append(renewed, "c");
     machine.powerCut(nothingSurvives);
     const again = await machine.open();
-    assert.deepEqual([again.log.life, await labels(again.log)], [1, ["c"]]);
+    assert.deepEqual([again.log.generation, await labels(again.log)], [1, ["c"]]);
   });
 
   execution("does not inherit the old flushed position", async (machine) => {
@@ -136,7 +136,7 @@ describe("a rebuilt log", () => {
     await folder.close();
     // Otherwise the snapshot would claim that the new log has files, and none would be created.
     const again = await machine.open();
-    assert.deepEqual([again.log.life, again.log.corruption, await labels(again.log)], [1, undefined, ["b"]]);
+    assert.deepEqual([again.log.generation, again.log.corruption, await labels(again.log)], [1, undefined, ["b"]]);
     await append(again.log, "c", large);
     machine.powerCut(nothingSurvives);
     const last = await machine.open();
@@ -148,13 +148,13 @@ describe("a rebuilt log", () => {
     const roomAgain = disk.refuse(calls("write", journal(0)));
     await assert.rejects(folder.rebuild(batch0), /no room/);
     assert.equal(folder.log(1), log);
-    assert.equal(log.life, 0);
+    assert.equal(log.generation, 0);
     roomAgain();
     const renewed = await folder.rebuild(batch0);
     await append(renewed, "d");
     machine.powerCut(nothingSurvives);
     const again = await machine.open();
-    assert.deepEqual([again.log.life, await labels(again.log)], [1, ["d"]]);
+    assert.deepEqual([again.log.generation, await labels(again.log)], [1, ["d"]]);
   });
 
   for (const [what, survives] of [
@@ -180,9 +180,9 @@ describe("a rebuilt log", () => {
         await machine.until("it is over", () => isDead || renewing.outcome !== "waits");
         if (!isDead) machine.powerCut(survives);
         const again = await machine.open();
-        const found = [again.log.life, await labels(again.log), await names(machine, "groups/1")];
-        assert.deepEqual(found, again.log.life === 0 ? [0, ["a", "b"], ["1"]] : [1, [], []]);
-        assert.ok(isDead || again.log.life === 1, "a completed rebuild is durable");
+        const found = [again.log.generation, await labels(again.log), await names(machine, "groups/1")];
+        assert.deepEqual(found, again.log.generation === 0 ? [0, ["a", "b"], ["1"]] : [1, [], []]);
+        assert.ok(isDead || again.log.generation === 1, "a completed rebuild is durable");
         assert.ok(call < deathsMax - 1 || !isDead, "there are more calls");
         assert.deepEqual(await names(machine, "leftover"), []);
       },

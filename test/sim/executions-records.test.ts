@@ -5,7 +5,7 @@ import { append, dataFolder, execution, large, nothingSurvives, watch } from "./
 import { oneBorder } from "./support/ring-load.ts";
 import { calls } from "./support/scripted-disk.ts";
 
-const vote = (term: number) => ({ vote: { term, votedFor: { diskId: new Uint8Array(16).fill(term), life: 0 } } });
+const vote = (term: number) => ({ vote: { term, votedFor: { diskId: new Uint8Array(16).fill(term), generation: 0 } } });
 
 describe("a vote", () => {
   execution(

@@ -19,7 +19,7 @@ import { calls, type Hold } from "./support/scripted-disk.ts";
 describe("when a journal file is reused", () => {
   execution("a vote, a floor and a note outlive the file that they were written to", async (machine) => {
     const { folder, log } = await machine.open();
-    const vote = { term: 7, votedFor: { diskId: folder.diskId, life: 0 } };
+    const vote = { term: 7, votedFor: { diskId: folder.diskId, generation: 0 } };
     const promised = { vote, floor: { term: 6, index: 90 }, note: new Uint8Array([1, 2, 3]) };
     await log.save(promised);
     await append(log, "a", large);
@@ -181,7 +181,7 @@ describe("starts and stops", () => {
       machine.kill();
       const recovery = machine.begin();
       watchJournal(recovery.disk, 64 * kibibyte);
-      const again = await recovery.life;
+      const again = await recovery.opened;
       const found = await labels(groupLog(again.folder, 2));
       assert.ok(found.length > 10);
       await append(groupLog(again.folder, 2), "next");

@@ -37,12 +37,12 @@ function allBut(path: string, lost: number): Survival {
 describe("torn writes and corruption", () => {
   /** Three batches in one write: the first begins at `position`. */
   async function tornRound(machine: Machine): Promise<{ position: number }> {
-    const life = await machine.open();
-    stillClock(life);
-    await append(life.log, "z", large);
+    const opened = await machine.open();
+    stillClock(opened);
+    await append(opened.log, "z", large);
     const position = sizeOf(machine, store());
-    for (const label of ["x", "y", "w"]) watch(append(life.log, label, 3000));
-    await holdFlush(machine, life);
+    for (const label of ["x", "y", "w"]) watch(append(opened.log, label, 3000));
+    await holdFlush(machine, opened);
     return { position };
   }
 
@@ -89,9 +89,9 @@ describe("torn writes and corruption", () => {
 
   execution("a bad batch in a sealed segment means corruption", async (machine) => {
     machine.segmentMaxBytes = 8000;
-    const life = await machine.open();
-    stillClock(life);
-    for (const label of ["a", "b", "c", "d", "e"]) await append(life.log, label, large);
+    const opened = await machine.open();
+    stillClock(opened);
+    for (const label of ["a", "b", "c", "d", "e"]) await append(opened.log, label, large);
     const stores = await machine.stores();
     assert.ok(stores.length >= 2);
     machine.kill();
@@ -118,11 +118,11 @@ describe("torn writes and corruption", () => {
   });
 
   execution("acknowledged bytes survive when their sector is rewritten", async (machine) => {
-    const life = await machine.open();
-    await append(life.log, "z", large);
+    const opened = await machine.open();
+    await append(opened.log, "z", large);
     const shared = Math.floor(sizeOf(machine, store()) / sectorBytes);
-    watch(append(life.log, "a", large));
-    await holdFlush(machine, life);
+    watch(append(opened.log, "a", large));
+    await holdFlush(machine, opened);
     machine.powerCut({ ...nothingSurvives, sector: (path, sector) => path === store() && sector === shared });
     assert.deepEqual(await labels((await machine.open()).log), ["z"]);
   });
@@ -135,14 +135,14 @@ describe("torn writes and corruption", () => {
     await theirs.folder.close();
     await machine.disk.attach().remove(dataFolder);
 
-    const life = await machine.open();
-    await append(life.log, "z", large);
+    const opened = await machine.open();
+    await append(opened.log, "z", large);
     const position = sizeOf(machine, store());
-    watch(append(life.log, "a", almostLargest));
-    await holdFlush(machine, life);
+    watch(append(opened.log, "a", almostLargest));
+    await holdFlush(machine, opened);
     const payload = new Uint8Array(almostLargest);
     for (const [i, batch] of whole.entries()) payload.set(storedBytes(batch), 7 * mebibyte + 600 * i);
-    watch(life.log.append({ kind: 0, payload, recordCount: 1 }));
+    watch(opened.log.append({ kind: 0, payload, recordCount: 1 }));
     await machine.until("both are written", () => sizeOf(machine, store()) > 15 * mebibyte);
     machine.powerCut(allBut(store(), Math.ceil(position / sectorBytes)));
     const again = await machine.open();
@@ -154,11 +154,11 @@ describe("torn writes and corruption", () => {
 describe("sealing", () => {
   execution("nothing is written to the next segment before the previous one is sealed", async (machine) => {
     machine.segmentMaxBytes = 8000;
-    const life = await machine.open();
-    const { disk, log } = life;
+    const opened = await machine.open();
+    const { disk, log } = opened;
     await append(log, "a", large);
     const appended = [watch(append(log, "b", large))];
-    const hold = await holdFlush(machine, life);
+    const hold = await holdFlush(machine, opened);
     appended.push(watch(append(log, "c", large)));
     await machine.pass(50);
     assert.deepEqual(await machine.stores(), [store().split("/").at(-1)]);
@@ -198,15 +198,15 @@ describe("sealing", () => {
   execution(
     "a segment that reaches its maximum age between two clock reads is not sealed during a flush",
     async (machine, looks) => {
-      const life = await machine.open();
-      const { log, clock } = life;
-      stillClock(life);
+      const opened = await machine.open();
+      const { log, clock } = opened;
+      stillClock(opened);
       await append(log, "a", large);
       let looked = 0;
       clock.nowMicros = () => ++looked;
       endSegments(log, { maxBytes: 1 << 30, maxAgeMicros: looks }, () => new Uint8Array(100));
       const appended = [watch(append(log, "b", large))];
-      const hold = await holdFlush(machine, life);
+      const hold = await holdFlush(machine, opened);
       appended.push(watch(append(log, "c", large)));
       await machine.pass(10);
       hold.release();

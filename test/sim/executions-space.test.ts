@@ -215,8 +215,8 @@ describe("a truncation to the end of a segment", () => {
 describe("a first start", () => {
   /** The process dies at the moment when the data folder becomes valid. */
   async function firstStart(machine: Parameters<Parameters<typeof execution>[1]>[0], die: () => void): Promise<void> {
-    const { disk, life } = machine.begin();
-    watch(life);
+    const { disk, opened } = machine.begin();
+    watch(opened);
     let isOver = false;
     disk.behind(calls("rename", `${dataFolder}/id.new`), () => {
       die();

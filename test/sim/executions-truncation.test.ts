@@ -90,7 +90,7 @@ describe("a truncation into segments", () => {
     machine.kill();
     machine.disk.script = {};
     const recovery = machine.begin();
-    watch(recovery.life);
+    watch(recovery.opened);
     let isOver = false;
     recovery.disk.behind(calls("sync", store()), () => {
       machine.powerCut(nothingSurvives);

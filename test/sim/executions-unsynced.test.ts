@@ -59,12 +59,12 @@ async function leaderHas(machine: Machine, batches: readonly { label: string; by
 
 /** Opens a log with its first batch, and records its rollbacks. */
 async function opened(machine: Machine): Promise<OpenProcess & { readonly ends: number[] }> {
-  const life = await machine.open();
-  const { log } = life;
+  const process = await machine.open();
+  const { log } = process;
   await machine.until("it is created", () => log.durableEnd.index > 0);
   const ends: number[] = [];
   log.onRolledBack(() => ends.push(log.end.index));
-  return { ...life, ends };
+  return { ...process, ends };
 }
 
 describe("an unsynced batch", () => {

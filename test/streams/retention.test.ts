@@ -146,10 +146,10 @@ describe("settings and retention of a real node", () => {
     const names = Array.from({ length: 20 }, (_, number) => `emptied/${number}`);
     for (const name of names) await node.client.streams.createStream({ name, settings: { retentionAgeS: 1n } });
     const starts = new Map<string, bigint>();
-    for (let life = 0; life < 8; life++) {
-      const end = 2n * BigInt(life + 1);
-      await Promise.all(names.map((name) => node.append(name, new Uint8Array([life]), new Uint8Array([life]))));
-      if (life % 2 === 1) {
+    for (let run = 0; run < 8; run++) {
+      const end = 2n * BigInt(run + 1);
+      await Promise.all(names.map((name) => node.append(name, new Uint8Array([run]), new Uint8Array([run]))));
+      if (run % 2 === 1) {
         // Others are emptied now.
         await until(async () => {
           const now = await Promise.all(names.map((name) => node.ends(name)));
@@ -157,7 +157,7 @@ describe("settings and retention of a real node", () => {
         });
       }
       await new Promise((resolve) =>
-        setTimeout(resolve, life % 2 === 1 ? random.between(0, 50) : random.between(900, 2200)),
+        setTimeout(resolve, run % 2 === 1 ? random.between(0, 50) : random.between(900, 2200)),
       );
       await node.restart("SIGKILL");
       for (const name of names) {

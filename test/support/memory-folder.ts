@@ -213,7 +213,7 @@ class MemoryLog implements GroupLog {
   readonly batches: StoredBatch[];
   vote: Vote;
   floor: Floor = { term: 0, index: 0 };
-  readonly life = 0;
+  readonly generation = 0;
   note: Uint8Array = new Uint8Array(0);
   readonly corruption = undefined;
   #commitIndex = 0;

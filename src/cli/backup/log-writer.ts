@@ -69,7 +69,7 @@ export async function writeLog(disk: Disk, dataFolder: string, { store, log, cou
   const [first, position] = [present(base, "the log has no piece"), present(end, "the log has no piece")];
   const state = {
     vote: { term: position.term },
-    life: 0,
+    generation: 0,
     floor: { term: 0, index: 0 },
     base: { index: first.index, offset: first.offset },
     hasFiles: true,

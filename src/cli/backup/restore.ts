@@ -198,7 +198,7 @@ async function writeFolder(
   const clusterId = Buffer.from(newClusterId(nowMicros, systemRandom.bytes(16)), "hex");
   const checkpoint = catalogueCheckpoint(
     catalogue,
-    { diskId: id.diskId, life: 0 },
+    { diskId: id.diskId, generation: 0 },
     { hash: systemHash, nowMicros, clusterId },
   );
   const first = await writeCatalogue(disk, folder, { hash: systemHash, checkpoint, logNumber: 1 });

@@ -179,13 +179,13 @@ function streamView(checked: CheckedFolder, log: CheckedLog, facts: StreamFacts)
 /** The replica's hard state in the journal. */
 function hardStateView(group: ReplayedGroup | undefined): object {
   if (!group) return {};
-  const { vote, life, floor, note, hasFiles } = group.state;
+  const { vote, generation, floor, note, hasFiles } = group.state;
   const { votedFor } = vote;
   return {
-    vote: { term: vote.term, ...(votedFor ? { diskId: hex(votedFor.diskId), life: votedFor.life } : {}) },
-    life,
+    vote: { term: vote.term, ...(votedFor ? { diskId: hex(votedFor.diskId), life: votedFor.generation } : {}) },
+    life: generation,
     floor,
     placed: hasFiles,
-    note: votersIn(note).map((voter) => ({ diskId: hex(voter.diskId), life: voter.life })),
+    note: votersIn(note).map((voter) => ({ diskId: hex(voter.diskId), life: voter.generation })),
   };
 }

@@ -151,7 +151,7 @@ export function planRepair(checked: CheckedFolder, request: RepairRequest, forme
 
 /** Whether a log is a rebuilt replica with only batch 0: the stream had moved away, or was about to be copied here. */
 function isBare({ known, end }: CheckedLog, journal: CheckedJournal | undefined): boolean {
-  return known.group !== metaGroup && end?.index === 1 && (journal?.groups.get(known.group)?.state.life ?? 0) > 0;
+  return known.group !== metaGroup && end?.index === 1 && (journal?.groups.get(known.group)?.state.generation ?? 0) > 0;
 }
 
 /** Adapts a catalogue for a new cluster: it gets a new cluster id, and the placements of its streams are cleared. */

@@ -241,7 +241,7 @@ function checkpointOf({ catalogue }: RepairPlan, diskId: Uint8Array): Uint8Array
   const nowMicros = systemClock.nowMicros();
   const clusterId = Buffer.from(newClusterId(nowMicros, systemRandom.bytes(16)), "hex");
   const options = { hash: systemHash, nowMicros, clusterId };
-  return catalogue && catalogueCheckpoint(catalogue, { diskId, life: 0 }, options);
+  return catalogue && catalogueCheckpoint(catalogue, { diskId, generation: 0 }, options);
 }
 
 /** A new disk id and checksum key. A copied folder also gets a new node id. */

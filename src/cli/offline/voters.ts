@@ -54,7 +54,7 @@ export class VotersSeen {
  * @param alone Selects all logs instead.
  */
 export async function takeOver(folder: DataFolder, former: readonly Uint8Array[], alone: boolean): Promise<number> {
-  const self = { diskId: folder.diskId, life: 0 };
+  const self = { diskId: folder.diskId, generation: 0 };
   const logs = [...folder.groups()]
     .flatMap((group) => folder.log(group) ?? [])
     .filter((log) => (alone ? !isOnlyVoter(log.note, [self.diskId]) : isOnlyVoter(log.note, former)));

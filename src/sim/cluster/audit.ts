@@ -49,7 +49,7 @@ export async function audit(world: World, nodes: readonly SimNode[]): Promise<vo
       const { index: end } = log.durableEnd;
       const term = Math.max(log.vote.term, log.durableEnd.term);
       const vote = log.vote.term === term ? log.vote.votedFor : undefined;
-      const votedFor = vote ? `?/${hexOf(vote.diskId)}/${vote.life}` : null;
+      const votedFor = vote ? `?/${hexOf(vote.diskId)}/${vote.generation}` : null;
       const kept = { term, votedFor, end, digestAt: (index: number) => digests[index] };
       invariants.promisesOf(group).found(`the disk of ${node.id}, group ${group}`, g.self, kept);
       held.set(`${group}/${g.self}`, { end, digests });

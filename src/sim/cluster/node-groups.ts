@@ -116,7 +116,7 @@ export class NodeGroups {
     for await (const header of log.headers(log.base.index)) digests[header.index] = hexOf(header.digest);
     const kept = log.commit.index;
     this.#archiveBeforeDrop(process, log);
-    const replica = driver.add(log, replicaId(this.#node, process.diskId, log.life));
+    const replica = driver.add(log, replicaId(this.#node, process.diskId, log.generation));
     await driver.open(replica);
     const g = driver.core.group(group);
     if (!g || driver.group(group) !== replica) return;

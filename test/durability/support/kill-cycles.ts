@@ -86,14 +86,14 @@ export class RestartedFolder {
 
 /** Runs a load in a new folder and kills it in a phase, 20 times. */
 export async function killCycles(name: string, folder: string, load: LoadOrders, kill: KillIn): Promise<void> {
-  const life = new RestartedFolder(name, folder);
-  const { random } = life;
+  const restarted = new RestartedFolder(name, folder);
+  const { random } = restarted;
   let met = 0;
   for (let cycle = 0; cycle < cycles; cycle++) {
     const time = random.between(1, kill.times);
     const after = random.between(0, kill.withinMicros);
     let isOpen = false;
-    const { how, underWay } = await life.run(load, (said, begun) => {
+    const { how, underWay } = await restarted.run(load, (said, begun) => {
       if (said[0] === "found") isOpen = true;
       const begins = said[0] === "begins" ? said[1] : said[0];
       return isOpen && begins === kill.phase && (begun.get(kill.phase) ?? 0) >= time ? after : undefined;
@@ -101,9 +101,9 @@ export async function killCycles(name: string, folder: string, load: LoadOrders,
     assert.equal(how, "SIGKILL");
     if (underWay.has(kill.phase)) met++;
   }
-  await life.end();
+  await restarted.end();
   console.log(
-    `${name}: ${life.ledger.acknowledged} batches acknowledged; killed ${cycles} times, ${met} of them within ${kill.phase}`,
+    `${name}: ${restarted.ledger.acknowledged} batches acknowledged; killed ${cycles} times, ${met} of them within ${kill.phase}`,
   );
   assert.ok(met >= kill.atLeast, `only ${met} of ${cycles} kills landed within ${kill.phase}`);
 }

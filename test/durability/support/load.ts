@@ -162,7 +162,7 @@ class Load {
     try {
       const term = Math.max(log.vote.term, log.durableEnd.term) + 1;
       const payload = payloadOf(log.group, serial, 12);
-      const begins = { term, votedFor: { diskId: this.#folder.diskId, life: 0 } };
+      const begins = { term, votedFor: { diskId: this.#folder.diskId, generation: 0 } };
       const { index, digest } = await log.append({ kind: BatchKind.leaderChange, payload, recordCount: 0, begins });
       this.#say(["voted", log.group, term]);
       this.#say(["acked", log.group, index, serial, Buffer.from(digest).toString("hex", 0, hexDigits / 2)]);

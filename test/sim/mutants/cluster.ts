@@ -156,7 +156,7 @@ export const cluster: Mutants = {
     {
       broken: "a rebuilt replica has the name of the lost one",
       rule: "new-replica-generation",
-      instead: "this.#life = old.life;",
+      instead: "const generation = old.generation;",
       fails: "test/sim/executions-rebuild.test.ts > starts a new generation, and keeps its replica's hard state",
       runs: { seeds: 20, profile: "voters", says: /invariant (5|13): / },
     },

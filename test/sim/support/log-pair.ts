@@ -108,7 +108,7 @@ export class Side {
   /** Appends batches, after starting a new term if necessary. Resolves when they are in flight. */
   async append(sizes: readonly number[], newTerm: () => number): Promise<void> {
     if (this.mustBeginTerm) {
-      const begins = { term: newTerm(), votedFor: { diskId: new Uint8Array(16).fill(1), life: 0 } };
+      const begins = { term: newTerm(), votedFor: { diskId: new Uint8Array(16).fill(1), generation: 0 } };
       const change = { kind: BatchKind.leaderChange, payload: new Uint8Array(4), recordCount: 0, begins };
       this.mustBeginTerm = false;
       if (!(await this.settled(this.log.append(change)))) this.mustBeginTerm = true;

@@ -67,16 +67,16 @@ export class Machine {
 
   /** Starts a process, and creates group 1 if it is missing. */
   async open(): Promise<OpenProcess> {
-    return await this.begin().life;
+    return await this.begin().opened;
   }
 
   /** Like `open()`, for a test that inspects the disk calls of the start. */
-  begin(): { disk: ScriptedDisk; life: Promise<OpenProcess> } {
+  begin(): { disk: ScriptedDisk; opened: Promise<OpenProcess> } {
     const process = this.disk.attach();
     this.#process = process;
     const clock = new SimClock(this.timeline, () => process.isAlive);
     const disk = new ScriptedDisk(process);
-    return { disk, life: this.#open(disk, clock) };
+    return { disk, opened: this.#open(disk, clock) };
   }
 
   async #open(disk: ScriptedDisk, clock: SimClock): Promise<OpenProcess> {

@@ -1,8 +1,9 @@
 /**
  * Finds other members: through the seeds at first, and again after a partition has healed.
  * A member that was declared dead gets occasional sync requests until its tombstone expires. If it is alive, it refutes
- * its death, and the two sides of the partition merge. Seeds that match no member's address are contacted too. This
- * merges groups that never knew each other, and recovers a cluster whose addresses have all changed.
+ * the claim that it is dead, and the two sides of the partition merge. Seeds that match no member's address are
+ * contacted too. This merges groups that never knew each other, and recovers a cluster whose addresses have all
+ * changed.
  * @module
  */
 import { clusterSize, type Gossip, reportLimit } from "./state.ts";
@@ -30,8 +31,8 @@ export function join(g: Gossip): void {
 }
 
 /**
- * Starts a sync with `g.doubted`, a suspected member that no helper is known to have pinged. The request tells the
- * member that it is suspected, and its response refutes the suspicion.
+ * Starts a sync with `g.doubted`, a suspected member whose indirect probe got neither an ack nor a nack. The request
+ * tells the member that it is suspected, and its response refutes the suspicion.
  */
 export function contactDoubted(g: Gossip): void {
   const { doubted } = g;

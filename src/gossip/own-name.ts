@@ -87,7 +87,7 @@ export function onRivalAck(g: Gossip, ack: MessageOf<"ack">): boolean {
   const incarnation = Math.max(standing.rival.incarnation, sender.incarnation);
   const hasName = sender.incarnation > g.incarnation || (standing.wasDisplaced && sender.incarnation === g.incarnation);
   // The rival measured its uptime after the ping was sent and before the ack arrived. If both processes started within
-  // that time, neither can tell which is older. In that case, if the rival already holds the name, it keeps the name.
+  // that time, neither can tell which is older. A rival that already holds the name then keeps it.
   // rule holder-wins-ties
   const comparedMs = hasName ? standing.sentMs : g.nowMs;
   const upMs = comparedMs - g.startedMs;
@@ -136,7 +136,8 @@ export function onWho(g: Gossip, { address }: Sender): void {
 }
 
 function refute(g: Gossip, incarnation: number): void {
-  // If the cluster knows another process under this name, with a higher incarnation, it would ignore a refutation.
+  // Only the holder of the name refutes. While the name is contested, the cluster may know a rival with a higher
+  // incarnation, and would ignore the refutation.
   if (g.standing.kind !== "member") return;
   worsenHealth(g, 1);
   // rule refute-suspicion

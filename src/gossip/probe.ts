@@ -165,7 +165,8 @@ function probeIndirectly(g: Gossip, { target, sequence, endMs }: Probe & { kind:
 }
 
 function failProbe(g: Gossip, { target, asked, nacks }: Probe & { kind: "indirect" }): void {
-  // rule nacks-spare-health: nacks show that this member's network works. With no helpers, it may be at fault itself
+  // rule nacks-spare-health: each nack shows that this member's network works. Without helpers there is no such
+  // evidence, so the failure counts against this member
   worsenHealth(g, asked > 0 ? asked - nacks.size : 1);
   const member = g.view.members.get(target);
   if (!member) return;
@@ -202,7 +203,7 @@ function claimsFor(g: Gossip, { id, instance, incarnation }: Sender): readonly R
   return tombstone && tombstone.incarnation >= incarnation ? [tombstoneRumor(tombstone, g.self.id)] : [];
 }
 
-/** Sends the result of `claimsFor` to the sender, in a separate message. */
+/** Tells the sender of a message what is claimed about it (`claimsFor`), in a separate message. */
 function sendClaims(g: Gossip, sender: Sender): void {
   const rumors = claimsFor(g, sender);
   if (rumors.length > 0) send(g, sender.address, { kind: "gossip", rumors });

@@ -11,7 +11,10 @@ import { View } from "./view.ts";
 /** Whether this process holds its name (its node id) in the cluster. */
 export type Standing =
   | { readonly kind: "member" }
-  /** Another process is known under the name. It is pinged up to `triesLeft` more times to find out whether it is alive. */
+  /**
+   * A rival is known under the name. This process pings the rival up to `triesLeft` more times, to find out whether the
+   * rival is alive.
+   */
   | {
       readonly kind: "contending";
       readonly rival: Rival;
@@ -50,7 +53,7 @@ export type Probe =
       readonly sequence: number;
       readonly endMs: number;
       readonly asked: number;
-      /** Helpers that pinged the target and sent a nack. */
+      /** The members that pinged the target on behalf of this member, and sent a nack. */
       readonly nacks: Set<NodeId>;
     };
 
@@ -119,8 +122,8 @@ export interface Gossip {
   health: number;
   probe: Probe;
   /**
-   * A suspected member that no helper is known to have pinged. This member will start a sync with it, to let it refute
-   * the suspicion.
+   * A suspect whose indirect probe got neither an ack nor a nack. This member will start a sync with the suspect, so
+   * that the suspect can refute the suspicion.
    */
   doubted: NodeId | undefined;
   /** Members still to be probed in this round. Departed members are skipped. */

@@ -125,7 +125,7 @@ function onMessage(g: Gossip, message: Message): void {
       onNack(g, message);
       break;
     case "gossip":
-      // This message consists of its rumors.
+      // This message carries only rumors, which were applied above.
       break;
     case "who":
       onWho(g, sender);

@@ -2,8 +2,8 @@
  * Push-pull sync: two members compare their whole views, and each adopts the other's newer entries.
  * - The initiator sends a digest first, so equal views cost one short response.
  * - Otherwise the responder sends its view in pages, sorted by id. Each page has all entries for a range of ids. The
- *   initiator replies with the entries that the page lacks, and with the start of the next page. So no message exceeds
- *   `pageMaxBytes`, however large the cluster is, and the responder keeps no state.
+ *   initiator replies with the entries that the page lacks, and with the id after which the next page should start. So
+ *   no message exceeds `pageMaxBytes`, however large the cluster is, and the responder keeps no state.
  * - A lost message ends the sync. The next sync starts from the beginning.
  * @module
  */
@@ -36,7 +36,8 @@ export function syncPeriodically(g: Gossip): void {
   if (g.sync.kind === "asking" && g.nowMs >= g.sync.deadlineMs) g.sync = { kind: "idle" };
   if (g.nowMs < g.nextSyncMs) return;
   if (g.sync.kind === "asking") {
-    // rule searches-delay-syncs: a member with many dead peers is nearly always contacting one of them
+    // rule searches-delay-syncs: postpone the periodic sync instead of skipping it, because a member with many dead
+    // peers nearly always has a sync with one of them under way
     g.nextSyncMs = g.sync.deadlineMs;
     return;
   }

@@ -7,7 +7,10 @@ import { textBytes } from "./message-size.ts";
 import type { GossipSettings } from "./settings.ts";
 import type { Claim, Entry, MemberInfo, Message, Rumor } from "./types.ts";
 
-/** Safe integers end at 2^53. This lower limit ensures that any accepted claim can be refuted with a higher incarnation. */
+/**
+ * Safe integers end at 2^53. Staying well below that ensures that any accepted claim can be refuted with a higher
+ * incarnation.
+ */
 const incarnationMax = 2 ** 52;
 
 /**

@@ -113,7 +113,7 @@ export class BootstrapDriver {
       case "ended":
         logger.info(
           { clusterId: effect.proposal.clusterId, by: effect.by },
-          `The cluster ${effect.proposal.clusterId} was not bootstrapped: replica ${effect.by} rejected it, because ${effect.why}`,
+          `The cluster ${effect.proposal.clusterId} was not bootstrapped: replica ${effect.by} declined to take part, because ${effect.why}`,
         );
         return;
       case "wake":

@@ -13,7 +13,7 @@ import type { Disk, DiskReads } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
 import type { BootstrapState, Proposal } from "./bootstrap.ts";
 
-/** Records that this folder is a copy: a node with the same disk id was active when this folder was started. */
+/** Records that this folder is a copy: when a process started on it, another node with the same disk id was active. */
 export interface CopyRecord {
   /** The disk id, hexadecimal. The record no longer applies once the folder has a different disk id. */
   readonly diskId: string;
@@ -54,8 +54,8 @@ export class BootstrapFile {
   /** Reads the file. A missing file counts as empty. @throws {DataFolderError} The file is corrupt. */
   static async open(folder: string, disk: Disk, hash: Hash): Promise<BootstrapFile> {
     const contents = await read(folder, disk, hash);
-    // The contents were synced before the rename, but the rename may not be durable yet. Peers will rely on the
-    // contents.
+    // The contents were synced before the rename, but the rename may not be durable yet. Sync the folder before peers
+    // come to rely on the contents.
     if (contents) await disk.syncFolder(folder);
     return new BootstrapFile(folder, disk, hash, contents ?? empty);
   }
@@ -180,7 +180,7 @@ function decode(bytes: Uint8Array, path: string, hash: Hash): Contents {
   }
   throw new DataFolderError(
     `${path} is corrupt. It records which cluster this node agreed to bootstrap`,
-    "Restore the file from a backup of this folder. If the cluster exists without this node, start it with an empty data folder instead",
+    "Restore the file from a backup of this folder. If the cluster exists without this node, start the node with an empty data folder instead",
   );
 }
 

@@ -191,7 +191,7 @@ export class Bootstrap {
     if (this.#rejected.includes(clusterId)) return "it rejected this cluster before";
     if (this.#isExhausted) return exhausted;
     if (this.#exists || this.#accepted) return `it agreed to bootstrap cluster ${this.#accepted?.clusterId}`;
-    return replicas.includes(self) ? undefined : "the proposal names another disk of its node";
+    return replicas.includes(self) ? undefined : "the proposal names the right node, but the wrong disk";
   }
 
   #accept(proposal: Proposal): void {
@@ -209,8 +209,8 @@ export class Bootstrap {
 
   #onRejected({ from, clusterId, why }: Extract<BootstrapMessage, { kind: "refused" }>): void {
     const accepted = this.#accepted;
-    // Only the replicas of the proposal can reject it. A node whose disk was replaced answers as a new replica, and its
-    // former replica may have accepted.
+    // Only the replicas of the proposal can reject it. A node whose disk was replaced answers as a new replica. That
+    // rejection doesn't count, because the node's former replica may have accepted.
     if (accepted?.clusterId !== clusterId || !accepted.replicas.includes(from) || this.#exists) return;
     this.#giveUp(accepted, from, why);
   }

@@ -55,7 +55,10 @@ export interface DiscoveryOptions {
   readonly isLost: (handshake: Handshake) => boolean;
   /** Called when `node` reports that this node's disk was declared lost. */
   readonly foundLost: (node: NodeId) => void;
-  /** Called when the process at `address` owns this node id and has confirmed this process's claim. */
+  /**
+   * Called when the process at `address` owns this node id, and has recorded that this process claims the same disk id
+   * (see `disk-claims.ts`).
+   */
   readonly foundOriginal: (address: string) => void;
   /** Whether this node has no cluster yet, and so probes every address that it learns of. */
   readonly isSearching: () => boolean;
@@ -105,7 +108,7 @@ export class Discovery {
   readonly #late = new Set<string>();
   /** Peers that could not call this node back at the last probe, by address. */
   readonly #unreachableFrom = new Map<string, ReachFailure>();
-  /** The time from which addresses that don't answer are logged. */
+  /** Addresses that don't answer are not logged before this time. */
   readonly #logSilenceFromMs: number;
 
   /** @throws {RangeError} A seed is not `HOST:PORT`. */
@@ -204,7 +207,7 @@ export class Discovery {
     return this.#peers.get(node)?.peerAddress;
   }
 
-  /** Answers a peer's handshake or callback. */
+  /** Answers a peer's handshake. With `callback`, the peer is only checking which process has this address. */
   async onHandshake(handshake: Handshake, callback?: Callback): Promise<HandshakeResponse> {
     const { own, confirm, ownsNodeId, isLost } = this.#options;
     const response = { handshake: own(), unreachable: "", rejection: "", original: "", isLost: false };

@@ -19,7 +19,7 @@ interface KnownPeer {
   readonly reachedMs: number;
 }
 
-/** Above this limit, the peer that has been silent longest is forgotten. */
+/** Maximum number of known peers. Beyond it, the peer that has been silent longest is forgotten. */
 export const knownPeersMax = 256;
 
 export class KnownPeers {

@@ -68,7 +68,7 @@ export class Membership implements MemberList, MemberService {
   readonly #expect: number;
   readonly #randomFraction: () => number;
   readonly #listeners = new Listeners();
-  /** Reply addresses of nodes that sent a bootstrap message before their first handshake. */
+  /** Where to reply to a node whose bootstrap message arrived before its first handshake. */
   readonly #replyAddresses = new Map<NodeId, string>();
   #clusterId: string;
   /** The nodes that bootstrapped the cluster with this one. Their latest handshakes may not name the cluster yet. */

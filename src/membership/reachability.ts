@@ -14,7 +14,10 @@ const checksMax = 256;
 /** Another process that uses a peer's node id. */
 export interface Rival {
   readonly address: string;
-  /** Whether the rival is active with the same disk id, and has confirmed the peer's claim. */
+  /**
+   * Whether the rival is an active member with the peer's disk id, and has recorded the peer's claim to that id (see
+   * `disk-claims.ts`).
+   */
   readonly isOriginal: boolean;
 }
 

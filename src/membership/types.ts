@@ -38,7 +38,7 @@ export interface Handshake extends Pick<Member, "peerAddress" | "apiUrl" | "regi
   readonly clusterId: string;
   /** The sender's wall clock. */
   readonly nowMicros: number;
-  /** The number of nodes that the sender wants to bootstrap a cluster with, including itself. 0 if it only joins. */
+  /** The size of the cluster that the sender wants to bootstrap. 0 if the sender only joins. */
   readonly bootstrapExpect: number;
   /** The peers that the sender knows. */
   readonly knownPeers: readonly { readonly node: NodeId; readonly peerAddress: string }[];
@@ -69,9 +69,12 @@ export interface DiskClaim {
   readonly instance: string;
 }
 
-/** Marks a handshake as a callback, which checks which process has an address. The receiver doesn't call back. */
+/**
+ * Marks a handshake as a callback: the sender only wants to know which process answers at an address. The receiver
+ * doesn't call back in turn.
+ */
 export interface Callback {
-  /** The claim of a process that contacted the sender under the receiver's node id, if any. */
+  /** If a process has contacted the sender using the receiver's node id, this is that process's claim. */
   readonly claim: DiskClaim | undefined;
 }
 
@@ -87,7 +90,7 @@ export class ApiPortError extends Error {
   /** @param peerAddress The node's peer address. Empty if the node has no peer port or doesn't report its address. */
   constructor(address: string, peerAddress: string) {
     const what = `${address} is another node's API port, not its peer port`;
-    super(`${what}. Name ${peerAddress === "" ? "the port of its --peer-listen" : peerAddress} in --seeds`);
+    super(`${what}. Name ${peerAddress === "" ? "that node's --peer-listen port" : peerAddress} in --seeds`);
   }
 }
 

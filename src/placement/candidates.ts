@@ -14,7 +14,7 @@ export interface Candidates {
   readonly alive?: (node: NodeId) => boolean;
 }
 
-/** The number of replicas and leaders of a node. */
+/** How many groups are placed on a node, and how many of them it should lead. */
 export interface Load {
   /** The number of placements that include the node. */
   readonly replicas: number;

@@ -7,16 +7,16 @@
  * - Every node in the placement hosts a voter, so no new replica depends on this copy.
  * - The replica is following, and has everything that was committed a few seconds ago. So its set of voters is at least
  *   that recent.
- * - The leader agrees, and doesn't make this replica a voter again. The leader may already know that the move was
- *   reversed, and a voter that is deleted at that moment could cost the group its majority forever. Leaders of version
- *   0.1 always agree.
+ * - The leader agrees to the deletion, and so won't make this replica a voter again. Without that agreement, a leader
+ *   that knows the move was reversed could add the replica just as it is deleted, which could cost the group its
+ *   majority forever. Leaders of version 0.1 always agree.
  * `replica/cluster-replicas.ts` deletes the log.
  * @module
  */
 import { type Group, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 
-/** Whether the group's voters match `placement`, which doesn't include this node. */
+/** Whether `placement` excludes this node, and the group's committed voters already reflect that placement. */
 export function hasMovedAway({ self, log }: Group, placement: readonly NodeId[]): boolean {
   const { voters, votersAreCommitted } = log;
   if (placement.length === 0 || placement.includes(nodeOf(self))) return false;
@@ -47,8 +47,8 @@ export function mayLeave(g: Group, commit: number): boolean {
 }
 
 /**
- * Whether a voter is on the same node as `self`. A formerly standalone node identifies its replica by the disk id
- * alone.
+ * Whether a voter is on the same node as `self`. Disk ids are compared too, because a voter that a standalone node
+ * created has no node id.
  */
 function isOfNode(voter: ReplicaId, self: ReplicaId): boolean {
   return nodeOf(voter) === nodeOf(self) || diskIdOf(voter) === diskIdOf(self);

@@ -1,14 +1,15 @@
 /**
- * Chooses a leader's next step towards the voters that the placement names. One replica changes at a time, as Raft
- * requires (Ongaro's thesis, section 4.1). No step reduces the number of further failures that the group survives:
+ * Chooses a leader's next step to bring its group's voters in line with the placement. One replica changes at a time,
+ * as Raft requires (Ongaro's thesis, section 4.1). No step reduces the number of further failures that the group
+ * survives:
  *
  * - A replacement adds first and removes second, so a group may briefly have one voter too many, but never one too few.
  * - Only a replica that is following and caught up is added. A replica that is down would raise the quorum without
  *   helping to reach it.
  * - A replica that is down is removed before one that is up.
  * - A replica that is up is removed only if enough voters remain for the placement, and either all of them are up or
- *   the number of voters was even. So the replica stays until its replacement has caught up, and for as long as another
- *   voter is down.
+ *   the number of voters before the removal is even. So the replica stays until its replacement has caught up, and for
+ *   as long as another voter is down.
  * - No replica is removed unless a majority of the remaining voters is up.
  * - A leader does not remove itself. It transfers leadership to a replica that will stay, and the new leader then
  *   removes the old one.

@@ -1,7 +1,7 @@
 /**
  * Computes the placements that must change when nodes come and go, so that each group has its replicas and the load is
  * even. As few replicas as possible move: a move costs disk and network, and the group depends on one more node
- * meanwhile. Each step preserves the results of the earlier ones:
+ * meanwhile. There are four steps, and each preserves the results of the earlier ones:
  *
  * 1. Replace nodes that are no longer voters, add missing replicas, and drop surplus ones.
  * 2. Move replicas from a region that has too many replicas of a group to a region that has fewer.
@@ -86,7 +86,7 @@ class Plan {
    * that move.
    */
   readonly #searchedUpTo = new Map<string, number>();
-  /** The number of further placements that may change. */
+  /** How many more placements may change. */
   #changesLeft: number;
 
   constructor(groups: Iterable<PlacedGroup>, cluster: Candidates, changesMax: number) {
@@ -125,7 +125,7 @@ class Plan {
     for (let move = this.#replicaMove(); move; move = this.#replicaMove()) this.#replace(move.planned, move.pair);
   }
 
-  /** @param changesMax The number of groups that may change for this reason alone. */
+  /** @param changesMax How many otherwise unchanged groups may get a new preferred leader. */
   evenLeaders(changesMax: number): void {
     this.#changesLeft = changesMax;
     for (let swap = this.#leaderSwap(); swap; swap = this.#leaderSwap()) {
@@ -141,7 +141,7 @@ class Plan {
     return nodes.every((node, at) => this.#replicas.has(node) && nodes.indexOf(node) === at);
   }
 
-  /** The group's nodes, corrected to the right number of voters. */
+  /** The group's placement without nodes that are no longer voters, and with the right number of nodes. */
   #repaired({ group, nodes: before }: Planned): readonly NodeId[] {
     const cluster = this.#cluster;
     const wanted = replicaCount(group.factor, cluster.voters.length);

@@ -50,8 +50,8 @@ export interface ReconcilerOptions {
   readonly logger: Logger;
   /**
    * Fetches a stream's settings.
-   * @param matters Whether the given settings would change the placement. If so, the settings are confirmed with the
-   *   stream's leader.
+   * @param matters Returns whether the given settings would change the placement. If so, the settings are confirmed
+   *   with the stream's leader.
    */
   readonly settingsOf: (
     stream: StoredStream,
@@ -65,7 +65,8 @@ export interface ReconcilerOptions {
 
 const intervalMs = 500;
 /**
- * The pause after a round is at least this many times its duration, so thousands of groups cost at most 2 % of a core.
+ * The pause after a round is at least this many times the round's duration, so thousands of groups cost at most 2 % of
+ * a core.
  */
 const pauseFactor = 50;
 /** Maximum number of concurrent steps. Each costs a batch and a round trip. */
@@ -75,8 +76,8 @@ const deletionsMax = 16;
 /** Maximum number of placements in one batch of `_meta`. */
 const placementsMax = 500;
 /**
- * Leaders are balanced for this long after a voter comes up. After that, leadership is not moved, because an operator
- * may have chosen the leaders.
+ * After a voter comes up, preferred leaders are rebalanced for this long. At other times they are left alone, because
+ * an operator may have chosen the leaders.
  */
 const balanceForMs = 5_000;
 /** A moved stream's log is kept for this long. If the stream comes back at once, nothing has to be fetched again. */
@@ -255,8 +256,8 @@ export class Reconciler {
 
   /**
    * Invites a node that is in the placement, but whose replica doesn't fetch from this leader. The replica may be
-   * fetching from a follower without knowing the leader. The attempt to add it as a voter fails for now, but tells the
-   * replica which node leads.
+   * fetching from a follower without knowing the leader. The invitation is an attempt to add the replica as a voter.
+   * That attempt fails for now, but tells the replica which node leads.
    */
   #invite(g: Group, placement: readonly NodeId[]): Step | undefined {
     const meta = this.#options.driver.core.group(metaGroup);
@@ -275,7 +276,7 @@ export class Reconciler {
     const { logger, clock, canLead, replaced } = this.#options;
     const voters = found.state?.log.voters ?? [];
     const what = { streamId: found.group, step: step.kind, replica: "replica" in step ? step.replica : step.to };
-    // A node has two voters only while its new replica is replacing the old one.
+    // Two voters are on the same node only while a new replica is replacing the old one.
     const isOther = (voter: ReplicaId) => voter !== what.replica && nodeOf(voter) === nodeOf(what.replica);
     const isReplacement = step.kind !== "transfer" && voters.some(isOther);
     switch (step.kind) {
@@ -390,7 +391,7 @@ export class Reconciler {
     if (underWay.has(group)) return;
     underWay.add(group);
     work()
-      .catch((error: unknown) => this.#failed(`group ${group}`, error))
+      .catch((error: unknown) => this.#failed(`reconciling group ${group}`, error))
       .finally(() => underWay.delete(group));
   }
 

@@ -1,6 +1,7 @@
 /**
- * Handles batches with the same index and term, but different digests. Either a replica is corrupt, or the protocol was
- * violated. Both replicas verify their own logs (Alagappan et al., Protocol-Aware Recovery, FAST 2018):
+ * Handles a mismatch: two replicas have batches with the same index and term, but different digests. Either a replica
+ * is corrupt, or the protocol was violated. Both replicas verify their own logs (Alagappan et al., Protocol-Aware
+ * Recovery, FAST 2018):
  * - A corrupt replica fetches the corrupt range from another replica, and accepts only bytes that match its own chain
  *   of digests at both ends of the range. It loses no batch and no vote. A corrupt leader transfers leadership first.
  * - If both logs are valid, both replicas stop, and neither deletes anything.

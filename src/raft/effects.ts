@@ -60,7 +60,7 @@ export type RaftEvent = (typeof raftEvents)[number];
 
 /** Effects of a step. The driver executes them in order. */
 export type Effect =
-  /** Persists term, vote and floor. The group sends nothing until `saved` confirms it. */
+  /** Persists term, vote and floor (see `LogFloor`). The group sends nothing until `saved` confirms it. */
   | {
       readonly kind: "save";
       readonly group: number;
@@ -82,7 +82,7 @@ export type Effect =
       readonly group: number;
       readonly to: ReplicaId;
       readonly id: number;
-      /** Returned with the result, so that batches from before a truncation aren't sent. */
+      /** The log's generation. The result repeats it, so that batches read before a truncation aren't sent. */
       readonly generation: number;
       readonly from: number;
       readonly below: number;

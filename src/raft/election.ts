@@ -45,8 +45,8 @@ export function campaign(g: Group, context: StepContext): void {
 }
 
 /**
- * Campaigns, or waits briefly if too many groups of this node are campaigning. This also applies to repeated campaigns,
- * because a group that can't get a majority must not block the others.
+ * Campaigns, or waits briefly if too many groups of this node are campaigning. A group that retries a failed campaign
+ * has to wait too, so that groups that can't get a majority don't block the others.
  */
 export function tryCampaign(g: Group, context: StepContext): void {
   if (context.mayStartCampaign) {
@@ -92,8 +92,8 @@ export function onVoteRequest(g: Group, request: VoteRequest, context: StepConte
   const { pre, from } = request;
   // rule voter-names-itself
   const header = { group, term, from: self, to: from };
-  // An observer doesn't know the leader, so it names the replica that it follows instead. The candidate may need this
-  // hint, because all the voters that it knows may have been replaced.
+  // An observer doesn't know the leader, so it names its upstream instead. The candidate may need this hint, because
+  // all the voters in the candidate's log may have been replaced.
   const upstream = upstreamOf(g);
   const leader = g.leaderHint ?? (upstream?.isAccepted === true ? upstream.replica : null);
   sendCall(g, context, { kind: "voted", ...header, pre, asked: request.term, granted: !rejection, leader });
@@ -134,9 +134,9 @@ export function onStepUp(g: Group, call: Extract<Call, { kind: "stepUp" }>, cont
 }
 
 /**
- * Returns this replica's rank among the voters that remain after the leader is lost. The higher its rank, the longer a
- * replica waits before it campaigns, so that votes are seldom split. Ranks depend on a hash of group and replica, so
- * the groups of a dead node get leaders on different nodes.
+ * Returns this replica's rank among the voters that remain after the leader is lost. Rank 0 campaigns first: the higher
+ * the number, the longer a replica waits before it campaigns, so that votes are seldom split. Ranks depend on a hash of
+ * group and replica, so the groups of a dead node get leaders on different nodes.
  */
 export function rank(g: Group, lost: ReplicaId | null): number {
   const own = rankHash(g.group, g.self);
@@ -145,8 +145,8 @@ export function rank(g: Group, lost: ReplicaId | null): number {
 }
 
 /**
- * Grants and saves a vote. If this replica is already fetching in the current term, it keeps doing so, because it
- * fetches from a leader that has already won this term.
+ * Grants and saves a vote. A fetch that is already under way in the current term continues, because it goes to a leader
+ * that has already won this term.
  */
 function grantVote(g: Group, to: ReplicaId, context: StepContext): void {
   g.votedFor = to;
@@ -174,7 +174,7 @@ function yieldTo(g: Group, first: ReplicaId, { nowMs, settings }: StepContext): 
 
 function countVotes(g: Group, context: StepContext): boolean {
   const { role } = g;
-  // rule majority-of-voters: `granted` may contain observers
+  // rule majority-of-voters: count only voters, because `granted` may contain observers
   const isWon = role.kind === "candidate" && isMajority(g.log.voters, (voter) => role.granted.has(voter));
   if (isWon) becomeLeader(g, context);
   return isWon;
@@ -221,7 +221,10 @@ function isUpToDate({ log }: Group, last: LogEnd): boolean {
   return last.term > own.term || (last.term === own.term && last.end >= own.end);
 }
 
-/** Whether a log that ends at `last` is at least as up to date as the log that this replica discarded. */
+/**
+ * Whether a log that ends at `last` is at least as up to date as the log that this replica discarded for a checkpoint
+ * (see `LogFloor`).
+ */
 function isAtFloor({ floor }: Group, last: LogEnd): boolean {
   // rule discarded-batches-bound-votes
   return last.term > floor.term || (last.term === floor.term && last.end > floor.index);

@@ -31,9 +31,10 @@ export function onFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: Ste
   if (known && known.replica !== replica) deleteFetch(g, known.replica, context);
   endFetch(g, replica, node, context);
   if (!isLeader) {
-    // rule only-leader-finds-divergence: other voters may only order a restart at their base, which is committed
+    // rule only-leader-finds-divergence: a voter that doesn't lead may only tell the observer to restart at this log's
+    // base (its first checkpoint), which is committed
     if (next < log.base.index) sendToFollower(g, context, node, restartMessage(g, id));
-    // rule serve-committed-logs: the observer's batches beyond this commit index might never be committed
+    // rule serve-committed-logs: the observer's batches beyond this replica's commit index might never be committed
     else if (next > log.commit || !log.holds(next, before)) rejectFetch(g, node, context);
     else acceptFetch(g, fetch, node, context);
     return;
@@ -65,8 +66,8 @@ export function onFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: Ste
       below && below.end > log.base.index
         ? { kind: "diverged", group, term, id, atTerm: below.term, end: below.end }
         : restartMessage(g, id);
-    // Clients of the diverged replica may be waiting for the batches that it is about to truncate. They learn the
-    // outcome once a batch of this term is committed in their place.
+    // Clients of the diverged replica may be waiting for the batches that it is about to truncate. Propose a batch of
+    // this term: once it is committed, those clients learn that their batches were replaced.
     if (message.kind === "diverged") proposeLeaderChange(g, role, context);
     // rule commits-are-for-followers: a replica whose log differs must not learn the commit index yet
     sendToFollower(g, context, node, message);
@@ -212,7 +213,9 @@ function endFetch(g: Group, replica: ReplicaId, node: NodeId, context: StepConte
   context.followers.removeFetch(g.group, node);
 }
 
-/** A leader keeps the progress of voters only, because there may be any number of observers. */
+/**
+ * Deletes a pending fetch. A leader also drops an observer's progress, because there may be any number of observers.
+ */
 function deleteFetch(g: Group, replica: ReplicaId, context: StepContext): void {
   const pending = g.pendingFetches.get(replica);
   if (pending) releaseInFlight(pending, context);
@@ -287,7 +290,7 @@ function sendBatches(g: Group, pending: PendingFetch, context: StepContext): voi
 
 function canSend(g: Group, { replica, reservedBytes, next, credit, inFlight, inFlightBytes }: PendingFetch): boolean {
   if (reservedBytes > 0 || next >= sendLimitOf(g, replica) || next < g.log.base.index) return false;
-  // rule one-batch-without-credit: a batch may be larger than the window
+  // rule one-batch-without-credit: one batch may always be in flight, because a batch may be larger than the window
   return inFlight.length === 0 || inFlightBytes < credit;
 }
 

@@ -85,8 +85,8 @@ export function onLead(g: Group, call: Extract<Call, { kind: "lead" }>, context:
 
 /**
  * Handles a hint about which replica to follow. Ignored by an observer that already follows the leader, and by a
- * replica that is about to replace its log. A voter uses the hint only while it requests pre-votes, because the voters
- * in its log may have been replaced.
+ * replica that is about to replace its log. A voter uses the hint only while it requests pre-votes. It may need the
+ * hint then, because the voters in its log may have been replaced.
  */
 export function onHint(g: Group, from: ReplicaId, context: StepContext): void {
   const upstream = upstreamOf(g);
@@ -141,9 +141,9 @@ export function upstreamLost(g: Group, delayMs: number, context: StepContext): v
 }
 
 /**
- * No leader was found in time. A replica that may not campaign follows a leader that it knows of, or else the next
- * voter, which may know the leader. The voters are asked in turn, continuing after the one that was asked last, because
- * several of them may name the same unreachable leader.
+ * No leader was found in time. This replica isn't allowed to campaign, so it fetches from the hinted leader, or else
+ * from the next voter, which may know the leader. The voters are asked in turn, continuing after the one that was asked
+ * last, because several of them may name the same unreachable leader.
  */
 export function findLeader(g: Group, context: StepContext): void {
   if (g.role.kind !== "follower") return;
@@ -185,8 +185,8 @@ export function onFollowing(g: Group, upstream: Upstream, message: Of<"following
   g.role = { kind: "follower", upstream, campaignAtMs: Number.POSITIVE_INFINITY };
   emitEvent(g, context, isLeaderOn(g, upstream.node) ? "follows" : "follows a replica that does not lead");
   updateCommit(g, upstream, message.commit, context);
-  // The fetch didn't report batches that were synced after it was sent, and the leader may be waiting for exactly those
-  // batches to commit.
+  // The fetch didn't report batches that were synced after it was sent, and the leader may need an acknowledgement of
+  // those batches to commit them.
   if (g.log.durable > upstream.fetchedDurable) acknowledge(g, upstream, context);
 }
 
@@ -219,9 +219,9 @@ export function onCommit(g: Group, upstream: Upstream, commit: number, context: 
 }
 
 /**
- * This log differs from the leader's. Truncates it to the smaller of two ends: the one that the leader reports, and the
- * end of this log's largest term that is not above `atTerm`. Committed batches are never truncated. (KIP-595 does the
- * same in `truncateToEndOffset`.)
+ * This log differs from the leader's. Truncates this log to the smaller of two indexes: the end that the leader
+ * reports, and the end of this log's last term at or below `atTerm`. Committed batches are never truncated. (KIP-595
+ * does the same in `truncateToEndOffset`.)
  */
 export function onDiverged(g: Group, upstream: Upstream, message: Of<"diverged">, context: StepContext): void {
   if (upstream.id !== message.id) return;
@@ -394,7 +394,7 @@ function truncateStoredLog({ group, log }: Group, context: StepContext): void {
   context.effect({ kind: "truncate", group, index: log.end, voters: log.voters });
 }
 
-/** Replaces the log by the requested checkpoint. The floor records how far the discarded log went. */
+/** Replaces the log by the requested checkpoint. `g.floor` records where the discarded log ended. */
 function installCheckpoint(g: Group, checkpoint: Batch, upstream: Upstream, context: StepContext): void {
   const { log } = g;
   assert(

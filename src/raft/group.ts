@@ -83,13 +83,16 @@ export interface Progress {
 /** A linearizable read that waits until a majority confirms the leader. */
 export interface WaitingRead {
   readonly read: number;
-  /** The first `confirmed` commit index since the read arrived. Undefined until there is one. */
+  /**
+   * The read index: the leader's commit index when the read arrived or, if later, when `LeaderRole.confirmed` became
+   * true. Undefined until then.
+   */
   index: number | undefined;
   /** The read is answered when a majority has acknowledged this heartbeat, or a later one. */
   heartbeat: number;
 }
 
-/** A replica's role. Each member has only the fields that are valid in it. */
+/** A replica's role. Each variant has only the fields that are valid in that role. */
 export type Role =
   | {
       readonly kind: "follower";
@@ -124,12 +127,13 @@ export interface LeaderRole {
   sentEnd: number;
   /** When the leader sends `lead` again to voters that aren't fetching. */
   announceAtMs: number;
-  /** The interval until the next `lead` after that. It doubles each time. */
+  /** The interval between repeated `lead` messages. It doubles each time. */
   announceGapMs: number;
   /** When the leader lost its majority of followers. Undefined while it has one. */
   quorumLostAtMs: number | undefined;
   /**
-   * When this disk fell behind a majority of the voters. Cleared by each local sync. Undefined while the disk keeps up.
+   * When the leader's own disk fell behind those of a majority of the voters. Cleared by each local sync. Undefined
+   * while the disk keeps up.
    */
   diskBehindSinceMs: number | undefined;
   /** A replica with `hasLostData` is up to date again. The leader starts a new term, in which that replica counts. */
@@ -155,8 +159,9 @@ export interface HardState {
 }
 
 /**
- * End of the log that this replica had before it was replaced by a checkpoint. The discarded batches may be committed.
- * So until its log reaches the floor again, the replica doesn't campaign, and it never votes for a log below the floor.
+ * The *floor*: where this replica's log ended before a checkpoint replaced that log. The discarded batches may be
+ * committed. So the replica doesn't campaign until its log reaches the floor again, and never votes for a candidate
+ * whose log ends below the floor.
  */
 export interface LogFloor {
   readonly term: number;
@@ -195,11 +200,11 @@ export interface Group {
   mismatch: Mismatch | undefined;
   /** A corrupt range of this log is being replaced. The replica neither fetches nor campaigns meanwhile. */
   repairing: boolean;
-  /** The durable end when the log last rejected a batch of the upstream. */
+  /** The value of `log.durable` when the log last rejected a batch from the upstream. */
   rejectedAt: number;
   /**
-   * Whether the commit index covers all batches that were committed when this replica started. Until it does, it may be
-   * lower than what clients read before the restart.
+   * Whether the commit index covers all batches that were committed when this replica started. While this is false,
+   * clients may have read beyond the commit index before the restart.
    */
   commitIsCurrent: boolean;
 }

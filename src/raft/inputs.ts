@@ -29,13 +29,13 @@ export interface Hello {
 export type GroupInput =
   /** The oldest pending `save` is durable. */
   | { readonly kind: "saved" }
-  /** The leader's log assigned positions to these batches. They are one frame on disk. */
+  /** The leader's log assigned positions to these batches. They are written to disk together, in one journal frame. */
   | { readonly kind: "appended"; readonly batches: BatchInfo[] }
   /** Batches below `end` are durable. `generation` is the log's generation at the time they were written. */
   | { readonly kind: "synced"; readonly generation: number; readonly end: number }
   /** The disk was full, so batches from `end` on were rolled back. */
   | { readonly kind: "rolledBack"; readonly end: number }
-  /** The log rejected the writes of a generation. */
+  /** The log rejected a `write` effect. `generation` is the value from that effect. */
   | { readonly kind: "writeRejected"; readonly generation: number }
   /** The batches that a `read` effect requested, with the generation from that effect. */
   | {

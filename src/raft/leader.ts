@@ -13,9 +13,9 @@ import { type BatchInfo, type NodeId, nodeOf, type ReplicaId } from "./types.ts"
 import { continueChange } from "./voters.ts";
 
 /**
- * Starts to lead. If the log has batches above the commit index, the leader proposes a `leaderChange` batch at once,
- * which commits them. Otherwise the commit index already covers everything that was acknowledged, and the
- * `leaderChange` batch is deferred until the first append. So a change of leader costs an idle group no write.
+ * Starts to lead. If the log has batches above the commit index, the leader proposes a `leaderChange` batch at once:
+ * committing that batch commits them too. Otherwise the commit index already covers everything that was acknowledged,
+ * and the `leaderChange` batch is deferred until the first append. So a change of leader costs an idle group no write.
  */
 export function becomeLeader(g: Group, context: StepContext): void {
   // rule confirm-commit-first
@@ -76,13 +76,13 @@ export function rolledBack(g: Group, role: LeaderRole, end: number, context: Ste
   if (typeof role.leaderChange !== "number" || role.leaderChange >= end) role.leaderChange = "none";
   const { change } = role;
   const isRolledBack = change?.index !== undefined && change.index >= end;
-  // A change of voters continues if its batch is below `end`, or proposed and not appended yet.
+  // A change of voters survives the rollback if its batch is below `end`, or has been proposed but not appended yet.
   if (change && (isRolledBack || !change.isProposed)) {
     role.change = undefined;
     const outcomeUnknown = isRolledBack && role.sentEnd > end;
     context.effect({ kind: "changed", group: g.group, rejection: "the leader's disk is full", outcomeUnknown });
   }
-  // rule sent-batch-is-final: an index that was sent to a replica can't get another batch in the same term
+  // rule sent-batch-is-final: once a batch was sent to a replica, its index can't be reused in the same term
   if (role.sentEnd > end) stepDown(g, "stepped down: cannot write", context);
   // The log is shorter now, so the target of a leadership transfer may have all of it.
   else continueTransfer(g, role, context);
@@ -156,7 +156,7 @@ export function quorumContactAtMs(
     return (counts ? contactAtMs(nodeOf(voter)) : undefined) ?? Number.NEGATIVE_INFINITY;
   };
   const atMs = majorityValue(g.log.voters, contactOf);
-  // Without sessions to a majority, the only known time is when the majority was lost.
+  // If there are no sessions to a majority, fall back to the time at which the majority was lost.
   return Number.isFinite(atMs) ? atMs : (role.quorumLostAtMs ?? nowMs);
 }
 

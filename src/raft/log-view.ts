@@ -44,7 +44,10 @@ export class LogView {
   end: number;
   durable: number;
   commit: number;
-  /** Before it was opened, this replica may have reported batches below this index as committed. */
+  /**
+   * Before the log was opened (in an earlier run), this replica may have reported batches below this index as
+   * committed.
+   */
   reportedEnd: number;
   generation = 0;
   /** Digests from `#digestsFrom` to the end. Those before the last committed batch are dropped. */
@@ -158,7 +161,7 @@ export class LogView {
     this.commit = index;
     while (this.#sets.length > 1 && present(this.#sets[1], "a second set").index < index) this.#sets.shift();
     const obsolete = index - 1 - this.#digestsFrom;
-    // rule keep-newest-digests: drops many at once, because `splice()` moves the whole array
+    // rule keep-newest-digests: drop old digests in bulk, because `splice()` moves the whole array
     if (obsolete >= 64 || index === this.end) {
       this.#digests.splice(0, obsolete);
       this.#digestsFrom += obsolete;

@@ -22,7 +22,8 @@ import type { NodeId, ReplicaId } from "./types.ts";
 /** Adopts the term of a message if it is higher, and becomes a follower without a leader. */
 export function adoptTerm(g: Group, term: number, context: StepContext): void {
   if (term <= g.term || g.role.kind === "stopped") return;
-  // A replica that was already campaigning may have the only log that can win, so it campaigns again soon.
+  // A replica that was already campaigning may be the only one whose log can win an election, so it campaigns again
+  // soon.
   const delayMs = g.role.kind === "prospective" ? earlyElectionDelay(context) : electionTimeout(context);
   raiseTerm(g, term, null, context);
   g.role = { kind: "follower", upstream: undefined, campaignAtMs: context.nowMs + delayMs };

@@ -58,7 +58,7 @@ export class UpstreamSessions {
     const session = known ?? newSession(node, nowMs, electionTimeout(this.#node));
     if (!known) this.#sessions.set(node, session);
     if (session.groups.size === 0) {
-      // The session was unused, so nothing has been missed. Its timeouts begin now.
+      // No group was using the session, so its silence so far means nothing. Its timeouts begin now.
       session.contactAtMs = nowMs;
       session.lastAckedAtMs = nowMs;
     }

@@ -1,5 +1,5 @@
 /**
- * Changes of voters, one replica at a time (Ongaro's thesis, section 4.1, with the correction of 2015).
+ * Changes of voters, one replica at a time (Ongaro's thesis, section 4.1, with the fix that Ongaro published in 2015).
  * - The leader must have committed a batch of its own term, and the previous change must be committed too.
  * - A majority of the new voters must be following the leader and nearly caught up.
  * - A leader doesn't remove itself: it transfers leadership, and the next leader removes it.
@@ -103,7 +103,8 @@ function readinessRejection(
   const added = requested.filter((voter) => !g.log.voters.includes(voter));
   const missing = added.filter((voter) => !isReady(voter));
   if (missing.length > 0) return `${missing.join(", ")} is down or too far behind`;
-  // rule leaving-replica-is-not-added: its node may delete it at any time, which could cost the majority for good
+  // rule leaving-replica-is-not-added: a leaving replica may be deleted at any time, which could cost the group its
+  // majority for good
   const leaving = added.filter((voter) => g.pendingFetches.get(voter)?.isLeaving === true);
   if (leaving.length > 0) return `${leaving.join(", ")} is being deleted by its node`;
   return isMajority(requested, isReady) ? undefined : "a majority of the new voters is down or too far behind";

@@ -33,7 +33,7 @@ export function decodeStoredCheckpoint(batch: StoredBatch): CheckpointState {
 /** The catalogue's entry for a new stream with these voters. */
 export function creationOf(state: GroupState, startOffset: number, voters: readonly StoredReplica[]): StoredCreation {
   const bytes = encodeCheckpoint({ ...state, voters, termStarts: [] });
-  // Term and digest of the batch before batch 0 are zeros.
+  // The prefix holds the term and digest of the previous batch. Batch 0 has no previous batch, so both are zero.
   const checkpoint = new Uint8Array(checkpointPrefixBytes + bytes.length);
   checkpoint.set(bytes, checkpointPrefixBytes);
   return { name: state.name, startOffset, checkpoint };

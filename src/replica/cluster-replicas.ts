@@ -220,7 +220,7 @@ export class ClusterReplicas implements Replicas {
     this.#replicas.set(log.group, replica);
     group.repairFailed = (failed) => {
       this.#options.repairFailed(log.group, failed);
-      // The catalogue's log is rebuilt only when the node starts.
+      // The catalogue's machine has no `logClosed`: its log is rebuilt only when the node starts.
       if (!failed.isElsewhere || machine.logClosed === undefined || this.#isSoleVoter(log)) return;
       this.#beyondRepair.add(log.group);
       this.#awaitRebuild(replica);
@@ -229,7 +229,7 @@ export class ClusterReplicas implements Replicas {
     return { group, replica };
   }
 
-  /** Whether this disk had one of the stream's first replicas. */
+  /** Whether one of the stream's initial voters was on this disk. */
   #isFirstVoter(creation: StoredCreation): boolean {
     return firstVotersOf(creation).some(({ diskId }) => sameBytes(diskId, this.#options.folder.diskId));
   }
@@ -258,9 +258,9 @@ export class ClusterReplicas implements Replicas {
 
   /**
    * Whether the local log has only batch 0, and exists only to preserve the replica's generation. That is the case if
-   * the stream moved away from this node, or the log is being rebuilt. Batch 0 lists first-generation replicas as
-   * voters, and this replica is of a later generation. So the replica stays out of replication until the stream is
-   * known to be placed on this node.
+   * the stream moved away from this node, or the log is being rebuilt. Batch 0 lists only the stream's initial voters,
+   * and this replica, being of a later generation, is not one of them. So the replica stays out of replication until
+   * the stream is known to be placed on this node.
    */
   #isPlaceholder({ id, nodes }: Pick<StoredStream, "id" | "nodes">): boolean {
     const log = this.#options.folder.log(id);

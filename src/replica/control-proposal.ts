@@ -7,7 +7,7 @@ export class ControlProposal implements Proposal {
   readonly kind: BatchKind;
   readonly payload: Uint8Array;
   readonly recordCount = 0;
-  /** These batches must fit on a full disk, because trims and deletions depend on them. */
+  /** These batches must be accepted even on a full disk, because trims and deletions depend on them. */
   readonly freesSpace = true;
   readonly term: number;
   readonly begins?: Required<Vote>;

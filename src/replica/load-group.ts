@@ -13,7 +13,7 @@ import { beforeOf, hexOf, votersIn } from "./core-batch.ts";
 
 export interface LoadedGroup {
   readonly opened: OpenedGroup;
-  /** The log's trim batches, each with the base that the prefix may be truncated to. */
+  /** The log's trim batches, each with the index below which it allows the log to be dropped. */
   readonly trims: readonly { readonly index: number; readonly baseIndex: number }[];
 }
 
@@ -54,8 +54,8 @@ export async function loadGroup(log: GroupLog, self: ReplicaId): Promise<LoadedG
 }
 
 /**
- * A standalone node identifies its voter by disk id only. Returns whether `voter` is such a name, and refers to this
- * replica.
+ * Whether `voter` refers to this replica without a node id. A standalone node writes such names, which identify the
+ * voter by its disk id only.
  */
 function isUnnamed(voter: ReplicaId, self: ReplicaId): boolean {
   return voter.startsWith("/") && self.endsWith(voter);

@@ -88,7 +88,9 @@ function withBadIndex(message: Batches, expected: number): Batches {
   return message.bad === undefined ? message : { ...message, bad: expected };
 }
 
-/** A checkpoint that replaces a log need not continue that log. It only has to be self-consistent. */
+/**
+ * Verifies a checkpoint that will replace the log. It need not continue that log, and only has to be self-consistent.
+ */
 function receiveBase(message: Batches, restartAt: number, hash: Hash): Batches {
   const [first] = message.batches;
   if (!first) return withBadIndex(message, restartAt);
@@ -127,8 +129,8 @@ function appendControl(replica: ReplicaGroup, { term, batch }: EffectOf<"append"
       ? ControlProposal.leaderChange(term, replicaOf(replica.self))
       : ControlProposal.voters(term, batch.voters.map(replicaOf));
   replica.log.append(proposal).catch((error: unknown) => {
-    // If the batch is rejected, step down: a term can't commit anything without its leader change, and another node may
-    // have disk space.
+    // If the batch is rejected, step down: a leader can't commit anything without its `leaderChange` batch, and another
+    // node may have disk space.
     if (!(error instanceof NotLeaderError)) batchRejected(replica, error, { kind: "cannotWrite" });
   });
 }
@@ -143,7 +145,8 @@ function write(replica: ReplicaGroup, effect: EffectOf<"write">): void {
       return;
     }
     // Only a `voters` batch updates the log's `note`, its stored copy of the voters. A checkpoint names the same voters
-    // as the batches before it. Also, a batch with a note must fit into a journal frame, and a checkpoint may not.
+    // as the batches before it. Also, a batch with a note must fit into a journal frame, and a checkpoint might be too
+    // large for one.
     const changes = batch.kind === BatchKind.voters ? batch.voters : undefined;
     const note = changes ? { note: encodeVoters(changes.map(replicaOf)) } : {};
     const trace = driver.options.traces?.take(group, batch.index);
@@ -153,7 +156,10 @@ function write(replica: ReplicaGroup, effect: EffectOf<"write">): void {
   }
 }
 
-/** Reports a rejected append to the core. A disk error has already failed the folder; other errors are bugs. */
+/**
+ * Reports a rejected append to the core. A `DiskError` needs no report, because the data folder has already handled it.
+ * Any other error is a bug.
+ */
 function batchRejected(replica: ReplicaGroup, error: unknown, rejection: GroupInput): void {
   const isRejection =
     error instanceof NoSpaceError || error instanceof BatchRejectedError || error instanceof TailraceError;

@@ -24,8 +24,8 @@ export interface FailedRepair {
   readonly offset: number;
   readonly why: string;
   /**
-   * Whether enough other voters to form a majority have committed everything in this log, so that this replica can
-   * safely be rebuilt.
+   * Whether a majority of the voters, not counting this replica, has committed everything in this log. If so, this
+   * replica can safely be rebuilt.
    */
   readonly isElsewhere: boolean;
 }

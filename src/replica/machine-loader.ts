@@ -58,7 +58,8 @@ export class MachineLoader {
         if (this.#next === undefined) await this.#restoreNewest();
         else await this.#readFrom(this.#next);
       }
-      // Report the commit index only now. A machine that lacks committed batches would consider itself up to date.
+      // Report the commit index only now. If it were reported earlier, the machine would consider itself up to date
+      // while it still lacked committed batches.
       this.#isLoaded = true;
       this.#machine.committed(Math.max(this.#committed, this.#log.commit.index));
     } finally {

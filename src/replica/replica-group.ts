@@ -62,7 +62,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
   #appendedVoters: { readonly index: number; readonly voters: readonly ReplicaId[] } | undefined;
   /** The functions that unsubscribe from the log's events. */
   readonly #subscriptions: readonly (() => void)[];
-  /** Trim batches in log order, each with the base that the prefix may be truncated to. */
+  /** Trim batches in log order, each with the index below which it allows the log to be dropped. */
   readonly #trims: { readonly index: number; readonly baseIndex: number }[] = [];
   readonly #listeners = new Listeners();
   #waiting: WaitingAppend[] = [];
@@ -135,7 +135,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     return state?.commitIsCurrent ? state.log.commit : undefined;
   }
 
-  /** The core appends the leader change when a leader is requested. */
+  /** Nothing to do: the core appends the `leaderChange` batch when a leader is requested. */
   begin(): undefined {}
 
   /** Nothing to do: `applyTrims()` drops the files. */
@@ -188,8 +188,8 @@ export class ReplicaGroup implements StateMachine, Consensus {
     const appended = await this.#appendLocally(proposal);
     if (this.#ended !== undefined) throw new OutcomeUnknownError(this.#ended);
     return new Promise((resolve, reject) => {
-      // Keep the list in index order. Appends that another leader truncated may still be waiting, and their indexes are
-      // being reused.
+      // Keep the list in index order. A new append does not always go last: appends that another leader truncated may
+      // still be waiting, with higher indexes.
       const before = this.#waiting.findLastIndex((other) => other.appended.index <= appended.index);
       this.#waiting.splice(before + 1, 0, { appended, resolve, reject });
       this.#lowestTerm = Math.min(this.#lowestTerm, appended.term);
@@ -198,8 +198,8 @@ export class ReplicaGroup implements StateMachine, Consensus {
   }
 
   /**
-   * Admits a batch only on the leader, and only after the leader change of its term. Before that, nothing from an
-   * earlier term can be committed, and the batch would get the wrong term.
+   * Admits a batch only on the leader, and only after the `leaderChange` batch that begins the term. Before that,
+   * nothing from an earlier term can be committed, and the batch would get the wrong term.
    */
   admit(proposal: Proposal, at: LogPosition): Error | undefined {
     const { state } = this;
@@ -208,7 +208,8 @@ export class ReplicaGroup implements StateMachine, Consensus {
     const isAfterLeaderChange = at.term === term || proposal.begins !== undefined;
     if (!isAfterLeaderChange) return this.notLeader();
     if (proposal.begins !== undefined && this.changing > 0) {
-      // The disk may have rejected the truncation, which is then retried.
+      // A new term must not begin until the pending truncation has reached the log. A full disk may have rejected the
+      // truncation, which is then retried.
       const { end } = state.log;
       const isTruncated = at.index === end && at.term === (state.log.termAt(end - 1) ?? at.term);
       if (!isTruncated) return new NoSpaceError(`the log of group ${this.group} could not be truncated yet`);
@@ -381,8 +382,8 @@ export class ReplicaGroup implements StateMachine, Consensus {
   }
 
   /**
-   * Settles the appends below the commit index. If this replica still leads the term of an append, the committed batch
-   * must be that append. Otherwise their digests are compared.
+   * Settles the appends below the commit index. If this replica is still the leader in an append's term, the committed
+   * batch at that index must be the append. Otherwise the digests of the two are compared.
    */
   answerCommitted(): void {
     const { state } = this;
@@ -401,7 +402,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
 
   /**
    * Rejects waiting appends of lower terms. A batch of `term` is committed below their indexes, and terms never
-   * decrease along a log, so they can't be committed.
+   * decrease along a log, so those appends can't be committed.
    */
   #rejectBelow(term: number): void {
     const waiting = this.#waiting;

@@ -147,7 +147,7 @@ export class Replica implements ReplicaMachine {
   get isIncomplete(): boolean {
     if (this.#isComplete) return false;
     const { committedEnd } = this.#consensus;
-    // The log may still be looking up the offset at its commit index.
+    // `commit` may lag behind `committedEnd` while the log is looking up the offset at that index.
     this.#isComplete = committedEnd !== undefined && this.commit.index >= committedEnd;
     return !this.#isComplete;
   }
@@ -237,11 +237,14 @@ export class Replica implements ReplicaMachine {
   async findTime(micros: number): Promise<{ index: number; offset: number }> {
     const end = this.commit;
     const found = await this.#log.findTime(micros, end.index);
-    // Return the end from before the search: a batch that was committed during the search may be the first match.
+    // Without a match, return the end as it was before the search: a batch that was committed since then may be the
+    // first match.
     return found.index < end.index ? found : end;
   }
 
-  /** Index of the newest checkpoint that can become the base if nothing below `logStart` is needed. */
+  /**
+   * Index of the newest checkpoint at which the stored log could start without losing any offset from `logStart` on.
+   */
   baseIndexFor(logStart: number): Promise<number> {
     // rule trim-only-committed
     return this.#log.segmentBelow(Math.min(logStart, this.commit.offset));
@@ -380,14 +383,15 @@ export class Replica implements ReplicaMachine {
   async #begin(term: number): Promise<void> {
     if (this.#loadedTerm !== term) {
       const isLoaded = this.#consensus.isTermDurable && this.isLoaded && this.#loader.hasProducers;
-      // Don't await for a new stream, so that its first batch shares the frame that creates it.
+      // A new stream is already loaded. Skip the `await` then, so that its first batch shares a journal frame with its
+      // creation.
       if (!isLoaded) await this.#loadFor(term);
       this.#loadedTerm = term;
       this.#limitSegments();
     }
     const begin = () => this.#consensus.begin(this.#loader.voters);
     for (let begun = begin(); begun; begun = begin()) {
-      // The waiting appends share the frame of the leader change.
+      // Submit the waiting appends now, so that they share a journal frame with the `leaderChange` batch.
       this.#appendWaiting(term);
       const isBegun = await begun.then(
         () => true,

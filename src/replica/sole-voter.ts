@@ -10,8 +10,8 @@ import { ControlProposal } from "./control-proposal.ts";
 import { RejectedError } from "./replica-errors.ts";
 
 /**
- * Begins a term above every term that this replica knows, and makes the replica the only voter. Both batches go into
- * one frame.
+ * Begins a term above every term that this replica knows, and makes the replica the only voter. Both control batches
+ * are written in one journal frame.
  */
 export async function becomeSoleVoter(log: GroupLog, self: StoredReplica, knownTerm = 0): Promise<void> {
   // The group is closed, so its state machine can be replaced.

@@ -1,8 +1,8 @@
 /**
  * Replicas of a standalone node, the only voter of all its groups.
  * - Batches are committed once they are durable on the node's disk.
- * - A group begins a new term with its first append after a restart. The leader change shares the frame of that append,
- *   so a restart writes nothing for idle groups.
+ * - A group begins a new term with its first append after a restart. The term's `leaderChange` batch shares a journal
+ *   frame with that append, so a restart writes nothing for idle groups.
  * @module
  */
 import { type BatchHeader, BatchKind } from "../base/batch.ts";
@@ -114,7 +114,7 @@ class SoleVoter implements Consensus, StateMachine {
   readonly leadingTerm: number;
   readonly #diskId: Uint8Array;
   #replica: ReplicaMachine | undefined;
-  /** Index of the leader change. */
+  /** Index of this term's `leaderChange` batch. */
   #begunAt: number | undefined;
 
   constructor(log: GroupLog, diskId: Uint8Array) {

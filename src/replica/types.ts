@@ -36,7 +36,7 @@ export interface GroupMachine {
   readonly logStart: number;
   /** Restores the state of the checkpoint at `index`. `apply` follows for the batches after it. */
   restore(checkpoint: CheckpointState, index: number): void;
-  /** This method and the next four are as in `StateMachine` of the log. */
+  /** This method and the next four are documented in `StateMachine` (`log/types.ts`). */
   admit(proposal: Proposal, at: LogPosition): Error | undefined;
   apply(batch: BatchHeader, payload: Uint8Array): void;
   truncate(index: number): void;
@@ -56,7 +56,7 @@ export type Leadership =
   | { readonly kind: "here" }
   | { readonly kind: "elsewhere"; readonly node: string }
   | { readonly kind: "unknown" }
-  /** Unknown, and waiting won't help: an observer may fetch from any voter, and isn't told the leader. */
+  /** The leader is unknown, and waiting won't help: an observer may fetch from any voter, and isn't told the leader. */
   | { readonly kind: "observing" };
 
 /**
@@ -83,7 +83,8 @@ export interface Consensus {
   /** Requests a leader for a later append. An idle sole voter campaigns only when a leader is requested. */
   requestLeader(): void;
   /**
-   * Begins the term of a leader; resolves when its leader change is durable. Undefined if the term has begun already.
+   * Begins the term of a leader; resolves when the term's `leaderChange` batch is durable. Undefined if the term has
+   * begun already.
    * @param voters The voters according to the log.
    * @throws {TailraceError} `not_built`: this node can't lead the log.
    */

@@ -26,8 +26,8 @@ export interface ProducerPosition {
   /** Number of the batch in its epoch, counted from 0. */
   readonly sequence: number;
   /**
-   * The time since the first attempt to send this batch. Set when a producer retries its first batch, which an earlier
-   * attempt may have stored. This field is not stored with the batch.
+   * The time since the first attempt to send this batch. Set only when a producer retries its very first batch, because
+   * an earlier attempt may have stored that batch. This field is not stored with the batch.
    */
   readonly retryAgeMs?: number;
 }

@@ -26,7 +26,7 @@ export function viewOf(bytes: Uint8Array): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
-/** A value of 2^53 or more is rounded, but never to less than 2^53, so callers can reject it. */
+/** Reads a u64. A value of 2^53 or more is rounded, but never to less than 2^53, so callers can reject it. */
 export function getU64(view: DataView, at: number): number {
   return view.getUint32(at, true) + view.getUint32(at + 4, true) * 0x1_0000_0000;
 }

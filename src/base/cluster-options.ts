@@ -4,7 +4,10 @@
  */
 import type { TlsOptions } from "./tls-options.ts";
 
-/** Maximum number of voters at bootstrap. A replica's stored state can hold this many maximum-length names. */
+/**
+ * Maximum number of voters at bootstrap. A replica's stored state can hold the names of this many voters, even if each
+ * name has the maximum length.
+ */
 export const bootstrapVotersMax = 12;
 
 export interface ClusterOptions {

@@ -73,7 +73,7 @@ const codes: Record<Reason, ErrorCode> = {
   denied: "permission_denied",
 };
 
-/** An exceeded limit. Its name ends in its unit. */
+/** An exceeded limit. The name ends with the unit, as in `batch_max_bytes`. */
 export interface LimitFacts {
   readonly name: string;
   readonly value: number;

@@ -65,7 +65,9 @@ function anonymousExposures({ isReachable, knowsCallers, anonymousMay }: OpenCli
 const secure = 'Run "tailrace certs init": it prints how to start a node with certificates';
 const requireTls = "Remove --tls-mode optional once all clients and nodes have certificates";
 
-/** For operators: a description of each exposure, phrased as the end of a sentence, and the hint. */
+/**
+ * The text that operators see for each exposure. `what` describes it in a lower-case clause, and `todo` is the hint.
+ */
 export const exposureWords: Readonly<Record<Exposure, { readonly what: string; readonly todo: string }>> = {
   clients_without_tls: {
     what: "clients connect without TLS, so anyone on the network can read and change what they send",

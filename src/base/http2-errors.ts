@@ -1,5 +1,5 @@
 /**
- * Classifies failures of HTTP/2 requests, above all by whether the request may have had an effect.
+ * Classifies failures of HTTP/2 requests. The main question is whether the request may have had an effect.
  * @module
  */
 import { errorCodeOf } from "./thrown.ts";

@@ -60,7 +60,9 @@ export function isJsonSpace(byte: number | undefined): boolean {
   return byte === 0x20 || byte === 0x0a || byte === 0x0d || byte === 0x09;
 }
 
-/** The length of the name in `json[start, end)` if `path` begins with it, or else -1. */
+/**
+ * If `path` begins with the field name in `json[start, end)`, returns the length of that name. Otherwise returns -1.
+ */
 function matchedBytes(json: Uint8Array, start: number, end: number, path: Uint8Array): number {
   for (let at = start + 1; at < end - 1; at++) {
     if (json[at] === backslash) {

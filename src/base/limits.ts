@@ -4,9 +4,11 @@
  */
 import { settingName } from "./stream-settings.ts";
 
-/** Limits of one node. Each name ends in its unit: bytes, milliseconds, or none for a count. */
+/** Limits of one node. Each name ends with its unit, such as `Bytes` or `Ms`. Counts have no unit. */
 export interface Limits {
-  /** Size of a batch's payload. By default, a response with such a batch fits into a gRPC message of 4 MiB. */
+  /**
+   * Size of a batch's payload. With the default, a response with the largest batch fits into a gRPC message of 4 MiB.
+   */
   readonly batchMaxBytes: number;
   /** Encoded size of a record: key, value, headers and time. */
   readonly recordMaxBytes: number;
@@ -81,8 +83,8 @@ export const defaultLimits: Limits = {
 };
 
 /**
- * Upper bounds that the storage formats impose: all streams must fit into one checkpoint of `_meta`, and a batch can be
- * at most 8 MiB.
+ * Upper bounds that the storage formats impose: all streams must fit into one checkpoint of the system stream `_meta`,
+ * and a batch can be at most 8 MiB.
  */
 export const limitsAtMost: Partial<Limits> = { streamsMax: 10_000, batchMaxBytes: (8 << 20) - 128 };
 

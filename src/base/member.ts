@@ -6,12 +6,12 @@
 /** A node of the cluster, as the local node knows it. */
 export interface Member {
   readonly id: string;
-  /** `HOST:PORT` of its peer port. Empty for a standalone node. */
+  /** `HOST:PORT` of the member's peer port. Empty for a standalone node. */
   readonly peerAddress: string;
   /** URL of its API port. Empty if unknown. */
   readonly apiUrl: string;
   readonly region: string;
-  /** The role that it was started with. The catalogue decides whether it actually votes. */
+  /** The role that the member was started with. The cluster's replicated metadata decides whether it actually votes. */
   readonly role: "voter" | "observer";
   readonly version: string;
   /** Its state according to gossip. */

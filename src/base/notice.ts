@@ -1,12 +1,14 @@
-/** A security issue of a node that its operator should fix, other than an exposure. */
+/**
+ * A security issue that the node's operator should fix. Unprotected ports are reported separately: see `exposure.ts`.
+ */
 export interface Notice {
   /** A machine-readable identifier. A node has at most one notice of each kind. */
   readonly kind: string;
   /** `problem`: callers or nodes are rejected now. `warning`: they may be rejected later. */
   readonly severity: "problem" | "warning";
   /**
-   * A human-readable description, phrased as the end of a sentence. It names files and settings, so only callers with
-   * the `observe` permission may see it.
+   * A human-readable description, as a lower-case clause. It names files and settings, so only callers with the
+   * `observe` permission may see it.
    */
   readonly what: string;
   readonly todo: string;

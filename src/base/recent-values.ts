@@ -3,7 +3,10 @@
  * @module
  */
 
-/** Keeps at least the `max / 2` most recently used values, and at most `max`. Values in use are kept beyond that. */
+/**
+ * Keeps at least the `max / 2` most recently used values, and at most `max`. Values that are in use are never evicted,
+ * and may exceed `max`.
+ */
 export class RecentValues<Value> {
   readonly #max: number;
   readonly #isInUse: (value: Value) => boolean;

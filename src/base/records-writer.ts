@@ -22,7 +22,7 @@ import { varintBytes, writeVarint } from "./varint.ts";
 const loopCopyMaxBytes = 80;
 
 const newline = 0x0a;
-/** Two tags and two lengths. */
+/** The most bytes that a record adds to the text of a line: two tags and two lengths. */
 const lineOverheadMaxBytes = 12;
 
 const noBytes = new Uint8Array(0);
@@ -54,8 +54,9 @@ export class RecordsWriter {
   }
 
   /**
-   * Adds a record for each complete line from `source[start]` on, without its newline, until the payload has reached
-   * one of the limits. May stop earlier, before a line that would reach the byte limit. Returns where it stopped.
+   * Adds a record for each complete line from `source[start]` on. The newline is not stored. Stops when the payload has
+   * reached one of the limits, or possibly before a line that would reach the byte limit. Returns the position in
+   * `source` of the first line that was not added.
    */
   addLines(source: Uint8Array, start: number, limits: { readonly bytes: number; readonly records: number }): number {
     const text = source.subarray(start, start + Math.max(0, limits.bytes - this.#at));

@@ -14,7 +14,10 @@ import { invalidField, limitExceeded, type TailraceError } from "./errors.ts";
 import { type Limits, limitName } from "./limits.ts";
 import { varint32, varintEnd, varintSigned64 } from "./varint.ts";
 
-/** The tag of field 1, length-delimited: `records` in Records, AppendRequest, AppendStreamRequest and Batch alike. */
+/**
+ * The tag of the field `records` (number 1, length-delimited). It is the same in Records, AppendRequest,
+ * AppendStreamRequest and Batch.
+ */
 export const recordsTag = 0x0a;
 
 /** Tags of the fields of a record, of a header, and of a time. */
@@ -72,7 +75,10 @@ export function sliceRecords(payload: Uint8Array, skip: number, take: number): U
   return payload.subarray(start, at);
 }
 
-/** Number and size of the first records that fit in `maxBytes`; at least one. The payload must have been checked. */
+/**
+ * The number and total size of the leading records that fit in `maxBytes`. The first record is included even if it
+ * doesn't fit. The payload must have been checked.
+ */
 export function recordsWithin(payload: Uint8Array, maxBytes: number): { records: number; bytes: number } {
   let records = 1;
   let bytes = recordEndAt(payload, 0);
@@ -85,7 +91,10 @@ export function recordsWithin(payload: Uint8Array, maxBytes: number): { records:
   return { records, bytes };
 }
 
-/** Calls `visit` with the start and end of each record's own bytes, in order. The payload must have been checked. */
+/**
+ * Calls `visit` with the start and end of each record, excluding its tag and length prefix. The payload must have been
+ * checked.
+ */
 export function eachRecord(payload: Uint8Array, visit: (start: number, end: number) => void): void {
   let at = 0;
   while (at < payload.length) {

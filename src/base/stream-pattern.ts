@@ -28,8 +28,8 @@ export function checkStreamPattern(pattern: string, field: string): void {
 }
 
 /**
- * Whether the pattern covers the stream. As when streams are listed, a pattern covers system streams only if it begins
- * with `_`.
+ * Whether the pattern covers the stream. Only a pattern that begins with `_` covers system streams. Listing streams
+ * follows the same rule.
  */
 export function coversStream(pattern: string, name: string): boolean {
   if (!pattern.endsWith("*")) return name === pattern;

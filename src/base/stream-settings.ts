@@ -3,7 +3,7 @@
  * @module
  */
 
-/** All settings of a stream. Each name ends in its unit: bytes, seconds, or none for a count. */
+/** All settings of a stream. Each name ends with its unit: `Bytes`, or `S` for seconds. Counts have no unit. */
 export interface StreamSettings {
   /** Size at which a new segment starts: 1 MiB to 1 GiB. */
   readonly segmentMaxBytes: number;
@@ -26,7 +26,7 @@ export interface VersionedSettings extends StreamSettings {
   readonly version: number;
 }
 
-/** Bounds of the settings that don't depend on a node's limits. Retention can also be 0. */
+/** Fixed bounds, for those settings that don't depend on a node's limits. Retention can also be 0, for no limit. */
 export const storageBounds = {
   segmentMaxBytes: { min: 1 << 20, max: 1 << 30 },
   segmentMaxAgeS: { min: 60, max: 366 * 24 * 60 * 60 },

@@ -10,8 +10,8 @@ export function decodeText(bytes: Uint8Array): string {
 }
 
 /**
- * Detects UTF-16 and UTF-32 by their byte-order mark. In these encodings, a newline takes several bytes. Returns
- * undefined for all other data.
+ * Detects UTF-16 and UTF-32 by their byte-order mark. Text in these encodings can't be split at newline bytes, because
+ * a newline takes several bytes. Returns undefined for all other data.
  */
 export function wideEncoding(head: Uint8Array): "UTF-16" | "UTF-32" | undefined {
   if (isUtf32Text(head)) return "UTF-32";

@@ -4,7 +4,7 @@ export class TokenBucket {
   #left: number;
   #atMs: number;
 
-  /** @param perSecond 0: no limit. */
+  /** @param perSecond Tokens added per second. 0 means no limit. */
   constructor(perSecond: number, nowMs: number) {
     this.#perSecond = perSecond;
     this.#left = perSecond;

@@ -1,5 +1,6 @@
 /**
- * Hides token secrets in output. People paste a token where an id or a name belongs, and errors quote their input.
+ * Hides token secrets in output. A user may paste a token in place of an id or a name, and an error message would then
+ * quote the token.
  * @module
  */
 

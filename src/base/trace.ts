@@ -39,7 +39,10 @@ export interface WriteTrace {
   durable(): void;
 }
 
-/** A sampled operation. As a `WriteTrace`, it records the steps of its batch as children. */
+/**
+ * A sampled operation. If it appends a batch, the methods of `WriteTrace` record each step of the write as a child
+ * span.
+ */
 export interface Span extends WriteTrace {
   readonly traceId: string;
   /** W3C Trace Context with this span as the parent. */

@@ -16,7 +16,8 @@ export function varintEnd(bytes: Uint8Array, at: number, end: number): number {
 }
 
 /**
- * The value of a varint in `bytes[at, end)`, as `varintEnd` found it; -1 if it is 2^32 or more, or over 5 bytes long.
+ * Decodes the varint in `bytes[at, end)`, where `end` comes from `varintEnd`. Returns -1 if the value is 2^32 or more,
+ * or takes more than 5 bytes.
  */
 export function varint32(bytes: Uint8Array, at: number, end: number): number {
   if (end - at > 5) return -1;

@@ -24,7 +24,10 @@ export const systemClock: Clock = {
   },
 };
 
-/** Keeps the process alive until the returned function is called. The timers of `systemClock` don't. */
+/**
+ * Keeps the process alive until the returned function is called. This is needed because the timers of `systemClock` let
+ * the process exit.
+ */
 export function holdProcess(): () => void {
   const timer = setInterval(() => {}, 2 ** 30);
   return () => clearInterval(timer);

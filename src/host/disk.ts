@@ -5,7 +5,6 @@
  * @module
  */
 
-/** How to open a file. */
 export interface OpenOptions {
   /** Creates the file if it is missing. Otherwise, opening a missing file returns `undefined`. */
   readonly create: boolean;

@@ -3,7 +3,7 @@ import * as fs from "node:fs";
 /** A file system on which a node works, but with a drawback. */
 export interface CostlyFileSystem {
   readonly name: string;
-  /** The drawback, phrased as the end of a sentence. */
+  /** The drawback, as a lower-case clause. */
   readonly cost: string;
 }
 

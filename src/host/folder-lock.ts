@@ -46,8 +46,8 @@ export async function lockFolder(path: string): Promise<FolderLock | undefined> 
 }
 
 /**
- * Takes a shared lock, which keeps nodes out while the folder is read, and creates no file. Returns undefined if a node
- * has the folder open. A node that starts meanwhile is kept out only on Linux, and only if the lock file already
+ * Takes a shared lock, so that no node opens the folder while it is being read. Creates no file. Returns undefined if a
+ * node has the folder open. The lock blocks a node that starts later only on Linux, and only if the lock file already
  * exists.
  */
 export async function lockFolderToRead(path: string): Promise<FolderLock | undefined> {

@@ -18,8 +18,8 @@ export interface HeapType {
 /** Maximum number of types in a summary. The remaining types are combined into one entry, `(other)`. */
 const typesMax = 200;
 /**
- * Free memory that a summary needs, as a multiple of the heap size: for the runtime's graph, its text, and the parsed
- * text.
+ * Free memory that a summary needs, as a multiple of the heap size. The snapshot is in memory three times: as the
+ * runtime's object graph, as JSON text, and as parsed JSON.
  */
 const memoryFactor = 8;
 const className = /^[A-Za-z_$][\w$]{0,63}$/;

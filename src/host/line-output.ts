@@ -39,7 +39,7 @@ export class LineOutput {
     return this.#lost;
   }
 
-  /** Writes whole lines: `text` ends with a newline. If `text` is dropped, it counts as one lost line. */
+  /** Writes whole lines: `text` must end with a newline. If `text` is dropped, it counts as one lost line. */
   write(text: string): void {
     const bytes = Buffer.from(text);
     if (this.#waitingBytes + bytes.length > waitingMaxBytes) {
@@ -103,7 +103,7 @@ function nonBlocking(descriptor: 1 | 2): number {
   const stat = fs.fstatSync(descriptor);
   if (!stat.isFIFO() && !stat.isSocket()) return descriptor;
   // No runtime has fcntl. Bun and Node set O_NONBLOCK when they create the descriptor's stream, and Deno sets it when
-  // it creates this socket.
+  // the `net.Socket` below is created.
   const stream = descriptor === 1 ? process.stdout : process.stderr;
   keptStreams.push("Deno" in globalThis ? new net.Socket({ fd: descriptor, readable: false, writable: true }) : stream);
   return descriptor;

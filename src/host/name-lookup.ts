@@ -21,7 +21,10 @@ export interface NameSources {
   readonly resolvConf: string;
   /** Queries the name servers for a fully qualified name. @throws {NameNotFoundError} */
   query(name: string): Promise<readonly string[]>;
-  /** Uses the runtime's lookup. Throws or returns no addresses if the lookup fails, or is busy with another name. */
+  /**
+   * Uses the runtime's lookup. Throws or returns no addresses if the lookup fails, or if another lookup is still
+   * running.
+   */
   ask(host: string): Promise<readonly string[]>;
 }
 

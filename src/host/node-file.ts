@@ -28,7 +28,8 @@ export type SyncListener = (ms: number) => void;
 
 /**
  * An open file.
- * - `close` waits for calls in flight: the descriptor is reused at once, so a late write would go to another file.
+ * - `close` waits for calls in flight. The system may reuse a closed descriptor at once, so a late write could go to
+ *   another file.
  * - A call after `close` is a bug in the caller.
  */
 export class NodeFile implements DiskFile {

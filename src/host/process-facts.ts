@@ -1,6 +1,6 @@
 /**
- * Facts about this process from the runtime and the system, except the environment and the arguments, which may
- * contain secrets.
+ * Facts about this process, from the runtime and the operating system. The environment and the arguments are left out,
+ * because they may contain secrets.
  * @module
  */
 import * as fs from "node:fs";
@@ -43,7 +43,10 @@ export function processFacts(): ProcessFacts {
   };
 }
 
-/** How much more this process could allocate. Not every runtime's figure considers the control group. */
+/**
+ * How much more this process could allocate. In some runtimes `process.availableMemory` ignores the cgroup's limit, so
+ * that limit is applied here.
+ */
 export function memoryAvailableBytes(): number {
   return Math.max(Math.min(process.availableMemory(), memoryLimitBytes() - process.memoryUsage.rss()), 0);
 }

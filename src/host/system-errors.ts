@@ -1,6 +1,7 @@
 /**
- * Classifies failed system calls by their code alone. On Deno, an error of `node:fs` has neither `errno` nor `syscall`.
- * Rarer failures have no `code` either, only a number in the message.
+ * Classifies failed system calls by their `code` alone, because on Deno an error of `node:fs` has neither `errno` nor
+ * `syscall`. For rare failures Deno gives no `code` either, so the code is derived from the error number in the
+ * message.
  * @module
  */
 
@@ -21,7 +22,10 @@ export function codeOf(error: unknown): string | undefined {
   return Object.entries(constants.errno).find(([, value]) => value === number)?.[0];
 }
 
-/** The error for any failed call except a sync. @param what The start of the message, such as "Cannot open". */
+/**
+ * The error for any failed call except a sync.
+ * @param what The start of the message, such as "Cannot open".
+ */
 export function diskFailure(what: string, path: string, error: unknown): NoSpaceError | DiskError {
   const code = codeOf(error);
   if (code === "ENOSPC" && hasNoInodes(path)) {

@@ -1,8 +1,9 @@
 /**
  * Certificates and keys in PEM files, read again when the files change.
- * - The files are compared by content: Kubernetes replaces a link to their folder, and `fs.watch` misses that.
- * - A new certificate and key are used once they match and the other side would accept them. Until then, the old pair
- *   stays in use.
+ * - The files are compared by content: Kubernetes updates them by replacing a symbolic link to their folder, which
+ *   `fs.watch` doesn't detect.
+ * - A new certificate and key are used only when they match each other, and the certificate passes the checks that the
+ *   other end of a connection would make. Until then, the old pair stays in use.
  * @module
  */
 
@@ -55,7 +56,7 @@ export interface TlsFilesOptions {
   readonly clock: Clock;
   /** Defaults to `server`. */
   readonly use?: CertificateUse;
-  /** Called when the files have changed, but can't be used: once for each reason. */
+  /** Called when the files have changed but can't be used. It is not called again while the reason stays the same. */
   readonly onUnusable: (error: TlsFileError) => void;
 }
 
@@ -209,7 +210,10 @@ async function exposedKeysIn({ key, ca }: TlsPaths): Promise<ExposedKeys> {
   };
 }
 
-/** Kubernetes and Docker mount secrets read-only. Their mode can't be changed, and only the container sees them. */
+/**
+ * Kubernetes and Docker mount secrets read-only. The mode of such a file can't be changed, and only the container sees
+ * the file, so a warning would be pointless.
+ */
 async function isReadOnlyVolume(path: string): Promise<boolean> {
   // Deno's `access` doesn't detect a read-only volume.
   const failure = await open(path, "r+").then(
@@ -219,7 +223,7 @@ async function isReadOnlyVolume(path: string): Promise<boolean> {
   return failure?.code === "EROFS";
 }
 
-/** Some runtimes reject weak keys. @throws {TlsFileError} */
+/** Checks that the runtime accepts the keys: some runtimes reject weak ones. @throws {TlsFileError} */
 function checkUsable(keys: TlsKeys, { cert }: TlsPaths): void {
   try {
     createSecureContext(keys);

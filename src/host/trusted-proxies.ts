@@ -41,7 +41,8 @@ export class TrustedProxies {
 
   /**
    * Returns the client's address. Each proxy appends the address of its caller, so the client is the last entry that is
-   * not a trusted proxy. Earlier entries may be forged. A proxy that reports no address counts as the client.
+   * not a trusted proxy. Earlier entries may be forged. If a proxy reports no valid address, the proxy itself counts as
+   * the client.
    * @param remoteAddress The other end of the connection.
    * @param forwardedFor The header `X-Forwarded-For`; repeated headers are joined with commas.
    */

@@ -1,8 +1,8 @@
 /** Maximum total size of the batches that are encoded in one turn of the event loop. */
 export const turnMaxBytes = 256 << 10;
 /**
- * The number of turns that are kept free of encoding after each turn that encodes. Such turns are cheap, and they are
- * needed because Node accepts only one connection per turn.
+ * After a turn that encodes batches, this many turns encode nothing. These free turns are cheap, and they let new
+ * clients connect: Node accepts only one connection per turn.
  */
 export const freeTurns = 8;
 /** The fixed cost of a batch, added to its size. */

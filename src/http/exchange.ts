@@ -12,14 +12,14 @@ import { ErrorCode } from "./http2/errors.ts";
 
 /** Names are in lower case, and include the pseudo-headers of HTTP/2. */
 export type RequestHeaders = Readonly<Record<string, string | string[] | undefined>>;
-/** Names are in lower case. Frozen objects are encoded only once. */
+/** Names are in lower case. Freeze an object that many responses share, so that its encoded form is cached. */
 export type ResponseHeaders = Readonly<Record<string, string>>;
 
 /** Receives the body of a request. */
 export interface BodyReader {
   /**
-   * If true, the reader calls `Exchange.taken` for the bytes that it has processed, which limits the client's rate. By
-   * default, bytes count as processed on delivery.
+   * If true, the reader reports processed bytes by calling `Exchange.taken`, and the client can send only as fast as
+   * the reader processes. By default, bytes count as processed on delivery.
    */
   readonly isPaced?: boolean;
   /** @param chunk Its bytes never change afterwards. */
@@ -55,7 +55,10 @@ export interface ClientCertificate {
   /** Hexadecimal. */
   readonly serialNumber: string;
   readonly expiresMs: number;
-  /** Why it must not be trusted. Undefined if it is valid and was issued by an authority that the port trusts. */
+  /**
+   * Why the certificate must not be trusted. Undefined if it is valid and was issued by an authority that the port
+   * trusts.
+   */
   readonly problem: string | undefined;
 }
 
@@ -74,8 +77,8 @@ export interface ExchangeOptions {
 }
 
 /**
- * After an early response, how long the client may keep sending its request in total, and how long it may pause while
- * doing so.
+ * If the response ends before the request does, the client may keep sending the request for `lingerMaxMs` in total,
+ * with pauses of at most `lingerIdleMs`.
  */
 const lingerMaxMs = 30_000;
 const lingerIdleMs = 5_000;
@@ -102,13 +105,19 @@ export abstract class Exchange {
   abstract readonly headers: RequestHeaders;
   /** Address of the other end of the connection. Empty if the runtime doesn't know it. */
   abstract readonly remoteAddress: string;
-  /** Whether a written chunk may be reused once the next one can be written, or once the exchange is closed. */
+  /**
+   * If true, written chunks are copied. The caller may then reuse a chunk's memory as soon as the next chunk can be
+   * written, or the exchange is closed.
+   */
   readonly copiesChunks: boolean = false;
   /** Undefined if the client presented none, or was not asked for one. */
   readonly certificate: ClientCertificate | undefined;
   /** Closes the connection when its open calls have ended. */
   readonly closeConnection: () => void;
-  /** Headers for any response. A header that the response sets itself takes precedence. */
+  /**
+   * Headers that are added to the response, whatever its status. A header that the response sets itself takes
+   * precedence.
+   */
   extraHeaders: ResponseHeaders | undefined;
   /** Another node forwarded the request. */
   isForwarded = false;
@@ -149,8 +158,9 @@ export abstract class Exchange {
   /** Reports that the current reader, which is paced, has processed `bytes`. */
   abstract taken(bytes: number): void;
   /**
-   * Reports that the current reader counts `bytes` against its own limit, so the client may send that many more bytes
-   * in other requests.
+   * Reports that the current reader now counts `bytes` of unprocessed data against its own memory limit. They stop
+   * counting toward the connection's flow-control window, so the client may send that many more bytes in other
+   * requests.
    */
   claimed(_bytes: number): void {}
   /** Whether the whole request has arrived. */
@@ -167,7 +177,7 @@ export abstract class Exchange {
   /** Called when the request's handler has ended, with a response or by cancellation. */
   handlerEnded(): void {}
 
-  /** The client's address, also behind trusted proxies. */
+  /** The client's address. Behind trusted proxies, it comes from `X-Forwarded-For`. */
   get clientAddress(): string {
     const { remoteAddress } = this;
     return this.#proxies?.clientOf(remoteAddress, this.header("x-forwarded-for")) ?? remoteAddress;
@@ -242,8 +252,8 @@ export abstract class Exchange {
 
   /**
    * Sends a Hono response.
-   * @param taken Called with the number of bytes that the client has read, if the response is produced while it is
-   * sent.
+   * @param taken Called with the size of each chunk once it is written. Only for responses with a `content-length`,
+   *   whose body is sent while it is produced.
    */
   async respond(response: Response, taken: (bytes: number) => void = () => {}): Promise<void> {
     const { status } = response;

@@ -2,7 +2,8 @@
  * An HTTP/2 client of one server. It connects on the first request, reconnects as needed, and opens another connection
  * when all existing connections are at the server's limit of concurrent calls.
  * - A request is sent only after the server's settings have arrived, so a request that fails earlier had no effect.
- * - The windows are 8 MiB: with the usual 64 KiB, a link with 40 ms of latency carries 1 MB/s.
+ * - Each call's flow-control window is 8 MiB. With the usual 64 KiB, a link with 40 ms of latency would carry only
+ *   about 1 MB/s.
  * - A connection whose pings go unanswered is destroyed, and all its calls fail.
  * @module
  */
@@ -79,9 +80,12 @@ export interface ResponseReader {
   onData(bytes: Uint8Array): void;
   /** The response is complete: it has the length that the server announced. */
   onEnd(trailers: ResponseFields): void;
-  /** The body can begin, or continue after `write` returned false. Not called if the request came with its body. */
+  /**
+   * The caller may start writing the request body, or continue after `write` returned false. Not called if the whole
+   * body was passed to `request`.
+   */
   onWritable(): void;
-  /** `wasNotProcessed` tells whether the server may have seen the request. */
+  /** The request failed. If `wasNotProcessed(error)` is true, it certainly had no effect. */
   onFailure(error: Error): void;
 }
 
@@ -144,9 +148,9 @@ export class Http2Client {
   #isPlain = false;
   /** All connections, including those that are draining. */
   readonly #sockets = new Set<ClientSocket>();
-  /** The connection that has not carried a request yet. */
+  /** The connection that is being opened. It stays in this field until it carries its first request. */
   #opening: ClientSocket | undefined;
-  /** The last connection that could carry a request. */
+  /** The connection that was chosen most recently. It is tried first for the next request. */
   #current: ClientSocket | undefined;
   /** No additional connection is opened before this time. */
   #reconnectAtMs = 0;
@@ -378,7 +382,7 @@ const silentPingsMax = 2;
 interface SocketOwner {
   /** The connection may be able to carry more requests. */
   onCapacity(): void;
-  /** @param error Why no request could be made. */
+  /** @param error Set if the connection closed without carrying any request, and says why. */
   onClose(error: NotReachedError | undefined): void;
 }
 
@@ -387,7 +391,7 @@ class ClientSocket implements ClientEvents {
   readonly connection: ClientConnection;
   /** Undefined until the socket is connected. */
   http2: Http2Socket | undefined;
-  /** A request was made. */
+  /** Whether the connection has carried a request. */
   isUsed = false;
   readonly #authority: string;
   readonly #options: Options;
@@ -430,7 +434,8 @@ class ClientSocket implements ClientEvents {
         },
       });
     });
-    // Nothing is read after "finish", and the server need not close its side.
+    // "finish" means that the client has closed its side. It reads nothing after that, so don't wait for the server,
+    // which may never close its own side.
     socket.once("finish", () => socket.destroy());
     socket.once("close", () => {
       this.#timer.cancel();

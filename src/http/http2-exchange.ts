@@ -48,7 +48,7 @@ export class Http2Exchange extends Exchange implements CallEvents {
   /** Chunks that arrived before there was a reader. The connection's flow-control window limits their total size. */
   #unread: Uint8Array[] = [];
   #isEndRead = false;
-  /** Status and headers, until it is known whether they are sent before the body or with it. */
+  /** The encoded status and headers. They are held back, so that a short response can be sent in one piece. */
   #head: HeaderBlock | undefined;
   #isWritable = true;
 
@@ -88,7 +88,8 @@ export class Http2Exchange extends Exchange implements CallEvents {
   }
 
   read(reader: BodyReader): void {
-    // Send "100 Continue" only now, so that the client needn't send the body of a request that is rejected unread.
+    // Send "100 Continue" only now, when the body is wanted. If the request is rejected earlier, the client never has
+    // to send the body.
     if (this.#reader === undefined && !this.#isReceived && this.header("expect")?.toLowerCase() === "100-continue") {
       this.#connection.sendContinue(this.#streamId);
       this.#flush();
@@ -169,7 +170,7 @@ export class Http2Exchange extends Exchange implements CallEvents {
   }
 
   protected reset(why: ResetReason): void {
-    // A reset drops the part of the response that the client has yet to read.
+    // A reset would drop the unsent part of the response, so wait until the whole response has been sent.
     if (why === "answered" && !this.isClosed) {
       this.whenClosed(() => this.reset(why));
       return;

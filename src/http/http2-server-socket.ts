@@ -85,7 +85,10 @@ export class Http2ServerSocket implements ServerEvents {
     return this.#connection.isBehind;
   }
 
-  /** Drains an idle connection. If the client ignores that, the next call of this method ends the connection. */
+  /**
+   * Starts a graceful shutdown of an idle connection. If the client ignores it, the next call of this method closes the
+   * connection at once.
+   */
   closeIdle(why: string): void {
     if (this.#connection.isDraining) this.#abort(why);
     else this.#connection.drain(why);
@@ -97,7 +100,7 @@ export class Http2ServerSocket implements ServerEvents {
     this.#socket.ping();
   }
 
-  /** Whether there ever was a call. */
+  /** Whether the connection has ever carried a call, as of the last `wasUsed`. */
   get hadCall(): boolean {
     return this.#hadCall;
   }
@@ -129,9 +132,9 @@ export class Http2ServerSocket implements ServerEvents {
   }
 
   /**
-   * The client has half-closed the connection, and may still wait for responses. It may also be gone. In that case its
-   * host answers the next write with a TCP reset, and the write after that fails. The delayed ping provides such a
-   * write.
+   * The client has half-closed the connection, and may still wait for responses. The client may also be gone, which
+   * takes two writes to detect: its host answers the first write with a TCP reset, and the second write fails. The
+   * delayed ping is that second write.
    */
   #onInputEnd(): void {
     this.#connection.inputEnded();

@@ -13,7 +13,10 @@ export class ListenError extends HintedError {
   override readonly name = "ListenError";
 }
 
-/** How many free ports are tried until one is free on all addresses of a host name. */
+/**
+ * With port 0, the port that is picked for a host's first address may be in use on another of its addresses. This many
+ * ports are tried.
+ */
 const freePortAttemptsMax = 10;
 
 /** Another program uses the port. */
@@ -29,7 +32,7 @@ export interface OpenServers {
   readonly addresses: readonly string[];
 }
 
-/** Listens on all addresses of the host; 0 picks a port that is free on each of them. @throws {ListenError} */
+/** Listens on all addresses of the host. Port 0 picks a port that is free on each of them. @throws {ListenError} */
 export async function openServers(
   host: string,
   port: number,
@@ -63,7 +66,7 @@ async function listenOn(
       servers.push(server);
       opened.push(address);
     } catch (error) {
-      // Without IPv6, a host name may still resolve to an IPv6 address.
+      // Skip an address that this machine doesn't have: a name may resolve to an IPv6 address even if IPv6 is disabled.
       if (!(error instanceof NoSuchAddressError)) {
         for (const other of servers) other.close();
         throw error;

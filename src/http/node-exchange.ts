@@ -19,7 +19,7 @@ export type Incoming = http.IncomingMessage | http2.Http2ServerRequest;
 export type Outgoing = http.ServerResponse | http2.Http2ServerResponse;
 
 export interface NodeExchangeOptions extends ExchangeOptions {
-  /** Path and query, if they differ from those received: the app is mounted below a prefix. */
+  /** Overrides the request's path and query. Set when the app is mounted below a path prefix. */
   readonly url?: string;
 }
 
@@ -63,12 +63,12 @@ export class NodeExchange extends Exchange {
     // disconnects.
     if (!this.isHttp2 && outgoing.socket === null) {
       const { socket } = incoming;
-      // A client may send any number of requests at once.
+      // Each pipelined request adds a listener, and there may be any number of them, so disable the leak warning.
       socket.setMaxListeners(0);
       socket.on("close", onClose);
       this.whenClosed(() => socket.off("close", onClose));
     }
-    // If the route took a while, the client may be gone already, and no more events follow.
+    // The client may have disconnected before this exchange was created. In that case no more events follow.
     if (isGone(outgoing)) onClose();
   }
 
@@ -113,7 +113,10 @@ export class NodeExchange extends Exchange {
     this.#resumeSocket();
   }
 
-  /** On Bun (1.4), a paused request keeps reading its socket, and buffers the whole body. */
+  /**
+   * Pauses the request. On Bun (1.4) the socket is paused too, because a paused request would keep reading it and
+   * buffer the whole body.
+   */
   #pause(): void {
     this.#incoming.pause();
     if (this.isHttp2 || this.isReceived || !("Bun" in globalThis)) return;

@@ -66,7 +66,7 @@ interface Connection {
   calls: number;
   /** The connection closes after the next response; HTTP/1.1 only. */
   isClosing: boolean;
-  /** The client was asked to connect again: see `#askToReconnect`. */
+  /** The client was asked to reconnect: see `#askToReconnect`. */
   isLeaving: boolean;
   /** `bytesRead` of the socket when the last call ended; HTTP/1.1 only. */
   bytesRead: number;
@@ -85,18 +85,27 @@ interface Connection {
 const http2Start = "PRI";
 /** Initial flow-control window of an HTTP/2 call. It counts toward the memory for requests. */
 const firstWindowBytes = 1 << 20;
-/** How often connections are checked. */
+/** Interval of the sweep, which checks all connections for idleness and expiring certificates, and sends pings. */
 const sweepIntervalMs = 5_000;
-/** A client is asked to reconnect this long before its certificate expires. It must span at least two sweeps. */
+/**
+ * A client is asked to reconnect this long before its certificate expires. The period must span at least two sweeps,
+ * because the request may be deferred at the first sweep, and is forced at the second.
+ */
 const leaveBeforeExpiryMs = 3 * sweepIntervalMs;
 /**
- * When a port stops, the request to reconnect normally goes with a response. A client that gets no response within this
- * time is notified anyway.
+ * A stopping port normally waits for a client's next response, and asks the client to reconnect along with that
+ * response. After this time, it asks without waiting any longer.
  */
 const leaveMaxMs = 2_000;
-/** Time for the last responses to be sent: on Deno, a closed session drops what was written just before. */
+/**
+ * Delay before connections are closed, so that the last responses can be sent. On Deno, closing a connection drops data
+ * that was written just before.
+ */
 const flushMs = 100;
-/** How many excess connections are kept open so that they can get an error response, and for how long. */
+/**
+ * A connection over its client's limit is kept open briefly, so that the client gets an error response. These constants
+ * limit the number of such connections, and how long each stays open.
+ */
 const excessMax = 100;
 const excessMaxMs = 5_000;
 /**
@@ -122,7 +131,7 @@ export interface PortOptions extends ExchangeOptions {
   readonly keepsHttp2?: boolean;
   /** Whether a client is asked to reconnect before its certificate expires, to present a renewed one. */
   readonly closesBeforeExpiry?: boolean;
-  /** Called for each connection beyond the limit. */
+  /** Called for each connection that exceeds `connectionsMax` or its client's limit. */
   readonly onRejected: () => void;
   /** Counts a connection from this address. By default, clients are not limited. */
   readonly connected?: (address: string) => ClientConnection;
@@ -163,7 +172,7 @@ export class Port {
     return this.#connections.size;
   }
 
-  /** Opens the port on all addresses of the host; 0 picks a port that is free on each of them. */
+  /** Opens the port on all addresses of the host. Port 0 picks a port that is free on each of them. */
   async listen(host: string, wantedPort: number): Promise<Address> {
     const { servers, port, addresses } = await openServers(host, wantedPort, (socket) => this.#accept(socket));
     this.#servers = servers;
@@ -402,10 +411,10 @@ export class Port {
   }
 
   /**
-   * Asks a client to reconnect, to reach another node or to present a renewed certificate. The notice goes with the
-   * next response, because many clients lose calls if it arrives while they are sending a request, or while other calls
-   * are open. If this method runs again for the same connection, the client is notified at once, and an idle HTTP/1.1
-   * connection is destroyed.
+   * Asks a client to reconnect, to reach another node or to present a renewed certificate. The notice (GOAWAY or
+   * `connection: close`) is sent with the next response. Many clients lose calls if the notice arrives while they are
+   * sending a request, or while other calls are open. If this method runs again for the same connection, the client is
+   * notified at once, and an idle HTTP/1.1 connection is destroyed.
    */
   #askToReconnect(connection: Connection): void {
     const isOverdue = connection.isLeaving;
@@ -437,7 +446,10 @@ export class Port {
   }
 }
 
-/** A certificate that was invalid from the start doesn't count: the client may be using a token. */
+/**
+ * Whether a trusted certificate expires before `beforeMs`. A certificate that was already invalid at the handshake is
+ * ignored, because its client may be authenticating with a token instead.
+ */
 function isExpiring(certificate: ClientCertificate | undefined, beforeMs: number): boolean {
   return certificate !== undefined && certificate.problem === undefined && certificate.expiresMs < beforeMs;
 }

@@ -1,5 +1,6 @@
 /**
- * Error responses for input that is not a valid request. They have the usual JSON form, without an error detail.
+ * Error responses for input that is not a valid request. Over HTTP/1.1, the body is a Connect error in JSON, with only
+ * a code and a message.
  * @module
  */
 import type * as net from "node:net";
@@ -43,6 +44,6 @@ export function rejectPlain(socket: net.Socket, isHttp2: boolean): void {
 
 function endWith(socket: net.Socket, response: string | Uint8Array): void {
   socket.end(response);
-  // Unread data would reset the connection, and the client would lose the response.
+  // Discard further input. Closing a socket with unread data sends a TCP reset, and the client would lose the response.
   socket.resume();
 }

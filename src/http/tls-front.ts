@@ -20,7 +20,7 @@ export interface TlsFrontOptions {
 /** A connection after its handshake. */
 export interface AcceptedTls {
   readonly socket: tls.TLSSocket;
-  /** The accepted connection. */
+  /** The TCP socket underneath `socket`. */
   readonly accepted: net.Socket;
   readonly isHttp2: boolean;
   readonly certificate: ClientCertificate | undefined;
@@ -35,8 +35,9 @@ export type TlsFailure =
   /** The client sent an alert that rejects the port's certificate. */
   | "certificate_rejected"
   /**
-   * The connection ended in the handshake, or after it without a request. Many clients reject a certificate this way:
-   * curl if the certificate lacks the host name, and Node.js clients for any certificate problem.
+   * The connection ended in the handshake, or after it without a request. Many clients disconnect like this when they
+   * reject the port's certificate. curl does so if the certificate lacks the host name, and Node.js clients do so for
+   * any certificate problem.
    */
   | "disconnected"
   | "handshake_failed";
@@ -76,7 +77,8 @@ export class TlsFront {
         ALPNProtocols: ["h2", "http/1.1"],
         handshakeTimeout: handshakeMaxMs,
         requestCert: hasAuthority,
-        // A browser has no certificate, but may have a token. Health probes have neither.
+        // Accept clients without a valid certificate: browsers may use a token instead, and health probes need no
+        // credential.
         rejectUnauthorized: false,
       },
       (socket) => {
@@ -91,7 +93,7 @@ export class TlsFront {
       },
     );
     this.#server.on("tlsClientError", (error, socket) => {
-      // All runtimes have this property, which Node.js doesn't document.
+      // `_parent` is the underlying TCP socket. Node.js doesn't document it, but all runtimes have it.
       const accepted: unknown = "_parent" in socket ? socket._parent : undefined;
       const remote = this.#remotes.get(accepted instanceof Object ? accepted : socket) ?? "";
       onFailure(failureOf(error), remote, error.message.split("\n", 1)[0] ?? "");

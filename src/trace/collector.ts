@@ -1,6 +1,6 @@
 /**
  * Exports spans by OTLP/HTTP. After a failed export the collector counts as down: spans are dropped, the node records
- * no new spans, and an empty export probes the collector until it responds.
+ * no new spans, and the node probes the collector with empty exports until one succeeds.
  * @module
  */
 import { type ExportResult, ExportResultCode } from "@opentelemetry/core";

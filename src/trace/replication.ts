@@ -1,6 +1,6 @@
 /**
  * Continues the trace of an append on the followers, without involving the log or the Raft core. The leader remembers
- * the positions of traced batches, and adds their context to the messages that carry them.
+ * the positions of traced batches, and adds a batch's trace context to each message that carries the batch.
  * @module
  */
 import { type SpanContext, SpanKind } from "@opentelemetry/api";
@@ -21,7 +21,10 @@ import { positionAttributes, type RecordedSpan, type Recorder, remoteParent } fr
  * sent in each session.
  */
 const batchesMax = 1_024;
-/** A follower that fetches a batch later than this is catching up. Such a fetch is left out of the append's trace. */
+/**
+ * A follower that fetches a batch more than this long after the append is catching up. Such a fetch is left out of the
+ * append's trace.
+ */
 const fetchMaxMs = 60_000;
 
 interface Appended {
@@ -79,7 +82,7 @@ export class Replication implements ReplicationTraces {
     const span = parent && this.#recorder.begin("replica.fetch", SpanKind.SERVER, remoteParent(parent));
     if (span === undefined) return;
     span.set({ "tailrace.peer": peer, "tailrace.stream_id": group, "tailrace.bytes": bytes });
-    // A batch that never reaches the log leaves no span.
+    // If the batch is never written to the log, this span never ends, and so is not exported.
     this.#received.add(group, index, span);
   }
 

@@ -16,13 +16,13 @@ import type { Traceparent } from "../base/traceparent.ts";
 import type { Clock } from "../host/clock.ts";
 
 /**
- * Rate limit for traced appends within AppendStream calls and split bodies. One sampled call may carry millions of
- * appends.
+ * Rate limit for traced appends within AppendStream calls, and within REST requests whose body is split into several
+ * batches. One sampled call may carry millions of appends.
  */
 const streamedAppendsMaxPerS = 100;
 /**
- * The wall clock has a resolution of one millisecond. If it differs from the time derived from the monotonic clock by
- * more than this, it was set or has drifted.
+ * The wall clock has a resolution of one millisecond. A larger difference than this from the time that is derived from
+ * the monotonic clock means that the wall clock was adjusted or has drifted.
  */
 const clockDriftMaxMs = 2;
 
@@ -40,7 +40,7 @@ export interface SpanOutput extends Pick<ReadableSpan, "resource" | "instrumenta
 export interface RecorderOptions {
   readonly clock: Clock;
   readonly isPaused: () => boolean;
-  /** Called when a traced append has its position. Undefined for a standalone node. */
+  /** Called when a traced append has been assigned its position in the log. Undefined for a standalone node. */
   readonly onWriting: ((group: number, position: TracedPosition, append: otel.SpanContext) => void) | undefined;
 }
 
@@ -69,7 +69,7 @@ export class Recorder {
     const monotonicMs = clock.monotonicMs();
     const wallMs = clock.nowMicros() / 1000;
     const driftMs = this.#originMs + monotonicMs - wallMs;
-    // A pause between the two readings would look like drift.
+    // Read the monotonic clock again to rule out a pause between the two readings above, which would look like drift.
     if (Math.abs(driftMs) > clockDriftMaxMs && clock.monotonicMs() - monotonicMs < 1) this.#originMs -= driftMs;
     return this.#originMs + monotonicMs;
   }

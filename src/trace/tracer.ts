@@ -28,7 +28,7 @@ const closeMaxMs = 2_000;
 export interface NodeTracerOptions extends TracingOptions {
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Whether appends wait for other nodes after their sync. */
+  /** Whether the node is in a cluster, where an append also waits for replication after the local sync. */
   readonly isInCluster: boolean;
 }
 
@@ -97,7 +97,7 @@ export class NodeTracer implements Tracer {
       if (!isRequested) return false;
       if (this.#callerBudget.take(1, this.#clock.monotonicMs()) === 0) return true;
     }
-    // Sample at random. The SDK's sampler decides by the trace id, which the caller can choose.
+    // Sample at random. The SDK's sampler decides by trace id, so a caller could force sampling by choosing its ids.
     return Math.random() < this.#sampleRatio;
   }
 }

@@ -1,7 +1,8 @@
 /**
  * The client's side of an HTTP/2 connection.
  *
- * Requests can be made once the server's settings have arrived, which proves that it speaks HTTP/2.
+ * Requests can be made only after the server's settings have arrived, because the settings prove that the server speaks
+ * HTTP/2.
  * @module
  */
 import { assert } from "../../base/assert.ts";
@@ -76,14 +77,14 @@ export class ClientConnection extends Http2Connection<ResponseEvents> {
   }
 
   /**
-   * Sends a request, if `canRequest`.
+   * Sends a request. `canRequest` must be true.
    * @param body The whole body; it must not change afterwards. If absent, `write` and `end` follow.
    * @returns The stream's id.
    */
   request(fields: HeaderFields, events: ResponseEvents, body?: Uint8Array): number {
     assert(this.canRequest, "the connection can carry another request");
-    // The server must read all headers in the order in which they are encoded. Headers aren't subject to flow control,
-    // so they are never held back.
+    // HPACK is stateful, so header blocks must be sent in the order in which they are encoded. That order is kept,
+    // because headers aren't subject to flow control and are written at once.
     const headers = this.#encoder.encode(fields);
     const streamId = this.lastStreamId === 0 ? 1 : this.lastStreamId + 2;
     this.lastStreamId = streamId;
@@ -179,8 +180,8 @@ export class ClientConnection extends Http2Connection<ResponseEvents> {
   }
 
   /**
-   * Data for an unknown stream belongs to a call that was reset before the server learned of the reset. The client
-   * doesn't track such calls, so it treats all such data as late.
+   * The server may still send data for a call until it learns that the client has reset the call. The client doesn't
+   * remember which calls it has reset, so it accepts and drops data for any closed stream.
    */
   protected isLate(): boolean {
     return true;

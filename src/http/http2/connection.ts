@@ -2,9 +2,9 @@
  * The part that both sides of an HTTP/2 connection share (RFC 9113): frames in, events out, and bytes to write. It has
  * no socket and no clock.
  *
- * The owner passes received bytes to `receive`. The owner also calls `take` and writes the result, until `take` returns
- * nothing. It does so at the end of each event loop turn in which it received or sent something, and whenever its
- * socket is writable again.
+ * The owner (the code that holds the socket) passes received bytes to `receive`. It also calls `take` and writes the
+ * result, until `take` returns nothing. It does so at the end of each event loop turn in which it received or sent
+ * something, and whenever its socket is writable again.
  * @module
  */
 import { assert } from "../../base/assert.ts";
@@ -63,7 +63,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   /** Streams whose writer was told to wait. */
   readonly #writers = new Set<Stream<Events>>();
 
-  /** @param blockStart Precedes the first header block. */
+  /** @param blockStart Bytes to prepend to the first header block that is sent. */
   constructor(options: Http2Options, blockStart: HeaderBlock) {
     this.options = options;
     const { connectionWindowBytes, streamWindowBytes, streamWindowMaxBytes } = options;
@@ -104,8 +104,9 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   }
 
   /**
-   * Processes received bytes. They must not change afterwards: `onData` passes on views of them. If `hasReplies`, write
-   * the output first: those replies count toward `controlFramesMax` even if the other side is reading.
+   * Processes received bytes. They must not change afterwards: `onData` passes on views of them. If `hasReplies` is
+   * true, write the pending output before this call. Otherwise the unsent replies accumulate, and may exceed
+   * `controlFramesMax` although the other side is reading.
    */
   receive(bytes: Uint8Array): void {
     if (this.isClosed) return;
@@ -157,8 +158,9 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   }
 
   /**
-   * Reports that the owner counts `bytes` of a call against its own memory limit until it calls `consumed`. The other
-   * side may then send that many more bytes in other calls.
+   * Reports that the owner now counts `bytes` of a call's unprocessed data against its own memory limit. They stop
+   * counting toward the connection's window, but still count toward the call's window until `consumed`. So the other
+   * side may send that many more bytes in other calls.
    */
   claimed(streamId: number, bytes: number): void {
     const stream = this.streams.get(streamId);

@@ -27,8 +27,8 @@ export class FrameWriter {
   #lastBytes = 0;
   #full: Uint8Array[] = [];
   /**
-   * `block[#start, #end)` was written since the last `take`. The bytes before it were taken, and a socket may still
-   * read them.
+   * `block[#start, #end)` was written since the last `take`. The bytes before `#start` were returned by an earlier
+   * `take`, and must not change: the socket may still be sending them.
    */
   #start = 0;
   #end = 0;
@@ -90,8 +90,8 @@ export class FrameWriter {
     const expectedBytes = Math.max(this.bytes, this.#lastBytes);
     const neededBytes = written.length + bytes;
     const isBulk = bytes > copiedMaxBytes || expectedBytes >= keptMaxBytes;
-    // A bulk block is not kept between writes, so `take` returns only one part of it, and the socket can recycle the
-    // block after sending that part.
+    // `take` gives up a bulk block instead of keeping it for later frames. So only one view of the block is ever
+    // returned, and the block can be recycled as soon as that view is sent.
     if (isBulk) this.#useBlock(borrowBytes(Math.max(neededBytes, bulkBytes)));
     else
       this.#useBlock(new Uint8Array(Math.max(neededBytes, blockMinBytes, Math.min(4 * expectedBytes, keptMaxBytes))));

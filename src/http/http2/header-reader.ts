@@ -75,7 +75,8 @@ export class HeaderReader {
     this.#blockFrames++;
     const at = this.#blockBytes;
     this.#blockBytes += end - start;
-    // Slightly oversized headers get an error response. Much larger ones, as here, aren't read to the end.
+    // Slightly oversized headers are read to the end, and get an error response. Headers of more than twice the limit
+    // end the connection at once.
     if (this.#blockBytes + frameHeaderBytes * this.#blockFrames > 2 * this.#headersMaxBytes) {
       const message = `the headers of a call are much larger than headersMaxBytes (${this.#headersMaxBytes})`;
       throw new ConnectionError(ErrorCode.enhanceYourCalm, message);

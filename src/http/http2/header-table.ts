@@ -5,7 +5,8 @@
  */
 
 /**
- * A field of a request or response. The same object is used as long as it is in a table, so `role` is determined once.
+ * A field of a request or response. While a field is in a table, every reference to it returns the same object, so its
+ * `role` is determined only once.
  */
 export class HeaderField {
   readonly name: string;

@@ -3,7 +3,8 @@
  * - Requests use all HPACK features. Their fields stay in the dynamic table, so that most fields of later requests need
  *   only one byte.
  * - Responses use only the static table. So a header block doesn't depend on the connection, and constant blocks are
- *   encoded once. A dynamic table would save about 50 bytes per response, but cost more than the rest of the encoding.
+ *   encoded once. A dynamic table would save about 50 bytes per response, but would take more CPU time than all the
+ *   rest of the encoding.
  * @module
  */
 import { assert } from "../../base/assert.ts";
@@ -34,7 +35,10 @@ const literalMaxBytes = 256;
 export class HeaderDecoder {
   readonly #options: HeaderDecoderOptions;
   readonly #table = new HeaderTable(tableDefaultBytes);
-  /** The last literal for each name of the static table: most clients send the path in full, and it rarely changes. */
+  /**
+   * Caches the last literal for each name in the static table. This saves decoding `:path`, which most clients send as
+   * a literal in every request, although it rarely changes.
+   */
   readonly #literals: (Literal | undefined)[] = staticFields.map(() => undefined);
   #from: Uint8Array = new Uint8Array(0);
   #at = 0;
@@ -112,7 +116,7 @@ export class HeaderDecoder {
     return field;
   }
 
-  /** Reads the value, and before it the name if `nameIndex` is 0. */
+  /** Reads a field's value. If `nameIndex` is 0, first reads the field's name. */
   #newField(nameIndex: number): HeaderField {
     const name = nameIndex === 0 ? this.#string() : this.#field(nameIndex).name;
     return new HeaderField(name, this.#string());
@@ -210,8 +214,9 @@ export function encodeFields(fields: HeaderFields): HeaderBlock {
 const tableValuesMax = 8;
 
 /**
- * Encodes the headers of one connection's requests, in the order in which they are sent. It fills the server's table,
- * and never replaces an entry: the fields that all requests share come first.
+ * Encodes the headers of one connection's requests, in the order in which they are sent. It adds fields to the server's
+ * dynamic table until the table is full, and never evicts any. That is enough, because the fields that all requests
+ * share are added by the first request.
  */
 export class RequestEncoder {
   /**

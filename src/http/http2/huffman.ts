@@ -34,7 +34,10 @@ const bytesByCodeLength: readonly (readonly [bits: number, bytes: string])[] = [
 const shortMaxBits = 8;
 const longMaxBits = 30;
 
-/** For the next 8 bits: `length << 8 | byte` if they begin with a short code, otherwise 0. */
+/**
+ * A lookup table, indexed by the next 8 bits of input. An entry is `length << 8 | byte` if those bits begin with a code
+ * of at most 8 bits, and otherwise 0.
+ */
 const shortCodes = new Uint16Array(1 << shortMaxBits);
 /** All bytes, in the order of their codes. */
 const byCode = new Uint8Array(256);
@@ -70,7 +73,7 @@ export function decodedMaxBytes(encodedBytes: number): number {
 /**
  * Decodes `from[start, end)`. `into` must hold at least `decodedMaxBytes` bytes.
  * @returns How many bytes were written.
- * @throws {ConnectionError} if the bytes contain EOS, or their padding is not 0 to 7 one bits.
+ * @throws {ConnectionError} if the bytes contain EOS, or the padding is invalid: it must be at most 7 bits, all ones.
  */
 export function decodeHuffman(from: Uint8Array, start: number, end: number, into: Uint8Array): number {
   const endBit = end * 8;

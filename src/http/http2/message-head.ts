@@ -144,8 +144,9 @@ export function roleOf(field: HeaderField): number {
 }
 
 /**
- * Trims spaces and tabs around a value, as HTTP/1.1 does. RFC 9113 forbids them, but curl sends values unchanged, such
- * as `authorization: Bearer ` followed by an empty variable. A stream error wouldn't tell the curl user what is wrong.
+ * Trims spaces and tabs around a value, as HTTP/1.1 does. RFC 9113 forbids them, but curl doesn't trim them. For
+ * example, `authorization: Bearer $TOKEN` ends in a space if the variable is empty. A stream error wouldn't tell the
+ * curl user what is wrong.
  */
 function withoutBlanks(value: string): string {
   let start = 0;

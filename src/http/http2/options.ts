@@ -1,4 +1,4 @@
-/** Limits of one HTTP/2 connection. When a limit is exceeded, the error names it. */
+/** Limits of one HTTP/2 connection, with defaults in parentheses. When a limit is exceeded, the error names it. */
 export interface Http2Options {
   /**
    * Maximum number of concurrent calls (250). A server rejects further calls with REFUSED_STREAM, and clients may retry
@@ -18,7 +18,10 @@ export interface Http2Options {
    * round-trip time need a large window.
    */
   readonly streamWindowMaxBytes: number;
-  /** Receive window of the connection (8 MiB; at least 65,535). If unread calls fill it, the others wait too. */
+  /**
+   * Receive window of the connection (8 MiB; at least 65,535). If the unread data of some calls fills it, all other
+   * calls are blocked too.
+   */
   readonly connectionWindowBytes: number;
   /**
    * Maximum number of replies to pings, settings and invalid frames that may still be unsent when more data arrives

@@ -56,8 +56,8 @@ const tableUpdate = Uint8Array.of(0x20);
 const drainPing = encoder.encode("  drain ");
 
 /**
- * Number of remembered streams that were reset while the client could still send. Frames for older reset streams are
- * answered with STREAM_CLOSED.
+ * How many reset streams are remembered, so that the client's late frames for them can be dropped silently. A frame for
+ * a forgotten stream is answered with STREAM_CLOSED.
  */
 const resetStreamsMax = 1000;
 
@@ -71,7 +71,8 @@ export class ServerConnection extends Http2Connection<CallEvents> {
   /** Streams that this side has reset. Frames that the client sent before it saw the reset are dropped. */
   readonly #reset = new Set<number>();
   /**
-   * The pending GOAWAY: it asks the client to open its next calls elsewhere, or announces that the connection closes.
+   * The kind of GOAWAY that is due. "avoid" asks the client to open its next calls elsewhere, and "close" also closes
+   * the connection after its last call.
    */
   #notice: "avoid" | "close" | undefined;
   #isAvoided = false;
@@ -178,7 +179,8 @@ export class ServerConnection extends Http2Connection<CallEvents> {
   /** Whether the client is known to lose no call if it gets a GOAWAY now. */
   #toleratesGoAway(): boolean {
     const request = this.#lastRequest;
-    // On a GOAWAY, connect-node keeps its open calls. If it has none, it fails its next call, and its process may exit.
+    // connect-node handles a GOAWAY correctly only while it has open calls. Otherwise its next call fails, and its
+    // process may exit.
     if (request?.header("user-agent")?.startsWith("connect-es/")) return this.streams.size > 0;
     return request?.header("content-type")?.startsWith("application/grpc") === true;
   }
@@ -201,14 +203,15 @@ export class ServerConnection extends Http2Connection<CallEvents> {
     if (this.#isDraining || this.isClosed) return;
     this.#isDraining = true;
     this.#goAwayMessage = why;
-    // An earlier GOAWAY may have had a lower stream id, which must not increase (RFC 9113, section 6.8).
+    // The stream id must not be higher than in an earlier GOAWAY (RFC 9113, section 6.8), so `#acceptedMax` is sent.
     this.writer.goAway(this.#acceptedMax, ErrorCode.noError, why);
     this.writer.ping(0, drainPing);
   }
 
   /**
    * The client has half-closed the connection. It may be waiting for responses, so the connection closes after the last
-   * response. But a client that has sent GOAWAY is not waiting: that is how `node:http2` destroys a session.
+   * response. But if the client sent GOAWAY first, the connection closes at once, because `node:http2` destroys a
+   * session by sending GOAWAY and then half-closing.
    */
   inputEnded(): void {
     if (this.isClosed) return;
@@ -248,7 +251,8 @@ export class ServerConnection extends Http2Connection<CallEvents> {
     this.lastStreamId = streamId;
     if (streamId > this.#acceptedMax) return;
     if (this.streams.size >= this.options.concurrentStreamsMax) {
-      // Clients may send many of these, and throwing a `StreamError` would cost ten times as much.
+      // Reset the stream directly. A client may send many requests over the limit, and throwing a `StreamError` for
+      // each would cost ten times as much.
       this.replyCount++;
       this.writeReset(streamId, ErrorCode.refusedStream);
       return;
@@ -282,14 +286,16 @@ export class ServerConnection extends Http2Connection<CallEvents> {
 
   protected onSettings(): void {}
 
-  /** Some clients wait for the server to close the connection. */
+  /**
+   * After sending GOAWAY, some clients wait for the server to close the connection, so close it after the last call.
+   */
   protected onGoAway(): void {
     this.#hasClientLeft = true;
     this.#acceptNoMore();
   }
 
   protected onPong(data: Uint8Array): void {
-    // The client has read the first GOAWAY, and opened no more calls since.
+    // The response to the drain ping proves that the client has read the first GOAWAY, so no more calls will arrive.
     if (!sameBytes(data, drainPing) || !this.#isDraining) return;
     this.#hasCaughtUp = true;
     this.#acceptNoMore();

@@ -41,7 +41,10 @@ export function writeSettings(writer: FrameWriter, options: Http2Options, side: 
   if (moreBytes > 0) writer.windowUpdate(0, moreBytes);
 }
 
-/** Reads and checks the other side's settings. Its frame size is ignored: our frames never exceed the minimum. */
+/**
+ * Reads and checks the other side's settings. SETTINGS_MAX_FRAME_SIZE is checked but not used, because our frames never
+ * exceed its smallest allowed value.
+ */
 export function readSettings({ bytes, start, end }: FrameReader): PeerSettings {
   if ((end - start) % 6 !== 0) throw frameSizeError("SETTINGS");
   const settings: { -readonly [K in keyof PeerSettings]: PeerSettings[K] } = {};
@@ -52,17 +55,18 @@ export function readSettings({ bytes, start, end }: FrameReader): PeerSettings {
         settings.headerTableBytes = value;
         break;
       case Setting.enablePush:
-        if (value > 1) throw protocolError(`SETTINGS_ENABLE_PUSH is ${value}`);
+        if (value > 1) throw protocolError(`SETTINGS_ENABLE_PUSH has the invalid value ${value}`);
         break;
       case Setting.maxConcurrentStreams:
         settings.concurrentStreamsMax = value;
         break;
       case Setting.initialWindowSize:
-        if (value > max31Bits) throw flowControlError(`SETTINGS_INITIAL_WINDOW_SIZE is ${value}`);
+        if (value > max31Bits) throw flowControlError(`SETTINGS_INITIAL_WINDOW_SIZE has the invalid value ${value}`);
         settings.windowBytes = value;
         break;
       case Setting.maxFrameSize:
-        if (value < frameMinMaxBytes || value > 0xff_ffff) throw protocolError(`SETTINGS_MAX_FRAME_SIZE is ${value}`);
+        if (value < frameMinMaxBytes || value > 0xff_ffff)
+          throw protocolError(`SETTINGS_MAX_FRAME_SIZE has the invalid value ${value}`);
     }
   }
   return settings;

@@ -37,7 +37,10 @@ export class Stream<Events extends StreamEvents = StreamEvents> {
   /** The call's handler has ended. Only a server waits for that. */
   hasHandlerEnded = false;
 
-  /** How much may be sent until the other side extends the window; negative if it made the window smaller. */
+  /**
+   * How much may be sent until the other side extends the window; can be negative after the other side has lowered the
+   * initial window size.
+   */
   sendWindow: number;
   /** How much the other side may send until the window is extended. */
   receiveWindow: number;

@@ -18,8 +18,8 @@ const batchMaxEntries = 100;
 const retryAfterMs = 1_000;
 
 /**
- * The limits on the size of one append. An append that hits any other limit is retried, because those limits clear with
- * time or when an operator acts.
+ * The limits on the size of one append. An append that exceeds one of them is split. An append that hits any other
+ * limit is retried unchanged, because those limits clear with time or when an operator acts.
  */
 const sizeLimits: readonly string[] = [
   ...(["batchMaxBytes", "batchMaxRecords", "recordMaxBytes"] as const).map(limitName),
@@ -96,8 +96,8 @@ export class AuditStream {
         outcome = await this.#append(entries);
       }
       if (outcome === "too large" && entries.length > 1) {
-        // The first half keeps the sequence number. If an earlier attempt stored all entries, only the second half is
-        // duplicated.
+        // Retry with the first half, under the same sequence number. If an earlier attempt stored all the entries, the
+        // stream discards this half as a duplicate, and only the second half is stored twice.
         count = Math.floor(entries.length / 2);
         continue;
       }

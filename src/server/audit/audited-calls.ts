@@ -1,6 +1,7 @@
 /**
- * Decides which calls are audited: every call that changes anything other than records, whatever its outcome, and every
- * call that is denied. The node that the client called records the call when it ends.
+ * Decides which calls are audited: every call that is denied, and every call that tries to make a change other than
+ * appending records, whatever its outcome. A call is recorded when it ends, by the node that received it from the
+ * client.
  * @module
  */
 import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
@@ -92,7 +93,7 @@ export class CallAudit {
     const isDenied =
       failure?.code === Code.Unauthenticated || failure?.code === Code.PermissionDenied || isLoginLimited;
     if (!isDenied && !changes.has(rpc)) return;
-    // An open node doesn't authenticate its callers, so it keeps no audit trail.
+    // A node that doesn't authenticate its callers (`isOpen`) keeps no audit trail.
     if (this.#log === undefined || this.#callers.isOpen || exchange.isForwarded) return;
     const detail = failure && detailOf(failure);
     const remote = exchange.clientAddress;
@@ -111,7 +112,8 @@ export class CallAudit {
       stream: stream ?? detail?.stream ?? "",
       target: target ?? "",
       outcome: (detail && reasonOf(detail)) ?? code,
-      // These messages never quote a credential. The reason follows the first colon.
+      // Authentication errors never quote a credential, so they are safe to record. Keep only the reason, which follows
+      // the first colon.
       why: failure?.code === Code.Unauthenticated ? failure.rawMessage.replace(/^[^:]*: /, "") : "",
       requestId: detail?.requestId ?? "",
     };

@@ -4,7 +4,7 @@
  */
 import { withoutTokenSecrets } from "../../base/token-secrets.ts";
 
-/** The facts that all calls of an entry share. Unknown or absent values are empty strings. */
+/** The facts about a call. An entry may aggregate several similar calls. Unknown or absent values are empty strings. */
 export interface AuditedFacts {
   /** The client's address. */
   readonly address: string;
@@ -66,7 +66,7 @@ function short(text: string): string {
   return shown.length <= textMaxLength ? shown : `${shown.slice(0, textMaxLength - 1)}…`;
 }
 
-/** The entry as it is written to the log and the stream. */
+/** The entry as it is written to the node's log and to the stream `_audit`. */
 export function entryFields({ count, firstMicros, lastMicros, ...facts }: AuditEntry, node: string) {
   return { time: timeOf(lastMicros), since: timeOf(firstMicros), node, ...facts, count };
 }
@@ -88,5 +88,5 @@ export function entryMessage(entry: AuditEntry): string {
   return `Audit: ${who} called ${method}${on}: ${outcome}${because}${times}`;
 }
 
-/** The outcome of an entry that counts calls of several kinds. */
+/** The outcome of the overflow entry, which counts failed calls when there are too many different ones to list. */
 export const othersOutcome = "others";

@@ -1,7 +1,7 @@
 /**
- * Authenticates callers by the cluster's access tokens. Every node has all tokens in its catalogue, so it verifies them
- * locally. The node regularly confirms that the catalogue is current, because a partitioned node would miss
- * revocations.
+ * Authenticates callers by the cluster's access tokens. Every node has all tokens in its copy of the catalogue (the
+ * cluster's replicated metadata), so it verifies them locally. The node regularly confirms that the catalogue is
+ * current, because a partitioned node would miss revocations.
  * @module
  */
 import { hasSecret, parseAccessToken } from "../../access/access-token.ts";
@@ -63,7 +63,7 @@ export class AccessTokens {
     this.#onRevoked = onRevoked;
   }
 
-  /** @param find Returns the tokens once the node is serving requests. */
+  /** @param find Returns the cluster's tokens, or undefined until the node has started serving requests. */
   follow(find: () => ClusterTokens | undefined): void {
     this.#find = find;
   }
@@ -95,7 +95,8 @@ export class AccessTokens {
       }
       return this.#callerOf(stored);
     };
-    // An unknown token may have just been created through another node.
+    // Before rejecting an unknown token, catch up with the cluster: the token may have just been created through
+    // another node.
     if (this.#cluster?.all?.has(token.id) === true && !this.#isCutOff) return find();
     return this.#confirmCurrent().then(find);
   }
@@ -162,8 +163,8 @@ export class AccessTokens {
   }
 
   /**
-   * Catches up with the cluster. While a request to the cluster is in flight, all new callers share one follow-up
-   * request.
+   * Catches up with the cluster. A request that is already in flight may miss the latest changes, so all callers that
+   * arrive meanwhile share one follow-up request.
    */
   #caughtUp(): Promise<void> {
     if (this.#running === undefined) {

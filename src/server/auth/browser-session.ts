@@ -1,6 +1,7 @@
 /**
- * Sessions for web pages of the node's own origin. EventSource and links can't send headers, so a token can be turned
- * into a cookie, which the browser sends with each request. Scripts can't read it, and other sites can't use it.
+ * Sessions for web pages of the node's own origin. EventSource and links can't send headers, so a page can have its
+ * token stored in a cookie, which the browser sends with each request. Scripts can't read the cookie, and other sites
+ * can't use it.
  * @module
  */
 import type { Context } from "hono";
@@ -72,7 +73,10 @@ function tokenInCookie(request: Credentials): string | undefined {
   return cookie?.includes(cookieName) ? parse(cookie, cookieName)[cookieName] : undefined;
 }
 
-/** @param site The header `Sec-Fetch-Site`. `none`: the user opened the address. */
+/**
+ * @param site The header `Sec-Fetch-Site`. Its value is `none` if the user opened the address directly, for example by
+ *   typing it.
+ */
 function isOwnPage(site: string | undefined): boolean {
   return site === "same-origin" || site === "none";
 }

@@ -21,7 +21,7 @@ export function grantsEndMicros(caller: Caller, clock: Clock): number {
   if (statedExpiryMicros > clock.nowMicros()) return statedExpiryMicros;
   throw new TailraceError("unauthenticated", {
     what: "Cannot serve the request",
-    why: "the caller's token has expired, and is accepted only briefly to allow for clock skew",
+    why: "the caller's token has expired, so it can't be used to begin a session or to create an access token",
     todo: "Get a new token from the issuer",
   });
 }

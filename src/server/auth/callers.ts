@@ -30,7 +30,10 @@ export interface CallersOptions {
   readonly acceptsCertificates: boolean;
   /** If absent, the node accepts only the cluster's access tokens. */
   readonly tokens?: JwtVerifier | undefined;
-  /** Whether an access policy may exist, although the node hasn't loaded it yet during startup. Default: false. */
+  /**
+   * If true, the node assumes during startup that an access policy exists, even before it has loaded one. Default:
+   * false.
+   */
   readonly expectsPolicy?: boolean | undefined;
   readonly permissions: Pick<Permissions, "hasPolicy" | "servesAnonymous" | "isStarting" | "isOnCopy" | "whyBlocked">;
   readonly openCalls: Pick<OpenCalls, "renewals" | "accessTokens">;
@@ -83,7 +86,8 @@ export class Callers {
   admit(request: Credentials, serve: () => void, reject: (error: unknown) => void): void {
     const rejectCaller = (error: unknown) => {
       const { certificate, isForwarded } = request;
-      // The client can present a renewed certificate only on a new connection.
+      // Close the connection if its certificate was rejected, because the client can present a renewed certificate only
+      // on a new connection.
       if (certificate !== undefined && !isForwarded && authorizationOf(request) === undefined)
         request.closeConnection?.();
       reject(error);
@@ -131,8 +135,8 @@ export class Callers {
     const header = credentials.header("authorization");
     const bearer = authorizationOf(credentials);
     if (bearer !== undefined && (tokens !== undefined || namesAccessToken(bearer))) return this.#fromToken(bearer);
-    // Reject the request even if it has a certificate. A gateway forwards the headers of its users, and they must not
-    // get the permissions of the gateway's certificate.
+    // Reject the request even if it has a certificate. A gateway forwards the headers of its users, and those users
+    // must not get the permissions of the gateway's certificate.
     if (header !== undefined && acceptsCertificates) {
       const todo = "Omit the authorization header, or send a token from tailrace tokens create";
       throw unauthenticated("this node accepts only access tokens of the cluster", todo);
@@ -184,7 +188,9 @@ function authorizationOf(credentials: Credentials): string | undefined {
   return token === undefined ? header : `Bearer ${token}`;
 }
 
-/** The password of basic authentication, if it is an access token: some log shippers can send nothing else. */
+/**
+ * The password of basic authentication, if it is an access token: some log shippers support only basic authentication.
+ */
 function passwordToken(header: string): string | undefined {
   const [, encoded] = /^basic +([\w+/]+=*)$/i.exec(header) ?? [];
   if (encoded === undefined) return undefined;
@@ -241,7 +247,8 @@ const namingKinds = ["URI:", "DNS:", "email:"];
 
 /**
  * The common name, or else the first alternative name with its kind, such as `URI:spiffe://example.org/billing`. A
- * common name in that form is ignored: not all authorities validate it, and it could impersonate another subject.
+ * common name that begins with such a kind is ignored. Not all authorities validate common names, so it could be used
+ * to impersonate the holder of that alternative name.
  */
 function nameOf({ commonName, alternativeNames }: ClientCertificate): string {
   if (commonName !== "" && !namingKinds.some((kind) => commonName.startsWith(kind))) return commonName;
@@ -308,7 +315,7 @@ export function proxiesBypassed(): TailraceError {
 export function policyUnknown(isOnCopy: boolean): TailraceError {
   const words = isOnCopy
     ? {
-        // Only administrators get the full reason.
+        // Keep the reason vague: this caller may not be an administrator.
         why: "the node cannot join its cluster",
         todo: "Call another node. This node's log gives the reason and the remedy",
       }

@@ -1,7 +1,7 @@
 /**
- * Per-client limits, so that one client can't starve the others. A client is the subject of a credential together with
- * the access tokens that it created, or an address if there is no credential. Forwarded requests are counted by the
- * forwarding node.
+ * Per-client limits, so that one client can't starve the others. A client is identified by the subject of its
+ * credential, or by its address if it has no credential. Requests with an access token count toward the limits of the
+ * token's creator. Forwarded requests are counted by the forwarding node.
  * @module
  */
 import { anonymous, clientOf } from "../../access/subject.ts";
@@ -119,7 +119,8 @@ export class ClientLimits {
 
   /**
    * Counts an append before it is passed to its stream.
-   * @param requests Requests of the call that were not counted when it began.
+   * @param requests How many requests to charge to the client's request rate, besides the one charged when the call
+   *   began.
    * @throws {TailraceError} `limit`.
    */
   appending({ exchange }: Call, payloadBytes: number, requests = 0): void {
@@ -181,7 +182,7 @@ export class ClientLimits {
       return;
     }
     this.#callers.admit(exchange, serve, (error) => {
-      // A client that causes internal errors must not be able to repeat that without a limit.
+      // Internal errors count as failed logins too, so that a client can't trigger them at an unlimited rate.
       const isFailed =
         !(error instanceof TailraceError) || error.reason === "unauthenticated" || error.reason === "denied";
       if (!isFailed) return reject(error);

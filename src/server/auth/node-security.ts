@@ -30,7 +30,7 @@ import {
 } from "./security-notices.ts";
 
 export interface OpenPort {
-  /** IP addresses, or the host of the peer port. */
+  /** The IP addresses that the port listens on. For the peer port, the configured host, which may be a name. */
   readonly addresses: readonly string[];
   /** Undefined without a certificate. */
   readonly tls: { readonly files: TlsFiles; readonly isRequired: boolean } | undefined;
@@ -76,14 +76,15 @@ export class NodeSecurity {
   }
 
   /**
-   * Warns if nobody can administer the cluster: a caller with a token can do so only if a rule of the policy allows it.
+   * Warns if nobody can administer the cluster: no node accepts client certificates, and no rule of the policy lets a
+   * caller with a token administer.
    */
   async checkAdministrators(cluster: Pick<ClusterView, "describe">): Promise<void> {
     const { tokens, permissions, logger } = this.#options;
     if (tokens === undefined || permissions.namesAdministrators) return;
     // This can fail while the node is stopping.
     const servers = (await cluster.describe(0).catch(() => undefined))?.servers ?? [];
-    // A node that doesn't respond may accept certificates.
+    // Don't warn if any node fails to respond, because that node might accept client certificates.
     if (!servers.every(({ health }) => health?.takesClientCertificates === false)) return;
     logger.warn(
       "Nobody can administer the cluster: the access policy names no administrators, and no node accepts client " +
@@ -91,7 +92,10 @@ export class NodeSecurity {
     );
   }
 
-  /** Called once the node knows whether an access policy exists. Until then, it can't tell whether it is open. */
+  /**
+   * Called once the node knows whether an access policy exists. Until then, the node can't tell what anonymous callers
+   * may do, so it logs no exposures.
+   */
   policyKnown(): void {
     this.#isPolicyKnown = true;
     this.#watch.check();

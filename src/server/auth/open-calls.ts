@@ -19,7 +19,7 @@ interface Use {
   readonly call: Call;
   /** Returns the error if the operation is no longer allowed. */
   readonly whyNot: () => TailraceError | undefined;
-  /** Stops waiting for the expiry of the caller's credential. */
+  /** Cancels the timer for the expiry of the caller's credential. */
   stop: () => void;
 }
 
@@ -116,7 +116,8 @@ export class OpenCalls {
   }
 
   /**
-   * The caller according to its newest token, which it may have presented to another node.
+   * Returns the `Caller` for the newest token of the same subject. The client may have presented that token to another
+   * node.
    * @throws {TailraceError} `unauthenticated`: that token has expired too.
    */
   async #latest(caller: Caller): Promise<Caller> {
@@ -162,7 +163,7 @@ export class OpenCalls {
     return true;
   }
 
-  /** Calls `act` at a wall time, until the returned function is called. */
+  /** Calls `act` once, at the wall time `micros`. The returned function cancels the timer. */
   #at(micros: number, act: () => void): () => void {
     const leftMs = (micros - this.#clock.nowMicros()) / 1_000;
     let stop = () => {};

@@ -1,7 +1,7 @@
 /**
  * Decides which web pages may call a port. A loopback port serves only pages from the same machine. Otherwise, any page
- * that the user visits could read and delete streams. For the same reason, pages of other origins can't use the client
- * certificate in the user's browser, unless their origin is listed.
+ * that the user visits could read and delete streams. For the same reason, a page of another origin may use the
+ * browser's client certificate only if that origin is in the list of allowed origins.
  *
  * Browsers send origin headers that a page can't change. Other programs send none of them, and are always served.
  * @module
@@ -14,7 +14,10 @@ export class PageOrigins {
   readonly #listed: readonly string[] | undefined;
   #loopbackPort: number | undefined;
 
-  /** @param listed The allowed origins; `*` allows all. If undefined, all are allowed, except on a loopback port. */
+  /**
+   * @param listed The allowed origins; `*` allows all. If undefined, a loopback port allows only pages from this
+   *   machine, and any other port allows all pages.
+   */
   constructor(listed: readonly string[] | undefined) {
     this.#listed = listed?.map((origin) => origin.toLowerCase().replace(/\/$/, ""));
   }
@@ -73,9 +76,9 @@ export class PageOrigins {
 }
 
 /**
- * Browsers treat only localhost and TLS hosts as secure. To other hosts they send no `Sec-Fetch-…` headers and don't
- * offer Brotli, but they always send `Accept-Language`. That combination distinguishes browsers from `fetch()` in Node
- * and Deno.
+ * Browsers usually send `Origin` or `Sec-Fetch-Site`. But over plain HTTP to a host other than localhost, they send no
+ * `Sec-Fetch-…` headers. Such a request is recognized because it has `Accept-Language` and doesn't offer Brotli. That
+ * combination distinguishes browsers from `fetch()` in Node and Deno.
  */
 function isFromBrowser(exchange: Exchange): boolean {
   if (exchange.header("origin") !== undefined || exchange.header("sec-fetch-site") !== undefined) return true;
@@ -101,7 +104,7 @@ function isNavigation(exchange: Exchange): boolean {
 
 function isOfThisMachine(origin: string): boolean {
   const hostname = parse(origin)?.hostname;
-  // Development servers that bind to all interfaces print such an address, and users open it.
+  // Development servers that bind to all interfaces print a URL with 0.0.0.0 or [::], and users open that URL.
   return hostname !== undefined && (isLoopback(hostname) || hostname === "0.0.0.0" || hostname === "[::]");
 }
 

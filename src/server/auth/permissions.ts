@@ -1,5 +1,5 @@
 /**
- * Enforces the access policy: each handler requires the operations that it needs.
+ * Enforces the access policy: each handler calls `require` for every operation that it performs.
  * @module
  */
 import { Access, isWithin } from "../../access/access.ts";
@@ -87,9 +87,13 @@ export class Permissions {
     return caller === undefined || this.#access.decide(caller.subject, operation, stream);
   }
 
-  /** Undefined if the node is open. */
+  /**
+   * The caller whose permissions apply. Undefined if the node allows everything: it has no authentication and no
+   * policy.
+   */
   #callerOf({ caller }: Called): Caller | undefined {
-    // A call has no caller if it began while this node, or the forwarding node, was open.
+    // A call has no caller if it began while this node, or the forwarding node, allowed everything. If a policy exists
+    // by now, the call counts as anonymous.
     return caller ?? (this.hasPolicy ? anonymousCaller : undefined);
   }
 

@@ -17,7 +17,7 @@ const batchDelayMs = 100;
 /** Limit on the subjects in one query. */
 export const querySubjectsMax = 200;
 
-/** Queries the other nodes for the newest callers with these names. Never rejects. */
+/** Asks the other nodes for the `Caller` of the newest token of each named subject. Never rejects. */
 export type AskOthers = (names: readonly string[]) => Promise<readonly Caller[]>;
 
 interface Query {
@@ -46,7 +46,8 @@ export class Renewals {
   }
 
   /**
-   * The caller according to the subject's newest token. Undefined if this node has seen no token that expires later.
+   * Returns the `Caller` for the subject's newest token. Undefined if this node has seen no token that expires later
+   * than the given caller's.
    */
   after({ subject, expiresAtMicros }: Caller): Caller | undefined {
     const latest = this.#latest.get(subject.name);
@@ -58,7 +59,7 @@ export class Renewals {
     return names.slice(0, querySubjectsMax).flatMap((name) => this.#latest.get(name) ?? []);
   }
 
-  /** Asks the other nodes for a newer token of the caller. Afterwards, `after()` returns any that they have seen. */
+  /** Asks the other nodes for a newer token of the caller. If they have seen one, `after()` returns it from then on. */
   async seek(caller: Caller): Promise<void> {
     if (this.after(caller) !== undefined) return;
     if (this.#next === undefined || this.#next.names.size >= querySubjectsMax) this.#next = this.#ask();

@@ -84,14 +84,14 @@ describe("keySetNotice()", () => {
       status: { ...good, failure: "it is gone" },
       expected:
         "jwt_keys_unreadable, warning: the key set keys.json (--jwt-keys) can't be used: it is gone. " +
-        "Until it can, the earlier keys stay in use",
+        "Until this is fixed, the earlier keys stay in use",
     },
     {
       name: "a set that was never read, or too long ago",
       status: { ...good, failure: "it is gone", isUsable: false },
       expected:
         "jwt_keys_unreadable, problem: the key set keys.json (--jwt-keys) can't be used: it is gone. " +
-        "Until it can, all tokens are rejected",
+        "Until this is fixed, all tokens are rejected",
     },
     {
       name: "a set with a private key beside others",

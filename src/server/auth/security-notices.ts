@@ -106,7 +106,7 @@ export function keySetNotice(status: KeySetStatus): Notice | undefined {
     return {
       kind: "jwt_keys_unreadable",
       severity: isUsable ? "warning" : "problem",
-      what: `the key set ${source} (--jwt-keys) can't be used: ${failure}. Until it can, ${effect}`,
+      what: `the key set ${source} (--jwt-keys) can't be used: ${failure}. Until this is fixed, ${effect}`,
       todo: "Check that this machine can read it, and that it is a valid key set",
     };
   }

@@ -8,12 +8,12 @@ const logIntervalMs = 600_000;
 
 /** Completes "A client at ADDRESS" with the failure and a hint. */
 const words: Readonly<Record<TlsFailure, string>> = {
-  without_tls: "connected without TLS, which this port requires. Use https:// in its URL",
+  without_tls: "connected without TLS, which this port requires. Use https:// in the client's URL",
   unexpected_tls:
-    "tried a TLS handshake, but this node has no certificate. Use http:// in its URL, " +
+    "tried a TLS handshake, but this node has no certificate. Use http:// in the client's URL, " +
     "or start the node with --tls-cert and --tls-key",
   certificate_rejected:
-    "rejected this node's certificate. Make it trust the issuing authority, for example with tailrace --ca",
+    "rejected this node's certificate. Make the client trust the issuing authority, for example with tailrace --ca",
   disconnected:
     "disconnected during the TLS handshake or before its first request. Some load balancers probe ports that way. " +
     'Other clients may be rejecting this node\'s certificate: check its host names with "tailrace certs show"',

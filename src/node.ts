@@ -90,7 +90,7 @@ export interface NodeOptions {
    * only their `X-Forwarded-For` is trusted.
    */
   readonly trustedProxies?: readonly string[];
-  /** Silences the warnings of a node that is intentionally open to anyone who can reach it. */
+  /** Silences the security warnings, for a node that is intentionally open to anyone who can reach it. */
   readonly insecure?: AcceptedExposure;
   /** By default, warnings and errors go to standard error as JSON lines. */
   readonly logger?: Logger;
@@ -153,7 +153,8 @@ export interface TailraceNode extends AsyncDisposable {
    */
   prepareToStop(): void;
   /**
-   * Tells tails to reconnect, lets accepted appends finish, then closes the log and the ports. `await using` calls it.
+   * Tells tailing clients to reconnect, lets accepted appends finish, then closes the log and the ports. `await using`
+   * calls this method.
    */
   close(): Promise<void>;
 }
@@ -233,7 +234,8 @@ async function startNode(
     settings: listen ? (options.api ?? {}) : { ...options.api, corsOrigins: options.api?.corsOrigins ?? [] },
     tls,
     tokens,
-    // A new node may get a policy from its cluster. That is only possible if the peer ports use certificates.
+    // Expect a policy if the node had one before, or if it may get one from its cluster. The latter requires that the
+    // peer ports use certificates.
     expectsPolicy: fs.existsSync(policyMarker) || peerTls !== undefined,
     permissions,
     openCalls,
@@ -330,7 +332,8 @@ async function startNode(
     });
     followPolicy(streams, permissions, logger, () => {
       cluster?.endBlocked();
-      // This marker file makes the node reject anonymous callers at its next startup, until it has read the policy.
+      // At its next startup, the node finds this marker file, and rejects anonymous callers until it has read the
+      // policy.
       fs.writeFile(policyMarker, "", (error) => {
         if (error) logger.warn({ err: error }, `Cannot write ${policyMarker}`);
       });
@@ -553,13 +556,16 @@ function followPolicy(streams: LocalStreams, permissions: Permissions, logger: L
 /** How long a node that failed to start may take to announce that it is leaving. */
 const failedLeaveMaxMs = 1_000;
 
-/** The share of the shutdown grace time that must remain after each step. The rest is for closing the log. */
+/**
+ * The deadline of each shutdown step, as the share of the grace time that must remain after the step. The log is closed
+ * between `left` and `exported`.
+ */
 const stopping = { handedOver: 0.7, drained: 0.35, answered: 0.25, left: 0.15, exported: 0.05 };
 
 /** The check of the journal is delayed, because waiting clients keep a restarted node busy for its first seconds. */
 const journalCheckDelayMs = 5_000;
 
-/** After a startup that skipped the journal, checks it in the background. */
+/** Checks the journal for corruption in the background, if startup didn't need to replay it. */
 function checkJournalLater(folder: DataFolder, logger: Logger): Timer | undefined {
   if (!folder.report.isIndexed) return undefined;
   const report = (place: string | undefined) => {
@@ -641,7 +647,8 @@ function healthOf(
 }
 
 /**
- * Explains why a folder from a cluster can't serve standalone: other nodes may have more records and accept appends.
+ * If the data folder belongs to a cluster, returns the reason why a standalone node must not serve it. The other nodes
+ * may have more records, and may still accept appends.
  */
 function whyNotStandalone(folder: DataFolder): string | undefined {
   const catalogue = folder.log(metaGroup);

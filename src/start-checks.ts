@@ -25,11 +25,11 @@ export class StartError extends HintedError {
   override readonly name = "StartError";
 }
 
-/** The error for a peer port without certificates, which can't distinguish nodes from other callers. */
+/** The error for a peer port without certificates. Such a port can't distinguish nodes from other callers. */
 export function openPeerPort(what: string): StartError {
   return new StartError(
     `The node can't ${what}, because anyone who can reach its peer port can impersonate any caller`,
-    "Add --peer-cert, --peer-key and --peer-ca. If this is intended, add --insecure-no-tls and --insecure-no-authentication",
+    "Add --peer-cert, --peer-key and --peer-ca. If an open peer port is intended, add --insecure-no-tls and --insecure-no-authentication",
   );
 }
 
@@ -64,7 +64,7 @@ function checkWithoutPort({ tls, cluster }: NodeOptions): void {
   if (cluster !== undefined && cluster.advertiseApi === undefined) {
     throw new StartError(
       "The other nodes can't tell clients where this node is, because it has no API port",
-      "Add listen, or set cluster.advertiseApi to the URL at which your server mounts it",
+      "Add listen, or set cluster.advertiseApi to the URL at which your server mounts the node",
     );
   }
 }
@@ -156,7 +156,7 @@ export async function openCredentials(options: NodeOptions & { logger: Logger })
 
 /**
  * Creates the JWT verifier. An unreachable key server doesn't prevent startup, because it may be down only briefly. An
- * unusable key file does, because that is a configuration error.
+ * unusable key file prevents startup, because that is a configuration error.
  * @throws {StartError}
  */
 async function openTokens(settings: JwtSettings, opened: (verifier: JwtVerifier) => void): Promise<JwtVerifier> {
@@ -196,7 +196,7 @@ export function explainStart(error: unknown, dataFolder: string): unknown {
 const defaultThreads = 4;
 const threadsMin = 8;
 
-/** Returns a warning if the runtime's thread pool, which syncs and reads share, is too small. */
+/** Returns a warning if the runtime's thread pool is too small. File syncs and file reads share that pool. */
 export function fewThreads(): { threads: number; why: string; todo: string } | undefined {
   if ("Deno" in globalThis) return undefined;
   const threads = Number(process.env["UV_THREADPOOL_SIZE"] ?? defaultThreads);

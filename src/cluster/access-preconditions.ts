@@ -12,8 +12,9 @@ import { type AdminContext, listed, rejected } from "./admin-context.ts";
 const namesMax = 10;
 
 /**
- * Checks that all nodes can read a new kind of change in the catalogue. A node that can't would stop, or lose the
- * change. A node that doesn't respond fails the check, unless an operator removed it and it holds no streams.
+ * Checks that all nodes can read a new kind of change in the catalogue. Otherwise an older node would stop at the
+ * change, or lose it. A node that doesn't respond fails the check, unless an operator removed it and it holds no
+ * streams.
  * @throws {TailraceError} `cluster_refused`, naming the nodes that fail.
  */
 export async function checkReaders(context: AdminContext, what: string, need: CatalogueNeed): Promise<void> {
@@ -29,7 +30,7 @@ export async function checkReaders(context: AdminContext, what: string, need: Ca
   throw rejected(what, why, "Upgrade or start them. If a node is permanently gone, run tailrace cluster remove NODE");
 }
 
-/** All nodes that follow the catalogue, or will when they start again. */
+/** All nodes that replicate the catalogue, including those that are down and may start again. */
 function catalogueReaders(context: AdminContext): readonly NodeId[] {
   const { streams } = context;
   const holders = [...streams.stored()].flatMap(({ nodes }) => nodes);

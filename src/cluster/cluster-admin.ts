@@ -24,8 +24,8 @@ import { addVoter, removeVoter } from "./voter-changes.ts";
 
 export interface ClusterAdminOptions extends AdminDependencies {
   /**
-   * Returns a client for another node. That node makes the change itself, or answers `not_leader`. The client's methods
-   * throw `UnreachableError` if the request was not sent, and `NoResponseError` if no response arrived.
+   * Returns a client for another node. That node either makes the change or responds with `not_leader`. The client's
+   * methods throw `UnreachableError` if the request was not sent, and `NoResponseError` if no response arrived.
    */
   readonly at: (node: NodeId) => ClusterChanges;
 }

@@ -78,7 +78,7 @@ export interface ClusterNodeOptions {
   readonly tls?: { readonly files: TlsFiles; readonly isRequired: boolean } | undefined;
   /** Whether the access policy blocks a certificate, by its serial number. */
   readonly isBlocked: (serialNumber: string) => boolean;
-  /** For each of these subjects, the caller with the latest-expiring token that this node has seen. */
+  /** For each of these subjects: of the callers that this node has seen, the one whose token expires last. */
   readonly latestCallers: (subjects: readonly string[]) => readonly Caller[];
   readonly logger: Logger;
   /** Undefined if tracing is off. */
@@ -118,7 +118,7 @@ interface Joined {
   readonly network: PeerNetwork;
   readonly driver: RaftDriver;
   readonly logs: ClusterReplicas;
-  /** Whether the local catalogue is good enough to start serving while the cluster has no leader. */
+  /** Whether the node may start serving while the cluster has no leader. True if it has its own, intact catalogue. */
   readonly mayServeLeaderless: boolean;
 }
 
@@ -145,7 +145,7 @@ export class ClusterNode {
   readonly #watch: ReplicationWatch;
   #metrics: ClusterMetrics | undefined;
   #view: LocalView | undefined;
-  /** Why this process must exit: its data folder is shared, a copy, or declared lost. */
+  /** Why this process must exit: its data folder is shared with another process, is a copy, or was declared lost. */
   #failure: Error | undefined;
 
   private constructor(options: ClusterNodeOptions) {
@@ -157,8 +157,8 @@ export class ClusterNode {
       nowMs: () => systemClock.monotonicMs(),
       roundTrip: (node, ms) => this.#metrics?.roundTrip(node, ms),
     });
-    // Record which node a certificate names only if TLS is required. While TLS is optional, the next server at the same
-    // address may have no certificate.
+    // If TLS is required, remember which node the certificate at each address belongs to. If TLS is optional, don't:
+    // the next server at the same address may have no certificate.
     const isSecured = options.tls?.isRequired === true;
     this.#transports = new Transports((url, reached) => this.#connect(url, isSecured ? { reached } : {}));
     this.#net = new MemberNetwork(this.#transports);
@@ -197,7 +197,7 @@ export class ClusterNode {
     });
   }
 
-  /** Opens the peer port, which answers "not ready" until `join`. @throws {ListenError} */
+  /** Opens the peer port, which responds with "not ready" until `join` is called. @throws {ListenError} */
   static async listen(options: ClusterNodeOptions): Promise<ClusterNode> {
     const node = new ClusterNode(options);
     const { peerListen, advertisePeer } = options.cluster;
@@ -371,8 +371,8 @@ export class ClusterNode {
   }
 
   /**
-   * Why the node is not ready although it is serving requests. While there is a reason, clients should use other nodes,
-   * and a rolling restart should wait.
+   * Why the node is not ready although it is serving requests. Undefined if it is ready. While it is not ready, clients
+   * should use other nodes, and a rolling restart should wait.
    */
   get notReadyFor(): string | undefined {
     return this.#readiness?.reason;
@@ -445,7 +445,7 @@ export class ClusterNode {
       if (!g || !log || !g.log.voters.some((voter) => nodes.includes(nodeOf(voter)))) return [];
       const { term, end: endIndex } = g.log.last;
       const { offset: endOffset } = log.durableEnd;
-      // A non-voter may be following another replica that has no leader.
+      // Only a voter's view counts: a non-voter may be following another replica that has no leader.
       const hasLeader = g.log.voters.includes(g.self) && leaderOf(g) !== undefined;
       return [{ group: id, replica: g.self, voters: g.log.voters, term, endIndex, endOffset, isLed: hasLeader }];
     });
@@ -457,7 +457,8 @@ export class ClusterNode {
     const named = this.#streams?.nodesOf(group) ?? [];
     const voters = (this.#joined?.driver.core.group(group)?.log.voters ?? []).map(nodeOf);
     const members = this.#membership?.members() ?? [];
-    // A stream that a standalone node created stays on that node until it gets a placement. It could be on any member.
+    // A stream that a standalone node created stays on that node until it gets a placement. The catalogue doesn't say
+    // which node that is, so all members are asked.
     const unplaced = named.length > 0 ? [] : members.filter(({ isSelf }) => !isSelf).map(({ id }) => id);
     const all = [...new Set([...named, ...voters, ...unplaced])].filter((node) => node !== "");
     const up = new Set(members.filter(({ state }) => state === "alive").map(({ id }) => id));
@@ -474,8 +475,8 @@ export class ClusterNode {
   }
 
   /**
-   * Asks each other node for the callers with the latest-expiring tokens that it has seen for these subjects. Never
-   * rejects.
+   * Asks the other nodes about these subjects. For each subject, a node returns the caller whose token expires last.
+   * Never rejects.
    */
   async latestCallers(subjects: readonly string[]): Promise<readonly Caller[]> {
     const others = (this.#membership?.members() ?? []).filter((member) => !member.isSelf && mayBeUp(member));

@@ -38,7 +38,7 @@ const lines: Partial<Record<RaftEvent, LogLine>> = {
   },
   "stopped: the leader lost data": {
     level: "error",
-    what: "is stopped on this node: the node was its leader, but has lost batches of that term which a follower still has",
+    what: "is stopped on this node: the node was its leader, but lost batches that it had already sent to a follower",
   },
   "stopped: two valid logs conflict": {
     level: "error",

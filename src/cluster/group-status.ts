@@ -6,7 +6,7 @@ import { durableEndOf } from "../raft/commit.ts";
 import { type Group, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 
-/** A follower of a group that this node leads: a voter, or a non-voter that fetches. */
+/** A follower of a group that this node leads: a voter, or a non-voter that fetches from this node. */
 export interface FollowerStatus {
   readonly replica: ReplicaId;
   readonly node: NodeId;

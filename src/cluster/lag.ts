@@ -55,7 +55,10 @@ function recordLags(led: LedGroup, worst: Map<NodeId, Worst>): void {
   }
 }
 
-/** A replica that doesn't exist yet gets the lowest rank, so that it is never reported in place of a missing voter. */
+/**
+ * Ranks a node's lags: the highest is reported. A replica that doesn't exist yet ranks lowest, so that it never hides a
+ * voter that is missing.
+ */
 function rankOf(follower: FollowerStatus | undefined, batches: number | undefined): number {
   return follower === undefined ? -1 : (batches ?? 0);
 }

@@ -1,7 +1,7 @@
 /**
  * Keeps leadership away from a node that is about to stop but is still serving. Peers don't transfer leadership to the
  * node, because its health is `stopping`. But it can still win an election or be the first leader of a new stream, so
- * this class checks periodically for groups that it leads.
+ * this class periodically finds the groups that the node leads, and transfers their leadership.
  * @module
  */
 import type { Clock, Timer } from "../host/clock.ts";

@@ -31,14 +31,16 @@ export interface LocalViewOptions extends ClusterAdminOptions {
   readonly votersWanted: number;
   /** The health of other nodes. */
   readonly healths: Pick<PeerHealthCache, "of">;
-  /** Asks another node for its disk, `NODE/DISK`. Undefined if it doesn't answer. */
+  /** Asks another node for the id of its disk, in the form `NODE/DISK`. Undefined if the node doesn't respond. */
   readonly askDiskOf: (node: NodeId) => Promise<string | undefined>;
   /**
    * Resolves once this node has every change of the catalogue that was committed before the call. `what` is the
    * beginning of the error message.
    */
   readonly caughtUp: (client: Client, what: string) => Promise<void>;
-  /** The serial number of another node's certificate, if this node rejects it because the access policy blocks it. */
+  /**
+   * The serial number of a peer's certificate, if this node rejects that certificate as blocked by the access policy.
+   */
   readonly blockedSerialNumberOf: (node: NodeId) => string | undefined;
 }
 
@@ -246,8 +248,8 @@ export class Tally {
 }
 
 /**
- * Reports a member as `left` once it has been removed, is down and holds no stream. Gossip remembers it as dead for a
- * day, but the cluster no longer waits for it.
+ * Reports a member as `left` once it has been removed, is down and holds no stream. Gossip keeps listing such a member
+ * as dead for a day, although the cluster no longer needs it.
  */
 export function withDeparted(
   nodes: MemberList,

@@ -15,7 +15,7 @@ export interface CopiesSeen {
   readonly streams: Iterable<StoredStream>;
   /** The nodes whose disks the operator has declared lost. */
   readonly lostNodes: readonly NodeId[];
-  /** The copies of the nodes that answered. */
+  /** The copies that each responding node has reported. */
   readonly answers: ReadonlyMap<NodeId, NodeCopies>;
   /** Nodes that aren't lost, but are down or still starting. They may have copies that are missing from `answers`. */
   readonly unsure: readonly NodeId[];
@@ -27,7 +27,7 @@ export interface LostMajority {
   /** The most complete surviving copy, if any. */
   readonly best: StreamCopy | undefined;
   readonly lost: readonly ReplicaId[];
-  /** Nodes that hold another copy but don't answer. */
+  /** Nodes that hold another copy of the stream but don't respond. */
   readonly missing: readonly NodeId[];
   /**
    * No decision is possible now: the chosen copy has not resumed yet, a copy is being opened, or a copy still has a
@@ -80,8 +80,8 @@ function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: Copie
   const hasMajority = 2 * left.length > newest.voters.length;
   if (hasMajority && !isStranded(stream, copies, left)) return undefined;
   const lost = hasMajority ? seen.lostNodes.map(replicaSomewhere) : lostVoters;
-  // The leader hasn't noticed yet that it lost its majority, or the followers haven't noticed that they lost their
-  // leader.
+  // A copy still reports a leader, so wait. Either the leader hasn't noticed yet that it lost its majority, or the
+  // followers haven't noticed that they lost their leader.
   if (copies.some(({ isLed }) => isLed)) return { stream, best: newest, lost, missing: [], isPending: true };
   const { soleVoter } = stream;
   const chosen = copies.find(({ replica }) => replica === soleVoter?.replica);
@@ -96,8 +96,9 @@ function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: Copie
 }
 
 /**
- * Whether the stream has only new replicas that found nothing to copy from. Their logs list former voters, and the
- * stream has since moved away from those. So the stream's current voters must be on nodes that don't answer.
+ * Whether all reported copies are new replicas that found nothing to copy from. The voters in their logs are outdated:
+ * the stream has since moved away from those nodes. The stream's current voters must therefore be on nodes that don't
+ * respond.
  */
 function isStranded({ nodes }: StoredStream, copies: readonly StreamCopy[], voters: readonly ReplicaId[]): boolean {
   if (copies.some(({ replica, voters: own }) => own.includes(replica))) return false;
@@ -116,8 +117,9 @@ function unseen({ answers }: CopiesSeen, replicas: readonly ReplicaId[]): Pick<L
 }
 
 /**
- * Handles a stream that no answering node has. The stream is lost if all nodes in its placement are lost. If at least
- * half of them are lost and another one doesn't answer, the result is pending, because that node may still have a copy.
+ * Handles a stream for which no node reported a copy. The stream is lost if all nodes in its placement are lost. If at
+ * least half of them are lost and another one doesn't answer, the result is pending, because that node may still have a
+ * copy.
  */
 function withoutCopies(stream: StoredStream, { lostNodes, answers }: CopiesSeen): LostMajority | undefined {
   const { nodes } = stream;

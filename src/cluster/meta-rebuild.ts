@@ -1,6 +1,7 @@
 /**
- * Rebuilds a corrupt `_meta` from other nodes. The log restarts as a new replica, which catches up and becomes a voter
- * again. The check runs before the group is opened, because a group that can't be opened would never be repaired.
+ * Rebuilds a corrupt `_meta` from other nodes. The local log is replaced by a new replica, which catches up and becomes
+ * a voter. The check for corruption runs before the group is opened, because a group that can't be opened would never
+ * be repaired.
  * @module
  */
 

@@ -11,14 +11,17 @@ import type { ServerHealth } from "../server/api/cluster-view.ts";
 
 /** Minimum time between two requests to a node. */
 const askAgainMs = 2_000;
-/** An answer is usable for this long. `WatchServers` asks every 5 s by default. */
+/** An answer is usable for this long. This is longer than the default interval of `WatchServers`, 5 s. */
 const answerMaxAgeMs = 6_000;
-/** How long to wait for a new answer before using the previous answer. It is short, because the node may have died. */
+/**
+ * How long to wait for a new answer before using the previous answer. The wait is short, because the node may have
+ * died.
+ */
 const nextMaxMs = 100;
 
 /** The latest request to a node. */
 interface Asked {
-  /** When it was sent. */
+  /** When the request was sent. */
   readonly atMs: number;
   readonly answer: Promise<ServerHealth | undefined>;
   /** The node's last answer, and the time of the request that it answered. */

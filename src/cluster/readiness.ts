@@ -1,7 +1,7 @@
 /**
  * Decides whether `/readyz` reports this node as ready, which admits clients and lets a rolling restart continue.
- * - After startup, the node must know a leader of the cluster, be a voter again wherever it was one, and have caught up
- *   in its streams. Only then can the next node stop without costing any group its majority.
+ * - After startup, the node must know a leader of the cluster, be a voter again in every group in which it had a vote,
+ *   and have caught up in its streams. Only then can the next node stop without costing any group its majority.
  * - After that, the node is ready as long as the cluster has a leader. An election takes a second or two, during which
  *   appends wait. If that made nodes unready, all would become unready together, and a load balancer would have no node
  *   left. So a missing leader counts only after `leaderlessMaxMs`.
@@ -99,7 +99,8 @@ export class Readiness {
     const meta = this.#options.meta();
     if (meta === undefined) return false;
     if (leaderOf(meta) !== undefined) return true;
-    // A non-voter may follow any other replica, even one that has no leader.
+    // A non-voter may follow any other replica, even one that has no leader. So also require that a majority of the
+    // voters is up.
     const voters = meta.log.voters.map(nodeOf);
     return upstreamOf(meta)?.isAccepted === true && 2 * voters.filter(this.#options.isUp).length > voters.length;
   }

@@ -30,7 +30,7 @@ export class ReplicationWatch {
   /** Elections that local replicas have started, and those that they have won. */
   elections = 0;
   electionsWon = 0;
-  /** Leaders that local replicas have seen, including themselves. Each group and term counts once. */
+  /** Leaders that local replicas have seen, whether on this node or another. Each group and term counts once. */
   leaders = 0;
   /**
    * Elections won after the loss of a leader. Transfers don't count, nor does a group's first election after the group
@@ -52,7 +52,7 @@ export class ReplicationWatch {
   readonly #options: ReplicationWatchOptions;
   readonly #heartbeats = new Map<NodeId, Heartbeats>();
   readonly #terms = new Map<number, number>();
-  /** By group, the term in which the local replica was asked to take over leadership. */
+  /** For each group whose leadership is being transferred to this node: the term of the resulting election. */
   readonly #transfers = new Map<number, number>();
   readonly #listeners = new Listeners();
 

@@ -4,8 +4,8 @@
  * 1. `_meta` records the lost disks. From then on, all nodes reject messages from those disks. Otherwise two of the
  *    disks could come back, form a majority of a stream's old voters, and elect a leader.
  * 2. The lost nodes lose their votes, so that their streams are placed on other nodes.
- * 3. `_meta` names the one copy that each stream continues with. The node with that copy makes it the only voter
- *    (`placement/reconciler.ts`), and other nodes copy the stream from it.
+ * 3. `_meta` names the one copy that each stream continues with. The node with that copy makes its replica the only
+ *    voter (`placement/reconciler.ts`), and other nodes copy the stream from that replica.
  * 4. Once the stream has a leader, `_meta` records that the decision was carried out. A stream whose deletion was
  *    waiting for a leader is deleted.
  * @module
@@ -65,8 +65,8 @@ async function resumeStreams(
   found: readonly LostMajority[],
 ): Promise<readonly RecoveredStream[]> {
   /**
-   * Each stream's loss of majority, as it was first seen. More streams may be added later: a leader needs a moment to
-   * notice that it has lost its majority.
+   * The streams that lost their majority, each in the state in which it was first found. More streams may be added
+   * later: a leader needs a moment to notice that it has lost its majority.
    */
   const losses = new Map(found.map((loss) => [loss.stream.id, loss]));
   const open = new Set<number>();
@@ -80,8 +80,8 @@ async function resumeStreams(
     const led = new Set(
       [...answers.values()].flatMap(({ copies }) => copies).flatMap(({ group, isLed }) => (isLed ? group : [])),
     );
-    // A stream counts as recovered only if it also has a leader. It isn't enough that the existing copies show no lost
-    // majority: the chosen node may still have to create its copy.
+    // A stream counts as recovered only if it also has a leader. Being absent from `left` is not enough, because the
+    // chosen node may still have to create its copy.
     const continues = ({ id }: StoredStream) => led.has(id) && !left.has(id);
     await completeDecisions(context, streams.filter(continues));
     open.clear();
@@ -163,7 +163,7 @@ function checkDisksKnown(
     if (loss === undefined) continue;
     throw rejected(
       what,
-      `node "${node}" was removed before "${loss.stream.creation.name}" had moved, and the cluster no longer knows its disk`,
+      `node "${node}" was removed before stream "${loss.stream.creation.name}" had moved to other nodes, and the cluster no longer knows the id of the node's disk`,
       "Start the node with its data. If the data is permanently lost, run this command without --accept-loss and delete the " +
         "streams that it lists. Then run it with --accept-loss to complete their deletion",
     );

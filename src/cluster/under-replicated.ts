@@ -1,6 +1,6 @@
 /**
  * Finds streams with fewer voters than their replication factor asks for. A new replica gets its vote when it has
- * caught up, so until then the stream survives fewer lost disks than it should.
+ * caught up, so until then the stream tolerates fewer disk failures than it should.
  * @module
  */
 import type { Clock, Timer } from "../host/clock.ts";
@@ -21,7 +21,10 @@ export interface HeldStream {
   readonly load: () => Promise<void>;
 }
 
-/** A status request waits this long for settings. Loading continues, so a later request gets an exact result. */
+/**
+ * A status request waits this long for the streams' settings to load. Loading continues afterwards, so a later request
+ * gets an exact result.
+ */
 const loadMaxMs = 500;
 
 /** Returns the names of under-replicated streams. Only a stream's leader reports it, so no stream is reported twice. */

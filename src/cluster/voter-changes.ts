@@ -41,7 +41,8 @@ export async function addVoter(context: AdminContext, node: NodeId): Promise<rea
 }
 
 /**
- * Resolves with the remaining voters. `force` skips the check that a majority of them is up. @throws {TailraceError}
+ * Resolves with the remaining voters. `force` skips the check that a majority of those voters is up. @throws
+ * {TailraceError}
  */
 export async function removeVoter(context: AdminContext, node: NodeId, force: boolean): Promise<readonly NodeId[]> {
   if (context.voters().includes(node)) await checkCopies(context, node);
@@ -96,7 +97,7 @@ async function checkCopies(context: AdminContext, node: NodeId): Promise<void> {
   throw rejected(
     cannotRemove(node),
     `it does not answer, and ${has} of ${listed(names, namesMax)}`,
-    `Start the node with its data, then remove it, and stop it when tailrace cluster status shows that it holds no stream. If the data is ` +
+    `Start the node with its data, then run this command again. Stop the node when tailrace cluster status shows that it holds no stream. If the data is ` +
       `permanently lost, run "tailrace cluster recover ${needed.join(" ")}"`,
   );
 }

@@ -13,8 +13,8 @@ import { orDiskFull } from "./stream-errors.ts";
  */
 export const tokenLimits = {
   /**
-   * Stored size of one token. Its creator's roles don't count, because an identity provider may list hundreds of them.
-   * The size also matters because nodes send the token's restrictions with each request that they forward.
+   * Stored size of one token. Tokens must be small, because nodes send a token's restrictions with each request that
+   * they forward. The creator's roles don't count, because an identity provider may list hundreds of them.
    */
   token_max_bytes: 4 << 10,
   /** Stream names and patterns in one token. Every operation is checked against each of them. */
@@ -99,7 +99,7 @@ function check(name: keyof typeof tokenLimits, actual: number, todo: string): vo
   if (actual > value) throw limitExceeded(creating, { name, value, actual }, todo);
 }
 
-/** Also used for a token that exists but that the caller is not allowed to see. */
+/** The error for an unknown token, and also for an existing token that the caller may not see. */
 export function noSuchToken(id: string): TailraceError {
   const why = `there is no access token ${JSON.stringify(id.slice(0, 80))}`;
   const todo = "List the tokens with tailrace tokens ls. Revoked and expired tokens are not listed";

@@ -1,6 +1,7 @@
 /**
  * Appends records to one stream: validates them, checks the limits, and builds the response.
- * - The conditions of an append are checked when it gets its position (`stream-machine.ts`), after all earlier appends.
+ * - The conditions of an append are checked when the append gets its position in the log (`stream-machine.ts`), after
+ *   all earlier appends.
  * - A rejection or a duplicate may be based on uncommitted state. The response waits until that state is committed.
  * @module
  */
@@ -45,7 +46,7 @@ async function appendOne(
   number: number,
 ): Promise<AppendResult> {
   const { field = "batch", pipeline } = options;
-  // The stream's own limits are stored in its log, which after a restart is not read until the first append. Until
+  // The stream's own limits are stored in its log. After a restart, the log is not read until the first append. Until
   // then, check the records against the node's limits.
   const isLoaded = log.replica?.ready() === undefined;
   const limits = isLoaded ? log.machine.limits : log.context.limits;
@@ -100,7 +101,10 @@ function mayBeDuplicate(log: StreamLog, error: unknown, { producer }: AppendOpti
   return error.reason === "disk_full" || (error.reason === "limit" && error.facts.retryAfterMs === undefined);
 }
 
-/** Checks if a rejected append is a duplicate. The log checks it after earlier appends, but never stores it. */
+/**
+ * Checks whether a rejected append is a duplicate. It does so with an empty proposal, which the log checks after all
+ * earlier appends but never stores.
+ */
 async function checkDuplicate(
   log: StreamLog,
   rejection: TailraceError,

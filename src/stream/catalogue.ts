@@ -73,7 +73,10 @@ export class Catalogue {
     return this.#byId.get(id);
   }
 
-  /** Like `chosen`, but at the end of the log. A new leader may not know yet that the last change is committed. */
+  /**
+   * Like `chosen`, but including uncommitted changes, because a new leader may not know yet that the last change is
+   * committed.
+   */
   get lastChosen(): ChosenVoters {
     const last = this.#uncommitted.findLast(({ change }) => change?.kind === "chosen")?.change;
     return last?.kind === "chosen" ? last : this.chosen;
@@ -149,7 +152,7 @@ export class Catalogue {
         const { token } = change;
         const tokens = new Map(this.tokens);
         // All nodes must remove the same expired tokens. Expiry is judged by the new token's creation time, not by the
-        // batch's append time: once a clock has run ahead, append times stay ahead.
+        // batch's append time: append times never decrease, so after one wrong clock they may stay in the future.
         for (const { id, expiresMicros } of tokens.values())
           if (expiresMicros <= token.createdMicros) tokens.delete(id);
         this.tokens = tokens.set(token.id, token);
@@ -190,7 +193,7 @@ export function unreadable(why: string): DataFolderError {
   return new DataFolderError(`Cannot read the catalogue of streams in _meta: ${why}`, todo);
 }
 
-/** The differences between two states of a catalogue as events. */
+/** Returns the events that lead from one state of the catalogue to another. */
 export function differences(before: Catalogue, after: Catalogue): CatalogueEvent[] {
   const events: CatalogueEvent[] = [];
   for (const stream of before.streams()) {

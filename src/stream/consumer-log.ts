@@ -23,7 +23,7 @@ export interface ConsumerLogOptions {
   readonly limits: Limits;
   /** Whether a stream was deleted, which makes its cursors and groups obsolete. */
   readonly isDeleted: (streamId: number) => boolean;
-  /** As in `KeyedLogOptions`. */
+  /** Used to yield to the event loop after long work. */
   readonly clock: Pick<Clock, "after">;
 }
 
@@ -51,14 +51,14 @@ export class ConsumerLog {
     this.#options = options;
   }
 
-  /** As `KeyedLog.transact`. @param stream `_consumers`. */
+  /** Runs a transaction (see `KeyedLog.transact`). @param stream The stream `_consumers`. */
   transact<T>(stream: Stream, decide: (values: KeyedValues) => T): Promise<T> {
     const { limits, isDeleted, clock } = this.#options;
     this.#log ??= new KeyedLog({ stream, limits, clock, isObsolete: (key) => isDeleted(streamIdOf(key)) });
     return this.#log.transact(decide);
   }
 
-  /** A page of the values whose streams exist, ordered by stream id, then bytewise by name. */
+  /** A page of cursors or groups, ordered by stream id, then bytewise by name. Omits those of deleted streams. */
   list<T extends { readonly stream: string }>(
     stream: Stream,
     kind: ConsumerKind,
@@ -110,7 +110,7 @@ export class ConsumerLog {
     throw limitExceeded(what, reached, `Delete ${kind}s that are not needed`, { stream });
   }
 
-  /** Keys whose streams exist. */
+  /** The keys of one kind, without those of deleted streams. */
   *#keys(values: KeyedValues, kind: ConsumerKind, streamId: number | undefined): Generator<string> {
     const prefix = streamId === undefined ? "" : `${streamId}/`;
     for (const key of values.keys()) {

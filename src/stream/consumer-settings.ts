@@ -1,7 +1,7 @@
 import type { StreamSettings } from "../base/stream-settings.ts";
 import { builtInSettings } from "./settings.ts";
 
-/** Name of the stream with the cursors and groups of consumers. Only the system appends to it, and trims it. */
+/** Name of the stream with the cursors and groups of consumers. Only the nodes append to it and trim it. */
 export const consumersName = "_consumers";
 
 /** Settings of the stream, which never change. A trim removes only whole segments, so segments are kept small. */

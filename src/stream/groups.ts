@@ -54,7 +54,10 @@ const defaultDeliveriesMax = 10;
 
 interface Granted extends Omit<Leased, "dueMs"> {
   readonly leaseMs: number;
-  /** Time until the next open record can be leased. Undefined if another record must be acknowledged first. */
+  /**
+   * Time until the next open (unacknowledged) record can be leased. Undefined if another record must be acknowledged
+   * first.
+   */
   readonly dueMs: number | undefined;
 }
 
@@ -72,8 +75,8 @@ export class Groups {
   readonly #log: ConsumerLog;
   readonly #clock: Pick<Clock, "monotonicMs" | "nowMicros">;
   /**
-   * Distinguishes this process's clock from those of other leaders. Two leaders get the same id only if they start at
-   * the same moment, and then their monotonic clocks agree.
+   * Distinguishes this process's clock from those of other leaders. The id is the start time. If two leaders get the
+   * same id, they started at the same moment, so their monotonic clocks agree anyway.
    */
   readonly #clockId: number;
 
@@ -150,7 +153,8 @@ export class Groups {
         values.set(keyOf("group", name), encodeGroup(group));
         return { ...group, streamId: name.streamId, name: name.name };
       });
-    // A worker may create the group while the first offset of the stream is looked up.
+    // A new group needs the stream's first offset. A worker may create the group during that lookup, so the whole
+    // transaction runs again afterwards.
     return (await change(nextOffset)) ?? present(await change(await findLogStart()), "the group has a first offset");
   }
 
@@ -190,7 +194,8 @@ export class Groups {
     if (value === undefined) return undefined;
     const stored = decodeGroup(value);
     const now = this.#now;
-    // Leases timed by another leader's clock must be stored again with this clock, or they would never expire.
+    // Leases that another leader's clock has timed must be stored again with this node's clock. Otherwise each request
+    // would convert them anew and restart their time, so they would never expire.
     const isStored = stored.written.clockId === now.clockId || stored.open.length === 0;
     return { group: groupAt(stored, now), isStored };
   }

@@ -3,8 +3,8 @@
  * with that key.
  * - The stream's leader keeps the values in memory, and catches up with the log before it uses them. After a restart it
  *   reads the whole log.
- * - Each append has an expected offset. So it is stored only if it was computed from the latest values, whichever node
- *   led the stream before.
+ * - Each append has an expected offset. So a change is stored only if it was computed from the latest values, even
+ *   after a change of leader.
  * - Transactions that arrive during an append are stored together in the next append.
  * - Compaction: once the log has many more records than keys, each append also rewrites some of the oldest values, and
  *   the records before them are trimmed. So the log has at most about three records per key, plus `spareRecords`.
@@ -21,8 +21,8 @@ import { decodeKeyedRecords, encodeKeyedRecords } from "../wire/keyed-records.ts
 import type { Stream } from "./types.ts";
 
 /**
- * Compaction begins when the log has more than two records per key plus this many. This is also the minimum number of
- * records that a trim removes.
+ * Compaction begins when the number of records exceeds twice the number of keys by more than this. This is also the
+ * minimum number of records that a trim removes.
  */
 export const spareRecords = 1_000;
 /** Maximum number of records that transactions write in one append. Compaction may add as many again. */
@@ -134,7 +134,8 @@ export class KeyedLog {
         settlers = this.#decide(batch);
         if (!(await this.#store(batch))) continue;
       } catch (error) {
-        // Fail all waiting transactions if the values can't be read (so none has run), or this node no longer leads.
+        // Fail all waiting transactions if the values can't be read, or if this node is no longer the leader. Otherwise
+        // fail only the transactions of this batch.
         const failsAll = settlers.length === 0 || isLeadershipError(error);
         const failed = this.#waiting.splice(0, failsAll ? this.#waiting.length : settlers.length);
         for (const { reject } of failed) reject(error);

@@ -10,7 +10,7 @@ import type { ClockTime, OpenRecord, StoredGroup } from "../wire/group.ts";
 
 /** Maximum number of open records in a group: those below its next offset that are not acknowledged. */
 export const groupOpenMax = 1_000;
-/** How long a node may take to move records to the dead-letter stream. After that, another attempt may take over. */
+/** How long a node may take to move records to the dead-letter stream. After that, they may be leased again. */
 const deadLeaseMaxMs = 30_000;
 
 /** Key hashes and sizes of consecutive records, starting at `startOffset`. */
@@ -42,7 +42,7 @@ export interface Leased {
   readonly dueMs: number | undefined;
 }
 
-/** Leases records whose last lease has expired, then new ones. */
+/** Leases the open records that are due again, then new records. */
 export function leaseRecords(group: StoredGroup, facts: RecordFacts, request: LeaseRequest): Leased {
   const nowMs = group.written.ms;
   const leaseId = group.lastLeaseId + 1;

@@ -214,7 +214,7 @@ export class LocalStream implements Stream, RetainedStream {
     return this.log.replica?.isCorrupt ? "read_only" : "normal";
   }
 
-  /** @param baseIndex The log's base index, read before the log start was loaded. Used to detect a concurrent trim. */
+  /** @param baseIndex The log's base index when the request began. If it has changed since, the log was trimmed. */
   async #read(request: ReadRequest, baseIndex: number | undefined): Promise<ReadResult> {
     const { replica } = this.log;
     if (replica === undefined) return { batches: [], nextOffset: request.startOffset };
@@ -228,7 +228,7 @@ export class LocalStream implements Stream, RetainedStream {
     }
   }
 
-  /** Only the leader can tell that an offset is past the end. */
+  /** Checks a start offset. This node may lag, so it catches up with the leader before it reports `past_end`. */
   async #checkStart(offset: number): Promise<void> {
     if (offset > this.highWatermark) await this.confirm();
     this.#checkOffset(offset);

@@ -1,10 +1,9 @@
 /**
  * The streams of a node by name, kept in sync with the catalogue.
  * - A creation or deletion takes effect when its record in `_meta` is committed, whichever node appended it. The logs
- *   follow: `reconcile`, which also runs at startup, removes logs that are not in the catalogue, and creates the
- *   missing ones.
- * - Concurrent requests to create the same name share one record, and so do concurrent requests to delete the same
- *   stream.
+ *   are created and removed afterwards: `reconcile`, which also runs at startup, removes logs that are not in the
+ *   catalogue, and creates the missing ones.
+ * - Concurrent requests to create or delete the same stream share one record in `_meta`.
  * @module
  */
 import { present } from "../base/assert.ts";
@@ -125,7 +124,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     meta.follow(this);
   }
 
-  /** 16 bytes. */
+  /** The cluster's id: 16 bytes. */
   get clusterId(): Uint8Array {
     return this.#meta.catalogue.clusterId;
   }
@@ -295,7 +294,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     return await creation.stream;
   }
 
-  /** @param current Fetches the settings of an existing stream, for when another node may have newer ones. */
+  /** @param current Fetches the settings of an existing stream. In a cluster, the local settings may be outdated. */
   async create(
     name: string,
     given: Partial<StreamSettings>,
@@ -402,7 +401,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     return stream;
   }
 
-  /** Checks the limits, which don't apply to system streams, and begins the creation. */
+  /** Checks the limits, then begins the creation. System streams are exempt, and call `#begin` directly. */
   #startCreation(name: string, settings: StreamSettings, client: Client | undefined): Creation {
     const { streamsMax } = this.#options.limits;
     const what = cannotCreate(name);
@@ -445,7 +444,8 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     const { id, name } = stream;
     const { logs } = this.#options;
     try {
-      // If no other node can append, the deletion in the catalogue is enough, and the log need not be closed.
+      // If the stream is placed on nodes of a cluster, close its log first, so that no node can append. Otherwise the
+      // deletion in the catalogue is enough.
       if (stream.log.stored.nodes.length > 0) {
         // Append this only once: a deletion is retried for as long as some of the stream's nodes are down.
         if (!stream.log.stored.isDeleting) await this.#meta.append({ kind: "deleting", id });
@@ -513,7 +513,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
 
   /**
    * Reports an error from background work that no caller awaits. Disk errors are ignored here, because the data folder
-   * reports them. So are errors while the node is stopping, because it then creates and removes no logs.
+   * reports them. Errors during shutdown are ignored too, because a stopping node no longer creates or removes logs.
    */
   #unexpected(error: unknown): void {
     if (this.#context.isStopped || error instanceof DiskError || error instanceof TailraceError) return;
@@ -543,8 +543,8 @@ async function localSettings(existing: LocalStream): Promise<StreamSettings> {
 }
 
 /**
- * Ignores errors that a later attempt can overcome. A full disk may regain space, and a limit of this node may not
- * apply to the stream's other nodes.
+ * Ignores errors that a later attempt can overcome. A full disk may regain space, and if this node has reached a limit,
+ * the stream's other nodes can still hold the stream.
  */
 function leaveForLater(error: unknown): void {
   const isLimit = error instanceof TailraceError && error.reason === "limit";

@@ -97,7 +97,8 @@ export class MetaLog {
       kind: BatchKind.records,
       payload: encodeMetaChange(change),
       recordCount: 1,
-      // A full disk must not keep a stolen token valid.
+      // These changes are accepted even on a full disk: deletions free space, and a stolen token must always be
+      // revocable.
       freesSpace: change.kind === "deleted" || change.kind === "deleting" || change.kind === "tokenRevoked",
     });
     await this.reached(index + 1);

@@ -45,10 +45,13 @@ export const producerLimits: ProducerLimits = {
 /** Batches kept across all streams of a node, not counting the last one of each producer: about 45 MB. */
 const recentMaxNode = 131_072;
 
-/** Added to the age of a retry, to allow for its time in transit and for clock skew between leaders. */
+/**
+ * Added to the `retryAgeMs` that a client reports, to allow for the request's time in transit and for clock skew
+ * between leaders.
+ */
 const retryDelayMaxMs = 60_000;
 
-/** Limits the recent batches of all streams: those of the least recently used stream are evicted first. */
+/** Limits how many recent batches all streams keep together. The least recently used stream loses its batches first. */
 export class RecentBatches {
   readonly #max: number;
   /** Number of batches that each stream keeps, least recently used stream first. */
@@ -80,10 +83,13 @@ export type Verdict =
   | { readonly kind: "next" }
   /** The log already has the batch. `first` is the original, or undefined if that is too old to be remembered. */
   | { readonly kind: "duplicate"; readonly first: ProducedBatch | undefined }
-  /** The producer has a higher epoch. `expected` is the next batch of that epoch. */
+  /** The producer has moved on to a higher epoch than the batch has. `expected` is the next batch of that epoch. */
   | { readonly kind: "stale_epoch"; readonly expected: ExpectedBatch }
   | { readonly kind: "sequence_gap"; readonly expected: ExpectedBatch }
-  /** The producer is unknown, and the batch either isn't its first or is a retry that the log may already have. */
+  /**
+   * The producer is unknown. Either the batch is not the producer's first, or it is a retry that the log may already
+   * have.
+   */
   | { readonly kind: "unknown_producer"; readonly expected: ExpectedBatch };
 
 /** The batch that would be accepted. */
@@ -170,8 +176,8 @@ export class Producers {
   }
 
   /**
-   * Keeps only each producer's last batch, unless a change may still be undone. Returns how many batches remain besides
-   * the last ones.
+   * Keeps only each producer's last batch. Does nothing while an uncommitted change may still be undone. Returns the
+   * number of remaining batches, not counting each producer's last batch.
    */
   dropRecent(): number {
     if (!this.#undo.isEmpty) return this.#recent;
@@ -213,8 +219,8 @@ export class Producers {
     const dropped = isOver ? batches.shift() : undefined;
     if (dropped) this.#recent -= 1;
     this.#undo.add(batch.index, () => {
-      // Changes are undone newest first. So if the producer was forgotten after this batch, the same object has been
-      // restored by now.
+      // Changes are undone newest first. So if the producer was forgotten after this batch, that change has been undone
+      // by now, and `known` is in the map again.
       assert(this.#known.get(key) === known, "changes of a producer are undone out of order");
       batches.pop();
       if (dropped) batches.unshift(dropped);

@@ -26,13 +26,13 @@ export interface RetainedStream {
 
 export interface RetentionOptions {
   readonly clock: Clock;
-  /** Interval between the starts of two rounds over all streams. */
+  /** Interval between the starts of two rounds. A round checks all streams, in one or more turns. */
   readonly intervalMs: number;
   /** The streams that exist when a round begins. */
   readonly streams: () => Iterable<RetainedStream>;
 }
 
-/** Limits per turn: streams visited, and checks that need more than the state in memory. */
+/** Limits per turn: the number of streams visited, and the number of checks that may need the disk or other nodes. */
 const turnMaxStreams = 2000;
 const turnMaxChecks = 50;
 const turnPauseMs = 5;
@@ -45,8 +45,8 @@ const turnLoadingMs = 20;
 /** After this time, a check continues in the background. */
 const checkMaxMs = 5000;
 /**
- * Maximum number of checks in the background. At this limit, the next check is awaited to its end, to protect a slow
- * disk.
+ * Maximum number of checks in the background. At this limit, the turn waits until the next check has finished, so that
+ * a slow disk isn't overloaded.
  */
 const backgroundMaxStreams = 16;
 /** How soon a stream is checked after a segment has begun. */
@@ -131,7 +131,7 @@ export class RetentionSchedule {
     return this.#round.pop();
   }
 
-  /** Checks a stream. Returns false if the check needed only the state in memory. */
+  /** Checks a stream. Returns false if the state in memory showed that there is nothing to do. */
   async #check(stream: RetainedStream): Promise<boolean> {
     const nowMicros = this.#options.clock.nowMicros();
     stream.recount();

@@ -1,10 +1,11 @@
 /**
  * Decides which segments retention removes from a stream. It removes only whole segments, oldest first.
- * - By size: as long as the remaining segments have at least `retention_bytes`.
- * - By age: when the newest record of a segment is older than `retention_age_s`. The active segment is removed only if
- *   all its records have expired.
+ * - By size: a segment is removed if the remaining segments still hold at least `retention_bytes`.
+ * - By age: a segment is removed when its newest record is older than `retention_age_s`. The active segment is removed
+ *   only if all its records have expired.
  *
- * A check that finds nothing to remove records when the next one is due, so most streams cost nothing most of the time.
+ * If a check finds nothing to remove, it notes when the next check is due, so most streams cost nothing most of the
+ * time.
  * See also: the removal (`stream-changes.ts`), the schedule (`retention-schedule.ts`).
  * @module
  */
@@ -33,9 +34,9 @@ const never = Number.POSITIVE_INFINITY;
 /** The conditions under which the next check can be skipped. */
 interface SkipUntil {
   readonly untilMicros: number;
-  /** Valid only while this is the first index of the active segment. */
+  /** The first index of the active segment. If that changes, a check is due. */
   readonly newest: number | undefined;
-  /** If given, valid only while this is the high watermark. */
+  /** The high watermark. If it is given and changes, a check is due. */
   readonly end?: number;
   /** At this log size the oldest segment can be removed, because the other segments hold `retention_bytes`. */
   readonly sizeBytes: number;
@@ -46,7 +47,7 @@ export class StreamRetention {
   #skip: SkipUntil | undefined;
   /**
    * When this node first saw the newest record of each segment, keyed by the segment's first index. Needed only if
-   * append times are ahead of the clock, because they then don't tell the age of records.
+   * append times are ahead of the clock, because such times don't tell how old the records are.
    */
   #firstSeen: ReadonlyMap<number, FirstSeen> | undefined;
 
@@ -112,8 +113,8 @@ export class StreamRetention {
   /**
    * Finds the oldest segment that has an unexpired record. Returns its position in `segments` as `at`, and the append
    * time of its newest record. If all records have expired, `at` is the number of segments. Returns undefined if the
-   * segments have changed in the meantime.
-   * The times are read from the records themselves, because a removal can't be undone and an index is only a cache.
+   * segments have changed in the meantime. The times are read from the records themselves, because a removal can't be
+   * undone and a segment's index file is only a cache.
    */
   async #firstRetained(
     replica: Replica,
@@ -153,8 +154,8 @@ export class StreamRetention {
 }
 
 /**
- * For a segment whose newest record has a wrong time: when this node first saw that record. The record is at least that
- * old.
+ * For a segment whose newest record has an append time in the future: when this node first saw that record. The record
+ * is at least that old.
  */
 interface FirstSeen {
   /** The offset after that record. Set only for the active segment. */

@@ -43,8 +43,9 @@ function boundsOf(name: keyof StreamSettings, limits: Limits): Bounds {
 const earlierBatchMaxBytes = 4 << 20;
 
 /**
- * A stream's own limit can only lower the node's. But `earlierBatchMaxBytes` is still accepted while the node uses the
- * default, because existing scripts create streams with that value.
+ * A stream's own limit can only lower the node's. As an exception, values up to `earlierBatchMaxBytes` are accepted
+ * while the node's `batch_max_bytes` has its default value, because existing scripts create streams with the earlier
+ * default.
  */
 function ownLimitMax(name: "recordMaxBytes" | "batchMaxBytes", limits: Limits): number {
   const isDefault = name === "batchMaxBytes" && limits.batchMaxBytes === defaultLimits.batchMaxBytes;
@@ -75,7 +76,7 @@ export function fillSettings(given: Partial<StreamSettings>, others: StreamSetti
   return settings;
 }
 
-/** Ignores the version. */
+/** Whether two sets of settings are equal. Their versions are not compared. */
 export function sameSettings(a: StreamSettings, b: StreamSettings): boolean {
   return settingNames.every((name) => a[name] === b[name]);
 }

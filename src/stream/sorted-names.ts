@@ -30,7 +30,9 @@ export class SortedNames {
     this.#names.splice(this.#firstNotBelow(name), 1);
   }
 
-  /** Names that begin with `prefix` and sort after `after`. System names need a prefix that starts with `_`. */
+  /**
+   * Names that begin with `prefix` and sort after `after`. System names are included only if `prefix` starts with `_`.
+   */
   page({ prefix, after, limit }: { prefix: string; after?: string; limit: number }): NamePage {
     const withSystem = isSystemName(prefix);
     const names: string[] = [];

@@ -17,8 +17,8 @@ import { explainNoRoom, orDiskFull, settingsChanged, systemStream, trimPastEnd }
 import type { StreamLog } from "./stream-log.ts";
 
 /**
- * A trim of all records also removes the active segment if it has at least this size. Rolling a segment costs as much
- * as ten trims.
+ * A trim of all records also removes the active segment if it has at least this size. A smaller segment is kept,
+ * because starting a new one costs as much as ten trims.
  */
 const emptiedSegmentMinBytes = 1 << 20;
 
@@ -32,7 +32,7 @@ export class StreamChanges {
     this.#log = log;
   }
 
-  /** Resolves with the log start once the files are removed too. */
+  /** Trims the stream. Resolves with the new log start, after the trimmed files are removed. */
   async trim(offset: number, { bySystem }: { readonly bySystem?: true } = {}): Promise<number> {
     if (!bySystem) this.#checkNotSystem("trimmed");
     return await this.#serialized(() => this.#trim(offset));
@@ -40,7 +40,7 @@ export class StreamChanges {
 
   async update(given: Partial<StreamSettings>, expectedVersion: number | undefined): Promise<void> {
     const { name, isCatalogue } = this.#log;
-    // Retention would remove cursors that are in use.
+    // The settings of these streams are fixed. In `_consumers`, retention would remove cursors that are in use.
     if (isCatalogue || name === consumersName) throw systemStream(name, "name", "changed");
     await this.#serialized(() => this.#update(given, expectedVersion));
   }
@@ -141,8 +141,9 @@ export class StreamChanges {
   }
 
   /**
-   * Removes all records below `end`, which is the end of the log, and their files. To do so, it begins a new segment.
-   * Records appended in the meantime are kept with their segment, but earlier segments are still removed.
+   * Removes all records and their files. `end` is the end of the log. A new segment is started, so that the active one
+   * can be removed too. Records appended in the meantime are kept with their segment, but earlier segments are still
+   * removed.
    */
   async #empty(replica: Replica, end: number): Promise<void> {
     const log = this.#log;

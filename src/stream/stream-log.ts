@@ -115,7 +115,10 @@ export class StreamLog implements GroupMachine, CountedLog {
     return this.#replica;
   }
 
-  /** The stream's offsets when this node gave up the log. They stay valid, because clients have seen them. */
+  /**
+   * The stream's offsets when this node gave up the log. Clients have seen them, so this node must not report lower
+   * ones later.
+   */
   get lastOffsets(): { readonly logStart: number; readonly highWatermark: number } {
     return this.#lastOffsets;
   }
@@ -224,7 +227,7 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   /**
    * Gives up the log on this node: the stream moved to other nodes.
-   * @throws {NoSpaceError} The log may be attached again.
+   * @throws {NoSpaceError} The log is unchanged, and may be opened again.
    */
   leave(): Promise<void> {
     return this.#detached((logs) => logs.leave(this.stored));
@@ -232,7 +235,7 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   /**
    * Makes the local replica the only voter, because the others are permanently lost.
-   * @throws {NoSpaceError} As `leave`.
+   * @throws {NoSpaceError} The log is unchanged, and may be opened again.
    */
   forceSoleVoter(): Promise<void> {
     return this.#detached((logs) => logs.forceSoleVoter(this.stored));
@@ -282,7 +285,7 @@ export class StreamLog implements GroupMachine, CountedLog {
     this.forgetProducers();
   }
 
-  /** Loads the state machine. After a restart, the log start and settings are unknown until then. */
+  /** Loads the state machine. After a restart, the log start and settings are unknown until it is loaded. */
   async ready(): Promise<void> {
     this.checkServed();
     const ready = this.#replica?.ready();

@@ -2,8 +2,8 @@
  * The state that a stream's log determines: settings, log start, fence and producers.
  * - Appends are checked against the state at the end of the log, uncommitted batches included. Readers see the
  *   committed part.
- * - A checkpoint holds uncommitted changes, too: this is safe, because the checkpoint can't be committed before they
- *   are.
+ * - A checkpoint includes uncommitted changes too. This is safe, because the checkpoint can't be committed before those
+ *   changes.
  * @module
  */
 import { type BatchHeader, BatchKind, type ProducerPosition } from "../base/batch.ts";

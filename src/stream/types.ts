@@ -42,7 +42,7 @@ export interface PipelineState {
   begun?: number;
   /** The first append that was rejected: the appends before it are still stored. */
   brokenBy?: number;
-  /** Called after the last append. */
+  /** Called when the pipeline will get no more appends. */
   ended?: () => void;
 }
 
@@ -59,7 +59,7 @@ export interface AppendOptions {
   readonly pipeline?: PipelineState;
   /** Set by the node itself. Only such appends may write to system streams. */
   readonly bySystem?: true;
-  /** Exempt from `stored_max_bytes`, for a log that bounds its own size and that other requests depend on. */
+  /** Exempt from `stored_max_bytes`, for a system stream that must stay writable and limits its own size. */
   readonly isUnlimited?: true;
   /** Set if the append is traced. */
   readonly trace?: WriteTrace | undefined;
@@ -151,7 +151,7 @@ export interface Stream {
   append(payload: Uint8Array, options: AppendOptions): Promise<AppendResult>;
   /**
    * Sets the fence token, of at most 64 bytes. Later appends must carry this token. If the token is empty, they must
-   * carry no token. Resolves with the next offset at the fence, once the fence has taken effect.
+   * carry no token. Resolves once the fence has taken effect, with the offset of the first record after the fence.
    */
   fence(token: Uint8Array): Promise<number>;
   /**
@@ -239,8 +239,8 @@ export interface Streams<S = Stream> {
   /** Throws `stream_not_found`, or `stream_replaced` if the name now belongs to another id than `streamId`. */
   get(name: string, streamId?: number, client?: Client): S;
   /**
-   * Like `get`, but an error reflects the state of the whole cluster, not just what this node knows. It may return a
-   * stream whose deletion this node hasn't seen yet; call `caughtUp` to rule that out.
+   * Like `get`, but fails only if the stream is missing or replaced in the whole cluster, not just on this node. It may
+   * return a stream whose deletion this node hasn't seen yet; call `caughtUp` to rule that out.
    */
   find(name: string, streamId?: number, client?: Client): Promise<S>;
   /** The stream to append to. A missing stream is created if the node is configured to do so. */

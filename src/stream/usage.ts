@@ -7,7 +7,10 @@ import { batchHeaderBytes } from "../base/batch.ts";
 import { limitExceeded } from "../base/errors.ts";
 import { limitName } from "../base/limits.ts";
 
-/** Share of the limit at which the operator is warned. Another warning follows only after usage has dropped. */
+/**
+ * Share of the limit at which the operator is warned. The warning repeats only if usage has dropped below
+ * `warnAgainBelow` in between.
+ */
 const warnAt = 0.8;
 const warnAgainBelow = 0.75;
 

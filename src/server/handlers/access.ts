@@ -47,7 +47,8 @@ export async function setPolicy(api: ApiContext, request: SetPolicyRequest, call
   api.permissions.require(call, "administer");
   const parsed = parsePolicy(request.policy);
   const text = formatPolicy(parsed);
-  // Formatting can make the policy longer, and the result of GetPolicy must be accepted by SetPolicy.
+  // Check the formatted text too. It may be longer than the original, and SetPolicy must accept whatever GetPolicy
+  // returns.
   parsePolicy(text);
   const policy = { version: toPosition(request.expectedVersion, "expected_version") + 1, text };
   if (call.routing !== "forwarded") {
@@ -94,8 +95,8 @@ export async function checkAccess(
 }
 
 /**
- * Rejects a policy that locks out its author. A first policy would otherwise lock out everyone if the nodes don't
- * accept certificates yet.
+ * Rejects a policy that locks out its author. Without this check, the first policy could lock out everyone, if the
+ * nodes don't accept client certificates yet.
  */
 function checkNotLockedOut(subject: Subject, policy: Policy): void {
   const access = new Access(policy);
@@ -110,8 +111,8 @@ function checkNotLockedOut(subject: Subject, policy: Policy): void {
 }
 
 /**
- * Rejects a policy that blocks this node or leaves no majority of voters: the cluster would stop, and nobody could undo
- * the block. Several nodes can share a certificate.
+ * Rejects a policy that blocks this node's certificate, or blocks so many voters that no majority remains: the cluster
+ * would stop, and nobody could undo the block. Several nodes can share a certificate.
  */
 function checkNodesNotBlocked({ voters, servers }: ClusterStatus, policy: Policy): void {
   const access = new Access(policy);

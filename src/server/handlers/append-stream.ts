@@ -20,7 +20,7 @@ import { streamForAppend } from "./stream-for-append.ts";
 
 /**
  * An immediate rejection (a limit, a deleted stream, a full disk) arrives within this many microtask turns. The next
- * request waits that long, so that such a rejection stops it from being appended.
+ * request waits that long, so that it is not appended after such a rejection.
  */
 const rejectionTurns = 16;
 
@@ -138,9 +138,9 @@ class Intake {
   }
 
   /**
-   * The error for a client whose first request failed. If the stream was deleted and recreated, the client should
-   * resend the records: this node now knows the new stream. This node doesn't resend them itself, because later
-   * requests may be in flight.
+   * The error for a client whose first request failed. If the stream was deleted and recreated, the error tells the
+   * client to resend the records, which will then reach the new stream. This node doesn't retry the append itself,
+   * because later requests may be in flight.
    */
   async firstRequestError(error: unknown): Promise<unknown> {
     const stream = this.#stream;
@@ -204,7 +204,7 @@ class Intake {
       if (command.isRefusedElsewhere) this.#call.refuseElsewhere();
       this.#first = command;
       checkStreamName(name, "stream");
-      // Checked first, so that an expired credential can't create a stream.
+      // Check the credential first, so that an expired credential can't create a stream.
       await this.#api.openCalls.follow(this.#call, "append", name);
       this.#stream = await this.#call.race(streamForAppend(this.#api, command, this.#call));
       return this.#stream;

@@ -1,6 +1,6 @@
 /**
  * Code shared by the handlers of ConsumerService. The leader of the stream `_consumers` serves the requests. The node
- * that the client called adds the state of the consumed streams.
+ * that the client called adds what depends on the consumed streams, such as the lag.
  * @module
  */
 import { create, type DescMessage, type MessageInitShape, type MessageShape, toBinary } from "@bufbuild/protobuf";
@@ -56,7 +56,7 @@ export function consumerRequest<I extends DescMessage, O extends DescMessage>(
   serve: (log: Stream) => Promise<MessageInitShape<O>>,
 ): ConsumerRequest<MessageShape<O>> {
   const there = forwarded(method, request);
-  // By default, the forwarded request would carry the id of `_consumers`.
+  // The forwarded request must carry the id of the consumed stream. By default it would carry the id of `_consumers`.
   const message = () => (streamId === undefined ? toBinary(method.input, request) : there.message(streamId));
   return { here: async (log) => create(method.output, await serve(log)), there: { ...there, message } };
 }
@@ -160,7 +160,7 @@ export async function addLag<T extends ConsumerMessage>(
   }
 }
 
-/** Empty if this node doesn't know the stream. */
+/** Returns the stream as a list of one item, or an empty list if this node doesn't know the stream. */
 function knownStream(api: ApiContext, name: string, id: number, client: Client): ServedStream[] {
   try {
     return [openStreams(api).get(name, id, client)];

@@ -118,7 +118,7 @@ async function laggingConsumersIn(registry: Registry): Promise<LaggingConsumer[]
   );
 }
 
-/** Empty if the metric isn't registered yet during startup. */
+/** The samples of a metric. Empty during startup, until the metric is registered. */
 async function samplesOf(registry: Registry, name: string) {
   return (await registry.getSingleMetric(`tailrace_${name}`)?.get())?.values ?? [];
 }

@@ -214,8 +214,8 @@ function messageOf(group: Group): GroupMessage {
 }
 
 /**
- * Releases leased records that never reached a client. If that fails, they are redelivered when the lease expires. Dead
- * letters stay leased, because this node may be moving them to the dead-letter stream.
+ * Releases leased records that never reached a client. If the release fails, the records are redelivered when the lease
+ * expires. Dead letters stay leased, because this node may be moving them to the dead-letter stream.
  */
 export function releaseUnread(api: ApiContext, name: GroupName, granted: LeaseRecordsResponse): void {
   const { leaseId } = granted;

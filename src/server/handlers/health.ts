@@ -21,7 +21,7 @@ import { apiServices } from "../rpc/public-services.ts";
 
 /** The service name that mirrors `/healthz`. */
 const liveness = "liveness";
-/** All other names mirror `/readyz`. The empty name means the whole node. */
+/** The known service names. All but `liveness` mirror `/readyz`. The empty name means the whole node. */
 const names = ["", "readiness", liveness, ...apiServices.map(({ typeName }) => typeName)];
 
 /** How long a stopping node waits for a watcher that doesn't read its last status. */

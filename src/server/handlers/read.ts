@@ -55,7 +55,7 @@ export async function read(api: ApiContext, request: () => ReadQuery, call: Call
     }
     await waitUntil(api, stream, () => isReadable(stream, startOffset, query), endMs, call);
     if (query.waitMs > 0 && stream.deleted) throw deleted(stream);
-    // A forwarded read is not limited here: the forwarding node trims the response for its client.
+    // The response to a forwarded read is not limited here: the forwarding node shortens it for its client.
     const fits = call.routing === "forwarded" ? Number.POSITIVE_INFINITY : responseMaxBytes(query.maxBytes);
     await reserveMemory(api, call, Math.min(query.maxBytes, fits));
     const answer = await call.race(readOnce(stream, startOffset, query, fits));
@@ -119,12 +119,12 @@ async function readOnce(
   const batches = fittingBatches(found.batches, form, fitsBytes);
   const nextOffset = batches === found.batches ? found.nextOffset : endOf(batches, startOffset);
   const { id, logStart, highWatermark, lagMs } = stream;
-  // The response may lack batches that were committed during the read, so compare with the high watermark from before
-  // the read. Also compare with `nextOffset`: if another node served the read, this node may have learned the high
-  // watermark only from the response.
+  // A range is immutable only if all of it was committed before the read: the response may lack batches that were
+  // committed later. So compare `endOffset` with the earlier high watermark. Also compare it with `nextOffset`: if
+  // another node served the read, this node may have learned the high watermark only from the response.
   const isBounded = query.start.at === "offset" && endOffset !== undefined;
   const isWhole = isBounded && (endOffset <= seenBefore || endOffset <= nextOffset);
-  // The response to a linearizable read also reports the current end of the stream, which changes.
+  // The response to a linearizable read is never immutable, because it also reports the current end of the stream.
   const isImmutable = isWhole && batches.length > 0 && !query.isLinearizable;
   const { response } = found;
   const { retentionAgeS } = stream.settings;

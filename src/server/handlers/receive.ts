@@ -1,6 +1,7 @@
 /**
- * The handler of ReceiveRecords. The node that the client called reads a window of records, and sends their key hashes
- * and sizes to the leader of `_consumers`. The leader decides which records are leased.
+ * The handler of ReceiveRecords. The node that the client called reads the next records that were never leased (the
+ * window), and sends their key hashes and sizes to the leader of `_consumers`. The leader decides which records are
+ * leased.
  * @module
  */
 import { createHash } from "node:crypto";
@@ -57,7 +58,7 @@ interface ReceiveQuery {
 
 const defaultMaxRecords = 100;
 /**
- * The minimum size of the window. It may be larger than the number of requested records, because records whose key is
+ * The minimum size of the window. The window may have more records than were requested, because records whose key is
  * already leased must be skipped.
  */
 const windowMinRecords = 100;
@@ -68,11 +69,14 @@ const recordFieldsMaxBytes = 48;
 /** Workers wait while the node is moving more records than this to the group's dead-letter stream. */
 const movingMax = 100;
 /**
- * A worker that keeps losing records to other workers retries for at least this long, because clients take an empty
- * response to mean that no records are available.
+ * If other workers keep leasing the records first, a request retries for at least this long, because clients take an
+ * empty response to mean that no records are available.
  */
 const contentionRetryMs = 1_000;
-/** How often to poll while records are unacknowledged: an acknowledgement at another node may unblock others. */
+/**
+ * How often to poll while records are unacknowledged. An acknowledgement that reaches another node may unblock later
+ * records with the same key.
+ */
 const pollMs = 250;
 
 export async function receiveRecords(
@@ -202,7 +206,10 @@ class Receiver {
     }
   }
 
-  /** Whether the stream has records that were never leased, and the group is below its limit on open records. */
+  /**
+   * Whether the stream has records that were never leased, and the group is below its limit on open (unacknowledged)
+   * records.
+   */
   get #hasNew(): boolean {
     const { stream, receivers } = this.#options;
     return this.#idle.open < groupOpenMax && stream.highWatermark > (receivers.nextOffset ?? 0);
@@ -219,7 +226,8 @@ class Receiver {
       response = await this.#leaseNow();
       return response;
     } finally {
-      // Release the reserved memory. Otherwise the call's next reservation would wait for it.
+      // Release the reserved memory. Otherwise this call's next reservation would wait for memory that the call itself
+      // holds.
       if (response === undefined) api.answerMemory.correct(call.exchange, 0);
       receivers.turns.release();
     }
@@ -311,7 +319,8 @@ class Receiver {
       releaseUnread(api, name, granted);
       throw error;
     }
-    // Trimmed records block later records with the same key. Once they are released, the next lease drops them.
+    // A trimmed record that stays leased would block later records with the same key. Release it, so that the next
+    // lease request drops it from the group.
     const trimmed = granted.offsets.filter((offset) => !records.has(Number(offset)));
     releaseUnread(api, name, { ...granted, offsets: trimmed });
     const dead = new Set(granted.deadOffsets.map(Number));

@@ -32,9 +32,15 @@ export class Receivers {
 }
 
 export class GroupReceivers {
-  /** Where the next window of new records begins, as far as this node knows. Undefined before its first request. */
+  /**
+   * Where the next window of new records begins, as far as this node knows. Undefined until this node has made a lease
+   * request for the group.
+   */
   nextOffset: number | undefined;
-  /** The highest log start that a read has reported. A node without a replica may have no other source for it. */
+  /**
+   * The highest log start that a read has reported. A node without a replica may have no other way to learn the log
+   * start.
+   */
   logStart = 0;
   /** Wakes the watching worker when more records may be available. */
   readonly waker = new Waker();
@@ -52,7 +58,7 @@ export class GroupReceivers {
     return isMine;
   }
 
-  /** Hands the watch to the next worker. */
+  /** Lets the next worker become the watching worker. */
   leave(): void {
     this.#watch.release();
   }

@@ -38,7 +38,7 @@ export interface AppendCommand {
   readonly options: AppendOptions;
 }
 
-/** How a response carries records; `stored` has control batches too. */
+/** How a response carries records. The form `stored` includes control batches too. */
 export type ResponseForm = "records" | "payload" | "stored";
 
 /** A read of one stream. */
@@ -68,8 +68,8 @@ export interface TailedStream {
   readonly start: Start;
   readonly endOffset?: number | undefined;
   /**
-   * Whether a gap frame reports trimmed records, instead of an error. A tail that starts at the earliest record always
-   * does this.
+   * Whether trimmed records are skipped and reported in a gap frame, instead of causing an error. A tail that starts at
+   * the earliest record always skips them.
    */
   readonly skipsGaps?: boolean;
   /**
@@ -90,7 +90,10 @@ export interface TailQuery {
 const producerIdBytes = 16;
 const fenceTokenMaxBytes = 64;
 
-/** Limit on the records of a JSON response: it is encoded in one step, and needs far more memory than its batches. */
+/**
+ * Limit on the records of a JSON response. Such a response is encoded in one step, and needs far more memory than the
+ * stored batches.
+ */
 export const jsonMaxRecords = 10_000;
 
 /** The size limit for a response if the request doesn't specify a limit. */
@@ -98,7 +101,7 @@ const defaultMaxBytes = 1 << 20;
 const tailHeartbeatMinMs = 100;
 
 /**
- * @param request The request. Its `records` field is ignored in favor of the next parameter.
+ * @param request The request. Its `records` field is ignored: the parameter `records` is used instead.
  * @param records The records as a serialized Records; empty if there are none.
  * @param message The serialized AppendRequest, if there was one.
  */

@@ -13,12 +13,11 @@ import type { ResponseForm } from "./requests.ts";
 const clientMaxBytes = 4 << 20;
 /** Reserved for the other fields of a response. */
 const responseFieldsMaxBytes = 16 << 10;
-/** Upper bound for the fields of a batch without its payload. In form STORED there is the stored header, too. */
+/** Upper bound for the fields of a batch without its payload. The form STORED adds the stored header. */
 const batchFieldsMaxBytes = 128;
 const storedHeaderMaxBytes = 136;
 /**
- * A lower bound for the cost of decoding one record. The unit is bytes: encoding this many bytes of stored batches
- * takes the same time.
+ * The cost of decoding one record, in bytes: it takes at least as long as encoding this many bytes of stored batches.
  */
 const recordBytes = 256;
 

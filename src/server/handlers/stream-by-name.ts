@@ -1,7 +1,8 @@
 /**
  * Handles calls that refer to a stream by name. If the stream was deleted and recreated, a lagging node may still map
  * the name to the old stream. A call that fails for this reason is retried once with the new stream. A call doesn't
- * switch to the new stream if its client has already seen or waited for the old stream (`tail.ts`, `read.ts`).
+ * switch to the new stream if it has already returned data from the old stream, or has waited for its records
+ * (`tail.ts`, `read.ts`).
  * @module
  */
 import { TailraceError } from "../../base/errors.ts";
@@ -31,8 +32,8 @@ export async function withStream<T>(
 
 /**
  * Finds the stream that now has the name of a deleted stream.
- * @param error The error from the deleted stream. Rethrown if it has another cause, if the request may have had an
- *   effect, or if no other stream has the name.
+ * @param error The error from the deleted stream. Rethrown if its cause is not the deletion, if the request may have
+ *   had an effect, or if no other stream has the name.
  * @param find Finds the stream by its name.
  */
 export async function findSuccessor(

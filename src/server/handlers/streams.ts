@@ -46,7 +46,7 @@ const pageSizeMax = 1000;
 const pageSizeDefault = 100;
 /** How many streams of a page are described concurrently. Each stream on another node takes a round trip. */
 const describedAtOnce = 16;
-/** Time limit for each remaining stream once the page has used up its time. */
+/** Time limit for describing each remaining stream, once a page has used up its time budget (see `pageClient`). */
 const lateStreamMs = 100;
 
 export async function createStream(
@@ -67,7 +67,7 @@ export async function createStream(
 
 /**
  * Runs a change to a stream. If the caller may not read the stream, errors don't reveal its state.
- * @param change Must hide that state in its result unless `mayRead` is true.
+ * @param change Must leave the stream's state out of its result unless `mayRead` is true.
  */
 export async function changeStream<T>(
   { permissions }: ApiContext,
@@ -115,7 +115,7 @@ export async function updateStream(
   return await changeStream(api, request.name, call, (mayRead) =>
     withStream(api, { name: request.name, streamId }, call, async (stream) => {
       const response = await call.race(atLeader(stream, updating));
-      // Waits until the change is visible on this node. The change stands even if that fails.
+      // Waits until the change is visible on this node. If the wait fails, the change has still been made.
       await call.race(stream.confirm()).catch(() => {});
       if (mayRead) return response;
       return create(UpdateStreamResponseSchema, { stream: givenStream(request, stream.id) });
@@ -251,8 +251,8 @@ export function pageClient({ clock, limits }: ApiContext, call: Call): Client {
 }
 
 /**
- * Undefined if the stream was deleted meanwhile, or if access to it is denied. If no node responds, returns what this
- * node knows.
+ * Describes one stream of a page. Undefined if the stream was deleted meanwhile, or if access to it is denied. If no
+ * node responds, returns what this node knows.
  */
 async function describeInList(stream: ServedStream, call: Call): Promise<StreamMessage | undefined> {
   try {

@@ -51,8 +51,8 @@ const retryAfterMs = 1000;
 /** How long a stopping node waits for a client that reads nothing. The client can continue at another node. */
 const lastFramesStallMaxMs = 2_000;
 /**
- * Limit on the bytes that a tail reads at once if the batches are small. It is low because a slow client may keep them
- * in memory for a long time.
+ * Limit on the bytes that a tail reads at once if the batches are small. The limit is low because a slow client may
+ * keep those bytes in memory for a long time.
  */
 const readMaxBytes = 256 << 10;
 /** A batch that is being sent is in memory several times: as stored, as a message, and encoded. */
@@ -61,8 +61,8 @@ const memoryPerByte = 4;
 const bulkReadMaxBytes = memoryPerByte * readMaxBytes;
 const bulkBatchMinBytes = 16 << 10;
 /**
- * A read larger than this is followed by a heartbeat. The generators that pass frames to the client keep the last frame
- * in memory, so the heartbeat lets a large frame be freed.
+ * A read larger than this is followed by a heartbeat, to free memory. Each generator on the way to the client keeps a
+ * reference to the last frame, and the small heartbeat replaces the large frame there.
  */
 const keptMaxBytes = 16 << 10;
 
@@ -156,7 +156,7 @@ class ReadMemory {
     this.#call = call;
     this.#waker = waker;
     const { exchange } = call;
-    // A client that pauses must not keep others from reading.
+    // A client may pause only while no other response waits for the memory that this tail holds.
     exchange.mayPause = () => !memory.isWanted(exchange);
   }
 
@@ -200,7 +200,7 @@ class FollowedStream {
   #isBulk = false;
   #hasEnded = false;
   #nextOffset: number;
-  /** Control batches have no offset, so their index tells which of them were sent. */
+  /** Control batches have no offset, so the tail also tracks the index of the next batch to send. */
   #nextIndex: number | undefined;
   /** Whether a heartbeat has reported that the client has all records. */
   #wasCaughtUp = false;
@@ -286,7 +286,7 @@ class FollowedStream {
     const startOffset = this.#nextOffset;
     if (endOffset !== undefined && startOffset >= endOffset) return [];
     if (!isStored && startOffset >= this.#stream.highWatermark) return [];
-    // A single batch may be larger than `readMaxBytes`.
+    // Reserve `maxBytes`, not `readMaxBytes`, because a single batch may be larger than `readMaxBytes`.
     if (!memory.take(maxBytes)) return [];
     try {
       const read = this.#stream.read({
@@ -315,7 +315,7 @@ class FollowedStream {
   }
 }
 
-/** A stream of a tail that doesn't exist: it was deleted, or the tail waits for it. */
+/** A requested stream that doesn't exist: either it was deleted, or the tail waits for its creation. */
 class MissingStream {
   lastFrameMs = 0;
   successor: Followed | undefined = this;

@@ -1,10 +1,10 @@
 /**
  * The handler of Watch. It lists the streams under a prefix, then reports each creation and deletion.
  * - Each node has the whole catalogue, so nothing is forwarded.
- * - Changes are queued before the first page is listed, and the queue is empty whenever a page is listed. So no change
- *   is missed, and a stream's deletion is sent before the creation of a new stream with the same name.
- * - When the caller's permissions change, the streams are listed again: new permissions add streams, and losing the
- *   permission for a stream that was already sent ends the call.
+ * - The watch starts queuing changes before it lists the first page, and lists a page only when that queue is empty. So
+ *   no change is missed, and a stream's deletion is sent before the creation of a new stream with the same name.
+ * - When the caller's permissions change, the streams are listed again. Streams that have become readable are sent. If
+ *   a stream that was already sent is no longer readable, the call fails.
  * @module
  */
 

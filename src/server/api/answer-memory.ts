@@ -9,7 +9,7 @@ import type { Call } from "./call.ts";
 const retryAfterMs = 1000;
 /** How long a read waits for memory. Clients that stop reading their responses are disconnected sooner than that. */
 export const readWaitMaxMs = 75_000;
-/** A client with several responses may hold at most this many times the memory that remains free. */
+/** A client that already holds memory gets more only if its total stays within this multiple of the free memory. */
 const heldPerFreeByte = 3;
 
 interface Waiting {
@@ -63,13 +63,13 @@ export class AnswerMemory {
     this.#wake();
   }
 
-  /** Releases the reservation for `bytes` of the response that the client has received. */
+  /** Releases `bytes` of the reservation, after the client has received that much of the response. */
   taken(exchange: Exchange, bytes: number): void {
     const held = this.#held.get(exchange);
     if (held !== undefined && held > 0) this.correct(exchange, Math.max(0, held - bytes));
   }
 
-  /** Whether a response waits for memory that this exchange holds. */
+  /** Whether another response is waiting for the memory that this exchange holds. */
   isWanted(exchange: Exchange): boolean {
     if (!this.#held.get(exchange)) return false;
     // Ignore other waiting clients that hold memory themselves: they are waiting because of their own responses.

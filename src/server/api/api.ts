@@ -67,13 +67,13 @@ export interface ApiOptions {
   /** By default, only administrators are authorized, unless the node has no authentication and no policy. */
   readonly permissions?: Permissions;
   /**
-   * Must use the same object as `permissions`. A cluster node passes its own instance, to exchange renewed tokens with
-   * its peers.
+   * Must be created with the same `Permissions` object as the option `permissions`. A cluster node passes its own
+   * instance, to exchange renewed tokens with its peers.
    */
   readonly openCalls?: OpenCalls;
   /** If absent, the node accepts no JWTs. */
   readonly tokens?: JwtVerifier | undefined;
-  /** Whether the node may have an access policy that is not loaded yet during startup. Default: false. */
+  /** Whether the node may have a stored access policy, which is unknown until startup has loaded it. Default: false. */
   readonly expectsPolicy?: boolean;
   /** If absent, calls are not audited. */
   readonly audit?: AuditLog;

@@ -42,7 +42,7 @@ const rpcPath = /\/\w+(\.\w+)+\/\w+$/;
 export function createApp(api: ApiContext, { rpcs, cors, registry, version, logger }: AppOptions): ApiApp {
   const app: ApiApp = new Hono();
   for (const path of rpcs.paths) {
-    // The mounted app takes its paths from these routes. On the node's own port, RPCs bypass the app.
+    // RPCs normally bypass this app. They get routes because `createMountedApp` mounts only the paths that have one.
     app.on(["POST", "GET"], path, (c) => {
       rpcs.serve(c.env.exchange);
       return RESPONSE_ALREADY_SENT;

@@ -6,10 +6,13 @@ import { anonymousCaller } from "../auth/callers.ts";
 import type { ReadOutput } from "../handlers/read.ts";
 import type { ApiContext } from "./context.ts";
 
-/** For responses that may differ next time: empty reads, reads at the end, errors, and reads without a stream id. */
+/**
+ * For responses that may differ next time: empty reads, reads at the end of a stream, errors, and reads without a
+ * stream id.
+ */
 export const noStore = "no-store";
 
-/** How long caches may serve records of a node that is open to everybody. */
+/** How long caches may serve records if the node has no access control. */
 const openMaxAgeS = 31_536_000;
 /**
  * How long caches may serve records that the access policy makes public. This limits how long a policy change takes to
@@ -37,9 +40,10 @@ export function cacheControl(
 }
 
 /**
- * The entity tag of a complete range, the same on all nodes. Undefined for other responses. The digest of the last
- * batch covers the whole log, so a stream that was recreated has different tags. The tag is weak: the response also
- * reports the current end of the stream, and may be compressed.
+ * The entity tag of a response that has the whole requested range. Undefined for other responses. All nodes compute the
+ * same tag. It includes the digest of the last batch, which also covers all earlier batches, so a stream that was
+ * recreated has different tags. The tag is weak, because the response also reports the current end of the stream, and
+ * may be compressed.
  */
 export function entityTag(
   { isImmutable, batches, nextOffset }: ReadOutput,

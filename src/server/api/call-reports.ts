@@ -1,5 +1,5 @@
 /**
- * Reports each call as a span and a debug log line, and adds the response headers that identify both.
+ * Reports each call as a span and a debug log line, and provides the response headers by which a client finds both.
  * @module
  */
 import { Code, type ConnectError } from "@connectrpc/connect";
@@ -82,7 +82,10 @@ export class CallReports {
   }
 }
 
-/** The error message for a malformed request may quote any part of it, even a record, so only the field is reported. */
+/**
+ * Describes a failure for the log and the span. For an invalid request it names only the field, because the error
+ * message may quote any part of the request, even a record.
+ */
 function whyOf(failure: ConnectError): string {
   if (failure.code !== Code.InvalidArgument) return withoutTokenSecrets(failure.rawMessage);
   return `Invalid ${detailOf(failure)?.field || "request"}`;

@@ -27,8 +27,8 @@ export const forwardedCallerHeader = "tailrace-forwarded-caller";
 /** Header of a forwarded request: its id on the forwarding node. */
 export const forwardedIdHeader = "tailrace-forwarded-request-id";
 /**
- * Header of a forwarded request: set if the forwarding node sampled the request for tracing. `traceparent` doesn't show
- * that, because that header may come from the client.
+ * Header of a forwarded request: set if the forwarding node sampled the request for tracing. The sampled flag in
+ * `traceparent` can't serve this purpose, because the client may have set it.
  */
 export const forwardedSampledHeader = "tailrace-forwarded-sampled";
 
@@ -42,8 +42,8 @@ export class Call implements Client {
   /** `Service/Method`, or the REST route. */
   readonly rpc: string;
   /**
-   * The outcome of the append if the call fails now. Set to `unknown` before the append is passed to the stream.
-   * Undefined for other calls.
+   * The outcome to report for the append if the call fails now. Set to `unknown` before the append is passed to the
+   * stream. Undefined for other calls.
    */
   fate: "nothing_written" | "unknown" | undefined;
   /** The stream that the call changes, appends to or reads. */
@@ -102,7 +102,7 @@ export class Call implements Client {
     return this.#routing;
   }
 
-  /** Makes the call fail instead of being forwarded, if another node must serve it. */
+  /** Disables forwarding: if another node must serve the call, the call fails. */
   refuseElsewhere(): void {
     if (this.#routing === "pass_on") this.#routing = "refuse";
   }
@@ -178,8 +178,8 @@ export class Call implements Client {
   }
 
   /**
-   * Like `race`, but costs nothing if the call has no deadline. Use it for work that continues after the client has
-   * disconnected.
+   * Like `race`, but if the call has no deadline, returns `work` itself, which costs nothing. A disconnect then doesn't
+   * end the wait, so use this only for work that continues after the client has disconnected.
    */
   raceDeadline<T>(work: Promise<T>): Promise<T> {
     return this.#deadline === undefined && this.#ended === undefined ? work : this.race(work);

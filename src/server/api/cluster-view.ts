@@ -16,7 +16,7 @@ import type { ClusterTokens } from "../auth/access-tokens.ts";
 export interface ClusterStatus {
   /** 32 hexadecimal digits. */
   readonly id: string;
-  /** The leader of `_meta`. Undefined if none is known. */
+  /** The leader of `_meta`, the stream that holds the cluster's metadata. Undefined if none is known. */
   readonly leader: string | undefined;
   /** The term of that leader. */
   readonly term: number;
@@ -25,7 +25,10 @@ export interface ClusterStatus {
   readonly votersWanted: number;
   /** The number of streams, excluding system streams. */
   readonly streams: number;
-  /** Streams without a known leader: `_meta`, those on this node, and those whose nodes are all down. */
+  /**
+   * Streams without a known leader. This node can detect that only for `_meta`, for streams with a replica on this
+   * node, and for streams whose nodes are all down.
+   */
   readonly leaderless: Some<LeaderlessStream>;
   /** Names of streams that this node leads and that have too few replicas. Absent for a standalone node. */
   readonly underReplicated?: Some<string>;
@@ -64,7 +67,10 @@ export interface ServerStatus extends Member {
   readonly health: ServerHealth | undefined;
   /** The member's largest lag among the streams that this node leads. Undefined if the member doesn't lag. */
   readonly lag: ServerLag | undefined;
-  /** Serial number of the member's certificate, if this node rejects it because the access policy blocks it. */
+  /**
+   * Serial number of the member's certificate, if this node rejects the member because the access policy blocks that
+   * certificate.
+   */
   readonly blockedSerialNumber?: string | undefined;
 }
 
@@ -90,20 +96,23 @@ export type ServerHealth = SecurityReport &
 
 /** How far a node lags. Unknown values are absent. */
 export interface ServerLag {
-  /** The stream in which it lags most. */
+  /** The stream in which the node lags most. */
   readonly stream: string;
-  /** Committed batches that it lacks. */
+  /** Committed batches of that stream that the node lacks. */
   readonly batches?: number;
   /** Approximate size of these batches. */
   readonly bytes?: number;
   /** Time since the first missing batch was appended. */
   readonly ms?: number;
   readonly reason: LagReason;
-  /** Number of streams in which it lags. */
+  /** Number of streams in which the node lags. */
   readonly streams: number;
 }
 
-/** `catching_up`: the node is receiving missing batches. `slow`: its flow-control window is used up. */
+/**
+ * `catching_up`: the node is receiving missing batches. `not_following`: it doesn't replicate from the leader. `slow`:
+ * its flow-control window is used up.
+ */
 export type LagReason = "catching_up" | "not_following" | "slow";
 
 /**
@@ -138,19 +147,22 @@ export interface RecoveredStream {
 }
 
 /**
- * Changes to a cluster, which any node accepts. Each change succeeds, or is rejected with `cluster_refused` (impossible
- * in the current state), `invalid_field` (no such node or stream) or `not_ready` (outcome unknown, or not complete
- * yet). A forwarded request is never forwarded again.
+ * Changes to a cluster. Any node accepts these requests. Each change succeeds, or is rejected with `cluster_refused`
+ * (impossible in the current state), `invalid_field` (no such node or stream) or `not_ready` (outcome unknown, or not
+ * complete yet). A forwarded request is never forwarded again.
  */
 export interface ClusterChanges {
   /** Resolves with the voters once `node` is one of them. */
   addVoter(node: string, client: Client): Promise<readonly string[]>;
-  /** Resolves with the voters once `node` isn't one of them any more. `force`: even if other voters are down. */
+  /**
+   * Resolves with the voters once `node` isn't one of them any more. With `force`, the node is removed even if other
+   * voters are down.
+   */
   removeVoter(node: string, force: boolean, client: Client): Promise<readonly string[]>;
   transferLeadership(request: LeadershipRequest, client: Client): Promise<LeadershipMoved>;
   /**
-   * Recovers the streams that had a majority of their copies on the lost disks of `lostNodes`, and resolves with all
-   * such streams. If `acceptLoss` is false, the streams are only reported.
+   * Recovers the streams that lost a majority of their copies when the disks of `lostNodes` were lost. Resolves with
+   * those streams. If `acceptLoss` is false, the streams are only reported.
    */
   recoverStreams(
     lostNodes: readonly string[],

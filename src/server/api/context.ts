@@ -62,7 +62,7 @@ export interface ApiContext {
   readonly cursors: Cursors;
   /** Used while this node leads `_consumers`. */
   readonly groups: Groups;
-  /** Workers that wait for records. */
+  /** The workers of consumer groups that are waiting for records. */
   readonly receivers: Receivers;
   /** Undefined if no proxy is trusted. */
   readonly proxies: TrustedProxies | undefined;

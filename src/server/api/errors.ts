@@ -36,7 +36,10 @@ export interface ErrorContext {
   readonly rpc: string;
   /** The outcome of the failed append. Absent for other requests. */
   readonly fate?: "nothing_written" | "unknown" | undefined;
-  /** True if the error ended the whole call. Such an error says nothing about the append, so `fate` is reported. */
+  /**
+   * True if the error ended the whole call, like a shutdown. Such an error says nothing about the outcome of the
+   * append, so the client gets the `fate` of this context instead of the error's own.
+   */
   readonly endsCall?: boolean;
   /** The invalid field of the request, if the error doesn't name it. */
   readonly field?: string;
@@ -49,7 +52,7 @@ export interface ErrorContext {
 /** Converts anything that a handler throws to an error for the client. Logs each internal error once. */
 export type ErrorMapper = (error: unknown, context: ErrorContext) => ConnectError;
 
-/** @param requestMaxBytes The message limit of connect's handlers. */
+/** @param requestMaxBytes The message limit of the connect-es handlers. */
 export function errorMapper(logger: Logger, requestMaxBytes: number): ErrorMapper {
   return (error, context) => {
     if (error instanceof ConnectError) {
@@ -143,7 +146,9 @@ export function reasonOf({ reason }: Pick<ErrorDetail, "reason">): Reason | unde
 
 const fates = { nothing_written: Fate.NOTHING_WRITTEN, unknown: Fate.UNKNOWN };
 
-/** Connect's handlers reject some requests without a detail, and report messages that they can't parse as INTERNAL. */
+/**
+ * The connect-es handlers reject some requests without a detail, and report messages that they can't parse as INTERNAL.
+ */
 function fromConnect({ code, rawMessage }: ConnectError, context: ErrorContext, requestMaxBytes: number): ConnectError {
   if (code === Code.ResourceExhausted) {
     return fromTailraceError(tooLarge(requestMaxBytes), { ...context, endsCall: true });
@@ -157,15 +162,14 @@ function fromConnect({ code, rawMessage }: ConnectError, context: ErrorContext, 
   });
 }
 
-/** Converts an error outside a call, for example for a peer that rethrows it as its own error. */
+/** Converts an error where no `Call` is available, for example to send it to a peer that passes it on to a client. */
 export function rejectionOf(error: TailraceError): ConnectError {
   return fromTailraceError(error, { callId: "", rpc: "", fate: "unknown" });
 }
 
 function fromTailraceError(error: TailraceError, context: ErrorContext): ConnectError {
   const { facts } = error;
-  // If a rejection doesn't state an outcome, the request had no effect. This overrides an unknown outcome in the
-  // context.
+  // A rejection that doesn't state an outcome had no effect, even if the context says that the outcome is unknown.
   const fate = context.fate && (context.endsCall ? context.fate : (facts.fate ?? "nothing_written"));
   // A client that sends too slowly should get DEADLINE_EXCEEDED, because RESOURCE_EXHAUSTED would blame the node.
   const isTimeout = facts.limit?.name === bodyTimeoutName;

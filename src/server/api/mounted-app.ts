@@ -50,7 +50,7 @@ export function createMountedApp(api: ApiContext, routes: ApiApp, listener: (exc
   const app = new Hono();
   for (const path of new Set(routes.routes.map((route) => route.path))) {
     if (middlewarePaths.includes(path)) continue;
-    // The helpers of hono/route fail if the host server has its own copy of Hono.
+    // Use `c.req.routePath`, because the helpers of hono/route fail if the host server has its own copy of Hono.
     app.on(path === "/" ? "GET" : "ALL", path, (c) => serve(c, segmentsOf(c.req.routePath) - segmentsOf(path)));
   }
   // Only reached if this app is the outermost one.

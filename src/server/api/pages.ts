@@ -35,7 +35,7 @@ export function addPages(app: ApiApp, api: ApiContext, registry: Registry, versi
   app.get("/readyz", (c) => {
     const readiness = readinessOf(api);
     const credentials = c.env.exchange;
-    // The reason may name streams.
+    // Only authorized callers see the reason, because it may name streams.
     const seesReason =
       !api.callers.isUnadmitted(credentials) &&
       api.permissions.allows({ caller: api.callers.of(credentials) }, "observe");

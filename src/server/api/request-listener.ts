@@ -51,7 +51,7 @@ export function createRequestListener({ api, app, rpcs, origins, isBehindProxies
     const error = withDetail(Code.PermissionDenied, message, { requestId: ids.requestId, todo });
     api.audit.ended({ ...ids, rpc: pageCall, exchange, failure: error }, "permission_denied");
     const response = restError(error);
-    // Connect's clients read an error only if the response has this content type.
+    // Clients of the Connect protocol read an error only if the response has this content type.
     if (rpcs.accepts(exchange)) response.headers.set("content-type", "application/json");
     void exchange.respond(response);
   };

@@ -6,8 +6,8 @@ import type { PortSettings } from "../../http/port.ts";
 
 export interface ApiSettings extends PortSettings {
   /**
-   * Origins whose web pages may call; `*` allows all. If undefined, a loopback port allows only loopback origins, and
-   * any other port allows all.
+   * Origins whose web pages may call the API; `*` allows all. If undefined, a node that listens on a loopback address
+   * allows only loopback origins, and any other node allows all.
    */
   readonly corsOrigins?: readonly string[] | undefined;
   /** Time limit for receiving the body of a unary request, or one message of a stream. */

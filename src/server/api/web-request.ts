@@ -13,7 +13,7 @@ class ExchangeRequest implements Pick<Request, "method" | "url" | "body"> {
   readonly headers: { get(name: string): string | null };
 
   constructor(exchange: Exchange, url: string) {
-    // For HEAD, Hono would drop the response's body, and its length with it.
+    // Present HEAD as GET. Otherwise Hono would drop the response's body, and the content length would be lost.
     this.method = exchange.method === "HEAD" ? "GET" : exchange.method;
     this.url = url;
     this.headers = { get: (name) => exchange.header(name.toLowerCase()) ?? null };
@@ -50,9 +50,9 @@ export function hostOf(exchange: Exchange): string | undefined {
 }
 
 /**
- * The host of a request. Only the page at `/` shows it, so it need not be exact. Over HTTP/2, an invalid host is
- * replaced with `localhost`, because gRPC clients may send a list of addresses or the path of a socket. Over HTTP/1.1,
- * the standard requires status 400 for an invalid host.
+ * The host of a request. It need not be exact, because it is used only in the examples on the page at `/`. Over HTTP/2,
+ * an invalid host is replaced with `localhost`, because gRPC clients may send a list of addresses or the path of a
+ * socket. Over HTTP/1.1, the standard requires status 400 for an invalid host.
  * @throws {TailraceError} `invalid_field`
  */
 function hostIn(exchange: Exchange): string {

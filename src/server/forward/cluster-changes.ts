@@ -1,5 +1,5 @@
 /**
- * Forwards changes of the cluster to the leader of `_meta`.
+ * Forwards changes of the cluster to the leader of `_meta`, the stream that holds the cluster's metadata.
  * @module
  */
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";

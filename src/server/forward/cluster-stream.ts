@@ -29,7 +29,7 @@ export interface ClusterStreamOptions {
   readonly context: RouteContext;
   /** The stream as this node knows it. */
   readonly local: LocalStream;
-  /** This node's views of the copies on other nodes. A stream gets one when it is first read there. */
+  /** This node's views of the copies on other nodes. A stream gets its view at its first remote read. */
   readonly views: WeakMap<LocalStream, RemoteView>;
   readonly client: Client;
 }
@@ -121,8 +121,8 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
   }
 
   /**
-   * Asks `node` for the read index. A node that lacks the stream's log responds `not_ready` without saying why. In that
-   * case, a read by name finds out whether the stream was deleted.
+   * Asks `node` for the read index. A node that lacks the stream's log responds `not_ready`, even if the stream was
+   * deleted. In that case, an ordinary read at that node finds out whether the stream still exists.
    */
   async #readIndexAt(node: string, callOptions: PeerCallOptions): Promise<number> {
     try {
@@ -241,7 +241,7 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     return new PipelinedAppends({ label, open, appendOne }, state);
   }
 
-  /** Only the leader can tell that an offset is past the end: this node may lag. */
+  /** Rejects an offset past the end of the stream, but checks with the leader first, because this node may lag. */
   async #checkStart(offset: number): Promise<void> {
     if (offset <= this.highWatermark || this.#route.isHere) return;
     await this.#local.ready();
@@ -283,7 +283,7 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
   async #hereOrThere<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
     const replica = this.#replica;
     if (replica === undefined) return await this.#there(label, here, there);
-    // `#replica` returns an incomplete replica only for the catalogue.
+    // Only the catalogue's replica can be incomplete here. It must catch up with the leader before it is read.
     if (replica.isIncomplete) await this.confirm();
     try {
       const answer = await here();
@@ -342,7 +342,10 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     return isLeaderless ? noLeader(label, this.#context.limits) : error;
   }
 
-  /** The local replica, unless it is behind what clients have already seen. The catalogue is always read locally. */
+  /**
+   * The local replica, unless it is behind what clients have already seen. The catalogue (`_meta`, the list of all
+   * streams) is always read locally.
+   */
   get #replica(): Replica | undefined {
     const { replica, isCatalogue } = this.#local.log;
     if (replica === undefined || isCatalogue) return replica;
@@ -352,8 +355,8 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
   }
 
   /**
-   * The view of the copies on other nodes. It is told which offsets this node has already served, because those copies
-   * must have at least as much.
+   * The view of the copies on other nodes. The view is advanced to the offsets that this node has already served, so
+   * that a remote read never returns an older state.
    */
   #view(): RemoteView {
     const view = this.#views.get(this.#local) ?? new RemoteView(this.#context, { name: this.name, id: this.id });

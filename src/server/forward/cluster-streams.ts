@@ -1,6 +1,7 @@
 /**
- * All streams of a cluster, as this node serves them. The leader of `_meta` creates and deletes them. Before this node
- * reports that a stream doesn't exist, it catches up with all committed changes of `_meta`.
+ * All streams of a cluster, as this node serves them. They are listed in the catalogue, which is stored in the system
+ * stream `_meta`. The leader of `_meta` creates and deletes streams. Before this node reports that a stream doesn't
+ * exist, it catches up with all committed changes of `_meta`.
  * See `cluster-stream.ts` for a single stream.
  * @module
  */
@@ -30,7 +31,7 @@ import type { RemoteView } from "./remote-view.ts";
 import type { ServedStream } from "./served-stream.ts";
 import { Waits } from "./waits.ts";
 
-/** This node's streams, which follow the catalogue. */
+/** The streams that this node knows from its copy of the catalogue. */
 export interface KnownStreams extends Streams<LocalStream> {
   create: LocalStreams["create"];
   audit: LocalStreams["audit"];
@@ -92,7 +93,7 @@ export class ClusterStreams implements Streams<ServedStream> {
     try {
       return (await this.#create(name, client, here)).stream;
     } catch (error) {
-      // Another client created it with other settings. The append goes to any stream of that name.
+      // Another client created the stream with other settings. The append goes to any stream of that name.
       if (!hasReason(error, "stream_exists")) throw error;
       return await this.find(name, undefined, client);
     }
@@ -140,8 +141,8 @@ export class ClusterStreams implements Streams<ServedStream> {
   }
 
   /**
-   * Returns a stream's settings. If `matters` returns true for them, they are confirmed with the leader, because a
-   * follower may lack the latest changes.
+   * Returns a stream's settings. They come from a replica that may lack the latest changes. If `matters` returns true
+   * for these settings, they are read again after a check with the leader.
    */
   async settingsOf(
     name: string,
@@ -255,7 +256,7 @@ export class ClusterStreams implements Streams<ServedStream> {
       await stream.confirm();
       return settingsIn(await describe(stream));
     } catch (error) {
-      // Without a leader the settings can't change, so the local ones are used.
+      // Without a leader the settings can't change, so this node's copy of them is used.
       if (hasReason(error, "not_ready", "fate_unknown")) return local.settings;
       throw error;
     }

@@ -112,7 +112,8 @@ export class LeaderRoute {
       case "forwarded":
         return await this.#hereOnly(work);
       case "refuse":
-        // Without a voting replica there is nothing to wait for: the client is redirected to a node that has one.
+        // Only a voting replica learns of a new leader. Without one, the client is redirected at once to a node that
+        // has a replica.
         if (this.#hasVotingReplica) await this.#untilKnown(this.#leaderWaitMs);
         return await this.#hereOnly(work);
       case "pass_on":
@@ -372,7 +373,10 @@ export function otherHolders({ peers, holders }: RouteContext, group: number): r
   return holders(group).filter((node) => node !== peers.self);
 }
 
-/** Whether gossip considers a node down while another node that holds the group is alive. */
+/**
+ * Whether gossip considers a node down. False if none of the group's other remote nodes is alive, because there is then
+ * no better node to ask.
+ */
 export function isDown(context: RouteContext, group: number, node: string): boolean {
   const { isAlive, peers } = context;
   return node !== peers.self && !isAlive(node) && otherHolders(context, group).some(isAlive);

@@ -36,7 +36,7 @@ export interface PeerCallOptions {
   readonly signal: AbortSignal;
 }
 
-/** The client on whose behalf the other node serves a request. */
+/** The client on whose behalf another node serves a request. */
 export type ForwardedClient = Pick<Client, "address" | "identity" | "trace" | "requestId" | "span" | "remainingMs">;
 
 /** A stream's name, and the id that it must still have. */
@@ -48,8 +48,8 @@ export interface StreamRef {
 /** A read that another node may serve. */
 export interface ServedRead extends ReadRequest {
   /**
-   * The client's request, if the other node's response can be passed on unchanged. A response larger than
-   * `responseMaxBytes` is decoded instead.
+   * Set if the other node's response can be passed on to the client without decoding. `request` is the client's
+   * original request. A response larger than `responseMaxBytes` is decoded anyway.
    */
   readonly forClient?: { readonly request: ReadMessage; readonly responseMaxBytes: number };
 }
@@ -62,7 +62,7 @@ export interface ServedReadResult extends ReadResult {
 /** A read at another node. */
 export interface PeerRead extends Omit<ServedRead, "startOffset"> {
   readonly start: Start;
-  /** The node must have everything below this offset. */
+  /** The other node must have all records below this offset before it responds. */
   readonly atLeastOffset?: number;
   /** How long the node may wait to reach `atLeastOffset`. */
   readonly waitMs?: number;

@@ -2,8 +2,9 @@
  * Pipelined appends to a stream whose leader may be another node, or change at any time. The appends stay in order, and
  * no append is stored after an earlier append was rejected.
  * - They are sent without waiting for responses, through a pipeline that keeps their order.
- * - If the leader is lost, the unanswered appends wait. The first is sent alone to the next leader, then the others
- *   follow through a new pipeline. So no append overtakes an earlier append that may still be stored.
+ * - If the leader is lost, the unanswered appends wait. The first of them is sent alone to the next leader. Once it is
+ *   answered, the others follow through a new pipeline. So no append overtakes an earlier append that may still be
+ *   stored.
  * @module
  */
 import { pipelineBroken } from "../../stream/stream-errors.ts";
@@ -53,7 +54,7 @@ export class PipelinedAppends {
   /** True while appends that have lost their leader must be retried. Later appends wait for them. */
   #isRetrying = false;
 
-  /** @param state Shared with the caller. */
+  /** @param state The pipeline's state. Both the caller and this object update it. */
   constructor(options: PipelinedAppendsOptions, state: PipelineState) {
     this.#options = options;
     this.#state = state;

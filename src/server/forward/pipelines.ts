@@ -62,7 +62,8 @@ export function forwardedPipeline(options: ForwardedPipelineOptions): Pipeline {
       }
     },
     failure(error) {
-      // The client may have presented a newer token to this node just as the other node ended the call.
+      // The other node ends the call when the client's token expires. The client may just have presented a newer token
+      // to this node, so a retry may succeed.
       const isExpired = error instanceof TailraceError && error.reason === "unauthenticated";
       if (isExpired) return error.facts.fate === "unknown" ? "unknown" : "no effect";
       return failureThere(error).kind;

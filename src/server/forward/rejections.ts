@@ -13,7 +13,7 @@ export interface RequestLabel {
   readonly stream: string;
   /** The client can always retry the request, because it is a read or idempotent. */
   readonly isRead?: boolean;
-  /** The request looks the stream up in the catalogue, so it needs the cluster's leader. */
+  /** The request looks up the stream by name, so it needs the cluster's leader instead of the stream's leader. */
   readonly isLookup?: boolean;
 }
 
@@ -56,12 +56,12 @@ export function behindCatalogue(stream: string): TailraceError {
   return notReady({ what: `Cannot describe stream "${stream}"`, stream }, why, "Try again");
 }
 
-/** The request may have been served, or may still be. */
+/** The request may have taken effect, or may take effect later. */
 export function outcomeUnknown(label: RequestLabel): TailraceError {
   if (label.isRead) return notReady(label, "the stream's leader did not respond", "Try again");
   const words = {
     what: label.what,
-    why: "the node that received the request did not respond, so the outcome is unknown",
+    why: "the leader did not confirm the request, so the outcome is unknown",
     todo: "An append with a producer is safe to retry. Otherwise read the stream first to see whether it has the records",
   };
   return new TailraceError("fate_unknown", words, { stream: label.stream, fate: "unknown" });

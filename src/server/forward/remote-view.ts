@@ -23,7 +23,7 @@ import { readBatches, readEnds, readRequest } from "./read-messages.ts";
 import { hasReason, noHolder, type RequestLabel } from "./rejections.ts";
 
 const readPath = pathOf(LogService.method.read);
-/** A read that returns no records, only where the stream starts and ends. */
+/** A read that returns no records, only the stream's log start and high watermark. */
 const boundsOnly = { start: { at: "earliest" }, endOffset: 0, maxBytes: 1, controlBatches: false } as const;
 /** How long another node may take to catch up with what this node has already served. */
 const seenMaxWaitMs = 1_000;
@@ -86,15 +86,15 @@ export class RemoteView {
   async read(label: RequestLabel, read: PeerRead, client: Client): Promise<PeerReadAnswer> {
     const newest = client.routing === "forwarded" ? undefined : this.#takeNewest(read);
     if (newest !== undefined) return newest;
-    // A read at the end returns at once, even if the other node lags.
+    // Wait for a lagging node only if there are known records to read. A read at the end of the stream returns at once.
     const hasMore = read.start.at === "offset" && read.start.offset < this.#highWatermark;
     const seen = { atLeastOffset: this.#highWatermark, waitMs: hasMore ? seenMaxWaitMs : 0 };
     return await this.ask(label, (node, callOptions) => this.readAt(node, { ...seen, ...read }, callOptions), client);
   }
 
   /**
-   * The result of the last long poll, if `read` would return the same records. A large result is dropped from the cache
-   * after its first reader.
+   * Returns the cached result of the last long poll, if `read` would return the same records. A large result is dropped
+   * from the cache after its first reader.
    */
   #takeNewest(read: PeerRead): PeerReadAnswer | undefined {
     if (this.#newest === undefined || !isAnsweredBy(this.#newest, read)) return undefined;
@@ -112,8 +112,8 @@ export class RemoteView {
     this.#node = node;
     this.advance(ends);
     this.#lagMs = ends.lagMs;
-    // The other node only had to catch up to an offset, so its log start may be older than the log start that this node
-    // has already reported. Such a response can't be passed on unchanged.
+    // The other node may have missed a trim, so its log start may be lower than the one that this node has already
+    // reported. Such a response can't be passed on unchanged.
     const isUnchanged = response.length <= (read.forClient?.responseMaxBytes ?? -1) && ends.logStart === this.#logStart;
     return isUnchanged
       ? { batches: [], response, ...ends }
@@ -176,7 +176,8 @@ export class RemoteView {
     this.#isWatching = true;
     const label = { what: `Cannot follow stream "${this.#stream.name}"`, stream: this.#stream.name };
     const waitMs = Math.min(limits.readMaxWaitMs, limits.forwardMaxMs / 2);
-    // Until a node has responded, and after an error, no offset is known to be readable.
+    // Whether `#highWatermark` is known to be a valid start for a read. False until the first response, and after an
+    // error. While it is false, the poll asks only for the stream's bounds.
     let isReadable = false;
     while (this.#listeners.size > 0 && !this.#isDeleted) {
       const before = this.#highWatermark;

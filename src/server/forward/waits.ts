@@ -1,6 +1,6 @@
 /**
- * Lets requests wait for a leader or a change of the catalogue. A wait ends with an event, a timeout or the node's
- * shutdown.
+ * Lets requests wait for a leader, or for a change in the list of streams. A wait ends with an event, a timeout or the
+ * node's shutdown.
  * @module
  */
 import { setMaxListeners } from "node:events";

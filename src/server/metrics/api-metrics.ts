@@ -26,7 +26,8 @@ interface CallCount {
 export class ApiMetrics {
   readonly #calls = new Map<string, CallCount>();
   readonly #seconds = new Map<string, Distribution>();
-  // Plain numbers, read at each scrape: a prom-client counter would cost an append more than all other metrics here.
+  // Plain numbers, read at each scrape. Updating a prom-client counter on each append would cost more than all other
+  // metrics here.
   readonly #sums = { appendedBatches: 0, appendedRecords: 0, appendedBytes: 0, readRecords: 0, readBytes: 0 };
   #tails = 0;
   #connectionsRejected = 0;

@@ -15,7 +15,7 @@ export class AppendTimes {
   #current = new Map<string, number>();
   #previous = new Map<string, number>();
   #windowEndMs = 0;
-  /** The shortest time in `#current` once that is full. Shorter appends change nothing. */
+  /** The lowest latency in `#current` once that map is full, and -1 before. Faster appends are not added to the map. */
   #floorMs = -1;
 
   constructor(clock: Pick<Clock, "monotonicMs">) {
@@ -32,7 +32,7 @@ export class AppendTimes {
     if (tookMs > this.#floorMs && tookMs > (this.#current.get(stream) ?? -1)) this.#keep(stream, tookMs);
   }
 
-  /** The slowest first. */
+  /** The slowest streams of both windows, slowest first. */
   slowest(): { stream: string; longestMs: number }[] {
     const nowMs = this.#clock.monotonicMs();
     if (nowMs >= this.#windowEndMs) this.#beginWindow(nowMs);

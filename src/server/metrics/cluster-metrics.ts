@@ -1,13 +1,13 @@
 /**
- * Metrics of replication and of the other nodes, read at each scrape. Cardinality is bounded: only `_meta` and the
- * streams in the worst state have series of their own.
+ * Metrics of replication and of the other nodes, read at each scrape. Cardinality is bounded: only `_meta` (the
+ * cluster's metadata) and the streams in the worst state have series of their own.
  * @module
  */
 import { Gauge, type Registry } from "prom-client";
 import { metaName } from "../../stream/meta-log.ts";
 import { Distribution, scrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
 
-/** The state of a group on this node. */
+/** The state of a Raft group on this node. */
 export interface GroupMetrics {
   /** Name of the stream. */
   readonly name: string;
@@ -29,7 +29,7 @@ export interface FollowerMetrics {
   readonly node: string;
   /** Batches of the leader's log that it hasn't stored durably. */
   readonly logLag: number | undefined;
-  /** The committed batches among those. */
+  /** Committed batches that it hasn't stored durably. */
   readonly commitLag: number | undefined;
 }
 
@@ -88,7 +88,7 @@ export function registerClusterMetrics(registry: Registry, facts: ClusterFacts):
   const infoHelp = "Always 1. The label is the id of this node";
   gauges("tailrace_node_info", infoHelp, ["node"], () => [[{ node: facts.self }, 1]]);
   // prom-client collects in order of registration, so this metric drops departed nodes before the others are read.
-  gauges("tailrace_node_state", "1 for the state of a node, as this node sees it", ["node", "state"], () => {
+  gauges("tailrace_node_state", "Always 1. Each node's state, as this node sees it", ["node", "state"], () => {
     const states = facts.nodes();
     for (const node of nodes.keepOnly(states)) roundTrips.delete(node);
     return [...states].map(([node, state]) => [{ node: nodes.labelOf(node), state }, 1]);
@@ -130,7 +130,7 @@ function registerGroups(registry: Registry, facts: ClusterFacts, nodes: BoundedN
     "Raft groups of this node without a known leader, and streams whose nodes are all down",
   );
   const term = gauge("tailrace_group_term", "Current term of a Raft group", "stream");
-  const role = gauge("tailrace_group_role", "1 for the role of this node's replica in a group", "stream", "role");
+  const role = gauge("tailrace_group_role", "1 if the local replica has this role; otherwise 0", "stream", "role");
   const applyHelp = "Committed batches that this node can't serve to readers yet";
   const apply = gauge("tailrace_group_apply_lag_batches", applyHelp, "stream");
   const logHelp = "Batches that a follower has not synced to disk, in a group led by this node";

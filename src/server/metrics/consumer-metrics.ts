@@ -1,9 +1,9 @@
 /**
- * The lag of cursors and consumer groups. Only the leader of `_consumers` reports it, so each consumer has one series
- * in a cluster.
+ * The lag of cursors and consumer groups. Only the leader of the system stream `_consumers` reports lag, so each
+ * consumer has one series in a cluster.
  * - For streams on this node, the log start and the high watermark come from memory: a scrape loads no log.
- * - For other streams, they come from other nodes. Each scrape queries a limited number of streams, and a stale high
- *   watermark understates the lag.
+ * - For other streams, they come from other nodes. Each scrape queries a limited number of streams. The rest keep their
+ *   last known high watermark, so their lag may be understated.
  * @module
  */
 import type { Logger } from "pino";

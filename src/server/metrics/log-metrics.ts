@@ -1,5 +1,5 @@
 /**
- * Metrics of the log, read at each scrape, so they cost an append nothing.
+ * Metrics of the log. They are read at each scrape, so they add no cost to an append.
  * @module
  */
 import type { Registry } from "prom-client";

@@ -7,9 +7,9 @@ const requestMaxCalls = 256;
 const waitingMax = 10_000;
 
 /**
- * Batches the calls to one node: the Raft messages that are sent outside sessions, such as votes. While the maximum
- * number of requests is in flight, further calls are queued for the next request. So a node that becomes the leader of
- * thousands of groups in quick succession needs few requests to announce its leadership.
+ * Batches the calls to one node: the Raft messages, such as votes, that are sent outside replication sessions. While
+ * the maximum number of requests is in flight, further calls are queued for the next request. So a node that becomes
+ * the leader of thousands of groups in quick succession needs few requests to announce its leadership.
  */
 export class CallQueue {
   readonly #send: (calls: readonly Call[]) => Promise<unknown>;

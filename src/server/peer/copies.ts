@@ -23,7 +23,7 @@ export interface StreamCopy {
 }
 
 export interface NodeCopies {
-  /** `NODE/DISK`. */
+  /** The ids of the node and its disk, as `NODE/DISK`. */
   readonly disk: string;
   readonly copies: readonly StreamCopy[];
 }

@@ -1,5 +1,6 @@
 /**
- * A session that this node opened as a follower. It lasts until either side ends it.
+ * A replication session that this node opened as a follower: a bidirectional stream of Raft messages to and from a
+ * leader. It lasts until either side ends it.
  * @module
  */
 

@@ -169,7 +169,8 @@ export class ForwardedAppendStream implements PeerAppendStream, ResponseReader {
   }
 
   /**
-   * Fails all unanswered appends. The error belongs to the first one: appends after a rejected one were not processed.
+   * Fails all unanswered appends. If `error` is a rejection, only the first append gets it. The later appends fail as
+   * unsent, because the other node processes nothing after a rejected append.
    */
   #fail(error: unknown): void {
     this.end();

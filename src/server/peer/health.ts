@@ -58,7 +58,10 @@ export async function askHealth(transport: Transport, node: string): Promise<Ser
   return kind === "starting" || kind === "stopping" ? { kind, why, ...security } : undefined;
 }
 
-/** Asks a node whether it supports a feature of `_meta`. Undefined if it doesn't respond. */
+/**
+ * Asks a node whether its version can read a feature of the cluster's metadata, such as access tokens. Undefined if it
+ * doesn't respond.
+ */
 export async function askWhetherReads(
   transport: Transport,
   node: string,

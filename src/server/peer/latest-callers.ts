@@ -1,6 +1,7 @@
 /**
- * Asks other nodes whether a subject with an open call on this node has presented a newer token to them. Nodes exchange
- * only the verified identities: a token never leaves the node that verified it.
+ * Asks other nodes whether a client has presented a newer token to them, so that the client's open calls on this node
+ * can outlive its old token. Nodes exchange only the verified identities: a token never leaves the node that verified
+ * it.
  * @module
  */
 import { createClient, type ServiceImpl, type Transport } from "@connectrpc/connect";

@@ -61,7 +61,7 @@ export class MemberNetwork implements MemberNet {
       return response;
     } catch (error) {
       if (!(error instanceof ConnectError)) throw error;
-      // A failure to connect would have timed out earlier, so the node is connected but slow.
+      // The timeout for connecting is shorter than this deadline, so the node is connected but slow.
       if (error.code === Code.DeadlineExceeded) {
         throw new LateResponseError(`the node at ${address} did not respond within ${timeoutMs} ms`, { cause: error });
       }

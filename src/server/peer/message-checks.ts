@@ -9,8 +9,8 @@ import type { NodeId, ReplicaId } from "../../raft/types.ts";
 const generationMax = 2 ** 32 - 1;
 
 /**
- * The journal stores a vote as the replica's disk and generation, in a fixed number of bytes, so a replica name of any
- * other form must be rejected.
+ * Checks the format of a replica name. The format is strict, because the journal stores a vote as the replica's disk id
+ * and generation, in a fixed number of bytes.
  * @throws {TailraceError} if the name is not `NODE/DISK/GENERATION`.
  */
 export function checkReplica(replica: ReplicaId, field: string): void {

@@ -1,5 +1,6 @@
 /**
- * Outgoing messages of a session. Small messages overtake batches; apart from that, the order is kept.
+ * Outgoing messages of a replication session. Small messages overtake large ones, which carry batches; apart from that,
+ * the order is kept.
  * @module
  */
 
@@ -68,8 +69,8 @@ export class Outbox<T> implements AsyncIterable<readonly T[]> {
   }
 
   /**
-   * Takes all small messages, and as many large ones as fit within `combinedMaxBytes`. For messages that short, a
-   * separate envelope would cost more than the content.
+   * Takes all small messages, and as many large ones as fit within `combinedMaxBytes`. Below that size, sending a
+   * message separately would cost more than its content.
    */
   #take(): readonly T[] {
     const messages = this.#small;

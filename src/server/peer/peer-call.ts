@@ -47,7 +47,10 @@ export function decodeRequest<T>(context: HandlerContext, read: () => T): T {
   }
 }
 
-/** Returns a part of the node that serves only its own cluster. @throws {ConnectError} if `part` is undefined. */
+/**
+ * Returns `part`, a component that the caller looked up by the request's cluster id.
+ * @throws {ConnectError} if `part` is undefined, which means that this node is not in that cluster.
+ */
 export function inCluster<T>(part: T | undefined): T {
   if (part !== undefined) return part;
   throw new ConnectError("This node does not belong to that cluster, or has not joined it yet", Code.Unavailable);

@@ -1,6 +1,6 @@
 /**
  * The peer port serves requests of other nodes over HTTP/2. It opens before the node has read its log or joined a
- * cluster. Until then, requests fail with UNAVAILABLE, and their senders retry.
+ * cluster. During that time, requests fail with UNAVAILABLE, and their senders retry.
  * Without certificates, anything that can reach the port and speaks HTTP/2 counts as a peer. That excludes web pages,
  * because browsers speak HTTP/2 only with TLS.
  * @module
@@ -115,7 +115,8 @@ export function createPeerPort(options: PeerPortOptions): PeerPort {
   /** Requests in progress that have a certificate. */
   const open = new Set<Exchange>();
   const isBlocked = options.isBlocked ?? (() => false);
-  // Nodes keep their connections open, and present a renewed certificate only on a new connection.
+  // Close the connections that use a blocked certificate. Otherwise a node would keep its connection open, and never
+  // present its renewed certificate.
   const closeBlocked = () => port.closeByCertificate(({ serialNumber }) => isBlocked(serialNumber));
   /**
    * The last rejected request of each blocked node. The map is bounded, because it records only certificates that the
@@ -135,8 +136,8 @@ export function createPeerPort(options: PeerPortOptions): PeerPort {
     settings: portSettings,
     listener,
     tls: options.tls,
-    // Nodes of version 0.1.0 may lose a call that they make while their connection is closing, and on Deno they may
-    // crash.
+    // Keep idle connections open: nodes of version 0.1.0 may lose a call that they make while their connection is
+    // closing, and on Deno they may crash.
     keepsHttp2: true,
     onRejected: () =>
       throttledLog.report(
@@ -256,7 +257,7 @@ function openSessions({ sessions }: PeerPortOptions): PeerSessions {
   return opened(sessions(), "This node belongs to no cluster yet");
 }
 
-/** Returns a part of the node that exists only after a step of its startup. @throws {ConnectError} Until then. */
+/** Returns a component that is created during startup. @throws {ConnectError} if it doesn't exist yet. */
 function opened<T>(part: T | undefined, message: string): T {
   if (part === undefined) throw new ConnectError(message, Code.Unavailable);
   return part;

@@ -1,6 +1,6 @@
 /**
- * Serves other nodes on the peer port: sessions that followers open, messages that need no session (`Call`), and
- * requests for a range of batches, for a read index, or to close a log.
+ * Serves other nodes on the peer port: replication sessions that followers open, messages that need no session
+ * (`Call`), and requests for a range of batches, for a read index, or to close a log.
  * @module
  */
 
@@ -36,8 +36,8 @@ export interface PeerServiceOptions {
 }
 
 /**
- * Limit for the queued batches of one session. The core's flow-control window keeps the queue below this limit, unless
- * the follower stops reading.
+ * Limit for the queued batches of one session. The Raft core's flow-control window keeps the queue below this limit,
+ * unless the follower stops reading.
  */
 const outboxMaxBytes = 64 << 20;
 const rangeMaxBytes = 8 << 20;

@@ -1,6 +1,7 @@
 /**
- * The client side of a session. It speaks the Connect protocol without the library's client, because every append in a
- * cluster passes through here, and the library's overhead is several times the cost of encoding the messages.
+ * The client (follower) side of a replication session. It speaks the Connect protocol without the library's client,
+ * because every append in a cluster passes through here, and the library's overhead is several times the cost of
+ * encoding the messages.
  * @module
  */
 import { fromBinary, toBinary } from "@bufbuild/protobuf";

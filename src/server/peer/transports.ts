@@ -1,6 +1,7 @@
 /**
- * Transports to the peer ports of other nodes, by address. Each has one connection, which opens on the first request and
- * reopens if it is lost. Nodes change their addresses, so the least recently used transports are closed.
+ * Transports to the peer ports of other nodes, by address. Each has one connection, which opens on the first request
+ * and reopens if it is lost. Nodes change their addresses, so the cache is bounded: the least recently used transports
+ * are closed.
  * @module
  */
 

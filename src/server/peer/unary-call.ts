@@ -87,7 +87,8 @@ function responseOf(
       },
       onEnd() {
         settle();
-        // Older versions use the server of node:http2. On Bun, it ends an aborted response as if it were complete.
+        // Older versions of tailrace use the server of node:http2. On Bun, that server ends an aborted response as if
+        // it were complete.
         if (!hasLength) {
           reject(new Error(`the response has no content-length, so it may be incomplete (${length} bytes arrived)`));
           return;

@@ -2,7 +2,7 @@
  * Appends by plain HTTP: `POST` and `PUT /v1/streams/NAME/records`. docs/ingest.md is the reference.
  *
  * The body is the value of one record, whatever its content type, unless it is split into lines or the elements of an
- * array. Such a body may have any size, and is stored while it arrives (`body-batches.ts`, `body-upload.ts`).
+ * array. A body that is split may have any size, and is stored while it arrives (`body-batches.ts`, `body-upload.ts`).
  * @module
  */
 import { fromBinary, type JsonObject, toJson } from "@bufbuild/protobuf";
@@ -35,8 +35,8 @@ export async function appendBody(c: RequestContext, api: ApiContext, call: Call)
   const fields = RecordFields.of({ keyField: pathOf(query, "key_field"), timeField: pathOf(query, "time_field") });
   const options = { ...conditionsIn(query), field: "body" };
   const target = { stream, ...idOf(query), isRefusedElsewhere: routingOf(query) === Routing.REFUSE, options };
-  // A producer's body is never split into batches. A sequence number names one batch, so if a body used several, the
-  // client's next request would be dropped as a duplicate.
+  // A request with a producer is always stored as one batch. Each batch takes one sequence number, so a second batch
+  // would take the number of the client's next request, which would then be dropped as a duplicate.
   if (split !== undefined && options.producer === undefined) {
     const upload = await appendStreamed(c, api, call, target, { split, fields }, paceOf(c, api, query));
     const { receipt, recordCount, batchCount } = upload;
@@ -53,8 +53,8 @@ export async function appendBody(c: RequestContext, api: ApiContext, call: Call)
 function splitOf(c: RequestContext, query: Query): SplitFormat | undefined {
   const type = (c.req.header("content-type")?.split(";", 1)[0] ?? "").trim().toLowerCase();
   const split = query.has("split") ? oneOf(query, "split", { lines: "lines", array: "array" }) : undefined;
-  // A form is the default content type of libcurl, and therefore of syslog-ng. Without `split`, the request probably
-  // comes from `curl -d`, which drops line breaks.
+  // The form content type is accepted with `split`, because it is the default of libcurl, and therefore of syslog-ng.
+  // Without `split` it is rejected: the request probably comes from `curl -d`, which drops line breaks.
   const isForm = type === "application/x-www-form-urlencoded" && split === undefined;
   if (isForm || type.startsWith("multipart/")) {
     const todo = "Set the record's content type. With curl, use -H 'content-type: text/plain' --data-binary @FILE";
@@ -72,8 +72,9 @@ function pathOf(query: Query, name: string): string | undefined {
 }
 
 /**
- * A plain POST of NDJSON that fits into a batch is atomic even if it is chunked and slow. So a client must opt in to a
- * live upload, with PUT or `split=lines`.
+ * Chooses when partly filled batches are appended. A plain POST of NDJSON that fits into one batch must stay atomic,
+ * even if it is chunked and slow. So records are appended as they arrive (`live`) only if the client opts in, with PUT
+ * or `split=lines`.
  */
 function paceOf(c: RequestContext, api: ApiContext, query: Query): Pace {
   if (Number(c.req.header("content-length")) <= api.limits.requestMaxBytes) return "sized";

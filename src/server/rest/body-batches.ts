@@ -34,7 +34,7 @@ export interface BodyFormat {
 }
 
 /**
- * When a partly filled batch is sealed and appended if the body arrives slowly.
+ * Determines when a partly filled batch is sealed and appended if the body arrives slowly.
  * - `sized`: never. The request fails after `body_timeout_ms`.
  * - `patient`: the first batch is sealed after `body_timeout_ms`. From then on, the body is treated as `live`.
  * - `live`: after `lingerMs`.

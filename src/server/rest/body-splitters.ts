@@ -16,7 +16,7 @@ export type SplitFormat = "lines" | "ndjson" | "array";
 
 /**
  * Receives the value `bytes[start, end)`, which is valid only during the call.
- * @param bodyBytes Length of the body up to the value's end, with its delimiter.
+ * @param bodyBytes Length of the body up to and including the value's delimiter.
  */
 export type OnValue = (bytes: Uint8Array, start: number, end: number, bodyBytes: number) => void;
 

@@ -3,8 +3,8 @@
  * - All batches are pinned to the id of the stream that got the first batch. If that stream is deleted and recreated
  *   meanwhile, none goes to the new stream.
  * - With an expected offset, each batch must directly follow the previous one.
- * - A stream may have a lower `batch_max_bytes` than the node. The stream's rejection reports that limit, and batches
- *   are split to fit from then on.
+ * - A stream may have a lower `batch_max_bytes` than the node. The upload learns that limit when the stream rejects a
+ *   batch, and then splits its batches to fit.
  * @module
  */
 
@@ -60,13 +60,14 @@ export class BodyUpload {
     }
   }
 
-  /** The error for the client. If the body has several batches, it says which part is stored. */
+  /** The error for the client. If the body has several batches, the error says which part of the body is stored. */
   explain(error: unknown): ConnectError {
     const failure = this.#api.mapError(error, this.#call.context);
     const { receipt, recordCount } = this;
     if (receipt === undefined && this.#uncertain === undefined) return failure;
     const detail = clone(ErrorDetailSchema, present(detailOf(failure), "a mapped error has a detail"));
-    // A client that reads only this field must not conclude that it can resend the body.
+    // Part of the body may be stored, so a client that checks only `fate` must not conclude that it can resend the
+    // body.
     detail.fate = Fate.UNKNOWN;
     if (receipt === undefined && this.#uncertain?.isLast) return withDetail(failure.code, failure.rawMessage, detail);
     const uncertainCount = this.#uncertain?.bodyEnds.length ?? 0;
@@ -77,7 +78,8 @@ export class BodyUpload {
       ...(receipt && { startOffset: receipt.startOffset, nextOffset: receipt.nextOffset }),
     });
     const stored = `Records stored: ${recordCount}, from the first ${this.#bodyBytes} bytes of the body`;
-    const rest = uncertainCount === 0 ? "The rest is not stored" : `The next ${uncertainCount} may be stored too`;
+    const rest =
+      uncertainCount === 0 ? "The rest is not stored" : `Further records that may be stored: ${uncertainCount}`;
     return withDetail(failure.code, `${failure.rawMessage}. ${stored}. ${rest}`, detail);
   }
 
@@ -93,7 +95,8 @@ export class BodyUpload {
     const endMs = api.clock.monotonicMs() + api.bodyTimeoutMs;
     for (;;) {
       api.openCalls.requireCaller(call);
-      // A body may have any number of batches. Each gets a span of its own, up to the same limit as in AppendStream.
+      // A body may have any number of batches. Each gets a span of its own, and the number of spans is limited as in
+      // AppendStream.
       const span = isOnly ? undefined : whole?.nextAppend();
       if (!isOnly) call.span = span;
       let failure: unknown;

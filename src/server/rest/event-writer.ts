@@ -13,14 +13,14 @@ import { recordMembers, type ValueForm } from "./record-json.ts";
 export interface EventStream {
   readonly name: string;
   /**
-   * Batches appended before this time are skipped. This is needed because a tail from a future time begins at the
-   * current end of the stream.
+   * Batches appended before this time are skipped. If the requested start time is in the future, the tail begins at the
+   * current end of the stream, so it also yields batches from before that time.
    */
   readonly notBeforeMicros: number;
   position: ReaderPosition;
 }
 
-/** Events are flushed at this many characters: with their ids, the events of one batch can reach 20 MB. */
+/** Events are sent in chunks of about this many characters, because the events of one batch can add up to 20 MB. */
 const chunkLength = 64 << 10;
 
 export class EventWriter {

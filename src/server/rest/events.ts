@@ -129,7 +129,7 @@ async function follow(
     }
   }
   const { body, ended } = bodyOf(events(), call);
-  // Closed here, because the event generator may never have started.
+  // Close `frames` here, not in `events()`, because that generator may never start.
   const closed = ended.then(() => frames.return(undefined));
   return {
     response: new Response(body, { headers }),
@@ -144,7 +144,8 @@ function continued(asked: TailedStream, position: ReaderPosition | undefined): T
   if (position?.streamId !== undefined) {
     return { ...asked, start, streamId: position.streamId, skipsGaps: true, ifMissing: "end" };
   }
-  // A reader that gives a stream id, or an offset above 0, has seen the stream before.
+  // A reader that gives a stream id, or an offset above 0, has seen the stream before. If the stream is missing, that
+  // reader gets an error instead of waiting for it to be created.
   const hasSeen = asked.streamId !== undefined || (start.at === "offset" && start.offset > 0);
   return { ...asked, start, skipsGaps: true, ifMissing: hasSeen ? "fail" : "wait" };
 }
@@ -183,7 +184,8 @@ function noContent(): Response {
 
 function failureEvent(failure: ConnectError, writer: EventWriter): string {
   if (isTemporary(failure)) return writer.event("reconnect", { message: failure.rawMessage, url: "" });
-  // The browser may have a new cookie when it reconnects. If not, the error status stops its retries.
+  // An authentication or permission error is not final, because the browser may have a new cookie when it reconnects.
+  // If it doesn't, the reconnect gets an error status, which stops the retries.
   return isAuthError(failure) ? writer.event("failure", problemOf(failure)) : finalFailure(failure);
 }
 

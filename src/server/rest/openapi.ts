@@ -130,7 +130,7 @@ const append: Operation = {
   body: {
     content: contentOf({
       "text/plain": text,
-      "application/json": { type: "object", description: "Any other JSON is stored too" },
+      "application/json": { type: "object", description: "Any JSON value, not only an object" },
       "application/x-ndjson": text,
       "application/octet-stream": binary,
     }),

@@ -21,13 +21,13 @@ import { allFields } from "./request.ts";
 
 /** Size of the buffers in which lines are written to the socket. */
 const bufferBytes = 64 << 10;
-/** Smaller responses arrive in the first round trip of a connection, compressed or not. */
+/** Smaller responses are not compressed, because they arrive in the first round trip of a connection anyway. */
 const gzipMinBytes = 16 << 10;
 /** The fastest level. The next levels take two to four times as long, and make responses only a third smaller. */
 const gzipLevel = 1;
 /**
- * Fields that the end of a batch's JSON omits: `records` is written earlier, and the others belong only to the forms
- * PAYLOAD and STORED.
+ * Fields to skip when a batch's JSON is completed after its records. `records` has been written already, and the other
+ * fields are used only by reads in the forms PAYLOAD and STORED.
  */
 const notInRecordsForm = ["records", "payload", "header", "codec", "kind", "skip", "take"];
 type HeaderFields = { readonly [name: string]: string };
@@ -126,7 +126,7 @@ function positions(answer: ReadOutput): string {
   return end(toJson(ReadResponseSchema, response, allFields), ["batches"]);
 }
 
-/** Most records have a value and nothing else. Headers are left out if there are none. */
+/** A record as JSON, with a fast path for records that have only a value. An empty list of headers is omitted. */
 function recordJson(record: Record): string {
   const { value, headers } = record;
   const base64 = Buffer.from(value.buffer, value.byteOffset, value.length).toString("base64");

@@ -14,7 +14,10 @@ import type { BatchSlice } from "../../stream/types.ts";
 import { type Record, RecordSchema } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
 
-/** How JSON shows the value of a record. Keys and headers are text, except in the form `base64`. */
+/**
+ * How JSON shows the value of a record. Keys and headers are shown as Base64 in the form `base64`, and as text in the
+ * other forms.
+ */
 export type ValueForm = "text" | "json" | "base64";
 
 /** JSON allows these characters in strings, but Python treats them as line breaks. */

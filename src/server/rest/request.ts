@@ -58,7 +58,7 @@ function pathOf(c: RequestContext): string {
   return path;
 }
 
-/** Routes see a HEAD as a GET. */
+/** Whether the request is a HEAD. `c.req.method` doesn't tell, because it reports HEAD as GET. */
 export function isHead(c: RequestContext): boolean {
   return c.env.exchange.method === "HEAD";
 }
@@ -73,7 +73,7 @@ export async function bodyOf(c: RequestContext, api: ApiContext, call: Call): Pr
   return await decompress(bytes, encodings, { maxBytes, memory: api.bodyMemory });
 }
 
-/** Protobuf's JSON leaves out fields that are 0, false or empty, but scripts expect them. */
+/** Makes protobuf's JSON include fields that are 0, false or empty, because scripts expect them. */
 export const allFields = { alwaysEmitImplicit: true } as const;
 
 export function json(body: string, headers: Record<string, string>, status = 200): Response {

@@ -113,14 +113,15 @@ function settingsIn(body: Uint8Array): StreamSettings {
   } catch (error) {
     const why = error instanceof Error ? error.message.slice(0, 200) : "it can't be parsed";
     const todo =
-      'Send only the settings, as JSON with seconds and bytes in digits: {"retentionAgeS": "604800"}. ' +
+      'Send only the settings, as JSON. Write seconds and bytes without a unit: {"retentionAgeS": "604800"}. ' +
       "To append, add /records to the path";
     throw invalidField("body", why, todo);
   }
 }
 
 function streamResponse(stream: Stream = create(StreamSchema), status = 200): Response {
-  // For a caller without read permission, hidden fields are omitted instead of shown as zeros.
+  // A settings version of 0 means that fields are hidden, because the caller lacks read permission. Omit those fields
+  // instead of showing zeros.
   if (stream.settingsVersion === 0n) return json(toJsonString(StreamSchema, stream), uncached, status);
   const headers = {
     ...uncached,

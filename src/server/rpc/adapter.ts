@@ -1,5 +1,6 @@
 /**
- * Serves calls through connect's own handlers: streams, JSON, gRPC-Web, compressed messages, and the less busy RPCs.
+ * Serves calls through the handlers of the connect-es library: JSON, gRPC-Web, compressed messages, and all RPCs that
+ * have no fast path in `hot-unary.ts` or `hot-stream.ts`.
  * @module
  */
 import { type ConnectError, createContextValues } from "@connectrpc/connect";
@@ -50,7 +51,7 @@ export async function serveByConnect(
 ): Promise<string> {
   const { methodKind } = handler.method;
   const isOneMessage = methodKind === "unary" || methodKind === "server_streaming" || isHalfDuplex;
-  // Connect's handler rejects gRPC-Web text for calls that stream requests.
+  // The connect-es handler rejects gRPC-Web text for calls that stream requests.
   const isText = isOneMessage && isWebText(exchange.contentType);
   const explain = (reason: unknown): ConnectError => api.mapError(reason, call.context);
   const abort = new AbortController();
@@ -70,7 +71,7 @@ export async function serveByConnect(
     }
     // A proxy stops sending the request once the response begins, so the request is received first.
     if (isHalfDuplex) request = wholeRequest(api, request);
-    // A unary Connect call may have any HTTP content encoding. Connect's handler gets the decoded body.
+    // A unary Connect call may have any HTTP content encoding. The connect-es handler gets the decoded body.
     if (!kind.isEnveloped && header.has(encodingHeader)) {
       request = wholeRequest(api, request, header.get(encodingHeader), header.get("content-length"));
       header.delete(encodingHeader);
@@ -78,7 +79,7 @@ export async function serveByConnect(
     }
     if (methodKind === "server_streaming") exchange.mayPause = () => true;
     const response = await handler({
-      // Connect's handlers reject all bidirectional calls over HTTP/1.1.
+      // A half-duplex call poses as HTTP/2, because connect-es rejects all bidirectional calls over HTTP/1.1.
       httpVersion: isHalfDuplex ? "2" : exchange.httpVersion,
       method: exchange.method,
       url: `http://localhost${exchange.url}`,
@@ -107,7 +108,8 @@ export async function serveByConnect(
     const isSent = await exchange.stream(completed.status, headers, responseBody, completed.trailer);
     return isSent ? outcome() : "canceled";
   } catch (error) {
-    // Connect's handlers turn our errors into responses. So an error here is a bug, unless the client has disconnected.
+    // The connect-es handlers turn our errors into responses. So an error here is a bug, unless the client has
+    // disconnected.
     if (exchange.isClosed) return "canceled";
     exchange.destroy();
     return codeToString(api.mapError(error, call.context).code);
@@ -137,7 +139,7 @@ async function* wholeRequest(
   yield bytes.length === 0 ? bytes : await decompress(bytes, encodings, { maxBytes, memory: api.bodyMemory });
 }
 
-/** Converts the errors of a body. Connect's handlers would report anything but a ConnectError as INTERNAL. */
+/** Converts the errors of a body. The connect-es handlers would report anything but a ConnectError as INTERNAL. */
 async function* explained(body: Chunks, explain: (reason: unknown) => ConnectError): Chunks {
   try {
     yield* body;
@@ -158,8 +160,8 @@ const messageEncodingHeaders = [
 ] as const;
 
 /**
- * The request's headers, adjusted for connect's handlers.
- * - The deadline is removed. `Call` enforces it instead, because connect's timer can't handle a long deadline.
+ * The request's headers, adjusted for the connect-es handlers.
+ * - The deadline is removed. `Call` enforces it instead, because the connect-es timer can't handle a long deadline.
  * - Responses are compressed only for clients that compress their requests. Most libraries advertise compression in
  *   every call, so otherwise the same records would be compressed separately for every tail of a stream.
  */
@@ -173,7 +175,7 @@ function handlerHeaders(api: AdapterContext, exchange: Exchange, { protocol }: R
   const { header } = timeoutFormats[protocol];
   const value = headers.get(header);
   const timeout = value === null ? undefined : parseTimeout(protocol, value);
-  // A malformed deadline stays, so that connect's handler rejects it.
+  // A malformed deadline stays, so that the connect-es handler rejects it.
   if (typeof timeout !== "number") return headers;
   headers.delete(header);
   call.endAfter(timeout, api.clock);

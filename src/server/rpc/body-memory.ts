@@ -23,7 +23,8 @@ export class BodyMemory {
   }
 
   /**
-   * Reserves `bytes` for data that the node doesn't need to accept yet. Succeeds only if half of the memory stays free.
+   * Reserves `bytes` for data that is buffered before its handler asks for it. Succeeds only if half of the memory
+   * stays free.
    * @returns Whether the bytes were reserved.
    */
   reserveSpare(bytes: number): boolean {

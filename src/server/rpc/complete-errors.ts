@@ -1,7 +1,7 @@
 /**
- * Connect's handlers reject some requests themselves, before they call our handlers. Such errors have no
- * `tailrace.v1.ErrorDetail`, and messages that can't be parsed are reported as INTERNAL. This module checks the last
- * part of each response, and completes these errors by adding the detail and correcting the code.
+ * The connect-es handlers reject some requests themselves, before they call our handlers. Such errors have no
+ * `tailrace.v1.ErrorDetail`, and messages that can't be parsed are reported as INTERNAL. This module finds such an
+ * error at the end of a response, and "completes" it: it adds the detail and corrects the code.
  * @module
  */
 import { Code, ConnectError } from "@connectrpc/connect";
@@ -30,13 +30,16 @@ interface CompletedResponse {
 const endStream = createEndStreamSerialization(undefined);
 /** Flag of an envelope with a compressed message. */
 const compressedFlag = 1;
-/** Upper bound for an error, which may quote a part of the request. */
+/** Upper bound for the size of an error, which may quote a part of the request. */
 const errorMaxBytes = 1 << 30;
 
 /** Adds a detail to an error that has none. */
 type Complete = (error: ConnectError) => ConnectError;
 
-/** Calls `complete` with the response's error, if it has one, at the latest when the body has been read. */
+/**
+ * Passes the response's error, if any, through `complete`. For a streamed response, this happens while the returned
+ * body is read.
+ */
 export async function completeErrors(
   response: UniversalServerResponse,
   kind: RequestKind,
@@ -93,8 +96,8 @@ function completeTrailers(trailers: Headers, complete: Complete): boolean {
 }
 
 /**
- * A parsed error has all headers of its response as metadata. Writing the error adds that metadata to `headers`, so the
- * originals are removed first to avoid duplicates.
+ * Removes an error's metadata from `headers`. A parsed error has all headers of its response as metadata, and writing
+ * the error adds them to `headers` again, which would duplicate them.
  */
 function withoutMetadataOf({ metadata }: ConnectError, headers: Headers): Headers {
   for (const name of metadata.keys()) headers.delete(name);
@@ -102,8 +105,8 @@ function withoutMetadataOf({ metadata }: ConnectError, headers: Headers): Header
 }
 
 /**
- * Decompresses this node's own response, because connect's handlers also compress long errors if the client accepts
- * compression.
+ * Decompresses this node's own response, because the connect-es handlers also compress long errors if the client
+ * accepts compression.
  */
 async function decompressOwn(bytes: Uint8Array, encoding: string | null): Promise<Uint8Array> {
   return encoding === null ? bytes : await decompress(bytes, encodingsIn(encoding), { maxBytes: errorMaxBytes });

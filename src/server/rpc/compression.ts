@@ -1,5 +1,5 @@
 /**
- * Decompresses request bodies (`content-encoding`, `grpc-encoding`), and compresses the responses of connect's
+ * Decompresses request bodies (`content-encoding`, `grpc-encoding`), and compresses the responses of the connect-es
  * handlers.
  * - Memory is bounded. Decompressing a whole body stops at `request_max_bytes`, and decompressing chunk by chunk runs
  *   no faster than the output is read.
@@ -20,7 +20,7 @@ import { ChunkDecoder, type Decoder } from "./chunk-decoder.ts";
 import { tooLarge } from "./message-body.ts";
 import { zstdFrameBytes } from "./zstd-frame.ts";
 
-/** Header of REST calls and unary Connect calls. */
+/** The header that names the compression in REST calls and unary Connect calls. */
 export const encodingHeader = "content-encoding";
 /** Limit on the encodings that are stacked on one body. */
 const encodingsMax = 5;
@@ -107,7 +107,7 @@ if (zstdDecompressSync !== undefined && zstdCompress !== undefined && createZstd
   encodings.push({
     name: "zstd",
     isRepeatable: true,
-    // On Deno (2.9), a stream's error after the first chunk can't be caught.
+    // Deno (2.9) doesn't use the streaming decoder: there, an error after the first chunk can't be caught.
     streaming: "Deno" in globalThis ? undefined : streaming,
     async decompress(compressed, output) {
       const bytes = zstdFrameBytes(compressed);
@@ -363,7 +363,7 @@ async function* buffered(
   }
 }
 
-/** For connect's handlers, which compress and decompress each message separately. */
+/** For the connect-es handlers, which compress and decompress each message separately. */
 export const compressions: readonly Compression[] = encodings.map(({ name, compress }) => ({
   name,
   async compress(bytes) {

@@ -11,7 +11,7 @@ export class Envelopes {
   /** Chunks that were received but not yet returned by `take`. */
   #chunks: Uint8Array[] = [];
   #bytes = 0;
-  /** Bytes needed for the next message, including its prefix. While the prefix is incomplete, only the prefix size. */
+  /** Size of the next message, including its prefix. Until the prefix has arrived, this is the size of the prefix. */
   #neededBytes = prefixBytes;
   #isEndTaken = false;
 

@@ -5,8 +5,8 @@ import { setTrailerStatus } from "@connectrpc/connect/protocol-grpc";
 const encoded = /[^ -$&-~]+/g;
 
 /**
- * Writes an error's status into trailers. Connect also encodes characters such as ":", which not all clients decode:
- * @grpc/grpc-js shows "%3A".
+ * Writes an error's status into trailers. The message is encoded here, because connect-es also percent-encodes
+ * characters such as ":", which not all clients decode. For example, @grpc/grpc-js shows "%3A".
  */
 export function setGrpcStatus(trailers: Headers, error: ConnectError): Headers {
   setTrailerStatus(trailers, error);

@@ -1,6 +1,6 @@
 /**
- * The text form of gRPC-Web: both bodies are Base64. Google's client uses it by default. Connect's handlers know only
- * the binary form.
+ * The text form of gRPC-Web: both bodies are Base64. Google's client uses it by default. The connect-es handlers know
+ * only the binary form.
  * @module
  */
 import { invalidField } from "../../base/errors.ts";

@@ -1,5 +1,6 @@
 /**
- * Append, AppendStream, Read and Tail on serialized messages: records are never decoded or encoded.
+ * The fast ("hot") handlers of Append, AppendStream, Read and Tail. They work on serialized messages: records are never
+ * decoded or encoded.
  * @module
  */
 

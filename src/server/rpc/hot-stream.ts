@@ -1,6 +1,6 @@
 /**
- * Serves AppendStream and Tail over uncompressed gRPC and Connect, without connect's handlers. This is the streaming
- * counterpart of `hot-unary.ts`. Connect's handlers serve everything else.
+ * Serves AppendStream and Tail over uncompressed gRPC and Connect, without the connect-es handlers. This is the
+ * streaming counterpart of `hot-unary.ts`. The connect-es handlers serve everything else.
  * @module
  */
 import type { ConnectError } from "@connectrpc/connect";
@@ -30,7 +30,7 @@ const grpcStreamHeaders = Object.freeze({ ...grpcHeaders, ...unbuffered });
 const connectHeaders = Object.freeze({ "content-type": "application/connect+proto", ...unbuffered });
 const endStream = createEndStreamSerialization(undefined);
 
-/** Undefined if connect's handlers must serve the call. */
+/** Undefined if the connect-es handlers must serve the call. */
 export function hotStreamProtocol(exchange: Exchange, { takes }: HotStreamHandler): HotProtocol | undefined {
   if (hotProtocol(exchange) === "grpc") return "grpc";
   const isConnect = exchange.method === "POST" && exchange.contentType === connectHeaders["content-type"];

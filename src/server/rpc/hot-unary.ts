@@ -1,7 +1,7 @@
 /**
- * Serves the two busiest calls, Append and Read, without connect's handlers, for gRPC and Connect with uncompressed
- * protobuf bodies. This module handles deadlines, limits, errors with details and cancellation as those handlers do, at
- * a fifth of the cost. Connect's handlers serve everything else.
+ * Serves the two busiest calls, Append and Read, without the connect-es handlers, for gRPC and Connect with
+ * uncompressed protobuf bodies. This module handles deadlines, limits, errors with details and cancellation as those
+ * handlers do, at a fifth of the cost. The connect-es handlers serve everything else.
  * @module
  */
 import type { ConnectError } from "@connectrpc/connect";
@@ -90,7 +90,7 @@ function sendGrpc(exchange: Exchange, message: HotResponse): void {
 }
 
 export function sendGrpcError(exchange: Exchange, error: ConnectError): void {
-  // The protocol also allows an error in the headers alone, but some clients don't find its details there.
+  // Send the error in trailers. gRPC also allows it in the headers, but some clients don't find its details there.
   exchange.writeHead(200, grpcHeaders);
   exchange.end(undefined, grpcTrailers(error));
 }

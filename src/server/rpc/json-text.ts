@@ -19,7 +19,7 @@ const decimal = /^-?(\d+)(?:\.(\d+))?(?:e([+-]?\d+))?$/i;
 /** Maximum length of a number, and of the part of a value that an error message quotes. */
 const valueMaxChars = 64;
 
-/** The decoder for connect's handlers, which call it with each whole message after decompression. */
+/** The decoder for the connect-es handlers, which call it with each whole message after decompression. */
 export function jsonTextDecoder(services: readonly DescService[]): { decode(bytes?: Uint8Array): string } {
   const checks = checksOf(requestFields(services));
   return {
@@ -76,7 +76,10 @@ function textOf(bytes: Uint8Array | undefined): string {
   }
 }
 
-/** Checks each string and number according to the last key before it. Syntax errors are left to the parser. */
+/**
+ * Checks each string and number as a value of the field that the preceding key names. Syntax errors are left to the
+ * parser.
+ */
 function checkValues(json: string, checks: Checks): void {
   const token = /"|-?\d[\d.e+-]*/gi;
   const colon = /\s*:/y;

@@ -33,7 +33,7 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
   readonly #chunks: Uint8Array[] = [];
   #stop: () => void = () => {};
   #timer: Timer | undefined;
-  /** Reserved memory: the reader's incomplete message, and those queued chunks for which there was spare memory. */
+  /** Bytes reserved for the reader's incomplete message, and for the queued chunks that `reserveSpare` accepted. */
   #heldBytes = 0;
   #hasEnded = false;
   #failure: { readonly error: unknown } | undefined;
@@ -47,7 +47,7 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
     this.#message = new IncompleteMessage(options.framing);
     this.#explain = options.explain ?? ((reason) => reason);
     this.#stop = call.onEnd((reason) => this.fail(reason));
-    // `read` delivers data that has already arrived synchronously.
+    // If data has already arrived, `read` delivers it synchronously.
     exchange.read({ isPaced: true, data: (chunk) => this.#push(chunk), end: () => this.#end() });
     if (options.framing === "one message" && !this.#hasEnded) this.#limitTime();
   }

@@ -110,8 +110,8 @@ export function createRpcServer(api: ApiContext, cors: Cors): RpcServer {
     const call = beginCall(api, rpc.name, exchange);
     if (rpc.isAppend) call.fate = "nothing_written";
     const hot = rpc.hot && hotProtocol(exchange);
-    // A header that differs per call defeats header compression. Hot RPCs therefore omit the request id, unless the id
-    // also appears in a span or log line.
+    // A header that differs per call defeats header compression. The fast path of Append and Read therefore omits the
+    // request id, unless the id also appears in a span or log line.
     if (hot === undefined || api.reports.isReported(call)) addIdHeaders(api, call);
     const hotStream = rpc.hotStream && hotStreamProtocol(exchange, rpc.hotStream);
     if (rpc.hot && hot) {
@@ -228,7 +228,7 @@ function methods(api: ApiContext): Map<string, Rpc> {
 }
 
 /**
- * Connect's handlers for the RPCs that `add` registers, by path.
+ * The connect-es handlers for the RPCs that `add` registers, by path.
  * @param jsonServices The services whose JSON requests are checked.
  */
 function handlers(
@@ -236,7 +236,7 @@ function handlers(
   jsonServices: readonly DescService[],
   add: (router: ConnectRouter) => void,
 ): Map<string, UniversalHandler> {
-  // Connect's serialization accepts `textDecoder`, although the router's option type doesn't declare it.
+  // The connect-es serialization accepts `textDecoder`, although the router's option type doesn't declare it.
   const jsonOptions = { ignoreUnknownFields: true, textDecoder: jsonTextDecoder(jsonServices) };
   const router = createConnectRouter({ acceptCompression: [...compressions], readMaxBytes, jsonOptions });
   add(router);
@@ -248,7 +248,7 @@ function unknownRpc(path: string, requestId: string): ConnectError {
   return withDetail(Code.Unimplemented, message, { requestId, todo: "See tailrace/v1/*.proto for all RPCs" });
 }
 
-/** Connect's handlers would send a bare status 505, which its clients can't turn into a useful error. */
+/** Replaces the bare status 505 of the connect-es handlers, which clients can't turn into a useful error. */
 function needsHttp2({ id, fate }: Call): ConnectError {
   return withDetail(Code.Unimplemented, "Request streaming needs HTTP/2", {
     requestId: id,
@@ -263,7 +263,7 @@ function reject(exchange: Exchange, protocol: RpcProtocol, error: ConnectError):
   switch (protocol) {
     case "grpc":
       if (exchange.isHttp2) sendGrpcError(exchange, error);
-      // A proxy between HTTP/2 and HTTP/1.1 drops trailers.
+      // Over HTTP/1.1 the status goes in the headers, because a proxy that converts to HTTP/2 drops trailers.
       else void exchange.send(200, { ...grpcHeaders, ...grpcTrailers(error) }, []);
       break;
     case "grpc-web": {

@@ -1,5 +1,5 @@
 /**
- * The RPCs for connect's router: each parses the request, calls one handler, and converts the result.
+ * The RPCs for the connect-es router: each parses the request, calls one handler, and converts the result.
  * @module
  */
 import { create, fromBinary, isMessage, type Message, toBinary } from "@bufbuild/protobuf";
@@ -151,7 +151,10 @@ export function addStandardServices(router: ConnectRouter, api: ApiContext): voi
   }
 }
 
-/** Records in protobuf requests are stored as the client serialized them. Only those in JSON must be encoded. */
+/**
+ * Records in protobuf requests are stored as the client serialized them. Records in JSON requests are converted to
+ * protobuf.
+ */
 function addAppends(router: ConnectRouter, api: ApiContext, encoding: Encoding): void {
   const isJson = encoding === "json";
   // Validation is deferred, so that an invalid request of a stream fails only after the requests before it.
@@ -206,7 +209,7 @@ async function* tailFrames(
   }
 }
 
-/** Adapts a handler to connect's router, and converts its errors for the client. */
+/** Adapts a handler to the connect-es router, and converts its errors for the client. */
 function unary<I, O>(
   api: ApiContext,
   handler: (api: ApiContext, request: I, call: Call) => Promise<O>,

@@ -10,7 +10,7 @@ import { CommandError, exitCodes } from "./exit.ts";
 import { cannotRead, readAtMost } from "./input-file.ts";
 
 export interface BearerToken {
-  /** The variable or file that it comes from. */
+  /** The variable or file that the token comes from. */
   readonly source: string;
   /** The token for a new call. */
   forCall(): string;

@@ -12,9 +12,9 @@ import { addCredentialFlags } from "./credential-flags.ts";
 import { onOneLine } from "./one-line.ts";
 import { serverOption } from "./options.ts";
 
-/** Timeout for fetching stream names, during which the shell is blocked. */
+/** Timeout for fetching stream names. It is short, because the shell is blocked meanwhile. */
 const streamsMaxMs = 1_000;
-/** The kind of a value is recognized by its placeholder in the help, or by its flag. */
+/** The help placeholders and flags whose values are completed as stream names, or as paths. */
 const streamValues = /^(stream|streams|--prefix|--streams)$/;
 const pathValues = /^(file|folder|path|place|what)$/;
 

@@ -33,8 +33,8 @@ export interface ConnectOptions {
 }
 
 /**
- * After a certificate renewal, open calls keep their old connection until they end. So the grace period is effectively
- * unlimited: this is the longest delay that timers support.
+ * After a certificate renewal, open calls keep their old connection until they end. To make that grace period
+ * effectively unlimited, use the longest delay that timers support.
  */
 const renewalGraceMs = 2 ** 31 - 1;
 
@@ -50,7 +50,8 @@ export async function readCertificates({ ca, cert, key }: Partial<TlsPaths>): Pr
 }
 
 /**
- * Connects at the first request. Speaks uncompressed Connect over HTTP/2, which costs both sides less than gRPC.
+ * Returns a client that connects on its first request. Speaks uncompressed Connect over HTTP/2, which costs both sides
+ * less than gRPC.
  * @throws {CommandError} The connection is not encrypted, and there is a token to send.
  */
 export function connectTo(server: string, { silenceMaxMs = 10_000 }: ConnectOptions = {}): Connection {
@@ -64,7 +65,8 @@ export function connectTo(server: string, { silenceMaxMs = 10_000 }: ConnectOpti
     await tls.load();
     if (token !== undefined) request.headers.set("authorization", `Bearer ${token.forCall()}`);
     const response = await postOver(http2, url, request);
-    // The transport explains status 413 only for unary calls. A node sends the errors of streaming calls with status 200.
+    // Status 413 on a streaming call must come from a proxy, because a node sends the errors of such calls with status
+    // 200. Report it here: the transport handles status 413 only for unary calls.
     if (response.status !== 413 || request.body instanceof Uint8Array) return response;
     await response.body?.cancel();
     throw new BodyTooLargeError(url);

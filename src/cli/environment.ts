@@ -3,7 +3,7 @@ import { nearestName } from "./settings/nearest.ts";
 
 /**
  * Strips spaces, carriage returns and a pair of quotes (docker --env-file keeps them) from the values of `TAILRACE_`
- * variables. Unsets empty variables, which `${NAME:-}` in a compose file produces.
+ * variables. Also unsets empty variables, such as those that a compose file creates with `${NAME:-}`.
  */
 export function tidyEnvironment(environment: NodeJS.ProcessEnv): void {
   for (const [name, value = ""] of Object.entries(environment)) {

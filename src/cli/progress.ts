@@ -8,7 +8,7 @@ export interface Progress {
 }
 
 const silent: Progress = { update: () => {}, stop: () => {} };
-/** The rate is averaged over a period of between one and two times this length. */
+/** The rate is averaged over the last one to two windows of this length. */
 const rateWindowMs = 2_000;
 
 export interface BarOptions {

@@ -19,7 +19,8 @@ const nginxHint = 'In nginx, the limit is 1 MB by default: set "client_max_body_
 /** The hint for a call that a proxy's limit has ended, or may have ended. Empty for other failures. */
 export function proxyLimitHint(error: Error): string {
   if (causeOf(error, BodyTooLargeError)) return `Raise the proxy's limit on request bodies. ${nginxHint}`;
-  // Once the response has begun, nginx can only reset the stream. It does the same if it loses the node.
+  // Once the response has begun, nginx enforces its limit by resetting the HTTP/2 stream. It also resets the stream
+  // when it loses its connection to the node, so the cause is uncertain.
   if (!causeOf(error, CallResetError)) return "";
   return `If there is a proxy in front of the node, the call may have exceeded its limit on request bodies. ${nginxHint}`;
 }

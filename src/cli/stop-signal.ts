@@ -37,9 +37,9 @@ export const devProcessVariable = "TAILRACE_DEV_PROCESS";
 const parentPollMs = 250;
 
 /**
- * Sends SIGTERM to this process when its parent exits without stopping it. This can happen with two kinds of parent:
- * `tailrace dev`, which may be killed, and the shell of `npx tailrace` or of an npm script, which doesn't forward the
- * signals that it gets from npm.
+ * Sends SIGTERM to this process when its parent exits without stopping it. This happens when `tailrace dev` is killed.
+ * It also happens under `npx tailrace` or an npm script: npm signals the intermediate shell, and the shell exits
+ * without forwarding the signal.
  */
 export function endWithParent(): void {
   const { [devProcessVariable]: devProcess, npm_lifecycle_script: script } = process.env;
@@ -59,7 +59,8 @@ function runsInForeground(script = ""): boolean {
 }
 
 /**
- * One Ctrl-C, or one stop of a service, can reach a process twice: directly, and forwarded by npm or another parent.
+ * A signal that repeats within this time is ignored. One Ctrl-C, or one stop of a service, can reach a process twice:
+ * directly, and forwarded by npm or another parent.
  */
 const sameSignalMs = 1_000;
 

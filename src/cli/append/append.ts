@@ -60,7 +60,7 @@ export async function append(stream: string, files: readonly string[], options: 
   const fields = RecordFields.of(options);
   let inputError: CommandError | undefined;
   let feed: LineFeed | undefined;
-  // With a producer, the command begins with requests that it retries, too.
+  // True at first if there is a producer, because `findEarlierRun` retries while the node is unreachable.
   let isWaitingForNode = producer !== undefined;
   const givenUp = stop.requested.then(async (): Promise<never> => {
     do await pause(stopGraceMs);
@@ -163,7 +163,7 @@ async function explained(
   return partialAppendError(error, sent && placeOf(sent.batch, 0), tally);
 }
 
-/** Rejects flags that need `--producer` if it was not given. */
+/** Rejects `--epoch` and `--retries` without `--producer`. */
 function checkFlags({ producer, epoch, retries }: AppendCommandOptions): void {
   if (producer !== undefined) return;
   const flag = epoch !== undefined ? "--epoch" : retries !== undefined ? "--retries" : undefined;

@@ -66,7 +66,10 @@ the lines that are missing. If the connection breaks, the command reconnects and
       parseFence,
     )
     .addOption(
-      new Option("--routing <how>", "if another node leads the stream: forward to it, or fail with its address")
+      new Option(
+        "--routing <how>",
+        "if another node leads the stream, pass-on forwards the append, and refuse fails with the leader's address",
+      )
         .choices(["pass-on", "refuse"])
         .default("pass-on"),
     )

@@ -43,9 +43,9 @@ export interface LastBatch {
   /** The receipt of its append. */
   readonly appended: AppendResponse;
   readonly records: number;
-  /** The input bytes in the batch. Undefined if they were trimmed from the stream. */
+  /** The part of the input that the batch holds. Undefined if the batch was trimmed from the stream. */
   readonly input: Uint8Array | undefined;
-  /** Its position in the input. Undefined if all earlier batches were full. */
+  /** The batch's position in the input. Undefined if all earlier batches were full: the position is then not stored. */
   readonly start: InputPosition | undefined;
   readonly isFull: boolean;
 }
@@ -53,26 +53,27 @@ export interface LastBatch {
 /** The batches that a producer appended in earlier runs. */
 export interface EarlierRun {
   readonly producer: Producer;
-  /** How many of them there are. */
+  /** Number of batches. */
   readonly batches: number;
-  /** Absent if there are none. */
+  /** Undefined if `batches` is 0. */
   readonly last: LastBatch | undefined;
 }
 
 /**
  * Asks the node for the producer's last batch.
- * @throws {RequestError} also when the producer is in a higher epoch.
+ * @throws {RequestError} A request failed, or the stream already has a higher epoch of this producer.
  * @throws {OtherInputError} The last batch was trimmed, so its end in the input is unknown.
  */
 export async function findEarlierRun(client: TailraceClient, writer: Writer): Promise<EarlierRun> {
   const { stream, producer, triesMax } = writer;
   const { sequence: batches } = await producerPlace(client, stream, producer);
   if (batches === 0) return { producer, batches, last: undefined };
-  // The node doesn't compare the payload of a duplicate, and responds with the offsets of the original.
+  // Resend the last sequence number with a dummy payload to learn where that batch is. The node treats the request as a
+  // duplicate without comparing payloads, and responds with the offsets of the original.
   const again = { ...producer, sequence: batches - 1 };
   const appended = await appendBatch(client, { stream, triesMax, payload: emptyRecord, producer: again });
   const last = await lastBatch(client, stream, appended);
-  // A trimmed batch has lost its position header. Only the first batch needs none: it begins the input.
+  // A trimmed batch has lost its position header. That is harmless only for the first batch, which starts the input.
   if (last.input === undefined && batches > 1) throw lastLinesGone();
   return { producer, batches, last };
 }

@@ -58,7 +58,7 @@ export function isFullBatch(payloadBytes: number, records: number): boolean {
 
 /** A batch, and where it came from. */
 export interface LineBatch extends AppendBatch {
-  /** Bytes of input. */
+  /** Number of input bytes that the batch covers, including newlines. */
   readonly inputBytes: number;
   /** The origin of the batch's first record, and of the first record from each further input. */
   readonly origins: readonly LineOrigin[];
@@ -163,7 +163,9 @@ export class LineBatcher {
     return at;
   }
 
-  /** The hot path. These lines are shorter than a full batch, so none is too long for a record. */
+  /**
+   * The hot path. It needs no length check: it takes only lines shorter than a full batch, and those fit into a record.
+   */
   #takeInBulk(chunk: Uint8Array, start: number): number {
     const countBefore = this.#records.count;
     const end = this.#records.addLines(chunk, start, fullBatch);
@@ -237,7 +239,7 @@ export class LineBatcher {
     throw new LongLineError(this.nextPlace, limit);
   }
 
-  /** File and number of the next line, for messages. */
+  /** The file name and line number of the next line, for messages. */
   get nextPlace(): string {
     return this.#isWhole ? this.#source : `${this.#source}, line ${this.#line}`;
   }

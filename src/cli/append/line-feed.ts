@@ -30,7 +30,9 @@ export interface LineFeedOptions extends Omit<AppenderOptions<LineBatch>, "produ
   readonly rate?: Rate | undefined;
   /** The batches that the producer appended in earlier runs. Undefined without a producer. */
   readonly earlier?: EarlierRun | undefined;
-  /** Append only if this is the stream's next offset; each batch has to follow the one before it. */
+  /**
+   * Append only if this is the stream's next offset. Each later batch then expects the offset after the previous batch.
+   */
   readonly expectedOffset?: number | undefined;
   /**
    * Called for each batch when it is durable, in order.
@@ -102,7 +104,7 @@ export class LineFeed {
         if (this.#isDue) this.#sendDue();
       },
     });
-    // Notice a lost node while waiting for input, too.
+    // If the appender fails while the feed is waiting for input, end that wait.
     void this.#appender.ended.then(() => {
       this.#hasEnded = true;
       this.#interrupt?.();
@@ -168,12 +170,12 @@ export class LineFeed {
     clearTimeout(this.#timer);
     if (!this.#batcher.isEmpty) await this.#send();
     if (!this.#isCutShort && this.#batches < (this.#earlier?.batches ?? 0)) {
-      throw otherInput("it ends before the last line that the stream has");
+      throw otherInput("it ends before the last line that was already appended");
     }
     await this.#appender.finish();
   }
 
-  /** Abandons unacknowledged batches. Otherwise the appender would keep reconnecting. */
+  /** Abandons unacknowledged batches, so that the appender stops reconnecting. */
   close(): void {
     clearTimeout(this.#timer);
     this.#pacer?.close();
@@ -253,8 +255,8 @@ export class LineFeed {
   }
 
   /**
-   * Starts comparing the input with the earlier run's last batch, if that batch comes next or if a record header in
-   * it stores its position in the input.
+   * Starts comparing the input with the earlier run's last batch, as soon as that batch's position in the input is
+   * known: either the batch comes next, or it has a position header.
    */
   #beginLastBatch(): void {
     const { batches = 0, last } = this.#earlier ?? {};

@@ -8,7 +8,7 @@ import { cannotRead, standardInput } from "../input-file.ts";
 
 /** One input. */
 export interface LineSource {
-  /** Its name in messages. */
+  /** The name to show in messages. */
   readonly name: string;
   /** Total size; undefined if it is not known in advance. */
   readonly bytes: number | undefined;

@@ -1,5 +1,5 @@
 /**
- * Lines that exceed the record size limit of the format, the node or the stream.
+ * Handles lines that exceed the maximum record size: the built-in limit, or a lower one of the node or the stream.
  * @module
  */
 import { eachRecord, sliceRecords } from "../../base/records.ts";

@@ -15,7 +15,7 @@ export interface Amount {
 }
 
 const newline = 0x0a;
-/** Lines that are due within this time are taken together. */
+/** Lines that are due within this time are released together, as one slice. */
 const sliceMs = 10;
 /** After a delay, the pacer makes up for at most this much lost time, so a pause in the input doesn't cause a burst. */
 const catchUpMaxMs = 100;
@@ -31,8 +31,8 @@ export class Pacer {
   }
 
   /**
-   * Measures the next group of lines from `start` that are taken together. The group has at least one line, or else is
-   * the rest of the chunk.
+   * Returns the size of the next slice of the chunk from `start`: the lines that are due within `sliceMs`, and at least
+   * one line. If the chunk ends first, the slice is the rest of the chunk.
    */
   slice(chunk: Uint8Array, start: number): Amount {
     const { unit, perSecond } = this.#rate;

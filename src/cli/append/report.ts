@@ -72,7 +72,7 @@ export class Tally {
     return `${appended}: ${place}, ${size} in ${formatSeconds(elapsedMs)}, ${rate}`;
   }
 
-  /** The summary for `--json`. With the digest, it is a receipt. */
+  /** The summary for `--json`. It includes the digest, so `tailrace verify` accepts it as a receipt. */
   receipt(elapsedMs: number): object {
     const start = this.#first?.startOffset;
     const { nextOffset, streamId, index, digest } = this.#last ?? {};
@@ -120,7 +120,8 @@ export function missingNotices(missing: MissingFields, { keyField, timeField }: 
 }
 
 /**
- * Says which part of the input is in the stream, and which is not or may not be.
+ * The error for a failed append. It says which part of the input was stored, and whether the rest is missing or has an
+ * unknown outcome.
  * @param place The first line that is not acknowledged.
  */
 export function partialAppendError(error: AppendError, place: string | undefined, tally: Tally): CommandError {
@@ -142,7 +143,7 @@ export function partialAppendError(error: AppendError, place: string | undefined
   return new CommandError(message, exitCodes.outcomeUnknown);
 }
 
-/** A signal stopped a command with a producer, and the node was unreachable. */
+/** The error for a run with `--producer` that a signal stopped while the node was unreachable. */
 export function stoppedWhileDisconnected(tally: Tally, exitCode: number | undefined): CommandError {
   const soFar = tally.records === 0 ? "" : tally.soFar();
   const outcome = "Records that the node has not acknowledged may or may not be stored";
@@ -172,6 +173,6 @@ function hintOf({ conflict }: RequestError, stream: string): string | undefined 
     case "sequenceGap":
       return "Run the same command again: it resumes after the last batch in the stream";
     case "unknownProducer":
-      return "The stream is new, or has forgotten the producer. Read it first: the same command would append the whole input";
+      return "The stream is new, or has forgotten the producer. Check what the stream contains before you retry: the same command would append the whole input";
   }
 }

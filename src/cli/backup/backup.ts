@@ -1,7 +1,7 @@
 /**
- * `tailrace backup`: copies the logs of a running cluster. The logs have no common point in time, so the order matters:
- * first the cursors, then the catalogue, then the ends of all streams. That way no cursor is past the end of its
- * stream, or belongs to a stream that the catalogue lacks.
+ * `tailrace backup`: copies the logs of a running cluster. The logs can't be captured at a single instant, so the order
+ * matters: copy the cursors, then copy the catalogue, and only then fetch the end of each stream. That way no cursor is
+ * past the end of its stream, or belongs to a stream that the catalogue lacks.
  * @module
  */
 import { present } from "../../base/assert.ts";
@@ -90,7 +90,8 @@ export async function listBackups(place: string, options: BackupOptions): Promis
 async function copyLogs(copier: LogCopier, store: Store): Promise<Omit<Manifest, "name">> {
   const consumers = await copier.copy(await copier.rangeOf(consumersName));
   const meta = present(await copier.copy(await copier.rangeOf("_meta")), "the cluster has no catalogue");
-  // Not ListStreams: a lagging node could answer it, and streams would be missing unnoticed.
+  // Take the list of streams from the copied catalogue. ListStreams could be answered by a lagging node, and the backup
+  // would then silently omit streams.
   const { seen } = await readCatalogue(store, meta);
   const streams = [...seen.catalogue.values()].filter(
     ({ isDeleting, creation }) => !isDeleting && creation.name !== consumersName,

@@ -9,7 +9,7 @@ import { backoffMs, defaultTriesMax, pause } from "../../client/retry.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import type { Listed, Store } from "./store.ts";
 
-/** Timeout of one request. An object has at most 24 MiB. */
+/** Timeout of one request. It is long enough for the largest object, 24 MiB. */
 const requestMaxMs = 300_000;
 /** Statuses after which a retry may succeed. */
 const retryableStatuses = [408, 429, 500, 502, 503, 504];

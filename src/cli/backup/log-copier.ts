@@ -1,7 +1,7 @@
 /**
- * Copies logs from a cluster to a store, and skips the pieces that the store already has. Only digests decide whether a
- * piece belongs to a log. So the copier can reuse the pieces of an interrupted backup just like those of a complete
- * one, and it notices if the cluster has lost records since they were copied.
+ * Copies logs from a cluster to a store, and skips the pieces that the store already has. A stored piece (see
+ * `pieces.ts`) is matched to a log by its digests, not by a manifest. So the copier can reuse the pieces of an
+ * interrupted backup, and never reuses a piece whose records the cluster has since lost.
  * @module
  */
 import { BatchKind } from "../../base/batch.ts";
@@ -50,7 +50,10 @@ export class LogCopier {
     for (const piece of stored) this.#at(piece.streamId, piece.startIndex).push(piece);
   }
 
-  /** The range includes all appends that were acknowledged before the call. Undefined if the stream doesn't exist. */
+  /**
+   * Fetches a log's range, which includes all appends that were acknowledged before the call. Undefined if the stream
+   * doesn't exist.
+   */
   async rangeOf(name: string, id?: number): Promise<LogRange | undefined> {
     const request = { name, ...(id === undefined ? {} : { streamId: fromPosition(id) }) };
     const answer = await this.#readLog(request).catch(unlessDeleted);
@@ -164,7 +167,7 @@ export class LogCopier {
     try {
       return await whenAnswered(() => this.#client.streams.readLog(request, { timeoutMs: answerMaxMs }));
     } catch (error) {
-      // The node's error describes only the last attempt.
+      // Replace the node's error, which describes only the last of many attempts.
       throw toRequestError(error).reason === "NOT_READY" ? noLeader(request.name) : error;
     }
   }
@@ -190,7 +193,7 @@ function unlessDeleted(error: unknown): undefined {
 function noLeader(name: string): CommandError {
   const what = isSystemName(name) ? "the cluster" : `stream "${name}"`;
   const hint =
-    'Run "tailrace cluster status" to see which nodes are down or not ready. Then run the backup again: it resumes';
+    'Run "tailrace cluster status" to see which nodes are down or not ready. Then run the backup again: it resumes where it stopped';
   return new CommandError(
     `Cannot back up ${what}: no leader has answered for about a minute. ${hint}.`,
     exitCodes.unreachable,

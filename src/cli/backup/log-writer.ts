@@ -1,5 +1,5 @@
 /**
- * Writes the pieces of a log as segments.
+ * Restores one log: writes its pieces (the objects of a backup, see `pieces.ts`) to segment files.
  * @module
  */
 import { present } from "../../base/assert.ts";
@@ -19,7 +19,7 @@ interface Source {
   readonly store: Store;
   /** Must have at least one piece. */
   readonly log: CopiedLog;
-  /** Called for each piece when it is written. */
+  /** Reports progress: called after each piece. */
   readonly count: (run: Verified) => void;
 }
 
@@ -89,7 +89,7 @@ interface Segment {
   bytes: number;
 }
 
-/** The piece, if the file already has it at `segment.bytes`. */
+/** Returns the piece's batches if the segment file already contains them at position `segment.bytes`. */
 async function writtenBefore(
   disk: Disk,
   segment: Omit<Segment, "index"> | undefined,

@@ -92,7 +92,7 @@ export async function readPiece(store: Store, piece: Piece, after: LogPosition |
   if (typeof run === "object") return run;
   const what = `${key} in ${store.name} is ${run === undefined ? "missing" : `corrupt: ${run}`}`;
   throw new CommandError(
-    `${what}. Use another backup or a copy of this file. If the file is absent, the next backup copies its batches again.`,
+    `${what}. Use another backup, or replace the file with an intact copy. The next backup recreates a file that is missing or was deleted.`,
   );
 }
 

@@ -179,8 +179,8 @@ async function writeFolder(
   const { index, offset, term, appendTimeMicros } = present(end, "the catalogue has no batch");
   const catalogue = {
     old: undefined,
-    // Stream ids are catalogue indexes. Skip ahead so that new streams don't reuse the ids of streams that were created
-    // after the backup, which readers may still know.
+    // A stream's id is its index in the catalogue's log. Readers may still know the ids of streams that were created
+    // after the backup, so skip ahead to keep new streams from reusing those ids.
     index: index + skippedIndexes,
     offset,
     term,
@@ -204,7 +204,7 @@ async function writeFolder(
   const first = await writeCatalogue(disk, folder, { hash: systemHash, checkpoint, logNumber: 1 });
   await writeDraft(disk, folder, systemHash, { id, logs: [first, ...placed] });
   await exchange(disk, folder, async () => {});
-  // With this file, the node rejects unknown callers even before it has read the policy.
+  // The empty file `policy` makes the node reject unknown callers even before it has read the access policy.
   if (seen.policy !== undefined) await touch(disk, `${folder}/policy`);
 
   const opened = await openToRepair({ path: folder, disk, clock: systemClock, hash: systemHash, random: systemRandom });

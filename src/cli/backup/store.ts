@@ -29,10 +29,10 @@ export interface Listed {
 /** @param place A path, or `s3://BUCKET/PREFIX`. */
 export function openStore(place: string): Store {
   if (place.startsWith("s3://")) return new Bucket(place, process.env);
-  // A mistyped bucket must not become a folder on this machine.
+  // Reject other URL schemes, so that a mistyped bucket URL is not taken for a local folder.
   if (!/^[a-z][a-z0-9]*:/i.test(place)) return new Folder(place);
   const hint =
-    "Give a folder or s3://BUCKET/PREFIX. Put ./ before a folder name with a colon, and the address of an S3-compatible server in AWS_ENDPOINT_URL.";
+    "Give a folder or s3://BUCKET/PREFIX. If the folder's name contains a colon, put ./ before it. For an S3-compatible server, set AWS_ENDPOINT_URL to its address.";
   throw new CommandError(`Cannot keep backups at ${place}. ${hint}`, exitCodes.usage);
 }
 
@@ -85,8 +85,8 @@ class Folder implements Store {
   remove(key: string): Promise<void> {
     return this.#attempt("remove", key, async (file) => {
       await fs.rm(file, { force: true });
-      // Remove the folder too if it is now empty, as happens for a deleted stream. Otherwise this call fails
-      // harmlessly.
+      // Remove the folder too if it is now empty, as happens for a deleted stream. If the folder is not empty, `rmdir`
+      // fails harmlessly.
       await fs.rmdir(path.dirname(file)).catch(() => {});
     });
   }

@@ -1,5 +1,5 @@
 /**
- * The subcommands of `tailrace cluster`. Those that can fail without an error resolve with their exit code.
+ * The subcommands of `tailrace cluster`. A subcommand that can fail without throwing resolves with its exit code.
  * @module
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";

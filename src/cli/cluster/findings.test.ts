@@ -49,7 +49,7 @@ const refusing = (id: string): Unreached => {
   return { id, url: `http://${id}:8400`, why: `http://${id}:8400 refuses connections`, isRefused: true };
 };
 const startOrRepair =
-  "Start them with their data folders. If a majority of the disks is permanently lost, stop the other nodes, and run " +
+  "Start the missing voters with their data folders. If a majority of the disks is permanently lost, stop the other nodes, and run " +
   '"tailrace repair DIR --alone" on the most complete data folder: see "A majority is lost" in docs/cluster-recovery.md';
 
 const cases: readonly Case[] = [
@@ -156,7 +156,7 @@ const cases: readonly Case[] = [
     cluster: { leaderless: 1n, leaderlessStreams: [{ name: "single", voters: ["b"] }] },
     said: [
       "problem: 1 stream has no leader and can't be appended to: single. The only copy may be on a node that was removed and is " +
-        "down: d | Keep its data folder, even if HOLDS is 0. If this persists, start it with its data, and stop it when it holds no " +
+        "down: d | Keep that node's data folder, even if the HOLDS column shows 0. If this persists, start the node with its data, and stop it when it holds no " +
         'stream. If its disk is permanently lost, run "tailrace cluster recover d" to see what is lost',
     ],
   },
@@ -202,7 +202,7 @@ const cases: readonly Case[] = [
     answered: ["c"],
     said: [
       "warning: Node c answers this command, but other nodes can't reach it | " +
-        "Check that they can reach its peer port, 10.0.0.3:8401",
+        "Check that the other nodes can reach its peer port, 10.0.0.3:8401",
     ],
   },
   { name: "a small lag is not reported", nodes: { b: lag(LagReason.UNSPECIFIED, 9999, 999) }, said: [] },
@@ -224,7 +224,7 @@ const cases: readonly Case[] = [
     nodes: { b: { lag: create(LagSchema, { stream: "orders", reason: LagReason.NOT_FOLLOWING, streams: 1n }) } },
     said: [
       "warning: Node b is behind in orders: it does not follow the leader | " +
-        "See its log. That node and the leader must be able to reach each other's peer ports",
+        "See that node's log. The node and the leader must be able to reach each other's peer ports",
     ],
   },
   {
@@ -232,7 +232,7 @@ const cases: readonly Case[] = [
     nodes: { b: { lag: create(LagSchema, { stream: "orders", streams: 3n }) } },
     said: [
       "warning: Node b is getting a copy of orders, and is behind in 2 other streams | " +
-        "Check again in a while. If the copy never starts, see its log: it must reach the leader's peer port",
+        "Check again in a while. If the copy never starts, see that node's log: the node must be able to reach the leader's peer port",
     ],
   },
   {
@@ -288,7 +288,7 @@ const cases: readonly Case[] = [
     name: "a voter without streams",
     nodes: { c: { holds: 0n } },
     said: [
-      "warning: Node c holds no stream, though the cluster has 9 | " +
+      "warning: Node c holds none of the cluster's 9 streams | " +
         "Check again in a few seconds: streams are moved there automatically",
     ],
   },

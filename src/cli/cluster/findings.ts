@@ -122,7 +122,7 @@ function quorum(overview: Overview, nowMs: number): Finding[] {
       problem(
         `The cluster has no majority: ${up} of ${voters.length} voters ${up === 1 ? "is" : "are"} up, and ${needed} are needed. ` +
           `Missing: ${which.join(", ")}`,
-        "Start them with their data folders. If a majority of the disks is permanently lost, stop the other nodes, and run " +
+        "Start the missing voters with their data folders. If a majority of the disks is permanently lost, stop the other nodes, and run " +
           '"tailrace repair DIR --alone" on the most complete data folder: see "A majority is lost" in docs/cluster-recovery.md',
       ),
     ];
@@ -158,8 +158,8 @@ function hasMajority(overview: Overview): boolean {
 }
 
 /**
- * Whether the cluster has a leader, which changes and recoveries need. `cluster.leader` isn't enough: an observer may
- * follow another follower without knowing the leader.
+ * Whether the cluster has a leader. Voter changes and stream recovery need one. `cluster.leader` may be empty although
+ * there is a leader, because an observer can replicate from a follower without knowing who leads.
  */
 function hasLeader(overview: Overview): boolean {
   return hasMajority(overview) && !overview.cluster.leaderlessStreams.some(({ name }) => name === metaName);
@@ -172,7 +172,8 @@ function leaderless(overview: Overview): Finding[] {
   const count = all - BigInt(leaderlessStreams.length - streams.length);
   if (streams.length === 0) return [];
   const up = new Set(upServers(overview).map(({ id }) => id));
-  // A removed node may no longer be known, and a node that came back with another disk has lost its copies.
+  // A voter counts as down unless it is known to be up, because a removed node may be missing from the overview. A
+  // voter that came back with another disk also counts as down, because it has lost its copies.
   const down = new Set(
     streams.flatMap(({ voters, replacedVoters }) => voters.filter((id) => !up.has(id) || replacedVoters.includes(id))),
   );
@@ -181,8 +182,8 @@ function leaderless(overview: Overview): Finding[] {
   const has = count === 1n ? "has" : "have";
   const what = `${counted(count, "stream")} ${has} no leader and can't be appended to`;
   const isDown = (voters: readonly string[]) => 2 * voters.filter((id) => down.has(id)).length >= voters.length;
-  // A replica that is still catching up reports an outdated list of voters. In such a list, an empty id stands for a
-  // standalone or restored node.
+  // An empty voter id dates from when the stream was on a standalone or restored node. It means that the reporting
+  // replica is still catching up, so its list of voters is outdated.
   const mayBeTemporary = streams.every(({ voters }) => voters.includes("") || !isDown(voters));
   // Only the removed node itself knows which streams have not moved away from it yet.
   const removed = overview.servers.flatMap(({ id, role, isVoter }) =>
@@ -191,7 +192,7 @@ function leaderless(overview: Overview): Finding[] {
   if (mayBeTemporary && removed.length > 0) {
     const why = `The only copy may be on a node that was removed and is down: ${listed(removed)}`;
     const todo =
-      "Keep its data folder, even if HOLDS is 0. If this persists, start it with its data, and stop it when it holds no stream. " +
+      "Keep that node's data folder, even if the HOLDS column shows 0. If this persists, start the node with its data, and stop it when it holds no stream. " +
       `If its disk is permanently lost, run "tailrace cluster recover ${removed.join(" ")}" to see what is lost`;
     return [problem(`${what}: ${names}. ${why}`, todo)];
   }
@@ -239,7 +240,7 @@ function dead(overview: Overview, server: Server, nowMs: number): Finding[] {
   }
   if (server.state === ServerState.DEAD && overview.answered.has(id)) {
     const what = `Node ${id} answers this command, but other nodes can't reach it`;
-    return [warning(what, `Check that they can reach its peer port, ${server.peerAddress}`)];
+    return [warning(what, `Check that the other nodes can reach its peer port, ${server.peerAddress}`)];
   }
   // Without a majority, `quorum` has already named the missing voters, and they can't be removed.
   if (!isVoter || isUp(overview, server) || !hasMajority(overview)) return [];
@@ -267,7 +268,8 @@ function lagging(overview: Overview, { id, lag }: Server): Finding[] {
   const { ms = 0n, batches = 0n, bytes, stream, streams, reason } = lag;
   if (lag.batches === undefined && reason === LagReason.UNSPECIFIED) {
     const more = streams > 1n ? `, and is behind in ${counted(streams - 1n, "other stream")}` : "";
-    const todo = "Check again in a while. If the copy never starts, see its log: it must reach the leader's peer port";
+    const todo =
+      "Check again in a while. If the copy never starts, see that node's log: the node must be able to reach the leader's peer port";
     return [warning(`Node ${id} is getting a copy of ${stream}${more}`, todo)];
   }
   if (ms < lagMaxMs && batches < lagMaxBatches && reason !== LagReason.NOT_FOLLOWING) return [];
@@ -280,7 +282,7 @@ function lagging(overview: Overview, { id, lag }: Server): Finding[] {
   const behind = `Node ${id} is ${amount === "" ? "" : `${amount} `}behind in ${stream}${others}`;
   switch (reason) {
     case LagReason.NOT_FOLLOWING: {
-      const todo = "See its log. That node and the leader must be able to reach each other's peer ports";
+      const todo = "See that node's log. The node and the leader must be able to reach each other's peer ports";
       return [warning(`${behind}: it does not follow the leader`, todo)];
     }
     case LagReason.SLOW:
@@ -342,12 +344,13 @@ function idle(overview: Overview, server: Server): Finding[] {
   const isIdle = server.isVoter && isUp(overview, server) && server.holds === 0n;
   const enough = BigInt(overview.cluster.voters.length);
   if (!isIdle || overview.cluster.streams < enough || enough === 1n) return [];
-  const what = `Node ${server.id} holds no stream, though the cluster has ${overview.cluster.streams}`;
+  const what = `Node ${server.id} holds none of the cluster's ${overview.cluster.streams} streams`;
   return [warning(what, "Check again in a few seconds: streams are moved there automatically")];
 }
 
 function copied({ servers }: Overview, { id, copyAddress }: Server): Finding[] {
-  // If the copy has been given a new disk id, it has become a separate node, and there is nothing to report.
+  // `copyAddress` is the address of a process that runs on a copy of this node's data folder. If another node id now
+  // has that address, the copy has become a separate node, and there is nothing to report.
   if (copyAddress === "" || servers.some((server) => server.peerAddress === copyAddress && server.id !== id)) return [];
   const what = `The node at ${copyAddress} was started on a copy of the data folder of node ${id}, and stays out of the cluster`;
   return [warning(what, "See its log or its /readyz for what to do")];

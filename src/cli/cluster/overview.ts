@@ -49,7 +49,7 @@ export interface Overview {
 export const metaName = "_meta";
 /** Maximum number of stream names to request for each list. */
 export const namesMax = 1000;
-/** Certificate problems that another URL would not solve. */
+/** Problems with a node's certificate that connecting at another URL would not solve. */
 const serverCertificateProblems: readonly TlsProblem[] = ["untrusted", "expired", "not valid yet", "not for servers"];
 /** A healthy node answers well within this time. */
 const askTimeoutMs = 2000;
@@ -127,7 +127,7 @@ function clusterOf(answers: readonly Answer[], own: ReadonlyMap<string, Server>)
 /** A feature blocks the downgrade if any node reports it, because a lagging node may not know yet that it was used. */
 function combinedDowngrade(answers: readonly Downgrade[]): Downgrade | undefined {
   const [first] = answers;
-  // Nodes of different versions may answer about different releases.
+  // Nodes of different versions may report different downgrade targets. Use only the answers for the first target.
   const blockers = answers.filter(({ version }) => version === first?.version).flatMap(({ blockedBy }) => blockedBy);
   return first && { ...first, blockedBy: [...new Set(blockers)] };
 }

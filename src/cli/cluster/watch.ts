@@ -41,7 +41,7 @@ export async function watchCluster(server: string, text: (seen: Overview) => str
       if (!(failure instanceof RequestError) || last === undefined) throw failure;
       // A call ends when its credential expires. The next call uses the current one.
       if (failure.code === Code.Unauthenticated && at === 0) continue;
-      // While a cluster is switching to TLS, only some nodes require it, so all are tried.
+      // A TLS failure is final only after all nodes were tried: during a switch to TLS, only some nodes require it.
       const isLasting = !failure.isPassing && (failure.kind !== "unreachable" || at >= urls.length);
       if (isLasting) throw failure;
       if (isLive) await show(`${url}: ${whatFailed(failure)}; asking another node\n${last}`);

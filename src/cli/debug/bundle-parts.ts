@@ -48,7 +48,7 @@ const limit = { timeoutMs: callMaxMs };
 
 export async function collectParts({ targets, answer }: Discovery, options: PartsOptions): Promise<Parts> {
   const parts: Parts = { files: [], missing: [] };
-  // Collect these first, so that the bundle's own calls don't fill the logs and metrics.
+  // Collect the nodes' logs and metrics first, before the bundle's other calls show up in them.
   const answered = await Promise.all(targets.map((target) => addNode(parts, target)));
   const reached = targets.filter((_, at) => answered[at]);
   if (answer instanceof RequestError) {
@@ -147,7 +147,7 @@ async function addLists(parts: Parts, server: string, streamCount: number): Prom
   }
 }
 
-/** The fence token lets its holder write, and the digest is derived from the records. */
+/** Removes the fence token, which lets its holder write, and the digest, which is derived from the records. */
 function withoutSecrets(stream: Stream): Stream {
   return { ...stream, fence: new Uint8Array(), digest: new Uint8Array() };
 }
@@ -172,7 +172,7 @@ async function addList(parts: Parts, server: string, name: string, page: Page): 
     parts.files.push({ path, about: `metadata of ${name}: ${formatCount(lines.length)}`, text: lines.join("") });
   }
   if (outcome.ok && outcome.value) return lines.length;
-  const why = outcome.ok ? `a bundle lists at most ${formatCount(listedMax)}` : outcome.why;
+  const why = outcome.ok ? `a bundle lists at most ${formatCount(listedMax)} ${name}` : outcome.why;
   parts.missing.push({ what: lines.length === 0 ? path : `the rest of ${path}`, why });
   return undefined;
 }

@@ -23,10 +23,10 @@ export interface Target {
 
 export type Outcome<T> = { readonly ok: true; readonly value: T } | { readonly ok: false; readonly why: string };
 
-/** The nodes that one node knows. */
+/** The cluster's nodes, as reported by the node at `--server`. */
 export interface Discovery {
   readonly targets: readonly Target[];
-  /** An error if the node didn't list the other nodes. That node is then the only target. */
+  /** The node's list of the cluster's nodes, or its error. After an error, that node is the only target. */
   readonly answer: Answer | RequestError;
 }
 

@@ -3,7 +3,7 @@ import { CommandError } from "../exit.ts";
 import { standardOutput } from "../output.ts";
 import { createFiles } from "../whole-files.ts";
 
-/** Stands for standard output. */
+/** The value of `--output` that selects standard output. */
 export const toStandardOutput = "-";
 
 /**
@@ -20,7 +20,7 @@ export function outputPath(given: string | undefined, kind: string, extension: s
   return file;
 }
 
-/** Only its owner can read the file. */
+/** Writes to standard output, or creates a file that only its owner can read. */
 export async function writeOutput(file: string, content: string | Uint8Array): Promise<void> {
   if (file === toStandardOutput) await standardOutput().write(content);
   else await createFiles([{ path: file, text: content, mode: 0o600 }]);

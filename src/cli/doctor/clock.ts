@@ -12,7 +12,10 @@ import { readSystemFile } from "./volume.ts";
 /** The clock of another machine. */
 export interface OtherClock {
   readonly name: string;
-  /** The smallest offset from this machine's clock that fits the measurement. Negative if the other clock is behind. */
+  /**
+   * How far the other clock is ahead of this machine's; negative if it is behind. The measurement gives a range, and
+   * this is the value in that range closest to 0.
+   */
   readonly aheadMs: number;
 }
 

@@ -98,8 +98,8 @@ function nearestExisting(folder: string): string {
 }
 
 /**
- * Tries the file operations that a node needs. The file is unlinked at once, so a kill during the measurement leaves
- * nothing behind.
+ * Tries the file operations that a node needs, and returns an open file for measuring the disk. The file is already
+ * unlinked, so nothing is left behind if the command is killed.
  */
 async function openUnnamedFile(parent: string): Promise<DiskFile> {
   const disk = nodeDisk();

@@ -62,7 +62,7 @@ function checkSyncs(syncs: number, writes: number | undefined): Finding {
       check,
       status: "unknown",
       message,
-      hint: "Test it with a power cut under load: see docs/deploy-checklist.md",
+      hint: "Test durability with a power cut under load: see docs/deploy-checklist.md",
     };
   }
   const measured = { syncs, deviceWrites: writes };

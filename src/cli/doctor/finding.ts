@@ -1,5 +1,5 @@
 /**
- * The result of a check. docs/production.md describes it as the output of `--json`.
+ * The result of a check. `--json` prints findings in this form (see docs/production.md).
  * @module
  */
 import { hasHint } from "../failure.ts";

@@ -66,14 +66,14 @@ function softLimit(name: string): number | undefined {
 
 function checkMemory({ appendQueueMaxBytes, answersMaxBytes }: Settings): Finding {
   const { arenaBytes, indexMemoryBytes } = logSettings();
-  // Reads and tails have `answersMaxBytes` each.
+  // Reads and tails have separate budgets of `answersMaxBytes`.
   const neededBytes = appendQueueMaxBytes + 2 * answersMaxBytes + arenaBytes + indexMemoryBytes + otherMemoryBytes;
   const limitBytes = memoryLimitBytes();
   const [limit, needed] = [limitBytes, neededBytes].map(formatBytes);
   const message = `The node has ${limit} of memory, and needs about ${needed} when its queues are full`;
   const finding: Finding = { check: "memory", status: "ok", message, measured: { limitBytes, neededBytes } };
   if (limitBytes >= neededBytes) return finding;
-  const hint = "Give it more memory, or lower --append-queue-max-bytes and --answers-max-bytes";
+  const hint = "Give the node more memory, or lower --append-queue-max-bytes and --answers-max-bytes";
   return { ...finding, status: "warning", hint };
 }
 

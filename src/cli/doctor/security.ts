@@ -73,7 +73,7 @@ function checkNodeId(files: TlsFiles, nodeId: string | undefined): Finding[] {
   if (wrong === undefined) return [];
   if (nodeId !== undefined) return [{ check: "certificates", status: "problem", message: wrong.why, hint: wrong.todo }];
   const { cert } = files.paths;
-  const message = `The certificate in ${cert} (--peer-cert) is not for all nodes, and this node has no --node-id`;
+  const message = `The certificate in ${cert} (--peer-cert) is valid only for a specific node id, but this node has no --node-id`;
   const hint = `Add --node-id with the id that "tailrace certs show ${cert}" prints`;
   return [{ check: "certificates", status: "problem", message, hint }];
 }
@@ -108,7 +108,7 @@ function checkIssuer({ keys, paths }: TlsFiles): Finding[] {
   ];
 }
 
-/** Other nodes send clients to the advertised URL, and the clients check the certificate against its host. */
+/** Other nodes send clients to the advertised URL, so the certificate must be valid for that URL's host. */
 function checkHost(files: TlsFiles, advertised: string | undefined): Finding[] {
   if (advertised === undefined) return [];
   const host = new URL(advertised).hostname.replace(/^\[|\]$/g, "");

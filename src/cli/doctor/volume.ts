@@ -64,7 +64,7 @@ export function checkFileSystem(folder: string, mount: Mount | undefined): Findi
   return { check, status: "ok", message: `The volume uses ${type}` };
 }
 
-/** Writes that the volume's device has completed since the boot. Undefined if it doesn't count them. */
+/** The number of writes that the volume's device has completed since boot. Undefined if the device has no counter. */
 export function deviceWrites(mount: Mount | undefined): number | undefined {
   if (mount === undefined) return undefined;
   const stat = readSystemFile(`/sys/dev/block/${mount.device}/stat`);

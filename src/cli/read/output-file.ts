@@ -1,8 +1,8 @@
 /**
  * The file of `read --output`, which a later run continues.
  * - `FILE.tailrace` holds a checkpoint: how many bytes of the file are durable, their CRC-32, and where to resume. The
- *   checkpoint is written before the first byte of output. It is kept when the command ends, because the command may be
- *   killed even after its last step, and then be run again.
+ *   checkpoint is written before the first byte of output. It is never deleted: if the command were killed just after
+ *   deleting it, a rerun would reject the finished file.
  * - The file is never truncated or overwritten. Bytes after the checkpoint are compared with the expected output.
  * @module
  */
@@ -16,7 +16,7 @@ import { CommandError } from "../exit.ts";
 import { shellWord } from "../shell-word.ts";
 import { replaceFiles } from "../whole-files.ts";
 
-/** The source of a file's contents. A later run must have the same origin. */
+/** Where the file's contents come from. A later run can continue the file only if its origin is the same. */
 export interface Origin {
   readonly stream: string;
   /** The stream's id and creation time. The id alone is not unique across clusters. */
@@ -138,7 +138,7 @@ export class OutputFile {
     }, checkpointEveryMs);
   }
 
-  /** Call it after the last record. @throws {CommandError} The file is longer than the output. */
+  /** Call this after the last record. @throws {CommandError} The existing file is longer than the expected output. */
   checkComplete(): void {
     if (this.bytes < this.#foundBytes) throw this.#foreignEnd();
   }
@@ -148,7 +148,7 @@ export class OutputFile {
     clearTimeout(this.#timer);
     try {
       await this.#saving;
-      // After a failed sync, another one may succeed although bytes are lost.
+      // Don't retry a failed sync: the retry may succeed even though data was lost.
       if (this.#failure !== undefined) throw this.#failure;
       if (this.#timer !== undefined) await this.#save();
     } finally {
@@ -232,7 +232,7 @@ async function readCheckpoint(file: string): Promise<Checkpoint | undefined> {
   );
 }
 
-/** Removes what `replaceFiles` left when an earlier run was killed. */
+/** Removes the temporary files that `replaceFiles` left behind when an earlier run was killed. */
 async function removeDrafts(file: string): Promise<void> {
   const [folder, base] = [path.dirname(file), path.basename(file)];
   for (const name of await fs.readdir(folder).catch(() => [])) {

@@ -1,7 +1,8 @@
 /**
  * Follows all streams that match some patterns, for `tailrace tail`.
- * - A watch call finds the streams. Each tail call carries as many streams as the node allows, so no record waits for a
- *   poll. (The client's `follow()` opens one tail and polls the other streams, because a browser has few connections.)
+ * - A watch call finds the streams. The streams are then spread over as many tail calls as the node's limit per call
+ *   requires, so no stream has to be polled. (The client's `follow()` opens one tail and polls the other streams,
+ *   because a browser has few connections.)
  * - When a tail ends, the next tail resumes at the same positions: no record is lost or duplicated.
  * - A problem with one stream is reported on stderr, and the other streams continue.
  * @module
@@ -57,8 +58,8 @@ const groupMaxStreams = 100;
 /** Streams that are found within this time share one new call. */
 const reopenDelayMs = 50;
 /**
- * Maximum number of ended streams whose positions are remembered. Such a stream may be listed again by a lagging node,
- * or after a change of the access policy.
+ * Maximum number of deleted or no longer readable streams whose positions are remembered. Such a stream may be listed
+ * again by a lagging node, or after a change of the access policy, and must not be printed twice.
  */
 const endedMax = 10_000;
 /** After this many failures, a stream gets a tail of its own. */
@@ -115,7 +116,7 @@ export class PatternFollower {
           if (isLost) notices.onReconnected();
           [wasAnswered, isLost, failedTries] = [true, false, 0];
           for (const { name, id, deleted } of changes) {
-            // The tail reports the deletion, after the stream's last records.
+            // Ignore deletions here: the tail reports a deletion itself, after the stream's last records.
             if (deleted || !patterns.some((pattern) => coversStream(pattern, name))) continue;
             this.#found(name, id, isListed ? earliest : this.#options.start);
           }
@@ -211,7 +212,7 @@ export class PatternFollower {
       try {
         for await (const frame of this.#client.log.tail({ streams, form: Form.PAYLOAD }, { signal: watchdog.signal })) {
           [wasAnswered, failedTries] = [true, 0];
-          // Writing the output may take a long time.
+          // Suspend the watchdog, because writing the output may take a long time.
           watchdog.rest();
           const followed = members[frame.stream];
           if (followed !== undefined) await this.#take(group, followed, frame);

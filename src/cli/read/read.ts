@@ -178,7 +178,10 @@ function withProgress(file: OutputFile, range: ReadRange, highWatermark: number,
   };
 }
 
-/** The node answers `NOT_READY` with its next offset if the stream did not reach `atLeastOffset` in time. */
+/**
+ * Explains the error for a stream that did not reach `atLeastOffset` in time: `NOT_READY` with the stream's next
+ * offset.
+ */
 function explainTooShort(error: unknown, stream: string, atLeastOffset: number): unknown {
   const { reason, nextOffset } = (error instanceof RequestError && error.detail) || {};
   if (reason !== Reason.NOT_READY || nextOffset === undefined) return error;

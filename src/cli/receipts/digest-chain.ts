@@ -77,7 +77,10 @@ export class DigestChain {
   }
 }
 
-/** The digest before the first batch, if it is known: zeros for batch 0, or the digest stored in a checkpoint. */
+/**
+ * The digest that precedes the first batch of a chain: zeros for batch 0, or the digest that a checkpoint batch stores.
+ * Undefined for any other batch.
+ */
 function digestBefore(index: number, head: Uint8Array, payload: Uint8Array): Uint8Array | undefined {
   if (index === 0) return new Uint8Array(32);
   return head[kindAt] === checkpointKind ? copyOf(payload, 8, 40) : undefined;

@@ -47,11 +47,11 @@ export async function dev(options: DevOptions): Promise<number> {
 
 async function runNodes(options: DevOptions, folder: string, stopRequested: AbortSignal): Promise<number> {
   const aborted = new AbortController();
-  // The nodes have their own process groups, so closing the terminal doesn't stop them.
+  // Stop the nodes when the terminal closes. They have their own process groups, so its SIGHUP doesn't reach them.
   process.once("SIGHUP", () => aborted.abort());
   const addresses = await addressesOf(options);
-  // Another node on one of these ports would answer our readiness checks, so our node's failure to start would look
-  // like a later crash.
+  // Check the ports first. If another node were listening on one, it would answer our readiness checks, and we would
+  // mistake our own node's failure to start for a crash and keep restarting it.
   const used = await usedPort(
     host,
     addresses.flatMap(({ port, peerPort }) => [port, peerPort]),

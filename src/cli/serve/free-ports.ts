@@ -1,7 +1,7 @@
 import { randomInt } from "node:crypto";
 import * as net from "node:net";
 
-/** These ports are below the ephemeral range, where an outgoing connection could take a free port at any time. */
+/** Stay below the ephemeral range: an outgoing connection could take an ephemeral port at any time. */
 const ports = { first: 20_000, last: 32_000 };
 const attemptsMax = 100;
 

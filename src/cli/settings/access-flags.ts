@@ -46,7 +46,7 @@ export function peerTls({ peerCert, peerKey, peerCa, tlsMode }: Settings): TlsOp
   return { cert: peerCert, key: peerKey, ca: peerCa, isRequired: tlsMode === "required" };
 }
 
-/** @param dependents Optional settings that need the others. */
+/** @param dependents Optional settings that can only be used together with `keys`. */
 function missing(keys: readonly SettingKey[], dependents: readonly SettingKey[] = []): SettingsConflict {
   const flags = settings.filter(({ key }) => keys.includes(key)).map(({ name }) => `--${name}`);
   const list = `${flags.slice(0, -1).join(", ")} and ${flags.at(-1)}`;

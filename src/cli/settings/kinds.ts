@@ -29,7 +29,7 @@ export interface Kind {
 
 export const kinds = {
   text: { placeholder: "text", parse: (text) => text },
-  /** The setting's entry lists the choices. */
+  /** The allowed values are in the setting's `choices` (see `schema.ts`). */
   choice: { placeholder: "choice", parse: (text) => text.toLowerCase() },
   name: { placeholder: "name", parse: parseName },
   count: { placeholder: "n", parse: (text) => parseCount(plainDigits(text)), format: String },

@@ -21,7 +21,10 @@ export interface ReloadOptions {
   readonly logger: { warn(message: string): void; error(message: string): void };
 }
 
-/** The kernel sends SIGHUP shortly before it detaches a closed terminal, so wait this long before checking for one. */
+/**
+ * When a terminal closes, the kernel sends SIGHUP shortly before it detaches the terminal. So after SIGHUP, wait this
+ * long before checking whether the process still has a terminal.
+ */
 const detachMaxMs = 200;
 
 /** Listens for SIGHUP. Returns a function that lists the effective settings, without secrets. */

@@ -78,7 +78,7 @@ function sampleOf(stream: Stream, atMs: number, before: Sample | undefined): Sam
   const perS = (grown: bigint) =>
     grown < 0n ? undefined : Math.round((Number(grown) * 1e5) / (atMs - before.atMs)) / 100;
   const recordsPerS = perS(stream.highWatermark - before.stream.highWatermark);
-  // A trim frees bytes, so the number of appended bytes is unknown.
+  // The byte rate is derived from the stored size. A trim reduces that size, so the rate is unknown after a trim.
   const isTrimmed = stream.logStart !== before.stream.logStart;
   return {
     stream,

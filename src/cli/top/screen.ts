@@ -49,7 +49,7 @@ export class Screen {
     this.#redraw();
   }
 
-  /** In raw mode, the terminal doesn't turn keys into signals. */
+  /** Handles Ctrl-C and Ctrl-Z as well as `q`, because a terminal in raw mode doesn't turn keys into signals. */
   #pressed(keys: string): void {
     if (keys.includes(controlC)) process.exit(exitCodes.interrupted);
     if (keys.includes("q")) process.exit(exitCodes.ok);

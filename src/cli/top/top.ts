@@ -1,5 +1,5 @@
 /**
- * `tailrace top`.
+ * `tailrace top`: samples the cluster at an interval, and shows each update on the screen or prints it.
  * @module
  */
 import { setTimeout as sleep } from "node:timers/promises";

@@ -1,6 +1,6 @@
 /**
- * Decides whether a stored batch continues its log (docs/format.md, "Batch"). Recovery, replication, the check of a
- * running log, backups and the offline tools all use these rules.
+ * Decides whether a stored batch continues its log (docs/format.md, "Batch"). Recovery, replication, the self-check of
+ * a running node, backups and the offline tools all use these rules.
  * @module
  */
 import { BatchKind, type StoredBatch } from "../base/batch.ts";
@@ -9,7 +9,9 @@ import type { Hash } from "../host/hash.ts";
 import { checkpointPrefix, digestFollows } from "./batch-reader.ts";
 import type { LogPosition } from "./types.ts";
 
-/** End of a chain of batches. The digest is undefined if the previous batch is unknown: trimmed, or lost. */
+/**
+ * End of a chain of batches. The digest is undefined if the previous batch is unknown, because it was trimmed or lost.
+ */
 export type ChainEnd = Omit<LogPosition, "digest"> & { readonly digest: Uint8Array | undefined };
 
 /** Why a batch does not follow `end`; `undefined` if it does. If `end` has no digest, any later batch may follow. */
@@ -40,7 +42,9 @@ function whyOtherHistory(end: ChainEnd, batch: StoredBatch, hash: Hash): string 
   return undefined;
 }
 
-/** Term and digest of the batch before a checkpoint; `undefined` for other batches. The digest is a view. */
+/**
+ * Term and digest of the batch before a checkpoint; `undefined` for other batches. The digest is a view of the payload.
+ */
 export function predecessorOf({ kind, payload }: StoredBatch): { term: number; digest: Uint8Array } | undefined {
   return kind === BatchKind.checkpoint ? checkpointPrefix(payload) : undefined;
 }

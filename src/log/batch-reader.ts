@@ -12,7 +12,7 @@ import {
   segmentName,
 } from "./format.ts";
 
-/** Kinds by their number. */
+/** Batch kinds, indexed by their numeric value. */
 const kinds: readonly (BatchKind | undefined)[] = Object.values(BatchKind).sort((a, b) => a - b);
 
 /**
@@ -34,8 +34,8 @@ export function hasValidHeader(bytes: Uint8Array, start: number, hash: Hash): bo
 }
 
 /**
- * As `readHeader`, but without verifying the checksum, for bytes in a valid frame. The frame's checksum already covers
- * them, and verifying them twice would slow down recovery, which reads the whole journal.
+ * As `readHeader`, but without verifying the checksum, for a batch inside a valid journal frame. The frame's checksum
+ * already covers the batch, and verifying it twice would slow down recovery, which reads the whole journal.
  */
 export function readHeaderInFrame(bytes: Uint8Array, group: number): BatchHeader | undefined {
   if (bytes.length < at.bytes || readU16(bytes, at.magicAt) !== at.magic) return undefined;
@@ -86,7 +86,7 @@ function producerIn(bytes: Uint8Array): ProducerPosition {
   };
 }
 
-/** Names the first value of a newer version in a valid header; `undefined` if there is none. */
+/** Describes the first header field with a value that only a newer version can write; `undefined` if there is none. */
 function unknownValueIn(bytes: Uint8Array): string | undefined {
   if (bytes[at.versionAt] !== formatVersion) return `version ${bytes[at.versionAt]}`;
   if (kinds[bytes[at.kindAt] ?? 0] === undefined) return `kind ${bytes[at.kindAt]}`;
@@ -202,7 +202,7 @@ export function batchBytes(header: BatchHeader): number {
   return at.bytes + header.payloadBytes;
 }
 
-/** The error for data of a newer version. */
+/** The error for data that a newer version of tailrace wrote. */
 export function newerVersion(what: string): DataFolderError {
   return new DataFolderError(
     `${what} was written by a newer version of tailrace`,

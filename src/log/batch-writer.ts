@@ -23,7 +23,8 @@ export interface BatchFields {
 /**
  * Writes the header of a batch into `header`, and computes its digest. The digest covers the batch from byte 4 on, with
  * `previousDigest` in the digest field.
- * @param batch The whole batch, if header and payload are contiguous. Then one call hashes it without a copy.
+ * @param batch The whole batch, if header and payload are contiguous. It can then be hashed in one call, without a
+ * copy.
  */
 export function writeBatchHeader(
   header: Uint8Array,
@@ -67,7 +68,7 @@ export function checkpointPayload(term: number, digest: Uint8Array, state: Uint8
   return payload;
 }
 
-/** Encodes a checkpoint that begins a log without predecessor: header and payload in one array. */
+/** Encodes the first checkpoint of a new log, which has no previous batch. Returns header and payload in one array. */
 export function firstCheckpoint(
   fields: Omit<BatchFields, "kind" | "recordCount">,
   state: Uint8Array,

@@ -12,8 +12,8 @@ import { positionAfter } from "./stored-batch.ts";
 const pieceBytes = 1 << 20;
 
 /**
- * Reads all bytes of a log from a checkpoint on, and verifies the digest chain up to the known durable end. Returns the
- * index of the first corrupt batch; `undefined` if there is none.
+ * Reads all bytes of a log from a checkpoint on, and verifies the digest chain up to the last durable batch. Returns
+ * the index of the first corrupt batch; `undefined` if there is none.
  */
 export async function firstCorruptBatch(
   { state, reader, context }: { state: LogState; reader: LogReader; context: LogContext },

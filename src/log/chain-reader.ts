@@ -22,8 +22,8 @@ export interface OpenSegment {
   readonly sizeBytes: number;
   readonly hash: Hash;
   /**
-   * Returns the digests of the journaled batches that take precedence over the segment at this index. Only a corrupt
-   * journal can have more than one.
+   * Returns the digests of the journal's batches with this index. The journal takes precedence over the segment. Only a
+   * corrupt journal can have more than one such batch.
    */
   readonly journaled: (index: number) => Promise<readonly Uint8Array[]>;
 }

@@ -57,8 +57,8 @@ export class ChangeLock {
   }
 
   /**
-   * Runs a read, and repeats it if a change began during it. If the log was removed, throws the error that it was
-   * closed with, whatever the read found in the files.
+   * Runs a read, and repeats it if a change began during it. If the log was removed, discards the result and throws the
+   * error that the write queue was closed with.
    */
   async read<T>(read: () => Promise<T>): Promise<T> {
     for (;;) {

@@ -29,15 +29,15 @@ export interface LogContext extends WriterContext {
   readonly flushedPositions: FlushedPositions;
   readonly counters: LogCounters;
   /**
-   * The error that rejects an append now; `undefined` accepts it.
+   * Returns the error to reject an append with, or `undefined` if the append is accepted.
    * @param reserveUsable Fraction of the reserved disk space that the append may use, from 0 to 1.
    */
   rejection(reserveUsable: number): Error | undefined;
-  /** The disk had no space for appends that `rejection` had accepted. */
+  /** Reports that the disk had no space for appends that `rejection()` had accepted. */
   rejected(error: NoSpaceError): void;
-  /** A flushed position has advanced. It is written with one of the next frames. */
+  /** Reports that a log's segments are synced up to a new position. A later journal frame records the position. */
   flushedPositionMoved(group: number): void;
-  /** The log's part of the snapshot grew, or shrank if `bytes` is negative. */
+  /** Reports that a log's entry in the journal's snapshots grew by `bytes`, or shrank if `bytes` is negative. */
   snapshotGrew(bytes: number): void;
   /** A read found that a log is corrupt. */
   corrupted(group: number, why: string): void;

@@ -1,9 +1,10 @@
 /**
  * Distinguishes corruption from a torn write in a segment.
  *
- * After a crash, the log ends at the first invalid batch above the flushed position, whatever bytes follow. The invalid
- * batch is corrupt only if there is proof that it was synced:
- * - a valid batch of the log more than two flushes further on, or
+ * The journal records how far a log's segments are synced (the flushed position). After a crash, the log ends at the
+ * first invalid batch above that position, whatever bytes follow. The invalid batch is corrupt only if there is proof
+ * that it was synced:
+ * - a valid batch of the log that is further away than two flushes of the maximum size, or
  * - a later segment, with batches missing in between.
  * @module
  */
@@ -14,7 +15,7 @@ import { batchHeader, batchMaxBytes, formatVersion } from "./format.ts";
 import type { SegmentFile } from "./segment-files.ts";
 import type { LogPosition } from "./types.ts";
 
-// rule torn-flushes-limit: a crash can tear two flushes of the largest size
+// rule torn-flushes-limit: two flushes of a log can run at once, and a crash can tear both
 const tornMaxBytes = 2 * batchMaxBytes;
 
 const windowBytes = 4 << 20;

@@ -70,8 +70,8 @@ export interface RepairableFolder extends DataFolder {
 
 /**
  * Opens a data folder and recovers its logs, or creates a new one.
- * @throws {DataFolderError} The folder is locked, corrupt, of a newer version, or not a data folder. The message says
- * which, and what to do.
+ * @throws {DataFolderError} The folder is locked or corrupt, was written by a newer version, or is not a data folder.
+ * The message says which, and what to do.
  */
 export async function openDataFolder(options: DataFolderOptions): Promise<DataFolder> {
   return await openToRepair(options);
@@ -291,7 +291,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
     try {
       await old.close(new TailraceError("not_ready", words, { fate: "nothing_written" }));
       log = await writeRebuiltLog(this.#context, old.state, group, (state) => {
-        // The log is replaced before any other code runs, or the next snapshot would contain the old one.
+        // Replace the log before any other code runs. Otherwise the journal's next snapshot would contain the old log.
         this.#drop(old);
         return this.#add(state, []);
       });
@@ -366,9 +366,11 @@ class OpenFolder implements RepairableFolder, JournalHost {
     for (const found of recovered.logs) this.#add(found.state, found.segments);
     // The logs have taken what they need from the replay.
     replayed.groups.clear();
-    // rule remove-index-before-writing: if the next frame were lost, the index would hide all later frames
+    // rule remove-index-before-writing: if the next frame were lost, a leftover index would look valid again, and
+    // recovery would miss all later frames
     counts.folder += await removeJournalIndex(disk, this.#ring.place.folder);
-    // rule start-with-a-frame: write a frame even after a clean stop, or the next crash could lose later writes
+    // rule start-with-a-frame: write a frame even after a clean stop. Otherwise the next crash could pass for a clean
+    // stop, and later writes could be lost
     await this.#journal.open(new StartRecords(kind === "recovered" ? recovered.logs : []));
     this.report = {
       ...this.report,
@@ -416,8 +418,8 @@ class OpenFolder implements RepairableFolder, JournalHost {
   }
 
   /**
-   * Records the deletion of a group. The group is dropped before any other code runs, or the next snapshot would
-   * contain it again.
+   * Records the deletion of a group. The group is dropped from memory before any other code runs. Otherwise the
+   * journal's next snapshot would contain it again.
    */
   #writeDeletion(log: JournaledLog): Promise<void> {
     const add = (frame: FrameBuilder) => addRecords(frame, log.state, [{ kind: RecordKind.gone, bodyBytes: 0 }]);
@@ -463,7 +465,8 @@ class OpenFolder implements RepairableFolder, JournalHost {
       await this.#reclamation.stop();
       for (const log of logs) await log.idle();
       for (const log of logs) await log.segments.close();
-      // Corruption beyond the flushed position is found only if recovery reads the segments at the next startup.
+      // If recovery found corruption, don't record a clean stop. After a clean stop, the next startup would not read
+      // the segments, and would miss corruption beyond the flushed position.
       // rule corruption-is-no-clean-stop
       const isClean = !logs.some(({ isIncomplete }) => isIncomplete);
       // rule failure-is-no-clean-stop: after a failure, recovery must read the segments at the next startup
@@ -498,7 +501,7 @@ function stopping(): TailraceError {
   const words = {
     what: "Cannot append",
     why: "the node is stopping",
-    todo: "Append to another node, or try again when it is back",
+    todo: "Append to another node, or try again when this node is back",
   };
   return new TailraceError("not_ready", words, { fate: "nothing_written" });
 }
@@ -506,7 +509,7 @@ function stopping(): TailraceError {
 /** Number of a group's first log. */
 const firstLogNumber = 1;
 
-/** Whether to keep the files of a log: the journal refers to them, or a repair may need them. */
+/** Whether the files of a log must be kept, because the journal refers to them or a repair may need them. */
 function needsFiles(log: JournaledLog | undefined): boolean {
   // rule keep-corrupt-logs
   return log !== undefined && (isFlushed(log.state) || log.corruption !== undefined);

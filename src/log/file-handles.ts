@@ -25,13 +25,13 @@ export class FileHandles {
     this.#max = max;
   }
 
-  /** Calls `work` with the open file; with `undefined` if it doesn't exist and `create` is false. */
+  /** Calls `work` with the open file, or with `undefined` if the file doesn't exist and `create` is false. */
   async use<T>(path: string, create: boolean, work: (file: DiskFile | undefined) => Promise<T>): Promise<T> {
     let entry = this.#acquire(path, create);
     try {
       let file = await this.#opened(entry);
       if (!file && create) {
-        // Another call without `create` had just found that the file doesn't exist.
+        // The entry came from a concurrent call without `create`, which found no file. Open again to create the file.
         this.#release(entry);
         entry = this.#acquire(path, create);
         file = await this.#opened(entry);
@@ -91,7 +91,7 @@ export class FileHandles {
     if (entry.uses === 0) entry.onUnused();
   }
 
-  /** A file that doesn't exist or can't be opened is not kept. */
+  /** Waits until the file is open. Drops the entry if the file doesn't exist or can't be opened. */
   async #opened(entry: Entry): Promise<DiskFile | undefined> {
     let file: DiskFile | undefined;
     try {

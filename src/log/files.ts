@@ -53,7 +53,9 @@ export async function readAt(file: DiskFile, position: number, length: number): 
   return bytes.subarray(0, await file.read(bytes, position));
 }
 
-/** The entries of a folder whose names are numbers: groups, logs or journal files. Others don't belong to tailrace. */
+/**
+ * The entries of a folder whose names are numbers: groups, logs or journal files. Entries with other names are ignored.
+ */
 export async function numberedNames(disk: DiskReads, folder: string): Promise<string[]> {
   return ((await disk.list(folder)) ?? []).filter((name) => /^\d+$/.test(name));
 }

@@ -32,7 +32,7 @@ export interface FlushContents {
   readonly direct: DirectWrite | undefined;
   /** The batches, for the segment's index. */
   readonly index: readonly IndexedBatch[];
-  /** The log's flushed position after the write. */
+  /** The log's flushed position after the write: the point up to which its segments are synced. */
   readonly flushed: SegmentPosition;
 }
 

@@ -1,10 +1,10 @@
 /**
  * Writes the batches of a log to its segments: unflushed batches from the journal, and large appends directly.
  *
- * - Only flushes write to segments. Two may run at a time for each log: one is written while the other is synced. They
+ * - Only flushes write to segments. Each log may run two flushes at a time: one writes while the other syncs. They
  *   complete in order.
- * - A file is never synced by two calls at once. The kernel reports a failed write to only one of them.
- * - A flush never crosses a checkpoint. The active segment is sealed first.
+ * - A file is never synced by two calls at once. The kernel would report a failed write to only one of the calls.
+ * - A flush never crosses a checkpoint. A checkpoint begins a new segment, and the active one is sealed first.
  * - When a flush fails because the disk is full, its bytes are removed before anything else is written.
  * @module
  */
@@ -34,7 +34,7 @@ export interface DirectWriteLimit {
    * checkpoint.
    */
   readonly begins: boolean;
-  /** The flush has no other batches, so the first one may exceed `maxBytes`. */
+  /** Whether the flush has no batches yet. If so, the first batch of the write may exceed `maxBytes`. */
   readonly isEmpty: boolean;
 }
 
@@ -76,7 +76,7 @@ const flushesAtOnce = 2;
 /** Delay before a rollback is tried again. A rollback fails while the process has too many open files. */
 const rollBackRetryMs = 100;
 
-/** Maximum number of unflushed batches in one flush. They are listed synchronously, which blocks all other work. */
+/** Maximum number of unflushed batches in one flush. Collecting them blocks the event loop. */
 const flushMaxBatches = 2_000;
 
 /** Runs the flushes of one log. */
@@ -90,7 +90,10 @@ export class Flusher {
   #rejection: NoSpaceError | undefined;
   /** System error code of the last rejected flush. */
   #lastRejectionCode: string | undefined;
-  /** Whether a direct write was rejected. Rejected flushes from the journal lose nothing. */
+  /**
+   * Whether a direct write was rejected, which fails its appends. Other rejected flushes lose nothing, because their
+   * batches are still in the journal.
+   */
   #rejectsDirectWrite = false;
   /** The running rollback, which removes the bytes of rejected flushes. */
   #rollingBack: Promise<void> | undefined;
@@ -179,7 +182,7 @@ export class Flusher {
       await this.start(false);
       if (this.#broken) throw this.#broken;
       if (isLeft() && this.#log.unflushed.startIndex === start && this.#flushes.length === 0) {
-        // Waits for the rollback first: the caller may reject queued appends or close the folder.
+        // Wait for the rollback before throwing, because the caller may then reject queued appends or close the folder.
         await this.idle();
         if (this.#broken) throw this.#broken;
         throw new NoSpaceError(`no space to flush the log of group ${this.#log.group}`, this.#lastRejectionCode);
@@ -239,7 +242,7 @@ export class Flusher {
       // No `await` may separate this check from taking the batches: a checkpoint can become due at any time.
       const begins = this.#begins(before);
       const last = this.#unsettled(before).at(-1);
-      // rule seal-after-syncs: only a flush that runs alone may begin a segment
+      // rule seal-after-syncs: a flush may begin a segment only while no other flush of the log is running
       const mustWait = begins || this.#unsettled(before).some((other) => other.begins);
       if (!last || !mustWait) {
         const taking = this.#take(flush, before, begins);

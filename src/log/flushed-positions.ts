@@ -1,6 +1,7 @@
 /**
- * Flushed positions that the journal doesn't have yet. They are written with the next frame, or in a frame of their own
- * after a short delay.
+ * A log's *flushed position* is the point up to which its segments are synced. This module tracks the positions that
+ * the journal hasn't recorded yet. They are written with the next journal frame, or in a frame of their own after a
+ * short delay.
  * @module
  */
 import { RecordKind, segmentPositionBody } from "./format.ts";
@@ -15,7 +16,7 @@ export class FlushedPositions {
   readonly #waiting = new Set<number>();
   /** Groups whose flushed position is in the frame being written. */
   #inFrame: number[] = [];
-  /** Groups for which that frame records that their first segment exists. */
+  /** Groups with a `placed` record in the frame being written. That record says that the first segment exists. */
   #placedInFrame: number[] = [];
 
   constructor(stateOf: (group: number) => LogState | undefined) {
@@ -44,7 +45,7 @@ export class FlushedPositions {
     this.#placedInFrame = this.#placedInFrame.filter((placed) => placed !== group);
   }
 
-  /** Adds as many positions as fit. */
+  /** Adds as many waiting positions to the frame as fit. */
   write(frame: FrameBuilder): void {
     this.#placedInFrame = [];
     for (const group of this.#waiting) {

@@ -16,10 +16,14 @@ import { idFile as at, formatVersion } from "./format.ts";
 /** Identity of a data folder. */
 export interface FolderId {
   readonly nodeId: string;
-  /** 16 random bytes. Replicas are identified by it, so a replica on a different disk is a different replica. */
+  /**
+   * 16 random bytes. The disk id is part of a replica's identity, so a replica on a different disk is a different
+   * replica.
+   */
   readonly diskId: Uint8Array;
   /**
-   * Initial value of the frames' checksums. It is secret, so that clients can't store payloads that look like frames.
+   * Initial value for the checksums of journal frames. It is secret, so that clients can't store payloads that look
+   * like frames.
    */
   readonly crcKey: number;
 }
@@ -55,14 +59,14 @@ export function writeId(id: FolderId, hash: Hash): Uint8Array {
 
 /**
  * Returns `undefined` if there is no data folder at `path`.
- * @throws {DataFolderError} The file is corrupt, or of a newer version.
+ * @throws {DataFolderError} The file is corrupt, or was written by a newer version.
  */
 export async function loadId(disk: DiskReads, path: string, hash: Hash): Promise<FolderId | undefined> {
   const bytes = await withFile(disk, `${path}/id`, (file) => readAt(file, 0, at.bytes));
   return bytes && readId(bytes, `${path}/id`, hash);
 }
 
-/** @throws {DataFolderError} The file is corrupt, or of a newer version. */
+/** @throws {DataFolderError} The file is corrupt, or was written by a newer version. */
 export function readId(file: Uint8Array, path: string, hash: Hash): FolderId {
   const view = viewOf(file);
   if (!isValidId(file, hash)) {

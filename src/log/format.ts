@@ -57,7 +57,7 @@ export const frameHeader = {
   lengthAt: 8,
   versionAt: 12,
   kindAt: 13,
-  /** u16: how many files the ring has. */
+  /** u16: the number of journal files. */
   filesAt: 14,
   numberAt: 16,
   incarnationAt: 24,
@@ -82,7 +82,7 @@ export const recordHeader = {
   logNumberAt: 2,
   lengthAt: 4,
   groupAt: 8,
-  /** Flag: a copy of a batch that an older frame holds. */
+  /** Flag: the batch was relocated, so it is a copy of one in an older frame. */
   carried: 1,
   /** Flag of a `cut` record: the truncation reaches into the segments. */
   cutsSegments: 2,
@@ -129,16 +129,19 @@ export const segmentPositionBody = {
 /** Body of a base record: the first batch that is kept, and its offset. */
 export const baseBody = { bytes: 16, indexAt: 0, offsetAt: 8 } as const;
 
-/** Body of a log record: base and end of the new log. The record has the new log number. */
+/**
+ * Body of a `log` record, which replaces a group's log: the base and the end of the new log. The new log's number is in
+ * the record header.
+ */
 export const logBody = { bytes: 104, baseAt: 0, flushedAt: 16 } as const;
 
 /** Body of `life` records: the replica generation. */
 export const generationBody = { bytes: 8, generationAt: 0 } as const;
 
-/** Body of floor records. */
+/** Body of a `floor` record: the position that a replica's log must reach again before the replica may campaign. */
 export const floorBody = { bytes: 16, termAt: 0, indexAt: 8 } as const;
 
-/** Body of a state record, in snapshots: the whole state of a group. The note follows. */
+/** Body of a `state` record in a snapshot: the whole state of a group, followed by its note (the group's voters). */
 export const stateBody = {
   bytes: 232,
   flagsAt: 0,
@@ -163,13 +166,13 @@ export const stateBody = {
 /** A position in a log, with the term, time and digest of the preceding batch. */
 export const positionBody = { bytes: 64, indexAt: 0, offsetAt: 8, timeAt: 16, termAt: 24, digestAt: 32 } as const;
 
-/** Largest note of a group. */
+/** Maximum size of a group's note. The note holds the group's voters, and is opaque to the log. */
 export const noteMaxBytes = 1024;
 
 /** Body of note records: the note's length, then the note. */
 export const noteBody = { bytesAt: 0, noteAt: 4 } as const;
 
-/** Index file: header, then entries. */
+/** A segment's index file: a header, then entries. */
 export const indexFile = {
   headerBytes: 40,
   crcAt: 0,
@@ -215,9 +218,9 @@ export const journalIndexFile = {
   /** Entry for a journal file: the file's number, then the number of its first frame. */
   fileBytes: 16,
   firstFrameAt: 8,
-  /** The group id precedes its unflushed batches. */
+  /** Size of the group id that precedes each log's unflushed batches. */
   groupBytes: 8,
-  /** Bytes after the clean frame that the fingerprint covers. */
+  /** The fingerprint covers this many bytes after the frame that a clean stop wrote. */
   behindBytes: 64 << 10,
 } as const;
 

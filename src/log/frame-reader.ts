@@ -17,7 +17,7 @@ export interface Frame {
   readonly freed: number;
   /** Number of journal files when it was written. */
   readonly files: number;
-  /** Position in the file, or in the ring. */
+  /** Position in the file. For a replay, it is converted to a position in the whole journal (a ring position). */
   readonly position: number;
   readonly bytes: Uint8Array;
 }
@@ -30,24 +30,24 @@ export interface FrameRecord {
   readonly group: number;
   /** The body with its padding. */
   readonly body: Uint8Array;
-  /** Position of the body: in the file, or in the ring. */
+  /** Position of the body, counted in the same way as `Frame.position`. */
   readonly position: number;
 }
 
-/** Identifies the frames of a journal. */
+/** The values that distinguish this journal's frames from those of other journals. */
 export interface FrameOwner {
   readonly diskId: Uint8Array;
   readonly crcKey: number;
 }
 
 const kinds: readonly FrameKind[] = Object.values(FrameKind);
-/** Record kinds by their number. */
+/** Record kinds, indexed by their numeric value. */
 const recordKinds: readonly (RecordKind | undefined)[] = [
   undefined,
   ...Object.values(RecordKind).sort((a, b) => a - b),
 ];
 
-/** Reads one journal file. It needs memory for one window, or for the largest frame. */
+/** Reads one journal file. Uses `windowBytes` of memory, or more if a frame is larger. */
 export class FrameReader {
   readonly #file: DiskFile;
   readonly #owner: FrameOwner;
@@ -81,7 +81,10 @@ export class FrameReader {
     return await this.#frameAt(new FileWindow(this.#file, await this.#file.size(), 0), position);
   }
 
-  /** The first valid frame at or after `from` with a higher number than `number`. After a torn write there is none. */
+  /**
+   * The first valid frame at or after `from` whose number is above `number`. A torn write is never followed by such a
+   * frame.
+   */
   async validFrameBeyond(from: number, number: number): Promise<Frame | undefined> {
     for await (const frame of this.framesBeyond(from)) if (frame.number > number) return frame;
     return undefined;
@@ -130,7 +133,7 @@ export class FrameReader {
 
 /**
  * The records of a frame, in order.
- * @throws {DataFolderError} A record has a kind of a newer version.
+ * @throws {DataFolderError} A record has an unknown kind, so a newer version wrote it.
  */
 export function* recordsOf(frame: Frame): Generator<FrameRecord> {
   const { bytes } = frame;

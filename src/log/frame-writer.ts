@@ -82,16 +82,17 @@ export function recordBytes(bodyBytes: number): number {
 }
 
 /**
- * Circular memory for the newest frames.
+ * A circular buffer for the newest frames.
  *
- * A frame that begins at logical position p is at p modulo the capacity, in one piece. If it reaches beyond the
- * capacity, the rest is in the slack area that follows.
+ * A logical position counts bytes in the journal, and never wraps. A frame at logical position p is stored contiguously
+ * from p modulo the capacity. If the frame reaches beyond the capacity, it continues in a slack area at the end of the
+ * buffer.
  */
 export class FrameArena {
   readonly #memory: Uint8Array;
   readonly #capacity: number;
   readonly #frameMaxBytes: number;
-  /** Logical positions whose bytes are in the slack. `#slackStart` is a multiple of the capacity. */
+  /** The range of logical positions that is stored in the slack area. `#slackStart` is a multiple of the capacity. */
   #slackStart = -1;
   #slackEnd = -1;
   /** Logical position of the frame that is being built. */

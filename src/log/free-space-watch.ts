@@ -10,8 +10,8 @@ import type { Disk, DiskSpace } from "../host/disk.ts";
 const checkEveryMs = 500;
 const gibibyte = 1 << 30;
 /**
- * After the disk has rejected an append, it counts as full for this long. Quotas and limits on open files can't be
- * detected otherwise.
+ * After the disk has rejected an append, it counts as full for this long. This is the only way to detect an exhausted
+ * quota or too many open files.
  */
 const rejectedForMs = 30_000;
 
@@ -39,7 +39,7 @@ export class FreeSpaceWatch {
   onCheck: () => void = () => {};
 
   /**
-   * The error that rejects appends now; `undefined` accepts them.
+   * Returns the error to reject appends with, or `undefined` if there is enough space.
    * @param unflushedBytes Space that segments will need for batches that are only in the journal.
    * @param reserveUsable Fraction of the reserve that the appends may use, from 0 to 1.
    */
@@ -67,7 +67,7 @@ export class FreeSpaceWatch {
     return { volumeBytes: totalBytes, reserveBytes, availableBytes: Math.max(availableBytes, 0) };
   }
 
-  /** The disk had no space for an append that `rejection` had accepted. */
+  /** Records that the disk had no space for an append that `rejection()` had accepted. */
   rejected(error: NoSpaceError): void {
     this.#newestRejection = { error, atMs: this.#clock.monotonicMs() };
   }

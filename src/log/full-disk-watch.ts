@@ -16,7 +16,10 @@ export interface FullDiskWatchOptions {
 
 const checkEveryMs = 5_000;
 
-/** Checks every 5 seconds until stopped. Polling keeps a disk that hovers around full from flooding the log output. */
+/**
+ * Checks every 5 seconds until stopped. Polling limits the log output if the disk keeps alternating between full and
+ * not full.
+ */
 export class FullDiskWatch {
   readonly #options: FullDiskWatchOptions;
   #reported: NoSpaceError | undefined;

@@ -168,7 +168,7 @@ export class JournaledLog implements GroupLog {
     return this.#active.queue.whenDurable(index);
   }
 
-  /** Creates the log by writing batch 0. Its record adds the group to the journal. */
+  /** Creates the log by writing batch 0. The journal record of that batch also registers the group. */
   make(batch0: Proposal, appendTimeMicros: number): Promise<AppendedBatch> {
     const { queue, changeLock } = this.#active;
     const made = queue.make(batch0, appendTimeMicros);
@@ -264,7 +264,7 @@ export class JournaledLog implements GroupLog {
   async selfCheck(checkpointIndex?: number): Promise<{ index: number } | undefined> {
     const index = await this.#read(() => firstCorruptBatch(this.#parts, checkpointIndex ?? this.base.index));
     if (index !== undefined) return { index };
-    // The corruption that a read found was trimmed, or the read error was temporary.
+    // The whole log is intact. If a read found corruption earlier, those bytes were trimmed or the error was temporary.
     if (checkpointIndex === undefined && this.state.corruption === this.#corruptionFromRead) this.ignoreCorruption();
     return undefined;
   }
@@ -303,7 +303,9 @@ export class JournaledLog implements GroupLog {
     return this.segments.sizes(this.state);
   }
 
-  /** Flushes first if the checkpoint is only in the journal: a segment must begin with it. */
+  /**
+   * Flushes first if the checkpoint is only in the journal, because the new base must be the start of a segment file.
+   */
   async truncatePrefix(checkpointIndex: number): Promise<void> {
     const { unflushed, corruption } = this.state;
     if (checkpointIndex >= unflushed.startIndex) {
@@ -329,11 +331,13 @@ export class JournaledLog implements GroupLog {
     this.#removal = removal;
     const { changeLock, queue } = this.#active;
     queue.close(reason);
-    // A rebuilt log copies the vote from this log's state, and would overwrite a newer vote in the same frame.
+    // Wait for a pending `save`. A rebuilt log copies the vote from this log's state, so it would overwrite a newer
+    // vote that is still being written.
     if (this.#saving) await Promise.allSettled([this.#saving]);
     await changeLock.idle();
     while (queue.isWriting) await queue.writesDone();
-    // A flush that was requested in this turn of the event loop must find nothing to write after the removal.
+    // A flush may have been requested in this turn of the event loop. Hold it until the removal has ended, so that it
+    // finds nothing to write if the log is gone.
     void queue.flusher.hold(() => removal);
   }
 
@@ -343,7 +347,7 @@ export class JournaledLog implements GroupLog {
     this.#endRemoval?.();
   }
 
-  /** The journal no longer has the log. */
+  /** Called when the journal has recorded that the log was deleted or replaced, or when its creation has failed. */
   removed(): void {
     this.state.unflushed = new UnflushedBatches(this.state.durable.index);
     this.segments.leave();

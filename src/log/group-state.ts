@@ -1,6 +1,7 @@
 /**
  * The state that the journal keeps for a group besides its batches, and its encoding in records (docs/format.md,
- * "Records"). The format calls a segment position a *mark*, and a truncation a *cut*.
+ * "Records"). The format calls a segment position a *mark*, and a truncation a *cut*. A group's *note* holds its
+ * voters, and is opaque to the log. For the *floor*, see `Floor`.
  * @module
  */
 import { allZero, getU64, putU32, putU64, roundUp, viewOf } from "../base/bytes.ts";
@@ -19,8 +20,8 @@ import {
 import type { Floor, LogPosition, Replica, Vote } from "./types.ts";
 
 /**
- * A position between two batches of a log, and its location in the segments. As a flushed position, it may lag behind
- * the synced segments, but is never ahead of them.
+ * A position between two batches of a log, and its location in the segments. A log's *flushed position* is such a
+ * position: the segments are synced at least up to there.
  */
 export interface SegmentPosition {
   readonly end: LogPosition;
@@ -39,7 +40,7 @@ export interface GroupState {
   readonly base: { readonly index: number; readonly offset: number };
   readonly hasFiles: boolean;
   readonly flushed: SegmentPosition;
-  /** End of the journaled batches. Older frames may have batches beyond it, which were dropped. */
+  /** End of the journaled batches. Batches beyond this end in older frames were dropped, and don't count. */
   readonly end: LogPosition;
   readonly note: Uint8Array;
   /** A truncation of segments that may not be applied to the files yet. */
@@ -169,7 +170,7 @@ export function stateBytes({ note, openTruncation }: Pick<GroupState, "note" | "
   return openTruncation ? openTruncationAt(note.length) + segmentPositionBody.bytes : stateBody.bytes + note.length;
 }
 
-/** Position of an open truncation in a state record. */
+/** Byte offset of `openTruncation` within a state record. */
 function openTruncationAt(noteLength: number): number {
   return roundUp(stateBody.noteAt + noteLength, 8);
 }
@@ -189,12 +190,12 @@ export function writeState(into: Uint8Array, at: number, state: GroupState): voi
   if (state.openTruncation) writeSegmentPosition(into, at + openTruncationAt(state.note.length), state.openTruncation);
 }
 
-/** @throws {DataFolderError} The record has flags of a newer version. */
+/** @throws {DataFolderError} The record has unknown flags, so a newer version wrote it. */
 export function readState(body: Uint8Array): GroupState {
   const view = viewOf(body);
   const flags = view.getUint32(stateBody.flagsAt, true);
   if ((flags & ~(stateBody.placed | stateBody.openCut)) !== 0) {
-    throw newerVersion(`A state in the journal with the flags ${flags}`);
+    throw newerVersion(`A journal state record with the flags ${flags}`);
   }
   const noteBytes = view.getUint32(stateBody.noteBytesAt, true);
   return {

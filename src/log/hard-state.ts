@@ -8,7 +8,7 @@ import type { LogState } from "./log-state.ts";
 import type { HardState, Vote } from "./types.ts";
 
 /**
- * Saves a vote, a floor and a note in one frame.
+ * Saves the given parts of the hard state atomically, in one journal frame.
  * @throws {NoSpaceError} Nothing was saved.
  */
 export async function saveHardState(state: LogState, context: LogContext, hardState: HardState): Promise<void> {
@@ -26,7 +26,7 @@ export async function saveHardState(state: LogState, context: LogContext, hardSt
   });
 }
 
-/** Applies a note that is durable. */
+/** Updates the group's note (its encoded voters) in memory, once the note is durable. */
 export function setNote(state: LogState, context: LogContext, note: Uint8Array): void {
   context.snapshotGrew(recordBytes(stateBody.bytes + note.length) - recordBytes(stateBody.bytes + state.note.length));
   state.note = note;

@@ -1,6 +1,7 @@
 /**
- * Checks the frames that a startup from the journal's index has skipped. Reads verify batches, but never the frames
- * around them, so without this check a corrupt frame would stay hidden until recovery needs it after a crash.
+ * Checks the journal frames that were not read at startup, because the journal's index made a replay unnecessary. Reads
+ * verify batches, but never the frames around them, so without this check a corrupt frame would stay hidden until
+ * recovery needs it after a crash.
  * @module
  */
 import { FrameReader } from "./frame-reader.ts";
@@ -13,12 +14,12 @@ const windowBytes = 256 << 10;
 export interface CheckedJournal {
   /** Frames from this number on were written by this process, and are not checked. */
   readonly endFrame: number;
-  /** The current number of the first frame of each file, by the file's number; 0 if the file is free. */
+  /** Maps each file's number to the number of the frame that the file now begins with, or to 0 if the file is free. */
   firstFrames(): ReadonlyMap<number, number>;
   isClosing(): boolean;
 }
 
-/** Returns where the first corrupt frame is, as a path within the data folder and a position. Writes nothing. */
+/** Returns the location of the first corrupt frame, as a path within the data folder and a position. Writes nothing. */
 export async function findCorruptFrame(place: RingPlace, journal: CheckedJournal): Promise<string | undefined> {
   const firstFrames = journal.firstFrames();
   const files = await openJournalFiles(place);

@@ -1,6 +1,7 @@
 /**
- * The journal's index: where the frame of a clean stop is, and where the unflushed batches are (docs/format.md, "The
- * journal's index"). With the index, a starting node reads that one frame instead of replaying the journal.
+ * The journal's index (docs/format.md, "The journal's index"). It locates the *clean frame*, which is the snapshot that
+ * a clean stop writes, and the batches that are only in the journal. With the index, a starting node reads that one
+ * frame instead of replaying the journal.
  *
  * - The index is a cache. If it is missing or invalid, the node replays the journal.
  * - The index is valid only while the clean frame is the newest frame. At startup, the node removes the index before it
@@ -24,7 +25,7 @@ export interface StoppedJournal {
   readonly slot: number;
   readonly position: number;
   readonly bytes: number;
-  /** Number of the first frame of each file, by the file's number; 0 if the file is free. */
+  /** Maps each file's number to the number of its first frame, or to 0 if the file is free. */
   readonly firstFrames: ReadonlyMap<number, number>;
 }
 
@@ -66,8 +67,8 @@ export async function writeJournalIndex(
 }
 
 /**
- * Returns the result that a replay would have; `undefined` if the index is missing, invalid, or describes another
- * journal.
+ * Returns the same result as a replay of the journal; `undefined` if the index is missing, invalid, or describes
+ * another journal.
  * @throws {DataFolderError} The clean frame was written by a newer version.
  */
 export async function readJournalIndex(
@@ -138,8 +139,8 @@ function restoreUnflushed({ groups }: JournalReplay, bytes: Uint8Array): boolean
 }
 
 /**
- * A checksum of the files' numbers and sizes, of the clean frame's header, and of each position where the next frame
- * can begin: after the clean frame, and at the start of any file.
+ * A checksum that changes if the journal is written again. It covers the files' numbers and sizes, the clean frame's
+ * header, and the bytes wherever the next frame can begin: after the clean frame, and at the start of each file.
  */
 async function fingerprintOf(
   { hash }: RingPlace,

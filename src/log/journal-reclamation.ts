@@ -3,8 +3,8 @@
  *
  * - Large logs are flushed to their segments, largest first and two at a time. The pace depends on the space left in
  *   the journal, so that appends hardly slow down.
- * - Small logs are relocated: all their unflushed batches are copied to the newest file. Copying only some would break
- *   the chain, and recovery would drop the others.
+ * - Small logs are relocated: all their unflushed batches are copied to the newest file. Copying only some would leave
+ *   a gap, and recovery would drop the batches after the gap.
  * @module
  */
 
@@ -63,7 +63,7 @@ export class JournalReclamation {
   }
 
   /**
-   * Moves all unflushed batches out of the oldest file, because appends wait for it.
+   * Moves all unflushed batches out of the oldest file without pacing, because appends are waiting for that file.
    * @throws {NoSpaceError}
    */
   async reclaimNow(slot: number): Promise<void> {
@@ -75,7 +75,7 @@ export class JournalReclamation {
     }
   }
 
-  /** Relocates the unflushed batches of corrupt logs, which can't be flushed. Uses the reserved space. */
+  /** Relocates the unflushed batches of corrupt logs, which can't be flushed. May use the journal's reserved space. */
   async #relocateCorrupt(slot: number): Promise<void> {
     const corrupt = this.#pinning(slot).filter(({ state }) => state.corruption !== undefined);
     const bytes = corrupt.reduce((sum, { state }) => sum + state.unflushed.bytes, 0);

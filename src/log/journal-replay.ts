@@ -1,5 +1,9 @@
 /**
  * Rebuilds the state of each group from the records of the journal.
+ *
+ * A log's *flushed position* is the point up to which its segments are synced. Later batches are *unflushed*: they are
+ * only in the journal. A *relocation* copies them to the newest journal file, so that an old file can be reused. A
+ * *ring position* is the number of a journal file times the file size, plus the position in that file.
  * @module
  */
 
@@ -38,8 +42,8 @@ export interface ReplayedGroup {
   /** The end that a snapshot recorded. Set only while a relocation that spans several frames is incomplete. */
   expectedEnd: LogPosition | undefined;
   /**
-   * Indexes of journaled batches without a predecessor. An orphan below the flushed position is not lost, because it is
-   * in a segment.
+   * Indexes of journaled batches whose predecessor is missing. Such a batch below the flushed position is not lost,
+   * because it is in a segment.
    */
   orphans: number[];
 }
@@ -101,8 +105,8 @@ export class JournalReplay {
         return;
       }
     }
-    // If batches between the flushed position and the snapshot's end are in no frame, they were flushed. A later record
-    // confirms that, or recovery finds them in the segments.
+    // Some batches between the flushed position and the snapshot's end may be missing from the journal, because they
+    // were flushed. Either a later record confirms that flush, or recovery finds the batches in the segments.
     this.groups.set(record.group, replayedGroup(record.logNumber, state, end, known?.orphans));
   }
 
@@ -150,15 +154,15 @@ export class JournalReplay {
     const isRelocated = (record.flags & recordHeader.carried) !== 0;
     // rule relocated-tail-begins-anew
     if (isRelocated && batch.index === group.state.flushed.end.index && batch.index < group.unflushed.startIndex) {
-      // Unflushed batches are relocated together, from the flushed position on. If the older files are gone, the list
-      // begins with the copies.
+      // Unflushed batches are relocated together, from the flushed position on. If the files with the originals are
+      // gone, the list of unflushed batches begins with the copies.
       group.unflushed = new UnflushedBatches(batch.index);
       group.end = group.state.flushed.end;
     }
     const { unflushed } = group;
     if (batch.index < unflushed.startIndex) return;
     if (batch.index < unflushed.endIndex) {
-      // The same batch at a new position.
+      // A relocated copy of a known batch. Only its position changes.
       unflushed.move(batch.index, record.position);
       return;
     }
@@ -185,7 +189,10 @@ function batchIn({ body, group }: FrameRecord): BatchHeader {
   return present(batch, `a valid journal frame has a corrupt batch of group ${group}`);
 }
 
-/** Applies a record of the replica's hard state, whatever its log number. Returns false for other records. */
+/**
+ * Applies a record of the replica's hard state. That state outlives a replaced log, so the log number is ignored.
+ * Returns false for other records.
+ */
 function applyHardState(group: ReplayedGroup, { kind, body }: FrameRecord): boolean {
   switch (kind) {
     case RecordKind.vote:
@@ -242,7 +249,7 @@ function truncate(group: ReplayedGroup, flushed: SegmentPosition, intoSegments: 
   group.state.openTruncation = flushed;
 }
 
-/** Another log replaces the group's log. */
+/** Applies a `log` record, which replaces the group's log with a new one. */
 function replaceLog(group: ReplayedGroup, record: FrameRecord): void {
   const { base, flushed } = readLogBegin(record.body);
   group.logNumber = record.logNumber;

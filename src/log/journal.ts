@@ -1,5 +1,6 @@
 /**
- * The journal: a ring of files shared by all logs of a data folder. It is written frame by frame.
+ * The journal: a ring of files shared by all logs of a data folder. It is written in *frames*, each a checksummed group
+ * of records. A batch is *unflushed* until it has been copied from the journal to its log's segments.
  *
  * - Group commit: all records that arrive during a sync go into the next frame.
  * - A frame is written only after the previous one was synced. So a valid frame proves that all earlier ones were
@@ -27,8 +28,8 @@ export interface Contributor {
   /** Whether the records may use the reserved space. This is for records that free space, such as deletions. */
   readonly urgent?: boolean;
   /**
-   * Whether `contribute` adds the same records again if their frame was rejected. Other contributors are rejected with
-   * the frame.
+   * Whether `contribute` adds the same records again if their frame was rejected. If not, the contributor is rejected
+   * together with the frame.
    */
   readonly repeats?: boolean;
   /** Adds as many records as fit. Returns false if some are left: then it is called again for the next frame. */
@@ -129,12 +130,15 @@ export class Journal {
     this.#scheduleWrite();
   }
 
-  /** Number of the first frame of each file, by the file's number; 0 if the file is free. */
+  /** Maps each file's number to the number of its first frame, or to 0 if the file is free. */
   get firstFrames(): ReadonlyMap<number, number> {
     return this.#ring.firstFrames;
   }
 
-  /** The file to reclaim next. `undefined` if there is only one file, or the last reclaimed one is not reused yet. */
+  /**
+   * The file to reclaim next. `undefined` if only one file is in use, or if no frame has recorded the last reclamation
+   * yet.
+   */
   get oldestSlot(): number | undefined {
     const [oldest, next] = this.#ring.live;
     return oldest && next && next.firstFrame - 1 > this.#freed ? oldest.slot : undefined;
@@ -160,7 +164,8 @@ export class Journal {
   /** Writes the startup records before all others, in one frame or more. They may use the reserved space. */
   async open(contributor: Contributor): Promise<void> {
     const opening = this.#writeStart(contributor);
-    // rule start-writes-alone: flushes that free space produce flushed positions, which must wait for these records
+    // rule start-writes-alone: making space for these records may flush logs, and the new flushed positions must not be
+    // written before these records
     this.#run(() => opening.catch(() => {}));
     await opening;
   }
@@ -190,7 +195,7 @@ export class Journal {
     });
   }
 
-  /** Ring position of a byte in the frame that was built last. */
+  /** Position in the whole journal (ring position) of a byte in the frame that was built last. */
   ringPosition(atInFrame: number): number {
     return this.#ring.position(atInFrame);
   }
@@ -201,7 +206,9 @@ export class Journal {
     return this.#arena.bytesAt(file.logicalPosition + position, length);
   }
 
-  /** Copies bytes from memory or from the file, which isn't reused while the caller's batches are unflushed. */
+  /**
+   * Copies bytes from memory or from a journal file. The file isn't reused while the caller's batches are unflushed.
+   */
   async read(ringPosition: number, length: number): Promise<Uint8Array> {
     return this.bytesAt(ringPosition, length)?.slice() ?? (await this.#ring.read(ringPosition, length));
   }
@@ -360,7 +367,10 @@ export class Journal {
     return true;
   }
 
-  /** Reserved for one last frame that records a reclaimed file. Without it, no file could ever be reused. */
+  /**
+   * Space reserved for one last frame, which records that a file was reclaimed. Without that frame, no file could ever
+   * be reused.
+   */
   get #reclaimReserveBytes(): number {
     return this.#ring.freeFile ? 0 : frameHeader.border;
   }
@@ -480,7 +490,8 @@ export class Journal {
       await this.#writeUrgentUntil(host.reclaimFile(slot));
       if (this.oldestSlot === slot) this.free(slot);
     }
-    // Writing a frame for each rejected append would use up the space that is reserved for reclamation.
+    // With only one file, nothing can be reclaimed. Fail without writing a frame: a frame for each rejected append
+    // would use up the space that is reserved for reclamation.
     if (this.#ring.live.length === 1)
       throw new NoSpaceError("the journal has only one file, and the disk has no space for another");
     const frame = this.#begin(0);
@@ -488,7 +499,7 @@ export class Journal {
     // Flushed positions that don't fit into this frame go into the next file's snapshot. Until that is written,
     // recovery derives them from the segments.
     host.flushedPositions.write(frame);
-    // rule record-freed-file-before-reuse: recovery would miss the frames that were in it
+    // rule record-freed-file-before-reuse: otherwise recovery would report the file's old frames as missing
     await this.#write(frame, 0);
     this.#positionsWritten();
     const { freeFile } = this.#ring;
@@ -508,7 +519,7 @@ export class Journal {
     end.catch(() => {});
     while (!isDone) {
       if (await this.#writeUrgent([...this.#ready])) continue;
-      // No space is left for urgent records. They can't wait for reclamation, which may depend on them.
+      // No space is left for urgent records. Reject them: reclamation may depend on them, so waiting could deadlock.
       this.#reject(
         [...this.#ready].filter(({ urgent }) => urgent),
         new NoSpaceError("the journal is full"),

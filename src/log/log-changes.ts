@@ -1,7 +1,7 @@
 /**
  * Changes of a log other than appends: truncating the suffix or the prefix, and replacing the log. A record in the
- * journal commits each change. The files are changed after that, except that the new file of a replaced log is written
- * first.
+ * journal commits each change. The files are changed after that. The exception is a replacement, which writes the new
+ * log's file first.
  * @module
  */
 
@@ -52,7 +52,8 @@ export async function truncateSuffix(log: ChangedLog, index: number, note?: Uint
     : { ...(await segments.placeAfter(index - 1)), commitIndex: state.committed };
   const to: SegmentPosition = { ...place, end };
   const truncation = positionRecord(RecordKind.cut, to, isUnflushed ? 0 : recordHeader.cutsSegments);
-  // The note goes into the same frame. Written separately, it could be lost in a crash or overwrite a later note.
+  // The note (the group's voters) goes into the same journal frame as the truncation. If it were written separately, it
+  // could be lost in a crash or overwrite a later note.
   await writeRecords(log, note ? [noteRecord(note), truncation] : [truncation], () => {
     setEnd(state, end);
     state.machine.truncate(index);
@@ -100,7 +101,7 @@ function openTruncation({ state, context }: ChangedLog, to: SegmentPosition): vo
   state.unflushed = new UnflushedBatches(to.end.index);
   state.flushed = to;
   state.openTruncation = to;
-  // A flushed position that is not written yet would be beyond the new end.
+  // Drop a flushed position that the journal hasn't recorded yet, because it would be beyond the new end.
   context.flushedPositions.drop(state.group);
 }
 
@@ -124,7 +125,9 @@ export async function finishTruncation({ state, segments, context }: Omit<Change
   });
 }
 
-/** Moves the base to a committed checkpoint that begins a segment, then removes the files below it. */
+/**
+ * Moves the log's start (its base) to a committed checkpoint that begins a segment, then removes the earlier segments.
+ */
 export async function truncatePrefix(log: ChangedLog, checkpointIndex: number): Promise<void> {
   const { state, segments, reader } = log;
   // rule log-starts-below-commit

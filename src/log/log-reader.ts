@@ -19,13 +19,13 @@ import type { Segments, Wanted } from "./segments.ts";
 import type { LogReadRequest } from "./types.ts";
 import type { UnflushedBatch } from "./unflushed.ts";
 
-/** Bytes of unflushed batches that are read at once for their headers. */
+/** How many bytes of the journal are read at once when only batch headers are needed. */
 const headerScanBytes = 256 << 10;
 /** After a batch of at least this size, a read stops if another batch of the same size would exceed its limit. */
 export const largeBatchBytes = 32 << 10;
 
 /**
- * The batches from `fromIndex` on that are not durable at the moment, in order. A batch's memory may be reused once the
+ * Provides the batches from `fromIndex` on that are not durable yet, in order. A batch's memory may be reused once the
  * batch is durable, so a caller that keeps a batch must copy it.
  */
 export interface Unsynced {
@@ -102,7 +102,8 @@ export class LogReader {
     const limit = { belowIndex: Math.min(belowIndex, this.#log.durable.index), maxBytes: 1 };
     const [found] = await this.#step(wanted, limit);
     if (found) {
-      // If an earlier file is missing, the batch before may have been the right one. So check that it exists.
+      // If an earlier segment file is missing, the right batch may have been in that file. Reading the previous batch
+      // throws in that case.
       const { index } = found;
       if (index > this.#log.base.index) await this.batchAt(index - 1);
       return { index, offset: found.baseOffset };
@@ -125,7 +126,7 @@ export class LogReader {
     return checkpoint;
   }
 
-  /** Headers of some batches from `index` on; empty at the end of the log. */
+  /** Headers of the next few batches from `index` on; empty at the end of the log. */
   async headers(index: number): Promise<BatchHeader[]> {
     const { unflushed, durable, base } = this.#log;
     const from = Math.max(index, base.index);
@@ -195,7 +196,7 @@ export class LogReader {
   }
 
   /**
-   * Reads some batches from the first one wanted on, without a gap.
+   * Reads consecutive batches, beginning with the first one that matches `wanted`.
    * @throws {TailraceError} `damaged`: a batch is missing.
    */
   async #inOrder(wanted: Wanted, limit: ReadLimit): Promise<StoredBatch[]> {
@@ -210,7 +211,9 @@ export class LogReader {
     return batches;
   }
 
-  /** Reads some batches from the first one wanted on; empty if there is none. */
+  /**
+   * Reads from the segments or the journal, beginning with the first batch that matches `wanted`; empty if none does.
+   */
   async #step(wanted: Wanted, limit: ReadLimit): Promise<StoredBatch[]> {
     const { unflushed } = this.#log;
     for (;;) {
@@ -229,7 +232,8 @@ export class LogReader {
   }
 
   /**
-   * Returns `undefined` if the base moved during the read, because a segment that was to be read may have been removed.
+   * Returns `undefined` if the read failed while the log's prefix was truncated, because the segment may have been
+   * removed. The caller then tries again.
    */
   async #readSegments(wanted: Wanted, limit: ReadLimit): Promise<StoredBatch[] | undefined> {
     const { index } = this.#log.base;
@@ -275,7 +279,7 @@ export class LogReader {
     let bytes = 0;
     for (const unsynced of this.#queue.unsynced(wanted.key === "index" ? wanted.value : 0)) {
       if (unsynced.index >= limit.belowIndex) break;
-      // Batches that are not returned need no copy.
+      // Apply the limits here, to avoid copying batches that would not be returned.
       const mayPass = limit.isFirst && batches.length === 0;
       const unsyncedBytes = batchBytes(unsynced);
       if (!mayPass && bytes + unsyncedBytes > limit.maxBytes) break;
@@ -290,7 +294,7 @@ export class LogReader {
   #checkOrder(wanted: Wanted, batches: readonly StoredBatch[]): void {
     const { base } = this.#log;
     const first = batches[0]?.index ?? 0;
-    // Offsets have no gaps.
+    // Offsets are contiguous, so a first batch that begins after the wanted offset means that a batch is missing.
     if (wanted.key === "baseOffset" && (batches[0]?.baseOffset ?? 0) > Math.max(wanted.value, base.offset)) {
       throw this.#missing(`offset ${wanted.value}`);
     }
@@ -320,7 +324,7 @@ export class LogReader {
       case "appendTimeMicros":
         return unflushed.firstAtTime(wanted.value);
       case "baseOffset":
-        // The batch that holds the offset begins before it.
+        // Step back by one batch, because the offset may be in the middle of the previous batch.
         return Math.max(unflushed.firstAtOffset(wanted.value) - 1, unflushed.startIndex);
     }
   }

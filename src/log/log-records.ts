@@ -42,7 +42,7 @@ export function noteRecord(note: Uint8Array): LogRecord {
   return { kind: RecordKind.note, bodyBytes: noteBytes(note), write: (into, at) => writeNote(into, at, note) };
 }
 
-/** A flushed position or a truncation. */
+/** A record of a flushed position (how far the segments are synced) or of a truncation. */
 export function positionRecord(kind: RecordKind, position: SegmentPosition, flags = 0): LogRecord {
   return {
     kind,
@@ -64,7 +64,8 @@ export function writeRecords(
   written: () => void,
 ): Promise<void> {
   const add = (frame: FrameBuilder) => {
-    // rule record-after-position: an unwritten flushed position describes the log before these records
+    // rule record-after-position: a pending flushed position describes the log as it was before these records, so it
+    // must be written first
     if (!context.flushedPositions.writeOne(state.group, frame)) return false;
     return addRecords(frame, state, records);
   };
@@ -87,7 +88,7 @@ export function addRecords(
 
 /**
  * Offers each frame to `add` until it returns true. Calls `written` as soon as that frame is durable, and resolves with
- * its result.
+ * the result of `written`.
  * @throws As `writeRecords`.
  */
 export async function writeUrgent<T>(
@@ -105,7 +106,8 @@ export async function writeUrgent<T>(
         return isInFrame;
       },
       written: () => {
-        // rule position-is-not-the-record: the frame may have had space for the flushed position only
+        // rule position-is-not-the-record: the frame may have had space for the flushed position, but not for the
+        // records
         if (!isInFrame) return;
         resolve(written());
       },

@@ -27,14 +27,14 @@ export interface LogState {
   openTruncation: SegmentPosition | undefined;
   /** End of the durable batches. */
   durable: LogPosition;
-  /** End of the batches with a position. Those after `durable` are being written. */
+  /** End of the batches that were assigned an index. Those after `durable` are being written. */
   assigned: LogPosition;
   /**
-   * End of the batches known to be committed, and the offset there. After a restart this is the base, until the commit
-   * index is known again.
+   * End of the batches known to be committed, and the offset there. After a restart this is the start of the log
+   * (`base`), until the commit index is known again.
    */
   commit: { index: number; offset: number };
-  /** The highest commit index recorded or set. It may be above `commit` while the offset there is being read. */
+  /** The highest known commit index. It may be ahead of `commit` while the offset at this index is being read. */
   committed: number;
   /** Describes the log's corruption, if any. Appends are then rejected, and reads end at the corrupt batch. */
   corruption: string | undefined;

@@ -1,6 +1,6 @@
 /**
- * Flushes a log whose data folder is not open, because its journal is corrupt or about to be replaced. The segments are
- * synced by the code of recovery, and extended by the writer of a running log.
+ * Writes batches to a log's segments without opening the data folder. This is needed when the journal is corrupt or
+ * about to be replaced. It reuses the recovery code to sync the segments, and `SegmentWriter` to extend them.
  * @module
  */
 
@@ -25,13 +25,16 @@ import { Segments } from "./segments.ts";
 export interface OfflineLog {
   readonly group: number;
   readonly logNumber: number;
-  /** The flushed position in the journal. Batches above it may be in the page cache only. */
+  /**
+   * The flushed position: how far the segments are synced, according to the journal. Batches above it may be in the
+   * page cache only.
+   */
   readonly flushed: SegmentPosition;
   /** End of the valid batches in the segments. Its position is 0 if there is no segment. */
   readonly inSegments: SegmentPosition;
 }
 
-/** A flush ends with the first batch that reaches this size. */
+/** A flush takes no more batches once it has reached this size. */
 const flushBytes = 4 << 20;
 
 /**

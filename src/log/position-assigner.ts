@@ -17,7 +17,7 @@ import type { Rolling } from "./rolling.ts";
 import { BatchRejectedError, type VerifiedBatch } from "./stored-batch.ts";
 import type { LogPosition } from "./types.ts";
 
-/** The memory that a batch is written from. `whole` is set if header and payload are contiguous. */
+/** The buffers that hold a batch while it is written. `whole` is set if header and payload are contiguous. */
 interface BatchBytes {
   readonly header: Uint8Array;
   readonly payload: Uint8Array;
@@ -36,7 +36,7 @@ export class PositionAssigner {
     this.#rolling = rolling;
   }
 
-  /** The error that rejects a batch for the next position; `undefined` if the batch is accepted. */
+  /** Returns the error if the batch may not be appended at the next position; `undefined` if it may. */
   errorOf({ batch, stored, made }: PendingAppend): Error | undefined {
     const { assigned, machine } = this.#state;
     if (stored) return this.mismatch(stored, assigned);

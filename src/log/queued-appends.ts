@@ -12,9 +12,12 @@ export class PendingAppend {
   /** Set for batch 0, which creates the group. All replicas give it the same append time. */
   readonly made: { readonly appendTimeMicros: number } | undefined;
   readonly bytes: number;
-  /** The batch must go through the journal whatever the size of the write, because other records accompany it. */
+  /** The batch must go through the journal however large the write is, because other journal records accompany it. */
   readonly journaled: boolean;
-  /** A checkpoint that the log added itself. It is valid for one position only, and no caller waits for it. */
+  /**
+   * Whether this is a checkpoint that the log added itself. Such a checkpoint is valid for one position only, and no
+   * caller waits for it.
+   */
   isDueCheckpoint = false;
   resolve: (appended: AppendedBatch) => void = ignore;
   reject: (error: Error) => void = ignore;
@@ -42,7 +45,10 @@ type PositionedAppend = PendingAppend & { readonly stored: VerifiedBatch };
 export class QueuedAppends {
   #waiting: PendingAppend[] = [];
   #bytes = 0;
-  /** Number of appends at the front with known positions: replicated batches that no new batch precedes. */
+  /**
+   * Number of appends at the front of the queue whose positions are known. These are the replicated batches before the
+   * first locally proposed one.
+   */
   #positioned = 0;
 
   get isEmpty(): boolean {
@@ -78,7 +84,7 @@ export class QueuedAppends {
     this.#bytes += pending.bytes;
   }
 
-  /** Adds the log's own checkpoint at the front. The positions of the others are unknown from then on. */
+  /** Adds the log's own checkpoint at the front. The positions of the other queued appends are then unknown. */
   putFirst(pending: PendingAppend): void {
     pending.isDueCheckpoint = true;
     this.#waiting.unshift(pending);

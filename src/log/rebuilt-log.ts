@@ -1,6 +1,7 @@
 /**
- * Rebuilds a replica whose log was lost on this disk. It gets an empty log with a new batch 0, and the next generation
- * (`generation`). Term, vote and floor are kept, because the old replica may have reported them to others.
+ * Rebuilds a replica whose log was lost on this disk. The replica gets an empty log with a new batch 0, and its
+ * generation is incremented. The term, the vote and the floor (see `Floor`) are kept, because the old replica may have
+ * reported them to others.
  * @module
  */
 
@@ -29,8 +30,8 @@ export function writeRebuiltLog<T>(
   created: (state: LogState) => T,
 ): Promise<T> {
   assert(note.length <= noteMaxBytes, `the note of group ${group} is too long`);
-  // The lost log's files and journal records must not be mistaken for this log's. One number is skipped, because an
-  // interrupted or rejected installation may have left files under it.
+  // The lost log's files and journal records must not be mistaken for this log's. So this log gets a new number. One
+  // number is skipped, because a failed `installLog` may have left files under that number.
   // rule new-log-number
   const logNumber = old.logNumber + 2;
   // rule new-replica-generation

@@ -1,6 +1,6 @@
 /**
- * Recovers the logs of a data folder. After an unclean stop, each log is scanned from its flushed position on, and the
- * result is made durable.
+ * Recovers the logs of a data folder. After an unclean stop, each log's segments are scanned from the point up to which
+ * they are known to be synced (the flushed position). The result is then made durable.
  * @module
  */
 
@@ -54,7 +54,7 @@ export interface RecoveryInput {
 const atOnce = 16;
 
 /**
- * Recovers all groups, several at a time, because each mostly waits for the disk.
+ * Recovers all groups, several at a time, because recovering a group mostly waits for the disk.
  * @throws {DataFolderError} The journal is older than the segments.
  */
 export async function recoverLogs(input: RecoveryInput): Promise<RecoveredLogs> {
@@ -123,7 +123,7 @@ async function rejectOlderJournal(
 function olderJournal(file: string): DataFolderError {
   return new DataFolderError(
     `The journal of the data folder is older than its streams: it does not refer to ${inDataFolder(file)}. It may be from an earlier copy`,
-    'Restore the whole folder from one copy. Or run "tailrace repair" on it: that keeps all records that are in segments',
+    'Restore the whole data folder from a single backup, or run "tailrace repair" on the folder. The repair keeps all records that are in segments',
   );
 }
 

@@ -1,5 +1,6 @@
 /**
- * Relocates the unflushed batches of small logs to the newest journal file, so that an old file can be reused.
+ * Relocates the unflushed batches of small logs to the newest journal file, so that an old file can be reused. A batch
+ * is *unflushed* while it is only in the journal, and not yet in a segment.
  *
  * All unflushed batches of a log are copied together and in order, and precede any new batches of that log in the
  * frame. Corrupt logs can't be flushed, so their unflushed batches are relocated whatever their size. That may take
@@ -33,7 +34,10 @@ export class Relocation implements Contributor {
   readonly #logs: JournaledLog[];
   readonly #slot: number;
   readonly #context: LogContext;
-  /** Batches by ring position, read in advance: a frame is built synchronously. */
+  /**
+   * Each log's batches, by their position in the journal. They are read in advance, because frames are built
+   * synchronously.
+   */
   readonly #read = new Map<JournaledLog, Map<number, Uint8Array>>();
   #copies: Copy[] = [];
   #settle: { resolve: () => void; reject: (error: Error) => void } | undefined;
@@ -108,7 +112,10 @@ export class Relocation implements Contributor {
     this.#read.set(log, batches);
   }
 
-  /** All unflushed batches of a log; `undefined` if they are being flushed, or have left the file. */
+  /**
+   * All unflushed batches of a log; `undefined` if they are being flushed, or are no longer in the file that is being
+   * reclaimed.
+   */
   #allUnflushed(log: JournaledLog): Uint8Array[] | undefined {
     const { unflushed } = log.state;
     const read = this.#read.get(log);
@@ -152,8 +159,8 @@ export class Relocation implements Contributor {
 }
 
 /**
- * Whether a log has unflushed batches in a file. They are in ring order, so checking the first one is enough. But a
- * crash may have interrupted the relocation of a corrupt log, so all its batches are checked.
+ * Whether a log has unflushed batches in a file. The first batch is the oldest in the journal, so checking it is
+ * normally enough. For a corrupt log, all batches are checked, because a crash may have interrupted their relocation.
  */
 export function isPinning({ state: { unflushed, corruption } }: JournaledLog, slot: number, journal: Journal): boolean {
   const end = corruption === undefined ? Math.min(unflushed.startIndex + 1, unflushed.endIndex) : unflushed.endIndex;

@@ -1,5 +1,6 @@
 /**
- * Opens the journal. Creates it in a new data folder, and reads its index or replays it in an existing one.
+ * Opens the journal. In a new data folder, the journal is created. In an existing one, its state comes from its index
+ * or from a replay.
  * @module
  */
 
@@ -130,7 +131,7 @@ async function findRing(input: RingOptions, id: FolderId): Promise<OpenedRing> {
   const found = indexed ?? (await replayJournal(place, files, fileBytes));
   const { newest, firstFrames, replayed } = found;
   const clean = newest.lastKind === FrameKind.clean;
-  // This is needed even after a clean stop, because the clean frame may be in the page cache only.
+  // This is needed even after a clean stop, because the frame that recorded the stop may be in the page cache only.
   await rewriteNewestFrame(found);
   // rule sync-found-names: the names of the id file and of the newest journal file may be in the page cache only, too
   for (const folder of [path, place.folder]) await disk.syncFolder(folder);
@@ -168,8 +169,8 @@ async function rewriteNewestFrame({ newest }: FoundJournal): Promise<void> {
 }
 
 /**
- * A folder without an `id` file may contain only the volume's own entries, and leftovers of an interrupted first
- * startup.
+ * Checks that a folder without an `id` file is unused. It may contain only entries that the file system created, such
+ * as `lost+found`, and leftovers of an interrupted first startup.
  */
 export async function rejectForeignFiles(disk: DiskReads, path: string): Promise<void> {
   const ours = new Set(["lock", "journal", "groups", "id.new"]);

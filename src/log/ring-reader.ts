@@ -1,7 +1,7 @@
 import type { Journal } from "./journal.ts";
 import type { UnflushedBatch } from "./unflushed.ts";
 
-/** Batches with smaller gaps between them are read by one call. */
+/** Batches that are at most this far apart are read with one call. */
 const gapBytes = 4096;
 const windowBytes = 256 << 10;
 

@@ -1,9 +1,10 @@
 /**
  * Finds the end of the journal at startup, and distinguishes a torn write from corruption. Nothing here writes.
  *
- * - The files are in the order of the numbers of their first valid frames.
- * - Every frame above `freed` must exist. An invalid frame is the torn end of the journal if no later frame is valid,
- *   because each frame was written only after the previous one was synced. Otherwise it is corrupt.
+ * - Frames are numbered consecutively across all files, so the frame numbers give the order of the files.
+ * - Each frame has a field `freed`: frames up to that number are no longer needed. All later frames must exist. An
+ *   invalid frame is the torn end of the journal if no later frame is valid, because each frame was written only after
+ *   the previous one was synced. Otherwise it is corrupt.
  * @module
  */
 
@@ -25,7 +26,7 @@ export interface JournalFile {
   readonly sizeBytes: number;
 }
 
-/** A journal file, and the valid frames from its start on. */
+/** A journal file, with a summary of the consecutive valid frames at its start. */
 export interface Run extends JournalFile {
   /** Numbers of the first and the last frame; 0 if there is none. */
   readonly first: number;
@@ -55,7 +56,7 @@ export interface ScannedRing extends Pick<SurveyedRing, "runs" | "live"> {
   readonly newest: Run;
 }
 
-/** A place where frames are lost, other than the torn end. */
+/** A place where synced frames are lost. A torn write at the end of the journal doesn't count. */
 export interface RingCorruption {
   readonly path: string;
   readonly position: number;
@@ -140,7 +141,8 @@ export async function surveyRing(place: RingPlace, files?: readonly JournalFile[
   const corruptions = [...missingFiles(place, runs, newest), ...gapsIn(live)];
   for (const run of runs) {
     const position = run.last > 0 ? endOf(run) : 0;
-    // A file that seems free has only freed frames, unless the frame at its beginning is corrupt.
+    // A file that seems free must have no frame above `freed`. If it has one, the file is in use, and an earlier frame
+    // in it is corrupt.
     const above = live.includes(run) ? newest.last : newest.freed;
     const beyond = await reader(place, run.file).validFrameBeyond(position, above);
     // rule find-corrupt-frames: a crash tears the last frame only
@@ -162,8 +164,8 @@ export async function surveyRing(place: RingPlace, files?: readonly JournalFile[
  * Whether a file begins with the remains of a frame whose number was used again.
  *
  * A power failure can tear the first frame of a file. After the restart, the node uses that frame's number for another
- * frame. If the next write over the remains is also torn, sectors of the two writes can combine into the old frame
- * again.
+ * frame. If a later write to the same place is also torn, sectors of the two writes can combine into a valid copy of
+ * the old frame.
  */
 function isSuperseded({ first, incarnation }: Run, runs: readonly Run[]): boolean {
   // rule ignore-superseded-frames
@@ -192,7 +194,7 @@ function gapsIn(live: readonly Run[]): RingCorruption[] {
   return corruptions;
 }
 
-/** The frames of all live files in order, with ring positions. */
+/** The frames of all live files, in order. Their positions are relative to the whole journal, not to their file. */
 export async function* replay(
   place: RingPlace,
   ring: Pick<ScannedRing, "live">,
@@ -227,7 +229,7 @@ function corruptJournal({ path, position, why }: RingCorruption): DataFolderErro
   return new DataFolderError(
     `The journal is corrupt: ${path}, from byte ${position}: ${why}`,
     "In a cluster with enough healthy nodes, move the data folder away and start the node with an empty one and the same " +
-      "--node-id and --seeds: it copies its streams from the others. For a standalone node, back up the folder, then run " +
-      '"tailrace repair" on it',
+      "--node-id and --seeds: the node then copies its streams from the other nodes. For a standalone node, back up the " +
+      'folder, then run "tailrace repair" on it',
   );
 }

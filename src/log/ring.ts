@@ -1,7 +1,8 @@
 /**
- * The files of the journal: which one is written, which are free, and how much of them is allocated on disk.
+ * The files of the journal: which one is being written, which are free, and how much of each is allocated on disk. A
+ * *ring position* is the number of a journal file times the file size, plus the position in that file.
  *
- * - Frames are written only over bytes that are already on disk. Zeros are written ahead, in steps.
+ * - Frames only overwrite bytes that are already allocated. Space is allocated in steps, by writing zeros ahead.
  * - A file is never synced by two calls at once, because the kernel reports a failed write to only one of them. So the
  *   sync of a frame also covers the zeros written ahead.
  * - A frame that was rejected for lack of space is rolled back, so that recovery never accepts it.
@@ -19,13 +20,13 @@ import type { SyncCounts } from "./types.ts";
 export interface RingFile {
   readonly slot: number;
   readonly file: DiskFile;
-  /** Bytes from the start of the file that are on disk, frames or zeros. */
+  /** Length of the allocated part of the file, which holds frames or zeros. */
   filledBytes: number;
   /** Number of the first frame; 0 if the file is free. */
   firstFrame: number;
   /**
-   * Position of the file's first byte among all bytes written since the folder was opened. Below 0 for files that were
-   * written before.
+   * Position of the file's first byte among all bytes written since the folder was opened. Negative for files that were
+   * written before the folder was opened.
    */
   logicalPosition: number;
   /** Number of running reads. */
@@ -89,7 +90,7 @@ export class Ring {
     return this.#files.length;
   }
 
-  /** Number of the first frame of each file, by the file's number; 0 if the file is free. */
+  /** Maps each file's number to the number of its first frame, or to 0 if the file is free. */
   get firstFrames(): Map<number, number> {
     return new Map(this.#files.map(({ slot, firstFrame }) => [slot, firstFrame]));
   }

@@ -37,8 +37,8 @@ export class Rolling {
   }
 
   /**
-   * Whether the next batch must be a checkpoint. Never true right after a checkpoint, because a checkpoint may be
-   * larger than the limit.
+   * Whether the next batch must be a checkpoint. Never true right after a checkpoint. Otherwise a checkpoint that is
+   * larger than the size limit would cause another one, endlessly.
    */
   get isDue(): boolean {
     if (!this.limits || !this.isBegun) return false;
@@ -78,7 +78,7 @@ export class Rolling {
     if (kind === BatchKind.checkpoint) this.#durableSinceMicros = this.#clampToNow(appendTimeMicros);
   }
 
-  /** The newest checkpoint was read. After a restart, this is how its append time becomes known. */
+  /** Called when the newest checkpoint was read from disk. After a restart, its append time is unknown until then. */
   read(checkpoint: { appendTimeMicros: number }): void {
     const sinceMicros = this.#clampToNow(checkpoint.appendTimeMicros);
     this.#durableSinceMicros ??= sinceMicros;

@@ -1,5 +1,7 @@
 /**
  * Lists the segment files of a log, and checks them by name, size and first header. Nothing here writes.
+ *
+ * A log's *base* is its first batch. Its *flushed position* is the point up to which its segments are synced.
  * @module
  */
 
@@ -20,7 +22,7 @@ export interface SegmentFolder {
 
 /** The range of a log's segments according to the journal. */
 export interface FlushedLog extends SegmentFolder {
-  /** Segments below it are leftovers. */
+  /** Index of the log's first batch. Segments below it are leftovers. */
   readonly baseIndex: number;
   readonly flushed: SegmentPosition;
 }
@@ -120,7 +122,10 @@ export function whyNotSegment(
   return why === undefined ? undefined : `${inDataFolder(folder)}/${segmentName(firstIndex)} ${why}`;
 }
 
-/** Why the files don't reach from the base to the flushed position, judged by their names and sizes. */
+/**
+ * Checks, by names and sizes, that the files cover the log from the base to the flushed position. Returns the reason if
+ * they don't.
+ */
 export function whyIncomplete(files: readonly SegmentFile[], log: FlushedLog): string | undefined {
   const { folder, flushed, baseIndex } = log;
   if (flushed.end.index <= baseIndex) return misnamedIn(files);

@@ -57,7 +57,7 @@ export class SegmentIndex {
     return this.#count;
   }
 
-  /** Whether it was read from a file, which may be out of date with the segment. */
+  /** Whether the index was read from its file. Such an index may no longer match the segment. */
   get isFromFile(): boolean {
     return this.#isFromFile;
   }
@@ -73,7 +73,7 @@ export class SegmentIndex {
 
   /** Adds a batch. It gets an entry if it is 4 KiB or more after the last entry. Control batches are always listed. */
   add({ isControl, ...entry }: IndexedBatch): void {
-    // A scan that continues from the last entry adds that batch again.
+    // Skip duplicates: a scan that resumes at the last entry adds that entry's batch again.
     if (isControl && (this.#controls.at(-1) ?? -1) < entry.index) this.#controls.push(entry.index);
     const last = this.#count > 0 ? this.#read(this.#count - 1, "position") : -at.interval;
     if (entry.position - last < at.interval) return;
@@ -118,7 +118,7 @@ export class SegmentIndex {
     return this.#entry(low - 1);
   }
 
-  /** Whether a complete index of the segment agrees with this one. */
+  /** Whether this index is a prefix of `all`, the complete index of the segment. */
   isPartOf(all: SegmentIndex): boolean {
     const bytes = this.#count * at.entryBytes;
     const last = this.last()?.index ?? -1;

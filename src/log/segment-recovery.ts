@@ -62,7 +62,8 @@ async function syncNames(disk: Disk, logFolder: string): Promise<number> {
 export async function removeLeftovers(disk: Disk, folder: string, leftovers: readonly string[]): Promise<number> {
   if (leftovers.length === 0) return 0;
   for (const name of leftovers) await disk.remove(`${folder}/${name}`);
-  // rule sync-removed-leftovers: if a file came back, it would pass for a segment once the log has grown beyond it
+  // rule sync-removed-leftovers: if a removed file reappeared after a power failure, it would be mistaken for a segment
+  // once the log had grown beyond the file's first index
   await disk.syncFolder(folder);
   return 1;
 }

@@ -2,10 +2,10 @@
  * Repairs corrupt bytes in a log's segments with batches from another replica.
  *
  * - Batches are accepted only if the digest chain proves that they are the lost ones. The first of them must follow the
- *   preceding stored batch. The last must be followed by the next stored batch, or match the flushed position in the
- *   journal.
- * - So they have the same length as the corrupt bytes, and need no journal record. A crash during the repair leaves
- *   each sector either corrupt or repaired.
+ *   preceding stored batch. The last must be followed by the next stored batch, or match the digest that the journal
+ *   recorded for the end of the segments (the flushed position).
+ * - Accepted batches therefore have the same length as the corrupt bytes. They are written in place, and need no
+ *   journal record. A crash during the repair leaves each sector either corrupt or repaired.
  * @module
  */
 
@@ -65,8 +65,8 @@ export async function repairLog(log: ChangedLog, index: number, bytes: Uint8Arra
 }
 
 /**
- * End of the log before `index`. For the base, only the checkpoint itself has the term and digest of the previous
- * batch.
+ * End of the log before `index`. If `index` is the log's first batch, the previous batch is gone. Its term and digest
+ * are then taken from the checkpoint at the start of `bytes`.
  */
 async function placeBefore(log: ChangedLog, index: number, bytes: Uint8Array): Promise<LogPosition | undefined> {
   const { state, reader, context } = log;

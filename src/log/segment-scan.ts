@@ -1,6 +1,6 @@
 /**
- * Finds the end of a log's segments after an unclean stop, by reading them from the flushed position on. Nothing here
- * writes: `segment-recovery.ts` applies the result.
+ * Finds the end of a log's segments after an unclean stop, by reading them from the point up to which they are known to
+ * be synced (the flushed position). Nothing here writes: `segment-recovery.ts` applies the result.
  * @module
  */
 

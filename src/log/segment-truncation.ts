@@ -21,7 +21,8 @@ export async function truncateFiles(
     // rule remove-truncated-segments
     if (firstIndex > place.segment) await disk.remove(`${folder}/${name}`);
   }
-  // rule sync-truncated-folder: if a removed segment reappeared, its first batch would follow the batches that are kept
+  // rule sync-truncated-folder: if a removed segment reappeared after a power failure, recovery could take it for the
+  // continuation of the log
   await disk.syncFolder(folder);
   const exists = await withFile(disk, `${folder}/${segmentName(place.segment)}`, async (file) => {
     // rule shorten-truncated-segment

@@ -54,7 +54,8 @@ export class SegmentWriter {
         // rule sync-sealed-segment
         await file?.sync();
       });
-      // An evicted index is left for the next read to complete. Scanning the segment here would hold a flush slot.
+      // If the index was evicted from memory, the next read completes it. Scanning the segment here would delay other
+      // flushes.
       if (sealed.indexChanged) await sealed.writeIndexFile();
     }
     if (!this.#foldersMade) await disk.makeFolder(this.#segments.folder);
@@ -63,8 +64,8 @@ export class SegmentWriter {
 
   /**
    * Writes and syncs batches through one file handle.
-   * @param waitToSync Resolves when the file may be synced. Resolves with false if an earlier flush failed, which fails
-   * this one too.
+   * @param waitToSync Resolves when the file may be synced. Resolves with false if an earlier flush failed. This write
+   * then returns false without syncing.
    */
   async write(
     path: string,

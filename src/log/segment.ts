@@ -46,7 +46,7 @@ interface ScanStart {
 }
 
 const scanBytes = 1 << 20;
-/** How often an incomplete index is rebuilt before the segment counts as corrupt. */
+/** Number of attempts to load a complete index before the segment counts as corrupt. */
 const loadsMax = 3;
 /**
  * Maximum number of entries that a read may add to an index without writing the index file. They cover about 64 KiB of
@@ -126,7 +126,7 @@ export class Segment {
   /**
    * Reads batches in order, from the first one that `wanted` accepts, up to the first corrupt one. Returns `end` if the
    * read reached the end of the segment.
-   * @param from Where to start the search: all earlier batches have a smaller `key` than `value`.
+   * @param from Where to start the search. In all batches before the wanted one, the field `key` is below `value`.
    * @throws {TailraceError} `damaged`: the first batch is corrupt, or belongs to another log.
    */
   async read(
@@ -313,7 +313,7 @@ export class Segment {
         if (this.#loading !== loading) continue;
         this.#loading = undefined;
         this.#index = index;
-        // Save the index, or the scan would be repeated each time the index was dropped.
+        // Save the index. Otherwise the scan would be repeated each time the index is evicted from memory.
         if (this.#indexChanged) await this.#writeToFile(index);
       } finally {
         if (this.#loading === loading) this.#loading = undefined;
@@ -392,7 +392,8 @@ export class Segment {
   async #load(): Promise<SegmentIndex> {
     let index = this.#ignoresIndexFile ? undefined : await this.#readIndexFile();
     let savedEntries = index?.count ?? 0;
-    // An old index file of a truncated segment has a valid checksum. But its last entry doesn't match any batch.
+    // After a truncation, an outdated index file still has a valid checksum. The scan detects such a file, because its
+    // last entry doesn't match a batch.
     if (!index || !(await this.#scan(index))) {
       index = new SegmentIndex();
       savedEntries = 0;
@@ -457,7 +458,7 @@ export class Segment {
   }
 
   /**
-   * The header that a scan has reached.
+   * Reads the header at the start of `bytes`, which must be that of the batch at `index`.
    * @throws {TailraceError} `damaged`: another batch is at this position, or none.
    */
   #headerIn(bytes: Uint8Array, { position, index }: ScanStart): BatchHeader {
@@ -467,7 +468,7 @@ export class Segment {
     if (header?.index === index) return header;
     const misnamed = position === 0 ? whyMisnamed(bytes, { group, firstIndex: index }, hash) : undefined;
     if (misnamed !== undefined) {
-      const todo = 'Stop the node and run "tailrace repair" on its data folder: it renames such files';
+      const todo = 'Stop the node and run "tailrace repair" on its data folder. The repair renames such files';
       throw unreadable(group, `${inDataFolder(this.path)} ${misnamed}`, todo);
     }
     const why = header ? `batch ${header.index} is where batch ${index} should be` : whyNoHeader(bytes, group, hash);
@@ -488,7 +489,10 @@ export class Segment {
   }
 }
 
-/** The entry at which a read begins. If each batch has an entry, the batch before the wanted one is not read. */
+/**
+ * The index entry at which a read begins. This is normally the last entry below `value`. If the very next batch has an
+ * entry that equals `value`, the read begins there, which avoids reading an unwanted batch.
+ */
 function readStart(index: SegmentIndex, { key, value }: { key: IndexKey; value: number }): ScanStart | undefined {
   const before = index.lastBelow(key, value);
   const at = index.lastBelow(key, value + 1);

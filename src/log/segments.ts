@@ -13,7 +13,7 @@ import { Segment, type SegmentContext } from "./segment.ts";
 import type { IndexKey } from "./segment-index.ts";
 import type { SegmentSize } from "./types.ts";
 
-/** A search for the first batch that `wanted` accepts. All earlier batches have a smaller `key` than `value`. */
+/** A search for the first batch that `wanted` accepts. In all earlier batches, the field `key` is below `value`. */
 export interface Wanted {
   readonly key: Exclude<IndexKey, "position">;
   readonly value: number;
@@ -63,7 +63,10 @@ export class Segments {
     return bytes;
   }
 
-  /** The segments from the base on, as they will be when all durable batches are flushed. Each batch counts once. */
+  /**
+   * The segments from the base on, as they will be when all durable batches are flushed. A batch that is both in the
+   * journal and in a segment counts once.
+   */
   sizes({ base, flushed, unflushed }: LogState): SegmentSize[] {
     const sizes = this.#segments
       .filter(({ firstIndex }) => firstIndex >= base.index && firstIndex < flushed.segment)
@@ -116,7 +119,7 @@ export class Segments {
     for (const segment of dropped) await segment.remove();
   }
 
-  /** Reads batches from the first one wanted on, up to the end of its segment. */
+  /** Reads batches from one segment, beginning with the first batch that matches `from`. */
   async read(from: Wanted, limit: ReadLimit): Promise<StoredBatch[]> {
     // Removing segments replaces the array, so this reference keeps all its segments during the read.
     const segments = this.#segments;
@@ -156,8 +159,8 @@ export class Segments {
   }
 
   /**
-   * Indexes of the control batches in segments during which the term changes. They include the first batch of each
-   * term. The segments are found by binary search over their first headers.
+   * Indexes of the control batches in every segment that contains a term change. The first batch of each term is among
+   * them. Those segments are found by binary search over their first headers.
    * @param endTerm Term at the end of the last segment.
    */
   async controlsWhereTermsChange(endTerm: number): Promise<number[]> {

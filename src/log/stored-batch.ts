@@ -2,7 +2,7 @@
  * Verifies batches from another replica before they are appended. They are stored byte for byte, or not at all.
  *
  * The digest of a batch covers the digest of the previous batch (docs/format.md, "Batch"). So a batch fits only one
- * position. It is hashed once, here. When it is appended, comparing positions is enough.
+ * position. Each batch is hashed once, here. The append then only checks that the log still ends at that position.
  * @module
  */
 
@@ -118,7 +118,10 @@ function headerIn(bytes: Uint8Array, group: number, hash: Hash): BatchHeader | s
   }
 }
 
-/** Why no leader can have written a batch, although it continues the chain; `undefined` if one can. */
+/**
+ * Checks a batch that continues the chain against the rules that every leader follows. Returns the violation, or
+ * `undefined` if there is none.
+ */
 function whyNotFromLeader(end: LogPosition, batch: StoredBatch): string | undefined {
   const { kind, term } = batch;
   if (term > end.term && kind !== BatchKind.leaderChange) return `it begins term ${term}, but is not a leader change`;

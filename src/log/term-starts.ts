@@ -2,8 +2,8 @@
  * The terms and digests of a log's batches, which Raft needs to compare the logs of a leader and a follower. The first
  * batch of each term is read once, and the list is extended as batches become durable.
  *
- * Only leader-change batches begin a term. So it is enough to read control batches, and only in segments during which
- * the term changes.
+ * Only leader-change batches begin a term. So it is enough to read control batches, and only in segments that contain a
+ * term change.
  * @module
  */
 import { BatchKind, type StoredBatch } from "../base/batch.ts";
@@ -19,9 +19,9 @@ export class TermStarts {
   readonly #segments: Segments;
   readonly #reader: LogReader;
   readonly #queue: Unsynced;
-  /** All terms from the base on, once they were read. */
+  /** The start of each term in the log. Undefined until `#load` has read them. */
   #known: TermStart[] | undefined;
-  /** Terms that began during the read. */
+  /** Terms that began while `#load` was running. */
   #since: TermStart[] | undefined;
   #reading: Promise<void> | undefined;
 
@@ -72,7 +72,7 @@ export class TermStarts {
     return undefined;
   }
 
-  /** Term and digest of the batch before the base. */
+  /** Term and digest of the batch just before the log's first batch (the base); `undefined` for any other `index`. */
   async #beforeBase(index: number): Promise<{ term: number; digest: Uint8Array } | undefined> {
     const { base } = this.#log;
     if (index !== base.index - 1) return undefined;

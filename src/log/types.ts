@@ -65,9 +65,9 @@ export interface Proposal {
   readonly freesSpace?: boolean;
   /** Begins a new segment before this batch, unless the active segment holds nothing but its checkpoint. */
   readonly startsSegment?: boolean;
-  /** For a leader change: the new term. This replica's vote for itself is written in the same frame. */
+  /** For a leader change: the new term. This replica's vote for itself is written atomically with the batch. */
   readonly begins?: Required<Vote>;
-  /** The group's voters from this batch on, written in the same frame: opaque to the log, at most `noteMaxBytes`. */
+  /** The group's voters from this batch on, written atomically with it. Opaque to the log, at most `noteMaxBytes`. */
   readonly note?: Uint8Array;
   /**
    * Called synchronously if the log rejects the append without queueing it. A caller that must hold back its later
@@ -79,8 +79,8 @@ export interface Proposal {
 }
 
 /**
- * State that is derived from a log's batches, such as settings and producers. The log calls it synchronously and in log
- * order. Implementations use no clock and no I/O.
+ * Holds the state that is derived from a log's batches, such as settings and producers. The log calls its methods
+ * synchronously and in log order. Implementations use no clock and no I/O.
  */
 export interface StateMachine {
   /**
@@ -163,7 +163,7 @@ export interface SegmentSize {
 /** The log of one Raft group. */
 export interface GroupLog {
   readonly group: number;
-  /** The first batch that is kept, and its offset. */
+  /** The start of the log: the index and offset of the first batch that is kept. */
   readonly base: { readonly index: number; readonly offset: number };
   /** End of the durable batches. */
   readonly durableEnd: LogPosition;
@@ -204,7 +204,7 @@ export interface GroupLog {
   append(proposal: Proposal): Promise<AppendedBatch>;
   /**
    * Appends a batch from the leader, byte for byte, and resolves when it is durable. The log adds no checkpoints of its
-   * own. Calls may be mixed with `append`: all batches are written in the order of the calls.
+   * own before such a batch. Calls may be mixed with `append`: all batches are written in the order of the calls.
    * @param batch Verified by `verifyStored` for the position where it will be appended, usually `end`.
    * @throws {BatchRejectedError} The batch did not continue the log when its turn came. Replicated batches queued after
    * it are rejected too.
@@ -262,8 +262,8 @@ export interface GroupLog {
    */
   ignoreCorruption(): void;
   /**
-   * Removes all batches from `index` on, and saves `note` in the same frame. `index` must be above the base and not
-   * below the commit index.
+   * Removes all batches from `index` on, and saves `note` in the same atomic write. `index` must be above the base and
+   * not below the commit index.
    * @throws {NoSpaceError} Nothing was changed.
    */
   truncateSuffix(index: number, note?: Uint8Array): Promise<void>;
@@ -295,7 +295,7 @@ export interface GroupLog {
   termStarts(): Promise<TermStart[]>;
   /**
    * Term of the batch at `index`, durable or not; `undefined` if there is no such batch. The batch before the base is
-   * known, too: its term and digest are in the base's checkpoint. Before the first batch the term is 0.
+   * known, too: its term and digest are in the base's checkpoint. Before batch 0, the term is 0.
    * @throws {TailraceError} `damaged`
    */
   termAt(index: number): Promise<number | undefined>;
@@ -329,7 +329,7 @@ export interface RecoveryReport {
   readonly groups: number;
   /** Batches that are only in the journal. */
   readonly unflushedBatches: number;
-  /** Bytes above the flushed positions that were valid. They were rewritten and synced. */
+  /** Valid segment bytes that were not known to be synced. Recovery rewrote and synced them. */
   readonly keptBytes: number;
   /** Bytes of torn writes that were removed. */
   readonly truncatedBytes: number;
@@ -408,14 +408,14 @@ export interface DataFolder {
   groups(): Iterable<number>;
   log(group: number): GroupLog | undefined;
   /**
-   * Creates a group. Its log accepts appends at once: they are written in the same frame. `made` resolves when the
-   * group is durable.
+   * Creates a group. Its log accepts appends at once, and they share a journal write with the creation. `made` resolves
+   * when the group is durable.
    */
   create(group: NewGroup): { log: GroupLog; made: Promise<void> };
   /**
-   * Replaces a group's log with an empty one, as a new replica (`generation` is one higher), for example if the log is
-   * corrupt and other replicas have the data. Term, vote and floor are kept. Resolves when the new log is durable and
-   * the old files are removed. Calls on the old `GroupLog` are rejected from then on.
+   * Replaces a group's log with an empty one, for example if the log is corrupt and other replicas have the data. The
+   * result is a new replica, whose `generation` is one higher. Term, vote and floor are kept. Resolves when the new log
+   * is durable and the old files are removed. Calls on the old `GroupLog` are rejected from then on.
    * @param why The cause given in the errors of the old log. The default says that the log was lost.
    * @throws {NoSpaceError} The disk is full. The old log is unchanged.
    */
@@ -424,7 +424,7 @@ export interface DataFolder {
   remove(group: number): Promise<void>;
   /**
    * Checks the frames of the journal that were written before this startup, while the folder is in use.
-   * @returns Where the first corrupt one is; `undefined` if there is none.
+   * @returns The location of the first corrupt frame; `undefined` if there is none.
    */
   checkJournal(): Promise<string | undefined>;
   /** Completes pending appends, records a clean stop and releases the lock. */

@@ -154,7 +154,9 @@ export class UnflushedBatches {
     return this.#firstWhere(2, offset - this.#originOffset);
   }
 
-  /** Index of the first batch that may have been appended at or after `micros`. Times are rounded to milliseconds. */
+  /**
+   * Index of the first batch that may have been appended at or after `micros`. Times are rounded down to milliseconds.
+   */
   firstAtTime(micros: number): number {
     return this.#firstWhere(3, Math.min(Math.floor(micros / 1000) - this.#originMs, saturated));
   }

@@ -3,7 +3,7 @@
  * write.
  *
  * - Small writes go to the journal. Large ones go directly to the segment.
- * - Batches get their positions when they are written, in order.
+ * - Batches get their positions (index and offset) when they are written, in order.
  * - A batch is journaled only when all earlier batches are durable or in the journal. So small batches wait for a large
  *   write, and recovery never finds a journaled batch without its predecessor.
  * - When the disk is full, all batches that are not durable lose their positions and are rejected.
@@ -471,7 +471,7 @@ export class WriteQueue implements Contributor, FlushSource {
   }
 }
 
-/** The error that rejects a batch before anything is written; `undefined` accepts it. */
+/** Returns the error to reject a batch with before anything is written, or `undefined` if the batch is accepted. */
 function appendRejection(
   state: LogState,
   context: LogContext,
@@ -498,7 +498,8 @@ function appendRejection(
     const retry = bytes > limit.value ? {} : { retryAfterMs: 100 };
     return limitExceeded("Cannot append now", limit, "Append again in a moment", retry);
   }
-  // rule followers-use-reserve: the leader has accepted these batches, and a trim or deletion may follow them
+  // rule followers-use-reserve: a follower must be able to store what the leader has accepted, or it could never
+  // receive a later trim or deletion that frees space
   const reserveUsable = batch.freesSpace ? 1 : stored ? followerReserve : 0;
   return context.rejection(reserveUsable);
 }

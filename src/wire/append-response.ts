@@ -49,7 +49,7 @@ export function encodeAppendStreamResponse(appended: Uint8Array): Uint8Array {
   return bytes;
 }
 
-/** The offsets that an append got. */
+/** The offsets that were assigned to an append. */
 export interface AppendedRange {
   readonly startOffset?: number | undefined;
   readonly nextOffset?: number | undefined;

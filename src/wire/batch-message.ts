@@ -9,8 +9,8 @@ import { fromMicros } from "./timestamp.ts";
 /**
  * How a batch carries its records:
  * - `records`: as decoded messages, which JSON needs.
- * - `recordBytes`: the same field for protobuf, but with the stored bytes copied in undecoded.
- * - `payload`, `stored`: the API's forms with the same names.
+ * - `recordBytes`: in the same protobuf field as `records`, but as the stored bytes, without decoding them.
+ * - `payload`, `stored`: as in the API's `Form` values of the same names.
  */
 export type BatchForm = "records" | "recordBytes" | "payload" | "stored";
 
@@ -42,7 +42,7 @@ export function toBatchMessage(batch: StoredBatch, skip: number, take: number, f
   }
   message.payload = payload;
   message.skip = skip;
-  // 0 means all the rest, which is the usual case.
+  // 0 means all remaining records, which is the usual case.
   message.take = skip + take === recordCount ? 0 : take;
   return message;
 }

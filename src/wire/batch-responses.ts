@@ -63,7 +63,7 @@ const fields = new Uint8Array(fieldsMaxBytes);
 
 class PartsWriter {
   readonly #parts: Uint8Array[] = [];
-  /** All parts but the large payloads. */
+  /** The buffer for everything except large payloads. */
   readonly #bytes: Uint8Array;
   #start = 0;
   #end = 0;
@@ -80,8 +80,8 @@ class PartsWriter {
 
   batch(tag: number, slice: Slice, form: Form): void {
     const { batch, skip, take } = slice;
-    // A payload is a serialized Records. Its field `records` has the same number in a Batch, so the bytes can be
-    // embedded as they are.
+    // A payload is a serialized `Records` message. The field `records` has the same number in `Records` and in `Batch`,
+    // so the bytes can be embedded as they are.
     const isCut = form === "records" && (take < batch.recordCount || take === 0);
     const payload = isCut ? sliceRecords(batch.payload, skip, take) : batch.payload;
     const fieldsBytes = writeFields(slice, form);

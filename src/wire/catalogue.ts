@@ -1,6 +1,7 @@
 /**
- * The content of `_meta`: one change of the catalogue in each batch, and the whole catalogue in checkpoints. These
- * types mirror `tailrace.storage.v1`, with numbers instead of 64-bit integers.
+ * The contents of `_meta`, the internal stream that stores the cluster's catalogue of streams. Each batch holds one
+ * change of the catalogue, and each checkpoint holds the whole catalogue. These types mirror `tailrace.storage.v1`,
+ * with numbers instead of 64-bit integers.
  * @module
  */
 import { create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
@@ -28,13 +29,13 @@ export interface StoredCreation {
   readonly name: string;
   /** Offset of the first record. */
   readonly startOffset: number;
-  /** Payload of batch 0, a checkpoint, including its first 40 bytes. */
+  /** Payload of batch 0, which is a checkpoint. Includes the 40-byte prefix (term and digest of the previous batch). */
   readonly checkpoint: Uint8Array;
 }
 
 /** One stream of the catalogue. */
 export interface StoredStream {
-  /** Index of its creation in `_meta`. */
+  /** Index of the batch in `_meta` that created the stream. */
   readonly id: number;
   /** Append time of that batch. */
   readonly createdMicros: number;
@@ -69,7 +70,7 @@ export interface StoredCatalogue {
   /** 16 bytes. */
   readonly clusterId: Uint8Array;
   readonly streams: readonly StoredStream[];
-  /** Nodes that an operator added to the voters of the cluster, or removed. */
+  /** Nodes that an operator added to or removed from the cluster's voters. */
   readonly chosen: ChosenVoters;
   /** Undefined until a policy is set. */
   readonly policy?: StoredPolicy | undefined;
@@ -118,7 +119,10 @@ export interface StoredPolicy {
 export const catalogueNeeds = ["policy", "tokens"] as const;
 export type CatalogueNeed = (typeof catalogueNeeds)[number];
 
-/** The nodes that an operator added as voters or removed, regardless of the wanted number of voters. */
+/**
+ * The nodes that an operator added to or removed from the voters. These choices override the target number of
+ * voters.
+ */
 export interface ChosenVoters {
   readonly added: readonly string[];
   readonly removed: readonly string[];
@@ -135,7 +139,7 @@ export type MetaChange =
   | { readonly kind: "deleted"; readonly id: number }
   | { readonly kind: "placed"; readonly placements: readonly Placement[] }
   | ({ readonly kind: "chosen" } & ChosenVoters)
-  /** Has an effect only if it has the version after the current one. */
+  /** Takes effect only if the new policy's version is one higher than the current version. */
   | { readonly kind: "policySet"; readonly policy: StoredPolicy }
   | { readonly kind: "tokenCreated"; readonly token: StoredToken }
   | { readonly kind: "tokenRevoked"; readonly id: string };

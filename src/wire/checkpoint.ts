@@ -65,7 +65,7 @@ export interface CheckpointState {
   readonly producers: readonly StoredProducer[];
   /** The current fence token. Empty if there is none. */
   readonly fence: Uint8Array;
-  /** Set only for `_meta`. Undefined there too if the catalogue needs a newer version of tailrace. */
+  /** Set only for the internal stream `_meta`, and only if this version of tailrace can read the catalogue. */
   readonly catalogue?: StoredCatalogue;
 }
 
@@ -195,8 +195,8 @@ function fromReplica({ diskId, life: generation, nodeId }: Replica): StoredRepli
 }
 
 /**
- * The state in batch 0 of a stream. It returns a copy, because creating a view would attach a 200-byte buffer object to
- * each entry of the catalogue.
+ * The state in batch 0 of a stream. Returns a copy: creating a view would make the runtime allocate an ArrayBuffer
+ * object of about 200 bytes for each entry of the catalogue.
  */
 export function createdStateBytes({ checkpoint }: { readonly checkpoint: Uint8Array }): Uint8Array {
   return checkpoint.slice(checkpointPrefixBytes);

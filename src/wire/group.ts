@@ -2,13 +2,18 @@ import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { GroupSchema } from "./gen/tailrace/storage/v1/storage_pb.ts";
 import { fromPosition, toPosition } from "./position.ts";
 
-/** A group as stored in a record of `_consumers`. The record's key holds the stream's id and the group's name. */
+/**
+ * A consumer group as stored in a record of the internal stream `_consumers`. The record's key holds the stream's id
+ * and the group's name.
+ */
 export interface StoredGroup {
   /** Name of the stream. */
   readonly stream: string;
   /** How long records are leased by default. */
   readonly leaseMs: number;
-  /** Receives records after their last delivery. Empty for none. */
+  /**
+   * The stream that receives records that are still unacknowledged after `deliveriesMax` deliveries. Empty for none.
+   */
   readonly deadLetterStream: string;
   readonly deliveriesMax: number;
   /** Records from this offset on were never leased. */
@@ -33,13 +38,13 @@ export interface OpenRecord {
   readonly offset: number;
   /** Hash of its key, or 0 if it has none. */
   readonly key: bigint;
-  /** Its size, serialized. */
+  /** The record's serialized size. */
   readonly bytes: number;
   /** How many times it was leased. */
   readonly deliveries: number;
   /** Its last lease. Meaningless before the first delivery. */
   readonly leaseId: number;
-  /** When it may be leased again, by the clock of `written`. */
+  /** When the record may be leased again, on the same clock as `StoredGroup.written`. */
   readonly dueMs: number;
 }
 

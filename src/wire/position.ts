@@ -1,5 +1,5 @@
 /**
- * Converts offsets, indexes and ids between numbers below 2^53, which the code uses, and uint64 on the wire.
+ * Converts offsets, indexes and ids, which are uint64 on the wire and numbers below 2^53 in the code.
  * @module
  */
 import { invalidField } from "../base/errors.ts";
@@ -7,7 +7,7 @@ import { invalidField } from "../base/errors.ts";
 /** JSON parsers round larger numbers, so positions from this value on are rejected. */
 export const positionLimit = 2 ** 53;
 
-/** @throws {TailraceError} `invalid_field` at or above 2^53, naming `field`. */
+/** @throws {TailraceError} `invalid_field`, naming `field`, if the value is 2^53 or more. */
 export function toPosition(value: bigint, field: string): number {
   if (value < 0n || value >= BigInt(positionLimit)) {
     throw invalidField(field, `${value} is not below 2^53`, "Use a whole number from 0 to 2^53 - 1");

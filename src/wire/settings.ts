@@ -7,7 +7,7 @@ import type { VersionedSettings } from "../base/stream-settings.ts";
 import { type Settings, SettingsSchema } from "./gen/tailrace/storage/v1/storage_pb.ts";
 import { fromPosition, toPosition } from "./position.ts";
 
-/** A field that is 0 takes no bytes, so the encoding matches that of older versions without the field. */
+/** Protobuf omits a field that is 0, so the encoding is then the same as in older versions that lack the field. */
 export function settingsMessage(settings: VersionedSettings): Settings {
   return create(SettingsSchema, {
     version: fromPosition(settings.version),

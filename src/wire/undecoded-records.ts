@@ -1,6 +1,7 @@
 /**
- * Descriptors of AppendRequest and AppendStreamRequest without their field 1, for the server. With them, protobuf-es
- * keeps the records undecoded among the unknown fields, so their bytes can be stored unchanged.
+ * Descriptors of AppendRequest and AppendStreamRequest without their field 1 (`records`), for the server. With these
+ * descriptors, protobuf-es keeps the records undecoded among the unknown fields, so their bytes can be stored
+ * unchanged.
  * @module
  */
 import { createFileRegistry, type DescMessage, type FileRegistry, type Message } from "@bufbuild/protobuf";
@@ -24,8 +25,8 @@ export const appendMethod = { ...LogService.method.append, input: messageOf(Appe
 export const appendStreamMethod = { ...LogService.method.appendStream, input: messageOf(AppendStreamRequestSchema) };
 
 /**
- * Returns the records of such a request as a serialized Records, not validated. It is a view if the records are
- * contiguous, as every protobuf library writes them.
+ * Returns the records of such a request as a serialized Records, not validated. The result is a view if the records are
+ * contiguous, which is how every protobuf library writes them.
  * @throws {TailraceError} `invalid_field` if field 1 has another wire type.
  */
 export function undecodedRecords(request: Message): Uint8Array {
@@ -68,5 +69,5 @@ function withoutRecords(): FileRegistry {
 }
 
 function messageOf({ typeName }: DescMessage): DescMessage {
-  return present(messages.getMessage(typeName), "the message is in its file");
+  return present(messages.getMessage(typeName), "a request message is missing from the descriptor of log.proto");
 }

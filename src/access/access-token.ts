@@ -9,7 +9,7 @@ import { hash, randomBytes, timingSafeEqual } from "node:crypto";
 import { crc32 } from "node:zlib";
 import { TokenError } from "./token-error.ts";
 
-/** A JWT never starts like this: its first part is a JSON object in base64url. */
+/** Distinguishes access tokens from JWTs, which start with a JSON object in base64url. */
 const prefix = "tailrace_";
 const idBytes = 8;
 const secretBytes = 20;

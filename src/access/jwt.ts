@@ -17,9 +17,9 @@ import type { Subject } from "./subject.ts";
 import { TokenError } from "./token-error.ts";
 import { type JwtAlgorithm, jwtAlgorithms, type VerificationKeys } from "./verification-keys.ts";
 
-/** Node's servers accept 16 KiB of headers in total. */
+/** Matches the HTTP servers of Node.js, which accept 16 KiB of headers in total. */
 export const tokenMaxLength = 16 << 10;
-/** Size of the cache of verified tokens, which keeps at least the most recently used half. */
+/** Size of the cache of verified tokens. When it is full, at least the most recently used half of them is kept. */
 const cacheMax = 8_192;
 const subjectMaxLength = 1_024;
 const rolesMax = 256;
@@ -222,10 +222,12 @@ function checkSettings({ issuers, audiences, algorithms, clockToleranceMs = 0 }:
   if (issuers.length === 0 || !issuers.every(isName)) throw new RangeError("Name at least one issuer of tokens");
   if (audiences.length === 0 || !audiences.every(isName)) throw new RangeError("Name at least one audience of tokens");
   for (const issuer of issuers) {
-    // Otherwise this issuer could forge the subject names of the other one.
+    // Subject names have the form `jwt:ISSUER:SUB`, so an issuer "a" could forge the subjects of an issuer "a:b".
     const longer = issuers.find((other) => other.startsWith(`${issuer}:`));
     if (longer !== undefined) {
-      throw new RangeError(`The issuer "${longer}" begins with the issuer "${issuer}" and a colon: accept only one`);
+      throw new RangeError(
+        `The issuer "${issuer}" could forge the subjects of the issuer "${longer}": list only one of them`,
+      );
     }
   }
   const unknown = algorithms?.find((algorithm) => !jwtAlgorithms.includes(algorithm));

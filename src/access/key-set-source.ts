@@ -12,9 +12,12 @@ import { decodeText } from "../base/text-file.ts";
 
 export const keySetMaxBytes = 256 << 10;
 const redirectsMax = 3;
-/** A file is read this often. Kubernetes replaces a mounted file through a symlink, which a watcher misses. */
+/**
+ * A file is polled at this interval. A file watcher would miss changes, because Kubernetes replaces a mounted file by
+ * switching a symlink.
+ */
 const fileIntervalMs = 5_000;
-/** A URL is fetched this often: the issuer may have withdrawn a key. */
+/** A URL is polled at this interval, to notice keys that the issuer has withdrawn. */
 const urlIntervalMs = 300_000;
 /**
  * How long keys stay valid while their URL can't be fetched. Without this limit, an attacker who blocks access to the

@@ -97,8 +97,8 @@ export const restRpcs: ReadonlyMap<string, string> = new Map([
 ]);
 
 /**
- * The operation that each page needs. `everybody` is for health probes, which can't authenticate and get only the
- * status code.
+ * The operation that a caller needs for each HTTP page. A page marked `everybody` needs no credential. Health probes
+ * rely on that: they can't authenticate, and get only the status code.
  */
 export const pageOperations: ReadonlyMap<string, ClusterOperation | "everybody"> = new Map([
   ["/", "observe"],

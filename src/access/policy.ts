@@ -150,7 +150,7 @@ export function checkSubjectName(name: string, field: string): void {
 
 export function checkOperation(name: string, field: string): asserts name is Operation {
   if (isOperation(name)) return;
-  const todo = `Use ${streamOperations.join(", ")}, or ${clusterOperations.join(", ")}`;
+  const todo = `Use ${streamOperations.join(", ")} for streams, and ${clusterOperations.join(", ")} for the cluster`;
   throw invalidField(field, `${shown(name)} is not an operation`, todo);
 }
 

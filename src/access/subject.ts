@@ -39,8 +39,8 @@ export const anonymous: Subject = { name: "anonymous", roles: [], isAdministrato
 export const nodeItself: Subject = { name: "node", roles: [], isAdministrator: true };
 
 /**
- * The client whose limits a subject's requests count toward. Requests with an access token count toward the token's
- * creator, who could otherwise multiply its limits by creating tokens. Undefined for an anonymous caller.
+ * The name under which a subject's requests are counted for per-client quotas. For an access token, this is the name of
+ * its creator, who could otherwise multiply the quotas by creating tokens. Undefined for an anonymous caller.
  */
 export function clientOf({ name, creator }: Subject): string | undefined {
   return name === anonymous.name ? undefined : (creator?.name ?? name);

@@ -75,7 +75,7 @@ function membersOf(text: string): readonly unknown[] {
     throw new Error("it is not JSON");
   }
   if (typeof set !== "object" || set === null || !("keys" in set) || !Array.isArray(set.keys)) {
-    throw new Error('it is not a key set: a JSON object with a list "keys"');
+    throw new Error('it is not a key set: expected a JSON object with a list "keys"');
   }
   return set.keys;
 }

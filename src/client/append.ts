@@ -149,7 +149,7 @@ export function checkDuplicate(
   const todo =
     "Two writers may use the same producer id. Read the stream to see what was stored, and give each input its own " +
     "id or epoch";
-  // The outcome is unknown, because later batches may be in flight.
+  // Report an unknown outcome: later batches of a pipeline may already be in flight, and may still be stored.
   const detail = create(ErrorDetailSchema, { todo, fate: Fate.UNKNOWN });
   throw new RequestError("refused", Code.FailedPrecondition, message, detail);
 }

@@ -64,7 +64,8 @@ export interface AppenderOptions<B extends AppendBatch> {
   readonly renewsCredential?: (() => boolean) | undefined;
   /**
    * Called for each batch when it is durable, in order.
-   * @param wasThere Whether an earlier run had already stored the batch, as far as the appender can tell.
+   * @param wasThere Whether an earlier run of the program had already stored the batch, as far as the appender can
+   *   tell.
    */
   readonly onAppended?: (batch: B, appended: AppendResponse, wasThere: boolean) => void;
   /** Called before each attempt to reconnect, which follows after `delayMs`. */
@@ -136,8 +137,8 @@ export class Appender<B extends AppendBatch = AppendBatch> {
   /** Tries since the last response. */
   #failedTries = 0;
   /**
-   * Whether this appender has stored a new batch. If so, no earlier run can have stored the later batches: one that is
-   * reported as a duplicate must have been resent by a forwarding node.
+   * Whether this appender has stored a new batch. If so, an earlier run of the program never got this far. A later
+   * batch that is reported as a duplicate was then sent twice in this run, for example by a node that forwarded it.
    */
   #hasAppended = false;
   /** Set by the first response, so that later calls don't append to a recreated stream with the same name. */
@@ -251,7 +252,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
   #shouldRetry(failure: RequestError): boolean {
     const { producer, triesMax = defaultTriesMax } = this.#options;
     if (producer === undefined || this.#abort.signal.aborted || this.#failedTries + 1 >= triesMax) return false;
-    // If the node was never reached, a wrong address is more likely than a restart.
+    // Don't retry if the node was never reached: a wrong address is more likely than a restarting node.
     const wasNeverReached = failure.kind === "unreachable" && this.#failedTries === 0 && this.#streamId === undefined;
     return failure.isWorthATry && !wasNeverReached;
   }

@@ -1,8 +1,8 @@
 /**
  * Routes each call to the best node, and fails over to another node.
- * - The resolver discovers nodes while the client is making calls. A discovered address is used only after the expected
- *   node has answered there. As long as no address is confirmed, calls go to the configured addresses, and the nodes
- *   there forward them.
+ * - The resolver discovers nodes while the client is making calls. A discovered address is used only after a check: a
+ *   request that confirms that the expected node answers there. As long as no address is confirmed, calls go to the
+ *   configured addresses, and the nodes there forward them.
  * - A client reads its own appends, whichever node answers.
  * - A call is retried only if it changes nothing, or never reached a node.
  * - An idle client has no timers and no open connections, so it doesn't keep its process alive.
@@ -35,7 +35,7 @@ export interface ClusterTransportOptions {
 const nodesMax = 100;
 /** Maximum number of streams for which the leader and the node chosen for reads are cached. */
 const streamsMax = 1_000;
-/** Delays before the resolver runs again: the first applies after a normal run, the second after a call has failed. */
+/** The resolver runs again after `resolveAgainMs`, or after `resolveSoonMs` if a call has failed. */
 const resolveAgainMs = 10_000;
 const resolveSoonMs = 1_000;
 /** Timeout for checking a node that is no longer listed. Shorter than `checkMaxMs`. */
@@ -176,7 +176,7 @@ export class ClusterTransport implements Transport {
     }
     const call = callOf(method.name, first.value ?? {});
     const known = this.#known(call?.stream ?? "");
-    // Appends may be acknowledged until the call ends.
+    // The call may acknowledge an append at any time, so the stream counts as just appended to until the call ends.
     known.appendedAtMs = Number.POSITIVE_INFINITY;
     const ended = () => {
       known.appendedAtMs = Date.now();

@@ -19,7 +19,10 @@ import { Token, type TokenSource } from "./token.ts";
 
 type Address = string | URL;
 
-/** Maximum number of idle outboxes to keep. An outbox with pending appends is never evicted. */
+/**
+ * Maximum number of idle outboxes to keep. An outbox queues the appends to one stream, and is never evicted while any
+ * of them is pending.
+ */
 const outboxesMax = 1_000;
 
 export interface ConnectOptions {
@@ -28,8 +31,9 @@ export interface ConnectOptions {
   /** Replaces `fetch`. Pass `http2()` from `tailrace/client/http2` for more throughput or a client certificate. */
   readonly http?: Http | undefined;
   /**
-   * A custom transport, such as one from `@connectrpc/connect-node`. `token` and `http` then have no effect. A function
-   * is called for each node's address; a single transport always uses its own address.
+   * A custom transport, such as one from `@connectrpc/connect-node`. `token` and `http` then have no effect. Pass a
+   * function to create one transport for each node's address. If you pass a transport itself, all calls go to its
+   * address.
    */
   readonly transport?: Transport | ((address: string) => Transport) | undefined;
   /** Region of the client. Reads prefer nodes in this region. Default: the region of the fastest node. */
@@ -96,7 +100,7 @@ export class Tailrace {
     );
   }
 
-  /** A stream. If it doesn't exist, the first append or `create()` creates it. */
+  /** Returns a handle for a stream. If the stream doesn't exist, the first append or `create()` creates it. */
   stream(name: string): Stream<Uint8Array>;
   stream<In, Out>(name: string, options: { readonly codec: Codec<In, Out> }): Stream<In, Out>;
   stream(name: string, { codec = bytes }: { readonly codec?: Codec<never, unknown> } = {}): Stream<never, unknown> {
@@ -154,8 +158,8 @@ export class Tailrace {
   }
 
   /**
-   * Waits for pending appends, ends all reads, and commits their cursors. Stop workers that append before you call
-   * this.
+   * Waits for pending appends, ends all reads, and commits their cursors. If workers append through this client, stop
+   * them first.
    */
   async close(): Promise<void> {
     while (this.#appending.size > 0) await Promise.allSettled(this.#appending);

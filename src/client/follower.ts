@@ -69,7 +69,8 @@ export async function* followParts(client: TailraceClient, options: FollowOption
     } catch (error) {
       const failure = toRequestError(error, signal);
       if (failure.kind === "aborted") return;
-      // Without `hasNewCredential`, the credential may be a client certificate that the transport reloads.
+      // Without `hasNewCredential`, assume that there is a new credential: the transport may have reloaded a client
+      // certificate.
       const isRenewable = failure.code === Code.Unauthenticated && (options.hasNewCredential?.() ?? true);
       if (position.streamId !== undefined && !isRepeated && (isRenewable || isCopyFailure(failure))) {
         isRepeated = true;

@@ -1,9 +1,9 @@
 /**
  * Batches the appends of one client to one stream, and stores each append exactly once.
- * - Appends that arrive while a batch is in flight share the next batch. With a pipeline, once more appends are waiting
- *   than fit into a batch, large batches are sent without waiting for earlier responses.
- * - A batch is retried until its outcome is known. If the outcome stays unknown, the next batch starts a new epoch, so
- *   that the lost batch can't be stored later.
+ * - Appends that arrive while a batch is in flight share the next batch. If the waiting appends don't fit into one
+ *   batch and the transport supports pipelining, large batches are sent without waiting for earlier responses.
+ * - A batch is retried until its outcome is known. If the outcome stays unknown, the next batch starts a new producer
+ *   epoch, so that the lost batch can't be stored later.
  * @module
  */
 import { Code } from "@connectrpc/connect";
@@ -211,7 +211,7 @@ export class Outbox {
       stream,
       producer: { id: this.#id, epoch: this.#epoch, sequence: this.#sequence },
       triesMax: patientTriesMax,
-      // Without a token, the credential may be a client certificate that the transport reloads.
+      // Without a token, assume that the credential is renewable: the transport may reload a client certificate.
       renewsCredential: () => token?.isRenewable ?? true,
     });
     if (failure === undefined) return;

@@ -1,6 +1,6 @@
 /**
- * Sends the batches of an outbox in one call, without waiting for each response. Only `http2()` imports this module, so
- * that browser bundles don't include it.
+ * Sends the queued appends to a stream (see `outbox.ts`) as batches in one call, without waiting for each response.
+ * Only `http2()` imports this module, so that browser bundles don't include it.
  * @module
  */
 import { joinBytes } from "../base/bytes.ts";

@@ -124,7 +124,7 @@ function freshnessOf({ start, linearizable, atLeastOffset }: ReadOptions) {
   if (atLeastOffset === undefined) return consistency;
   const offset = fromPosition(atLeastOffset);
   // If the read starts at or after `atLeastOffset`, set an end offset. Otherwise a node that has reached
-  // `atLeastOffset` would keep waiting, for a record to return.
+  // `atLeastOffset` would go on waiting until it has at least one record to return.
   const isBehind = start.case === "offset" && start.value >= offset;
   const endOffset = isBehind ? start.value : start.case === "latest" ? offset : undefined;
   return { ...consistency, atLeastOffset: offset, waitMs: offsetMaxWaitMs, endOffset };

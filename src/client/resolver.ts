@@ -40,7 +40,10 @@ export type Resolver = (client: TailraceClient, signal: AbortSignal) => AsyncIte
  * Timeout of `GetServers`. A node that takes longer counts as dead, so the timeout must be long enough for a busy node.
  */
 export const checkMaxMs = 10_000;
-/** Maximum number of stream names for each node. The leaders of other streams are learned from errors. */
+/**
+ * For each node, a response names at most this many of the streams that the node leads. The client learns the leaders
+ * of other streams from NOT_LEADER errors.
+ */
 const namesMax = 100;
 
 /** Asks a node for the list of the cluster's nodes, then watches that list for changes. */

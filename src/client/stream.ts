@@ -214,7 +214,7 @@ export class Stream<In, Out = In> {
     try {
       await whenAnswered(() => this.#context.client.streams.createStream({ name: this.name }));
     } catch (error) {
-      // The stream exists with non-default settings.
+      // Ignore STREAM_EXISTS, which only means that the stream already exists with non-default settings.
       if (toRequestError(error).detail?.reason !== Reason.STREAM_EXISTS) throw error;
     }
   }
@@ -250,7 +250,7 @@ export class Stream<In, Out = In> {
   async *#parts(first: ReadStart, options: StreamReadOptions, signal: AbortSignal): AsyncGenerator<ReadPart, void> {
     const { client, name, token } = this.#context;
     const { linearizable, after, follow, ifDeleted } = options;
-    // Without a token, the credential may be a client certificate that the transport reloads.
+    // Without a token, assume that there is a new credential: the transport may have reloaded a client certificate.
     const hasNewCredential = () => token?.isRenewable ?? true;
     for (let origin = first; ; ) {
       const freshness = { linearizable, atLeastOffset: after?.nextOffset };

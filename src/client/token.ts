@@ -25,7 +25,7 @@ export class Token {
   #renewAtMs = Number.POSITIVE_INFINITY;
   /** The last token that a node rejected. */
   #rejected: string | undefined;
-  /** The function has returned the rejected token again. */
+  /** Whether the token function has returned the rejected token again. */
   #isExhausted = false;
   #asking: Promise<string> | undefined;
   #askedAtMs = 0;

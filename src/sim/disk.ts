@@ -1,6 +1,7 @@
 /**
- * A simulated disk that keeps only the promises of docs/disk.md. The seed decides everything else.
- * - Processes use the disk through `attach`. Each call takes effect at one moment, and returns at a later one.
+ * A simulated disk that gives only the guarantees listed in docs/disk.md. All other behavior is random, and determined
+ * by the seed.
+ * - Processes use the disk through `attach`. Each call takes effect and returns after a random delay.
  * - A kill ends one process. Its completed writes stay visible. A call in flight takes effect completely, partly or not
  *   at all.
  * - A power cut ends all processes. Each unsynced sector and each unsynced directory entry survives or is lost

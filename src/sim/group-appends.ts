@@ -60,7 +60,7 @@ export class GroupAppends {
     this.#lastId = id;
   }
 
-  /** An acknowledged batch must match its receipt. */
+  /** Checks that an acknowledged batch matches its receipt, which is the result that its append returned. */
   checkReceipt(batch: StoredBatch): void {
     const receipt = this.#acknowledged.get(batch.index);
     if (!receipt) return;

@@ -18,7 +18,7 @@ import type { SimRandom } from "./random.ts";
 import { checkpointState, noFold } from "./state-fold.ts";
 
 /**
- * Starts a random change of a log, if the log allows it now. Resolves when the change is in flight.
+ * Starts a random change of a log, if the log allows it now. Resolves as soon as the change has started.
  * @param renewed Called when the replica was rebuilt, so that the log of its next generation replaces this log.
  */
 export async function changeLog(
@@ -203,7 +203,7 @@ function nextGeneration(
   return { kind: "renew", group: made, checkpoint, generation: log.generation + 1 };
 }
 
-/** A checkpoint that another replica's log may have at a later index. */
+/** Makes up a checkpoint at or after the end of this log, like one that another replica would send. */
 function newCheckpoint(random: SimRandom, { log }: GroupLoad, { world, clock }: ProcessContext): StoredBatch {
   const { group, durableEnd } = log;
   const term = Math.max(durableEnd.term, log.vote.term);

@@ -77,7 +77,10 @@ export class GroupLoad {
     this.reads.readOn();
   }
 
-  /** Reads the state at the end of the log, as a new leader does. Resolves with false if the log accepts no appends. */
+  /**
+   * Rebuilds the state machine up to the end of the log, as a new leader does. Resolves with false if the log accepts
+   * no appends.
+   */
   async prepare(): Promise<boolean> {
     const { model, log } = this;
     if (!this.#isReady) await this.quiet();
@@ -152,7 +155,7 @@ export class GroupLoad {
     this.#feed.feed(random, count, this.#withoutIndex.size > 0);
   }
 
-  /** Appends the leader change of a new term. Resolves when it is acknowledged or rejected. */
+  /** Appends the leader-change batch that begins a new term. Resolves when it is acknowledged or rejected. */
   async beginTerm(): Promise<void> {
     const { model, log } = this;
     if (model.promises.isSaving || model.stage !== "made") return;
@@ -187,7 +190,7 @@ export class GroupLoad {
     );
   }
 
-  /** Appends a batch. `promised` becomes durable with it. */
+  /** Appends a batch. `promised` is the hard state that becomes durable together with the batch. */
   async #submit(batch: Proposal, promised: HardState): Promise<void> {
     const { model, log } = this;
     const { world } = this.#context;

@@ -25,7 +25,7 @@ export type Change =
 /** The life cycle of a group. */
 export type Stage = "making" | "made" | "refused" | "removing" | "gone";
 
-/** A batch that was read as durable, and the state after it. */
+/** A durable batch that was read, and the state of the state machine after that batch. */
 interface KnownBatch {
   readonly batch: StoredBatch;
   readonly after: Fold;

@@ -50,12 +50,12 @@ export interface LogPlan {
   readonly feeds: number;
 }
 
-/** How processes end. */
+/** How processes end. Most are stopped by a kill or a power cut after a random number of disk calls. */
 export interface EndingPlan {
   readonly kinds: readonly [Ending["kind"], ...Ending["kind"][]];
   /**
-   * Some processes count only one kind of disk call toward their end. `countedOnly` is that kind, and `countsSome` is
-   * the probability that a process does so.
+   * With the probability `countsSome`, only disk calls of the kind `countedOnly` count toward the end of a process.
+   * Otherwise all calls count.
    */
   readonly countedOnly: Exclude<Counted, "all">;
   readonly countsSome: number;
@@ -114,7 +114,8 @@ function drawnPlan(random: SimRandom, given?: FaultKind): LogPlan {
   const drawn = random.pick<FaultKind>(["none", "none", "none", "sync", "sync", "room", "room", "corruption"]);
   const faultKind = given ?? drawn;
   const room = faultKind === "room";
-  // A full journal keeps a sixteenth of a file free for startups and shutdowns, which write 4 KiB each.
+  // A full journal keeps a sixteenth of a file free for startups and shutdowns, which write 4 KiB each. So runs that
+  // fill the disk need larger journal files.
   const journalUnitBytes = (room ? 512 : 64) * kibibyte;
   const journalFileBytes = random.pick(room ? [1, 1, 1, 2] : [1, 1, 1, 1, 1, 1, 2, 4]) * journalUnitBytes;
   const journalFiles = random.between(2, 4);

@@ -38,7 +38,7 @@ function cuts(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPla
     syncFails: 0.01,
     changeSyncFails: random.pick([0.02, 0.25, 0.25]),
     writeBackFails: random.pick([0, 0.003]),
-    // A batch of one or two sectors survives a power cut completely or not at all.
+    // Tiny batches span only one or two sectors, so a power cut often keeps or loses a batch as a whole.
     payloadMaxBytes: random.pick([50, 50, 400]),
     large: random.pick([0.1, 0.5]),
     largeMaxBytes: 8 * kibibyte,
@@ -76,8 +76,8 @@ function ring(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPla
       journalFileBytes: 64 * kibibyte,
       journalFiles: 2,
       unflushedMaxBytes: 2 * mebibyte,
-      // If all batches must be flushed instead of relocated, and logs are new, the journal fills up before it is
-      // reclaimed.
+      // With 0, reclamation can't relocate batches within the journal, and must flush them to segments. That is slow
+      // for new logs, so the journal fills up.
       relocateMaxBytes: random.pick([0, 0, 4 * kibibyte]),
       flushedPositionDelayMs: random.pick([1, 20]),
     },

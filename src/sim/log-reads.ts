@@ -289,7 +289,7 @@ export class LogReads {
     const model = this.#model;
     const wasRemoved = error instanceof TailraceError && error.reason === "stream_not_found";
     if (wasRemoved && (model.wasRemoved || model.stage === "gone")) return "over";
-    // A concurrent change or the disk may have failed during the read.
+    // The read may have failed because of a concurrent change or a disk failure.
     const outcome = outcomeOf(error, `reading group ${model.group}`, this.#context, model);
     if (outcome === "damaged") this.#context.world.disk.count("corruption: reported by a read");
     return outcome === "damaged" ? "damaged" : "over";

@@ -30,8 +30,8 @@ const program = new Command("npm run sim --")
   .option("--profile <name>", "make some faults more frequent")
   .option("--hours <hours>", "run for this time instead of a number of seeds", hoursIn)
   .option("--keep <file>", "with --hours: append the seeds that fail to this file", "sim-failures.txt")
-  .option("--run <word>", "repeat a shortened run of the seed --from, given by its script")
-  .option("--trace", "run only the seed --from, and print every event")
+  .option("--run <word>", "repeat a shortened run from its script; give its seed with --from")
+  .option("--trace", "run only the seed given with --from, and print every event")
   .addHelpText("after", `\nProfiles:\n${profiles.join("\n")}`)
   .action(async (name: SimulationName, flags: Flags) => {
     process.exitCode = (await simulate(name, flags)) ? 0 : 1;

@@ -2,10 +2,11 @@
  * Corrupts files after one simulated process has ended and before the next starts: flips bits, truncates files or
  * removes them. The log must detect the corruption: either the startup fails, or the group or a read reports it.
  * Corrupt index files are rebuilt.
- * - No corruption is planted where it would look like the result of a crash: above a flushed position, or in the
- *   journal's newest frame.
+ * - No corruption is planted where it would look like the result of a crash: above a log's flushed position (the end of
+ *   the bytes that the journal records as synced), or in the journal's newest frame.
  * - No corruption is planted while the newest frame is unsynced. A power cut during the next startup could lose that
- *   frame, and with it the flushed position or the frame that follows the corruption.
+ *   frame. The corruption could then lie above the flushed position or in the newest remaining frame, and look like the
+ *   result of a crash.
  * @module
  */
 import { allZero, sameBytes } from "../base/bytes.ts";

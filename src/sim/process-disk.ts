@@ -118,7 +118,9 @@ export class ProcessDisk implements Disk {
     this.#open.delete(file);
   }
 
-  /** Makes a call: runs `effect` after a random time, and resolves later. `details` is added to the trace. */
+  /**
+   * Makes a call: runs `effect` after a random delay, and resolves with its result. `details` is added to the trace.
+   */
   call<T>(
     what: string,
     path: string,

@@ -39,7 +39,7 @@ export interface SimulationOptions<Script, Profile extends string = string> {
 
 export interface SimulationReport<Script> {
   readonly seed: number;
-  /** The events of the run. */
+  /** The script that the run followed. */
   readonly script: Script;
   /** Why the run failed, or `undefined` if it passed. */
   readonly failure: Error | undefined;
@@ -47,7 +47,7 @@ export interface SimulationReport<Script> {
   readonly tally: Tally;
 }
 
-/** Loads one simulator, and none of the code that only the others run. */
+/** Loads one simulator, without loading the other two. */
 export async function loadSimulation(name: SimulationName): Promise<Simulation<unknown>> {
   switch (name) {
     case "log":

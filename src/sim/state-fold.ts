@@ -1,6 +1,6 @@
 /**
- * The state machine of simulated logs: the number of batches before an index, and a running checksum of them. Checkpoints contain this
- * state, so each one can be compared with the batches before it.
+ * The state machine of simulated logs: the number of batches before an index, and a running checksum of them. This
+ * state is called a fold. Each checkpoint contains the fold, so it can be compared with the batches before it.
  * @module
  */
 import { BatchKind, type StoredBatch } from "../base/batch.ts";
@@ -28,7 +28,7 @@ export function foldOver(fold: Fold, batch: StoredBatch, hash: Hash): Fold {
 
 const foldBytes = 8;
 
-/** The state stored in a checkpoint after its first 40 bytes: the fold, then filler that depends on the position. */
+/** Serializes the state for a checkpoint: the fold, then filler bytes that depend on the group and the index. */
 export function checkpointState(fold: Fold, group: number, index: number): Uint8Array {
   const state = new Uint8Array(foldBytes + ((group * 131 + index * 977) % 1500));
   state.fill((group + index) & 0xff);

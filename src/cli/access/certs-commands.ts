@@ -123,8 +123,8 @@ function addIssue(certs: Command, ended: Ended): void {
     )
     .argument(
       "<name>",
-      "server: any name; peer: id of the node, or '*' for all nodes; client: the NAME in cert:NAME of the access " +
-        "policy",
+      "server: any name; peer: id of the node, or '*' for all nodes; client: its name, which the access policy " +
+        "refers to as cert:NAME",
       parseCertificateName,
     )
     .option("--host <host>", `for a server or peer: ${hostHelp} (default: <name>)`, addHost)
@@ -238,8 +238,8 @@ function addRole(text: string, before: readonly string[] = []): readonly string[
 }
 
 /**
- * The X.509 library needs the polyfill to be loaded first. The polyfill is CommonJS, so with static imports Bun may
- * load it after the ES modules.
+ * The X.509 library needs the polyfill `reflect-metadata` to be loaded first. Static imports don't guarantee that
+ * order: the polyfill is CommonJS, and Bun may load it after the ES modules.
  */
 async function loadCerts(): Promise<typeof import("./certs.ts")> {
   await import("reflect-metadata");

@@ -136,7 +136,7 @@ export async function renewCerts(files: readonly string[], options: RenewOptions
     if (options.authority === undefined && !(await isIssuedBy(authority, old))) {
       throw new CommandError(
         `cannot renew ${file}: the authority in ${folder} did not issue it. ` +
-          "Name its new authority with --authority FOLDER.",
+          "Use --authority FOLDER to choose the authority that renews it.",
       );
     }
     const pair = await renewCertificate(authority, old, newTerms(options.expires * 1000));

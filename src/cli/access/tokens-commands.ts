@@ -68,8 +68,8 @@ function addCreate(tokens: Command, ended: Ended): void {
           "permissions yourself. You need a client certificate or a JWT: an access token can't create other tokens.",
       ].join("\n"),
     )
-    .requiredOption("--allow <operations>", "such as append,read; see tailrace acl --help", parseList)
-    .option("--streams <patterns>", "such as 'orders/*,prices'; omit it for observe and administer", parseList)
+    .requiredOption("--allow <operations>", "operations, such as append,read; see tailrace acl --help", parseList)
+    .option("--streams <patterns>", "streams, such as 'orders/*,prices'; omit it for observe and administer", parseList)
     .addOption(lifetimeOption("lifetime, such as 15m; limited by the expiry of your own credential", "1h"))
     .addOption(serverOption())
     .option("--json", "print one JSON object")

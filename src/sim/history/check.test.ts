@@ -66,7 +66,8 @@ describe("the message of a violation", () => {
       log: ab,
       sentence:
         "invariant 8: linearizable read from 0 of stream s by client 3 (t=500..600) ends at offset 1; but " +
-        'append "b" to stream s by client 1 (t=300..400) is at index 1, offsets 1 to 2, and had returned before it began',
+        'append "b" to stream s by client 1 (t=300..400) is at index 1, offsets 1 to 2, ' +
+        "and had returned before the first operation began",
     },
     {
       name: "names the first operation that showed the state, and no later one",
@@ -79,7 +80,8 @@ describe("the message of a violation", () => {
       log: ab,
       sentence:
         "invariant 8: linearizable read from 0 of stream s by client 3 (t=700..800) ends at offset 1; but " +
-        'append "b" to stream s by client 1 (t=300..400) is at index 1, offsets 1 to 2, and had returned before it began',
+        'append "b" to stream s by client 1 (t=300..400) is at index 1, offsets 1 to 2, ' +
+        "and had returned before the first operation began",
     },
     {
       name: "for a lost append",
@@ -102,7 +104,7 @@ describe("the message of a violation", () => {
       log: logOf("a", { value: "fence x", count: 0, fence: "x" }),
       sentence:
         'real time: fence "x" of stream s by client 2 (t=500..600) is at index 1, offsets 1 to 1; but append "b" to stream s ' +
-        'by client 1 (t=300..400) was told that fence "x" is in force, and had returned before it began',
+        'by client 1 (t=300..400) was told that fence "x" is in force, and had returned before the first operation began',
     },
     {
       name: "for a local read of a different batch",

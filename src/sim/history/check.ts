@@ -9,8 +9,8 @@
  *   batches that the log lacks or has in another order.
  * - Reads at a replica may lag, but return only committed batches. A later linearizable read must include those
  *   batches.
- * - Forgotten producers and trimmed batches are not modeled. Runs stay within the limits for producers, and archive
- *   batches before they are dropped.
+ * - The model never forgets a producer and never trims a batch. So runs stay within the limits beyond which a stream
+ *   forgets producers, and save a copy of each batch before it is trimmed.
  * @module
  */
 import { effectOf } from "./answers.ts";

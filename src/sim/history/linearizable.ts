@@ -12,9 +12,9 @@ import { endOf, type State, step } from "./model.ts";
 /** Maximum number of operations. More would take too long, and wouldn't fit into the bit set. */
 const operationsMax = 24;
 
-/** An event that takes effect once. */
+/** An operation, or a control batch that no client requested. Each item takes effect at most once. */
 interface Item {
-  /** Its bit in the set of events. */
+  /** The item's bit in the bit set of items that have taken effect. */
   readonly bit: number;
   readonly invoked: number;
   /** Infinite if the outcome is unknown: the operation may take effect at any later time, or never. */

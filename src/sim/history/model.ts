@@ -1,11 +1,11 @@
 /**
  * The sequential log: a model that defines the answer to each operation when operations run one after the other without
- * any faults.
- * It is as simple as possible: its state is the list of all batches, and everything else is computed from that.
+ * any faults. It is as simple as possible: its state is the list of all batches, and everything else is computed from
+ * that.
  * - The conditions of an append are checked in this order: producer, fence, expected offset.
  * - A local read may return any earlier state.
  * - An append may be a duplicate of itself: nodes forwarded it twice, and the first answer was lost.
- * - Digests are left out: they follow from the batches, which are compared.
+ * - The model has no digests: a digest follows from the batches, and the batches are compared directly.
  * @module
  */
 import type {
@@ -34,7 +34,7 @@ export type Verdict =
 
 /**
  * Returns the state after an operation that takes effect now, or `undefined` if the operation can't have its recorded
- * answer. An append with an unknown outcome takes effect if it is written.
+ * answer. An append with an unknown outcome can take effect only in a state that accepts it.
  */
 export function step(state: State, operation: Operation): State | undefined {
   switch (operation.kind) {

@@ -61,7 +61,10 @@ function inOrder(effective: readonly Effective[]): Event[] {
   return events;
 }
 
-/** The earliest state after the operation took effect, not before the state `least`. */
+/**
+ * The state of the log after the operation, if it takes effect as early as possible but not before the state `least`.
+ * Undefined if it can't take effect that late.
+ */
 function firstState(log: FinalLog, effect: Effect, least: number): number | undefined {
   if (effect.kind === "written") return effect.place >= least ? effect.place + 1 : undefined;
   const { states, fence } = effect;
@@ -73,7 +76,7 @@ function firstState(log: FinalLog, effect: Effect, least: number): number | unde
 function reportLate(log: FinalLog, late: Effective, over: Effective, report: Report): void {
   const rule =
     late.effect.kind === "written" ? "real time" : over.effect.kind === "written" ? "invariant 8" : "invariant 7";
-  report(rule, `${saying(log, late)}; but ${saying(log, over)}, and had returned before it began`);
+  report(rule, `${saying(log, late)}; but ${saying(log, over)}, and had returned before the first operation began`);
 }
 
 function saying(log: FinalLog, { operation, effect }: Effective): string {

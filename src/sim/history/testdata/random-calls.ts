@@ -1,5 +1,5 @@
 /**
- * The calls of clients in random histories. Most can succeed, and enough of them can't.
+ * Generates the calls of clients for random histories. Most calls can succeed, and some must be rejected.
  * @module
  */
 import fc from "fast-check";
@@ -53,7 +53,7 @@ export function fenceCall(caller: Caller, choice: Choice): FenceOperation {
   return { kind: "fence", ...calledBy(caller), value: `fence ${caller.call}`, token };
 }
 
-/** A read from the beginning, or from somewhere up to beyond the end. */
+/** A read from offset 0 or from a random offset, which may be past the end of the log. */
 export function readCall(state: State, caller: Caller, choice: Choice): ReadOperation {
   const end = endOf(state);
   const consistencies: readonly Consistency[] = [
@@ -70,7 +70,7 @@ function calledBy({ client, invoked }: Caller) {
   return { stream: "s", client, invoked, outcome: { kind: "unknown" } } as const;
 }
 
-/** The next batch of a producer, the last one again, one too early, a new epoch or an old one. */
+/** Chooses a producer's epoch and sequence: the next sequence, a retry, a gap, a new epoch or an old epoch. */
 function stampOf(state: State, choice: number): Stamp | undefined {
   if (choice < 5) return undefined;
   const id = choice % 2 === 0 ? "p" : "q";

@@ -16,10 +16,10 @@ export interface Story {
   readonly log: readonly LogBatch[];
 }
 
-/** The next event: of a client, of a client that has given up, or of the log. */
+/** A kind of event. "late": an abandoned call takes effect. "control": the log appends a control batch. */
 type Kind = Operation["kind"] | "effect" | "return" | "fail" | "give up" | "late" | "control";
 
-/** How often each is drawn. */
+/** The kinds of events, each with its relative frequency. */
 const kinds: readonly (readonly [Kind, number])[] = [
   ["append", 9],
   ["fence", 1],

@@ -73,7 +73,7 @@ export function addRepair(program: Command, ended: Ended): void {
         "With --accept-loss it repairs the folder. Segment files with wrong names, as after a restore, are renamed first, " +
           "which loses nothing. A corrupt stream keeps everything before the corruption, and accepts appends " +
           "again. The rest is moved to aside/ in the folder, and nothing is deleted. A corrupt journal is rebuilt, and the " +
-          "folder then counts as a new disk. An interrupted repair can be run again. Back up the folder first, and restore " +
+          "folder then gets a new disk id. An interrupted repair can be run again. Back up the folder first, and restore " +
           "an intact backup instead if you have one.",
       ].join("\n"),
     )
@@ -90,7 +90,7 @@ export function addRepair(program: Command, ended: Ended): void {
       "--alone",
       "start a new cluster with the data of this folder, when a majority of the old one is permanently lost",
     )
-    .option("--json", "print JSON: whether a repair is still needed, the findings of a plan, and the report")
+    .option("--json", "print JSON: whether a repair is still needed, the report, and for a dry run the findings")
     .addHelpText(
       "after",
       `

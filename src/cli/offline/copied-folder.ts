@@ -25,7 +25,7 @@ export function copyLines(folder: string, { original }: CopyRecord): string[] {
   return [
     `${folder} is a copy: the node at ${original} has used the same disk id in the cluster, so a node with this folder cannot join. Either:`,
     `  run "tailrace repair ${folder} --new-disk-id --node-id NEW" to make it a new node, and start it with --node-id NEW. If the cluster had only one node, the copy starts its own cluster. Or`,
-    `  run "tailrace repair ${folder} --keep-disk-id --accept-loss" if the other data folder is the copy. Stop that node first`,
+    `  run "tailrace repair ${folder} --keep-disk-id --accept-loss" if the other data folder is the copy. Stop the other node first`,
   ];
 }
 

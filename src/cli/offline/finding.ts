@@ -11,7 +11,7 @@ export interface Lost {
   readonly endOffset: number;
 }
 
-/** A difference from the state that a clean stop leaves. */
+/** One result of a check: corruption, a leftover of a crash, or a harmless irregularity. */
 export interface Finding {
   /**
    * - `damage`: synced bytes are corrupt or missing.

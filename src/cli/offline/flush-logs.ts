@@ -4,7 +4,6 @@ import type { Disk } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
 import { whyNotAfter } from "../../log/batch-chain.ts";
 import { readBatch } from "../../log/batch-reader.ts";
-import { shortenFile } from "../../log/files.ts";
 import {
   type GroupState,
   newGroupState,
@@ -13,13 +12,14 @@ import {
   type SegmentPosition,
 } from "../../log/group-state.ts";
 import { flushOffline } from "../../log/offline-flush.ts";
+import { truncateFiles } from "../../log/segment-truncation.ts";
 import { positionAfter } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, encodeVoters } from "../../wire/checkpoint.ts";
 import type { JournaledBatches } from "./journal-check.ts";
 import type { SnapshotLog } from "./new-journal.ts";
-import { isChanged, type RepairPlan } from "./repair-plan.ts";
-import { segmentPath } from "./segment-places.ts";
+import { dropsBytes, type RepairPlan } from "./repair-plan.ts";
+import { logFolderPath } from "./segment-places.ts";
 import { metaGroup } from "./streams-seen.ts";
 import type { VotersSeen } from "./voters.ts";
 
@@ -40,8 +40,8 @@ export async function flushLogs(
     const { known } = kept.log;
     const { group, logNumber, base } = known;
     const inSegments = kept.inSegments ?? nothingFlushed(base);
-    if (kept.inSegments && isChanged(kept))
-      await shortenFile(disk, `${path}/${segmentPath(known, inSegments.segment)}`, inSegments.position);
+    if (kept.inSegments && dropsBytes(plan, kept))
+      await truncateFiles(disk, `${path}/${logFolderPath(known)}`, inSegments);
     const batches = journaledBetween(known.journaled, inSegments.end, kept.end.index, hash);
     const flushed = await flushOffline({ disk, hash, path }, { ...known, inSegments }, batches);
     const old = journal?.groups.get(group)?.state;

@@ -88,7 +88,10 @@ export async function checkJournal(
   const copies = isCorrupt ? new JournaledCopies() : undefined;
   let frames = 0;
   const fileBytes = ringFileBytes(ring.runs);
+  let previousFrame = 0;
   for await (const frame of framesToReplay(place, ring, fileBytes)) {
+    if (frame.number !== previousFrame + 1) forgetOpenTruncations(replayed.groups);
+    previousFrame = frame.number;
     const isReadable = hasValidLayout(frame);
     const records = isReadable ? [...recordsOf(frame)] : [];
     const invalid = records.find((record) => !isValid(place, record));
@@ -104,6 +107,8 @@ export async function checkJournal(
     frames += 1;
   }
   replayed.finish();
+  // Missing files are reported with the path of the journal's folder. Such a file may have held the newest frames.
+  if (ring.corruptions.some((corruption) => corruption.path === place.folder)) forgetOpenTruncations(replayed.groups);
   const torn = await tornFrameAt(ring);
   if (torn !== undefined && !isCorrupt) {
     const what =
@@ -127,6 +132,14 @@ export async function checkJournal(
       for (const { file } of ring.runs) await file.close();
     },
   };
+}
+
+/**
+ * Call this where frames are lost. A lost frame may have recorded that a truncation was finished. The segments may have
+ * received acknowledged batches since then, and repeating the truncation would remove them.
+ */
+export function forgetOpenTruncations(groups: CheckedJournal["groups"]): void {
+  for (const { state } of groups.values()) state.openTruncation = undefined;
 }
 
 /** Returns false for a record whose batch is corrupt or belongs to another group. */

@@ -214,8 +214,10 @@ class LogCheck {
   /** Handles the end of a segment's file. Returns the first index of the next segment. */
   async #ended(segment: CheckedFile): Promise<number | undefined> {
     const { name, firstIndex: first, sizeBytes } = segment;
-    const { flushed } = this.#known;
+    const { flushed, hasOpenTruncation } = this.#known;
     if (this.#isAboveFlushed) {
+      // Any later segments are leftovers of the truncation.
+      if (hasOpenTruncation) return undefined;
       if (await this.#wasSynced(segment, sizeBytes)) {
         this.#isCorruptAboveFlushed = true;
         this.#found.corruption(name, sizeBytes, "the file ends here, but a later segment exists");
@@ -346,7 +348,7 @@ class LogCheck {
     this.#found.forgetGap();
   }
 
-  /** Whether further bytes in the segments don't count, because a clean stop or a truncation recorded their end. */
+  /** Whether the check has reached an end that a clean stop or a truncation recorded. Bytes beyond it are ignored. */
   get #isAtRecordedEnd(): boolean {
     return this.#isAboveFlushed && (this.#context.isClean || this.#known.hasOpenTruncation);
   }

@@ -1,5 +1,5 @@
 import { whyIncomplete } from "../../log/segment-files.ts";
-import type { CheckedJournal } from "./journal-check.ts";
+import { type CheckedJournal, forgetOpenTruncations } from "./journal-check.ts";
 import { asSegmentFile, logFolderPath, type PlacedFile, type SegmentPlaces } from "./segment-places.ts";
 import { metaGroup } from "./streams-seen.ts";
 
@@ -7,17 +7,21 @@ import { metaGroup } from "./streams-seen.ts";
 export function checkAge(journal: CheckedJournal, places: SegmentPlaces): CheckedJournal {
   const newer = journal.isClean ? places.all().find((file) => isNewer(journal, file, places)) : undefined;
   if (!newer) return journal;
+  forgetOpenTruncations(journal.groups);
   const what = `the journal is older than the streams: it does not refer to ${newer.file}. It may be from an earlier copy`;
   const finding = { kind: "damage", file: "journal", position: 0, what } as const;
   return { ...journal, isClean: false, isCorrupt: true, findings: [...journal.findings, finding] };
 }
 
+/** Whether a segment file was written after the clean stop that the journal records. */
 function isNewer(journal: CheckedJournal, { folder, segment, misnamed }: PlacedFile, places: SegmentPlaces): boolean {
   if (!segment || misnamed !== undefined || segment.group !== folder.group) return false;
   const log = journal.groups.get(folder.group);
   if (log) {
     if (folder.logNumber !== log.logNumber || segment.firstIndex <= log.end.index) return false;
-    const { base, flushed } = log.state;
+    const { base, flushed, openTruncation } = log.state;
+    // An unfinished truncation leaves segments beyond the end of the log.
+    if (openTruncation) return false;
     const files = places
       .namedIn(folder)
       .flatMap((file) => (file.named === undefined ? [] : asSegmentFile(file.named, file)));
@@ -26,7 +30,8 @@ function isNewer(journal: CheckedJournal, { folder, segment, misnamed }: PlacedF
     // outdated.
     return whyIncomplete(files, expected) === undefined;
   }
-  // A stream's id is the index of the batch that created it.
+  // A stream's id is the index of the catalogue batch that created it. So a stream with an id at or beyond the end of
+  // the catalogue was created after the journal was written.
   const catalogue = journal.groups.get(metaGroup);
   return catalogue !== undefined && folder.group >= catalogue.end.index;
 }

@@ -105,8 +105,8 @@ export function planRepair(checked: CheckedFolder, request: RepairRequest, forme
   const meta = checked.logs.find(({ known }) => known.group === metaGroup);
   const isCatalogueCorrupt = isJournalLost || (meta !== undefined && isCorruptLog(meta));
   const { deleted, catalogue: listed } = names;
-  // A stream's id is the index of its creation in the catalogue's log. If that batch is kept and the catalogue lacks
-  // the stream, the stream was deleted, even if the journal lost the record of the deletion.
+  // A stream's id is the index of the catalogue batch that created it. If that batch is intact but the catalogue doesn't
+  // list the stream, the stream was deleted, even if the journal lost its own record of the deletion.
   const isDeleted = (group: number) => deleted.has(group) || (!listed.has(group) && group < (meta?.end?.index ?? 0));
   const living = checked.logs.filter(({ known }) => !isDeleted(known.group));
   const newestOf = new Map(living.map(({ known: { group } }) => [names.of(group), group]));
@@ -163,7 +163,10 @@ function forNewCluster(catalogue: NewCatalogue): NewCatalogue {
   };
 }
 
-/** A rebuilt catalogue skips this many indexes, because they may be the ids of streams that left no trace. */
+/**
+ * A rebuilt catalogue skips this many indexes. A new stream's id is a catalogue index, and must not repeat the id of a
+ * stream that was lost without a trace.
+ */
 export const skippedIndexes = 1000;
 
 function newCatalogue(
@@ -210,6 +213,14 @@ export function isChanged({ log, isOrphan }: LogPlan): boolean {
   return isOrphan || isCorruptLog(log);
 }
 
+/**
+ * Whether the repair removes bytes from a log's files. A new journal has no record of unfinished truncations, so the
+ * repair must finish them first. Otherwise recovery would find the truncated batches, and keep them.
+ */
+export function dropsBytes({ isNewDisk }: RepairPlan, plan: LogPlan): boolean {
+  return isChanged(plan) || (isNewDisk && plan.log.known.hasOpenTruncation);
+}
+
 /** Describes a repair and its losses. */
 export function planLines(plan: RepairPlan): string[] {
   const { checked, correctsId, isNewDisk, takesOver, isAlone, logs, catalogue, emptied, bare } = plan;
@@ -233,7 +244,7 @@ export function planLines(plan: RepairPlan): string[] {
     const { streams, index } = catalogue;
     lines.push(
       `catalogue (_meta): rebuilt from the remaining streams (${streams.length}). New streams get ids above ${index}. ` +
-        "Deletions may be lost, and so may streams whose logs are gone",
+        "Deleted streams may reappear, and streams that have no log here may be missing",
     );
   }
   for (const log of logs.filter(isChanged)) lines.push(logLine(checked, log));

@@ -37,6 +37,7 @@ import { changingFolder, noDataFolder, readingFolder } from "./open-folder.ts";
 import { formerDisks, Quarantine } from "./quarantine.ts";
 import { renameSegments } from "./rename-segments.ts";
 import {
+  dropsBytes,
   isChanged,
   isNeeded,
   type LogPlan,
@@ -145,7 +146,7 @@ async function showPlan(folder: string, report: Report): Promise<number> {
 
 /**
  * Repairs a folder that the caller has locked.
- * @param disk Its `lock` must succeed although the folder is locked.
+ * @param disk Its `lock` method must succeed, even though the caller already holds the folder's lock.
  * @param print Gets a description of each step, and finally the outcome.
  */
 export async function repairOn(disk: Disk, folder: string, options: RepairOptions, print: Print): Promise<void> {
@@ -223,7 +224,7 @@ async function prepare(
     new TextEncoder().encode(`${JSON.stringify(jsonOfCheck(checked, 0), undefined, 2)}\n`),
   ]);
   await quarantine.copyFrom("id", 0);
-  for (const log of logs.filter(isChanged)) {
+  for (const log of logs.filter((one) => dropsBytes(plan, one))) {
     await quarantine.takeDropped(log);
     for (const { file, position } of log.log.excess) await shortenFile(disk, `${folder}/${file}`, position);
   }

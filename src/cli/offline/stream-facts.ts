@@ -78,12 +78,12 @@ export class StreamFacts {
     return [...this.#producers.values()];
   }
 
-  /** The last checkpoint's message. */
+  /** The decoded payload of the last checkpoint. */
   get checkpoint(): unknown {
     return this.#checkpoint && messageOf(this.#checkpoint);
   }
 
-  /** The control batches after the last checkpoint, each with its message. */
+  /** The control batches after the last checkpoint, each with its decoded payload. */
   get later(): object[] {
     return this.#later.map((batch) => ({ index: batch.index, kind: kindName(batch.kind), says: messageOf(batch) }));
   }
@@ -104,7 +104,7 @@ function producersIn({ payload }: StoredBatch): Map<string, ProducerPlace> {
   }
 }
 
-/** The message of a control batch, or its bytes in hexadecimal if it can't be decoded. */
+/** The decoded payload of a control batch, or its bytes in hexadecimal if it can't be decoded. */
 export function messageOf({ kind, payload }: StoredBatch): unknown {
   try {
     return controlPayloadJson(kind, payload) ?? {};

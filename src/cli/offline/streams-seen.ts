@@ -6,7 +6,7 @@ import { checkpointPrefixBytes, decodeCheckpoint, decodeVoters, type StoredRepli
 /** The group of `_meta`, the catalogue of streams. */
 export const metaGroup = 0;
 
-/** Defaults for the fields that only the catalogue stores. They are used for a stream that is found in its own log. */
+/** Defaults for the fields that only the catalogue stores. Used for a stream that is known only from its own log. */
 const catalogueOnly = { nodes: [], isDeleting: false } as const;
 
 /** Collects the streams of a folder from the batches that it visits. */
@@ -57,7 +57,8 @@ export class StreamsSeen {
     const { group, appendTimeMicros: createdMicros, baseOffset: startOffset } = batch;
     const { name, catalogue, settings, voters } = decodeCheckpoint(batch.payload.subarray(checkpointPrefixBytes));
     if (!this.#seen.has(group) && name !== "") {
-      // In batch 0, and so in a creation record, the term and digest of the previous batch are zeros.
+      // A creation record holds the checkpoint of batch 0. Batch 0 has no predecessor, so the checkpoint's prefix (the
+      // term and digest of the previous batch) must be zeros.
       const checkpoint = batch.payload.slice();
       checkpoint.fill(0, 0, checkpointPrefixBytes);
       this.#seen.set(group, {

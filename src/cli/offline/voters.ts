@@ -14,7 +14,7 @@ import {
   type StoredReplica,
 } from "../../wire/checkpoint.ts";
 
-/** Number of logs that are changed concurrently. Their batches share the journal's frames. */
+/** Number of logs that are changed concurrently, so that one journal sync covers many of them. */
 const atOnce = 500;
 
 /** Decodes a log's note, the field in which the journal stores the log's voters. Empty if the note can't be decoded. */

@@ -642,7 +642,7 @@ function healthOf(
   if (corruptCount === 0) return { kind: "serving" };
   return {
     kind: "degraded",
-    why: `${corruptCount} of its streams are corrupt and accept no appends. Run "tailrace verify" on the stopped node's data folder`,
+    why: `corruption keeps ${corruptCount} of its streams from accepting appends. Run "tailrace verify" on the stopped node's data folder`,
   };
 }
 

@@ -144,7 +144,7 @@ export function whyWrongFiles(files: readonly SegmentFile[], log: FlushedLog): s
 
 function misnamedIn(files: readonly SegmentFile[]): string | undefined {
   const [first, ...more] = files.flatMap(({ misnamed }) => misnamed ?? []);
-  return more.length === 0 ? first : `${first}; ${more.length} more files of this log are misplaced`;
+  return more.length === 0 ? first : `${first}; further misplaced files in this log: ${more.length}`;
 }
 
 /** Describes the fault if the file with the flushed position is missing or too short. */

@@ -218,7 +218,7 @@ test("a policy blocks the certificate of a node, which the status names, but not
       },
       () => status,
     );
-    assert.doesNotMatch(status, /Start it again|See its log/);
+    assert.doesNotMatch(status, /Start it again|See (its|that node's) log/);
   }
   assert.match(await run(0, "acl", "block", `${second}`), rejected);
   assert.match(await run(0, "acl", "unblock", `${third}`), /has version 3/);

@@ -42,12 +42,14 @@ test("a cluster moves to another authority without a failed append", { timeout: 
   };
   /** Changes files, and waits until each node uses them for its clients and for other nodes. */
   const change = async (command: string) => {
-    const uses = nodes.flatMap((node) => ["of clients", "between nodes"].map((connections) => ({ node, connections })));
+    const uses = nodes.flatMap((node) =>
+      ["client connections", "connections between nodes"].map((connections) => ({ node, connections })),
+    );
     const before = uses.map(reloads);
     await run(command);
     for (const [at, { node, connections }] of uses.entries()) {
       const isUsed = () => reloads({ node, connections }) > (before[at] ?? 0) || undefined;
-      await node.until(`new connections ${connections} used the changed files`, isUsed);
+      await node.until(`new ${connections} used the changed files`, isUsed);
     }
   };
 
@@ -84,7 +86,7 @@ function optionsOf(id: string, peerPorts: readonly number[], at: number) {
 
 /** How often a node has reloaded changed files. */
 function reloads({ node, connections }: { node: NodeProcess; connections: string }): number {
-  return node.output().split(`New connections ${connections} use the changed `).length - 1;
+  return node.output().split(`New ${connections} use the changed `).length - 1;
 }
 
 /**

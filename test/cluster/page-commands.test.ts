@@ -41,7 +41,7 @@ test("docs/runbook.md and docs/debugging.md: a running cluster is examined", opt
   run("debugging.md", "tailrace debug log-level warn", { n1: "a" });
   for (const [command, shown] of [
     ["cluster status --watch", "leader"],
-    ["top", "orders"],
+    ["top", "LEADS"],
   ] as const) {
     const watcher = shell.start("runbook.md", `tailrace ${command}`);
     await until(() => watcher.output().includes(shown), watcher.output.bind(watcher));

@@ -134,7 +134,7 @@ describe("a follower", () => {
     const line = Buffer.from("by the command line\n");
     const refused = await runCli(url, ["append", "refusing", "--routing", "refuse"], line);
     assert.equal(refused.code, 1);
-    assert.ok(refused.stderr.includes(`Ask ${leader.id} at ${leader.url}`), refused.stderr);
+    assert.ok(refused.stderr.includes(`Send the request to ${leader.id} at ${leader.url}`), refused.stderr);
     const appended = await runCli(url, ["append", "refusing", "--json"], line);
     assert.equal(appended.code, 0, appended.stderr);
     const { nextOffset } = JSON.parse(appended.stdout.toString());

@@ -103,7 +103,7 @@ test("a batch with an unknown outcome is reported as uncertain, and nothing foll
     const { status, message, detail } = await post(url, linesOf(numbers(9)), ...ndjson);
     const appended = { recordCount: "3", bodyBytes: "6", startOffset: "0", nextOffset: "3", uncertainCount: "3" };
     assert.deepEqual([status, detail?.appended, appends], [503, appended, 2]);
-    assert.match(message ?? "", /The next 3 may be stored too$/);
+    assert.match(message ?? "", /Further records that may be stored: 3$/);
   });
 });
 

@@ -24,6 +24,7 @@ import io.grpc.TlsChannelCredentials;
 import io.grpc.protobuf.StatusProto;
 import java.io.UncheckedIOException;
 import java.net.URI;
+import java.nio.channels.ClosedChannelException;
 import java.security.SecureRandom;
 import java.time.Duration;
 import java.util.HashMap;
@@ -137,6 +138,8 @@ public final class Client implements AutoCloseable {
 
   /** Whether the connection failed, or the node can't serve the request now. */
   private static boolean isPassing(StatusRuntimeException error) {
+    // grpc-java reports a write to a connection that has just closed as UNKNOWN.
+    if (error.getCause() instanceof ClosedChannelException) return true;
     Status.Code code = error.getStatus().getCode();
     return code == Status.Code.UNAVAILABLE || code == Status.Code.DEADLINE_EXCEEDED;
   }

@@ -86,8 +86,8 @@ export class Forward implements Peers {
   ): Promise<Uint8Array> {
     const { clock } = this.#options;
     const connection = this.#connectionTo(node);
-    // A request whose deadline has passed fails like one to an unreachable node.
-    if (connection === undefined || timeoutMs <= 0) throw new UnreachableError(`node ${node} has no known address`);
+    if (connection === undefined) throw new UnreachableError(`node ${node} has no known address`);
+    if (timeoutMs <= 0) throw new UnreachableError(`the deadline passed before the request was sent to node ${node}`);
     const span = client.span?.forward(node, path);
     const options = {
       timeoutMs: Math.ceil(timeoutMs),

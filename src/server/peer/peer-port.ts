@@ -202,7 +202,7 @@ function createListener(
 function rejectUntrusted(exchange: Exchange, why: string, { throttledLog, denied }: PeerPortOptions): void {
   const remote = remoteOf(exchange);
   throttledLog.report(remote, `Rejected a request from ${remote} to the peer port: ${why}`);
-  const message = `This is the peer port, which accepts only nodes of the cluster. The caller was rejected because ${why}`;
+  const message = `This is the peer port, which accepts only nodes of the cluster. It rejected the caller: ${why}`;
   denied?.(exchange, new ConnectError(message, Code.Unauthenticated));
   void exchange.respond(Response.json({ code: "unauthenticated", message }, { status: 401 }));
 }

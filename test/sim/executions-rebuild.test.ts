@@ -146,7 +146,7 @@ describe("a rebuilt log", () => {
   execution("is unchanged if there is no space for the new one, and is rebuilt later", async (machine) => {
     const { folder, disk, log } = await damaged(machine);
     const roomAgain = disk.refuse(calls("write", journal(0)));
-    await assert.rejects(folder.rebuild(batch0), /no room/);
+    await assert.rejects(folder.rebuild(batch0), /no space left/);
     assert.equal(folder.log(1), log);
     assert.equal(log.generation, 0);
     roomAgain();

@@ -69,10 +69,10 @@ export function parseKeySetUrl(text: string): URL {
   }
   const url = new URL(text);
   if (url.username !== "" || url.password !== "") {
-    throw new RangeError("The URL of the key set has a user name or a password. Key sets are public: remove them.");
+    throw new RangeError("The URL of the key set has a user name or a password. Remove them: key sets are public.");
   }
   if (url.protocol !== "https:" && !(url.protocol === "http:" && isLoopback(url.hostname))) {
-    throw new RangeError("The URL of the key set is neither https nor http on this machine. Use https, or a file.");
+    throw new RangeError("The URL of the key set must use https, or http on loopback. Use such a URL, or a file.");
   }
   return url;
 }

@@ -41,7 +41,7 @@ function isServiceLink(name: string, value: string): boolean {
 
 function hintFor(name: string, known: readonly string[]): string {
   const nearest = /^TAILRACE_(HOST|PORT)$/.test(name) ? "TAILRACE_LISTEN" : nearestName(name, known);
-  if (nearest === undefined) return 'Check its spelling: "tailrace serve --help" lists all variables';
+  if (nearest === undefined) return 'Check its spelling: "tailrace COMMAND --help" lists the variables';
   return `Did you mean ${nearest}?`;
 }
 

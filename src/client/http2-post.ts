@@ -97,7 +97,7 @@ export function postOver(
       );
       request = opened;
       // Flush now: a reader requests its next records, then processes the current ones without yielding to the event
-      // loop, which would delay the request.
+      // loop. Without a flush, the request would not be sent until the reader yields.
       if (isWhole) return opened.flush();
       await writable();
       for await (const part of body) {

@@ -18,7 +18,7 @@ import { JournalReplay } from "./journal-replay.ts";
 import { type FoundJournal, type JournalFile, openJournalFiles, type RingPlace } from "./ring-scan.ts";
 import { UnflushedBatches } from "./unflushed.ts";
 
-/** The journal after the frame of a clean stop was synced. */
+/** The state of the journal once a clean stop has synced the clean frame. */
 export interface StoppedJournal {
   readonly fileBytes: number;
   /** File, position and length of the clean frame. */

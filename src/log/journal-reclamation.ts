@@ -100,7 +100,7 @@ export class JournalReclamation {
 
   #begin(slot: number): FileReclamation {
     const { journal, settings } = this.#context;
-    // rule flush-largest-tails
+    // rule flush-largest-logs-first
     const all = this.#pinning(slot).sort((a, b) => b.state.unflushed.bytes - a.state.unflushed.bytes);
     const small: JournaledLog[] = [];
     const pinning = all.filter(({ state }) => state.corruption === undefined);
@@ -108,7 +108,7 @@ export class JournalReclamation {
     let smallBytes = 0;
     for (let last = pinning.at(-1); last; last = pinning.at(-1)) {
       const { bytes } = last.state.unflushed;
-      // rule relocate-small-tails
+      // rule relocate-small-logs
       if (bytes >= settings.relocateMaxBytes || smallBytes + bytes > settings.journalFileBytes / 8) break;
       small.push(last);
       smallBytes += bytes;
@@ -162,7 +162,7 @@ export class JournalReclamation {
     const { journal } = this.#context;
     // A log may still have batches in this file if it was being flushed or has grown. Those batches wait for the next
     // reclamation, which begins after the next frame. Beginning it at once could loop without progress.
-    // rule free-files-without-tails
+    // rule free-files-without-unflushed-batches
     if (journal.oldestSlot !== reclamation.slot || this.#pinning(reclamation.slot).length > 0) return;
     journal.free(reclamation.slot);
     this.step();

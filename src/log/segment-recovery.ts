@@ -32,7 +32,7 @@ export async function recoverSegments(
 async function syncSegment(disk: Disk, { path, from, to, sizeBytes }: UnsyncedSegment): Promise<void> {
   const file = present(await disk.open(path, { create: false }), `${path} has disappeared`);
   try {
-    // rule rewrite-recovered-batches: the batches may be only in the page cache, and a sync alone may not write them
+    // rule rewrite-recovered-batches: a failed sync may have marked unwritten pages clean, so a new sync skips them
     await rewrite(file, from, to);
     // rule shorten-recovered-segment
     if (sizeBytes > to) await file.truncate(to);

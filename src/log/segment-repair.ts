@@ -47,7 +47,8 @@ export async function repairLog(log: ChangedLog, index: number, bytes: Uint8Arra
   for (const verified of run.batches) {
     const { batch, end } = verified;
     place = beginningAt(log, batch.index) ?? place;
-    // Each segment begins with a checkpoint, and has no other one. A missing file is not created.
+    // Each segment begins with a checkpoint, and has no other one. A mismatch means that a segment file is missing,
+    // and a repair can't create files.
     const begins = batch.kind === BatchKind.checkpoint;
     if (!place || begins !== (place.position === 0))
       throw missingIn(segments.folder, `batch ${batch.index}`, state.group);

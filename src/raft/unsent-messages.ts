@@ -1,5 +1,6 @@
 /**
- * Messages of a group that wait for a save. If the disk is full, the save can take days, and meanwhile timers and
+ * A group's outgoing messages, held until its term and vote are saved to disk.
+ * If the disk is full, the save can take days, and meanwhile timers and
  * requests from other nodes keep producing messages. So a new message removes the earlier ones that it supersedes. What
  * remains for each node is a few messages, plus the batches of one fetch, which the flow-control window limits.
  * @module
@@ -45,7 +46,7 @@ function isSuperseded(earlier: OutgoingMessage, later: OutgoingMessage): boolean
 function isSupersededToLeader(earlier: FollowerMessage, later: FollowerMessage): boolean {
   switch (later.kind) {
     case "unfetch":
-      // An `unfetch` ends any earlier fetch. It also tells the leader of an earlier term about the new term.
+      // An `unfetch` ends any earlier fetch. If the recipient is a deposed leader, it also learns the new term.
       return true;
     case "fetch":
       return earlier.kind !== "unfetch";

@@ -68,7 +68,7 @@ the lines that are missing. If the connection breaks, the command reconnects and
     .addOption(
       new Option(
         "--routing <how>",
-        "if another node leads the stream, pass-on forwards the append, and refuse fails with the leader's address",
+        "if another node leads the stream, forward the append (pass-on), or fail with the leader's address (refuse)",
       )
         .choices(["pass-on", "refuse"])
         .default("pass-on"),

@@ -286,7 +286,7 @@ export const log: Mutants = {
     },
     {
       broken: "a journal file is freed while it has unflushed batches",
-      rule: "free-files-without-tails",
+      rule: "free-files-without-unflushed-batches",
       instead: "if (journal.oldestSlot !== reclamation.slot) return;",
       fails: "test/sim/executions-ring.test.ts > batches that are being flushed when they are due for relocation keep",
     },
@@ -305,13 +305,13 @@ export const log: Mutants = {
     },
     {
       broken: "small logs are flushed before large ones",
-      rule: "flush-largest-tails",
+      rule: "flush-largest-logs-first",
       instead: "const all = this.#pinning(slot).reverse();",
       fails: "test/sim/executions-costs.test.ts > reclamation flushes the largest logs first, and relocates small ones",
     },
     {
       broken: "small logs are flushed instead of relocated",
-      rule: "relocate-small-tails",
+      rule: "relocate-small-logs",
       instead: "break;",
       fails: "test/sim/executions-costs.test.ts > reclamation flushes the largest logs first, and relocates small ones",
     },

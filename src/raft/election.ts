@@ -79,6 +79,8 @@ export function onVoteRequest(g: Group, request: VoteRequest, context: StepConte
     // The addressed replica lost its disk or its log. This replica doesn't know the votes of its predecessor, so it
     // must not vote in its place.
     emitEvent(g, context, "rejected a vote: addressed to another replica");
+    // A candidate whose fellow voters have all been rebuilt has no other way to find the leader.
+    if (request.pre && leaderHintOf(g) !== null) respond(g, request, false, context);
     return;
   }
   // rule learn-term-from-candidate
@@ -88,15 +90,24 @@ export function onVoteRequest(g: Group, request: VoteRequest, context: StepConte
   if (!rejection && !request.pre && g.votedFor === null) grantVote(g, request.from, context);
   if (!rejection && request.pre) yieldTo(g, request.from, context);
   emitEvent(g, context, rejection ?? (request.pre ? "granted a pre-vote" : "granted a vote"));
+  respond(g, request, !rejection, context);
+}
+
+function respond(g: Group, request: VoteRequest, granted: boolean, context: StepContext): void {
   const { group, term, self } = g;
   const { pre, from } = request;
   // rule voter-names-itself
   const header = { group, term, from: self, to: from };
-  // An observer doesn't know the leader, so it names its upstream instead. The candidate may need this hint, because
-  // all the voters in the candidate's log may have been replaced.
+  sendCall(g, context, { kind: "voted", ...header, pre, asked: request.term, granted, leader: leaderHintOf(g) });
+}
+
+/**
+ * An observer doesn't know the leader, so it names its upstream instead. A candidate may need this hint, because all
+ * the voters in the candidate's log may have been replaced.
+ */
+function leaderHintOf(g: Group): ReplicaId | null {
   const upstream = upstreamOf(g);
-  const leader = g.leaderHint ?? (upstream?.isAccepted === true ? upstream.replica : null);
-  sendCall(g, context, { kind: "voted", ...header, pre, asked: request.term, granted: !rejection, leader });
+  return g.leaderHint ?? (upstream?.isAccepted === true ? upstream.replica : null);
 }
 
 /** Handles the response to a request for a vote or a pre-vote. */

@@ -9,10 +9,21 @@
  */
 export const long = [
   ...names("test/cluster/", [
-    ...["cuts", "damage", "damaged-journal", "damaged-meta", "disks", "even-voters", "fly", "health", "hosts", "judge"],
+    ...[
+      "cuts",
+      "corruption",
+      "corrupt-journal",
+      "corrupt-meta",
+      "disks",
+      "even-voters",
+      "fly",
+      "health",
+      "hosts",
+      "judge",
+    ],
     ...["kills", "lag", "lagging-names", "leader-kill", "lost-meta", "majority-lost", "moved-away", "moves", "pauses"],
     ...["random-faults", "replication-factor", "restarts", "retention", "slow", "slow-streams", "stops"],
-    ...["strange-folders", "tls", "trimmed", "twenty", "voters", "weather"],
+    ...["strange-folders", "tls", "trimmed", "twenty", "voters", "bad-network"],
     ...[
       "backup-leaderless",
       "kubernetes-operations",
@@ -26,7 +37,7 @@ export const long = [
   ...names("test/durability/", [
     "full-disk",
     "kill-changes",
-    "kill-freeing",
+    "kill-reclamation",
     "kill-recovery",
     "laps",
     "start",

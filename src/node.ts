@@ -374,7 +374,7 @@ async function startNode(
   });
   const diskWatch = new FullDiskWatch({
     clock: systemClock,
-    noRoom: () => folder.noRoom,
+    noSpace: () => folder.noSpace,
     becameFull: (why) => {
       const which = why.code === freeSpaceReserve ? "Appends" : "Some appends";
       logger.error(`${which} are rejected: ${why.message}. ${diskAdvice(why.code).todo}`);
@@ -632,10 +632,10 @@ function healthOf(
   if (state.kind === "failed") return { kind: "degraded", why: state.why };
   if (state.kind === "recovering") return { kind: "starting", why: state.progress };
   const folder = present(opened, "a node that serves has its data folder open");
-  const { noRoom } = folder;
-  if (noRoom) {
-    const what = noRoom.code === freeSpaceReserve ? "accepts no appends" : "rejects some appends";
-    return { kind: "degraded", why: `it ${what}: ${noRoom.message}`, rejectsAppends: true };
+  const { noSpace } = folder;
+  if (noSpace) {
+    const what = noSpace.code === freeSpaceReserve ? "accepts no appends" : "rejects some appends";
+    return { kind: "degraded", why: `it ${what}: ${noSpace.message}`, rejectsAppends: true };
   }
   if (limitReached !== undefined) return { kind: "degraded", why: limitReached };
   const corruptCount = [...folder.groups()].filter((group) => folder.log(group)?.corruption !== undefined).length;

@@ -230,12 +230,12 @@ class OpenFolder implements RepairableFolder, JournalHost {
       ringBytesMax: this.#journal.maxBytes,
       ringWaits: this.#journal.timesWaited,
       corruptLogs: this.#countCorruptLogs(),
-      isFull: this.noRoom !== undefined,
+      isFull: this.noSpace !== undefined,
       ...this.#freeSpace.usage(this.#unflushedBytes()),
     };
   }
 
-  get noRoom(): NoSpaceError | undefined {
+  get noSpace(): NoSpaceError | undefined {
     return this.#freeSpace.lack(this.#unflushedBytes());
   }
 

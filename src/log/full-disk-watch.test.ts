@@ -6,27 +6,27 @@ import { FullDiskWatch } from "./full-disk-watch.ts";
 
 test("a full disk is reported once, and once when it has space again", async () => {
   const clock = new ManualClock(1e15);
-  let noRoom: NoSpaceError | undefined = new NoSpaceError("1 byte is free", "ENOSPC");
+  let noSpace: NoSpaceError | undefined = new NoSpaceError("1 byte is free", "ENOSPC");
   const told: string[] = [];
   const watch = new FullDiskWatch({
     clock,
-    noRoom: () => noRoom,
+    noSpace: () => noSpace,
     becameFull: ({ message }) => told.push(message),
     hasSpaceAgain: () => told.push("has room"),
   });
   await clock.pass(30_000);
   assert.deepEqual(told, ["1 byte is free"]);
-  noRoom = undefined;
+  noSpace = undefined;
   await clock.pass(30_000);
   assert.deepEqual(told, ["1 byte is free", "has room"]);
-  noRoom = new NoSpaceError("none is free", "ENOSPC");
+  noSpace = new NoSpaceError("none is free", "ENOSPC");
   await clock.pass(5_000);
   assert.deepEqual(told, ["1 byte is free", "has room", "none is free"]);
-  noRoom = new NoSpaceError("the quota is used up", "EDQUOT");
+  noSpace = new NoSpaceError("the quota is used up", "EDQUOT");
   await clock.pass(30_000);
   assert.equal(told.at(-1), "the quota is used up");
   watch.stop();
-  noRoom = undefined;
+  noSpace = undefined;
   await clock.pass(5_000);
   assert.equal(told.length, 4);
 });

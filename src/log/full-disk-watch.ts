@@ -9,7 +9,7 @@ import type { Clock, Timer } from "../host/clock.ts";
 export interface FullDiskWatchOptions {
   readonly clock: Clock;
   /** The error if appends are rejected for lack of space, otherwise undefined. */
-  readonly noRoom: () => NoSpaceError | undefined;
+  readonly noSpace: () => NoSpaceError | undefined;
   readonly becameFull: (why: NoSpaceError) => void;
   readonly hasSpaceAgain: () => void;
 }
@@ -35,8 +35,8 @@ export class FullDiskWatch {
   }
 
   #check(): void {
-    const { clock, noRoom, becameFull, hasSpaceAgain } = this.#options;
-    const why = noRoom();
+    const { clock, noSpace, becameFull, hasSpaceAgain } = this.#options;
+    const why = noSpace();
     const reported = this.#reported;
     this.#reported = why;
     if (why && why.code !== reported?.code) becameFull(why);

@@ -214,7 +214,7 @@ export class Ring {
     const { folder, disk, settings, syncs } = this.#context;
     if (this.#files.length >= settings.journalFiles + beyondMax) return undefined;
     const slot = this.#freeSlot();
-    const opened = await disk.open(`${folder}/${slot}`, { create: true }).catch(ignoreNoRoom);
+    const opened = await disk.open(`${folder}/${slot}`, { create: true }).catch(ignoreNoSpace);
     if (!opened) return undefined;
     const made = ringFile({ slot, file: opened, filledBytes: 0, firstFrame: 0 }, 0);
     try {
@@ -224,7 +224,7 @@ export class Ring {
       await disk.syncFolder(folder);
     } catch (error) {
       await opened.close();
-      return ignoreNoRoom(error);
+      return ignoreNoSpace(error);
     }
     this.#files.push(made);
     return made;
@@ -313,7 +313,7 @@ function ringFile(file: RingState["files"][number], logicalPosition: number): Ri
 }
 
 /** Returns `undefined` if the disk is full: the journal continues with its existing files. */
-function ignoreNoRoom(error: unknown): undefined {
+function ignoreNoSpace(error: unknown): undefined {
   if (!(error instanceof NoSpaceError)) throw error;
 }
 

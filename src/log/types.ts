@@ -398,7 +398,7 @@ export interface DataFolder {
    * Why the disk rejects appends; `undefined` if it has free space. The value may be up to half a second old. All
    * appends are rejected if the code is `free_space_reserve`, otherwise only some.
    */
-  readonly noRoom: NoSpaceError | undefined;
+  readonly noSpace: NoSpaceError | undefined;
   /**
    * Resolves with the error when a write or sync has failed permanently. Nothing is acknowledged after that, and the
    * node must exit.

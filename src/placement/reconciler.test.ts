@@ -222,7 +222,7 @@ describe("a replica of the catalogue without a leader", () => {
       options: { node: self, settings: lanSettings },
       core: { group: () => meta },
       group: () => ({ changing: 0 }),
-      feed: ({ input }: { input: GroupInput }) => void (input.kind === "hint" && hinted.add(nodeOf(input.from))),
+      submit: ({ input }: { input: GroupInput }) => void (input.kind === "hint" && hinted.add(nodeOf(input.from))),
     };
     const member = { role: "voter", region: "", state: "alive" };
     const members = ["d", "e", "f", self].map((id) => ({ ...member, id })) as never;
@@ -275,7 +275,8 @@ describe("a stream whose only copy is on c, which was removed", () => {
       options: { node: self, settings: lanSettings },
       core: { group: (id: number) => (id === 7 ? held : undefined) },
       group: () => ({ changing: 0, requestLeader: () => did.add("campaigns") }),
-      feed: ({ input }: { input: GroupInput }) => void (input.kind === "hint" && did.add(`asks ${nodeOf(input.from)}`)),
+      submit: ({ input }: { input: GroupInput }) =>
+        void (input.kind === "hint" && did.add(`asks ${nodeOf(input.from)}`)),
     };
     const creation = { name: "s", startOffset: 0, checkpoint: new Uint8Array(0) };
     const stream = { id: 7, nodes: ["a"], creation, createdMicros: 0, isDeleting: false };

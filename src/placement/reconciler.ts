@@ -237,7 +237,7 @@ export class Reconciler {
     const { clock, driver, isObserver, streams } = this.#options;
     const { group } = g;
     if (isObserver || !hasMovedAway(g, nodes)) {
-      if (isLeaving(g)) driver.feed({ kind: "group", group, input: { kind: "stay" } });
+      if (isLeaving(g)) driver.submit({ kind: "group", group, input: { kind: "stay" } });
       this.#away.delete(group);
       return;
     }
@@ -251,7 +251,7 @@ export class Reconciler {
     if (nowMs < away.sinceMs + keepMovedForMs || this.#busy.size >= stepsMax) return;
     if (driver.group(group)?.changing !== 0 || !mayLeave(g, away.commit)) return;
     if (isLeaving(g)) this.#start(group, () => streams.leave(group));
-    else driver.feed({ kind: "group", group, input: { kind: "leave" } });
+    else driver.submit({ kind: "group", group, input: { kind: "leave" } });
   }
 
   /**
@@ -384,7 +384,7 @@ export class Reconciler {
     // A removed node may hold the only copy of a stream until the stream has moved.
     for (const node of streams.chosenVoters.removed) if (this.#upNodes.has(node)) nodes.add(node);
     const input = this.#hints.next(g, nodes, clock.monotonicMs());
-    if (input) driver.feed({ kind: "group", group: g.group, input });
+    if (input) driver.submit({ kind: "group", group: g.group, input });
   }
 
   #start(group: number, work: () => Promise<void>, underWay = this.#busy): void {

@@ -338,7 +338,7 @@ export class ClusterReplicas implements Replicas {
   #reportKnown(): void {
     let below = this.#known;
     for (const group of this.#opening) below = Math.min(below, group);
-    this.#options.driver.feed({ kind: "known", below });
+    this.#options.driver.submit({ kind: "known", below });
   }
 }
 

@@ -109,7 +109,7 @@ function save(replica: ReplicaGroup, promised: PromisedState): void {
   const { term, votedFor, floor } = promised;
   const vote = votedFor === null ? { term } : { term, votedFor: replicaOf(votedFor) };
   log.save({ vote, ...(isAbove(floor, log.floor) ? { floor } : {}) }).then(
-    () => replica.feed({ kind: "saved" }),
+    () => replica.submit({ kind: "saved" }),
     // A later state may have been saved meanwhile, so retry with the core's current state, which supersedes `promised`.
     (error: unknown) => retryOrFail(replica, error, () => save(replica, replica.state ?? promised)),
   );
@@ -141,7 +141,7 @@ function write(replica: ReplicaGroup, effect: EffectOf<"write">): void {
   for (const batch of effect.batches) {
     if (!isReceived(batch)) {
       // This batch was not verified, because the log rejected the batch before it.
-      driver.feedLater(group, { kind: "writeRejected", generation });
+      driver.submitLater(group, { kind: "writeRejected", generation });
       return;
     }
     // Only a `voters` batch updates the log's `note`, its stored copy of the voters. A checkpoint names the same voters
@@ -163,9 +163,9 @@ function write(replica: ReplicaGroup, effect: EffectOf<"write">): void {
 function batchRejected(replica: ReplicaGroup, error: unknown, rejection: GroupInput): void {
   const isRejection =
     error instanceof NoSpaceError || error instanceof BatchRejectedError || error instanceof TailraceError;
-  if (isRejection) replica.feed(rejection);
+  if (isRejection) replica.submit(rejection);
   else if (!(error instanceof DiskError)) replica.driver.broken(error);
-  if (isCorruption(error)) replica.feed({ kind: "corruptionFound" });
+  if (isCorruption(error)) replica.submit({ kind: "corruptionFound" });
 }
 
 /** Truncates or replaces the log. If the operation finds corruption, it is retried while the log is being repaired. */
@@ -177,7 +177,7 @@ function change(replica: ReplicaGroup, work: () => Promise<void>): void {
       () => driver.changed(replica),
       (error: unknown) => {
         if (!isCorruption(error)) return retryOrFail(replica, error, run);
-        replica.feed({ kind: "corruptionFound" });
+        replica.submit({ kind: "corruptionFound" });
         driver.options.clock.after(retryMs, () => {
           if (replica.isOpen) run();
         });
@@ -200,7 +200,7 @@ async function install(replica: ReplicaGroup, checkpoint: Batch): Promise<void> 
 function read(replica: ReplicaGroup, effect: EffectOf<"read">): void {
   const { driver, log } = replica;
   const { to, id, generation, from, below, maxBytes } = effect;
-  const report = (batches: readonly Batch[]) => replica.feed({ kind: "read", to, id, generation, batches });
+  const report = (batches: readonly Batch[]) => replica.submit({ kind: "read", to, id, generation, batches });
   log.read({ from: { index: from }, belowIndex: below, maxBytes, unsynced: true }).then(
     (batches) => report(batches.map(coreBatch)),
     (error: unknown) => {
@@ -208,7 +208,7 @@ function read(replica: ReplicaGroup, effect: EffectOf<"read">): void {
       // The batches were truncated or trimmed. The core knows what to send instead.
       else report([]);
       if (isBug(error)) driver.broken(error);
-      if (isCorruption(error)) replica.feed({ kind: "corruptionFound" });
+      if (isCorruption(error)) replica.submit({ kind: "corruptionFound" });
     },
   );
 }
@@ -217,7 +217,7 @@ function read(replica: ReplicaGroup, effect: EffectOf<"read">): void {
 async function verifyLog(replica: ReplicaGroup): Promise<void> {
   try {
     const bad = await replica.log.selfCheck();
-    replica.feed({ kind: "logVerified", badAt: bad?.index });
+    replica.submit({ kind: "logVerified", badAt: bad?.index });
   } catch (error) {
     retryOrFail(replica, error, () => void verifyLog(replica));
   }
@@ -240,7 +240,7 @@ async function repair(replica: ReplicaGroup, index: number): Promise<void> {
     while (replica.isOpen) {
       const known = await digestsOf(replica);
       if (known.from + known.digests.length === replica.state?.log.end) {
-        replica.feed({ kind: "repaired", isWhole, ...known });
+        replica.submit({ kind: "repaired", isWhole, ...known });
         return;
       }
       // A batch that arrived before the repair is not durable yet.

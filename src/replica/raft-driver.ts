@@ -84,7 +84,7 @@ export class RaftDriver {
     const { opened, trims } = await loadGroup(replica.log, replica.self);
     if (!replica.isOpen) return;
     for (const { index, baseIndex } of trims) replica.addTrim(index, baseIndex);
-    this.feed({ kind: "open", opened });
+    this.submit({ kind: "open", opened });
     replica.opened();
   }
 
@@ -92,7 +92,7 @@ export class RaftDriver {
   closeGroup(group: number, why = "the stream was deleted"): void {
     const replica = this.#groups.get(group);
     if (!replica) return;
-    this.feed({ kind: "close", group });
+    this.submit({ kind: "close", group });
     this.#groups.delete(group);
     replica.end(why);
   }
@@ -115,35 +115,35 @@ export class RaftDriver {
   // From the network.
 
   sessionOpened(to: NodeId, number: number): void {
-    this.feed({ kind: "sessionOpened", to, number });
+    this.submit({ kind: "sessionOpened", to, number });
   }
 
   sessionClosed(to: NodeId, number: number, refused: boolean): void {
-    this.feed({ kind: "sessionClosed", to, number, refused });
+    this.submit({ kind: "sessionClosed", to, number, refused });
   }
 
   accepted(hello: Hello): void {
-    this.feed({ kind: "accepted", hello });
+    this.submit({ kind: "accepted", hello });
   }
 
   ended(hello: Hello): void {
-    this.feed({ kind: "ended", hello });
+    this.submit({ kind: "ended", hello });
   }
 
   fromFollower(hello: Hello, messages: readonly FollowerMessage[]): void {
-    this.feed({ kind: "fromFollower", hello, messages });
+    this.submit({ kind: "fromFollower", hello, messages });
   }
 
   /** Batches are verified first. They wait while their log is being truncated or replaced. */
   fromLeader(node: NodeId, number: number, messages: readonly LeaderMessage[]): void {
     for (const message of messages) {
       if (message.kind === "batches") this.#batches(node, number, message);
-      else this.feed({ kind: "fromLeader", node, number, messages: [message] });
+      else this.submit({ kind: "fromLeader", node, number, messages: [message] });
     }
   }
 
   called(from: NodeId, calls: readonly Call[]): void {
-    this.feed({ kind: "called", from, calls });
+    this.submit({ kind: "called", from, calls });
   }
 
   /** Reads committed batches from index `from` on, for another replica that is repairing its log. */
@@ -158,14 +158,14 @@ export class RaftDriver {
   }
 
   /** Steps the core with an input, then with the inputs that result from it. */
-  feed(input: Input): void {
+  submit(input: Input): void {
     if (this.#isStopped) return;
     this.#inputs.push(input);
     if (!this.#isRunning) this.#run();
   }
 
   /** Steps the core in a later microtask, for callers that are in the middle of an operation. */
-  feedLater(group: number, input: GroupInput): void {
+  submitLater(group: number, input: GroupInput): void {
     if (this.#isStopped) return;
     this.#inputs.push({ kind: "group", group, input });
     if (this.#isScheduled) return;
@@ -176,12 +176,12 @@ export class RaftDriver {
     });
   }
 
-  /** Like `feedLater`, for a batch that a log appended. The batches that a group adds to one frame share one step. */
+  /** Like `submitLater`, for a batch that a log appended. The batches that a group adds to one frame share one step. */
   appended(group: number, batch: BatchInfo): void {
     const last = this.#inputs.at(-1);
     const isSame = last?.kind === "group" && last.group === group && last.input.kind === "appended";
     if (isSame) last.input.batches.push(batch);
-    else this.feedLater(group, { kind: "appended", batches: [batch] });
+    else this.submitLater(group, { kind: "appended", batches: [batch] });
   }
 
   /** Reports a bug that has no caller to throw it to. */
@@ -299,7 +299,7 @@ export class RaftDriver {
     const delayMs = Math.max(atMs - this.options.clock.monotonicMs(), 0);
     this.#timer = this.options.clock.after(delayMs, () => {
       this.#timer = undefined;
-      this.feed({ kind: "tick" });
+      this.submit({ kind: "tick" });
     });
   }
 
@@ -312,6 +312,6 @@ export class RaftDriver {
       return;
     }
     const checked = replica ? receive(replica, message, this.options.hash) : message;
-    this.feed({ kind: "fromLeader", node, number, messages: [checked] });
+    this.submit({ kind: "fromLeader", node, number, messages: [checked] });
   }
 }

@@ -84,7 +84,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     log.attach(this);
     this.#subscriptions = [
       log.onDurable(() => this.reportDurable()),
-      log.onRolledBack(() => driver.feedLater(log.group, { kind: "rolledBack", end: log.end.index })),
+      log.onRolledBack(() => driver.submitLater(log.group, { kind: "rolledBack", end: log.end.index })),
     ];
   }
 
@@ -150,20 +150,20 @@ export class ReplicaGroup implements StateMachine, Consensus {
     const { state } = this;
     // The common case: the term has already begun in the log, so the core needs no step.
     if (state?.role.kind === "leader" && this.log.end.term === state.term) return;
-    if (state) this.feed({ kind: "leaderNeeded" });
+    if (state) this.submit({ kind: "leaderNeeded" });
     else this.#isLeaderRequested = true;
   }
 
   /** Steps the core with an input for this group. */
-  feed(input: GroupInput): void {
-    this.driver.feed({ kind: "group", group: this.group, input });
+  submit(input: GroupInput): void {
+    this.driver.submit({ kind: "group", group: this.group, input });
   }
 
   /** Reports the log's durable end to the core, unless a running truncation or replacement makes it stale. */
   reportDurable(): void {
     const { state, log } = this;
     if (!state || this.hasEnded || this.changing > 0) return;
-    this.driver.feedLater(log.group, { kind: "synced", generation: state.log.generation, end: log.durableEnd.index });
+    this.driver.submitLater(log.group, { kind: "synced", generation: state.log.generation, end: log.durableEnd.index });
   }
 
   /** Called when the group joins replication. */
@@ -271,7 +271,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     await log.truncatePrefix(baseIndex);
     const { index } = log.base;
     const [base] = await log.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
-    if (base?.index === index) this.feed({ kind: "baseMoved", index, before: beforeOf(base.payload) });
+    if (base?.index === index) this.submit({ kind: "baseMoved", index, before: beforeOf(base.payload) });
   }
 
   /** Resolves with a read index, which is above every batch acknowledged before the call. @throws {NotLeaderError} */
@@ -282,7 +282,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     const read = this.#lastRead;
     return new Promise((resolve, reject) => {
       this.#reads.set(read, { resolve, reject });
-      this.feed({ kind: "linearize", read });
+      this.submit({ kind: "linearize", read });
     });
   }
 
@@ -298,7 +298,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     }
     return new Promise((resolve, reject) => {
       this.#change = { resolve, reject };
-      this.feed({ kind: "change", voters, force });
+      this.submit({ kind: "change", voters, force });
     });
   }
 
@@ -309,13 +309,13 @@ export class ReplicaGroup implements StateMachine, Consensus {
     if (this.#transfer) return Promise.reject(new RejectedError("leadership is already being transferred"));
     return new Promise((resolve, reject) => {
       this.#transfer = { resolve, reject };
-      this.feed({ kind: "transfer", to });
+      this.submit({ kind: "transfer", to });
     });
   }
 
   /** Called when an operation on the log failed. Starts a repair if the log is corrupt. */
   logFailed(error: unknown): void {
-    if (isCorruption(error)) this.driver.feedLater(this.group, { kind: "corruptionFound" });
+    if (isCorruption(error)) this.driver.submitLater(this.group, { kind: "corruptionFound" });
   }
 
   // Effects of the core.

@@ -10,7 +10,7 @@ import { checkRecords } from "../base/records.ts";
 import type { AppendedBatch } from "../replica/types.ts";
 import type { ProducedBatch } from "./producers.ts";
 import { breakPipeline, NotAdmitted, RecordsProposal } from "./records-proposal.ts";
-import { explainNoRoom, systemStream } from "./stream-errors.ts";
+import { explainNoSpace, systemStream } from "./stream-errors.ts";
 import type { StreamLog } from "./stream-log.ts";
 import type { AppendOptions, AppendResult, PipelineState } from "./types.ts";
 
@@ -68,7 +68,7 @@ async function appendOne(
   try {
     appended = await send(log, new RecordsProposal(payload, recordCount, { options, number, limits }));
   } catch (error) {
-    const rejection = explainNoRoom(error, cannotAppend(log), { stream: log.name });
+    const rejection = explainNoSpace(error, cannotAppend(log), { stream: log.name });
     if (mayBeDuplicate(log, rejection, options)) return await checkDuplicate(log, rejection, options, number);
     return await resolveFailure(log, error, options);
   } finally {
@@ -128,7 +128,7 @@ async function resolveFailure(log: StreamLog, error: unknown, options: AppendOpt
   if (error instanceof NotAdmitted) return await resolveDenial(log, error);
   const duplicate = committedDuplicate(log, options);
   if (duplicate) return duplicate;
-  throw explainNoRoom(error, cannotAppend(log), { stream: log.name });
+  throw explainNoSpace(error, cannotAppend(log), { stream: log.name });
 }
 
 /** The response reveals the state that the append was checked against, so it waits until that state is committed. */
@@ -140,7 +140,7 @@ async function resolveDenial(log: StreamLog, { denial, basis }: NotAdmitted): Pr
     // rule rejection-is-a-read: a rejection reports state, and another node may lead by now
     if (denial.kind === "rejected") await replica?.confirm();
   } catch (error) {
-    throw explainNoRoom(error, cannotAppend(log), { stream: name });
+    throw explainNoSpace(error, cannotAppend(log), { stream: name });
   }
   if (denial.kind === "rejected") throw denial.error;
   const { first } = denial;

@@ -195,7 +195,7 @@ export class Groups {
     const stored = decodeGroup(value);
     const now = this.#now;
     // Leases that another leader's clock has timed must be stored again with this node's clock. Otherwise each request
-    // would convert them anew and restart their time, so they would never expire.
+    // would convert them again, which restarts their timeout, so they would never expire.
     const isStored = stored.written.clockId === now.clockId || stored.open.length === 0;
     return { group: groupAt(stored, now), isStored };
   }

@@ -27,7 +27,7 @@ import { RetentionSchedule } from "./retention-schedule.ts";
 import { fillSettings, sameSettings } from "./settings.ts";
 import { SortedNames } from "./sorted-names.ts";
 import {
-  explainNoRoom,
+  explainNoSpace,
   nodeStopping,
   orDiskFull,
   policyChanged,
@@ -436,7 +436,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       if (stream === undefined) throw streamNotFound(name, `it was deleted (its id was ${id})`);
       return stream;
     } catch (error) {
-      throw explainNoRoom(error, cannotCreate(name), { stream: name });
+      throw explainNoSpace(error, cannotCreate(name), { stream: name });
     }
   }
 
@@ -454,7 +454,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       await this.#meta.append({ kind: "deleted", id });
     } catch (error) {
       if (!stream.log.stored.isDeleting) stream.log.markDeleting(false);
-      throw explainNoRoom(error, `Cannot delete stream "${name}"`, { stream: name });
+      throw explainNoSpace(error, `Cannot delete stream "${name}"`, { stream: name });
     }
     await this.#removals.get(id);
     return id;

@@ -13,7 +13,7 @@ import { encodeFence, encodeTrim } from "../wire/checkpoint.ts";
 import { encodeSettings } from "../wire/settings.ts";
 import { consumersName } from "./consumer-settings.ts";
 import { fillSettings, sameSettings } from "./settings.ts";
-import { explainNoRoom, orDiskFull, settingsChanged, systemStream, trimPastEnd } from "./stream-errors.ts";
+import { explainNoSpace, orDiskFull, settingsChanged, systemStream, trimPastEnd } from "./stream-errors.ts";
 import type { StreamLog } from "./stream-log.ts";
 
 /**
@@ -192,7 +192,7 @@ export class StreamChanges {
       return appended;
     } catch (error) {
       if (log.isDeleted) throw log.deletedDuringAppend(error);
-      throw explainNoRoom(error, what, { stream: log.name });
+      throw explainNoSpace(error, what, { stream: log.name });
     }
   }
 

@@ -189,17 +189,17 @@ export function nodeStopping(): TailraceError {
 }
 
 /** Converts a `NoSpaceError` into a `disk_full` error. Other errors are returned unchanged. */
-export function explainNoRoom(error: unknown, what: string, facts: ErrorFacts): unknown {
+export function explainNoSpace(error: unknown, what: string, facts: ErrorFacts): unknown {
   if (!(error instanceof NoSpaceError)) return error;
   return new TailraceError("disk_full", { what, ...diskAdvice(error.code) }, { ...facts, fate: "nothing_written" });
 }
 
-/** Awaits `work`, and converts its error as `explainNoRoom` does. */
+/** Awaits `work`, and converts its error as `explainNoSpace` does. */
 export async function orDiskFull<T>(work: Promise<T>, what: string, facts: ErrorFacts = {}): Promise<T> {
   try {
     return await work;
   } catch (error) {
-    throw explainNoRoom(error, what, facts);
+    throw explainNoSpace(error, what, facts);
   }
 }
 

@@ -30,7 +30,7 @@ import { metaGroup } from "./meta-log.ts";
 import type { RecentBatches } from "./producers.ts";
 import { NotAdmitted, RecordsProposal } from "./records-proposal.ts";
 import { StreamRetention } from "./retention.ts";
-import { explainNoRoom, nodeStopping, streamNotFound, streamReplaced, withUnknownOutcome } from "./stream-errors.ts";
+import { explainNoSpace, nodeStopping, streamNotFound, streamReplaced, withUnknownOutcome } from "./stream-errors.ts";
 import { type StreamFacts, StreamMachine } from "./stream-machine.ts";
 import type { CountedLog, Usage } from "./usage.ts";
 import { Watchers } from "./watchers.ts";
@@ -303,7 +303,7 @@ export class StreamLog implements GroupMachine, CountedLog {
       return await work;
     } catch (error) {
       if (this.isDeleted) throw this.deletedError();
-      throw explainNoRoom(error, `Cannot read stream "${this.name}"`, { stream: this.name });
+      throw explainNoSpace(error, `Cannot read stream "${this.name}"`, { stream: this.name });
     }
   }
 

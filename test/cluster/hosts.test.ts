@@ -5,11 +5,11 @@ import { once } from "node:events";
 import { describe, test } from "node:test";
 import { unless } from "../support/skip.ts";
 import { client, type Host } from "./support/host.ts";
-import { between, makeHosts, whyNoCuts, whyNoWeather } from "./support/hosts.ts";
+import { between, makeHosts, whyNoCuts, whyNoSlowLinks } from "./support/hosts.ts";
 
 const timeout = 30_000;
 const cuts = { ...unless(whyNoCuts === undefined, whyNoCuts ?? ""), timeout };
-const weathers = { ...unless(whyNoWeather === undefined, whyNoWeather ?? ""), timeout };
+const slowLinks = { ...unless(whyNoSlowLinks === undefined, whyNoSlowLinks ?? ""), timeout };
 const port = 9000;
 /** Timeout of a request over a cut link. */
 const silenceMs = 700;
@@ -71,7 +71,7 @@ describe("hosts", () => {
   for (const switched of [false, true]) {
     test(
       `on a ${switched ? "switch in user space" : "bridge"} reach each other until a link is cut in that direction`,
-      switched ? weathers : cuts,
+      switched ? slowLinks : cuts,
       async () => {
         const hosts = await makeHosts({ switched });
         const [a, b] = [await Asker.start(await hosts.add("a")), await Asker.start(await hosts.add("b"))];
@@ -95,7 +95,7 @@ describe("hosts", () => {
     );
   }
 
-  test("on a switch in user space have links with the configured delay", weathers, async () => {
+  test("on a switch in user space have links with the configured delay", slowLinks, async () => {
     const hosts = await makeHosts({ switched: true });
     const a = await Asker.start(await hosts.add("a"));
     const timeMs = async () => {
@@ -106,10 +106,10 @@ describe("hosts", () => {
     try {
       await timeMs();
       const delayMs = 100;
-      await hosts.weather({ delayMs, jitterMs: 0, loss: 0 });
+      await hosts.setNetwork({ delayMs, jitterMs: 0, loss: 0 });
       const slow = await timeMs();
       assert.ok(slow >= 2 * delayMs - 2, `there and back took ${slow} ms`);
-      await hosts.weather({ delayMs: 0, jitterMs: 0, loss: 1 });
+      await hosts.setNetwork({ delayMs: 0, jitterMs: 0, loss: 1 });
       assert.equal(await ask(a.url), "TimeoutError");
     } finally {
       a.end();

@@ -15,10 +15,10 @@ import { getSecurely } from "../support/certificates.ts";
 import { unless } from "../support/skip.ts";
 import { payloadOf } from "../support/streams.ts";
 import { FlyApp, underLoad } from "./support/fly-app.ts";
-import { between, whyNoWeather } from "./support/hosts.ts";
+import { between, whyNoSlowLinks } from "./support/hosts.ts";
 import { whyNoNameServer } from "./support/name-server.ts";
 
-const whyNot = whyNoWeather ?? whyNoNameServer();
+const whyNot = whyNoSlowLinks ?? whyNoNameServer();
 const timeout = 480_000;
 const stream = "orders";
 const samples = 40;

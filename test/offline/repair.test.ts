@@ -18,7 +18,7 @@ import { openFolder } from "../support/data-folder.ts";
 import { isLong } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
-import { type Corruption, corruptions } from "./damages.ts";
+import { type Corruption, corruptions } from "./corruptions.ts";
 import {
   batchesIn,
   copied,

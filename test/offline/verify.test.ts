@@ -7,7 +7,7 @@ import { connectTo } from "../../src/cli/connection.ts";
 import { once } from "../format/both-readers.ts";
 import { runCli } from "../support/cli.ts";
 import { startNode } from "../support/node-process.ts";
-import { corruptions, type Lost } from "./damages.ts";
+import { corruptions, type Lost } from "./corruptions.ts";
 import { copied, fingerprint, flip, framesIn, nowhere, place, segmentsOf, stoppedFolder, sumOf } from "./folders.ts";
 
 const timeout = 60_000;

@@ -82,7 +82,7 @@ describe("a volume that is nearly full", () => {
         machine.fill(bytes);
         await machine.pass(600);
         // Begins a check of the volume.
-        void folder.noRoom;
+        void folder.noSpace;
         await machine.pass(10);
       };
       const [a, b] = verifyStored(joinBytes(bytes), { after: log.end, group: 1, hash: systemHash }).batches;

@@ -54,7 +54,7 @@ export class MemoryFolder implements DataFolder {
   readonly incarnation = 1;
   readonly report: RecoveryReport;
   readonly metrics = {} as LogMetrics;
-  readonly noRoom = undefined;
+  readonly noSpace = undefined;
   readonly failed = new Promise<Error>(() => {});
   readonly frames: Frame[] = [];
   /** How many frames to reject for lack of space. */

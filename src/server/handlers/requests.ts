@@ -140,8 +140,8 @@ function producerOf({ id, epoch, sequence, retryAgeMs }: Producer): ProducerPosi
   const todo = "Choose 16 random bytes once, and send them with every append";
   if (id.length !== producerIdBytes) throw invalidField("producer.id", `it has ${id.length} bytes, not 16`, todo);
   if (allZero(id)) throw invalidField("producer.id", "it is all zeros", todo);
-  const stamp = { id, epoch, sequence: toPosition(sequence, "producer.sequence") };
-  return retryAgeMs === 0 ? stamp : { ...stamp, retryAgeMs };
+  const position = { id, epoch, sequence: toPosition(sequence, "producer.sequence") };
+  return retryAgeMs === 0 ? position : { ...position, retryAgeMs };
 }
 
 /** Validates a fence token. An empty token means no fence. */

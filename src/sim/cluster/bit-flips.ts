@@ -52,7 +52,7 @@ export function verifyCorrupted({ corrupted }: World, nodes: readonly SimNode[])
 }
 
 function verify(node: SimNode, group: number): void {
-  if (node.group(group)) node.process?.driver.feed({ kind: "group", group, input: { kind: "corruptionFound" } });
+  if (node.group(group)) node.process?.driver.submit({ kind: "group", group, input: { kind: "corruptionFound" } });
 }
 
 /** The sealed segments of a group's log that begin at or after `fromIndex`. */

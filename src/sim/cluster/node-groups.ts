@@ -77,7 +77,7 @@ export class NodeGroups {
     }
     if (commit === undefined || !mayLeave(g, commit)) return false;
     if (!isLeaving(g)) {
-      driver.feed({ kind: "group", group, input: { kind: "leave" } });
+      driver.submit({ kind: "group", group, input: { kind: "leave" } });
       return false;
     }
     driver.closeGroup(group, "it was moved away");
@@ -91,7 +91,7 @@ export class NodeGroups {
 
   /** Cancels the removal of a group's log. */
   stay({ driver }: Process, group: number): void {
-    driver.feed({ kind: "group", group, input: { kind: "stay" } });
+    driver.submit({ kind: "group", group, input: { kind: "stay" } });
   }
 
   #newGroup({ group, voters, appendTimeMicros }: GroupRecord): NewGroup {
@@ -165,7 +165,7 @@ export class NodeGroups {
     known.add(group);
     let below = 1;
     while (known.has(below)) below += 1;
-    driver.feed({ kind: "known", below });
+    driver.submit({ kind: "known", below });
   }
 
   /** Archives committed batches for the checks at the end. */

@@ -343,7 +343,7 @@ export class SimNode {
       for (const group of known) {
         const g = driver.core.group(group);
         const input = g && hints.next(g, this.#world.network.peers.keys(), clock.monotonicMs());
-        if (input) driver.feed({ kind: "group", group, input });
+        if (input) driver.submit({ kind: "group", group, input });
       }
       this.#hint(process, hints);
     });

@@ -215,8 +215,8 @@ export class FlyApp {
     const { roundTripMs } = this.#options;
     if (roundTripMs === undefined) return host;
     for (const other of this.machines.filter((machine) => machine.region !== region)) {
-      const weather = { delayMs: roundTripMs(region, other.region) / 2, jitterMs: 0, loss: 0 };
-      await this.hosts.weather(weather, between([host.name], [other.host.name]));
+      const quality = { delayMs: roundTripMs(region, other.region) / 2, jitterMs: 0, loss: 0 };
+      await this.hosts.setNetwork(quality, between([host.name], [other.host.name]));
     }
     return host;
   }

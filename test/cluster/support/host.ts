@@ -20,7 +20,7 @@ export interface Link {
 }
 
 /** Delay and loss of links, if the switch supports them. */
-export interface Weather {
+export interface LinkQuality {
   /** One way, milliseconds. */
   readonly delayMs: number;
   /** A random extra delay, up to this much. */
@@ -38,7 +38,7 @@ export interface Hosts {
   cut(links: readonly Link[]): Promise<void>;
   mend(links: readonly Link[]): Promise<void>;
   /** @param links Only these links, which then keep the setting when the default for all others changes. */
-  weather(weather: Weather, links?: readonly Link[]): Promise<void>;
+  setNetwork(quality: LinkQuality, links?: readonly Link[]): Promise<void>;
   close(): Promise<void>;
 }
 

@@ -20,7 +20,7 @@ export const whyNoCuts: string | undefined =
 const noTap = "there is no /dev/net/tun";
 
 /** Why links can't be slow or lossy on this machine. Undefined if they can. */
-export const whyNoWeather: string | undefined = whyNoCuts ?? (fs.existsSync("/dev/net/tun") ? undefined : noTap);
+export const whyNoSlowLinks: string | undefined = whyNoCuts ?? (fs.existsSync("/dev/net/tun") ? undefined : noTap);
 
 console.log(`# hosts: ${whyNoCuts ?? "network namespaces"}`);
 
@@ -63,7 +63,7 @@ class LoopbackHosts implements Hosts {
     return this.cut();
   }
 
-  weather(): Promise<void> {
+  setNetwork(): Promise<void> {
     throw new Error("links between loopback addresses have no delay: the test should have skipped");
   }
 

@@ -8,7 +8,7 @@
  * @module
  */
 import { execFile, execFileSync } from "node:child_process";
-import { client, type Host, type Hosts, type Link, type Weather } from "./host.ts";
+import { client, type Host, type Hosts, type Link, type LinkQuality } from "./host.ts";
 import { TapSwitch } from "./tap-switch-process.ts";
 
 /** The prefix of this process's namespaces. The host's name follows. */
@@ -97,11 +97,11 @@ export class Namespaces implements Hosts {
     await this.#tell(links, ({ hardware }) => hardware);
   }
 
-  async weather(weather: Weather, links?: readonly Link[]): Promise<void> {
+  async setNetwork(quality: LinkQuality, links?: readonly Link[]): Promise<void> {
     if (!this.#tap) throw new Error("a bridge has no delay or loss: create the hosts with `switched`");
     const portOf = (name: string) => this.#members.indexOf(this.#member(name)) + 1;
-    await this.#tap.weather(
-      weather,
+    await this.#tap.setNetwork(
+      quality,
       links?.map(({ from, to }) => `${portOf(from)}>${portOf(to)}`),
     );
   }

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import * as path from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
-import type { Weather } from "./host.ts";
+import type { LinkQuality } from "./host.ts";
 
 const root = fileURLToPath(new URL("../../..", import.meta.url));
 const program = fileURLToPath(new URL("./tap-switch.ts", import.meta.url));
@@ -33,8 +33,8 @@ export class TapSwitch {
   }
 
   /** @param links Each as `FROM>TO`, by port number. Default: all links without a setting of their own. */
-  async weather(weather: Weather, links?: readonly string[]): Promise<void> {
-    await this.#order({ weather, links });
+  async setNetwork(quality: LinkQuality, links?: readonly string[]): Promise<void> {
+    await this.#order({ quality, links });
   }
 
   async end(): Promise<void> {

@@ -2,7 +2,7 @@
  * A switch in user space, run by Bun. It creates network devices and forwards their packets, late or not at all. It
  * exists because some kernels are built without `tc netem`.
  * It reads JSON lines, answers each with a line, and exits when its input ends. `{"plug": NAME, "number": N}` creates a
- * port. `{"weather": ...}` sets delay and loss, on the given `links` or on all others.
+ * port. `{"quality": ...}` sets delay and loss, on the given `links` or on all others.
  * - The last byte of a hardware address is the port's number, as `namespaces.ts` assigns them.
  * - It is one loop without promises, which waits in `poll` for packets, commands, and the next packet that is due.
  * @module
@@ -10,11 +10,11 @@
 
 import { dlopen } from "bun:ffi";
 import * as fs from "node:fs";
-import type { Weather } from "./host.ts";
+import type { LinkQuality } from "./host.ts";
 
 type Order =
   | { readonly plug: string; readonly number: number }
-  | { readonly weather: Weather; readonly links?: readonly string[] };
+  | { readonly quality: LinkQuality; readonly links?: readonly string[] };
 
 interface Port {
   readonly number: number;
@@ -48,9 +48,9 @@ const queueMax = 20_000;
 const ports: Port[] = [];
 const queue: Due[] = [];
 const frame = new Uint8Array(frameMaxBytes);
-let usualWeather: Weather = { delayMs: 0, jitterMs: 0, loss: 0 };
+let defaultQuality: LinkQuality = { delayMs: 0, jitterMs: 0, loss: 0 };
 /** By `FROM>TO`, the numbers of two ports. */
-const linkWeather = new Map<string, Weather>();
+const qualityByLink = new Map<string, LinkQuality>();
 let orders = "";
 
 while (takeOrdersAndFrames()) sendDue();
@@ -86,9 +86,9 @@ function takeOrders(): boolean {
 }
 
 function obey(order: Order): void {
-  if ("weather" in order) {
-    if (order.links === undefined) usualWeather = order.weather;
-    for (const link of order.links ?? []) linkWeather.set(link, order.weather);
+  if ("quality" in order) {
+    if (order.links === undefined) defaultQuality = order.quality;
+    for (const link of order.links ?? []) qualityByLink.set(link, order.quality);
     return;
   }
   const file = fs.openSync("/dev/net/tun", fs.constants.O_RDWR | fs.constants.O_NONBLOCK);
@@ -111,9 +111,9 @@ function takeFrames(from: Port): void {
 }
 
 function take(from: Port, port: Port, packet: Uint8Array): void {
-  const weather = linkWeather.get(`${from.number}>${port.number}`) ?? usualWeather;
-  if (Math.random() < weather.loss || queue.length >= queueMax) return;
-  const { delayMs, jitterMs } = weather;
+  const quality = qualityByLink.get(`${from.number}>${port.number}`) ?? defaultQuality;
+  if (Math.random() < quality.loss || queue.length >= queueMax) return;
+  const { delayMs, jitterMs } = quality;
   const due = { atMs: performance.now() + delayMs + Math.random() * jitterMs, port, packet };
   if (delayMs + jitterMs === 0 && queue.length === 0) {
     send(port, packet);

@@ -24,7 +24,7 @@ const recentMax = 64;
 const readMaxBytes = 1 << 20;
 
 /** Errors that mean that an append was not written, whatever the log has. */
-const noRoom = ["disk_full", "limit", "not_ready"];
+const noSpace = ["disk_full", "limit", "not_ready"];
 
 /** The calls and the log of one stream across all restarts of a run. */
 export class History {
@@ -140,7 +140,7 @@ export class History {
       return;
     }
     assert.equal(own, undefined, `call ${number} was not acknowledged, but is in the log`);
-    if ("rejection" in outcome && noRoom.includes(outcome.rejection.reason)) {
+    if ("rejection" in outcome && noSpace.includes(outcome.rejection.reason)) {
       assert.equal(outcome.rejection.facts.fate ?? "nothing_written", "nothing_written");
       return;
     }

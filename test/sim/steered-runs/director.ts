@@ -84,7 +84,7 @@ export class Director {
 
   /** Passes an input to the group, as an operator or the node itself would. */
   ask(node: SimNode, input: GroupInput): void {
-    node.process?.driver.feed({ kind: "group", group, input });
+    node.process?.driver.submit({ kind: "group", group, input });
   }
 
   /** Asks a leader to change the voters. */

@@ -4,25 +4,25 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { unless } from "../support/skip.ts";
-import { whyNoWeather } from "./support/hosts.ts";
+import { whyNoSlowLinks } from "./support/hosts.ts";
 import { backMaxMs, passed, underLoad } from "./support/under-load.ts";
 
-const options = { ...unless(whyNoWeather === undefined, whyNoWeather ?? ""), timeout: 120_000 };
+const options = { ...unless(whyNoSlowLinks === undefined, whyNoSlowLinks ?? ""), timeout: 120_000 };
 const lastsMs = 5_000;
 
 describe("links with delay and loss", () => {
-  for (const weather of [
+  for (const quality of [
     { delayMs: 20, jitterMs: 10, loss: 0 },
     { delayMs: 2, jitterMs: 2, loss: 0.05 },
     { delayMs: 20, jitterMs: 40, loss: 0.1 },
   ]) {
-    const { delayMs, jitterMs, loss } = weather;
+    const { delayMs, jitterMs, loss } = quality;
     test(
       `of ${delayMs} to ${delayMs + jitterMs} ms and ${loss * 100} %: appends continue, even when the leader dies`,
       options,
       async () => {
-        await underLoad("weather", { nodes: 3, switched: true }, async ({ cluster, load, stream }) => {
-          await cluster.hosts.weather(weather);
+        await underLoad("bad-network", { nodes: 3, switched: true }, async ({ cluster, load, stream }) => {
+          await cluster.hosts.setNetwork(quality);
           const before = load.acks;
           await passed(lastsMs);
           console.log(`${load.acks - before} appends were acknowledged in ${lastsMs} ms`);
@@ -34,7 +34,7 @@ describe("links with delay and loss", () => {
           );
           leader.start();
           await leader.ready();
-          await cluster.hosts.weather({ delayMs: 0, jitterMs: 0, loss: 0 });
+          await cluster.hosts.setNetwork({ delayMs: 0, jitterMs: 0, loss: 0 });
         });
       },
     );

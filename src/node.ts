@@ -138,8 +138,8 @@ export interface TailraceNode extends AsyncDisposable {
   /** Absolute path of the data folder. */
   readonly dataFolder: string;
   /**
-   * Resolves when `/readyz` answers 200 for the first time. A node of a cluster may serve before that, for example
-   * while the cluster has no leader.
+   * Resolves when `/readyz` first returns 200. A node in a cluster may serve requests before that, for example while
+   * the cluster has no leader.
    */
   readonly ready: Promise<void>;
   /**
@@ -416,7 +416,7 @@ async function startNode(
     if (isStopping) return;
     isStopping = true;
     logger.info(
-      "Preparing to stop: the node now reports that it is not ready and transfers its leadership, but still serves requests",
+      "Preparing to stop: the node is transferring leadership and reports that it is not ready, but still serves requests",
     );
     cluster?.drainLeadership();
   };
@@ -557,12 +557,12 @@ function followPolicy(streams: LocalStreams, permissions: Permissions, logger: L
 const failedLeaveMaxMs = 1_000;
 
 /**
- * The deadline of each shutdown step, as the share of the grace time that must remain after the step. The log is closed
- * between `left` and `exported`.
+ * The deadline of each shutdown step, as the fraction of the grace period that must remain after the step. The log is
+ * closed after the step `left` (leaving the cluster) and before the step `exported` (exporting traces).
  */
 const stopping = { handedOver: 0.7, drained: 0.35, answered: 0.25, left: 0.15, exported: 0.05 };
 
-/** The check of the journal is delayed, because waiting clients keep a restarted node busy for its first seconds. */
+/** Delay before the journal is checked, because waiting clients keep a restarted node busy for its first seconds. */
 const journalCheckDelayMs = 5_000;
 
 /** Checks the journal for corruption in the background, if startup didn't need to replay it. */
@@ -628,7 +628,7 @@ function healthOf(
   limitReached: string | undefined,
 ): ServerHealth {
   if (isStopping)
-    return { kind: "stopping", why: "it is stopping, and transfers the leadership of its streams to other nodes" };
+    return { kind: "stopping", why: "it is stopping, and is transferring leadership of its streams to other nodes" };
   if (state.kind === "failed") return { kind: "degraded", why: state.why };
   if (state.kind === "recovering") return { kind: "starting", why: state.progress };
   const folder = present(opened, "a node that serves has its data folder open");

@@ -17,8 +17,8 @@ import type { Clock } from "../host/clock.ts";
 import { positionAttributes, type RecordedSpan, type Recorder, remoteParent } from "./span.ts";
 
 /**
- * Maximum number of traced batches in each list: those appended as a leader, those received as a follower, and those
- * sent in each session.
+ * Maximum number of traced batches in each of these sets: batches appended as a leader, batches received as a follower,
+ * and batches sent in one session.
  */
 const batchesMax = 1_024;
 /**
@@ -44,7 +44,7 @@ export class Replication implements ReplicationTraces {
     this.#clock = clock;
   }
 
-  /** Called on the leader when a traced batch has its position. */
+  /** Called on the leader when a traced batch has been assigned its position in the log. */
   appended(group: number, position: TracedPosition, span: SpanContext): void {
     this.#appended.add(group, position.index, { position, span, atMs: this.#clock.monotonicMs() });
   }

@@ -21,8 +21,8 @@ import type { Clock } from "../host/clock.ts";
  */
 const streamedAppendsMaxPerS = 100;
 /**
- * The wall clock has a resolution of one millisecond. A larger difference than this from the time that is derived from
- * the monotonic clock means that the wall clock was adjusted or has drifted.
+ * The wall clock has a resolution of one millisecond. If it differs by more than this from the time derived from the
+ * monotonic clock, it was adjusted or has drifted.
  */
 const clockDriftMaxMs = 2;
 

@@ -17,10 +17,10 @@ export type BatchForm = "records" | "recordBytes" | "payload" | "stored";
 /** Converts a stored batch to the API's message, with `take` of its records after the first `skip`. */
 export function toBatchMessage(batch: StoredBatch, skip: number, take: number, form: BatchForm): Batch {
   const { payload, recordCount, baseOffset, kind, digest } = batch;
-  const isCut = form === "records" || form === "recordBytes";
+  const isSliced = form === "records" || form === "recordBytes";
   const message = create(BatchSchema, {
-    startOffset: fromPosition(isCut ? baseOffset + skip : baseOffset),
-    recordCount: isCut ? take : recordCount,
+    startOffset: fromPosition(isSliced ? baseOffset + skip : baseOffset),
+    recordCount: isSliced ? take : recordCount,
     appendTime: fromMicros(batch.appendTimeMicros),
     index: fromPosition(batch.index),
     term: fromPosition(batch.term),

@@ -82,8 +82,8 @@ class PartsWriter {
     const { batch, skip, take } = slice;
     // A payload is a serialized `Records` message. The field `records` has the same number in `Records` and in `Batch`,
     // so the bytes can be embedded as they are.
-    const isCut = form === "records" && (take < batch.recordCount || take === 0);
-    const payload = isCut ? sliceRecords(batch.payload, skip, take) : batch.payload;
+    const isSliced = form === "records" && (take < batch.recordCount || take === 0);
+    const payload = isSliced ? sliceRecords(batch.payload, skip, take) : batch.payload;
     const fieldsBytes = writeFields(slice, form);
     const payloadTagBytes = form === "records" ? 0 : 1 + varintBytes(payload.length);
     const bytes = this.#bytes;
@@ -114,16 +114,16 @@ function isCopied({ payload }: StoredBatch): boolean {
 
 /** Writes all fields but the records into `fields`. Returns their length. */
 function writeFields({ batch, skip, take }: Slice, form: Form): number {
-  const isCut = form === "records";
+  const isSliced = form === "records";
   let at = form === "stored" ? writeBytes(tags.header, batch.header, 0) : 0;
-  at = writeNumber(tags.startOffset, isCut ? batch.baseOffset + skip : batch.baseOffset, fields, at);
-  at = writeNumber(tags.recordCount, isCut ? take : batch.recordCount, fields, at);
+  at = writeNumber(tags.startOffset, isSliced ? batch.baseOffset + skip : batch.baseOffset, fields, at);
+  at = writeNumber(tags.recordCount, isSliced ? take : batch.recordCount, fields, at);
   at = writeTime(tags.appendTime, batch.appendTimeMicros, fields, at);
   at = writeNumber(tags.index, batch.index, fields, at);
   at = writeNumber(tags.term, batch.term, fields, at);
   at = writeBytes(tags.digest, batch.digest, at);
   at = writeNumber(tags.kind, batch.kind, fields, at);
-  if (isCut) return at;
+  if (isSliced) return at;
   at = writeNumber(tags.skip, skip, fields, at);
   // 0 means all remaining records, which is the usual case.
   return writeNumber(tags.take, skip + take === batch.recordCount ? 0 : take, fields, at);

@@ -44,7 +44,7 @@ export interface StoredStream {
   readonly nodes: readonly string[];
   /** Whether its deletion has started. */
   readonly isDeleting: boolean;
-  /** The most recent decision that one replica continues without the others. */
+  /** The most recent recovery decision that makes one replica the stream's only voter. */
   readonly soleVoter?: SoleVoter;
 }
 

@@ -28,7 +28,7 @@ export const checkpointPrefixBytes = 40;
 /** A copy of a group's log on one disk. */
 export interface StoredReplica {
   readonly diskId: Uint8Array;
-  /** The replica's generation. */
+  /** The replica's generation, which increases each time the replica is rebuilt. */
   readonly generation: number;
   /** The node that has the disk. Absent on a standalone node. */
   readonly nodeId?: string;

@@ -7,7 +7,7 @@ import type { VersionedSettings } from "../base/stream-settings.ts";
 import { type Settings, SettingsSchema } from "./gen/tailrace/storage/v1/storage_pb.ts";
 import { fromPosition, toPosition } from "./position.ts";
 
-/** Protobuf omits a field that is 0, so the encoding is then the same as in older versions that lack the field. */
+/** Protobuf omits fields that are 0, so an unused new setting leaves the encoding the same as in older versions. */
 export function settingsMessage(settings: VersionedSettings): Settings {
   return create(SettingsSchema, {
     version: fromPosition(settings.version),

@@ -7,8 +7,7 @@ import type { ReadOutput } from "../handlers/read.ts";
 import type { ApiContext } from "./context.ts";
 
 /**
- * For responses that may differ next time: empty reads, reads at the end of a stream, errors, and reads without a
- * stream id.
+ * For responses that may change: empty reads, reads at the end of a stream, errors, and reads without a stream id.
  */
 export const noStore = "no-store";
 
@@ -40,10 +39,10 @@ export function cacheControl(
 }
 
 /**
- * The entity tag of a response that has the whole requested range. Undefined for other responses. All nodes compute the
- * same tag. It includes the digest of the last batch, which also covers all earlier batches, so a stream that was
- * recreated has different tags. The tag is weak, because the response also reports the current end of the stream, and
- * may be compressed.
+ * The entity tag of a response that contains the whole requested range. Undefined for other responses. All nodes
+ * compute the same tag. It includes the digest of the last batch, which also covers all earlier batches, so a stream
+ * that was recreated has different tags. The tag is weak, because the response also reports the current end of the
+ * stream, and may be compressed.
  */
 export function entityTag(
   { isImmutable, batches, nextOffset }: ReadOutput,

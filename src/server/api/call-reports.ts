@@ -1,5 +1,5 @@
 /**
- * Reports each call as a span and a debug log line, and provides the response headers by which a client finds both.
+ * Reports each call as a span and a debug log line. Response headers give the client the ids to look up both.
  * @module
  */
 import { Code, type ConnectError } from "@connectrpc/connect";

@@ -178,8 +178,8 @@ export class Call implements Client {
   }
 
   /**
-   * Like `race`, but if the call has no deadline, returns `work` itself, which costs nothing. A disconnect then doesn't
-   * end the wait, so use this only for work that continues after the client has disconnected.
+   * Like `race`, but skips its overhead if the call has no deadline, and returns `work` itself. A disconnect then
+   * doesn't end the wait, so use this only for work that continues after the client has disconnected.
    */
   raceDeadline<T>(work: Promise<T>): Promise<T> {
     return this.#deadline === undefined && this.#ended === undefined ? work : this.race(work);
@@ -203,7 +203,7 @@ export class Call implements Client {
   }
 }
 
-/** Begins the call of an admitted request. A stopping node waits for the call until its exchange is closed. */
+/** Begins the call for an admitted request. A stopping node waits for the call until its HTTP exchange is closed. */
 export function beginCall(api: ApiContext, rpc: string, exchange: Exchange): Call {
   const call = new Call(api.nextCallId(exchange), rpc, exchange, api.callers.of(exchange));
   api.reports.begin(call);

@@ -26,8 +26,8 @@ export interface ClusterStatus {
   /** The number of streams, excluding system streams. */
   readonly streams: number;
   /**
-   * Streams without a known leader. This node can detect that only for `_meta`, for streams with a replica on this
-   * node, and for streams whose nodes are all down.
+   * Streams without a known leader. This node can detect a missing leader only for `_meta`, for streams with a replica
+   * on this node, and for streams whose nodes are all down.
    */
   readonly leaderless: Some<LeaderlessStream>;
   /** Names of streams that this node leads and that have too few replicas. Absent for a standalone node. */
@@ -48,7 +48,7 @@ export interface LeaderlessStream {
   readonly name: string;
   /** The stream's voters. */
   readonly voters: readonly string[];
-  /** Voters that restarted with another disk, so their copy is lost. */
+  /** Voters that restarted with a different disk, and so lost their copy. */
   readonly replaced: readonly string[];
 }
 
@@ -116,15 +116,15 @@ export interface ServerLag {
 export type LagReason = "catching_up" | "not_following" | "slow";
 
 /**
- * Streams that should get another leader. `to` names the new leader. If it is undefined, the eligible node that leads
- * the fewest streams is chosen.
+ * Selects the streams that should get a new leader. `to` names that leader. If `to` is undefined, the eligible node
+ * that leads the fewest streams is chosen.
  */
 export type LeadershipRequest =
   | { readonly kind: "stream"; readonly name: string; readonly to: string | undefined }
   | { readonly kind: "node"; readonly id: string; readonly to: string | undefined }
   | { readonly kind: "spread" };
 
-/** How many streams have a new leader, and how many don't. `failure` is the first error. */
+/** How many leadership transfers succeeded, and how many failed. `failure` is the first error. */
 export interface LeadershipMoved {
   readonly moved: number;
   readonly failed: number;

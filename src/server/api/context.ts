@@ -34,7 +34,7 @@ export type NodeState =
       readonly cluster: ClusterView;
       /** Why `/readyz` reports that the node isn't ready, although it serves requests. Undefined if it is ready. */
       readonly notReadyFor?: () => string | undefined;
-      /** Why a node that is ready rejects some requests. Undefined if it is healthy. */
+      /** Why the node rejects some requests although it is ready. Undefined if it is healthy. */
       readonly degradedFor?: () => string | undefined;
     }
   | { readonly kind: "failed"; readonly why: string };

@@ -1,6 +1,6 @@
 /**
- * The app for mounting in a host server. It turns each request into an exchange, which gets the same checks and
- * handlers as a request to the node's own port.
+ * The app for mounting in a host server. It wraps each request in an `Exchange` (a request and its response), which
+ * passes through the same checks and handlers as a request to the node's own port.
  * @module
  */
 

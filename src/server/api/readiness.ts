@@ -11,7 +11,7 @@ export interface Readiness {
   readonly reason?: string;
   /** Progress of the startup. */
   readonly progress?: string;
-  /** Why a node that is ready rejects some requests. */
+  /** Why the node rejects some requests although it is ready. */
   readonly degraded?: string;
 }
 
@@ -33,7 +33,7 @@ export function readinessOf({ state, drain }: Pick<ApiContext, "state" | "drain"
   }
 }
 
-/** Readiness is polled, because it can change without an event: the leader may have been silent for too long. */
+/** Readiness is polled, because it can change without an event, such as when the leader stays silent for too long. */
 const pollIntervalMs = 200;
 
 /** Reports changes of readiness. All listeners share one timer, which runs only while there are listeners. */

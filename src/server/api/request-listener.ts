@@ -19,7 +19,7 @@ import type { ApiContext } from "./context.ts";
 import { withDetail } from "./errors.ts";
 import { webRequest } from "./web-request.ts";
 
-/** Limit on the rejected origins that are logged, so that web pages can't flood the log. */
+/** Limit on the number of rejected origins that are logged, so that web pages can't flood the log. */
 const loggedOriginsMax = 20;
 
 /** The method name that audit entries use for a call that was rejected because of its origin. */

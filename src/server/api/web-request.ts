@@ -50,9 +50,9 @@ export function hostOf(exchange: Exchange): string | undefined {
 }
 
 /**
- * The host of a request. It need not be exact, because it is used only in the examples on the page at `/`. Over HTTP/2,
- * an invalid host is replaced with `localhost`, because gRPC clients may send a list of addresses or the path of a
- * socket. Over HTTP/1.1, the standard requires status 400 for an invalid host.
+ * The host of a request. The value need not be exact, because it is used only in the examples on the page at `/`. Over
+ * HTTP/2, an invalid host is replaced with `localhost`, because gRPC clients may send a list of addresses or the path
+ * of a socket. Over HTTP/1.1, the standard requires status 400 for an invalid host.
  * @throws {TailraceError} `invalid_field`
  */
 function hostIn(exchange: Exchange): string {

@@ -1,6 +1,6 @@
 /**
- * Appends this node's entries to the stream `_audit`, in the background and in order. The queue is bounded: if the
- * stream is unwritable for long, later entries reach only the node's log.
+ * Appends this node's audit entries to the stream `_audit`, in the background and in order. The queue is bounded: if
+ * appends keep failing for a long time, later entries reach only the node's log.
  * @module
  */
 import type { Logger } from "pino";

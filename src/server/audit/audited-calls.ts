@@ -1,7 +1,6 @@
 /**
- * Decides which calls are audited: every call that is denied, and every call that tries to make a change other than
- * appending records, whatever its outcome. A call is recorded when it ends, by the node that received it from the
- * client.
+ * Decides which calls are audited: all denied calls, and all attempts to change something, whether or not they succeed.
+ * Appending records doesn't count as a change. The node that the client called records the call when it ends.
  * @module
  */
 import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
@@ -35,7 +34,7 @@ export interface EndedCall extends RequestIds {
 /** The method name that audit entries use for a request that the peer port rejected. */
 const peerRequest = "request to the peer port";
 
-/** Operations whose success is not recorded. */
+/** Operations that are not audited when they succeed. */
 const quietOperations: readonly string[] = ["append", "read", "observe"];
 
 const changingPaths = apiServices
@@ -46,7 +45,7 @@ const changingPaths = apiServices
 
 const shortName = (path: string) => path.replace("/tailrace.v1.", "");
 
-/** RPCs and REST routes that change anything other than records. */
+/** RPCs and REST routes that make changes, other than appending records. */
 export const changes: ReadonlySet<string> = new Set([
   ...changingPaths.map(shortName),
   ...[...restRpcs].flatMap(([route, path]) => (changingPaths.includes(path) ? [route] : [])),

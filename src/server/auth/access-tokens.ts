@@ -57,7 +57,7 @@ export class AccessTokens {
   /** Requests with the same token share one `Caller`. */
   readonly #callers = new WeakMap<StoredToken, Caller>();
 
-  /** @param onRevoked Called when `whyNot` may have changed for callers that were accepted. */
+  /** @param onRevoked Called when callers that were already accepted must be checked again with `whyNot`. */
   constructor(clock: Clock, onRevoked: () => void) {
     this.#clock = clock;
     this.#onRevoked = onRevoked;
@@ -192,8 +192,8 @@ export class AccessTokens {
   }
 
   /**
-   * Starts checking periodically that the catalogue is current. Open calls depend on these checks once any token has
-   * been used.
+   * Starts checking periodically that the catalogue is current. Once any token has been used, the node needs these
+   * checks to end open calls whose token was revoked.
    */
   #schedule(): void {
     if (this.#isClosed) return;

@@ -16,7 +16,7 @@ import type { ApiContext } from "../api/context.ts";
 import { grantsEndMicros } from "./caller.ts";
 import type { Credentials } from "./callers.ts";
 
-/** Browsers accept this prefix only for cookies with Secure, with Path=/ and without Domain. */
+/** Browsers accept the prefix `__Host-` only for cookies that have Secure and Path=/, and no Domain. */
 const cookieName = "__Host-tailrace";
 /** Browsers silently drop a larger cookie. The limit includes the name. */
 const cookieMaxBytes = 4096;
@@ -63,7 +63,7 @@ export function sessionToken(request: Credentials): string | undefined {
   return isOwnPage(request.header("sec-fetch-site")) ? tokenInCookie(request) : undefined;
 }
 
-/** Whether a request has a session cookie that is ignored, because it doesn't come from the node's own origin. */
+/** Whether a request's session cookie is ignored, because the request doesn't come from the node's own origin. */
 export function hasIgnoredSession(request: Credentials): boolean {
   return !isOwnPage(request.header("sec-fetch-site")) && tokenInCookie(request) !== undefined;
 }

@@ -48,7 +48,7 @@ const bearerScheme = /^bearer +(.*)/i;
 
 export class Callers {
   readonly #options: CallersOptions;
-  /** All requests of a connection share the caller of its certificate. */
+  /** Cached, so that all requests on a connection share one `Caller` for the connection's certificate. */
   readonly #byCertificate = new WeakMap<ClientCertificate, Caller>();
   readonly #admitted = new WeakMap<Credentials, Caller>();
   readonly #blocked = new WeakMap<Credentials, Caller>();
@@ -57,7 +57,7 @@ export class Callers {
     this.#options = options;
   }
 
-  /** Whether the node is open: it has no way to authenticate callers and no policy, so everything is allowed. */
+  /** Whether the node is open: it can't authenticate callers and has no policy, so it allows everything. */
   get isOpen(): boolean {
     const { acceptsCertificates, tokens, permissions, expectsPolicy } = this.#options;
     const hasPolicy = permissions.hasPolicy || (expectsPolicy === true && permissions.isStarting);
@@ -80,8 +80,8 @@ export class Callers {
   }
 
   /**
-   * Calls `serve` if the caller is authenticated and not blocked: synchronously, unless a token must be verified first.
-   * A forwarded request was authenticated by the forwarding node, and names its caller.
+   * Calls `serve` if the caller is authenticated and not blocked. This happens synchronously, unless a token must be
+   * verified first. A forwarded request was authenticated by the forwarding node, and names its caller in a header.
    */
   admit(request: Credentials, serve: () => void, reject: (error: unknown) => void): void {
     const rejectCaller = (error: unknown) => {
@@ -138,7 +138,7 @@ export class Callers {
     // Reject the request even if it has a certificate. A gateway forwards the headers of its users, and those users
     // must not get the permissions of the gateway's certificate.
     if (header !== undefined && acceptsCertificates) {
-      const todo = "Omit the authorization header, or send a token from tailrace tokens create";
+      const todo = 'Omit the authorization header, or send a token from "tailrace tokens create"';
       throw unauthenticated("this node accepts only access tokens of the cluster", todo);
     }
     if (credentials.certificate !== undefined) return this.#fromCertificate(credentials.certificate);
@@ -246,9 +246,9 @@ function callerOf(certificate: ClientCertificate): Caller {
 const namingKinds = ["URI:", "DNS:", "email:"];
 
 /**
- * The common name, or else the first alternative name with its kind, such as `URI:spiffe://example.org/billing`. A
- * common name that begins with such a kind is ignored. Not all authorities validate common names, so it could be used
- * to impersonate the holder of that alternative name.
+ * Returns the common name, or else the first alternative name with its prefix, such as
+ * `URI:spiffe://example.org/billing`. A common name that begins with such a prefix is ignored: not all authorities
+ * validate common names, so an attacker could use one to impersonate the holder of that alternative name.
  */
 function nameOf({ commonName, alternativeNames }: ClientCertificate): string {
   if (commonName !== "" && !namingKinds.some((kind) => commonName.startsWith(kind))) return commonName;

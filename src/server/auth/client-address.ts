@@ -1,5 +1,5 @@
 /**
- * Identifies clients by their address, which is all that is known of them without authentication.
+ * Identifies unauthenticated clients by their address, since nothing else is known about them.
  * @module
  */
 

@@ -134,7 +134,7 @@ export class ClientLimits {
   }
 
   /**
-   * Counts a tail until the returned function is called.
+   * Counts a tail (a call that follows streams) until the returned function is called.
    * @throws {TailraceError} `limit`.
    */
   tailing({ exchange }: Call): () => void {
@@ -166,8 +166,8 @@ export class ClientLimits {
   }
 
   /**
-   * Failed logins and requests of blocked callers are charged to the request rate of the address, at a higher cost.
-   * Once that rate is exhausted, no tokens from the address are verified for a while.
+   * Failed logins and requests from blocked callers count against the request rate of their address, at a higher cost
+   * than other requests. While the address exceeds that rate, the node doesn't verify its tokens.
    */
   #authenticate(exchange: Exchange, serve: () => void, reject: (error: unknown) => void): void {
     const hasToken = exchange.header("authorization") !== undefined || sessionToken(exchange) !== undefined;

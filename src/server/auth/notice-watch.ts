@@ -14,7 +14,7 @@ export interface NoticeWatchOptions {
   readonly notices: () => readonly Notice[];
 }
 
-/** Logs each notice when it appears and when it is resolved, and once a day in between. */
+/** Logs each notice (a security problem) when it appears and when it is resolved, and once a day in between. */
 export class NoticeWatch {
   readonly #options: NoticeWatchOptions;
   /** The notices that were logged, keyed by kind. */

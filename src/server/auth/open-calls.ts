@@ -26,8 +26,8 @@ interface Use {
 /** The longest delay that the runtime's timers support. */
 const timerMaxMs = 2 ** 31 - 1;
 /**
- * How long before a token expires the node looks for a newer token of the same subject. This leaves time for the call's
- * forwarded reads to finish.
+ * How long before a token expires the node starts to look for a newer token of the same subject. The margin leaves time
+ * for the call's forwarded reads to finish.
  */
 const renewBeforeMicros = 3e6;
 /** Limit on the calls checked in one turn of the event loop. A check against a new policy takes up to 0.1 ms. */
@@ -68,8 +68,8 @@ export class OpenCalls {
   }
 
   /**
-   * Like `follow`, for a call that checks the caller's permissions itself: ends it only if the caller is blocked or its
-   * credential expires or is revoked.
+   * Like `follow`, for a call whose handler checks the caller's permissions itself. Ends the call only if the caller is
+   * blocked, or if its credential expires or is revoked.
    * @param onNewRights Called when the policy has changed, or the credential was renewed.
    */
   followCaller(call: Call, onNewRights: () => void): Promise<void> {

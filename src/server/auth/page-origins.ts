@@ -76,9 +76,9 @@ export class PageOrigins {
 }
 
 /**
- * Browsers usually send `Origin` or `Sec-Fetch-Site`. But over plain HTTP to a host other than localhost, they send no
- * `Sec-Fetch-…` headers. Such a request is recognized because it has `Accept-Language` and doesn't offer Brotli. That
- * combination distinguishes browsers from `fetch()` in Node and Deno.
+ * Browsers usually send `Origin` or `Sec-Fetch-Site`. But they send no `Sec-Fetch-…` headers over plain HTTP to a host
+ * other than localhost. In that case a browser is recognized by sending `Accept-Language` without accepting Brotli.
+ * That combination distinguishes browsers from `fetch()` in Node and Deno.
  */
 function isFromBrowser(exchange: Exchange): boolean {
   if (exchange.header("origin") !== undefined || exchange.header("sec-fetch-site") !== undefined) return true;

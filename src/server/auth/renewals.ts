@@ -12,7 +12,7 @@ import type { Caller } from "./caller.ts";
 
 /** Limit on the subjects whose newest token is remembered. */
 const subjectsMax = 10_000;
-/** Lookups within this time are combined into one query, because many calls may share one token. */
+/** Lookups within this interval are combined into one query, because many calls may share one token. */
 const batchDelayMs = 100;
 /** Limit on the subjects in one query. */
 export const querySubjectsMax = 200;
@@ -59,7 +59,9 @@ export class Renewals {
     return names.slice(0, querySubjectsMax).flatMap((name) => this.#latest.get(name) ?? []);
   }
 
-  /** Asks the other nodes for a newer token of the caller. If they have seen one, `after()` returns it from then on. */
+  /**
+   * Asks the other nodes for a newer token of the caller. If they have seen one, `after()` then returns its `Caller`.
+   */
   async seek(caller: Caller): Promise<void> {
     if (this.after(caller) !== undefined) return;
     if (this.#next === undefined || this.#next.names.size >= querySubjectsMax) this.#next = this.#ask();

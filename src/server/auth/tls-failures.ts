@@ -6,7 +6,7 @@ import type { TlsFailure } from "../../http/tls-front.ts";
 /** Each reason is logged at most once per interval. */
 const logIntervalMs = 600_000;
 
-/** Completes "A client at ADDRESS" with the failure and a hint. */
+/** Each text completes the log line "A client at ADDRESS ..." with the failure and a hint. */
 const words: Readonly<Record<TlsFailure, string>> = {
   without_tls: "connected without TLS, which this port requires. Use https:// in the client's URL",
   unexpected_tls:

@@ -1,8 +1,9 @@
 /**
  * One stream of a cluster, as this node serves it to one client. Changes go to the leader. Reads are served locally, or
  * by another node if this node has no complete copy.
- * The log may move to or from this node at any time. While the local copy is behind what clients have already seen,
- * reads go to other nodes. Requests in progress when the log moves away are retried on another node.
+ * The stream's log may move to or from this node at any time. While the local copy is behind the offsets that clients
+ * have already seen, reads go to other nodes. If the log moves away during a request, the request is retried on another
+ * node.
  * See also `leader-route.ts` (finding the leader), `remote-view.ts` (copies on other nodes), `pipelined-appends.ts`
  * (AppendStream) and `cluster-streams.ts` (all streams).
  * @module
@@ -121,8 +122,9 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
   }
 
   /**
-   * Asks `node` for the read index. A node that lacks the stream's log responds `not_ready`, even if the stream was
-   * deleted. In that case, an ordinary read at that node finds out whether the stream still exists.
+   * Asks `node` for the read index. A node that lacks the stream's log responds with `not_ready`, even if the stream
+   * was deleted. After that error, an ordinary read is sent to the same node, to find out whether the stream still
+   * exists.
    */
   async #readIndexAt(node: string, callOptions: PeerCallOptions): Promise<number> {
     try {
@@ -241,7 +243,7 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     return new PipelinedAppends({ label, open, appendOne }, state);
   }
 
-  /** Rejects an offset past the end of the stream, but checks with the leader first, because this node may lag. */
+  /** Rejects an offset past the end of the stream. Checks with the leader first, because this node may lag. */
   async #checkStart(offset: number): Promise<void> {
     if (offset <= this.highWatermark || this.#route.isHere) return;
     await this.#local.ready();
@@ -251,7 +253,7 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     if (offset > highWatermark) throw pastEnd(name, offset, { logStart, nextOffset: highWatermark });
   }
 
-  /** Waits until this node has committed everything below `index`. False if its log was moved away. */
+  /** Waits until this node has committed all batches below `index`. Returns false if the log moves to another node. */
   async #untilCommitted(replica: Replica, index: number, label: RequestLabel): Promise<boolean> {
     const { clock, limits } = this.#context;
     const isOver = () => replica.commit.index >= index || this.#local.log.replica !== replica;
@@ -295,9 +297,9 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
   }
 
   /**
-   * Asks other nodes. If none responds, falls back to a local copy that was once complete, though it may lag.
-   * The first request after startup checks with the leader, because a follower may be behind what this node served
-   * before the restart.
+   * Sends the request to other nodes. If none responds, falls back to the local copy if that copy was complete at some
+   * point, even though it may lag now. The first request after startup checks with the leader, because a follower may
+   * be behind the offsets that this node served before the restart.
    */
   async #there<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
     const isFirst = this.#client.routing !== "forwarded" && !this.#view().isKnown;
@@ -319,7 +321,7 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     }
   }
 
-  /** Asks the leader for the end of the stream. Resolves with the error if no leader is found. */
+  /** Asks the leader for the end of the stream. If no leader is found, returns the error instead of throwing it. */
   async #syncWithLeader(): Promise<unknown> {
     try {
       await this.confirm();
@@ -343,8 +345,8 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
   }
 
   /**
-   * The local replica, unless it is behind what clients have already seen. The catalogue (`_meta`, the list of all
-   * streams) is always read locally.
+   * The local replica. Undefined if it is behind the offsets that clients have already seen, except for the catalogue
+   * (`_meta`, the list of all streams), which is always read locally.
    */
   get #replica(): Replica | undefined {
     const { replica, isCatalogue } = this.#local.log;

@@ -35,7 +35,7 @@ import { Waits } from "./waits.ts";
 export interface KnownStreams extends Streams<LocalStream> {
   create: LocalStreams["create"];
   audit: LocalStreams["audit"];
-  /** Resolves once all changes of the catalogue that are committed here are applied. */
+  /** Resolves once this node has applied all changes of the catalogue that it knows to be committed. */
   caughtUp(): Promise<void>;
 }
 
@@ -141,8 +141,8 @@ export class ClusterStreams implements Streams<ServedStream> {
   }
 
   /**
-   * Returns a stream's settings. They come from a replica that may lack the latest changes. If `matters` returns true
-   * for these settings, they are read again after a check with the leader.
+   * Returns a stream's settings from a replica, which may lack the latest changes. If `matters` returns true for those
+   * settings, this method syncs with the leader and reads them again.
    */
   async settingsOf(
     name: string,
@@ -249,7 +249,7 @@ export class ClusterStreams implements Streams<ServedStream> {
     return { stream: client.routing === "forwarded" ? this.#local.get(name, id) : this.get(name, id, client), created };
   }
 
-  /** Settings of a stream as its leader has them. */
+  /** Returns a stream's latest settings, confirmed with its leader. */
   async #currentSettings(local: LocalStream, client: Client): Promise<StreamSettings> {
     const stream = this.#served(local, asItself(client));
     try {

@@ -3,8 +3,8 @@
  * - A request is retried only if all earlier attempts certainly had no effect, or if it is idempotent, like an append
  *   with a producer sequence. Otherwise its outcome is reported as unknown.
  * - The leader is found through the local replica, through the hint in another node's error, or by trying the nodes
- *   that hold the stream. Without a voting replica, this node caches the node that last responded, and relies on gossip
- *   to learn when that node is down.
+ *   that hold the stream. If this node has no voting replica, it caches the node that last responded, and relies on
+ *   gossip to learn when that node is down.
  * - Every wait ends when there is a new leader, the time limit passes, or this node stops.
  * @module
  */
@@ -100,7 +100,7 @@ export class LeaderRoute {
     };
   };
 
-  /** Whether requests for the leader should no longer go to `node`. */
+  /** Whether `node` should no longer be treated as the leader. */
   hasLeft(node: string): boolean {
     const known = this.#known();
     return known === undefined ? this.#isDown(node) : known !== node;
@@ -112,8 +112,8 @@ export class LeaderRoute {
       case "forwarded":
         return await this.#hereOnly(work);
       case "refuse":
-        // Only a voting replica learns of a new leader. Without one, the client is redirected at once to a node that
-        // has a replica.
+        // Only a voting replica learns of a new leader. If this node has none, it redirects the client at once to a
+        // node that has a replica.
         if (this.#hasVotingReplica) await this.#untilKnown(this.#leaderWaitMs);
         return await this.#hereOnly(work);
       case "pass_on":
@@ -180,8 +180,8 @@ export class LeaderRoute {
         }
       }
       if (clock.monotonicMs() >= endMs || waits.isEnded) break;
-      // Follow the first leader hint at once, but pause before later attempts: nodes that point to each other don't
-      // know the leader yet.
+      // Follow the first leader hint at once, but pause before later attempts: if nodes redirect to each other, they
+      // don't know the leader yet.
       if (hinted === undefined || attempt > 0) await this.#backOff(node, attempt);
     }
     throw mayBeDone ? outcomeUnknown(work.label) : noLeader(work.label, limits);
@@ -374,8 +374,8 @@ export function otherHolders({ peers, holders }: RouteContext, group: number): r
 }
 
 /**
- * Whether gossip considers a node down. False if none of the group's other remote nodes is alive, because there is then
- * no better node to ask.
+ * Whether gossip considers a node down. Returns false if the group's other remote nodes are all down too, because there
+ * is then no better node to ask.
  */
 export function isDown(context: RouteContext, group: number, node: string): boolean {
   const { isAlive, peers } = context;

@@ -1,6 +1,6 @@
 /**
- * Calls to the other nodes of the cluster. Their errors are thrown as if they came from this node. `UnreachableError`
- * and `NoResponseError` mean that there was no response.
+ * Calls to the other nodes of the cluster. An error that another node returns is thrown as if it had occurred on this
+ * node. `UnreachableError` and `NoResponseError` mean that there was no response.
  * @module
  */
 import {
@@ -75,7 +75,7 @@ export interface PeerReadAnswer extends ServedReadResult {
   readonly lagMs: number | undefined;
 }
 
-/** One AppendStream call to another node. Its appends are stored in order, and none is stored after a rejected one. */
+/** One AppendStream call to another node. Its appends are stored in order, up to the first one that is rejected. */
 export interface PeerAppendStream {
   /** False once the call has failed or was ended. Further appends are not sent. */
   readonly isOpen: boolean;
@@ -87,7 +87,7 @@ export interface PeerAppendStream {
 }
 
 /**
- * Each call is one request to one node, which never forwards it.
+ * Each call sends one request to one node. That node never forwards the request.
  * @throws {UnreachableError | NoResponseError} if there is no response.
  * @throws {TailraceError} if that node rejects the request.
  */

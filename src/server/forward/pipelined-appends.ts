@@ -1,7 +1,7 @@
 /**
  * Pipelined appends to a stream whose leader may be another node, or change at any time. The appends stay in order, and
  * no append is stored after an earlier append was rejected.
- * - They are sent without waiting for responses, through a pipeline that keeps their order.
+ * - Appends are sent without waiting for responses, through a pipeline that keeps their order.
  * - If the leader is lost, the unanswered appends wait. The first of them is sent alone to the next leader. Once it is
  *   answered, the others follow through a new pipeline. So no append overtakes an earlier append that may still be
  *   stored.
@@ -39,7 +39,7 @@ interface Entry {
   readonly resolve: (answer: AppendResult) => void;
   readonly reject: (error: unknown) => void;
   attempt: { readonly pipeline: Pipeline; readonly outcome: Promise<AppendResult> } | undefined;
-  /** An earlier attempt may have stored the append. It has a producer, so it can be retried. */
+  /** Whether an earlier attempt may have stored the append. Such an append has a producer, so it can be retried. */
   mayBeDone: boolean;
 }
 
@@ -51,7 +51,7 @@ export class PipelinedAppends {
   #pipeline: Pipeline | undefined;
   #isRunning = false;
   #isEnded = false;
-  /** True while appends that have lost their leader must be retried. Later appends wait for them. */
+  /** True while appends must be retried because their leader was lost. Later appends wait for them. */
   #isRetrying = false;
 
   /** @param state The pipeline's state. Both the caller and this object update it. */
@@ -74,8 +74,8 @@ export class PipelinedAppends {
   }
 
   /**
-   * Sends an append. A new pipeline opens only when all earlier appends are answered, because its appends could
-   * otherwise overtake them.
+   * Sends an append. A new pipeline is opened only when all earlier appends are answered, so that later appends can't
+   * overtake them.
    */
   #start(entry: Entry, isFirst: boolean): void {
     if (this.#pipeline?.isCurrent !== true && isFirst) this.#reopen();

@@ -62,7 +62,7 @@ export function forwardedPipeline(options: ForwardedPipelineOptions): Pipeline {
       }
     },
     failure(error) {
-      // The other node ends the call when the client's token expires. The client may just have presented a newer token
+      // The other node ends the call when the client's token expires. The client may have just presented a newer token
       // to this node, so a retry may succeed.
       const isExpired = error instanceof TailraceError && error.reason === "unauthenticated";
       if (isExpired) return error.facts.fate === "unknown" ? "unknown" : "no effect";

@@ -20,7 +20,7 @@ export interface RequestLabel {
 /** How long a client should wait before it retries: about as long as an election takes. */
 const retryAfterMs = 200;
 
-/** Another node leads, and the request must not be forwarded. */
+/** The error for a request that must not be forwarded, if this node is not the leader. */
 export function notLeader({ what, stream }: RequestLabel, leader: NodeAddress | undefined): TailraceError {
   const why = leader
     ? `this node is not the leader. The leader is ${leader.nodeId}`

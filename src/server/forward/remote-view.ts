@@ -1,6 +1,6 @@
 /**
- * Reads a stream from other nodes, for a node that has no copy. A long-polling read detects new records.
- * Reads are monotonic: each node that is asked must have at least what clients have already seen.
+ * Reads a stream from other nodes, for a node that has no copy. A long-polling read detects new records. Reads are
+ * monotonic: the node that serves a read must have all records that this node's clients have already seen.
  * @module
  */
 
@@ -25,7 +25,7 @@ import { hasReason, noHolder, type RequestLabel } from "./rejections.ts";
 const readPath = pathOf(LogService.method.read);
 /** A read that returns no records, only the stream's log start and high watermark. */
 const boundsOnly = { start: { at: "earliest" }, endOffset: 0, maxBytes: 1, controlBatches: false } as const;
-/** How long another node may take to catch up with what this node has already served. */
+/** How long another node may take to catch up with the offsets that this node has already served. */
 const seenMaxWaitMs = 1_000;
 /** Soft limit for the records that a long poll returns. */
 const newestMaxBytes = 64 << 10;
@@ -69,8 +69,8 @@ export class RemoteView {
   }
 
   /**
-   * Whether the leader was asked since this node started. If so, the view is at least as recent as anything that this
-   * node has ever served.
+   * Whether the view has been confirmed with the leader since this node started. If so, the view is at least as recent
+   * as any response that this node has ever served.
    */
   get isKnown(): boolean {
     return this.#isKnown;
@@ -120,7 +120,9 @@ export class RemoteView {
       : { batches: readBatches(response, this.#stream.id), ...ends };
   }
 
-  /** Gets the end of the stream from its leader. That end includes everything that was acknowledged before the call. */
+  /**
+   * Gets the end of the stream from its leader. The result covers all appends that were acknowledged before the call.
+   */
   async confirmAt(node: string, callOptions: PeerCallOptions): Promise<void> {
     try {
       await this.readAt(node, { ...boundsOnly, linearizable: true }, callOptions);

@@ -73,11 +73,11 @@ export async function checkAccess(
   else if (stream !== "") throw invalidField("stream", `${operation} applies to the whole cluster`, "Leave it out");
   const serial = serialNumber === "" ? undefined : serialNumberOf(serialNumber);
   if (serial === undefined && serialNumber !== "") {
-    throw invalidField("serial_number", "it is not hexadecimal", "Use the format that tailrace certs show prints");
+    throw invalidField("serial_number", "it is not hexadecimal", 'Use the format that "tailrace certs show" prints');
   }
   const policy = await call.race(openCluster(api).policy(call));
   if (policy === undefined) {
-    const todo = "Set a policy first, for example with tailrace acl allow";
+    const todo = 'Set a policy first, for example with "tailrace acl allow"';
     throw new TailraceError("cluster_refused", { what: "Cannot check access", why: "there is no access policy", todo });
   }
   const policyVersion = fromPosition(policy.version);

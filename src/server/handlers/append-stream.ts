@@ -55,7 +55,7 @@ export async function* appendStream(
     if (intake.failure !== undefined) throw intake.failure.error;
     if (call.ended !== undefined) throw call.ended;
   } catch (error) {
-    // An append that was passed to the stream may be stored, whatever ended the call. An append that was rejected
+    // An append that was passed to the stream may be stored, no matter why the call ended. An append that was rejected
     // before it reached the stream is not stored.
     const endsCall = error === call.ended;
     const isAnswered = endsCall ? intake.isAnswered : error === intake.failure?.error;
@@ -70,7 +70,7 @@ export async function* appendStream(
 
 /** Accepts requests, passes them to the stream, and tracks those in flight. */
 class Intake {
-  /** The error that ended the intake, if any. */
+  /** The error that stopped this object from accepting requests, if any. */
   failure: { readonly error: unknown } | undefined;
   readonly #api: ApiContext;
   readonly #requests: AsyncIterator<() => AppendCommand>;
@@ -94,7 +94,7 @@ class Intake {
     this.#call = call;
   }
 
-  /** Whether all accepted requests are answered, so that nothing else can be stored. */
+  /** Whether all accepted requests are answered, so that no further append can be stored. */
   get isAnswered(): boolean {
     return this.#unanswered === 0;
   }
@@ -154,7 +154,7 @@ class Intake {
     return streamRecreated(stream.name);
   }
 
-  /** Accepts requests until there are no more, a request fails, or the intake is stopped. Never rejects. */
+  /** Accepts requests until there are no more, a request fails, or `stop` or `drain` is called. Never rejects. */
   async run(): Promise<void> {
     try {
       while (!this.#isStopped) {
@@ -189,7 +189,7 @@ class Intake {
     const ended = () => this.#api.appendTimes.ended(stream.name, startMs);
     outcome.then(ended, () => {
       ended();
-      // A rejection ends the intake. `next` reports it to the client in order.
+      // After a rejection, accept no more requests. `next` reports the rejection to the client in order.
       this.stop();
     });
     this.#unanswered++;

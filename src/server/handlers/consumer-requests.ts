@@ -1,6 +1,6 @@
 /**
  * Code shared by the handlers of ConsumerService. The leader of the stream `_consumers` serves the requests. The node
- * that the client called adds what depends on the consumed streams, such as the lag.
+ * that the client called adds the fields that depend on the consumed streams, such as the lag.
  * @module
  */
 import { create, type DescMessage, type MessageInitShape, type MessageShape, toBinary } from "@bufbuild/protobuf";
@@ -66,7 +66,10 @@ export async function atConsumersLeader<T>(api: ApiContext, call: Call, request:
   return await servedBy(await call.race(openStreams(api).cursors(call)), call, request);
 }
 
-/** Like `atConsumersLeader`, but undefined if `_consumers` doesn't exist: no cursor or group was ever created. */
+/**
+ * Like `atConsumersLeader`, but returns undefined if `_consumers` doesn't exist, which means that no cursor or group
+ * was ever created.
+ */
 export async function atConsumersLeaderIfExists<T>(
   api: ApiContext,
   call: Call,

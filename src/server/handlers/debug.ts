@@ -72,8 +72,8 @@ export async function getActivity(
   call: Call,
 ): Promise<GetActivityResponse> {
   const { started, registry, inspection } = debugContext(api, request, call, "observe");
-  // Read the lags first, because that may wait for other nodes. The counters and the time below must be from the same
-  // moment.
+  // Read the lags first, because that may wait for other nodes, and the counters and uptime below must be read at the
+  // same moment.
   const laggingConsumers = await laggingConsumersIn(registry);
   const samples = (name: string) => samplesOf(registry, name);
   const sum = (some: readonly { value: number }[]) => some.reduce((total, { value }) => total + value, 0);
@@ -186,7 +186,7 @@ export async function setLogLevel(
   return create(SetLogLevelResponseSchema, { logLevel: levelMessage(logLevel) });
 }
 
-/** Needs `administer`, because the log contains audit entries, which name callers. */
+/** Requires the permission `administer`, because the log contains audit entries, which name callers. */
 export async function getRecentLog(
   api: ApiContext,
   request: GetRecentLogRequest,
@@ -231,7 +231,7 @@ export async function profile(api: ApiContext, request: ProfileRequest, call: Ca
   }
 }
 
-/** Resolves early if the client leaves or the node stops. */
+/** Resolves early if the client disconnects or the node stops. */
 async function sleep(api: ApiContext, delayMs: number, call: Call): Promise<void> {
   const waker = new Waker();
   const stops = [call.onEnd(waker.wake), api.drain.onDrain(waker.wake)];

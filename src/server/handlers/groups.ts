@@ -142,7 +142,9 @@ export async function setGroup(api: ApiContext, request: SetGroupRequest, call: 
   );
 }
 
-/** The node appends dead letters under its own identity, so the caller's permission to append is checked here. */
+/**
+ * Checks that the caller may append to the dead-letter stream, because the node later appends under its own identity.
+ */
 async function checkDeadLetterStream(api: ApiContext, name: string, stream: string, call: Call): Promise<void> {
   const field = "dead_letter_stream";
   checkStreamName(name, field);

@@ -24,7 +24,7 @@ const liveness = "liveness";
 /** The known service names. All but `liveness` mirror `/readyz`. The empty name means the whole node. */
 const names = ["", "readiness", liveness, ...apiServices.map(({ typeName }) => typeName)];
 
-/** How long a stopping node waits for a watcher that doesn't read its last status. */
+/** How long a stopping node waits for a watching client to read its last status. */
 const lastStatusMaxMs = 1_000;
 
 export function checkHealth(api: ApiContext, service: string, call: Call): HealthCheckResponse {

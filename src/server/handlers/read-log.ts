@@ -25,7 +25,7 @@ import { withStream } from "./stream-by-name.ts";
 const responseMaxBytes = 2 << 20;
 
 export async function readLog(api: ApiContext, request: ReadLogRequest, call: Call): Promise<ReadLogResponse> {
-  // Needs `administer`, because it returns records that a trim has hidden from readers.
+  // Requires the permission `administer`, because the response includes records that a trim has hidden from readers.
   api.permissions.require(call, "administer");
   checkStreamName(request.name, "name");
   const streamId = requestedStreamId(request);

@@ -31,7 +31,7 @@ export interface ReadOutput {
 }
 
 /**
- * Reads committed records once, and waits for the first record as long as the query allows. Fails with a ConnectError.
+ * Reads committed records once. Waits up to the query's `waitMs` for the first record. Fails with a ConnectError.
  * @param request Returns the query, or throws if the request is invalid.
  */
 export async function read(api: ApiContext, request: () => ReadQuery, call: Call): Promise<ReadOutput> {
@@ -82,7 +82,7 @@ export async function reserveMemory({ answerMemory }: ApiContext, call: Call, by
   else await answerMemory.take(exchange, bytes, call);
 }
 
-/** Payloads are sent without a copy, so a slow client keeps their whole read buffers in memory. */
+/** The memory that a response retains. Payloads are not copied, so a slow client keeps whole read buffers alive. */
 function retainedBytes({ batches }: ReadOutput): number {
   let bytes = 0;
   let last: ArrayBufferLike | undefined;
@@ -93,7 +93,7 @@ function retainedBytes({ batches }: ReadOutput): number {
   return bytes;
 }
 
-/** Whether waiting is over: a read would return records now, or it will never return any. */
+/** Whether the read can stop waiting: records are available now, or none will ever be. */
 function isReadable(stream: ServedStream, startOffset: number, { endOffset }: ReadQuery): boolean {
   return stream.deleted || stream.highWatermark > startOffset || (endOffset !== undefined && endOffset <= startOffset);
 }

@@ -1,7 +1,7 @@
 /**
- * The handler of ReceiveRecords. The node that the client called reads the next records that were never leased (the
- * window), and sends their key hashes and sizes to the leader of `_consumers`. The leader decides which records are
- * leased.
+ * The handler of ReceiveRecords. The node that the client called reads the next records that have never been leased
+ * (the "window"), and sends their key hashes and sizes to the leader of `_consumers`. The leader decides which records
+ * to lease.
  * @module
  */
 import { createHash } from "node:crypto";
@@ -69,13 +69,13 @@ const recordFieldsMaxBytes = 48;
 /** Workers wait while the node is moving more records than this to the group's dead-letter stream. */
 const movingMax = 100;
 /**
- * If other workers keep leasing the records first, a request retries for at least this long, because clients take an
- * empty response to mean that no records are available.
+ * If other workers keep leasing the records first, a request retries for at least this long. It doesn't give up sooner,
+ * because clients take an empty response to mean that no records are available.
  */
 const contentionRetryMs = 1_000;
 /**
- * How often to poll while records are unacknowledged. An acknowledgement that reaches another node may unblock later
- * records with the same key.
+ * How often to poll while records are unacknowledged. Polling is needed because a worker may acknowledge a record
+ * through another node, which unblocks later records with the same key.
  */
 const pollMs = 250;
 
@@ -131,7 +131,7 @@ type StoredRecords = Map<number, StoredRecord>;
 /** The group's state when nothing could be leased. */
 interface Idle {
   readonly open: number;
-  /** The delay after which to retry, even if no change is known. Undefined means never. */
+  /** When to retry even if no change was noticed, in milliseconds. Undefined means never. */
   readonly retryMs: number | undefined;
 }
 
@@ -420,7 +420,7 @@ export async function leaseRecords(
 
 function leasing(api: ApiContext, request: LeaseRecordsRequest, call: Call): ConsumerRequest<LeaseRecordsResponse> {
   const name = { streamId: toPosition(request.streamId, "stream_id"), stream: request.stream, name: request.group };
-  /** Releases the lease if the client leaves before the response, so that other workers get the records at once. */
+  /** Releases the lease if the client disconnects early, so that other workers get the records at once. */
   const releaseOnCancel = (granted: LeaseRecordsResponse) => {
     call.onEnd(() => releaseUnread(api, name, granted));
     return granted;
@@ -472,7 +472,7 @@ function detached({ batch, skip, take }: BatchSlice): BatchSlice {
   return { batch: { ...batch, baseOffset: batch.baseOffset + skip, payload }, skip: 0, take };
 }
 
-/** The first 64 bits of the key's SHA-256, or 0 if there is no key. Must be the same on all nodes. */
+/** The first 64 bits of the key's SHA-256, or 0 if there is no key. All nodes must compute the same hash. */
 function hashOf(key: Uint8Array | undefined): bigint {
   return key === undefined ? 0n : createHash("sha256").update(key).digest().readBigUInt64LE() || 1n;
 }

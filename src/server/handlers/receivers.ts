@@ -1,6 +1,6 @@
 /**
- * The workers that wait on this node for records of a group. One worker watches on behalf of all, so an idle group
- * costs almost nothing, however many workers it has.
+ * Tracks the workers of each consumer group that are waiting for records on this node. One worker watches for records
+ * on behalf of all, so an idle group costs almost nothing, however many workers it has.
  * @module
  */
 import { RecentValues } from "../../base/recent-values.ts";
@@ -33,7 +33,7 @@ export class Receivers {
 
 export class GroupReceivers {
   /**
-   * Where the next window of new records begins, as far as this node knows. Undefined until this node has made a lease
+   * The first offset that has never been leased, as far as this node knows. Undefined until this node has made a lease
    * request for the group.
    */
   nextOffset: number | undefined;
@@ -45,7 +45,7 @@ export class GroupReceivers {
   /** Wakes the watching worker when more records may be available. */
   readonly waker = new Waker();
   waiting = 0;
-  /** Records that this node is moving to the dead-letter stream: the last lease of each, by offset. */
+  /** Records that this node is moving to the dead-letter stream. Maps each offset to the id of its latest lease. */
   readonly moving = new Map<number, bigint>();
   readonly turns = new Semaphore(turnsMax);
   readonly #watch = new Semaphore(1);

@@ -32,7 +32,7 @@ export interface AppendCommand {
   readonly payload: Uint8Array;
   /** The serialized AppendRequest, if the append arrived in that form. It can be forwarded unchanged. */
   readonly message?: Uint8Array | undefined;
-  /** The append must be rejected instead of forwarded to another node. */
+  /** Whether to reject the append instead of forwarding it, if another node is the leader. */
   readonly isRefusedElsewhere: boolean;
   /** The conditions of the append, and the name of the request field that held the payload. */
   readonly options: AppendOptions;
@@ -61,7 +61,7 @@ export interface ReadQuery {
   readonly message?: ReadRequest;
 }
 
-/** One stream of a tail. */
+/** One stream of a tail (a call that follows streams). */
 export interface TailedStream {
   readonly stream: string;
   readonly streamId?: number | undefined;

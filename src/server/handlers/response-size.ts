@@ -29,12 +29,12 @@ export function responseMaxBytes(maxBytes: number): number {
   return Math.max(maxBytes, clientMaxBytes) - responseFieldsMaxBytes;
 }
 
-/** The `EventLoopTurns` cost of decoding these batches. Records count too, because even small ones take time. */
+/** The cost of decoding these batches, for `EventLoopTurns`. Each record adds a fixed cost, however small it is. */
 export function decodingCost(slices: readonly BatchSlice[]): number {
   return slices.reduce((sum, { batch, take }) => sum + batch.payload.length + take * recordBytes, 0);
 }
 
-/** Returns as many leading batches as fit into one response, or the first part of a first batch that is too large. */
+/** Returns as many leading batches as fit into one response. If even the first is too large, returns its first part. */
 export function fittingBatches(
   slices: readonly BatchSlice[],
   form: ResponseForm,

@@ -48,7 +48,7 @@ export interface TailHeartbeat {
 
 /** How long a client should wait before it reconnects. */
 const retryAfterMs = 1000;
-/** How long a stopping node waits for a client that reads nothing. The client can continue at another node. */
+/** How long a stopping node waits for a client that has stopped reading. The client can continue at another node. */
 const lastFramesStallMaxMs = 2_000;
 /**
  * Limit on the bytes that a tail reads at once if the batches are small. The limit is low because a slow client may
@@ -61,8 +61,8 @@ const memoryPerByte = 4;
 const bulkReadMaxBytes = memoryPerByte * readMaxBytes;
 const bulkBatchMinBytes = 16 << 10;
 /**
- * A read larger than this is followed by a heartbeat, to free memory. Each generator on the way to the client keeps a
- * reference to the last frame, and the small heartbeat replaces the large frame there.
+ * A read larger than this is followed by a heartbeat, to free memory. Each generator between here and the socket keeps
+ * a reference to the last frame that it yielded, and the small heartbeat replaces that large frame.
  */
 const keptMaxBytes = 16 << 10;
 
@@ -156,7 +156,7 @@ class ReadMemory {
     this.#call = call;
     this.#waker = waker;
     const { exchange } = call;
-    // A client may pause only while no other response waits for the memory that this tail holds.
+    // A client may stop reading only while no other response waits for the memory that this tail holds.
     exchange.mayPause = () => !memory.isWanted(exchange);
   }
 
@@ -176,7 +176,7 @@ class ReadMemory {
     return this.#state === "held";
   }
 
-  /** Corrects the reservation to the memory that a read really takes. */
+  /** Adjusts the reservation to the memory that the read actually uses. */
   correct(memoryBytes: number): void {
     this.#memory.correct(this.#call.exchange, memoryBytes);
   }

@@ -77,7 +77,7 @@ export async function revokeToken(
   const id = accessTokenId(request.id);
   requireAuthenticated(api, call);
   const tokens = await call.race(tokensOf(api, call));
-  // The caller must not learn whether another subject has this token.
+  // Report other subjects' tokens as missing, so that the caller can't learn whether they exist.
   if (!tokens.some((token) => token.id === id)) throw noSuchToken(id);
   call.target = `token:${id}`;
   await call.race(openCluster(api).revokeToken(id, call));

@@ -31,8 +31,8 @@ const watchMaxChanges = 10_000;
 /** Limit on the streams that are checked for one frame: a policy decision can take 0.1 ms. */
 const frameMaxChanges = 100;
 /**
- * A watch remembers the streams that it has sent, so it counts against the client's limit on tails: as one tail per
- * `streamsPerTail` streams, rounded up.
+ * A watch remembers the streams that it has sent, which takes memory. So it counts against the client's limit on tails,
+ * as one tail per `streamsPerTail` streams, rounded up.
  */
 const streamsPerTail = 1_000;
 /** How long a stopping node waits for a client that doesn't read. */
@@ -74,9 +74,9 @@ export async function* watch(api: ApiContext, request: WatchRequest, call: Call)
   }
 }
 
-/** The streams that one client has been sent, and the changes that are still pending. */
+/** The streams that have been sent to one client, and the changes that are still pending. */
 class WatchedStreams {
-  /** Whether the first list is complete. */
+  /** Whether the initial listing is complete. */
   isCaughtUp = false;
   readonly #api: ApiContext;
   readonly #call: Call;
@@ -85,7 +85,7 @@ class WatchedStreams {
   /** Ids of the streams whose creation was sent, and whose deletion wasn't. */
   readonly #sent = new Set<number>();
   readonly #queue: CatalogueEvent[] = [];
-  /** The name after which the list continues. Undefined if it is complete. */
+  /** The name after which the listing continues. Undefined if the listing is complete. */
   #listAfter: string | undefined = "";
 
   constructor(api: ApiContext, call: Call, prefix: string, waker: Waker) {

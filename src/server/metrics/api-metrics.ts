@@ -22,7 +22,7 @@ interface CallCount {
   count: number;
 }
 
-/** Metrics of the API port. Their labels are `rpc`, `protocol` and `code`: few values, and none that users choose. */
+/** Metrics of the API port. The labels `rpc`, `protocol` and `code` have few values, which users can't choose. */
 export class ApiMetrics {
   readonly #calls = new Map<string, CallCount>();
   readonly #seconds = new Map<string, Distribution>();
@@ -58,7 +58,7 @@ export class ApiMetrics {
     counter("tailrace_connections_refused_total", rejectedHelp, () => this.#connectionsRejected);
   }
 
-  /** @param seconds Absent for streaming RPCs: their duration says nothing about the node. */
+  /** @param seconds The call's duration. Absent for streaming RPCs, whose duration says nothing about the node. */
   called(rpc: string, protocol: Protocol, code: string, seconds?: number): void {
     const key = `${rpc} ${protocol} ${code}`;
     const counted = this.#calls.get(key);

@@ -1,6 +1,6 @@
 import type { Clock } from "../../host/clock.ts";
 
-/** Limit on the streams that a window keeps. */
+/** Limit on the slow streams that are tracked in each time window. */
 const slowStreamsMax = 20;
 const windowMs = 10_000;
 

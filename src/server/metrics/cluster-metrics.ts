@@ -69,7 +69,10 @@ export interface ClusterCounts {
 
 /** Limit on the streams that get series of their own, including `_meta`. */
 const streamSeriesMax = 20;
-/** Smaller lags don't affect the ranking. Otherwise a busy node would report different streams at each scrape. */
+/**
+ * Lags below this are ignored when streams are ranked. Otherwise a busy node would report different streams at each
+ * scrape.
+ */
 const notableLagBatches = 100;
 /** Limit on the nodes that get series of their own. The remaining nodes share the label value `other`. */
 const nodeSeriesMax = 100;

@@ -80,8 +80,8 @@ class ConsumerLags {
   #cursors: readonly Consumer[] = [];
   #groups: readonly Consumer[] = [];
   /**
-   * The ends of the streams that have consumers but no replica on this node, by stream id. The least recently queried
-   * stream comes first.
+   * The log start and high watermark of the streams that have consumers but no replica on this node, by stream id. The
+   * least recently queried stream comes first.
    */
   readonly #remote = new Map<number, Ends | undefined>();
   #refreshing: Promise<void> | undefined;
@@ -91,7 +91,7 @@ class ConsumerLags {
     this.#sources = sources;
   }
 
-  /** Concurrent callers share one result. Never rejects, because the other metrics matter most when this one fails. */
+  /** Concurrent callers share one result. Never rejects, so that a failure here can't hide the other metrics. */
   scrape(): Promise<Lags> {
     this.#scraping ??= this.#scrape().finally(() => {
       this.#scraping = undefined;

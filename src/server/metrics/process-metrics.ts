@@ -6,8 +6,8 @@ import { Distribution, scrapedMetrics, secondsBuckets } from "./scraped-metrics.
 export function registerDefaultMetrics(registry: Registry): void {
   collectDefaultMetrics({ register: registry });
   if (process.versions["bun"] === undefined) return;
-  // Replace the heap space metrics. To collect them, Bun walks all objects, which stalls the node for 30 ms or more,
-  // and then reports its whole heap as the old space.
+  // Replace the heap space metrics. To collect the default ones, Bun walks all objects, which stalls the node for 30 ms
+  // or more, and then reports its whole heap as the old space.
   for (const part of ["total", "used", "available"] as const) {
     const name = `nodejs_heap_space_size_${part}_bytes`;
     registry.removeSingleMetric(name);

@@ -3,7 +3,7 @@ import type { Call } from "../../raft/types.ts";
 /** Maximum number of requests in flight to one node. */
 const inFlightMax = 2;
 const requestMaxCalls = 256;
-/** Beyond this many queued calls, the oldest are dropped. The next heartbeat or election repeats them. */
+/** Beyond this many queued calls, the oldest are dropped. The next heartbeat or election sends them again. */
 const waitingMax = 10_000;
 
 /**

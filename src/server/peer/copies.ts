@@ -30,7 +30,7 @@ export interface NodeCopies {
 
 /** Long enough for a node to scan thousands of streams. */
 const copiesTimeoutMs = 5_000;
-/** Short, because requests for the cluster's status wait for it. */
+/** Short, because requests for the cluster's status wait for the response. */
 const diskTimeoutMs = 500;
 
 /**
@@ -88,7 +88,7 @@ export async function askCopies(
   }
 }
 
-/** Returns the node's current disk as `NODE/DISK`, or undefined if it doesn't respond. */
+/** Returns the ids of the node and its current disk as `NODE/DISK`, or undefined if the node doesn't respond. */
 export async function askDisk(transport: Transport, clusterId: string, node: NodeId): Promise<string | undefined> {
   return (await askCopies(transport, clusterId, node, [], diskTimeoutMs))?.disk;
 }

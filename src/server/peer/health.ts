@@ -14,7 +14,7 @@ export interface NodeHealth {
   readonly health: ServerHealth;
 }
 
-/** Short, because requests for the cluster's status wait for it. */
+/** Short, because requests for the cluster's status wait for the response. */
 const timeoutMs = 500;
 /** Longer reasons are truncated. */
 const whyMaxLength = 1000;

@@ -1,5 +1,5 @@
 /**
- * The RPCs with which other nodes ask a leader for changes that the public API doesn't offer:
+ * The RPCs that other nodes use to ask a leader for changes that the public API doesn't offer:
  * - creating system streams, and appending to `_audit`;
  * - storing and revoking access tokens. The node that the client called generates the secret, and sends only its hash.
  * @module

@@ -1,5 +1,5 @@
 /**
- * Converts the messages of handshakes, bootstrap and joins to and from their wire format.
+ * Converts handshake, bootstrap and join messages to and from their wire format.
  * @module
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
@@ -54,7 +54,7 @@ export function readHandshake(greeting: Greeting | undefined): Handshake {
     if (!isShort(text)) throw invalidField("greeting", "one of its fields is too long", "Shorten it");
   }
   if (!isNodeId(node))
-    throw invalidField("greeting.node_id", "it is not a valid node id", "Use 1 to 63 of a-z A-Z 0-9 . _ -");
+    throw invalidField("greeting.node_id", "it is not a valid node id", "Use 1 to 63 characters from [a-zA-Z0-9._-]");
   if (!readHostPort(peerAddress))
     throw invalidField("greeting.peer_address", "it is not HOST:PORT", "Send an address and a port");
   return {

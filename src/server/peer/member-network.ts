@@ -1,5 +1,6 @@
 /**
- * Membership over Connect: requests to other nodes (`MemberNet`), and the RPCs that this node serves.
+ * Cluster membership over the Connect protocol: requests to other nodes (`MemberNet`), and the RPCs that this node
+ * serves.
  * @module
  */
 import { type Client, Code, ConnectError, createClient, type ServiceImpl } from "@connectrpc/connect";
@@ -36,8 +37,8 @@ import { asPeerError, checkSender, decodeRequest, peerCallKey } from "./peer-cal
 import type { Transports } from "./transports.ts";
 
 /**
- * Before a node responds to a handshake, it calls the sender back to check which process has the sender's address. So a
- * handshake needs at least twice the time of a callback.
+ * Before a node responds to a handshake, it calls the sender back to check which process listens at the sender's
+ * address. So a handshake needs at least twice the timeout of a callback.
  */
 const handshakeTimeoutMs = 5_000;
 const callbackTimeoutMs = 2_000;
@@ -61,7 +62,7 @@ export class MemberNetwork implements MemberNet {
       return response;
     } catch (error) {
       if (!(error instanceof ConnectError)) throw error;
-      // The timeout for connecting is shorter than this deadline, so the node is connected but slow.
+      // The connect timeout is shorter than this deadline, so the node must be connected but slow.
       if (error.code === Code.DeadlineExceeded) {
         throw new LateResponseError(`the node at ${address} did not respond within ${timeoutMs} ms`, { cause: error });
       }

@@ -1,5 +1,5 @@
 /**
- * Outgoing messages of a replication session. Small messages overtake large ones, which carry batches; apart from that,
+ * Outgoing messages of a replication session. Small messages overtake the large messages that carry batches. Otherwise
  * the order is kept.
  * @module
  */
@@ -21,7 +21,7 @@ export class Outbox<T> implements AsyncIterable<readonly T[]> {
 
   /**
    * @param maxBytes Limit for queued large messages.
-   * @param overflowed Called when a limit is exceeded, which means that the peer doesn't read.
+   * @param overflowed Called when a limit is exceeded, which means that the peer has stopped reading.
    */
   constructor(maxBytes: number, overflowed: () => void) {
     this.#maxBytes = maxBytes;
@@ -69,8 +69,8 @@ export class Outbox<T> implements AsyncIterable<readonly T[]> {
   }
 
   /**
-   * Takes all small messages, and as many large ones as fit within `combinedMaxBytes`. Below that size, sending a
-   * message separately would cost more than its content.
+   * Takes all small messages, and as many large ones as fit within `combinedMaxBytes`. Below that size, the overhead of
+   * sending a message separately outweighs the cost of its content.
    */
   #take(): readonly T[] {
     const messages = this.#small;

@@ -13,13 +13,13 @@ import { type ErrorDetailSchema, Fate, Reason } from "../../wire/gen/tailrace/v1
 import { codes, withDetail } from "../api/errors.ts";
 
 export interface PeerCall {
-  /** Whether the message was parsed. Once it is, the RPC handler is responsible for reporting any problem with it. */
+  /** Whether the message was parsed. From then on, the RPC handler must report any problem with the message. */
   isRead: boolean;
   /** Reports an invalid message. */
   readonly onProtocolError: (why: string) => void;
   /** Reports a message that its sender is not authorized to send. */
   readonly denied: (failure: ConnectError) => void;
-  /** Id of the node that the caller's certificate names, or `anyNode`. Undefined on a port without TLS. */
+  /** The node id in the caller's certificate, or the wildcard `anyNode`. Undefined on a port without TLS. */
   readonly node?: NodeId | undefined;
 }
 
@@ -48,11 +48,11 @@ export function decodeRequest<T>(context: HandlerContext, read: () => T): T {
 }
 
 /**
- * Returns `part`, a component that the caller looked up by the request's cluster id.
- * @throws {ConnectError} if `part` is undefined, which means that this node is not in that cluster.
+ * Returns `component`, which the caller looked up by the request's cluster id.
+ * @throws {ConnectError} if `component` is undefined, which means that this node is not in that cluster.
  */
-export function inCluster<T>(part: T | undefined): T {
-  if (part !== undefined) return part;
+export function inCluster<T>(component: T | undefined): T {
+  if (component !== undefined) return component;
   throw new ConnectError("This node does not belong to that cluster, or has not joined it yet", Code.Unavailable);
 }
 

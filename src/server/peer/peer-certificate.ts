@@ -19,7 +19,7 @@ export interface ExpectedServer {
   readonly isBlocked: IsBlocked;
   /** Undefined if only the address is known: then any node is accepted. */
   readonly node?: NodeId | undefined;
-  /** Called with the node that the certificate names, or `anyNode`. */
+  /** Called with the node id in the certificate, or the wildcard `anyNode`. */
   readonly reached?: ((certified: NodeId) => void) | undefined;
 }
 
@@ -79,7 +79,7 @@ export function whyNoPeer(exchange: Exchange, isRequired: boolean, isBlocked: Is
     : `the certificate of node ${id} is not valid for ${sender}`;
 }
 
-/** The node that a certificate names, or `anyNode`. */
+/** The node id in a certificate, or the wildcard `anyNode`. */
 export function nodeIdOf({ alternativeNames }: Pick<ClientCertificate, "alternativeNames">): string | undefined {
   const ids = nodeIdsIn(urisOf(alternativeNames));
   return ids.length === 1 ? ids[0] : undefined;

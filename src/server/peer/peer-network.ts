@@ -1,7 +1,8 @@
 /**
- * The network between nodes, over Connect. A session is a bidirectional stream of Raft messages that a follower opens
- * to a leader. This module combines sessions that this node opened as a follower (`follower-session.ts`), sessions that
- * other nodes opened (`peer-service.ts`), and messages outside sessions (`call-queue.ts`).
+ * The network between nodes, over the Connect protocol. A session is a bidirectional stream of Raft messages that a
+ * follower opens to a leader. This module combines sessions that this node opened as a follower
+ * (`follower-session.ts`), sessions that other nodes opened (`peer-service.ts`), and messages outside sessions
+ * (`call-queue.ts`).
  * @module
  */
 

@@ -52,7 +52,7 @@ export interface PeerPortOptions {
    * cluster.
    */
   readonly tokens?: (clusterId: string) => TokenChanges | undefined;
-  /** For each of these subjects, the caller with the latest-expiring token that this node has seen. */
+  /** For each of these subjects, returns the `Caller` for the latest-expiring token that this node has seen. */
   readonly latestCallers?: (subjects: readonly string[]) => readonly Caller[];
   /** Serves client requests that other nodes forward. If absent, they are rejected. */
   readonly serveForwarded?: (exchange: Exchange) => void;
@@ -258,9 +258,9 @@ function openSessions({ sessions }: PeerPortOptions): PeerSessions {
 }
 
 /** Returns a component that is created during startup. @throws {ConnectError} if it doesn't exist yet. */
-function opened<T>(part: T | undefined, message: string): T {
-  if (part === undefined) throw new ConnectError(message, Code.Unavailable);
-  return part;
+function opened<T>(component: T | undefined, message: string): T {
+  if (component === undefined) throw new ConnectError(message, Code.Unavailable);
+  return component;
 }
 
 /** No limit is needed: the maximum message size and HTTP/2 flow control bound what a peer can send. */
@@ -321,7 +321,7 @@ function serveByConnect(handler: UniversalHandler): Serve {
       signal,
       contextValues: createContextValues().set(peerCallKey, call),
     });
-    // A truncated message can't be parsed either, but a disconnect doesn't show that the sender is faulty.
+    // A disconnect can truncate a valid message, so it is not reported as a protocol error.
     const isMalformed = !call.isRead && response.status >= 400 && !exchange.isClosed;
     if (isMalformed) call.onProtocolError(`the message of ${handler.method.name} is malformed`);
     const { status, header = [], body: answer = [], trailer } = response;

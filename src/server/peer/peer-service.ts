@@ -1,6 +1,6 @@
 /**
- * Serves other nodes on the peer port: replication sessions that followers open, messages that need no session
- * (`Call`), and requests for a range of batches, for a read index, or to close a log.
+ * Serves other nodes on the peer port. This covers replication sessions that followers open, Raft messages that need no
+ * session (`Call`), and requests to fetch a range of batches, get a read index or close a log.
  * @module
  */
 
@@ -84,7 +84,7 @@ export class PeerSessions {
         this.#checkCluster(clusterId, "");
         const replica = this.#driver().group(toPosition(group, "group"));
         if (!replica) throw leaderOnlyError("this node does not have the stream", { reason: Reason.NOT_READY });
-        // The read index: the log below it has everything that was acknowledged before this call.
+        // The read index: all appends that were acknowledged before this call are below it.
         return { index: fromPosition(await asLeader(() => replica.linearize())) };
       },
       close: async ({ clusterId, group }) => {
@@ -127,7 +127,7 @@ export class PeerSessions {
     checkSender(call, hello.from);
     this.#checkReplica(`${hello.from}/${hello.disk}/0`);
     const driver = this.#driver();
-    // If the other node doesn't read, the loop below may block as long as the connection lasts. So `end` notifies the
+    // If the other node stops reading, the loop below may block as long as the connection lasts. So `end` notifies the
     // Raft core directly, without waiting for the loop to exit.
     const end = () => {
       session.outbox.end();

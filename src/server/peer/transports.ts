@@ -19,7 +19,8 @@ interface Open {
   readonly transport: Transport;
   readonly connection: PeerConnection;
   /**
-   * The node that the server's certificate names, or `anyNode`. Undefined without TLS, and before the first request.
+   * The node id in the server's certificate, or the wildcard `anyNode`. Undefined without TLS, and before the first
+   * request.
    */
   certified: NodeId | undefined;
 }

@@ -25,7 +25,7 @@ const statusOk = 200;
  * Calls a method with a serialized request, and returns the serialized response.
  * @param path `/package.Service/Method`.
  * @throws {ConnectError} The other node's error. After `canceled` or `deadline_exceeded` the outcome is unknown.
- * @throws {Error} A connection error: for example, it could not be opened, or could not send the request in time.
+ * @throws {Error} A connection error: the connection could not be opened, or the request was not sent in time.
  */
 export async function unaryBytes(
   connection: Pick<PeerConnection, "request">,

@@ -1,8 +1,9 @@
 /**
  * Appends by plain HTTP: `POST` and `PUT /v1/streams/NAME/records`. docs/ingest.md is the reference.
  *
- * The body is the value of one record, whatever its content type, unless it is split into lines or the elements of an
- * array. A body that is split may have any size, and is stored while it arrives (`body-batches.ts`, `body-upload.ts`).
+ * By default the whole body is the value of one record, whatever its content type. It can instead be split into lines
+ * or array elements. A body that is split may have any size, and is stored as it arrives (`body-batches.ts`,
+ * `body-upload.ts`).
  * @module
  */
 import { fromBinary, type JsonObject, toJson } from "@bufbuild/protobuf";

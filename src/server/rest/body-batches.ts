@@ -2,7 +2,7 @@
  * Turns a request body of any size into batches, in bounded memory.
  * - A batch ends only when the next record doesn't fit, or when its records have waited too long. So a body that fits
  *   into one batch and arrives in time becomes one batch, which is yielded only after the whole body is validated.
- * - The body is not read while the consumer works on a batch. This applies backpressure to the client.
+ * - The body is not read while the caller processes a batch. This applies backpressure to the client.
  * @module
  */
 import type { RecordFields } from "../../base/record-fields.ts";

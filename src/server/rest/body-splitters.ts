@@ -133,7 +133,7 @@ class LineSplitter extends Splitter {
   }
 }
 
-/** Checks only what it needs to find the elements. Like a line, an element is stored even if it is not valid JSON. */
+/** Checks only enough syntax to find the elements. Like a line, an element is stored even if it is not valid JSON. */
 class ArraySplitter extends Splitter {
   #state: "before array" | "after bracket" | "after comma" | "in element" | "after array" = "before array";
   /** Open brackets and braces of the element. */

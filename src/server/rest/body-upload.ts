@@ -66,8 +66,8 @@ export class BodyUpload {
     const { receipt, recordCount } = this;
     if (receipt === undefined && this.#uncertain === undefined) return failure;
     const detail = clone(ErrorDetailSchema, present(detailOf(failure), "a mapped error has a detail"));
-    // Part of the body may be stored, so a client that checks only `fate` must not conclude that it can resend the
-    // body.
+    // Part of the body may be stored. Report the outcome as unknown, so that a client that checks only `fate` doesn't
+    // resend the whole body.
     detail.fate = Fate.UNKNOWN;
     if (receipt === undefined && this.#uncertain?.isLast) return withDetail(failure.code, failure.rawMessage, detail);
     const uncertainCount = this.#uncertain?.bodyEnds.length ?? 0;
@@ -84,8 +84,8 @@ export class BodyUpload {
   }
 
   /**
-   * Appends a batch. If the body has several batches, waits out temporary limits, because the client could not simply
-   * resend a partly stored body.
+   * Appends a batch. If the body has several batches, waits and retries when it hits a temporary limit, because the
+   * client can't simply resend a partly stored body.
    */
   async #appendThrottled(batch: BodyBatch): Promise<Uint8Array> {
     const api = this.#api;

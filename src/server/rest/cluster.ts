@@ -1,5 +1,5 @@
 /**
- * The cluster by plain HTTP, for curl and for programs without protobuf:
+ * Cluster status over plain HTTP, for curl and for programs without protobuf:
  *
  *     GET /v1/cluster?names_max=      200 with a GetServersResponse as JSON
  * @module

@@ -78,7 +78,7 @@ export class EventWriter {
     }
   }
 
-  /** An event other than a record. It carries an id only if the id has changed, because browsers keep the last one. */
+  /** An event other than a record. Its id is omitted if unchanged, because browsers remember the last id. */
   event(type: string, data: object): string {
     const id = idOfAll(this.#all);
     const idLine = id === this.#lastId ? "" : `id: ${id}\n`;

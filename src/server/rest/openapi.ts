@@ -265,7 +265,7 @@ const paths = {
   "/openapi.json": page("getOpenApi", "This document", "application/json"),
 };
 
-/** The document is public, so it states the version of the interface, not that of the node. */
+/** The document is public, so it states the version of the interface, not the node's version. */
 export const openApiDocument: Schema = {
   openapi: "3.1.0",
   info: {

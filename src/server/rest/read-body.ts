@@ -1,6 +1,7 @@
 /**
- * Bodies of REST reads, built from the stored batches with few copies: a waiting response takes little more memory than
- * its batches. A response may have a million small records, so other calls are served between its batches.
+ * Bodies of REST reads. They are built from the stored batches with few copies, so a response that waits for its client
+ * takes little more memory than its batches. A response may have a million small records, so the encoder yields to
+ * other calls between batches.
  * @module
  */
 import { Readable } from "node:stream";

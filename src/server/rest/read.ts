@@ -1,5 +1,5 @@
 /**
- * Reads by REST: a range of records in the client's preferred format, with headers for continuing the read and for
+ * Reads over REST: a range of records in the client's preferred format, with headers for continuing the read and for
  * caching.
  * @module
  */

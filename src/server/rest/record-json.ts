@@ -3,7 +3,7 @@
  *
  *     {"offset":"7","time":"2026-01-31T12:00:00Z","key":"a","value":"hello","headers":[{"name":"b","value":"c"}]}
  *
- * No byte is lost: a value that doesn't fit the requested form gets another field name, such as `valueBase64`.
+ * No data is lost: a value that can't be shown in the requested form gets another field name, such as `valueBase64`.
  * @module
  */
 import { isUtf8 } from "node:buffer";

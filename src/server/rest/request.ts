@@ -58,7 +58,7 @@ function pathOf(c: RequestContext): string {
   return path;
 }
 
-/** Whether the request is a HEAD. `c.req.method` doesn't tell, because it reports HEAD as GET. */
+/** Whether the request is a HEAD. Don't use `c.req.method` for this, because it reports HEAD as GET. */
 export function isHead(c: RequestContext): boolean {
   return c.env.exchange.method === "HEAD";
 }

@@ -1,5 +1,5 @@
 /**
- * StreamService by REST: list, create, describe, configure, trim and delete.
+ * StreamService over REST: list, create, describe, configure, trim and delete.
  * @module
  */
 import { create, fromJson, type JsonValue, toJson, toJsonString } from "@bufbuild/protobuf";

@@ -151,8 +151,8 @@ async function* explained(body: Chunks, explain: (reason: unknown) => ConnectErr
 }
 
 /**
- * For gRPC and for Connect's streams, a pair of headers: the first names the compression of the messages, and the
- * second lists the compressions that the client accepts.
+ * The pairs of compression headers for gRPC and for Connect streams. The first header names the compression of the
+ * messages, and the second lists the compressions that the client accepts.
  */
 const messageEncodingHeaders = [
   ["grpc-encoding", "grpc-accept-encoding"],
@@ -175,7 +175,7 @@ function handlerHeaders(api: AdapterContext, exchange: Exchange, { protocol }: R
   const { header } = timeoutFormats[protocol];
   const value = headers.get(header);
   const timeout = value === null ? undefined : parseTimeout(protocol, value);
-  // A malformed deadline stays, so that the connect-es handler rejects it.
+  // Keep a malformed deadline, so that the connect-es handler rejects it.
   if (typeof timeout !== "number") return headers;
   headers.delete(header);
   call.endAfter(timeout, api.clock);

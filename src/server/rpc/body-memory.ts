@@ -16,7 +16,7 @@ export class BodyMemory {
     return this.#bytes;
   }
 
-  /** Reserves `bytes`, which the caller must release. @throws {TailraceError} `limit`; nothing is reserved then. */
+  /** Reserves `bytes`, which the caller must release. @throws {TailraceError} `limit`: the bytes don't fit. */
   reserve(bytes: number): void {
     if (this.#bytes + bytes > this.#maxBytes) throw this.#full(bytes);
     this.#bytes += bytes;

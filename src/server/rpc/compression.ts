@@ -107,7 +107,7 @@ if (zstdDecompressSync !== undefined && zstdCompress !== undefined && createZstd
   encodings.push({
     name: "zstd",
     isRepeatable: true,
-    // Deno (2.9) doesn't use the streaming decoder: there, an error after the first chunk can't be caught.
+    // Don't use the streaming decoder on Deno (2.9), where an error after the first chunk can't be caught.
     streaming: "Deno" in globalThis ? undefined : streaming,
     async decompress(compressed, output) {
       const bytes = zstdFrameBytes(compressed);

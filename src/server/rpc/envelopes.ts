@@ -1,6 +1,6 @@
 /**
- * Finds the messages in the chunks of a body. Each has a prefix (a byte of flags, four of length), as in gRPC and in
- * Connect's streams.
+ * Extracts the messages from the chunks of a body. Each message has a prefix (one flags byte and a four-byte length),
+ * as in gRPC and in Connect streams.
  * @module
  */
 import { joined, messageLength, prefixBytes } from "./message-body.ts";

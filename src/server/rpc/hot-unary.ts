@@ -1,6 +1,6 @@
 /**
  * Serves the two busiest calls, Append and Read, without the connect-es handlers, for gRPC and Connect with
- * uncompressed protobuf bodies. This module handles deadlines, limits, errors with details and cancellation as those
+ * uncompressed protobuf bodies. This module handles deadlines, limits, cancellation and error details like those
  * handlers do, at a fifth of the cost. The connect-es handlers serve everything else.
  * @module
  */

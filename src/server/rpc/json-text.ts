@@ -46,8 +46,8 @@ export function requestFields(services: readonly DescService[]): DescField[] {
 }
 
 /**
- * How the values of a field are checked. Fields are looked up by name only, so fields with the same name must have the
- * same kind.
+ * Returns the kind of check that a field's values need. Fields are looked up by name only, so fields with the same name
+ * must have the same kind.
  */
 export function kindOf({ scalar, message }: DescField): "integer" | "time" | undefined {
   if (message !== undefined) return isTime(message) ? "time" : undefined;

@@ -66,7 +66,7 @@ export interface MessageBody {
   finish(): Uint8Array;
 }
 
-/** Prefix of a gRPC message: a byte of flags, four of length. */
+/** Size of the prefix of a gRPC message: one flags byte and a four-byte length. */
 export const prefixBytes = 5;
 
 /** A gRPC body: a prefix, then the message. */

@@ -69,8 +69,8 @@ export interface RpcServer {
 }
 
 /**
- * `request_max_bytes` of health and reflection. Unauthenticated clients must not be able to fill the memory for request
- * bodies.
+ * The value of `request_max_bytes` for the health and reflection services. It is low, so that unauthenticated clients
+ * can't fill the memory for request bodies.
  */
 const standardRequestMaxBytes = 16 << 10;
 

@@ -78,7 +78,7 @@ import { reflect } from "./reflection.ts";
 /** Context key of the call that a request belongs to. */
 export const callKey = createContextKey<Call | undefined>(undefined, { description: "the call" });
 
-/** Adds the RPCs of tailrace to a router whose requests have only one encoding. */
+/** Adds the RPCs of tailrace to a router. All requests to that router must have the given encoding. */
 export function addServices(router: ConnectRouter, api: ApiContext, encoding: Encoding): void {
   addAppends(router, api, encoding);
   router.rpc(LogService.method.read, (request, context) => readOnce(api, request, context, encoding));
@@ -157,7 +157,7 @@ export function addStandardServices(router: ConnectRouter, api: ApiContext): voi
  */
 function addAppends(router: ConnectRouter, api: ApiContext, encoding: Encoding): void {
   const isJson = encoding === "json";
-  // Validation is deferred, so that an invalid request of a stream fails only after the requests before it.
+  // Validation is deferred, so that an invalid request in a streaming call fails only after the requests before it.
   const commandOf = (request: Message) => (): AppendCommand => {
     const isAppend = isMessage(request, AppendRequestSchema) || isMessage(request, AppendStreamRequestSchema);
     assert(isAppend, "the request is an append");

@@ -22,7 +22,7 @@ export const timeoutFormats = { grpc, "grpc-web": grpc, connect };
 /** The milliseconds until a deadline, or the error if the header's value is malformed. */
 export function parseTimeout(protocol: RpcProtocol, value: string): number | TailraceError {
   const { header, parse, hint } = timeoutFormats[protocol];
-  // No deadline is rejected for being too long: `Call` ignores those beyond the range of timers.
+  // Accept any timeout, however long. `Call` ignores deadlines that are too far away for a timer.
   const { timeoutMs, error } = parse(value, Number.MAX_SAFE_INTEGER);
   if (error === undefined && timeoutMs !== undefined) return timeoutMs;
   return invalidField(header, `${JSON.stringify(value.slice(0, 40))} is not a valid timeout`, hint);

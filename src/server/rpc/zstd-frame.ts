@@ -6,7 +6,7 @@
 
 const magicBytes = 4;
 const zstdMagic = 0xfd2fb528;
-/** The last 4 bits may have any value. */
+/** The magic number of a skippable frame. Its last 4 bits may have any value. */
 const skippableMagic = 0x184d2a50;
 const checksumBytes = 4;
 const blockHeaderBytes = 3;

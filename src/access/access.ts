@@ -1,8 +1,9 @@
 /**
- * Authorizes subjects according to the policy. An access token may do whatever the policy allows the token or its
- * creator to do, within the limits that the token was created with.
- * casbin evaluates the rules. This module gives casbin all names under which rules can match the subject, and caches
- * the decisions. Everything is synchronous, and each policy has its own cache, so no decision outlives its policy.
+ * Authorizes subjects according to the policy. An access token has its own permissions plus those of its creator,
+ * restricted by the limits that were set when the token was created.
+ * casbin evaluates the rules. This module passes casbin every name that a rule could use for the subject (its own name,
+ * matching patterns and roles), and caches the decisions. Everything is synchronous, and each policy has its own cache,
+ * so no decision outlives its policy.
  * @module
  */
 import { type Assertion, Enforcer, newModelFromString } from "casbin";
@@ -23,7 +24,7 @@ export interface Explanation {
   readonly rule?: number;
 }
 
-/** The access decisions of one policy. An operation on the cluster has no `stream`; all others have one. */
+/** The access decisions of one policy. Stream operations require `stream`. Cluster operations omit it. */
 export class Access {
   readonly #blocked: BlockedCallers;
   readonly #rules: Rules;
@@ -70,7 +71,7 @@ export class Access {
 }
 
 /**
- * casbin's model. `r.subjects` lists all names under which rules can match the caller. User input is passed only as
+ * casbin's model. `r.subjects` lists every name that a rule could use for the caller. User input is passed only as
  * values, and never becomes part of an expression.
  */
 export const model = `
@@ -113,8 +114,8 @@ class Rules {
   /** The grants, keyed by the subject of the rule that they come from. */
   readonly #grants = new Map<string, Grant[]>();
   /**
-   * Maps each subject pattern in the policy to the rule subjects that apply to callers who match the pattern: the
-   * pattern itself, and the roles that list it as a member.
+   * Maps each subject pattern in the policy to the names that rules use for it: the pattern itself, and the roles that
+   * list the pattern as a member.
    */
   readonly #names = new Map<string, Set<string>>();
   readonly #wildcards: readonly string[];
@@ -194,7 +195,7 @@ class Rules {
     return this.#enforcer.enforceExSync(names, operation, stream);
   }
 
-  /** The names under which rules match a subject: patterns that cover its name, and its roles. */
+  /** The names that rules use for a subject: the patterns that match its name, and its roles. */
   #namesOf({ name, roles }: Subject): readonly string[] {
     const patterns = [name, ...this.#wildcards].filter((pattern) => coversSubject(pattern, name));
     const names = patterns.flatMap((pattern) => [...(this.#names.get(pattern) ?? [])]);

@@ -19,7 +19,7 @@ import { type JwtAlgorithm, jwtAlgorithms, type VerificationKeys } from "./verif
 
 /** Matches the HTTP servers of Node.js, which accept 16 KiB of headers in total. */
 export const tokenMaxLength = 16 << 10;
-/** Size of the cache of verified tokens. When it is full, at least the most recently used half of them is kept. */
+/** Size of the cache of verified tokens. Eviction keeps at least the most recently used half. */
 const cacheMax = 8_192;
 const subjectMaxLength = 1_024;
 const rolesMax = 256;
@@ -69,7 +69,7 @@ export class JwtVerifier {
   readonly #rolesClaim: string | undefined;
   readonly #clock: Clock;
   readonly #keySet: KeySet;
-  /** The tokens that each version of the key set has verified, keyed by their hash so that no token stays in memory. */
+  /** A cache of verified tokens for each version of the key set. Keyed by hash, so that no token stays in memory. */
   readonly #caches = new WeakMap<VerificationKeys, RecentValues<VerifiedToken>>();
 
   /**
@@ -130,7 +130,7 @@ export class JwtVerifier {
     }
   }
 
-  /** Ends all reads of the key set. */
+  /** Stops refreshing the key set. */
   close(): void {
     this.#keySet.close();
   }

@@ -31,7 +31,7 @@ export interface KeySetSource {
   readonly intervalMs: number;
   /** How long the known keys stay valid after the last successful read. */
   readonly knownKeysMaxMs: number;
-  /** @throws {Error} The message completes "The key set could not be read:". */
+  /** @throws {Error} The message is shown after "The key set could not be read:". */
   read(signal: AbortSignal): Promise<string>;
 }
 
@@ -105,7 +105,7 @@ function get(url: URL, lookup: LookupFunction, signal: AbortSignal): Promise<htt
   });
 }
 
-/** Collects chunks into a text of at most `keySetMaxBytes`. */
+/** Reads the source into a string. Throws if the source exceeds `keySetMaxBytes`. */
 async function readText(source: AsyncIterable<Uint8Array>): Promise<string> {
   const chunks: Uint8Array[] = [];
   let bytes = 0;

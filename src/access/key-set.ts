@@ -95,11 +95,11 @@ export class KeySet {
   }
 
   /**
-   * Looks for newer keys, for a token that `old` can't verify. Returns undefined if there are none.
+   * Looks for newer keys after `old` has failed to verify a token. Returns undefined if there are none.
    * @throws {TokenError} "key_set_unavailable" if too many tokens are waiting.
    */
   async newerThan(old: VerificationKeys): Promise<VerificationKeys | undefined> {
-    // A read that started before the token arrived may miss its key.
+    // Wait for any read in progress. It began before the token arrived, so a second read may be needed to find the key.
     await this.#wait();
     if (this.#keys === old) {
       const nowMs = this.#clock.monotonicMs();
@@ -112,7 +112,7 @@ export class KeySet {
     return this.#keys === old ? undefined : this.#keys;
   }
 
-  /** Ends all reads. */
+  /** Aborts the read in progress, and schedules no further reads. */
   close(): void {
     this.#isClosed = true;
     this.#nextRead?.cancel();

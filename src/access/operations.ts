@@ -1,6 +1,6 @@
 /**
- * The operations that a policy allows, and which of them each RPC, REST route and page needs. docs/access.md has the
- * same table.
+ * The operations that a policy can allow, and the operation that each RPC, REST route and page requires. docs/access.md
+ * has the same table.
  * @module
  */
 
@@ -20,13 +20,13 @@ export function isClusterOperation(operation: Operation): operation is ClusterOp
 }
 
 /**
- * The permission that a caller needs. `field` is the path of the field that names the stream; if it is repeated, the
- * operation is needed for each stream.
+ * The permission that a caller needs. `field` is the path of the protobuf field that names the stream. For a repeated
+ * field, the caller needs the permission for each stream.
  */
 export type Requirement =
   | { readonly of: "cluster"; readonly operation: ClusterOperation }
   | { readonly of: "request"; readonly operation: StreamOperation; readonly field: string }
-  /** The response leaves out streams for which the caller lacks the operation. */
+  /** The response omits the streams on which the caller may not perform the operation. */
   | { readonly of: "response"; readonly operation: StreamOperation; readonly field: string }
   /** Allowed for every authenticated caller, but only on its own resources. */
   | { readonly of: "caller" };
@@ -97,8 +97,8 @@ export const restRpcs: ReadonlyMap<string, string> = new Map([
 ]);
 
 /**
- * The operation that a caller needs for each HTTP page. A page marked `everybody` needs no credential. Health probes
- * rely on that: they can't authenticate, and get only the status code.
+ * The operation that each HTTP page requires. A page marked `everybody` needs no credential. Health probes need such
+ * pages: they can't authenticate, and get only the status code.
  */
 export const pageOperations: ReadonlyMap<string, ClusterOperation | "everybody"> = new Map([
   ["/", "observe"],

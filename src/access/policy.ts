@@ -1,5 +1,5 @@
 /**
- * The access policy, and the JSON in which people write it. docs/access.md describes both.
+ * The access policy and its JSON format. docs/access.md describes both.
  * @module
  */
 import { invalidField, limitExceeded } from "../base/errors.ts";

@@ -39,8 +39,8 @@ export const anonymous: Subject = { name: "anonymous", roles: [], isAdministrato
 export const nodeItself: Subject = { name: "node", roles: [], isAdministrator: true };
 
 /**
- * The name under which a subject's requests are counted for per-client quotas. For an access token, this is the name of
- * its creator, who could otherwise multiply the quotas by creating tokens. Undefined for an anonymous caller.
+ * The name under which a subject's requests are counted for per-client quotas. An access token counts under its
+ * creator's name, so that creating more tokens doesn't multiply the quotas. Undefined for an anonymous caller.
  */
 export function clientOf({ name, creator }: Subject): string | undefined {
   return name === anonymous.name ? undefined : (creator?.name ?? name);

@@ -13,8 +13,8 @@ export type TokenErrorReason =
   | "key_set_unavailable";
 
 /**
- * A rejected bearer token. The message and the hint contain no part of the token except claim names, and no value of a
- * setting. So they are safe to log, and to send to an unauthenticated caller.
+ * A rejected bearer token. The message and the hint are safe to log and to send to an unauthenticated caller: they may
+ * name a claim, but never quote the token's contents or the node's settings.
  */
 export class TokenError extends HintedError {
   override readonly name = "TokenError";

@@ -31,7 +31,7 @@ export interface PemPair {
   readonly key: string;
 }
 
-/** An authority that can sign. */
+/** A certificate authority with its signing key. */
 export interface Authority {
   readonly certificate: X509Certificate;
   readonly key: CryptoKey;

@@ -1,6 +1,7 @@
 /**
- * A certificate identifies its holder by URIs in its subject alternative names. The URIs name roles, or a node id,
- * which makes the holder a peer. This module loads no X.509 library, so that servers can use it cheaply.
+ * A certificate identifies its holder by URIs in its subject alternative names. A URI names either a role or a node id.
+ * A certificate with a node id belongs to a peer. This module loads no X.509 library, so that servers can use it
+ * cheaply.
  * @module
  */
 
@@ -26,7 +27,7 @@ export function nodeIdsIn(uris: readonly string[]): readonly string[] {
   return namesAfter(nodePrefix, uris).filter((name) => name === anyNode || isRoleName(name));
 }
 
-/** Whether a certificate with the id `certified` is valid for a node. */
+/** Whether a certificate issued for the node id `certified` is valid for `node`. */
 export function speaksFor(certified: string, node: string): boolean {
   return certified === anyNode || certified === node;
 }

@@ -1,5 +1,5 @@
 /**
- * The checks before a cluster stores its first access policy or its first access token.
+ * The checks that must pass before a cluster stores its first access policy or its first access token.
  * @module
  */
 import type { Exposure } from "../base/exposure.ts";
@@ -12,9 +12,9 @@ import { type AdminContext, listed, rejected } from "./admin-context.ts";
 const namesMax = 10;
 
 /**
- * Checks that all nodes can read a new kind of change in the catalogue. Otherwise an older node would stop at the
- * change, or lose it. A node that doesn't respond fails the check, unless an operator removed it and it holds no
- * streams.
+ * Checks that every node's version supports a new kind of catalogue change. An older node would either stop when it
+ * reads such a change, or lose the change. A node that doesn't respond fails the check, unless an operator removed it
+ * and it holds no streams.
  * @throws {TailraceError} `cluster_refused`, naming the nodes that fail.
  */
 export async function checkReaders(context: AdminContext, what: string, need: CatalogueNeed): Promise<void> {
@@ -42,8 +42,9 @@ function catalogueReaders(context: AdminContext): readonly NodeId[] {
 }
 
 /**
- * Checks that no running node has a peer port without certificates. Anyone who reaches such a port can forward a
- * request in any caller's name, so an access policy would protect nothing. The `--insecure-*` flags waive the check.
+ * Checks that every running node requires certificates on its peer port. Otherwise anyone who reaches the port can
+ * forward a request in any caller's name, so an access policy would protect nothing. The `--insecure-*` flags waive the
+ * check.
  * @throws {TailraceError} `cluster_refused`, naming the nodes and the flags to change.
  */
 export async function checkPeerPorts(context: AdminContext, what: string): Promise<void> {

@@ -27,7 +27,7 @@ export interface AdminDependencies {
   >;
   readonly nodes: MemberList;
   readonly clock: Clock;
-  /** Called when an operator has chosen leaders. */
+  /** Called when an operator transfers leadership, so that automatic balancing doesn't undo the transfer. */
   readonly leadersChosen: () => void;
   /** Asks a node for its copies of the streams that have a voter on one of `nodes`. Undefined if it doesn't answer. */
   readonly copiesOf: (node: NodeId, nodes: readonly NodeId[]) => Promise<NodeCopies | undefined>;

@@ -78,7 +78,7 @@ export interface ClusterNodeOptions {
   readonly tls?: { readonly files: TlsFiles; readonly isRequired: boolean } | undefined;
   /** Whether the access policy blocks a certificate, by its serial number. */
   readonly isBlocked: (serialNumber: string) => boolean;
-  /** For each of these subjects: of the callers that this node has seen, the one whose token expires last. */
+  /** Returns, for each subject, the caller with the latest token expiry that this node has seen. */
   readonly latestCallers: (subjects: readonly string[]) => readonly Caller[];
   readonly logger: Logger;
   /** Undefined if tracing is off. */
@@ -95,7 +95,7 @@ export interface ClusterNodeOptions {
   readonly health: () => ServerHealth;
   /**
    * Reports what the node is waiting for during startup.
-   * @param isOnCopy True if the node doesn't join its cluster because its data folder is a copy.
+   * @param isOnCopy True if the node stays out of the cluster because its data folder is a copy of another node's.
    */
   readonly progress: (text: string, isOnCopy?: boolean) => void;
   /** Called on a fatal error. The node must exit. */
@@ -371,8 +371,8 @@ export class ClusterNode {
   }
 
   /**
-   * Why the node is not ready although it is serving requests. Undefined if it is ready. While it is not ready, clients
-   * should use other nodes, and a rolling restart should wait.
+   * Why the node is not ready, or undefined if it is ready. An unready node still serves requests, but clients should
+   * use other nodes, and a rolling restart should wait.
    */
   get notReadyFor(): string | undefined {
     return this.#readiness?.reason;
@@ -397,7 +397,7 @@ export class ClusterNode {
     const { driver, membership, clusterId } = this.#afterJoin;
     const streams = present(this.#streams, "a node has streams once it serves");
     const { cluster, health, registry } = this.#options;
-    const forward = present(this.#forward, "a node that serves forwards requests");
+    const forward = present(this.#forward, "serve() has set up forwarding");
     const nodes = withDeparted(membership, streams, () => driver.core.group(metaGroup));
     const askHealthOf = (node: NodeId) => this.#askHealth(node);
     const view = new LocalView({
@@ -421,7 +421,7 @@ export class ClusterNode {
       streamOf: (id) => streams.byId(id),
       askDiskOf: (node) => this.#ask(node, (transport) => askDisk(transport, clusterId, node)),
       caughtUp: (client, what) =>
-        present(this.#clusterStreams, "a node that serves has streams").caughtUp(client, "", what),
+        present(this.#clusterStreams, "serve() has set up the streams").caughtUp(client, "", what),
       blockedSerialNumberOf: (node) => this.#port.blockedSerialNumberOf(node),
     });
     this.#view = view;
@@ -445,7 +445,7 @@ export class ClusterNode {
       if (!g || !log || !g.log.voters.some((voter) => nodes.includes(nodeOf(voter)))) return [];
       const { term, end: endIndex } = g.log.last;
       const { offset: endOffset } = log.durableEnd;
-      // Only a voter's view counts: a non-voter may be following another replica that has no leader.
+      // Only a voter can tell whether there is a leader: a non-voter may be following a replica that has none.
       const hasLeader = g.log.voters.includes(g.self) && leaderOf(g) !== undefined;
       return [{ group: id, replica: g.self, voters: g.log.voters, term, endIndex, endOffset, isLed: hasLeader }];
     });
@@ -475,7 +475,7 @@ export class ClusterNode {
   }
 
   /**
-   * Asks the other nodes about these subjects. For each subject, a node returns the caller whose token expires last.
+   * Asks every other node for the caller with the latest token expiry that it has seen for each subject.
    * Never rejects.
    */
   async latestCallers(subjects: readonly string[]): Promise<readonly Caller[]> {
@@ -696,7 +696,7 @@ export class ClusterNode {
   }
 }
 
-/** Whether an open data folder is still at its path. */
+/** Whether the open data folder is still at `path`, that is, it has not been moved or unmounted. */
 async function isAtPath({ diskId }: DataFolder, path: string): Promise<boolean> {
   const found = await loadId(nodeDisk(), path, systemHash);
   return found !== undefined && sameBytes(found.diskId, diskId);

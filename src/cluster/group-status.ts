@@ -10,7 +10,7 @@ import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 export interface FollowerStatus {
   readonly replica: ReplicaId;
   readonly node: NodeId;
-  /** Whether the follower has an open fetch request at this leader. */
+  /** Whether the follower has an open fetch request to this leader. */
   readonly isFollowing: boolean;
   /** The end of the follower's durable log. Undefined if the follower hasn't reported it to this leader. */
   readonly durableEnd: number | undefined;

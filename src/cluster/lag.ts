@@ -8,7 +8,7 @@ import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { ServerLag } from "../server/api/cluster-view.ts";
 import { behind, type FollowerStatus, followersOf } from "./group-status.ts";
 
-/** A group that this node may be leading. */
+/** A local group. It is skipped unless this node is its leader. */
 export interface LedGroup {
   readonly name: string;
   readonly group: Group;
@@ -56,8 +56,8 @@ function recordLags(led: LedGroup, worst: Map<NodeId, Worst>): void {
 }
 
 /**
- * Ranks a node's lags: the highest is reported. A replica that doesn't exist yet ranks lowest, so that it never hides a
- * voter that is missing.
+ * Ranks a node's lag in one group. Only the highest-ranked lag is reported. A replica that doesn't exist yet ranks
+ * lowest, so that it never masks a voter that has stopped fetching.
  */
 function rankOf(follower: FollowerStatus | undefined, batches: number | undefined): number {
   return follower === undefined ? -1 : (batches ?? 0);

@@ -34,13 +34,11 @@ export interface LocalViewOptions extends ClusterAdminOptions {
   /** Asks another node for the id of its disk, in the form `NODE/DISK`. Undefined if the node doesn't respond. */
   readonly askDiskOf: (node: NodeId) => Promise<string | undefined>;
   /**
-   * Resolves once this node has every change of the catalogue that was committed before the call. `what` is the
-   * beginning of the error message.
+   * Resolves once this node has every change of the catalogue that was committed before the call. On failure, the error
+   * message begins with `what`.
    */
   readonly caughtUp: (client: Client, what: string) => Promise<void>;
-  /**
-   * The serial number of a peer's certificate, if this node rejects that certificate as blocked by the access policy.
-   */
+  /** The serial number of a peer's certificate, if this node has rejected it because the access policy blocks it. */
   readonly blockedSerialNumberOf: (node: NodeId) => string | undefined;
 }
 

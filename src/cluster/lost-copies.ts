@@ -30,15 +30,15 @@ export interface LostMajority {
   /** Nodes that hold another copy of the stream but don't respond. */
   readonly missing: readonly NodeId[];
   /**
-   * No decision is possible now: the chosen copy has not resumed yet, a copy is being opened, or a copy still has a
-   * leader.
+   * True if recovery has to wait: the chosen copy has not resumed yet, a copy is being opened, or a copy still reports
+   * a leader.
    */
   readonly isPending: boolean;
 }
 
 /**
- * Whether a replica is on a lost disk: its node is declared lost, and either doesn't answer or reports a different
- * disk.
+ * Whether a replica is on a lost disk: the operator declared its node lost, and that node either doesn't answer or
+ * reports a different disk.
  */
 export function isLostReplica(
   { lostNodes, answers }: Pick<CopiesSeen, "lostNodes" | "answers">,
@@ -86,7 +86,8 @@ function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: Copie
   const { soleVoter } = stream;
   const chosen = copies.find(({ replica }) => replica === soleVoter?.replica);
   if (soleVoter && soleVoter.replica !== "" && !isLostReplica(seen, soleVoter.replica)) {
-    // Only the chosen copy can tell whether it has already resumed. A second copy must not resume as well.
+    // An earlier recovery has chosen a copy. Only that copy knows whether it has resumed, and two copies must never
+    // both resume.
     if (chosen === undefined) return { stream, best: undefined, lost, ...unseen(seen, [soleVoter.replica]) };
     if (chosen.endIndex === soleVoter.endIndex) return { stream, best: chosen, lost, missing: [], isPending: true };
   }

@@ -75,7 +75,7 @@ export async function rebuildMeta(options: MetaRebuildOptions): Promise<void> {
  * Checks that the discovered cluster is the one this folder belongs to, after corruption has destroyed the cluster id.
  * At least one of the cluster's voters must have the same disk id as a voter stored in the folder. Disk ids are random,
  * so a different cluster can't match.
- * @param note The voters stored in the folder.
+ * @param note The note of the `_meta` log, which holds the encoded voters.
  * @throws {DataFolderError} The folder belongs to a different cluster.
  */
 export function checkSameCluster(

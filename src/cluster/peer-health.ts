@@ -1,6 +1,6 @@
 /**
  * Caches the health that other nodes report. Each node is asked at most once per `askAgainMs`, no matter how many
- * callers there are. If a node is slow to answer, callers get its previous answer, unless that is too old.
+ * callers there are. If a node is slow to answer, callers get its previous answer, up to an age of `answerMaxAgeMs`.
  * @module
  */
 
@@ -24,7 +24,7 @@ interface Asked {
   /** When the request was sent. */
   readonly atMs: number;
   readonly answer: Promise<ServerHealth | undefined>;
-  /** The node's last answer, and the time of the request that it answered. */
+  /** The node's last answer, and when the request for that answer was sent. */
   last: { readonly atMs: number; readonly health: ServerHealth | undefined } | undefined;
 }
 

@@ -1,10 +1,11 @@
 /**
- * Decides whether `/readyz` reports this node as ready, which admits clients and lets a rolling restart continue.
+ * Decides whether `/readyz` reports this node as ready. A ready node gets client traffic, and a rolling restart can
+ * move on to the next node.
  * - After startup, the node must know a leader of the cluster, be a voter again in every group in which it had a vote,
  *   and have caught up in its streams. Only then can the next node stop without costing any group its majority.
  * - After that, the node is ready as long as the cluster has a leader. An election takes a second or two, during which
- *   appends wait. If that made nodes unready, all would become unready together, and a load balancer would have no node
- *   left. So a missing leader counts only after `leaderlessMaxMs`.
+ *   appends wait. If an election made nodes unready, all would become unready together, and a load balancer would have
+ *   no node left. So the node becomes unready only after `leaderlessMaxMs` without a leader.
  * @module
  */
 
@@ -24,7 +25,7 @@ export interface ReadinessOptions {
   readonly isUp: (node: NodeId) => boolean;
   /** The node stays ready for this long after the cluster has lost its leader. */
   readonly leaderlessMaxMs: number;
-  /** Batches that a replica may lack and still count as caught up. */
+  /** The largest lag, in batches, at which a replica counts as caught up. */
   readonly catchUpMaxBatches: number;
   readonly clock: Clock;
 }

@@ -27,7 +27,7 @@ export interface ReplicationWatchOptions {
 const heartbeatsMax = 256;
 
 export class ReplicationWatch {
-  /** Elections that local replicas have started, and those that they have won. */
+  /** Number of elections that local replicas have started, and number that they have won. */
   elections = 0;
   electionsWon = 0;
   /** Leaders that local replicas have seen, whether on this node or another. Each group and term counts once. */
@@ -45,7 +45,9 @@ export class ReplicationWatch {
   renewed = 0;
   /** Replicas that were removed because their streams moved to other nodes. */
   left = 0;
-  /** Voters that this leader replaced with a new replica on the same node, after the node was wiped or lost its log. */
+  /**
+   * Voters that this leader replaced with a new replica on the voter's node, after that node was wiped or lost its log.
+   */
   replaced = 0;
   /** Missed heartbeats, by node. */
   readonly missed = new Map<NodeId, number>();
@@ -113,7 +115,7 @@ export class ReplicationWatch {
     }
   }
 
-  /** Counts one leader for each term: "follows" is raised for many fetches within a term. */
+  /** Counts the leader only once per term, because the "follows" event can occur many times in a term. */
   #onLeader(group: number, term: number): void {
     if (term <= (this.#terms.get(group) ?? -1)) return;
     this.#terms.set(group, term);

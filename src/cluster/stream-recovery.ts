@@ -65,8 +65,8 @@ async function resumeStreams(
   found: readonly LostMajority[],
 ): Promise<readonly RecoveredStream[]> {
   /**
-   * The streams that lost their majority, each in the state in which it was first found. More streams may be added
-   * later: a leader needs a moment to notice that it has lost its majority.
+   * The streams that lost their majority, as first reported. More streams may be added later, because a leader needs a
+   * moment to notice that it has lost its majority.
    */
   const losses = new Map(found.map((loss) => [loss.stream.id, loss]));
   const open = new Set<number>();
@@ -148,7 +148,7 @@ function checkLost(
 }
 
 /**
- * Rejects the request if a stream needs recovery from a lost node whose disk id is not in any log. Such a disk can't be
+ * Rejects the request if a stream had a copy on a lost node, and no log has that node's disk id. Such a disk can't be
  * recorded as lost, so it could come back and accept appends alongside the recovered copy.
  */
 function checkDisksKnown(
@@ -199,8 +199,8 @@ function replicasKnown(context: AdminContext, answers: ReadonlyMap<NodeId, NodeC
 }
 
 /**
- * Records which copy each stream continues with, for the streams where that can be decided now and hasn't been decided
- * yet.
+ * Records in `_meta` which copy each stream continues with. Skips streams that already have a decision, or that have to
+ * wait for a copy.
  */
 async function decide(context: AdminContext, losses: readonly LostMajority[]): Promise<void> {
   const placements = losses.flatMap(({ stream, best, missing, isPending }) => {

@@ -17,7 +17,7 @@ export interface HeldStream {
   readonly placed: number;
   /** The stream's replication factor. Until `load` has resolved, it is the value at creation. */
   readonly replicationFactor: () => number;
-  /** Reads the settings from the log, unless they were already read since startup. */
+  /** Loads the stream's settings from its log, unless they are loaded already. */
   readonly load: () => Promise<void>;
 }
 

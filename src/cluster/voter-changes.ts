@@ -41,8 +41,8 @@ export async function addVoter(context: AdminContext, node: NodeId): Promise<rea
 }
 
 /**
- * Resolves with the remaining voters. `force` skips the check that a majority of those voters is up. @throws
- * {TailraceError}
+ * Resolves with the remaining voters. `force` skips the check that a majority of those voters is up.
+ * @throws {TailraceError}
  */
 export async function removeVoter(context: AdminContext, node: NodeId, force: boolean): Promise<readonly NodeId[]> {
   if (context.voters().includes(node)) await checkCopies(context, node);
@@ -80,8 +80,8 @@ function cannotRemove(node: NodeId): string {
 }
 
 /**
- * Rejects the removal if one of the node's streams has no copy on a live node. The stream would be placed on other
- * nodes at once, with nothing to copy from, and the catalogue would no longer say where its records are.
+ * Rejects the removal if one of the node's streams has no copy on a live node. Otherwise the stream would be placed on
+ * other nodes that have nothing to copy from, and the catalogue would no longer say where its records are.
  */
 async function checkCopies(context: AdminContext, node: NodeId): Promise<void> {
   const placed = [...context.streams.stored()].filter(({ nodes, isDeleting }) => nodes.includes(node) && !isDeleting);

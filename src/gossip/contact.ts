@@ -1,7 +1,7 @@
 /**
  * Finds other members: through the seeds at first, and again after a partition has healed.
- * A member that was declared dead gets occasional sync requests until its tombstone expires. If it is alive, it refutes
- * the claim that it is dead, and the two sides of the partition merge. Seeds that match no member's address are
+ * A member that was declared dead gets occasional sync requests until its tombstone expires. If the member is in fact
+ * alive, it refutes the claim, and the two sides of the partition merge. Seeds that match no member's address are
  * contacted too. This merges groups that never knew each other, and recovers a cluster whose addresses have all
  * changed.
  * @module
@@ -32,7 +32,7 @@ export function join(g: Gossip): void {
 
 /**
  * Starts a sync with `g.doubted`, a suspected member whose indirect probe got neither an ack nor a nack. The request
- * tells the member that it is suspected, and its response refutes the suspicion.
+ * tells the member about the suspicion, so that the member can refute it in the response.
  */
 export function contactDoubted(g: Gossip): void {
   const { doubted } = g;
@@ -50,8 +50,8 @@ export function contactLost(g: Gossip): void {
   // rule contact-the-dead: after a partition each side considers the other dead
   const lost = [...lostMembers(g), ...unknownSeeds(g)];
   // Per interval, the whole cluster makes about one attempt for each lost member, regardless of the cluster's size. A
-  // member with few peers left tries in every interval. So does a member with poor local health, because it may be cut
-  // off itself.
+  // member tries in every interval if it has few peers left, or if its local health is poor, which suggests that it is
+  // cut off from the rest.
   const isCutOff = g.health > 0 && g.health >= g.settings.healthMax / 2;
   if (!isCutOff && g.random() * clusterSize(g) >= lost.length) return;
   const chosen = lost[Math.floor(g.random() * lost.length)];

@@ -28,7 +28,7 @@ export function leave(g: Gossip): void {
   }
 }
 
-/** Completes the leave once its rumor has been sent the usual number of times, or at the deadline. */
+/** Completes the leave once the `left` rumor has reached its retransmit limit, or at the deadline. */
 export function endLeave(g: Gossip): void {
   if (g.standing.kind !== "leaving") return;
   if (!g.broadcasts.has(g.self.id) || g.nowMs >= g.standing.deadlineMs) finishLeave(g);

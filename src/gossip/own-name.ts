@@ -3,7 +3,7 @@
  * earlier process with the id, or a *rival* that uses the id at the same time.
  * - Claims about this process are refuted with a higher incarnation (SWIM 4.2).
  * - Another process with the id may be long dead. This process takes over the name if the other process is known to be
- *   gone, had the same address, or doesn't answer.
+ *   gone, used this process's address, or doesn't answer.
  * - If the other process answers, two nodes were given the same id. The older process keeps the id, and both report the
  *   conflict. The younger process is *displaced*: it refutes nothing, and checks again after `conflictIntervalMs`. This
  *   keeps the name from flapping between the two.
@@ -86,8 +86,8 @@ export function onRivalAck(g: Gossip, ack: MessageOf<"ack">): boolean {
   const { sender } = ack;
   const incarnation = Math.max(standing.rival.incarnation, sender.incarnation);
   const hasName = sender.incarnation > g.incarnation || (standing.wasDisplaced && sender.incarnation === g.incarnation);
-  // The rival measured its uptime after the ping was sent and before the ack arrived. If both processes started within
-  // that time, neither can tell which is older. A rival that already holds the name then keeps it.
+  // The rival measured its uptime at some point during the ping's round trip. If the two start times differ by less
+  // than that round trip, neither process can tell which is older. In that case, a rival that holds the name keeps it.
   // rule holder-wins-ties
   const comparedMs = hasName ? standing.sentMs : g.nowMs;
   const upMs = comparedMs - g.startedMs;

@@ -1,7 +1,7 @@
 /**
  * Failure detection: each period probes one member, first directly and then through others (SWIM 3.1).
  * Members are probed round-robin in a random order (SWIM 4.3), so each is probed once per round.
- * Pings and acks also tell a member what is claimed about it, so that it can refute the claim at once.
+ * Pings and acks also carry any rumor that the receiver is suspected or dead, so that it can refute the rumor at once.
  * @module
  */
 import { improveHealth, scaleByHealth, worsenHealth } from "./health.ts";
@@ -54,8 +54,9 @@ export function probeDueMs(probe: Probe): number {
 }
 
 /**
- * Detects from a very late timer that this process was paused: a suspended laptop, a frozen container, a long garbage
- * collection. Responses may be waiting unread, so other members aren't blamed for their silence during the pause.
+ * Treats a very late timer as a sign that this process was paused, for example by a laptop's sleep, a frozen container
+ * or a long garbage collection. Responses may be waiting unread, so other members aren't blamed for their silence
+ * during the pause.
  */
 export function detectPause(g: Gossip): void {
   const lateMs = g.nowMs - probeDueMs(g.probe);
@@ -108,7 +109,8 @@ export function onPingRequest(g: Gossip, request: MessageOf<"pingRequest">): voi
     return;
   }
   const sequence = nextSequence(g);
-  // The nack must arrive before the requester gives up, so it is sent after 80 % of the time (Lifeguard, LHA-Probe).
+  // The nack must arrive before the requester gives up, so it is sent after 80 % of the indirect probe's timeout
+  // (Lifeguard, LHA-Probe).
   const nackMs = g.nowMs + 0.8 * (probeIntervalMs - probeTimeoutMs);
   g.relays.set(sequence, { to: sender.address, sequence: request.sequence, endMs: g.nowMs + probeIntervalMs, nackMs });
   const rumors = suspicionOf(g, target);
@@ -116,8 +118,8 @@ export function onPingRequest(g: Gossip, request: MessageOf<"pingRequest">): voi
 }
 
 /**
- * Handles a nack: a helper, which probed the target for this member, got no ack either. The nack shows that this
- * member's own connection works.
+ * Handles a nack: the member that probed the target on this member's behalf got no ack either. The nack shows that
+ * this member's own connection works.
  */
 export function onNack(g: Gossip, { sender, sequence }: MessageOf<"nack">): void {
   const { probe } = g;
@@ -186,8 +188,8 @@ function nextInOrder(g: Gossip): Readonly<Member> | undefined {
 }
 
 /**
- * Returns the claims about the sender's id that the sender needs to know. Returns none if the view already lists the
- * sending process as alive.
+ * Returns the rumors that the sender may need to refute: that it is suspected or gone, or that another process has its
+ * id. Returns none if the view already lists the sending process as alive.
  */
 function claimsFor(g: Gossip, { id, instance, incarnation }: Sender): readonly Rumor[] {
   const member = g.view.members.get(id);
@@ -203,7 +205,7 @@ function claimsFor(g: Gossip, { id, instance, incarnation }: Sender): readonly R
   return tombstone && tombstone.incarnation >= incarnation ? [tombstoneRumor(tombstone, g.self.id)] : [];
 }
 
-/** Tells the sender of a message what is claimed about it (`claimsFor`), in a separate message. */
+/** Sends the rumors from `claimsFor`, if there are any, in a separate gossip message. */
 function sendClaims(g: Gossip, sender: Sender): void {
   const rumors = claimsFor(g, sender);
   if (rumors.length > 0) send(g, sender.address, { kind: "gossip", rumors });
@@ -220,7 +222,7 @@ function requestInfo(g: Gossip, { id, incarnation, address }: Sender): void {
   send(g, address, { kind: "who" });
 }
 
-/** If a member is suspected, returns that rumor, to be included in a ping to the member (Lifeguard, Buddy System). */
+/** Returns the `suspect` rumor to include in a ping to a suspected member (Lifeguard, Buddy System). */
 function suspicionOf(g: Gossip, id: NodeId): readonly Rumor[] {
   const member = g.view.members.get(id);
   // rule tell-suspects

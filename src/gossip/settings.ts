@@ -41,10 +41,7 @@ export interface GossipSettings {
   readonly syncIntervalMs: number;
   /** How long a sync waits for its next message. Also the average delay between attempts to join. */
   readonly syncTimeoutMs: number;
-  /**
-   * Interval between attempts to contact dead members. `contact.ts` decides whether this member makes an attempt in a
-   * given interval.
-   */
+  /** Interval between attempts to contact dead members. A member may skip an interval (see `contact.ts`). */
   readonly contactIntervalMs: number;
   /** How long members that died or left are remembered. */
   readonly tombstoneMs: number;

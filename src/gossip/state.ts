@@ -12,8 +12,8 @@ import { View } from "./view.ts";
 export type Standing =
   | { readonly kind: "member" }
   /**
-   * A rival is known under the name. This process pings the rival up to `triesLeft` more times, to find out whether the
-   * rival is alive.
+   * Another process (the rival) was reported under the same name. This process pings the rival up to `triesLeft` more
+   * times, to find out whether the rival is alive.
    */
   | {
       readonly kind: "contending";
@@ -107,10 +107,7 @@ export interface Gossip {
   self: MemberInfo;
   incarnation: number;
   standing: Standing;
-  /**
-   * The process from which this member last took over the name, and the incarnation that this member announced in doing
-   * so.
-   */
+  /** The last takeover of the name: the instance that lost the name, and the incarnation that this member announced. */
   overridden: { readonly instance: string; readonly incarnation: number } | undefined;
   seeds: readonly string[];
   readonly view: View;

@@ -20,7 +20,7 @@ import { compareIds } from "./view.ts";
  *   can refute being suspected or dead.
  */
 export function startSync(g: Gossip, address: string, about?: NodeId): void {
-  // A joining member learns only what the others already know, so it has nothing to broadcast.
+  // A joining member doesn't broadcast the entries that it receives, because the other members already have them.
   const shouldBroadcast = g.view.size > 0;
   if (!shouldBroadcast) syncAfter(g, g.settings.syncTimeoutMs);
   const sequence = nextSequence(g);

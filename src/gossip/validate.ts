@@ -14,7 +14,7 @@ import type { Claim, Entry, MemberInfo, Message, Rumor } from "./types.ts";
 const incarnationMax = 2 ** 52;
 
 /**
- * Whether a message is well-formed. Oversized tags pass here, and are rejected later, in a report that names the limit.
+ * Whether a message is well-formed. Oversized tags pass this check: `rumors.ts` rejects them, and reports the limit.
  */
 export function isValidMessage(message: Message, { tagsMaxBytes }: GossipSettings): boolean {
   const isName = (text: string) => text !== "" && textBytes(text) <= tagsMaxBytes;

@@ -12,7 +12,7 @@ import type { Digest, MemberInfo, NodeId } from "./types.ts";
 /** A suspicion. Unless it is refuted, the member is declared dead at `deadlineMs`. */
 export interface Suspicion {
   readonly kind: "suspect";
-  /** When the suspicion began, plus the pauses of this process since then. */
+  /** When the suspicion began. Moved forward by the length of each pause of this process. */
   sinceMs: number;
   readonly minMs: number;
   readonly maxMs: number;
@@ -28,7 +28,7 @@ export interface Member {
   info: MemberInfo;
   incarnation: number;
   standing: { readonly kind: "alive" } | Suspicion;
-  /** Its index in the array used for random selection. */
+  /** The member's index in the array used for random selection. */
   index: number;
 }
 
@@ -172,7 +172,7 @@ export class View {
   }
 
   #member(id: NodeId): Member {
-    return present(this.#members.get(id), `${id} is a living member`);
+    return present(this.#members.get(id), `${id} is a live member`);
   }
 
   /** Toggles an entry in the digest: XOR both adds and removes it. */

@@ -1,7 +1,7 @@
 /** Maximum total size of the batches that are encoded in one turn of the event loop. */
 export const turnMaxBytes = 256 << 10;
 /**
- * After a turn that encodes batches, this many turns encode nothing. These free turns are cheap, and they let new
+ * After a turn that encodes batches, this many turns are kept free of encoding. Free turns are cheap, and they let new
  * clients connect: Node accepts only one connection per turn.
  */
 export const freeTurns = 8;
@@ -14,8 +14,9 @@ interface Waiting {
 }
 
 /**
- * Spreads the encoding of many responses over turns of the event loop, so that other work runs in between. Work is
- * counted before it begins: otherwise all responses that are due together would begin in the same turn.
+ * Spreads the encoding of many responses over turns of the event loop, so that other work runs in between. A batch is
+ * charged to the turn's budget before it is encoded. Otherwise all responses that become due together would be encoded
+ * in the same turn.
  */
 export class EventLoopTurns {
   #leftBytes = turnMaxBytes;

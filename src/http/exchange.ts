@@ -1,7 +1,7 @@
 /**
  * One HTTP request and its response, for any HTTP version. This class decides how a response is sent. It writes in
- * pieces, to distinguish slow clients from stalled ones. After an early response, it reads and discards the rest of the
- * request for a limited time. Subclasses do the actual I/O.
+ * pieces, to distinguish slow clients from stalled ones. If the response ends before the request does, it reads and
+ * discards the rest of the request for a limited time. Subclasses do the actual I/O.
  * @module
  */
 
@@ -22,7 +22,7 @@ export interface BodyReader {
    * the reader processes. By default, bytes count as processed on delivery.
    */
   readonly isPaced?: boolean;
-  /** @param chunk Its bytes never change afterwards. */
+  /** @param chunk Never modified afterwards, so the reader may keep it. */
   data(chunk: Uint8Array): void;
   /** The body is complete. */
   end(): void;
@@ -125,9 +125,9 @@ export abstract class Exchange {
   mayPause: (() => boolean) | undefined;
   /** The client has too many connections. */
   isExcess = false;
-  /** The client bypassed the trusted proxies: it connected without TLS, which only they may do. */
+  /** The client bypassed the trusted proxies: it connected without TLS, which only those proxies may do. */
   hasBypassedProxies = false;
-  /** The client whose limits apply to the request. Undefined if none apply. */
+  /** The client that the request counts against. Undefined if no per-client limits apply. */
   client: ClientUsage | undefined;
   readonly #clock: Clock;
   #answerStallMaxMs: number;
@@ -252,8 +252,8 @@ export abstract class Exchange {
 
   /**
    * Sends a Hono response.
-   * @param taken Called with the size of each chunk once it is written. Only for responses with a `content-length`,
-   *   whose body is sent while it is produced.
+   * @param taken Called with the size of each chunk once it is written. Used only for responses with a
+   *   `content-length`, because their bodies are sent chunk by chunk.
    */
   async respond(response: Response, taken: (bytes: number) => void = () => {}): Promise<void> {
     const { status } = response;
@@ -319,7 +319,7 @@ export abstract class Exchange {
     this.reset("internal error");
   }
 
-  /** Subclasses call it when everything was written, or the client is gone. */
+  /** Subclasses call this when the whole response has been written, or the client is gone. */
   protected closed(isComplete: boolean): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
@@ -330,7 +330,7 @@ export abstract class Exchange {
     this.drained();
   }
 
-  /** Subclasses call it when more can be sent, after `sendPiece` returned false. */
+  /** Subclasses call this when more can be sent, after `sendPiece` returned false. */
   protected drained(): void {
     const writers = this.#writers;
     if (writers === undefined) return;
@@ -381,7 +381,7 @@ export abstract class Exchange {
       return;
     }
     this.sendEnd(last, trailers);
-    // Usually, the whole response has been sent by now.
+    // Usually the whole response has been sent by now. If not, limit how long the client may stall.
     if (!this.#isClosed) this.#limitStall();
     if (isBodyLeft) {
       this.#discardRest(() => {

@@ -23,7 +23,7 @@ export interface FetchExchangeOptions extends ExchangeOptions {
 }
 
 export class FetchExchange extends Exchange {
-  /** Whichever version the server speaks, it can't be relied on to stream in both directions at once. */
+  /** Always 1.1, even over HTTP/2, because these servers can't be relied on to stream in both directions at once. */
   readonly httpVersion = "1.1";
   readonly method: string;
   readonly url: string;
@@ -152,7 +152,7 @@ export class FetchExchange extends Exchange {
     this.#respond(new Response(stream, this.#head));
   }
 
-  /** Stops sending. The server still needs a `Response`, if it has none yet. */
+  /** Stops sending. If no response has begun, responds with `status`, because the server always needs a `Response`. */
   #abandon(status = 503): void {
     if (this.#isResponseOver) return;
     this.#isResponseOver = true;

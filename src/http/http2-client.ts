@@ -58,11 +58,11 @@ export interface ClientTls {
   readonly isRequired: boolean;
   /** Returns an error if the server's certificate is from a trusted authority, but was issued to another server. */
   readonly checkServer: (host: string, certificate: tls.PeerCertificate) => Error | undefined;
-  /** The client keeps its open connections in this set. */
+  /** If given, the client tracks its open TLS connections in this set. */
   readonly connections?: Set<SecuredConnection>;
 }
 
-/** A connection with TLS to a server. */
+/** A TLS connection to a server. */
 export interface SecuredConnection {
   /** The server's certificate. */
   readonly certificate: tls.PeerCertificate;
@@ -76,7 +76,7 @@ export type ResponseFields = readonly { readonly name: string; readonly value: s
 /** Receives the response to a request. `onEnd` or `onFailure` is the last event. */
 export interface ResponseReader {
   onResponse(status: number, headers: ResponseFields): void;
-  /** Call `ClientRequest.consumed` once the bytes are processed: the server may be waiting for that. */
+  /** Call `ClientRequest.consumed` once the bytes are processed, to reopen the flow-control window. */
   onData(bytes: Uint8Array): void;
   /** The response is complete: it has the length that the server announced. */
   onEnd(trailers: ResponseFields): void;
@@ -397,7 +397,7 @@ class ClientSocket implements ClientEvents {
   readonly #options: Options;
   readonly #socket: net.Socket;
   #isReady = false;
-  /** At first the timer for the connect timeout, later the timer for the next ping. */
+  /** The connect timeout until the connection is ready, then the timer for the next ping. */
   #timer: Timer;
   #failure: Error | undefined;
   #isHandshaking: boolean;
@@ -453,7 +453,7 @@ class ClientSocket implements ClientEvents {
     this.#socket.destroy();
   }
 
-  /** Why a call ended early. */
+  /** The error for a call that ended early with this HTTP/2 error code. */
   errorOf(errorCode: number): Error {
     if (errorCode === ErrorCode.refusedStream) {
       return new NotAcceptedError(`${this.#authority} rejected the request without processing it`);

@@ -40,7 +40,7 @@ export class Http2Exchange extends Exchange implements CallEvents {
   readonly #flush: () => void;
   readonly #clock: Clock;
   #isReceived: boolean;
-  /** A handler has begun. */
+  /** Whether the request was passed to a handler. */
   #isServed = false;
   #reader: BodyReader | undefined;
   /** Bytes that a paced reader has received but not processed. */

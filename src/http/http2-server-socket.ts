@@ -1,5 +1,5 @@
 /**
- * One connection of a client that speaks HTTP/2.
+ * Serves one HTTP/2 connection from a client.
  * @module
  */
 import type * as net from "node:net";

@@ -11,7 +11,9 @@ import type { Http2Connection } from "./http2/connection.ts";
 type Connection = Pick<Http2Connection, "receive" | "hasReplies" | "take" | "ping" | "disconnected">;
 
 export interface Http2SocketOptions {
-  /** After this many calls of `flushSoon`, output is written at once, so that the other side can start on it. */
+  /**
+   * After this many calls to `flushSoon`, output is written at once, so that the other side can start processing it.
+   */
   readonly coalescedMax: number;
   /** Maximum number of consecutive pings during which the other side neither sends nor reads anything. */
   readonly silentPingsMax: number;
@@ -75,13 +77,13 @@ export class Http2Socket {
     else this.#options.onSilence();
   }
 
-  /** Closes the socket after the last output of the connection. */
+  /** Closes the socket once the connection's remaining output has been written. */
   end(): void {
     this.#isOver = true;
     this.flushSoon();
   }
 
-  /** Writes the output of the connection at the end of this turn. Call it whenever there may be output. */
+  /** Writes the connection's output at the end of this event loop turn. Call it whenever there may be output. */
   flushSoon(): void {
     if (++this.#unwritten >= this.#options.coalescedMax && !this.#isBusy) this.#flush();
     if (this.#isFlushDue) return;
@@ -92,7 +94,7 @@ export class Http2Socket {
     });
   }
 
-  /** Writes the output of the connection now, if it can. */
+  /** Writes the connection's output now, unless the connection is busy. */
   flushNow(): void {
     if (!this.#isBusy) this.#flush();
   }

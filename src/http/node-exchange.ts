@@ -59,8 +59,8 @@ export class NodeExchange extends Exchange {
     // Over HTTP/2, "finish" comes before the response has been sent, and "close" follows at once. Over HTTP/1.1,
     // "close" may take a while.
     if (!this.isHttp2) outgoing.on("finish", onClose);
-    // On Node, the response to a pipelined request has no socket before its turn comes, and emits nothing if the client
-    // disconnects.
+    // On Node, the response to a pipelined request has no socket until the earlier responses have ended. Until then, it
+    // emits no event if the client disconnects.
     if (!this.isHttp2 && outgoing.socket === null) {
       const { socket } = incoming;
       // Each pipelined request adds a listener, and there may be any number of them, so disable the leak warning.

@@ -36,7 +36,9 @@ export interface PortSettings {
    * disconnected.
    */
   readonly pingIntervalMs: number;
-  /** Largest flow-control window of an HTTP/2 call. It is reached if the call is read as fast as data arrives. */
+  /**
+   * Largest flow-control window of an HTTP/2 call. The window grows to this size if data is read as fast as it arrives.
+   */
   readonly windowBytes: number;
 }
 
@@ -88,13 +90,13 @@ const firstWindowBytes = 1 << 20;
 /** Interval of the sweep, which checks all connections for idleness and expiring certificates, and sends pings. */
 const sweepIntervalMs = 5_000;
 /**
- * A client is asked to reconnect this long before its certificate expires. The period must span at least two sweeps,
- * because the request may be deferred at the first sweep, and is forced at the second.
+ * A client is asked to reconnect this long before its certificate expires. The period must span at least two sweeps:
+ * the first sweep may defer the notice until the next response, and the second sends it regardless.
  */
 const leaveBeforeExpiryMs = 3 * sweepIntervalMs;
 /**
- * A stopping port normally waits for a client's next response, and asks the client to reconnect along with that
- * response. After this time, it asks without waiting any longer.
+ * A stopping port normally asks a client to reconnect when it sends that client's next response. If no response is sent
+ * within this time, the port stops waiting for one.
  */
 const leaveMaxMs = 2_000;
 /**
@@ -116,7 +118,7 @@ const closeMaxMs = 2_500;
 
 const unlimited: ClientConnection = { isExcess: false, closed() {} };
 
-/** Errors that mean that the connection was lost. They say nothing about the data that was sent on it. */
+/** Error codes for a lost connection. They don't mean that the client sent invalid data. */
 const lostConnectionCodes = ["ECONNRESET", "EPIPE", "ETIMEDOUT", "ECONNABORTED"];
 
 /** On Deno a socket that was handed to node:http is closed after its first response, so the client must be told. */
@@ -180,7 +182,7 @@ export class Port {
     return { host, port, url: `${this.#tls ? "https" : "http"}://${writeHostPort({ host, port })}`, addresses };
   }
 
-  /** Closes the connections whose client certificate matches, once their calls have ended. */
+  /** Closes each connection with an unwanted client certificate, once its calls have ended. */
   closeByCertificate(isUnwanted: (certificate: ClientCertificate) => boolean): void {
     for (const { certificate, close } of [...this.#connections]) {
       if (certificate !== undefined && isUnwanted(certificate)) close();
@@ -196,7 +198,7 @@ export class Port {
   /**
    * Stops accepting connections, closes the open ones, and destroys those that don't close in time.
    * @param readMaxMs How long HTTP/2 clients may take to read their last responses. Destroying their sockets would drop
-   * megabytes that the system has yet to send.
+   * megabytes that the kernel has yet to send.
    */
   async close(graceMs = closeMaxMs, readMaxMs = closeMaxMs): Promise<void> {
     this.#sweep?.cancel();
@@ -298,7 +300,7 @@ export class Port {
     });
   }
 
-  /** Responds like an HTTP server without TLS. Other nodes then retry without TLS. */
+  /** Answers a TLS handshake with a plain HTTP error. A node on which TLS is optional then retries without TLS. */
   #rejectHandshake(socket: net.Socket): void {
     this.#options.onTlsFailure?.("unexpected_tls", socket.remoteAddress ?? "", "");
     this.#options.onGarbage?.(socket.remoteAddress ?? "", "a TLS handshake, but the port has no certificate");
@@ -367,7 +369,7 @@ export class Port {
       maxHeaderSize: headersMaxBytes,
       // Some load balancers send no Host header in their health checks.
       requireHostHeader: false,
-      // The sweep enforces the timeouts. This server never listens itself, so it doesn't check them.
+      // The sweep enforces the timeouts. `node:http` checks them only after `listen`, and this server never listens.
       requestTimeout: 0,
       headersTimeout: 0,
       keepAliveTimeout: 0,

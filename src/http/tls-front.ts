@@ -57,7 +57,7 @@ export function isHandshake(head: Uint8Array): boolean {
 export class TlsFront {
   readonly isRequired: boolean;
   readonly #server: tls.Server;
-  /** Connections during their handshake, by the client's address. */
+  /** Accepted TCP sockets, by the client's address and port. */
   readonly #accepted = new Map<string, net.Socket>();
   /** Client addresses by accepted socket: after a failed handshake, the runtimes may no longer report them. */
   readonly #remotes = new WeakMap<object, string>();

@@ -1,6 +1,7 @@
 /**
- * The file `bootstrap` in the data folder. It holds the node's decisions on bootstrap proposals, and the records of
- * `disk-claims.ts`. The first line has the format version and the hexadecimal CRC-32 of the rest, which is JSON.
+ * The file `bootstrap` in the data folder. It holds the node's decisions on bootstrap proposals, and the state that
+ * detects a copied data folder (`disk-claims.ts`). The first line has the format version and the hexadecimal CRC-32 of
+ * the rest, which is JSON.
  * - The file is replaced atomically: written under another name, synced, and renamed.
  * - Updates are written one at a time, in order.
  * @module
@@ -103,8 +104,8 @@ export class BootstrapFile {
 
   async #update(change: (contents: Contents) => Contents): Promise<void> {
     await this.#serialized(async () => {
-      // If two processes share this folder by mistake, the claims that the other process wrote must survive: they
-      // reveal the mistake.
+      // Keep the claims that are on disk. If two processes share this folder by mistake, the other process's claims are
+      // the evidence.
       const stored = await read(this.#folder, this.#disk, this.#hash).catch(() => undefined);
       const claims = stored?.claims ?? this.#contents.claims;
       const contents = change({ ...this.#contents, claims });
@@ -125,7 +126,7 @@ export class BootstrapFile {
     const draft = present(await disk.open(`${path}.new`, { create: true }), "the bootstrap file could not be created");
     try {
       await draft.write([bytes], 0);
-      // A draft left by a crash may be longer.
+      // A temporary file left over from a crash may be longer than the new contents.
       await draft.truncate(bytes.length);
       await draft.sync();
     } finally {

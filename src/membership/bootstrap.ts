@@ -25,7 +25,7 @@ export interface Proposal {
 /** Durable state of a node: saved before any message that depends on it is sent. */
 export interface BootstrapState {
   readonly accepted: Proposal | undefined;
-  /** Ids of clusters that this node rejected, or gave up after another node's rejection. */
+  /** Cluster ids of the proposals that this node rejected, or abandoned because another node rejected them. */
   readonly refused: readonly string[];
 }
 
@@ -68,7 +68,7 @@ export interface BootstrapOptions {
   readonly newClusterId: () => string;
 }
 
-/** Interval at which the other replicas are asked again, in milliseconds. */
+/** Interval at which the proposal is resent to replicas that haven't answered. */
 const proposeAgainMs = 500;
 /** Random delay after a failed proposal, in milliseconds. */
 const retryMinMs = 500;

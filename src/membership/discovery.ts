@@ -1,6 +1,6 @@
 /**
- * Discovers peers by handshakes (`Greet`): sends them, answers them, and detects duplicate node ids, unreachable
- * addresses and clock skew. `membership.ts` decides what to do with the results.
+ * Discovers peers by exchanging handshakes (the `Greet` RPC), and detects duplicate node ids, unreachable addresses and
+ * clock skew. `membership.ts` decides what to do with the results.
  * @module
  */
 
@@ -338,8 +338,8 @@ export class Discovery {
     const self = own();
     const isReached = reach === "reached";
     if (node === self.node) {
-      // Two restarting processes with one node id would reject each other. Active members know which came first, so
-      // they decide.
+      // Don't reject the peer while this node is restarting: two restarting processes with one node id would reject
+      // each other. The active members decide, because they know which process came first.
       if (self.clusterId !== "" && !isActive()) return undefined;
       const isOriginal = !isReached && ownsNodeId() && (await confirm(claimOf(handshake)));
       return { address: self.peerAddress, isOriginal };
@@ -404,8 +404,8 @@ export class Discovery {
   }
 
   /**
-   * The peer read its clock between `sentMicros` and `receivedMicros`. Only the amount by which its reading falls
-   * outside that interval is certain to be skew.
+   * The peer read its clock between `sentMicros` and `receivedMicros`. So the skew is at least the distance between the
+   * peer's timestamp and that interval.
    */
   #compareClocks({ node, peerAddress, nowMicros }: Handshake, sentMicros: number, receivedMicros: number): void {
     const aheadMicros = Math.max(nowMicros - receivedMicros, 0) - Math.max(sentMicros - nowMicros, 0);

@@ -1,8 +1,8 @@
 /**
  * Distinguishes a copy of a data folder from its original. Both have the same disk id and would act as the same
  * replica, so only one of them may be active in the cluster, and always the same one.
- * - A starting process draws a random number, its *instance*. An active node with the same disk id writes that number
- *   into its own data folder, and answers once the write is durable (`confirm`).
+ * - A starting process draws a random number, its *instance*. An active node with the same disk id records that number
+ *   in its own data folder as a *claim*, and answers once the write is durable (`confirm`).
  * - The starting process then reads its own folder (`resolve`). If the number is there, two processes share one folder.
  *   Otherwise there are two folders, and this one is the copy. The process records that in its folder, so that the node
  *   stays out of the cluster even after a restart, whether or not the original is running.
@@ -47,8 +47,8 @@ export class DiskClaims {
   }
 
   /**
-   * The record that this folder is a copy, or undefined if there is none or the folder has since been given a new disk
-   * id.
+   * The record that marks this folder as a copy. Undefined if there is none, or if the folder has since been given a
+   * new disk id.
    */
   get copy(): CopyRecord | undefined {
     const { file, own } = this.#options;

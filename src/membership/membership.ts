@@ -5,8 +5,8 @@
  * - A node without a cluster joins the one it finds, or bootstraps one with other new nodes (`bootstrap.ts`). An
  *   accepted bootstrap proposal takes precedence: the node joins no other cluster until that proposal is rejected.
  * - Gossip starts once the cluster is known, and never crosses clusters.
- * - A restarted node becomes *active*, and so may vote and replicate, once a member has accepted it or no member
- *   answers. It waits because another process may be running with the same node id and a copy of its data, and the two
+ * - A restarted node may vote and replicate only once it is *active*: a member has accepted it, or no member answers.
+ *   The node waits because another process may be running with the same node id and a copy of its data, and the two
  *   must not act as one replica.
  * - A node whose data folder is a copy stays out of the cluster permanently (`disk-claims.ts`).
  * @module
@@ -176,7 +176,7 @@ export class Membership implements MemberList, MemberService {
     return this.#original !== undefined;
   }
 
-  /** A sentence that says what keeps this node from becoming active. Undefined if nothing does. */
+  /** A message that says why this node is not active yet. Undefined if there is nothing to report. */
   get waitsFor(): string | undefined {
     const { rejection } = this.#discovery;
     if (this.#original !== undefined) return sentences(copyError(this.#options, this.#original));

@@ -74,7 +74,7 @@ export interface DiskClaim {
  * doesn't call back in turn.
  */
 export interface Callback {
-  /** If a process has contacted the sender using the receiver's node id, this is that process's claim. */
+  /** The claim of a third process that contacted the sender under the receiver's node id, if there is one. */
   readonly claim: DiskClaim | undefined;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Logs a warning on the leader of `_meta` if the number of voters is even, once for each set of voters. Sets that exist
- * only briefly during a change are ignored. `tailrace cluster status` and `membership/` have similar warnings.
+ * Warns if the number of voters is even. The leader of `_meta` logs the warning once for each set of voters. Sets that
+ * exist only briefly during a change are ignored. `tailrace cluster status` and `membership/` have similar warnings.
  * @module
  */
 import type { Logger } from "pino";

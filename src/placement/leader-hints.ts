@@ -7,7 +7,7 @@ import { type Group, upstreamOf } from "../raft/group.ts";
 import type { GroupInput } from "../raft/inputs.ts";
 import { type NodeId, nodeOf, replicaId } from "../raft/types.ts";
 
-/** Pause between two hints for a replica that already has an upstream. */
+/** Pause between two hints for a replica that is already fetching from another node. */
 const pauseMs = 2_000;
 
 export class LeaderHints {

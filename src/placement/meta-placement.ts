@@ -1,7 +1,8 @@
 /**
- * Chooses the voters of `_meta`, and so of the cluster: the current ones, plus nodes that have joined, up to the wanted
- * number. An operator's choices take precedence. A node that an operator added is a voter regardless of that number. A
- * node that an operator removed doesn't become a voter automatically, even if there are too few voters.
+ * Chooses the voters of `_meta`, which are the voters of the cluster. It keeps the current voters, and adds nodes that
+ * have joined, up to the configured number. An operator's choices take precedence. A node that an operator added is a
+ * voter regardless of that number. A node that an operator removed doesn't become a voter automatically, even if there
+ * are too few voters.
  * @module
  */
 import { type Member, mayBeUp } from "../base/member.ts";

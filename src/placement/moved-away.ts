@@ -2,14 +2,14 @@
  * Decides when a node may delete its log of a stream that has moved to other nodes. The group's own log must show that
  * the move is complete:
  * - No current set of voters includes a replica on this node, so the replica's votes and acknowledgements are no longer
- *   needed. A node that still has an older set sees the replica as permanently down: the replica never comes back under
- *   that id.
+ *   needed. A node with an outdated set of voters just sees the replica as permanently down, because the replica never
+ *   returns under the same id.
  * - Every node in the placement hosts a voter, so no new replica depends on this copy.
  * - The replica is following, and has everything that was committed a few seconds ago. So its set of voters is at least
  *   that recent.
- * - The leader agrees to the deletion, and so won't make this replica a voter again. Without that agreement, a leader
- *   that knows the move was reversed could add the replica just as it is deleted, which could cost the group its
- *   majority forever. Leaders of version 0.1 always agree.
+ * - The leader agrees to the deletion, and so won't make this replica a voter again. Otherwise, if the move were
+ *   reversed, the leader could add the replica just as it is being deleted, and the group could lose its majority
+ *   forever. Leaders of version 0.1 always agree.
  * `replica/cluster-replicas.ts` deletes the log.
  * @module
  */

@@ -1,22 +1,22 @@
 /**
  * Chooses a leader's next step to bring its group's voters in line with the placement. One replica changes at a time,
- * as Raft requires (Ongaro's thesis, section 4.1). No step reduces the number of further failures that the group
- * survives:
+ * as Raft requires (Ongaro's thesis, section 4.1). No step reduces the number of further failures that the group can
+ * tolerate:
  *
  * - A replacement adds first and removes second, so a group may briefly have one voter too many, but never one too few.
  * - Only a replica that is following and caught up is added. A replica that is down would raise the quorum without
  *   helping to reach it.
  * - A replica that is down is removed before one that is up.
- * - A replica that is up is removed only if enough voters remain for the placement, and either all of them are up or
- *   the number of voters before the removal is even. So the replica stays until its replacement has caught up, and for
- *   as long as another voter is down.
+ * - A replica that is up is removed only if enough voters remain for the placement, so it stays until its replacement
+ *   has caught up. It also stays while another voter is down, unless the number of voters is even, in which case the
+ *   removal lowers the quorum.
  * - No replica is removed unless a majority of the remaining voters is up.
  * - A leader does not remove itself. It transfers leadership to a replica that will stay, and the new leader then
  *   removes the old one.
  * - Leadership moves to the preferred leader once that replica has been caught up for `stableMs`, and the current
  *   leader has led for at least as long. So a flapping node doesn't take over leadership each time it returns.
- * - While the preferred leader is down, the voter with the best election rank stands in. That spreads a dead node's
- *   groups over all survivors, even if the fastest survivor won every election.
+ * - While the preferred leader is down, a stand-in is chosen by a hash of the group and the replica (`rankHash`). That
+ *   spreads a dead node's groups over all survivors, even if the fastest survivor won every election.
  *
  * A replica is bound to its node's disk (`raft/types.ts`), so a wiped node comes back as a new replica. The new replica
  * is added in the usual way, and the old replica is then removed.
@@ -25,7 +25,7 @@
 import { rankHash } from "../raft/rank-hash.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 
-/** A replica that has an open fetch at this leader. */
+/** A replica that has an open fetch request to this leader. */
 export interface FollowerView {
   readonly replica: ReplicaId;
   /** The replica is close enough to the end of the log to become a voter. */
@@ -34,8 +34,7 @@ export interface FollowerView {
   readonly steadyMs: number;
   /**
    * The replica keeps up with the commits, and no transfer to it was attempted recently. This matters because appends
-   * are rejected during a transfer, and a transfer takes a long time if the replica is behind and its disk accepts no
-   * writes.
+   * are rejected during a transfer, and a transfer stalls if the replica is behind and can't write to its disk.
    */
   readonly mayLead: boolean;
 }

@@ -125,7 +125,7 @@ class Plan {
     for (let move = this.#replicaMove(); move; move = this.#replicaMove()) this.#replace(move.planned, move.pair);
   }
 
-  /** @param changesMax How many otherwise unchanged groups may get a new preferred leader. */
+  /** @param changesMax How many groups may get a new preferred leader, in addition to the groups that change anyway. */
   evenLeaders(changesMax: number): void {
     this.#changesLeft = changesMax;
     for (let swap = this.#leaderSwap(); swap; swap = this.#leaderSwap()) {

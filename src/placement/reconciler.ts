@@ -50,8 +50,8 @@ export interface ReconcilerOptions {
   readonly logger: Logger;
   /**
    * Fetches a stream's settings.
-   * @param matters Returns whether the given settings would change the placement. If so, the settings are confirmed
-   *   with the stream's leader.
+   * @param matters Returns whether the given settings would change the placement. If so, they must be confirmed by the
+   *   stream's leader.
    */
   readonly settingsOf: (
     stream: StoredStream,
@@ -92,10 +92,10 @@ export class Reconciler {
   readonly #busy = new Set<number>();
   /** Streams that are being deleted. */
   readonly #deletions = new Set<number>();
-  /** The stream whose deletion began last. Deletions take turns in the order of their ids. */
+  /** The stream whose deletion began last. Deletions are attempted round-robin, in the order of stream ids. */
   #lastDeletion = 0;
   readonly #hints: LeaderHints;
-  /** Local groups whose streams have moved away: since when, and the commit index at that time. */
+  /** For each local group whose stream has moved away: when the move was noticed, and the commit index at that time. */
   readonly #away = new Map<number, { readonly sinceMs: number; readonly commit: number }>();
   /** Nodes that were up in the last round. */
   #upNodes: ReadonlySet<NodeId> = new Set();
@@ -124,7 +124,7 @@ export class Reconciler {
     this.#timer?.cancel();
   }
 
-  /** Called when an operator has chosen leaders. The choice stands even if a node has just come up. */
+  /** Called when an operator transfers leadership. Ends any leader balancing, which could undo the transfer. */
   leadersChosen(): void {
     this.#voterCameUpAtMs = Number.NEGATIVE_INFINITY;
   }
@@ -361,8 +361,8 @@ export class Reconciler {
   }
 
   /**
-   * The nodes of a stream. A stream created by a standalone node has no placement until it gets a second replica, so
-   * its only voter is returned.
+   * The nodes of a stream. A stream created by a standalone node has no placement until it gets a second replica. For
+   * such a stream, returns the node of its only voter.
    */
   #nodesOf({ id, nodes, creation }: StoredStream): readonly NodeId[] {
     if (nodes.length > 0) return nodes;

@@ -93,8 +93,8 @@ async function send(log: StreamLog, proposal: RecordsProposal): Promise<Appended
 }
 
 /**
- * Whether an append that was rejected by a limit or a full disk may be a duplicate. Temporary limits don't count,
- * because the client retries an append that they reject.
+ * Whether an append that was rejected by a limit or a full disk needs a duplicate check. A temporary limit needs none,
+ * because the client will retry the append anyway.
  */
 function mayBeDuplicate(log: StreamLog, error: unknown, { producer }: AppendOptions): error is TailraceError {
   if (!(error instanceof TailraceError) || producer === undefined || log.replica === undefined) return false;
@@ -102,7 +102,7 @@ function mayBeDuplicate(log: StreamLog, error: unknown, { producer }: AppendOpti
 }
 
 /**
- * Checks whether a rejected append is a duplicate. It does so with an empty proposal, which the log checks after all
+ * Checks whether a rejected append is a duplicate. The check is an empty proposal, which the log evaluates after all
  * earlier appends but never stores.
  */
 async function checkDuplicate(
@@ -131,7 +131,7 @@ async function resolveFailure(log: StreamLog, error: unknown, options: AppendOpt
   throw explainNoSpace(error, cannotAppend(log), { stream: log.name });
 }
 
-/** The response reveals the state that the append was checked against, so it waits until that state is committed. */
+/** Waits until the state that the append was checked against is committed, because the response reveals that state. */
 async function resolveDenial(log: StreamLog, { denial, basis }: NotAdmitted): Promise<AppendResult> {
   const { name, stored, replica } = log;
   try {

@@ -151,8 +151,8 @@ export class Catalogue {
       case "tokenCreated": {
         const { token } = change;
         const tokens = new Map(this.tokens);
-        // All nodes must remove the same expired tokens. Expiry is judged by the new token's creation time, not by the
-        // batch's append time: append times never decrease, so after one wrong clock they may stay in the future.
+        // All nodes must remove the same expired tokens. Compare with the new token's creation time, not the batch's
+        // append time: append times never decrease, so one leader with a fast clock can leave them in the future.
         for (const { id, expiresMicros } of tokens.values())
           if (expiresMicros <= token.createdMicros) tokens.delete(id);
         this.tokens = tokens.set(token.id, token);

@@ -10,7 +10,7 @@ import type { Clock } from "../host/clock.ts";
 import { KeyedLog, type KeyedValues } from "./keyed-log.ts";
 import type { Stream } from "./types.ts";
 
-/** The part of a key after the stream id. */
+/** The middle part of a key. Keys have the form `STREAM_ID/KIND/NAME`. */
 export type ConsumerKind = "cursor" | "group";
 
 /** The name of a cursor or group. */

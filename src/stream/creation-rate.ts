@@ -1,6 +1,6 @@
 /**
- * Limits how fast each client may create streams: a burst of one second's allowance, then a steady rate. The caller
- * decides what counts as one client.
+ * Limits how fast each client may create streams: a token bucket allows a burst of `perSecond` creations, then a steady
+ * rate. The caller decides what counts as one client.
  * @module
  */
 import { limitExceeded } from "../base/errors.ts";

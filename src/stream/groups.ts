@@ -1,5 +1,5 @@
 /**
- * Groups: workers that share the records of a stream. The rules of their leases are in `leases.ts`.
+ * Consumer groups: sets of workers that share the records of a stream. The lease rules are in `leases.ts`.
  * @module
  */
 import { present } from "../base/assert.ts";
@@ -194,8 +194,8 @@ export class Groups {
     if (value === undefined) return undefined;
     const stored = decodeGroup(value);
     const now = this.#now;
-    // Leases that another leader's clock has timed must be stored again with this node's clock. Otherwise each request
-    // would convert them again, which restarts their timeout, so they would never expire.
+    // If the lease deadlines come from another leader's clock, store them after converting them to this node's clock.
+    // Otherwise each request would convert them again and restart their timeouts, and the leases would never expire.
     const isStored = stored.written.clockId === now.clockId || stored.open.length === 0;
     return { group: groupAt(stored, now), isStored };
   }

@@ -21,11 +21,11 @@ import { decodeKeyedRecords, encodeKeyedRecords } from "../wire/keyed-records.ts
 import type { Stream } from "./types.ts";
 
 /**
- * Compaction begins when the number of records exceeds twice the number of keys by more than this. This is also the
- * minimum number of records that a trim removes.
+ * Compaction begins when the log has more than `2 * keys + spareRecords` records. A trim removes at least
+ * `spareRecords` records.
  */
 export const spareRecords = 1_000;
-/** Maximum number of records that transactions write in one append. Compaction may add as many again. */
+/** Maximum number of records that transactions write in one append. Compaction may double that number. */
 const appendMaxRecords = 1_000;
 /** Approximate number of keys that transactions may visit before yielding to the event loop. */
 const visitsMax = 20_000;

@@ -1,5 +1,5 @@
 /**
- * The leases of a group, as pure functions: each takes a group and a request, and returns the updated group.
+ * The leases of a consumer group, as pure functions: each takes a group and a request, and returns the updated group.
  * - Among records with the same key, only the first unacknowledged one is leased.
  * - A record belongs to its last lease until it is leased again, even after that lease has expired. So a late
  *   acknowledgement still counts.
@@ -8,7 +8,7 @@
  */
 import type { ClockTime, OpenRecord, StoredGroup } from "../wire/group.ts";
 
-/** Maximum number of open records in a group: those below its next offset that are not acknowledged. */
+/** Maximum number of open records in a group: the unacknowledged records below the group's next offset. */
 export const groupOpenMax = 1_000;
 /** How long a node may take to move records to the dead-letter stream. After that, they may be leased again. */
 const deadLeaseMaxMs = 30_000;

@@ -186,7 +186,7 @@ export class LocalStream implements Stream, RetainedStream {
   async extent(): Promise<LogExtent> {
     await this.confirm();
     const { replica } = this.log;
-    // Read the base before the end, so that the returned range includes the trim batch that moved the base.
+    // Read the log's base before its end, so that the returned range includes the trim batch that set this base.
     const baseIndex = replica?.base.index ?? 0;
     return { baseIndex, ...((await replica?.commitPosition()) ?? emptyPosition) };
   }

@@ -93,7 +93,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   readonly #creationRate: CreationRate;
   readonly #retention: RetentionSchedule;
   readonly #deletions = new Map<number, Promise<number>>();
-  /** Resolves after the last change of the chosen voters. */
+  /** Resolves when the latest `chooseVoters` call has finished. */
   #lastChoice: Promise<void> = Promise.resolve();
   #reconciling: Promise<void> | undefined;
   /** Running removals of logs, by stream id. */
@@ -154,7 +154,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   }
 
   /**
-   * Gives up a stream's log on this node after the stream moved to other nodes.
+   * Removes this node's replica of a stream that has moved to other nodes.
    * @throws {NoSpaceError} Nothing was done.
    */
   async leave(group: number): Promise<void> {

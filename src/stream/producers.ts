@@ -42,7 +42,7 @@ export const producerLimits: ProducerLimits = {
   recentMaxAll: 16_384,
 };
 
-/** Batches kept across all streams of a node, not counting the last one of each producer: about 45 MB. */
+/** Batches kept across all streams of a node, not counting each producer's last batch. They take about 45 MB. */
 const recentMaxNode = 131_072;
 
 /**
@@ -83,12 +83,12 @@ export type Verdict =
   | { readonly kind: "next" }
   /** The log already has the batch. `first` is the original, or undefined if that is too old to be remembered. */
   | { readonly kind: "duplicate"; readonly first: ProducedBatch | undefined }
-  /** The producer has moved on to a higher epoch than the batch has. `expected` is the next batch of that epoch. */
+  /** The batch's epoch is below the producer's current epoch. `expected` is the next batch of the current epoch. */
   | { readonly kind: "stale_epoch"; readonly expected: ExpectedBatch }
   | { readonly kind: "sequence_gap"; readonly expected: ExpectedBatch }
   /**
-   * The producer is unknown. Either the batch is not the producer's first, or it is a retry that the log may already
-   * have.
+   * The producer is unknown, and the batch is unsafe to accept: either its sequence number is above 0, or it is a retry
+   * that the log may already have.
    */
   | { readonly kind: "unknown_producer"; readonly expected: ExpectedBatch };
 
@@ -192,7 +192,7 @@ export class Producers {
   }
 
   /**
-   * The producers for a checkpoint: those that `checkpointed` keeps.
+   * The producers to store in a checkpoint. They are the same ones that `checkpointed` keeps in memory.
    * @param logTimeMicros Append time of the batch before the checkpoint.
    */
   snapshot(logTimeMicros: number): StoredProducer[] {
@@ -201,7 +201,7 @@ export class Producers {
     return kept.map(([, known]) => ({ id: known.id, epoch: known.epoch, ...lastOf(known) }));
   }
 
-  /** The batch at `index` is a checkpoint: forgets the producers that are outdated there. */
+  /** Called for the checkpoint at `index`. Forgets the producers that the checkpoint omits. */
   checkpointed(index: number, logTimeMicros: number): void {
     this.#forget(index, this.#outdated(this.#forgottenBefore(logTimeMicros)));
   }
@@ -219,8 +219,8 @@ export class Producers {
     const dropped = isOver ? batches.shift() : undefined;
     if (dropped) this.#recent -= 1;
     this.#undo.add(batch.index, () => {
-      // Changes are undone newest first. So if the producer was forgotten after this batch, that change has been undone
-      // by now, and `known` is in the map again.
+      // Changes are undone newest first, so `known` is back in the map even if the producer was forgotten after this
+      // batch.
       assert(this.#known.get(key) === known, "changes of a producer are undone out of order");
       batches.pop();
       if (dropped) batches.unshift(dropped);

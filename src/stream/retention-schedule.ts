@@ -13,7 +13,7 @@ import { isLeadershipError } from "../replica/replica-errors.ts";
 /** A stream as retention sees it. */
 export interface RetainedStream {
   readonly isLoaded: boolean;
-  /** Another node leads the stream and decides what is removed. This node follows the trims in the log. */
+  /** Another node leads the stream and runs its retention. This node only applies the trims that appear in the log. */
   readonly isLedElsewhere: boolean;
   /** Resolves when the state machine of its log is loaded. */
   ready(): Promise<void>;
@@ -72,7 +72,7 @@ export class RetentionSchedule {
     this.#schedule(options.intervalMs);
   }
 
-  /** The stream begins a segment, so retention may remove earlier ones. */
+  /** Called when a stream starts a new segment, because retention may now be able to remove earlier ones. */
   segmentStarted(stream: RetainedStream): void {
     this.#withNewSegment.add(stream);
     if (this.#isRunning || this.#turnAtMs <= this.#options.clock.monotonicMs() + newSegmentDelayMs) return;
@@ -141,7 +141,7 @@ export class RetentionSchedule {
     return true;
   }
 
-  /** Awaits a check for at most `checkMaxMs`, or to its end if too many run in the background already. */
+  /** Awaits a check for at most `checkMaxMs`. If too many checks are in the background, there is no time limit. */
   #awaitBriefly(stream: RetainedStream, check: Promise<void>): Promise<void> {
     return new Promise((resolve) => {
       const isWaitedFor = this.#inBackground.size >= backgroundMaxStreams;

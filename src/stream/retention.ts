@@ -14,7 +14,7 @@ import type { SegmentSize } from "../replica/types.ts";
 import type { StreamLog } from "./stream-log.ts";
 
 /**
- * The part of a log to keep: everything, the segments from the one at `index` on, or no records at all. In the last
+ * The part of a log to keep: everything, the segments from batch `index` on, or no records at all. In the last
  * case, `end` is the offset after the last record.
  */
 export type Kept =
@@ -36,7 +36,7 @@ interface SkipUntil {
   readonly untilMicros: number;
   /** The first index of the active segment. If that changes, a check is due. */
   readonly newest: number | undefined;
-  /** The high watermark. If it is given and changes, a check is due. */
+  /** The high watermark at the last check. If set, any change of the high watermark makes a check due. */
   readonly end?: number;
   /** At this log size the oldest segment can be removed, because the other segments hold `retention_bytes`. */
   readonly sizeBytes: number;
@@ -55,7 +55,7 @@ export class StreamRetention {
     this.#log = log;
   }
 
-  /** Settings, log start or segments have changed: the result of the last check is outdated. */
+  /** Discards the result of the last check. Called when the settings, the log start or the segments have changed. */
   changed(): void {
     this.#skip = undefined;
   }

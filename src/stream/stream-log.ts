@@ -116,8 +116,8 @@ export class StreamLog implements GroupMachine, CountedLog {
   }
 
   /**
-   * The stream's offsets when this node gave up the log. Clients have seen them, so this node must not report lower
-   * ones later.
+   * The stream's offsets at the time its log was removed from this node. Clients have seen them, so this node must not
+   * report lower ones later.
    */
   get lastOffsets(): { readonly logStart: number; readonly highWatermark: number } {
     return this.#lastOffsets;
@@ -207,7 +207,7 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   /**
    * Returns the replica. If the log doesn't exist, creates it in the same journal frame as the next append.
-   * @throws {TailraceError} The stream was deleted: a log that is created now would never be removed.
+   * @throws {TailraceError} The stream was deleted. A log created after the deletion would never be removed.
    */
   ensureReplica(): Replica {
     if (this.isDeleted) throw this.deletedError();
@@ -226,7 +226,7 @@ export class StreamLog implements GroupMachine, CountedLog {
   }
 
   /**
-   * Gives up the log on this node: the stream moved to other nodes.
+   * Removes this node's replica, after the stream has moved to other nodes.
    * @throws {NoSpaceError} The log is unchanged, and may be opened again.
    */
   leave(): Promise<void> {
@@ -249,7 +249,7 @@ export class StreamLog implements GroupMachine, CountedLog {
     await working;
   }
 
-  /** The log was removed from this node. Readers continue at another node. */
+  /** Called when the log was removed from this node. Wakes the readers, so that they continue on another node. */
   logClosed(): void {
     if (this.isDeleted) return;
     const { logStart, highWatermark } = this;
@@ -272,7 +272,7 @@ export class StreamLog implements GroupMachine, CountedLog {
     this.#phase = isDeleting ? "deleting" : "normal";
   }
 
-  /** The stream was deleted: calls its watchers, then removes the log. */
+  /** Called when the stream was deleted. Wakes its watchers, then removes the log. */
   async end(): Promise<void> {
     this.#phase = "deleted";
     this.watchers.wake();

@@ -1,5 +1,5 @@
 /**
- * The state that a stream's log determines: settings, log start, fence and producers.
+ * A stream's state machine. It derives the settings, log start, fence and producers from the log.
  * - Appends are checked against the state at the end of the log, uncommitted batches included. Readers see the
  *   committed part.
  * - A checkpoint includes uncommitted changes too. This is safe, because the checkpoint can't be committed before those
@@ -21,7 +21,7 @@ import { limitsOf } from "./settings.ts";
 import { fenced, notNext, offsetTaken, pipelineBroken } from "./stream-errors.ts";
 import { UndoList } from "./undo-list.ts";
 
-/** State that control batches determine. */
+/** The state that is set by control batches. */
 export interface StreamFacts {
   readonly settings: VersionedSettings;
   /** First readable offset. */
@@ -130,7 +130,7 @@ export class StreamMachine {
     if (expectedOffset !== undefined && expectedOffset !== at.offset) {
       return { kind: "rejected", error: offsetTaken(this.#name, expectedOffset, at.offset) };
     }
-    // The settings were not known when the records were checked, or have changed since.
+    // Check the limits again if the settings were unknown during the first check, or have changed since.
     if (limits !== this.#limits) return checkLimits(payload, this.#limits, field);
     return undefined;
   }

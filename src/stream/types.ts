@@ -54,7 +54,7 @@ export interface AppendOptions {
   readonly fence?: Uint8Array;
   /** The offset that the batch must get. */
   readonly expectedOffset?: number;
-  /** The request's field with the payload, for errors: `batch` by default. */
+  /** Name of the request field that holds the payload, for error messages. Defaults to `batch`. */
   readonly field?: string;
   readonly pipeline?: PipelineState;
   /** Set by the node itself. Only such appends may write to system streams. */
@@ -129,8 +129,8 @@ export interface Stream {
   readonly name: string;
   readonly id: number;
   /**
-   * The current settings. After a restart, they and the log start are valid only once `ready` or another method has
-   * resolved.
+   * The current settings. After a restart, `settings` and `logStart` are valid only once `ready` or another async
+   * method has resolved.
    */
   readonly settings: VersionedSettings;
   /** First readable offset. */
@@ -155,8 +155,8 @@ export interface Stream {
    */
   fence(token: Uint8Array): Promise<number>;
   /**
-   * Removes the records below `offset`, and the files that contain nothing else; resolves with the log start. The log
-   * start never decreases, so a lower offset changes nothing. Throws `past_end`.
+   * Removes the records below `offset`, and the files that contain only such records; resolves with the log start. The
+   * log start never decreases, so a lower offset changes nothing. Throws `past_end`.
    * @param options.bySystem Set by the node itself. Only such trims may change system streams.
    */
   trim(offset: number, options?: { readonly bySystem?: true }): Promise<number>;
@@ -250,7 +250,10 @@ export interface Streams<S = Stream> {
    * @param name The stream that is looked up, for errors.
    */
   caughtUp(client?: Client, name?: string): Promise<void>;
-  /** Resolves once `list` is complete. After a restart, this node must first hear from the catalogue's leader. */
+  /**
+   * Resolves once `list` can return all streams. After a restart, this node must first hear from the catalogue's
+   * leader.
+   */
   listable(client?: Client): Promise<void>;
   /** Absent settings get the node's defaults. Idempotent for equal settings. Throws `stream_exists`. */
   create(name: string, settings: Partial<StreamSettings>, client?: Client): Promise<{ stream: S; created: boolean }>;

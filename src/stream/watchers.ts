@@ -9,7 +9,7 @@ export class Watchers {
   #listeners: Set<() => void> | undefined;
   #stopListening: (() => void) | undefined;
 
-  /** The log is on this node now: its commits wake the listeners. */
+  /** Attaches the local replica, so that its commits wake the listeners. */
   attach(replica: Replica): void {
     this.#replica = replica;
     if (this.#listeners !== undefined && this.#listeners.size > 0) this.#listen();

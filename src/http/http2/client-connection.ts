@@ -30,7 +30,7 @@ export interface ClientEvents extends ConnectionEvents {
 }
 
 export interface ClientOptions extends Http2Options {
-  /** The highest stream id (2^31 - 1). After it, the connection accepts no more requests. */
+  /** The highest stream id (2^31 - 1). Once the ids run out, the connection accepts no more requests. */
   readonly streamIdMax: number;
 }
 
@@ -59,7 +59,7 @@ export class ClientConnection extends Http2Connection<ResponseEvents> {
     writeSettings(this.writer, this.options, "client");
   }
 
-  /** No more requests can be made on this connection. It ends with the last call. */
+  /** No more requests can be made on this connection. It closes when its last call ends. */
   get isDraining(): boolean {
     return this.#isDraining || this.isClosed;
   }
@@ -112,7 +112,7 @@ export class ClientConnection extends Http2Connection<ResponseEvents> {
     this.sender.send(stream);
   }
 
-  /** Makes no more requests. The connection ends with the last call. */
+  /** Stops accepting requests. The connection closes when its last call ends. */
   drain(): void {
     this.#isDraining = true;
     this.#closeIfDrained();
@@ -121,7 +121,7 @@ export class ClientConnection extends Http2Connection<ResponseEvents> {
   protected onHeaders({ streamId, isEnd, fields }: HeaderReader): void {
     this.checkNotIdle("HEADERS", streamId);
     const stream = this.liveStream(streamId);
-    // Frames for a closed call were sent before the server learned that the call had ended.
+    // Ignore frames for a closed call: the server sent them before it learned that the call had ended.
     if (stream === undefined) return;
     if (stream.isReceived) throw new StreamError(streamId, ErrorCode.streamClosed);
     if (fields === undefined) throw new StreamError(streamId, ErrorCode.enhanceYourCalm);

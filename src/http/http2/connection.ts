@@ -1,10 +1,10 @@
 /**
- * The part that both sides of an HTTP/2 connection share (RFC 9113): frames in, events out, and bytes to write. It has
- * no socket and no clock.
+ * The HTTP/2 protocol logic that the client and the server share (RFC 9113). It turns received frames into events, and
+ * produces the bytes to write. It has no socket and no clock.
  *
- * The owner (the code that holds the socket) passes received bytes to `receive`. It also calls `take` and writes the
- * result, until `take` returns nothing. It does so at the end of each event loop turn in which it received or sent
- * something, and whenever its socket is writable again.
+ * The owner (the code that holds the socket) passes received bytes to `receive`. The owner also flushes the output, by
+ * calling `take` and writing the result until `take` returns nothing. A flush is due at the end of each event loop turn
+ * with any activity, and whenever the socket becomes writable again.
  * @module
  */
 import { assert } from "../../base/assert.ts";
@@ -60,7 +60,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   #consumedBytes = 0;
   /** Control frames queued in reply to the other side since the last `take`. Flow control doesn't limit them. */
   protected replyCount = 0;
-  /** Streams whose writer was told to wait. */
+  /** Streams for which `write` returned false, and which are waiting for `onWritable`. */
   readonly #writers = new Set<Stream<Events>>();
 
   /** @param blockStart Bytes to prepend to the first header block that is sent. */
@@ -78,7 +78,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   protected abstract readonly events: ConnectionEvents;
   /** Name of the other side in messages. */
   protected abstract readonly peer: "client" | "server";
-  /** The highest id among the streams that the other side has opened and this side serves. */
+  /** The highest id of a stream that the other side opened and this side accepted. It is sent in GOAWAY. */
   protected abstract readonly acceptedStreamId: number;
   protected abstract onHeaders(headers: HeaderReader): void;
   protected abstract onSettings(settings: PeerSettings): void;
@@ -121,7 +121,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
     this.#notifyWriters();
   }
 
-  /** Returns the bytes to write now. Call it only if the socket is writable, and until it returns nothing. */
+  /** Returns the bytes to write now. While the socket is writable, call this repeatedly until it returns nothing. */
   take(): Uint8Array[] {
     const taken = this.writer.take();
     this.replyCount = 0;

@@ -21,8 +21,8 @@ export class FrameWriter {
   /** Bytes that were written since the last `take`. */
   bytes = 0;
   /**
-   * Number of bytes that the last `take` returned. The next `take` is expected to return about as many, and they should
-   * fit into one block, so that they need only one socket write.
+   * Number of bytes that the last `take` returned. Used to size the next block, so that the next output fits into one
+   * block and needs only one socket write.
    */
   #lastBytes = 0;
   #full: Uint8Array[] = [];
@@ -33,7 +33,7 @@ export class FrameWriter {
   #start = 0;
   #end = 0;
 
-  /** Begins a frame. The caller writes the payload at once: into `block`, from the returned position on. */
+  /** Begins a frame. The caller must immediately write the payload into `block`, at the returned position. */
   begin(type: number, flags: number, streamId: number, payloadBytes: number): number {
     const bytes = frameHeaderBytes + payloadBytes;
     const neededBytes = this.bytes === 0 ? Math.max(bytes, this.#lastBytes) : bytes;

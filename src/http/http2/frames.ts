@@ -1,5 +1,5 @@
 /**
- * The frames of HTTP/2 (RFC 9113, sections 4 and 6): finds them in chunks of any size, and writes them.
+ * Parses HTTP/2 frames from chunks of any size, and writes frame headers (RFC 9113, sections 4 and 6).
  * @module
  */
 import { assert } from "../../base/assert.ts";
@@ -32,7 +32,7 @@ export const max31Bits = 0x7fff_ffff;
 const noBytes: Uint8Array = new Uint8Array(0);
 
 /**
- * Finds the frames in received data. A frame that arrives in one chunk is not copied. A frame that is split across
+ * Splits received data into frames. A frame that arrives in one chunk is not copied. A frame that is split across
  * chunks is assembled in a new array, which is never reused. So views of a payload stay valid.
  */
 export class FrameReader {

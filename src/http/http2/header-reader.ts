@@ -12,10 +12,10 @@ import type { Http2Options } from "./options.ts";
 const noBytes: Uint8Array = new Uint8Array(0);
 
 export class HeaderReader {
-  /** The stream of the last complete headers. */
+  /** The stream that the latest header block belongs to. */
   streamId = 0;
   isEnd = false;
-  /** The last complete headers; undefined if they were larger than `headersMaxBytes`. */
+  /** The fields of the last complete header block; undefined if they exceeded `headersMaxBytes`. */
   fields: readonly HeaderField[] | undefined;
 
   readonly #headersMaxBytes: number;

@@ -1,6 +1,5 @@
 /**
- * The header fields that a block can refer to by a number (RFC 7541, section 2.3): the static table, then the dynamic
- * one.
+ * HPACK's static and dynamic tables: the fields that a header block can refer to by index (RFC 7541, section 2.3).
  * @module
  */
 
@@ -26,7 +25,7 @@ export class HeaderField {
   }
 }
 
-/** Appendix A: the fields 1 to 61. */
+/** The static table, with the indexes 1 to 61 (RFC 7541, appendix A). */
 export const staticFields: readonly HeaderField[] = `
 :authority
 :method: GET

@@ -1,5 +1,5 @@
 /**
- * HPACK, the compression of headers (RFC 7541).
+ * HPACK header compression (RFC 7541).
  * - Requests use all HPACK features. Their fields stay in the dynamic table, so that most fields of later requests need
  *   only one byte.
  * - Responses use only the static table. So a header block doesn't depend on the connection, and constant blocks are
@@ -16,7 +16,7 @@ import { decodedMaxBytes, decodeHuffman } from "./huffman.ts";
 export const tableDefaultBytes = 4096;
 
 export interface HeaderDecoderOptions {
-  /** Limit for the client's table, as in the server's settings; at least 4096. */
+  /** Maximum size of the dynamic table (SETTINGS_HEADER_TABLE_SIZE); at least 4096. */
   readonly tableMaxBytes: number;
   /** Maximum size of the decoded headers of one request, including 32 bytes of overhead per field. */
   readonly headersMaxBytes: number;
@@ -31,7 +31,7 @@ interface Literal {
 /** Longer literals are not cached. */
 const literalMaxBytes = 256;
 
-/** Decodes the header blocks of one connection, in the order in which they come. */
+/** Decodes the header blocks of one connection, in the order in which they arrive. */
 export class HeaderDecoder {
   readonly #options: HeaderDecoderOptions;
   readonly #table = new HeaderTable(tableDefaultBytes);

@@ -1,6 +1,6 @@
 /**
- * The Huffman code of HPACK (RFC 7541, appendix B). It is canonical: codes follow from their lengths alone, since
- * shorter codes come first, and codes of one length are in the order of the bytes that they stand for.
+ * The Huffman code of HPACK (RFC 7541, appendix B). The code is canonical, so it can be rebuilt from the code lengths
+ * alone: shorter codes come first, and codes of equal length are ordered by the byte that they encode.
  * @module
  */
 import { compressionError } from "./errors.ts";

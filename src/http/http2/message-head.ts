@@ -5,7 +5,7 @@
  */
 import type { HeaderField } from "./header-table.ts";
 
-/** The meaning of a field. It is stored in the `HeaderField`, so most fields are checked once for each connection. */
+/** The meaning of a field. It is cached in the `HeaderField`, so most fields are checked only once per connection. */
 const Role = {
   unchecked: 0,
   malformed: 1,
@@ -134,7 +134,7 @@ export function areTrailers(fields: readonly HeaderField[]): boolean {
   return fields.every((field) => roleOf(field) === Role.regular);
 }
 
-/** The meaning of a field. Determined only once for each field in a table. */
+/** Returns a field's `Role`, and caches it in the field. */
 export function roleOf(field: HeaderField): number {
   if (field.role === Role.unchecked) {
     if (!field.name.startsWith(":")) field.value = withoutBlanks(field.value);

@@ -25,7 +25,7 @@ export class Sender<Events extends StreamEvents> {
   #blockStart: HeaderBlock;
   /** Send window of the connection. */
   #window = windowDefaultBytes;
-  /** Streams that have something to send and wait for the connection's window, or for the output to drain. */
+  /** Streams with output that is blocked by the connection's window or by a full output buffer. */
   readonly #waiting = new Set<Stream<Events>>();
 
   /**
@@ -130,7 +130,7 @@ export class Sender<Events extends StreamEvents> {
     return sentBytes;
   }
 
-  /** Writes headers or trailers at once: they need no window. */
+  /** Writes headers or trailers at once, because they aren't subject to flow control. */
   writeHeaders(streamId: number, block: HeaderBlock, isEnd: boolean): void {
     if (this.#blockStart.length > 0) {
       const whole = joinBytes([this.#blockStart, block]);

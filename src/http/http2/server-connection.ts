@@ -42,7 +42,7 @@ export interface ServerEvents extends ConnectionEvents {
 export interface LeaveOptions {
   /** Closes the connection when its calls have ended. */
   readonly closes: boolean;
-  /** Sends the GOAWAY at once, whether or not calls are open. */
+  /** Sends the GOAWAY at once, instead of waiting for the open calls to end. */
   readonly isOverdue: boolean;
 }
 
@@ -136,7 +136,7 @@ export class ServerConnection extends Http2Connection<CallEvents> {
     this.#end(stream, trailers);
   }
 
-  /** Tells a waiting client to send its request: status 100. */
+  /** Sends "100 Continue", which tells a waiting client to send the request body. */
   sendContinue(streamId: number): void {
     const stream = this.streams.get(streamId);
     if (!stream?.canSend || stream.hasBegun) return;
@@ -152,13 +152,13 @@ export class ServerConnection extends Http2Connection<CallEvents> {
     this.sender.send(stream);
   }
 
-  /** Ends a response; its handler has ended. */
+  /** Ends the response, and marks the call's handler as ended. */
   end(streamId: number, trailers?: HeaderBlock): void {
     const stream = this.streams.get(streamId);
     if (stream !== undefined) this.#end(stream, trailers);
   }
 
-  /** The handler of a call that was closed early has ended. */
+  /** Marks a call's handler as ended. Needed if the call was closed before the handler responded. */
   handlerEnded(streamId: number): void {
     const stream = this.streams.get(streamId);
     if (stream === undefined) return;
@@ -169,14 +169,14 @@ export class ServerConnection extends Http2Connection<CallEvents> {
   /**
    * Asks the client to open its next calls on another connection, but keeps serving calls that arrive on this one. The
    * GOAWAY is sent when the client's last open call ends. If no call is open, it is sent when the next call ends.
-   * Clients that are known not to lose calls on a GOAWAY get it earlier.
+   * Clients that are known to handle GOAWAY safely get it earlier.
    */
   leave({ closes, isOverdue }: LeaveOptions): void {
     this.#notice = closes ? "close" : (this.#notice ?? "avoid");
     if (isOverdue || this.#toleratesGoAway()) this.#sendNotice();
   }
 
-  /** Whether the client is known to lose no call if it gets a GOAWAY now. */
+  /** Whether the client is known to handle a GOAWAY at this moment without losing calls. */
   #toleratesGoAway(): boolean {
     const request = this.#lastRequest;
     // connect-node handles a GOAWAY correctly only while it has open calls. Otherwise its next call fails, and its

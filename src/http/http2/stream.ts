@@ -9,9 +9,7 @@ import type { HeaderBlock } from "./hpack.ts";
 
 /** Events of one call, on either side. */
 export interface StreamEvents {
-  /**
-   * A part of the body. Call `Http2Connection.consumed` once it is processed: the other side may be waiting for that.
-   */
+  /** A part of the body. Call `Http2Connection.consumed` once it is processed, to reopen the flow-control window. */
   onData(bytes: Uint8Array): void;
   /** The other side has sent everything. */
   onEnd(trailers: readonly HeaderField[]): void;
@@ -34,7 +32,7 @@ export class Stream<Events extends StreamEvents = StreamEvents> {
   /** Nothing is sent or accepted any more. */
   isClosed = false;
   errorCode: number | undefined;
-  /** The call's handler has ended. Only a server waits for that. */
+  /** The call's handler has ended. Used only on the server. */
   hasHandlerEnded = false;
 
   /**

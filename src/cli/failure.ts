@@ -62,7 +62,8 @@ function hintOf(error: RequestError): string {
   switch (error.kind) {
     case "unreachable":
       // Only a refused connection shows that no node is running. Otherwise a node may hang, or a proxy may be at fault.
-      if (isRefused(error)) return 'Start one with "tailrace serve", or give the address of another one with --server';
+      if (isRefused(error))
+        return 'Start a node with "tailrace serve", or give the address of a running node with --server';
       return tlsHintOf(tlsProblem(error)) ?? "Check the address in --server, the node, and any proxy in front of it";
     case "lost":
       return "Try again when the node is back";

@@ -101,7 +101,7 @@ async function syncFolder(folder: string): Promise<void> {
 }
 
 function cannot(what: string, file: string, error: unknown): CommandError {
-  const todo =
+  const hint =
     codeOf(error) === "EEXIST" ? "Nothing was overwritten" : "Check the path, its permissions and free space";
-  return new CommandError(`${diskFailure(`cannot ${what}`, file, error).message}. ${todo}.`);
+  return new CommandError(`${diskFailure(`cannot ${what}`, file, error).message}. ${hint}.`);
 }

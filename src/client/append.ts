@@ -47,7 +47,7 @@ export interface AppendOptions {
 const producerIdBytes = 16;
 
 /**
- * Timeout of one attempt of an append that has a producer. After it, the batch is sent again. Nodes also give up on
+ * Timeout for each attempt to append with a producer. When it expires, the batch is sent again. Nodes also give up on
  * requests that take longer.
  */
 export const tryMaxMs = 60_000;
@@ -94,7 +94,7 @@ export async function appendBatch(client: TailraceClient, options: AppendOptions
 export interface Numbering {
   /** Any text that no other writer of the stream uses. */
   readonly producer: string;
-  /** Counts the producer's appends from 0, without a gap. */
+  /** The number of this append. A producer numbers its appends consecutively, from 0. */
   readonly sequence: number;
   /** Stops waiting and rejects the call. */
   readonly signal?: AbortSignal | undefined;

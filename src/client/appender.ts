@@ -52,9 +52,9 @@ export interface AppenderOptions<B extends AppendBatch> {
   /** Time without a response after which the connection counts as lost. Default: 60,000. */
   readonly answerMaxMs?: number | undefined;
   /**
-   * Whether the transport has a newer credential than it last sent. A call ends when its credential expires. So if this
-   * returns true, the appender waits until the batches already sent are acknowledged, and sends later batches in a new
-   * call.
+   * Whether the transport has a newer credential than the one it last sent. A call ends when its credential expires. So
+   * if this returns true, the appender waits until the batches already sent are acknowledged, and sends later batches
+   * in a new call.
    */
   readonly hasNewCredential?: (() => boolean) | undefined;
   /**
@@ -84,7 +84,7 @@ export class AppendError extends Error {
   readonly acknowledged: number;
   /** Records that were sent and not acknowledged. */
   readonly unacknowledged: number;
-  /** Whether the unacknowledged records were certainly not appended. `false`: the outcome is unknown. */
+  /** Whether the unacknowledged records were certainly not appended. If false, the outcome is unknown. */
   readonly nothingWritten: boolean;
 
   constructor(cause: RequestError, acknowledged: number, unacknowledged: number) {
@@ -105,7 +105,7 @@ interface InFlight<B> {
   readonly sinceMs: number;
   /** The batch was sent on a connection that was lost. */
   mayBeStored: boolean;
-  /** The batch was written to a call, and was not throttled there. */
+  /** The batch was sent, and the node has not throttled it. */
   isSent: boolean;
 }
 

@@ -33,7 +33,7 @@ export interface ClusterTransportOptions {
 
 /** Maximum number of discovered nodes. */
 const nodesMax = 100;
-/** Maximum number of streams for which the leader and the node chosen for reads are cached. */
+/** Maximum number of streams whose routing state (`KnownStream`) is cached. */
 const streamsMax = 1_000;
 /** The resolver runs again after `resolveAgainMs`, or after `resolveSoonMs` if a call has failed. */
 const resolveAgainMs = 10_000;
@@ -103,7 +103,7 @@ interface KnownStream {
   /** When this client's latest append to the stream was acknowledged. */
   appendedAtMs?: number;
   reader?: Node;
-  /** The value of `#recoveries` when `reader`, the node for reads of this stream, was picked. */
+  /** The value of `#recoveries` at the time that `reader` was picked to serve this stream's reads. */
   recoveries?: number;
 }
 
@@ -137,7 +137,7 @@ export class ClusterTransport implements Transport {
   }
 
   unary: Transport["unary"] = async (method, signal, timeoutMs, header, input, contextValues) => {
-    // A client that makes a single call has no use for other nodes.
+    // Start discovery at the second call: a client that makes only one call doesn't need other nodes.
     if (this.#calls++ > 0) this.#maintain();
     return await this.#send(method.name, input, signal, async (node, message) => {
       const call = this.#enter(node, signal);
@@ -176,7 +176,7 @@ export class ClusterTransport implements Transport {
     }
     const call = callOf(method.name, first.value ?? {});
     const known = this.#known(call?.stream ?? "");
-    // The call may acknowledge an append at any time, so the stream counts as just appended to until the call ends.
+    // The call may acknowledge an append at any time, so `isJustAppended` must be true until the call ends.
     known.appendedAtMs = Number.POSITIVE_INFINITY;
     const ended = () => {
       known.appendedAtMs = Date.now();
@@ -359,8 +359,7 @@ export class ClusterTransport implements Transport {
       if (found !== undefined && !listed.has(url)) {
         node.isUp = false;
         node.checkAtMs = 0;
-        // The node that sent the list may only be partitioned from the missing node, so check the missing node before
-        // removing it.
+        // Check the missing node before removing it: it may just be partitioned from the node that sent the list.
         void this.#check(node, unlistedCheckMaxMs).then(() => {
           if (!node.isUp && !node.isConfigured && node.found === found) this.#nodes.delete(url);
         });
@@ -412,7 +411,7 @@ function isJustAppended({ appendedAtMs = 0 }: KnownStream): boolean {
   return Date.now() - appendedAtMs < readOwnAppendsMs;
 }
 
-/** The call as pickers see it; undefined if any node serves it equally well. */
+/** Describes the call for the `Picker`. Undefined if any node can serve the call equally well. */
 function callOf(method: string, input: unknown): Omit<PickedCall, "leader"> | undefined {
   const { stream = "", streams } = input as { stream?: string; streams?: readonly { stream?: string }[] };
   if (method === "Append" || method === "AppendStream") return { kind: "append", stream };

@@ -186,7 +186,7 @@ function isHttp(address: string): boolean {
   return /^https?:\/\//i.test(address) && URL.canParse(address);
 }
 
-/** Whether nobody on the network can read what is sent to this address. */
+/** Whether traffic to this address is safe from eavesdropping, because it uses TLS or loopback. */
 function isPrivate(address: string): boolean {
   const { protocol, hostname } = new URL(address);
   return protocol === "https:" || isLoopback(hostname);

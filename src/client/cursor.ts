@@ -64,7 +64,7 @@ export class Committer {
   /**
    * @param send Commits an offset.
    * @param committing A shared set. This committer is in the set while it has an offset to commit.
-   * @param onIdle Called when everything processed is committed.
+   * @param onIdle Called when the commits have caught up with the processed records.
    */
   constructor(
     send: (offset: number, streamId: bigint) => Promise<void>,
@@ -84,7 +84,7 @@ export class Committer {
     if (!this.#isCommitting) this.#loop = this.#commit();
   }
 
-  /** Resolves when everything processed is committed. @throws {RequestError} The commit failed. */
+  /** Commits the final offset, and resolves when it is durable. @throws {RequestError} The commit failed. */
   async end(): Promise<void> {
     this.#ended.abort();
     await this.#loop;

@@ -24,7 +24,7 @@ export interface ProducerPlace {
   readonly sequence: number;
 }
 
-/** A condition of an append that did not hold, with the actual value. */
+/** A failed precondition of an append, with the stream's actual state. */
 export type Conflict =
   /** Another append came first. */
   | { readonly kind: "offsetTaken"; readonly nextOffset: number }
@@ -71,7 +71,7 @@ export class RequestError extends Error {
     return isDown ? "Start the node, or check its address" : "";
   }
 
-  /** The condition of an append that did not hold; absent for all other failures. */
+  /** The append's failed precondition; absent for all other failures. */
   get conflict(): Conflict | undefined {
     return this.detail && conflictOf(this.detail);
   }

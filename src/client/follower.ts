@@ -176,7 +176,7 @@ async function* tailParts(
       if (frame.case !== "batch") continue;
       const part = partOf(frame.value, next, streamId);
       next = part.nextOffset;
-      // The caller may take any time to process the part.
+      // Suspend the watchdog, because the caller may take arbitrarily long to process the part.
       watchdog.rest();
       yield part;
       watchdog.reset();

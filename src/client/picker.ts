@@ -7,7 +7,7 @@
 export interface ReachableNode {
   readonly url: string;
   readonly region: string | undefined;
-  /** Duration of the request that checked the node. */
+  /** Round-trip time of the request that verified the node's identity. */
   readonly latencyMs: number;
   /** The number of calls that this client has open on the node. */
   readonly openCalls: number;

@@ -1,8 +1,8 @@
 /**
  * Follows all streams whose names begin with a prefix, including those that are created later.
- * - The most recently active streams share one open tail. The other streams are read, a hundred per call, when a
- *   listing shows that they have new records. So thousands of streams need only one open call, plus a saved position
- *   for each stream.
+ * - The most recently active streams share one open tail. The other streams are polled with `ListStreams` (a
+ *   *listing*). Those that have new records are then read, a hundred per call. So thousands of streams need only one
+ *   open call, plus a saved position for each stream.
  * - A watch triggers a listing as soon as a stream is created. Without the watch, as on a node of version 0.1, the next
  *   periodic listing finds the stream.
  * - No matter how a call ends, the next call continues at the saved positions, so no record is skipped or repeated.
@@ -262,7 +262,7 @@ export class PrefixFollower {
         position.next = toPosition(logStart ?? 0n, "log_start");
       } else if (failure.isPassing || failure.isThrottled || failure.code === Code.Unauthenticated) {
         // An authentication error can be ignored here: unless the credential is renewed, the next listing fails with
-        // it.
+        // the same error.
         await pause(Math.max(failure.retryAfterMs, backoffMs(3)), this.#options.signal);
       } else throw failure;
     } finally {

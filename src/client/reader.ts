@@ -11,7 +11,7 @@ import type { TailraceClient } from "./client.ts";
 import { RequestError, toRequestError } from "./errors.ts";
 import { either, responseMaxMs, whenAdmitted, whenAnswered } from "./retry.ts";
 
-/** Where to start: a case of the field `at` of the message `Position`. */
+/** Where to start reading: one case of the protobuf oneof `Position.at`. */
 export type StartPosition = NonNullable<MessageInitShape<typeof PositionSchema>["at"]>;
 
 /** How fresh a read must be. By default it returns what the node knows to be committed. */
@@ -29,14 +29,14 @@ export interface ReadOptions extends Freshness {
   readonly streamId?: bigint | undefined;
   /** At most this many records. */
   readonly maxRecords?: number | undefined;
-  /** After the first response, repeat requests for about a minute while the connection fails or nodes aren't ready. */
+  /** After the first response, retry requests for about a minute while the connection fails or nodes aren't ready. */
   readonly isPatient?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Batches in order and without a gap. */
+/** A part of a read: consecutive batches of one stream. */
 export interface ReadPart {
-  /** Batches in the form PAYLOAD. Only the records that `skip` and `take` select belong to the part. */
+  /** The batches, in `Form.PAYLOAD`. Only the records that `skip` and `take` select belong to the part. */
   readonly batches: readonly Batch[];
   readonly streamId: bigint;
   /** Offset of the first record. In an empty part, the offset at which reading continues. */

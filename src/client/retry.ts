@@ -7,7 +7,7 @@ import { SilenceError, toRequestError } from "./errors.ts";
 const firstDelayMs = 100;
 const lastDelayMs = 5_000;
 
-/** Exponential backoff with jitter (50 to 100 % of the delay), so that a node's clients don't all return at once. */
+/** Exponential backoff with jitter (50 to 100 % of the delay), so that a node's clients don't all retry at once. */
 export function backoffMs(failedTries: number): number {
   const maxMs = Math.min(lastDelayMs, firstDelayMs * 2 ** failedTries);
   return Math.round(maxMs * (0.5 + Math.random() / 2));
@@ -32,10 +32,10 @@ export async function whenAdmitted<T>(request: () => Promise<T>, signal?: AbortS
 /** After this time without a response to a unary call, the connection counts as dead. */
 export const responseMaxMs = 30_000;
 
-/** Default number of tries: about 15 s, in which a node can restart. */
+/** Default number of tries. With backoff they span about 15 s, which is long enough for a node to restart. */
 export const defaultTriesMax = 10;
 
-/** Number of tries in the high-level API: about a minute. */
+/** Number of tries in the high-level API. With backoff they span about a minute. */
 export const patientTriesMax = 20;
 
 /**

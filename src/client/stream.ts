@@ -148,7 +148,8 @@ export class Stream<In, Out = In> {
   /**
    * Appends records atomically and exactly once, even if the program is restarted and makes the same call again. Await
    * each call before the next one.
-   * @returns their position. Undefined if they were stored so long ago that the stream has forgotten the position.
+   * @returns the position of the records. Undefined if they were stored so long ago that the stream has forgotten the
+   *   position.
    * @throws {RequestError} with the conflict `unknownProducer` if the stream has forgotten the producer. Then the
    * outcome is unknown: an earlier run may have stored the records.
    */

@@ -214,10 +214,10 @@ function filesOf(base: string, { certificate, key }: PemPair): readonly WholeFil
   ];
 }
 
-async function rejectExisting(files: readonly WholeFile[], todo: string): Promise<void> {
+async function rejectExisting(files: readonly WholeFile[], hint: string): Promise<void> {
   for (const file of files) {
     if (await exists(file.path))
-      throw new CommandError(`${file.path} already exists and was not overwritten. ${todo}.`);
+      throw new CommandError(`${file.path} already exists and was not overwritten. ${hint}.`);
   }
 }
 
@@ -230,9 +230,9 @@ function exists(file: string): Promise<boolean> {
 
 async function readAuthority(folder: string): Promise<Authority> {
   const [certificateFile, keyFile] = [path.join(folder, "ca.crt"), path.join(folder, "ca.key")];
-  const todo = 'Set --authority to the folder with ca.crt and ca.key, or create them with "tailrace certs init"';
-  const { certificates } = readCertificates(await readFile(certificateFile, todo));
-  const key = new TextDecoder().decode(await readFile(keyFile, todo));
+  const hint = 'Set --authority to the folder with ca.crt and ca.key, or create them with "tailrace certs init"';
+  const { certificates } = readCertificates(await readFile(certificateFile, hint));
+  const key = new TextDecoder().decode(await readFile(keyFile, hint));
   try {
     return await openAuthority(certificates, key);
   } catch (error) {
@@ -245,7 +245,7 @@ async function readCertificateToRenew(file: string) {
   const found = await readCertificateFile(file);
   const problem = problemOf(file, found);
   if (problem !== undefined) throw new CommandError(`cannot renew the certificate: ${problem}`);
-  const certificate = present(found.certificates[0], "a file without a problem has a certificate");
+  const certificate = present(found.certificates[0], "the validated file has no certificate");
   if (isAuthority(certificate)) return certificate;
   const key = keyFileOf(file);
   if (found.hasKey) {
@@ -266,14 +266,14 @@ async function readCertificateFile(file: string): Promise<CertificateFile> {
   return readCertificates(await readFile(file, "Check the path"));
 }
 
-async function readFile(file: string, todo: string): Promise<Uint8Array> {
+async function readFile(file: string, hint: string): Promise<Uint8Array> {
   try {
     const { size } = await fs.stat(file);
     if (size <= fileMaxBytes) return await fs.readFile(file);
   } catch (error) {
-    throw new CommandError(`${diskFailure("cannot read", file, error).message}. ${todo}.`);
+    throw new CommandError(`${diskFailure("cannot read", file, error).message}. ${hint}.`);
   }
-  throw new CommandError(`cannot read ${file}: it has more than ${formatCount(fileMaxBytes)} bytes. ${todo}.`);
+  throw new CommandError(`cannot read ${file}: it has more than ${formatCount(fileMaxBytes)} bytes. ${hint}.`);
 }
 
 /** Explains why the certificates in a file can't be used. Returns undefined if they can. */
@@ -293,7 +293,7 @@ function certificatesIn({ certificate }: PemPair) {
 
 /** The JSON and the text that report a new certificate. */
 function describePair(file: string, keyFile: string, pair: PemPair) {
-  const { notAfter } = present(certificatesIn(pair)[0], "a new pair has a certificate");
+  const { notAfter } = present(certificatesIn(pair)[0], "the new pair has no certificate");
   return { facts: { file, keyFile, notAfter }, expiry: `valid until ${timeOf(notAfter)}` };
 }
 

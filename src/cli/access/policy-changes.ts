@@ -12,8 +12,8 @@ export interface Removal {
 }
 
 /**
- * Adds a permission. Extends an existing rule if that grants nothing extra. Returns the same object if the policy
- * already has the permission.
+ * Adds a permission. Merges it into an existing rule if the merged rule grants nothing extra. Returns the same object
+ * if the policy already has the permission.
  */
 export function withPermission(policy: Policy, added: Rule): Policy {
   const { rules } = policy;

@@ -21,7 +21,7 @@ export function addAppend(program: Command, ended: Ended): void {
 --key-field and --time-field take a path such as user.id. They don't change the value of the record.
   - A key may be a string, a number or a boolean, of up to 4096 bytes. Numbers and booleans are taken as written.
   - A time may be RFC 3339 with a zone, or a number of seconds, milliseconds, microseconds or nanoseconds since 1970.
-  - A line that is not a JSON object, or lacks the field, is appended without a key or time. The summary counts these.
+  - A line that is not a JSON object, or lacks the field, gets no key or time. The summary counts such lines.
 
 With --producer, it is safe to run the same command again, after a crash or when the input has grown: it appends only
 the lines that are missing. If the connection breaks, the command reconnects and resends the unacknowledged batches.
@@ -85,7 +85,7 @@ function parseField(text: string): string {
   return text;
 }
 
-/** The lowest rate of records: about one a day. Far lower ones would overflow a timer. */
+/** The minimum rate is about one record per day. A much lower rate would overflow a timer. */
 const recordsMinPerSecond = 0.00001;
 
 function parseRate(text: string): Rate {

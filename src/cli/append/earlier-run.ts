@@ -121,10 +121,10 @@ function inputOf(payload: Uint8Array): Pick<LastBatch, "input" | "start"> {
 /** @param why Such as `app.log, line 7 differs from the record in the stream`. */
 export function otherInput(why: string): OtherInputError {
   const what = `The input does not continue what this producer appended: ${why}. Nothing was appended`;
-  const todo =
+  const hint =
     "If the file was rotated, append the rotated file with this --producer, then the new file with another id. " +
     "With another id, lines that the stream already has are appended again";
-  return new OtherInputError(sentences(what, todo));
+  return new OtherInputError(sentences(what, hint));
 }
 
 /** The last lines that the producer appended were trimmed or deleted by retention, and the input may have grown. */
@@ -132,6 +132,6 @@ export function lastLinesGone(): OtherInputError {
   const what =
     "Cannot tell which lines of the input are new: the stream no longer has the last lines that this producer appended. " +
     "Nothing was appended";
-  const todo = "To append new lines, put them into a file of their own, and append it with another --producer";
-  return new OtherInputError(sentences(what, todo));
+  const hint = "To append new lines, put them into a file of their own, and append it with another --producer";
+  return new OtherInputError(sentences(what, hint));
 }

@@ -72,7 +72,7 @@ export class LineFeed {
   #skipper: SkippedInput | undefined;
   /** Whether the earlier run's last batch ends in the middle of a line of this input. */
   #isInLine = false;
-  /** Whether the only input after that partial line, so far, is its newline. */
+  /** Whether a newline is all that has followed that partial line so far. */
   #hasOnlyNewline = false;
   #expectedOffset: number | undefined;
   #timer: ReturnType<typeof setTimeout> | undefined;
@@ -223,7 +223,8 @@ export class LineFeed {
     this.#timer = undefined;
     this.#isDue = !this.#batcher.isEmpty && !this.#appender.hasRoom;
     if (this.#batcher.isEmpty || this.#isDue) return;
-    // The appender can take the batch, so this doesn't wait. If the send fails, the next call to the appender reports the error.
+    // The appender can take the batch, so this doesn't wait. If the send fails, the next call to the appender reports
+    // the error.
     this.#send().catch(() => {});
   }
 

@@ -8,7 +8,7 @@ export interface Rate {
   readonly perSecond: number;
 }
 
-/** A part of the input. */
+/** The size of a part of the input. */
 export interface Amount {
   readonly records: number;
   readonly bytes: number;

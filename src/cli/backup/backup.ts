@@ -42,7 +42,8 @@ const copiesAtOnce = 4;
 export async function backUp(place: string, { server, keep, json }: BackupOptions): Promise<void> {
   const store = openStore(place);
   const name = nameAt(new Date());
-  // A piece with the wrong size is copied again: an interrupted copy of the store may have truncated it.
+  // Find the pieces (see `pieces.ts`) that the store already has. Ignore a piece with the wrong size, so that it is
+  // copied again: it may have been truncated while someone was copying the store.
   const stored = (await store.list(piecesFolder)).flatMap(({ key, bytes }) =>
     [pieceOf(key) ?? []].flat().filter((piece) => piece.bytes === bytes),
   );

@@ -141,7 +141,7 @@ function elements(xml: string, name: string): string[] {
   return [...found].map(([, text = ""]) => text.replaceAll("&amp;", "&"));
 }
 
-/** The innermost cause, because the error of `fetch` only says that it failed. */
+/** The message of the innermost cause. The error that `fetch` throws doesn't say why the request failed. */
 function reasonOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   return error.cause === undefined ? error.message.replace(/[.?]$/, "") : reasonOf(error.cause);

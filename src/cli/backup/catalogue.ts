@@ -6,7 +6,7 @@ import type { Store } from "./store.ts";
 
 /**
  * Reads the streams and the access policy from a copy of `_meta`.
- * @throws {CommandError} A piece is missing or corrupt.
+ * @throws {CommandError} A piece of the backup (see `pieces.ts`) is missing or corrupt.
  */
 export async function readCatalogue(
   store: Store,

@@ -85,7 +85,7 @@ interface Segment {
   /** Index of its first batch. */
   readonly index: number;
   readonly path: string;
-  /** Written so far. */
+  /** Bytes written so far. */
   bytes: number;
 }
 

@@ -96,7 +96,7 @@ export async function readPiece(store: Store, piece: Piece, after: LogPosition |
   );
 }
 
-/** The position before a checkpoint. */
+/** The log position just before `first`. Undefined unless that batch is a checkpoint. */
 function startOf(first: StoredBatch | undefined): LogPosition | undefined {
   const before = first && predecessorOf(first);
   return (

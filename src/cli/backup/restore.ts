@@ -84,7 +84,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
   );
 }
 
-/** `tailrace restore --check`: reads and verifies all pieces of a backup. */
+/** `tailrace restore --check`: reads and verifies all data of a backup. */
 export async function checkBackup(place: string, options: RestoreOptions): Promise<void> {
   const store = openStore(place);
   const manifest = await chosen(store, options);

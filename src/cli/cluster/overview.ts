@@ -25,7 +25,7 @@ import { tlsHintOf } from "../failure.ts";
 /** The answer of one node. */
 export type Answer = Pick<GetServersResponse, "cluster" | "servers">;
 
-/** A node that could not be asked. */
+/** A node whose status request failed. */
 export interface Unreached {
   readonly id: string;
   readonly url: string;
@@ -54,7 +54,7 @@ const serverCertificateProblems: readonly TlsProblem[] = ["untrusted", "expired"
 /** A healthy node answers well within this time. */
 const askTimeoutMs = 2000;
 
-/** Asks all other nodes named in the first answer, and combines the answers. */
+/** Queries all other nodes that `first` lists, and combines the answers. */
 export async function overview(first: Answer): Promise<Overview> {
   const others = first.servers.filter(
     ({ isSelf, apiUrl, state }) => !isSelf && URL.canParse(apiUrl) && state !== ServerState.LEFT,
@@ -65,7 +65,7 @@ export async function overview(first: Answer): Promise<Overview> {
   return assemble([first, ...answers], unreached);
 }
 
-/** Combines the answers of nodes. The first answer is that of the node that was asked first. */
+/** Combines the nodes' answers. `answers[0]` must come from the node that was queried first. */
 export function assemble(answers: readonly Answer[], unreached: readonly Unreached[]): Overview {
   const own = new Map(
     answers.flatMap(({ servers }) => servers.filter(({ isSelf }) => isSelf)).map((row) => [row.id, row]),

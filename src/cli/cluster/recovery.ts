@@ -42,7 +42,7 @@ function stateOf({ recovered, missingNodeIds }: RecoveredStream, isDone: boolean
 function adviceOn(streams: readonly RecoveredStream[], lostNodes: readonly string[], isDone: boolean): string {
   const lines: string[] = [];
   const isAnyEmpty = streams.some(({ nodeId, missingNodeIds }) => nodeId === "" && missingNodeIds.length === 0);
-  if (isAnyEmpty) lines.push(`A stream without a copy ${isDone ? "has started" : "would start"} again, empty.`);
+  if (isAnyEmpty) lines.push(`A stream without a copy ${isDone ? "was" : "would be"} recreated with no records.`);
   const missing = [...new Set(streams.flatMap(({ missingNodeIds }) => missingNodeIds))].sort().join(", ");
   if (missing !== "") {
     lines.push(

@@ -12,7 +12,7 @@ import { isTerminal, redrawn } from "../terminal.ts";
 import { namesMax, type Overview, overview } from "./overview.ts";
 
 const intervalMs = 2000;
-/** Pause before the next node is asked. */
+/** Delay before trying the next node. */
 const pauseMs = 200;
 
 /**
@@ -39,7 +39,7 @@ export async function watchCluster(server: string, text: (seen: Overview) => str
       });
     } catch (failure) {
       if (!(failure instanceof RequestError) || last === undefined) throw failure;
-      // A call ends when its credential expires. The next call uses the current one.
+      // A call ends when its credential expires. Retry, because the credential may have been renewed.
       if (failure.code === Code.Unauthenticated && at === 0) continue;
       // A TLS failure is final only after all nodes were tried: during a switch to TLS, only some nodes require it.
       const isLasting = !failure.isPassing && (failure.kind !== "unreachable" || at >= urls.length);

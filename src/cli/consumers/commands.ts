@@ -51,8 +51,8 @@ export function addGroups(program: Command): void {
     description: `
       Lists, shows, changes and deletes consumer groups. The workers of a group share the records of a stream.
 
-      The lag is the number of records that no worker has acknowledged. OPEN counts the records that are leased or
-      waiting to be delivered.`,
+      The lag is the number of records that no worker has acknowledged. The OPEN column counts the records that are
+      leased or waiting to be delivered.`,
     examples: [
       "tailrace groups ls",
       "tailrace groups show orders billing",

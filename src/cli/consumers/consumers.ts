@@ -18,7 +18,7 @@ import { formatDuration } from "../units.ts";
 
 type Consumers = CommandClient["consumers"];
 
-/** The calls and the output format of cursors, or of groups. */
+/** The RPCs and the output format for one kind of consumer: cursors or groups. */
 interface ConsumerKind<Item> {
   readonly noun: string;
   readonly columns: readonly string[];
@@ -83,7 +83,7 @@ const groups: ConsumerKind<Group> = {
   }),
 };
 
-/** `ls`, `show` and `rm`. */
+/** The subcommands `ls`, `show` and `rm`, for each kind of consumer. */
 export const commands = { cursor: commandsOf(cursors), group: commandsOf(groups) };
 
 function commandsOf<Item>(kind: ConsumerKind<Item>) {
@@ -129,7 +129,7 @@ export async function setCursor(stream: string, name: string, position: string, 
     const target = await resolvePosition(client, stream, position);
     return await client.consumers.setCursor({ stream, cursor: name, ...target });
   });
-  const cursor = present(response.cursor, "the node describes the cursor");
+  const cursor = present(response.cursor, "the response has no cursor");
   await printResult(options, cursors.json(cursor), `set ${name} of ${stream} to offset ${cursor.offset}`);
 }
 
@@ -154,7 +154,7 @@ export async function setGroup(stream: string, name: string, options: SetGroupOp
       ...(deliveries === undefined ? {} : { deliveriesMax: deliveries }),
     });
   });
-  const group = present(response.group, "the node describes the group");
+  const group = present(response.group, "the response has no group");
   if (deliveries !== undefined && group.deadLetterStream === "") {
     notice(
       "--deliveries has no effect until the group has --dead-letters. Until then, a record is redelivered until it " +

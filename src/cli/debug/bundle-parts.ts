@@ -72,7 +72,7 @@ export async function collectParts({ targets, answer }: Discovery, options: Part
   return parts;
 }
 
-/** Resolves with whether the node has answered. */
+/** Adds the files of one node. Resolves with false if the node didn't answer. */
 async function addNode(parts: Parts, target: Target): Promise<boolean> {
   const [folder, request] = [folderOf(target), { nodeId: target.id }];
   const diagnosed = await outcomeOf(callNode(target, ({ debug }) => debug.getDiagnostics(request, limit)));

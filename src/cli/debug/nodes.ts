@@ -17,7 +17,7 @@ import { onOneLine } from "../one-line.ts";
 export interface Target {
   /** Empty if any node may answer. */
   readonly id: string;
-  /** Tried in turn. */
+  /** The URLs to try, in order. */
   readonly urls: readonly string[];
 }
 
@@ -26,7 +26,7 @@ export type Outcome<T> = { readonly ok: true; readonly value: T } | { readonly o
 /** The cluster's nodes, as reported by the node at `--server`. */
 export interface Discovery {
   readonly targets: readonly Target[];
-  /** The node's list of the cluster's nodes, or its error. After an error, that node is the only target. */
+  /** The response of the node at `--server`, or its error. After an error, that node is the only target. */
   readonly answer: Answer | RequestError;
 }
 
@@ -42,7 +42,7 @@ export async function discover(server: string): Promise<Discovery> {
     return { targets: targetsOf(answer.servers, server), answer };
   } catch (error) {
     // If a node rejected the call, continue with that node alone. A node that is still starting can be inspected
-    // anyway, and a caller may have `administer` without `observe`.
+    // anyway, and a caller may have the `administer` permission but lack `observe`.
     const isNode = error instanceof RequestError && error.detail !== undefined;
     if (!isNode || error.code === Code.Unauthenticated) throw error;
     return { targets: [{ id: "", urls: [server] }], answer: error };

@@ -108,9 +108,9 @@ async function openUnnamedFile(parent: string): Promise<DiskFile> {
     throw diskFailure("Cannot create a folder in", parent, error);
   });
   try {
-    await present(await disk.lock(folder), "no other process uses the temporary folder").release();
+    await present(await disk.lock(folder), "the temporary folder is locked").release();
     await disk.syncFolder(folder);
-    return present(await disk.open(path.join(folder, "test"), { create: true }), "the file was created");
+    return present(await disk.open(path.join(folder, "test"), { create: true }), "the test file was not created");
   } finally {
     await disk.remove(folder);
   }

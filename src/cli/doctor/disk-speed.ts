@@ -20,7 +20,7 @@ const slowBytesPerS = 20e6;
 
 export interface MeasureOptions {
   readonly mount: Mount | undefined;
-  /** The measurement uses at most half of this. */
+  /** Available disk space. The measurement uses at most half of it. */
   readonly availableBytes: number;
   readonly signal: AbortSignal;
 }

@@ -44,7 +44,7 @@ export async function checkSeeds(
 }
 
 async function probeSeed(seed: string, keys: TlsKeys | undefined): Promise<Probe[] | NameNotFoundError> {
-  const { host, port } = present(readHostPort(seed), "the flag was checked");
+  const { host, port } = present(readHostPort(seed), "a validated seed can't be parsed");
   try {
     const addresses = (await resolveHost(host)).slice(0, addressesMax);
     const nameOf = (address: string) => (address === host ? seed : `${seed} (${address})`);

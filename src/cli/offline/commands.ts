@@ -82,9 +82,11 @@ export function addRepair(program: Command, ended: Ended): void {
     .option(
       "--new-disk-id",
       "give a copied folder a new disk id and node id, so that the original and the copy can both run. The copy of a standalone " +
-        "node, or of a cluster of one, also gets a new cluster id",
+        "node, or of a single-node cluster, also gets a new cluster id",
     )
-    .addOption(new Option("--node-id <id>", "with --new-disk-id: the new node id (random)").argParser(parseName))
+    .addOption(
+      new Option("--node-id <id>", "with --new-disk-id: the new node id (default: random)").argParser(parseName),
+    )
     .option("--keep-disk-id", "with --accept-loss: treat a folder that was marked as a copy as the original")
     .option(
       "--alone",

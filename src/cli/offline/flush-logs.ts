@@ -24,8 +24,8 @@ import { metaGroup } from "./streams-seen.ts";
 import type { VotersSeen } from "./voters.ts";
 
 /**
- * Flushes the kept batches of each log to its segments, and returns the logs for a new journal's snapshot. The old
- * journal remains valid throughout.
+ * Flushes the batches that the repair keeps to their logs' segments. Returns the state of each log, for the snapshot
+ * that begins a new journal. The old journal remains valid throughout.
  */
 export async function flushLogs(
   disk: Disk,
@@ -56,7 +56,7 @@ export async function flushLogs(
   return logs;
 }
 
-/** Writes a rebuilt catalogue beside the old one, under another log number. */
+/** Writes a rebuilt catalogue beside the old one, in a new folder that is named after `logNumber`. */
 export async function writeCatalogue(
   disk: Disk,
   path: string,

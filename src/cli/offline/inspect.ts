@@ -78,7 +78,7 @@ function viewOf(checked: CheckedFolder, collected: Collected, options: InspectOp
   );
 }
 
-/** Whether `stream`, as given by the user, is the name or the id of this group. */
+/** Whether the user's `stream` argument, a name or an id, refers to the stream whose id is `group`. */
 function isNamed(stream: string, group: number, names: StreamsSeen): boolean {
   return names.of(group) === stream || String(group) === stream;
 }

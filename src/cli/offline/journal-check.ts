@@ -1,5 +1,6 @@
 /**
- * Checks that the journal has all its frames, and replays them.
+ * Checks that no frame of the journal is missing, and replays the frames. A frame is one checksummed write to the
+ * journal (see docs/format.md).
  * @module
  */
 
@@ -59,7 +60,7 @@ export interface CheckedJournal {
   readonly frames: number;
   readonly bytes: number;
   readonly groups: ReadonlyMap<number, ReplayedGroup>;
-  /** The journal's state of a group. */
+  /** The state that the journal records for the stream whose id is `group`. */
   known(group: number): KnownLog | undefined;
   /** Closes the files. Journaled batches can't be read afterwards. */
   close(): Promise<void>;
@@ -142,7 +143,7 @@ export function forgetOpenTruncations(groups: CheckedJournal["groups"]): void {
   for (const { state } of groups.values()) state.openTruncation = undefined;
 }
 
-/** Returns false for a record whose batch is corrupt or belongs to another group. */
+/** Returns false for a record whose batch is corrupt or belongs to another stream. */
 function isValid(place: RingPlace, { kind, body, group }: FrameRecord): boolean {
   if (kind !== RecordKind.batch && kind !== RecordKind.made) return true;
   return readBatch(body, group, place.hash) !== undefined;
@@ -153,7 +154,7 @@ function knownLog(group: number, { logNumber, state }: ReplayedGroup, journaled:
   return { group, logNumber, base, flushed, hasOpenTruncation: openTruncation !== undefined, journaled };
 }
 
-/** Location of a batch in the ring. */
+/** Location of a batch in the journal's ring of files. */
 type CopyPlace = Pick<UnflushedBatch, "ringPosition" | "bytes">;
 
 type BatchReader = (group: number, at: CopyPlace) => Promise<JournaledBatch>;
@@ -170,7 +171,7 @@ function batchReader(runs: readonly Run[], fileBytes: number, hash: Hash): Batch
   };
 }
 
-/** A group's unflushed batches, in an intact journal. */
+/** The unflushed batches of one log, for a journal that is intact. */
 function unflushedOf(group: number, { unflushed }: ReplayedGroup, read: BatchReader): JournaledBatches {
   return {
     endIndex: unflushed.count > 0 ? unflushed.endIndex : 0,

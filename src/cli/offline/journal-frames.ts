@@ -1,6 +1,7 @@
 /**
  * Reads the frames of a journal for a check. An intact journal is read in the same way as at node startup. A node
- * refuses to start with a corrupt journal; here, all its surviving frames are salvaged.
+ * refuses to start with a corrupt journal; this module instead salvages all surviving frames. The journal is a ring of
+ * files, and a *ring position* is a byte position across all of them.
  * @module
  */
 import { getU64, roundUp, viewOf } from "../../base/bytes.ts";

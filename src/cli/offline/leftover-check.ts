@@ -29,7 +29,7 @@ export async function foreignFiles(disk: DiskReads, path: string): Promise<Findi
 }
 
 /**
- * Reports files in a group's folder that don't belong to its log.
+ * Reports files in a stream's folder that don't belong to its log.
  * @param misplaced Misplaced segment files of any log. They are skipped here, because they are reported separately.
  */
 export async function leftoverFiles(

@@ -1,6 +1,7 @@
 /**
- * Checks one log with the chain walk of recovery (`ChainReader`). Unlike recovery at startup, the check begins at the
- * log's base, and resumes the walk after corruption to determine what is lost.
+ * Checks one log by walking its digest chain, with the `ChainReader` that recovery uses at startup. Unlike recovery,
+ * the check begins at the log's first batch, and continues past corruption to determine what is lost. The journal
+ * records the log's *flushed position*, up to which the segments were synced.
  * - Below the flushed position, every batch must continue the chain of the batches before it.
  * - Above the flushed position, the first batch that breaks the chain is a torn write, and marks the end of the
  *   segments. But if the batch is known to have been synced, it is corrupt.
@@ -42,7 +43,7 @@ export interface CheckContext extends BatchVisitor {
 export interface CheckedSegment {
   readonly firstIndex: number;
   readonly sizeBytes: number;
-  /** Path within the data folder. After a restore it may be the path of another segment. */
+  /** Path within the data folder. After a faulty restore, the file may have another segment's name. */
   readonly file: string;
 }
 
@@ -59,7 +60,7 @@ export interface CheckedLog {
   readonly segments: readonly CheckedSegment[];
   /** End of the log's intact prefix; `undefined` if its first batch is lost. */
   readonly end: LogPosition | undefined;
-  /** End of the part of the intact prefix that is stored in segments; `undefined` if no part of it is. */
+  /** Like `end`, but without the batches that exist only in the journal; `undefined` if that leaves no batch. */
   readonly inSegments: SegmentPosition | undefined;
   /** End of the log before the loss, as far as the segments and the journal show. */
   readonly knownEnd: { readonly index: number; readonly offset: number };
@@ -77,7 +78,7 @@ class LogCheck {
   readonly #segments: { firstIndex: number; sizeBytes: number; file: string }[] = [];
   readonly #found: LogFindings;
   readonly #files: ReadonlyMap<number, PlacedFile>;
-  /** The same files, for `proofOfCorruption`. */
+  /** `#files` in the form that `proofOfCorruption` takes. */
   readonly #segmentFiles: readonly SegmentFile[];
   #intactInSegments: SegmentPosition | undefined;
   #tailBatches = 0;
@@ -261,7 +262,8 @@ class LogCheck {
     if (header && header.index === end.index && header.baseOffset === end.offset && header.term >= end.term) {
       const next = position + batchBytes(header);
       if (next <= limit) {
-        // The header is valid, so it gives the position of the next batch, and the digest that it must follow.
+        // The header is valid, so it gives the position of the next batch, and the digest from which the chain
+        // continues.
         this.#found.end = positionAfter(header);
         return next;
       }

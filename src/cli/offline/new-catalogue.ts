@@ -53,7 +53,10 @@ export function catalogueCheckpoint(
   return firstCheckpoint({ group: metaGroup, index, baseOffset: offset, term, appendTimeMicros }, state, options.hash);
 }
 
-/** Returns the stream with `voter` as the only voter in its creation record, from which its log will be recreated. */
+/**
+ * Makes `voter` the only voter in the stream's creation record, and returns the changed copy. The stream's log will be
+ * recreated from that record.
+ */
 function votedBy(stream: StoredStream, voter: StoredReplica): StoredStream {
   const { creation } = stream;
   const state = decodeCheckpoint(creation.checkpoint.subarray(checkpointPrefixBytes));

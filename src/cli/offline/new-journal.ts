@@ -46,7 +46,7 @@ export async function writeDraft(
   for (const folder of [draft, path]) await disk.syncFolder(folder);
 }
 
-/** Whether an exchange was interrupted: the old journal is gone, and the draft is not completely installed. */
+/** Whether `exchange` was interrupted: the old journal is gone, and the draft is not completely installed. */
 export async function isExchangeOpen(disk: Disk, path: string): Promise<boolean> {
   const draft = (await disk.list(`${path}/${draftName}`)) ?? [];
   if (!draft.includes("ready")) return false;

@@ -37,8 +37,8 @@ export async function readingFolder<T>(folder: string, work: (folder: ReadFolder
 }
 
 /**
- * Runs `work` on a folder that no other process may use meanwhile. The disk's `lock` succeeds without locking again, so
- * that `work` can open the folder's logs.
+ * Runs `work` on a folder that no other process may use meanwhile. This function already holds the lock, so `work` gets
+ * a disk whose `lock` is a no-op, and can open the folder's logs.
  * @throws {DataFolderError} A node has the folder open.
  */
 export async function changingFolder<T>(folder: string, work: (disk: Disk) => Promise<T>): Promise<T> {

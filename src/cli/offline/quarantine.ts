@@ -84,15 +84,15 @@ export class Quarantine {
   }
 
   /**
-   * Quarantines the part of a log that its plan drops. The dropped end of the last kept segment is only copied here;
-   * the segment is truncated later.
+   * Quarantines the data that the repair drops from a log. If the last remaining segment loses a suffix, this method
+   * only copies the suffix: the segment is truncated later.
    */
   async takeDropped({ log, end, inSegments }: LogPlan): Promise<void> {
     const { base, journaled } = log.known;
     const folder = logFolderPath(log.known);
     for (const { file, position } of log.excess) {
-      // If the whole file is excess, move it. Truncating it would leave an empty file, which would be mistaken for a
-      // segment.
+      // If no part of the file belongs to the log, move it. Truncating it would leave an empty file, which would be
+      // mistaken for a segment.
       if (position === 0) await this.move(file);
       else await this.copyFrom(file, position);
     }
@@ -137,8 +137,8 @@ export class Quarantine {
 }
 
 /**
- * Disk ids that a folder had before earlier repairs. Disk ids that were stored with a different node id are left out:
- * this folder is then a copy, and they belong to the original.
+ * Disk ids that a folder had before earlier repairs. Omits disk ids that were stored with a different node id: they
+ * belong to the original folder, from which this folder was copied.
  */
 export async function formerDisks(
   disk: DiskReads,

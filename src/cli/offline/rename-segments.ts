@@ -1,6 +1,7 @@
 /**
- * Renames misplaced segments. Files are identified by their content, so this step can be run again after a kill. If a
- * node starts in between, it neither removes files from a log that has a misnamed file, nor appends to that log.
+ * Renames misplaced segments. Files are identified by their content, so this step can be run again after a kill. It is
+ * safe to start a node before the renames are finished: if a log has a misnamed file, the node doesn't append to that
+ * log or remove its files.
  * @module
  */
 

@@ -62,7 +62,7 @@ export interface RepairPlan {
    */
   readonly formerDisks: readonly Uint8Array[];
   /**
-   * Some logs already have one of `formerDisks` as their only voter, because an earlier repair was interrupted after it
+   * Some logs still have one of `formerDisks` as their only voter, because an earlier repair was interrupted after it
    * changed the disk id.
    */
   readonly takesOver: boolean;
@@ -72,13 +72,13 @@ export interface RepairPlan {
   readonly logs: readonly LogPlan[];
   /** Set if the catalogue is rebuilt. In that case, `logs` doesn't include the catalogue. */
   readonly catalogue: NewCatalogue | undefined;
-  /** Streams in the catalogue whose logs are lost completely. The node creates them again, empty. */
+  /** Streams in the catalogue whose logs are lost completely. The node recreates them as empty streams. */
   readonly emptied: readonly number[];
-  /** Streams of which this folder has only batch 0, because their replicas were on other nodes. */
+  /** Streams for which this folder has only batch 0, because their replicas were on other nodes. */
   readonly bare: readonly number[];
 }
 
-/** Requested changes that don't depend on corruption. */
+/** Changes that the user can request even if nothing is corrupt. */
 export interface RepairRequest {
   /** Give the folder a new disk id and node id. */
   readonly newDiskId?: boolean;
@@ -105,8 +105,8 @@ export function planRepair(checked: CheckedFolder, request: RepairRequest, forme
   const meta = checked.logs.find(({ known }) => known.group === metaGroup);
   const isCatalogueCorrupt = isJournalLost || (meta !== undefined && isCorruptLog(meta));
   const { deleted, catalogue: listed } = names;
-  // A stream's id is the index of the catalogue batch that created it. If that batch is intact but the catalogue doesn't
-  // list the stream, the stream was deleted, even if the journal lost its own record of the deletion.
+  // A stream's id is the index of the catalogue batch that created it. If that batch is intact but the catalogue
+  // doesn't list the stream, the stream was deleted, even if the journal lost its own record of the deletion.
   const isDeleted = (group: number) => deleted.has(group) || (!listed.has(group) && group < (meta?.end?.index ?? 0));
   const living = checked.logs.filter(({ known }) => !isDeleted(known.group));
   const newestOf = new Map(living.map(({ known: { group } }) => [names.of(group), group]));

@@ -39,7 +39,7 @@ const atOnce = 16;
 /** All files in the folders of logs. */
 export class SegmentPlaces {
   readonly #byFolder = new Map<string, PlacedFile[]>();
-  /** The files, keyed by the group in their first header. */
+  /** The files, keyed by the stream id in their first header. */
   readonly #byGroup = new Map<number, PlacedFile[]>();
 
   private constructor(files: readonly PlacedFile[]) {

@@ -3,7 +3,7 @@ import type { VersionedSettings } from "../../base/stream-settings.ts";
 import { decodeMetaChange, type StoredPolicy, type StoredStream } from "../../wire/catalogue.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, decodeVoters, type StoredReplica } from "../../wire/checkpoint.ts";
 
-/** The group of `_meta`, the catalogue of streams. */
+/** The id of `_meta`, the catalogue of streams. A stream's id is also the number of its Raft group. */
 export const metaGroup = 0;
 
 /** Defaults for the fields that only the catalogue stores. Used for a stream that is known only from its own log. */
@@ -11,7 +11,7 @@ const catalogueOnly = { nodes: [], isDeleting: false } as const;
 
 /** Collects the streams of a folder from the batches that it visits. */
 export class StreamsSeen {
-  /** The catalogue at the end of the intact prefix of its log. */
+  /** The catalogue's state after replaying the intact prefix of its log. */
   readonly catalogue = new Map<number, StoredStream>();
   /**
    * All streams found so far: in their own checkpoints, or in any valid batch of the catalogue's log, even after a gap.
@@ -28,7 +28,7 @@ export class StreamsSeen {
   policy: StoredPolicy | undefined;
 
   /**
-   * The batches of a group must come in order.
+   * The batches of each stream must be visited in order.
    * @param isConnected All earlier batches of the log are intact.
    */
   visit(batch: StoredBatch, isConnected: boolean): void {

@@ -1,5 +1,6 @@
 /**
- * Reads the voters of logs, and makes a folder with a new disk id the voter of its own logs.
+ * Reads and replaces the voters of logs. A voter is identified by its disk id, so when a folder gets a new disk id, its
+ * logs need a new voter.
  * @module
  */
 import { BatchKind, type StoredBatch } from "../../base/batch.ts";
@@ -30,7 +31,7 @@ export function votersIn(note: Uint8Array): StoredReplica[] {
 export class VotersSeen {
   readonly #voters = new Map<number, readonly StoredReplica[]>();
 
-  /** The batches of a group must come in order. */
+  /** The batches of each stream must be visited in order. */
   visit({ kind, group, payload }: StoredBatch): void {
     if (kind === BatchKind.voters) this.#voters.set(group, votersIn(payload));
     if (kind !== BatchKind.checkpoint) return;

@@ -21,7 +21,7 @@ export interface Origin {
   readonly stream: string;
   /** The stream's id and creation time. The id alone is not unique across clusters. */
   readonly identity: string;
-  /** The flags that determine the output, as typed. */
+  /** The flags that determine the output, as the user typed them. */
   readonly flags: string;
 }
 

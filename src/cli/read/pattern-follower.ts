@@ -1,5 +1,5 @@
 /**
- * Follows all streams that match some patterns, for `tailrace tail`.
+ * Follows all streams that match the given patterns, for `tailrace tail`.
  * - A watch call finds the streams. The streams are then spread over as many tail calls as the node's limit per call
  *   requires, so no stream has to be polled. (The client's `follow()` opens one tail and polls the other streams,
  *   because a browser has few connections.)

@@ -1,5 +1,5 @@
 /**
- * Fetches the records for `tailrace read`, and continues if the node restarts.
+ * Fetches the records for `tailrace read`, and resumes if the node restarts.
  * @module
  */
 import {
@@ -43,7 +43,7 @@ const untilGraceMs = 1_000;
 const clockCheckMs = 60_000;
 
 /**
- * Yields consecutive parts from the start of the range. The parts may extend beyond the end of the range.
+ * Yields the batches from the start of the range on, grouped into parts. May yield records beyond the end of the range.
  * @throws {RequestError}
  */
 export async function* partsOf({ client, hasNewCredential }: Connection, range: ReadRange): AsyncGenerator<ReadPart> {

@@ -25,9 +25,9 @@ import type { RecordPrinter } from "./record-printer.ts";
 import { endOf, notBeforeOf, startOf } from "./start-position.ts";
 
 interface ReadCommandOptions extends ClientOptions {
-  /** As typed. */
+  /** The flag's value, not parsed yet. */
   readonly from: string;
-  /** As typed. */
+  /** The flag's value, not parsed yet. */
   readonly until?: string;
   readonly follow?: boolean;
   readonly count: number | undefined;
@@ -113,7 +113,7 @@ async function readToFile(
   const answer = await client.streams
     .getStream({ name: stream })
     .catch((error) => Promise.reject(requestFailure(error)));
-  const { id: streamId, created, highWatermark } = present(answer.stream, "the node describes the stream");
+  const { id: streamId, created, highWatermark } = present(answer.stream, "the response has no stream");
   const { OutputFile } = await import("./output-file.ts");
   const identity = `${streamId} ${created && isoOf(created)}`;
   const file = await OutputFile.open(path, { stream, identity, flags: flagsOf(options) });
@@ -179,8 +179,8 @@ function withProgress(file: OutputFile, range: ReadRange, highWatermark: number,
 }
 
 /**
- * Explains the error for a stream that did not reach `atLeastOffset` in time: `NOT_READY` with the stream's next
- * offset.
+ * Explains the failure if the stream did not reach `atLeastOffset` in time. The node reports that as `NOT_READY`, with
+ * the stream's next offset.
  */
 function explainTooShort(error: unknown, stream: string, atLeastOffset: number): unknown {
   const { reason, nextOffset } = (error instanceof RequestError && error.detail) || {};

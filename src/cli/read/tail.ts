@@ -21,7 +21,7 @@ import { PatternFollower } from "./pattern-follower.ts";
 import { notBeforeOf, startOf } from "./start-position.ts";
 
 interface TailCommandOptions extends ClientOptions {
-  /** As typed. */
+  /** The flag's value, not parsed yet. */
   readonly from: string;
   readonly count?: number;
 }

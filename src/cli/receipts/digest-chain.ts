@@ -7,7 +7,7 @@ import { createHash } from "node:crypto";
 import { crc32 } from "node:zlib";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 
-/** Positions in a batch's header. */
+/** The size of a batch header, and the byte positions of its fields. */
 const header = {
   bytes: 128,
   magicAt: 4,

@@ -72,7 +72,7 @@ export function nodeOptions(options: Settings, cluster: ClusterOptions | undefin
   const { data, listen, createOnAppend, segmentMaxBytes, segmentMaxAge, retentionBytes, retentionAge } = options;
   const { retentionInterval, journalFiles, journalFileBytes, shutdownGrace, nodeId, corsOrigins, trustedProxies } =
     options;
-  const address = present(parseAddress(listen), "the setting was checked");
+  const address = present(parseAddress(listen), "the validated --listen can't be parsed");
   const tls = clientTls(options);
   const tokens = tokenSettings(options);
   return {

@@ -25,8 +25,8 @@ export function tokenSettings(flags: Settings): JwtSettings | undefined {
 /** TLS for clients. Undefined if there is no certificate. @throws {SettingsConflict} A setting is missing. */
 export function clientTls({ tlsCert, tlsKey, clientCa, peerCert, tlsMode }: Settings): TlsOptions | undefined {
   if (tlsMode === "optional" && tlsCert === undefined && peerCert === undefined) {
-    const todo = "add --tls-cert and --tls-key, or --peer-cert, --peer-key and --peer-ca";
-    throw new SettingsConflict(`--tls-mode optional is only for a node with certificates: ${todo}`, ["tlsMode"]);
+    const hint = "add --tls-cert and --tls-key, or --peer-cert, --peer-key and --peer-ca";
+    throw new SettingsConflict(`--tls-mode optional is only for a node with certificates: ${hint}`, ["tlsMode"]);
   }
   if (tlsCert === undefined && tlsKey === undefined && clientCa === undefined) return undefined;
   if (tlsCert === undefined && tlsKey === undefined) {

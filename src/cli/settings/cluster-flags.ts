@@ -31,7 +31,7 @@ export function parseName(text: string): string {
  */
 export function clusterOptions(settings: Settings, peerTls?: TlsOptions): ClusterOptions | undefined {
   if (settings.peerListen === undefined) return undefined;
-  const peerListen = present(parseAddress(settings.peerListen), "the setting was checked");
+  const peerListen = present(parseAddress(settings.peerListen), "the validated --peer-listen can't be parsed");
   const { seeds = [], bootstrapExpect, region, role, votersWanted, advertisePeer, advertiseApi } = settings;
   if (role === "observer" && bootstrapExpect !== undefined) {
     const message = "An observer can't start a cluster: remove --bootstrap-expect or --role observer";

@@ -66,7 +66,7 @@ export function reloadOnHangup(options: ReloadOptions): () => { name: string; va
 
 function levelSource({ sources }: ResolvedSettings): string {
   const setting = settings.find(({ key }) => key === "logLevel");
-  return sourceText(present(setting, "the log level is a setting"), sources.logLevel);
+  return sourceText(present(setting, "there is no setting for the log level"), sources.logLevel);
 }
 
 function hasTerminal(): boolean {

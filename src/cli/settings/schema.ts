@@ -336,7 +336,7 @@ function limitEntries(texts: Record<keyof Limits, Pick<Entry, "help" | "docs">>)
     const max = limitsAtMost[limit];
     const bounds = max === undefined ? { min: 1 } : { min: 1, max };
     const defaultValue = defaultLimits[limit] === 0 ? "none" : kinds[kind].format(defaultLimits[limit]);
-    const help = takesNone ? `${texts[limit].help}; none disables the limit` : texts[limit].help;
+    const help = takesNone ? `${texts[limit].help}; "none" disables the limit` : texts[limit].help;
     // With a longer placeholder, Commander has too little space to wrap the help in 80 columns.
     const entry = { group: "limits", kind, placeholder: "n", default: defaultValue, takesNone, help } as const;
     return [limit, { ...texts[limit], ...bounds, ...entry }];

@@ -114,7 +114,7 @@ export function addStreams(program: Command): void {
       Deletes all records below an offset, without asking for confirmation. This can't be undone.
 
       To delete all records, give the high watermark, which "tailrace streams describe" shows. Disk space is freed in
-      whole segments. The newest segment is deleted only if all its records are trimmed and it is at least 1 MiB large.`,
+      whole segments. The newest segment is deleted only if all its records are trimmed and its size is 1 MiB or more.`,
     examples: ["tailrace streams trim orders 1000000"],
   })
     .argument("<stream>", "name of the stream")
@@ -134,7 +134,7 @@ export function addStreams(program: Command): void {
 
 /** Adds a flag for each stream setting. */
 function addSettings(command: Command): Command {
-  const orNode = "none means the node's limit";
+  const orNode = `"none" means the node's limit`;
   return command
     .option(
       "--retention-bytes <size>",
@@ -152,7 +152,7 @@ function addSettings(command: Command): Command {
     .option("--batch-max-bytes <size>", `maximum batch size, up to the node's limit; ${orNode}`, sizeOrNone)
     .option(
       "--replication-factor <n>",
-      "number of replicas, 1 to 7; none means 3, or the number of voters if that is lower",
+      'number of replicas, 1 to 7; "none" means 3, or the number of voters if that is lower',
       orNone(parseCount),
     );
 }

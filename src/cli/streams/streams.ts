@@ -50,7 +50,7 @@ export async function createStream(name: string, options: ClientOptions & Settin
 
 export async function describeStream(name: string, options: ClientOptions): Promise<void> {
   const response = await withClient(options.server, ({ streams }) => streams.getStream({ name }));
-  const stream = present(response.stream, "the node describes the stream");
+  const stream = present(response.stream, "the response has no stream");
   await printResult(options, jsonOf(stream), description(stream));
 }
 
@@ -66,7 +66,7 @@ export async function setStream(name: string, options: SetOptions): Promise<void
   const { server, expectVersion } = options;
   const expected = expectVersion === undefined ? {} : { expectedSettingsVersion: BigInt(expectVersion) };
   const response = await withClient(server, ({ streams }) => streams.updateStream({ name, settings, ...expected }));
-  const stream = present(response.stream, "the node describes the stream");
+  const stream = present(response.stream, "the response has no stream");
   const version = isHidden(stream) ? "" : `: settings version ${stream.settingsVersion}`;
   await printResult(options, jsonOf(stream), `set ${name} (id ${stream.id})${version}`);
 }

@@ -40,7 +40,7 @@ export function recycle({ buffer }: Uint8Array): void {
     spare = new WeakRef(pool);
   }
   const size = buffer.byteLength;
-  // Empty a full pool. Otherwise it could stay full of sizes that are no longer used, leaving no room for other sizes.
+  // Clear the pool when it is full. Otherwise buffers of sizes that are no longer used could occupy it forever.
   if (pool.bytes + size > spareMaxBytes) {
     pool.bySize.clear();
     pool.bytes = 0;

@@ -4,7 +4,10 @@
  * @module
  */
 
-/** Microseconds since 1970, or a `fault`. A fault is worded to follow the invalid text, as in "TEXT does not exist". */
+/**
+ * Microseconds since 1970, or a `fault`. A fault completes a sentence that starts with the invalid text, as in "TEXT
+ * does not exist".
+ */
 export type IsoTime =
   | { readonly micros: number; readonly hasZone: boolean; readonly fault?: undefined }
   | { readonly fault: string };

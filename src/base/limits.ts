@@ -14,7 +14,7 @@ export interface Limits {
   readonly recordMaxBytes: number;
   readonly batchMaxRecords: number;
   readonly recordMaxHeaders: number;
-  /** The highest `max_bytes` of a read: bytes of stored batches in one response. */
+  /** Upper bound on a read's `max_bytes`, which is the total size of the stored batches in one response. */
   readonly readMaxBytes: number;
   /** How long a read may wait for its first record. */
   readonly readMaxWaitMs: number;

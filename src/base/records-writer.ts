@@ -22,7 +22,7 @@ import { varintBytes, writeVarint } from "./varint.ts";
 const loopCopyMaxBytes = 80;
 
 const newline = 0x0a;
-/** The most bytes that a record adds to the text of a line: two tags and two lengths. */
+/** Maximum overhead of storing a line as a record: two tags and two lengths. */
 const lineOverheadMaxBytes = 12;
 
 const noBytes = new Uint8Array(0);
@@ -55,8 +55,8 @@ export class RecordsWriter {
 
   /**
    * Adds a record for each complete line from `source[start]` on. The newline is not stored. Stops when the payload has
-   * reached one of the limits, or possibly before a line that would reach the byte limit. Returns the position in
-   * `source` of the first line that was not added.
+   * reached one of the limits. May also stop just before the line that would take the payload to the byte limit.
+   * Returns the position in `source` of the first line that was not added.
    */
   addLines(source: Uint8Array, start: number, limits: { readonly bytes: number; readonly records: number }): number {
     const text = source.subarray(start, start + Math.max(0, limits.bytes - this.#at));
@@ -91,7 +91,7 @@ export class RecordsWriter {
 
   /**
    * Adds a record with the value `source[start, end)`.
-   * @param fields Its other fields, serialized and concatenated, such as headers from `encodeHeader`.
+   * @param fields The record's other fields, serialized and concatenated, such as headers from `encodeHeader`.
    */
   add(source: Uint8Array, start = 0, end = source.length, fields: Uint8Array = noBytes): void {
     assert(start <= end && end <= source.length, "the value lies within its source");

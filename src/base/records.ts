@@ -2,8 +2,9 @@
  * Validates and scans the payload of a batch, a serialized `tailrace.v1.Records`, without decoding it. Payloads are
  * stored and served byte for byte.
  * - Every standard protobuf runtime must be able to read accepted records, in binary and as JSON, because one bad
- *   record would block all readers of its stream forever. So validation is stricter than protobuf requires: no groups,
- *   known tags in their one-byte form, header names in valid UTF-8, and times that JSON can represent.
+ *   record would block all readers of its stream forever. So validation is stricter than protobuf requires: protobuf
+ *   groups are rejected, known tags must have their one-byte form, header names must be valid UTF-8, and times must be
+ *   representable in JSON.
  * - Unknown fields of a record, header or time are preserved.
  *
  * `records-writer.ts` writes payloads.
@@ -240,9 +241,9 @@ function timeFault(bytes: Uint8Array, start: number, end: number): string | unde
 }
 
 /**
- * Skips an unknown field, and returns its end. Returns -1 if the field is malformed, is a group, or has a known field
- * number (up to `knownMax`). A known field gets here only if its wire type is wrong, or its tag is longer than
- * necessary.
+ * Skips an unknown field, and returns its end. Returns -1 if the field is malformed, is a protobuf group, or has a
+ * known field number (up to `knownMax`). A known field gets here only if its wire type is wrong, or its tag is longer
+ * than necessary.
  */
 function skipOther(bytes: Uint8Array, at: number, end: number, knownMax: number): number {
   const tagEnd = varintEnd(bytes, at, end);

@@ -7,7 +7,7 @@
 export interface StreamSettings {
   /** Size at which a new segment starts: 1 MiB to 1 GiB. */
   readonly segmentMaxBytes: number;
-  /** Age at which a new segment starts: 60 to 31,622,400. */
+  /** Age at which a new segment starts: 60 seconds to 366 days. */
   readonly segmentMaxAgeS: number;
   /** The oldest segments are deleted as long as at least this many bytes remain; 0: no limit. */
   readonly retentionBytes: number;

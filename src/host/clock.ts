@@ -4,7 +4,7 @@ export interface Clock {
   nowMicros(): number;
   /** Milliseconds since an arbitrary origin. It never goes back. */
   monotonicMs(): number;
-  /** Calls `wake` once, no earlier than after `delayMs`. The timer doesn't keep the process alive. */
+  /** Calls `wake` once, after at least `delayMs`. The timer doesn't keep the process alive. */
   after(delayMs: number, wake: () => void): Timer;
 }
 

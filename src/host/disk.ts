@@ -52,7 +52,7 @@ export type DiskReads = Pick<Disk, "open" | "list">;
 
 /** An open file. */
 export interface DiskFile {
-  /** Its size in bytes. */
+  /** The file's size in bytes. */
   size(): Promise<number>;
   /**
    * Fills `into` from position `at`. Returns the number of bytes read, which is less than `into.length` only at the end
@@ -60,8 +60,8 @@ export interface DiskFile {
    */
   read(into: Uint8Array, at: number): Promise<number>;
   /**
-   * Like `read`, for recently written bytes. They are in the page cache, so handing the read to another thread would
-   * cost more than the read itself.
+   * Like `read`, but runs on the calling thread. Use it for recently written bytes: they are in the page cache, so
+   * handing the read to another thread would cost more than the read itself.
    */
   readRecent(into: Uint8Array, at: number): Promise<number>;
   /** Writes all `parts` in order from position `at`, or throws. */

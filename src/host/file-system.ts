@@ -1,6 +1,6 @@
 import * as fs from "node:fs";
 
-/** A file system on which a node works, but with a drawback. */
+/** A file system that is usable for a data folder, but has a drawback. */
 export interface CostlyFileSystem {
   readonly name: string;
   /** The drawback, as a lower-case clause. */

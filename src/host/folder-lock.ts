@@ -47,8 +47,8 @@ export async function lockFolder(path: string): Promise<FolderLock | undefined> 
 
 /**
  * Takes a shared lock, so that no node opens the folder while it is being read. Creates no file. Returns undefined if a
- * node has the folder open. The lock blocks a node that starts later only on Linux, and only if the lock file already
- * exists.
+ * node has the folder open. If the system isn't Linux, or the lock file doesn't exist yet, no real lock is taken, so a
+ * node can still start during the read.
  */
 export async function lockFolderToRead(path: string): Promise<FolderLock | undefined> {
   const folder = await fs.promises.realpath(path).catch(failWith("Cannot lock the folder", path));
@@ -74,7 +74,7 @@ async function takeFlock(path: string): Promise<FolderLock | undefined> {
   return await flockOrClose(path, fd, "-x");
 }
 
-/** Takes over `fd`: closes it at once if the lock can't be taken, and otherwise when the lock is released. */
+/** Takes ownership of `fd`: closes it at once if the lock can't be taken, and otherwise when the lock is released. */
 async function flockOrClose(path: string, fd: number, mode: FlockMode): Promise<FolderLock | undefined> {
   let isLocked = false;
   try {

@@ -34,9 +34,7 @@ export async function isPidLocked(path: string): Promise<boolean> {
   }
 }
 
-/**
- * Creates the file atomically unless it exists. It uses a hard link, because `wx` would briefly expose an empty file.
- */
+/** Creates the file atomically unless it exists. Uses a hard link, because `wx` would briefly expose an empty file. */
 async function claim(path: string, text: string): Promise<boolean> {
   const draft = `${path}.${process.pid}`;
   await fs.promises.writeFile(draft, text);

@@ -18,7 +18,7 @@ const kinds: readonly (BatchKind | undefined)[] = Object.values(BatchKind).sort(
 /**
  * Reads a header of `group` at the start of `bytes`; `undefined` if there is none with a valid checksum. The header's
  * digest is a view of `bytes`.
- * @throws {DataFolderError} The header is valid, but has a version or flags of a newer tailrace.
+ * @throws {DataFolderError} The header is valid, but its version or flags come from a newer release of tailrace.
  */
 export function readHeader(bytes: Uint8Array, group: number, hash: Hash): BatchHeader | undefined {
   return hasValidHeader(bytes, 0, hash) ? decodeHeader(bytes, group) : undefined;
@@ -34,7 +34,7 @@ export function hasValidHeader(bytes: Uint8Array, start: number, hash: Hash): bo
 }
 
 /**
- * As `readHeader`, but without verifying the checksum, for a batch inside a valid journal frame. The frame's checksum
+ * Like `readHeader`, but without verifying the checksum, for a batch inside a valid journal frame. The frame's checksum
  * already covers the batch, and verifying it twice would slow down recovery, which reads the whole journal.
  */
 export function readHeaderInFrame(bytes: Uint8Array, group: number): BatchHeader | undefined {
@@ -145,8 +145,8 @@ export function whyMisnamed(
 }
 
 /**
- * Group and first index of a segment according to its contents; `undefined` if it doesn't begin with a valid header of
- * a checkpoint.
+ * Group and first index of a segment according to its contents; `undefined` if it doesn't begin with a valid checkpoint
+ * header.
  * @param bytes The beginning of the file.
  */
 export function segmentIn(bytes: Uint8Array, hash: Hash): { group: number; firstIndex: number } | undefined {
@@ -175,8 +175,8 @@ export function digestFollows(batch: StoredBatch, previousDigest: Uint8Array, ha
 }
 
 /**
- * As `digestFollows`, for a batch whose header and payload are contiguous at the start of `bytes`. They are hashed as a
- * single buffer.
+ * Like `digestFollows`, for a batch whose header and payload are contiguous at the start of `bytes`. They are hashed as
+ * a single buffer.
  */
 export function digestInFrameFollows(
   bytes: Uint8Array,

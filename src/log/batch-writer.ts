@@ -59,7 +59,7 @@ export function writeBatchHeader(
   putU32(header, at.crcAt, hash.crc32(header.subarray(at.magicAt, at.bytes)));
 }
 
-/** Payload of a checkpoint: term and digest of the batch before it, then the state. */
+/** Payload of a checkpoint: the term and digest of the preceding batch, then the state machine's snapshot. */
 export function checkpointPayload(term: number, digest: Uint8Array, state: Uint8Array): Uint8Array {
   const payload = new Uint8Array(checkpointPrefixBytes + state.length);
   putU64(payload, 0, term);

@@ -8,7 +8,7 @@ import type { LogReader } from "./log-reader.ts";
 import type { LogState } from "./log-state.ts";
 import { positionAfter } from "./stored-batch.ts";
 
-/** Bytes that are read at once. */
+/** Number of bytes to read at a time. */
 const pieceBytes = 1 << 20;
 
 /**

@@ -107,7 +107,8 @@ function whyMisplaced({ kind }: StoredBatch, position: number): string | undefin
 }
 
 function whyReplaced({ index, digest }: StoredBatch, journaled: readonly Uint8Array[]): string | undefined {
-  // rule journal-outranks-segments: a failed flush may have left a batch that an acknowledged one has replaced
+  // rule journal-outranks-segments: a failed flush may have left a stale batch in the segment, and the journal may hold
+  // an acknowledged batch with the same index
   const agrees = journaled.length === 0 || journaled.some((other) => sameBytes(other, digest));
   return agrees ? undefined : `the journal has a different batch with index ${index}`;
 }

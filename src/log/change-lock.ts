@@ -82,14 +82,14 @@ export class ChangeLock {
     }
   }
 
-  /** Runs a change when nothing is being written. Writes wait until it is complete. */
+  /** Waits until nothing is being written, then runs a change. New writes wait until it is complete. */
   change(change: () => Promise<void>): Promise<void> {
     const run = async () => {
       if (this.#queue.closedBy) throw this.#queue.closedBy;
       this.#changing += 1;
       this.#queue.hold();
       try {
-        // rule change-idle-log: a flush may begin after each wait
+        // rule change-idle-log: check again after each wait, because another flush may have begun
         while (this.#queue.isWriting) await this.#queue.writesDone();
         const failure = this.#context.failure();
         if (failure) throw failure;

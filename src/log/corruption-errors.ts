@@ -47,8 +47,8 @@ export function corruptLog({ group, durable }: LogState, action: string, why: st
 }
 
 /**
- * The error for a corrupt batch that must be moved out of a journal file. That file can never be reused, so the data
- * folder fails.
+ * The error for a corrupt batch that must be moved out of a journal file. The batch can't be moved, so the file can
+ * never be reused, which is fatal for the data folder.
  */
 export function corruptJournaledBatch(slot: number, { group, index }: { group: number; index: number }): DiskError {
   return new DiskError(`journal/${slot} is corrupt: batch ${index} of group ${group} does not match its checksum`);

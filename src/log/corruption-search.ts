@@ -2,10 +2,10 @@
  * Distinguishes corruption from a torn write in a segment.
  *
  * The journal records how far a log's segments are synced (the flushed position). After a crash, the log ends at the
- * first invalid batch above that position, whatever bytes follow. The invalid batch is corrupt only if there is proof
- * that it was synced:
- * - a valid batch of the log that is further away than two flushes of the maximum size, or
- * - a later segment, with batches missing in between.
+ * first invalid batch above that position, whatever bytes follow. The invalid batch counts as corrupt only if it was
+ * provably synced. Either of these is proof:
+ * - A valid batch of the same log lies more than two maximum-size flushes after the invalid batch.
+ * - A later segment exists, and batches are missing in between.
  * @module
  */
 
@@ -29,7 +29,8 @@ export interface ChainBreak {
 }
 
 /**
- * Describes the proof that a segment was synced beyond its valid batches; `undefined` if a crash explains the break.
+ * Looks for proof that a segment was synced beyond its last valid batch, and describes that proof. Returns `undefined`
+ * if a torn write can explain the invalid bytes.
  * @param files The segment files of the log.
  */
 export async function proofOfCorruption(

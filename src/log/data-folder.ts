@@ -54,7 +54,10 @@ export interface DataFolderOptions {
   readonly settings?: LogOptions;
   /** Id of the node that owns the folder. Defaults to the id stored in the folder, or a random one for a new folder. */
   readonly nodeId?: string;
-  /** The group whose batches create the other groups. A group's id is the index of the batch that created it. */
+  /**
+   * The group whose batches create the other groups (the catalogue). A group's id is the index of the batch that
+   * created it.
+   */
   readonly idsFrom?: number;
   /** Called during recovery with the number of groups recovered so far and the total. */
   readonly progress?: (done: number, all: number) => void;
@@ -64,7 +67,10 @@ export interface DataFolderOptions {
 
 /** A data folder with the operations of `tailrace repair`. */
 export interface RepairableFolder extends DataFolder {
-  /** Truncates a corrupt log at `to`, a position in its segments above the base. All batches before it are valid. */
+  /**
+   * Truncates a corrupt log at `to`. That position must be in the segments and after the log's first batch, and all
+   * batches before it must be valid.
+   */
   truncateCorrupt(group: number, to: SegmentPosition): Promise<void>;
 }
 
@@ -77,7 +83,7 @@ export async function openDataFolder(options: DataFolderOptions): Promise<DataFo
   return await openToRepair(options);
 }
 
-/** As `openDataFolder`, with the operations for repair. */
+/** Like `openDataFolder`, but also exposes the repair operations. */
 export async function openToRepair(options: DataFolderOptions): Promise<RepairableFolder> {
   const { disk, path } = options;
   await disk.makeFolder(path, { isPrivate: true });
@@ -91,7 +97,7 @@ export async function openToRepair(options: DataFolderOptions): Promise<Repairab
   }
 }
 
-/** The error for a data folder whose lock another process holds. */
+/** The error for a data folder that is locked by another process. */
 export function folderInUse(path: string): DataFolderError {
   return new DataFolderError(
     `The data folder ${path} is in use by another node`,
@@ -255,7 +261,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
     const state = logStateOf(group.group, firstLogNumber, groupState, new UnflushedBatches(0));
     const log = this.#add(state, []);
     const payload = checkpointPayload(0, new Uint8Array(digestBytes), group.checkpointState);
-    // rule folder-comes-with-flush: creating a stream costs one sync, of the journal
+    // rule folder-comes-with-flush: creating a stream costs a single journal sync. The first flush creates its folder
     const made = log
       .make({ kind: BatchKind.checkpoint, payload, recordCount: 0 }, group.appendTimeMicros)
       .then(() => {})
@@ -330,7 +336,8 @@ class OpenFolder implements RepairableFolder, JournalHost {
 
   writeSnapshot(frame: FrameBuilder): void {
     for (const { state } of this.#logs.values()) {
-      // rule snapshot-has-unflushed-groups: a group that was never flushed exists only in the journal
+      // rule snapshot-has-unflushed-groups: a group that was never flushed exists only in the journal, so the snapshot
+      // must include it
       if (!isJournaled(state)) continue;
       const group = groupStateOf(state);
       const at = frame.add(RecordKind.state, state.group, state.logNumber, stateBytes(group));
@@ -364,7 +371,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
     });
     counts.other += recovered.syncs;
     for (const found of recovered.logs) this.#add(found.state, found.segments);
-    // The logs have taken what they need from the replay.
+    // Free the replayed state, which the logs no longer need.
     replayed.groups.clear();
     // rule remove-index-before-writing: if the next frame were lost, a leftover index would look valid again, and
     // recovery would miss all later frames

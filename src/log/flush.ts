@@ -46,7 +46,7 @@ export interface FlushSource {
   nextIsCheckpoint(): boolean;
   /** Called when a flush has ended. */
   flushed(succeeded: boolean): void;
-  /** The disk is full. All batches that are not durable lose their positions. */
+  /** The disk is full. All batches that are not durable yet must be rolled back. */
   flushRejected(error: NoSpaceError): void;
 }
 
@@ -166,7 +166,7 @@ export class Flusher {
   }
 
   /**
-   * Flushes all batches that are unflushed now, while `isWanted` returns true.
+   * Flushes all batches that are unflushed at the time of the call. Stops early if `isWanted` returns false.
    * @throws {NoSpaceError}
    * @throws {Error} The disk failed.
    */
@@ -224,8 +224,8 @@ export class Flusher {
   }
 
   /**
-   * Waits for a slot and for earlier flushes to take their batches, then takes batches. Holds no slot while waiting for
-   * another flush.
+   * Takes the batches for this flush, once earlier flushes have taken theirs and a concurrency slot is free. The slot
+   * is not held while waiting for another flush.
    */
   async #takeInOrder(
     flush: Flush,
@@ -236,7 +236,7 @@ export class Flusher {
     for (;;) {
       await slot.acquire();
       if (this.#isStopped) return undefined;
-      // rule truncate-before-flush: nothing may be written to files that a truncation has yet to shorten
+      // rule truncate-before-flush: a pending truncation must be applied to the files before anything is written
       if (this.#log.openTruncation)
         await finishTruncation({ state: this.#log, segments: this.#segments, context: this.#context });
       // No `await` may separate this check from taking the batches: a checkpoint can become due at any time.
@@ -256,7 +256,7 @@ export class Flusher {
 
   /** Waits until earlier flushes are synced. Returns false if one failed: this flush must not sync then. */
   async #waitToSync(before: readonly Flush[], slot: Slot): Promise<boolean> {
-    // rule one-sync-at-a-time: a failed sync of a file must be known before the next one begins
+    // rule one-sync-at-a-time: the result of a file's sync must be known before its next sync begins
     if (this.#unsettled(before).length > 0) {
       slot.release();
       await Promise.all(before.map(({ settled }) => settled));

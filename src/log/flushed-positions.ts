@@ -63,8 +63,8 @@ export class FlushedPositions {
   }
 
   /**
-   * Adds the position of a group if it is not written yet. Returns false if it doesn't fit. In the journal, the
-   * position must precede the batches that continue from it.
+   * Adds a group's flushed position to the frame, unless it is already recorded. Returns false if it doesn't fit. In
+   * the journal, a flushed position must come before the group's later batches.
    */
   writeOne(group: number, frame: FrameBuilder): boolean {
     if (!this.#waiting.has(group)) return true;
@@ -90,7 +90,7 @@ export class FlushedPositions {
 
   /** The frame was not written. */
   rejected(): void {
-    // The positions must still precede batches that are journaled later.
+    // Queue the positions again, because they must be recorded before their groups' later batches.
     for (const group of this.#inFrame) this.#waiting.add(group);
     this.#inFrame = [];
     this.#placedInFrame = [];

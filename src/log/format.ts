@@ -1,6 +1,6 @@
 /**
- * The binary formats of a data folder: byte positions and constants, named as in docs/format.md. Readers and writers
- * share nothing else.
+ * The binary formats of a data folder: byte positions and constants, named as in docs/format.md. The code that reads
+ * these formats and the code that writes them share only this module.
  * @module
  */
 import { batchHeaderBytes } from "../base/batch.ts";
@@ -43,10 +43,10 @@ export const producerIdBytes = 16;
 /** Bytes of a digest: SHA-256. */
 export const digestBytes = 32;
 
-/** Bytes before the state in a checkpoint's payload: term and digest of the batch before. */
+/** Size of the prefix of a checkpoint's payload, which holds the term and digest of the preceding batch. */
 export const checkpointPrefixBytes = 40;
 
-/** Largest batch with its header, and largest flush. */
+/** Maximum size of a batch, header included. Also the maximum size of a flush. */
 export const batchMaxBytes = 8 << 20;
 
 /** Frame header (docs/format.md, "Journal"). */
@@ -157,8 +157,8 @@ export const stateBody = {
   /** Flag: the folder and the first segment exist. */
   placed: 1,
   /**
-   * Flag: a truncation of segments may not be applied to the files yet. The truncation's position (88 bytes) follows
-   * the note, at the next multiple of 8.
+   * Flag: a truncation of segments might not have been applied to the files yet. The truncation's position (88 bytes)
+   * follows the note, at the next multiple of 8.
    */
   openCut: 2,
 } as const;

@@ -18,7 +18,7 @@ export interface FrameFields {
   readonly crcKey: number;
 }
 
-/** A frame that is being built in `bytes`, which limits its length. */
+/** A frame under construction. The size of `bytes` is the frame's maximum length. */
 export class FrameBuilder {
   readonly bytes: Uint8Array;
   #length: number = frameHeader.bytes;
@@ -97,7 +97,7 @@ export class FrameArena {
   #slackEnd = -1;
   /** Logical position of the frame that is being built. */
   #head = 0;
-  /** Lower positions were written before the folder was opened. */
+  /** The first logical position written since the folder was opened. */
   readonly #first: number;
 
   /**

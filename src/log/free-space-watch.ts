@@ -1,5 +1,6 @@
 /**
- * Watches the free space of the volume. Appends leave a reserve for operations that free space.
+ * Watches the free space of the volume. Appends must not use the space that is reserved for operations that release
+ * space, such as deletions.
  * @module
  */
 import { freeSpaceReserve, noInodes } from "../base/disk-advice.ts";

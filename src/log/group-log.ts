@@ -40,7 +40,7 @@ import type {
 import { UnflushedBatches } from "./unflushed.ts";
 import { WriteQueue } from "./write-queue.ts";
 
-/** The components that a log needs only once it is used. */
+/** The components that are created when a log is first used. */
 interface ActiveParts {
   readonly queue: WriteQueue;
   readonly reader: LogReader;
@@ -256,7 +256,10 @@ export class JournaledLog implements GroupLog {
     });
   }
 
-  /** Truncates a corrupt log at `to`, a position in its segments above the base. All batches before it are valid. */
+  /**
+   * Truncates a corrupt log at `to`. That position must be in the segments and after the log's first batch, and all
+   * batches before it must be valid.
+   */
   truncateCorrupt(to: SegmentPosition): Promise<void> {
     return this.#active.changeLock.change(() => truncateCorrupt(this.#parts, to));
   }
@@ -286,7 +289,7 @@ export class JournaledLog implements GroupLog {
     this.#corruptionFromRead = undefined;
   }
 
-  /** @throws {TailraceError} `damaged`: recovery found the log incomplete, so more than a few bytes are missing. */
+  /** @throws {TailraceError} `damaged`: recovery found the log incomplete, which can't be repaired in place. */
   #rejectIfIncomplete(action: string): void {
     const { state } = this;
     if (state.corruption !== this.#corruptionFromRead) throw corruptLog(state, action, state.corruption ?? "");
@@ -295,7 +298,7 @@ export class JournaledLog implements GroupLog {
   async segmentBelow(offset: number): Promise<number> {
     const { state, segments } = this;
     const found = await this.#read(() => segments.lastBelow(offset));
-    // The newest segment may begin with a checkpoint that is not synced there yet.
+    // The checkpoint that begins the newest segment might not have been synced to that segment's file yet.
     return Math.max(Math.min(found ?? 0, state.flushed.segment), state.base.index);
   }
 

@@ -40,10 +40,13 @@ export interface GroupState {
   readonly base: { readonly index: number; readonly offset: number };
   readonly hasFiles: boolean;
   readonly flushed: SegmentPosition;
-  /** End of the journaled batches. Batches beyond this end in older frames were dropped, and don't count. */
+  /**
+   * End of the journaled batches. If older frames hold batches beyond this end, those batches were dropped and must be
+   * ignored.
+   */
   readonly end: LogPosition;
   readonly note: Uint8Array;
-  /** A truncation of segments that may not be applied to the files yet. */
+  /** A truncation of segments that might not have been applied to the files yet. */
   readonly openTruncation: SegmentPosition | undefined;
 }
 
@@ -122,8 +125,8 @@ export function readBase(body: Uint8Array, at = 0, view = viewOf(body)): Base {
   return { index: getU64(view, at + baseBody.indexAt), offset: getU64(view, at + baseBody.offsetAt) };
 }
 
-export function writeLogBegin(into: Uint8Array, at: number, base: Base, mark: SegmentPosition): void {
-  writeSegmentPosition(into, at + logBody.flushedAt, mark);
+export function writeLogBegin(into: Uint8Array, at: number, base: Base, flushed: SegmentPosition): void {
+  writeSegmentPosition(into, at + logBody.flushedAt, flushed);
   writeBase(into, at + logBody.baseAt, base);
 }
 

@@ -6,8 +6,8 @@ interface IndexedSegment {
 }
 
 /**
- * Limits the memory used by segment indexes. Evicts the least recently used ones, but never an index with entries that
- * its file lacks, because the next read would then have to scan the segment.
+ * Limits the memory used by segment indexes. Evicts the least recently used ones, but never an index with unsaved
+ * entries, because the next read would then have to scan the segment.
  */
 export class IndexMemory {
   readonly #maxBytes: number;

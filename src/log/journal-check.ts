@@ -1,7 +1,7 @@
 /**
- * Checks the journal frames that were not read at startup, because the journal's index made a replay unnecessary. Reads
- * verify batches, but never the frames around them, so without this check a corrupt frame would stay hidden until
- * recovery needs it after a crash.
+ * Checks the journal frames that were not read at startup, because the journal's index made a replay unnecessary.
+ * Ordinary reads verify only the batches, not the frames around them. So without this check, a corrupt frame would stay
+ * hidden until recovery needs it after a crash.
  * @module
  */
 import { FrameReader } from "./frame-reader.ts";

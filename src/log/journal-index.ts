@@ -86,7 +86,8 @@ export async function readJournalIndex(
   const frame = file && (await new FrameReader(file, place.owner, place.hash).frameAt(position));
   if (!file || frame?.kind !== FrameKind.clean) return undefined;
   const fingerprint = await fingerprintOf(place, files, { slot, position, bytes: frame.bytes.length });
-  // rule index-matches-journal: an older version ignores the index, leaves it in place, and appends to the journal
+  // rule index-matches-journal: the index may be stale, because an older version of tailrace ignores it, leaves it in
+  // place, and appends to the journal
   if (fingerprint !== readU32(bytes, at.fingerprintAt)) return undefined;
 
   const firstFrames = new Map<number, number>();

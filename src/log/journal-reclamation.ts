@@ -1,10 +1,10 @@
 /**
  * Journal reclamation: moves unflushed batches out of the oldest journal file before the file is needed again.
  *
- * - Large logs are flushed to their segments, largest first and two at a time. The pace depends on the space left in
- *   the journal, so that appends hardly slow down.
- * - Small logs are relocated: all their unflushed batches are copied to the newest file. Copying only some would leave
- *   a gap, and recovery would drop the batches after the gap.
+ * - Logs with many unflushed bytes are flushed to their segments, largest first and two at a time. The pace depends on
+ *   the space left in the journal, so that appends hardly slow down.
+ * - Logs with few unflushed bytes are relocated: all their unflushed batches are copied to the newest file. Copying
+ *   only some would leave a gap, and recovery would drop the batches after the gap.
  * @module
  */
 
@@ -125,13 +125,13 @@ export class JournalReclamation {
       isRelocating: false,
       freeBytes: Math.max(journal.freeBytes, 1),
     };
-    // Corrupt logs are relocated first, while the journal has the space.
+    // Corrupt logs are relocated first, while the journal still has enough space.
     if (corrupt.length > 0)
       this.#runStep(reclamation, new Relocation(corrupt, slot, this.#context, { urgent: false }).run());
     return reclamation;
   }
 
-  /** Runs a part of a reclamation, then continues with the next one. */
+  /** Runs one step of a reclamation, then continues with the next step. */
   #runStep(reclamation: FileReclamation, work: Promise<void>): void {
     reclamation.running += 1;
     this.#track(work, () => {

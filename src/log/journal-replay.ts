@@ -42,8 +42,8 @@ export interface ReplayedGroup {
   /** The end that a snapshot recorded. Set only while a relocation that spans several frames is incomplete. */
   expectedEnd: LogPosition | undefined;
   /**
-   * Indexes of journaled batches whose predecessor is missing. Such a batch below the flushed position is not lost,
-   * because it is in a segment.
+   * Indexes of journaled batches whose predecessor is missing. If such a batch is below the flushed position, it is not
+   * lost, because it is in a segment.
    */
   orphans: number[];
 }
@@ -238,8 +238,8 @@ function truncate(group: ReplayedGroup, flushed: SegmentPosition, intoSegments: 
   // Orphans are truncated, too.
   group.orphans = [];
   if (!intoSegments) {
-    // The list may begin above the new end: earlier batches may no longer be in the journal, or may have been relocated
-    // to a later frame.
+    // The list of unflushed batches may begin above the new end: earlier batches may no longer be in the journal, or
+    // may have been relocated to a later frame.
     if (flushed.end.index < group.unflushed.startIndex) group.unflushed = new UnflushedBatches(flushed.end.index);
     else if (flushed.end.index < group.unflushed.endIndex) group.unflushed.truncateTo(flushed.end.index);
     return;

@@ -6,7 +6,7 @@
  * - A frame is written only after the previous one was synced. So a valid frame proves that all earlier ones were
  *   valid, too.
  * - Each file begins with a snapshot of all groups. Older files are then needed only for their unflushed batches.
- * - A file is reused when it has no unflushed batches, and a synced frame has recorded that (`freed`).
+ * - A file is reused when it has no unflushed batches, and a synced frame has recorded this in its `freed` field.
  * @module
  */
 
@@ -93,7 +93,7 @@ export class Journal {
   #failure: Error | undefined;
   frames = 0;
   frameBytes = 0;
-  /** How often appends waited for a file to be reclaimed. */
+  /** Number of times that appends waited for a file to be reclaimed. */
   timesWaited = 0;
 
   constructor(context: JournalContext, found: RingState) {
@@ -124,7 +124,7 @@ export class Journal {
     this.#scheduleWrite();
   }
 
-  /** As `submit`, but before all other contributors. */
+  /** Like `submit`, but this contributor is served before all others. */
   submitFirst(contributor: Contributor): void {
     this.#readyFirst.add(contributor);
     this.#scheduleWrite();
@@ -144,7 +144,7 @@ export class Journal {
     return oldest && next && next.firstFrame - 1 > this.#freed ? oldest.slot : undefined;
   }
 
-  /** Space for frames before the oldest file must be reused. */
+  /** How many bytes of frames can still be written before the oldest file has to be reused. */
   get freeBytes(): number {
     return this.#ring.freeBytes;
   }
@@ -154,7 +154,7 @@ export class Journal {
     return this.#ring.slotOf(ringPosition);
   }
 
-  /** Marks the oldest file as reclaimed. It is reused after the next frame has recorded that. */
+  /** Marks the oldest file as reclaimed. The file can be reused once the next frame has recorded the reclamation. */
   free(slot: number): void {
     const [oldest, next] = this.#ring.live;
     assert(oldest?.slot === slot && next !== undefined, `journal file ${slot} is not the oldest`);
@@ -282,7 +282,8 @@ export class Journal {
         if (!(error instanceof NoSpaceError)) throw error;
         this.#positionsDue = false;
         this.#context.host.flushedPositions.rejected();
-        // rule write-records-once: urgent records may have been written while a file was reclaimed
+        // rule write-records-once: handle only the unsettled contributors, because urgent records may have been written
+        // while a file was being reclaimed
         const again = this.#rejectOrRequeue([...this.#unsettled], error);
         if (!(await this.#writeUrgent(again))) this.#reject(again, error);
       }
@@ -290,8 +291,8 @@ export class Journal {
   }
 
   /**
-   * After a rejected frame, rejects the contributors that can't add their records again. Returns the others, which wait
-   * for the next frame.
+   * Handles a frame that could not be written. Rejects the contributors that can't add their records again. Returns the
+   * others, which wait for the next frame.
    */
   #rejectOrRequeue(contributors: readonly Contributor[], error: NoSpaceError): Contributor[] {
     this.#reject(
@@ -315,8 +316,8 @@ export class Journal {
   /** Writes one frame with the records of waiting contributors, or makes space for it. */
   async #writeReady(ready: readonly Contributor[]): Promise<void> {
     const { settings, host } = this.#context;
-    // Keep the reserved space at the end of the current file only if no other file is free. Any file may turn out to be
-    // the last one, because the disk may have no space for another.
+    // If no other file is free, leave the reserved space at the end of the current file unused. Do so even if the limit
+    // allows more files, because the disk may have no space for another one.
     const frame = this.#begin(this.#ring.freeFile ? 0 : settings.reservedBytes);
     if (!frame) return await this.#nextFile();
     const contributors = this.#collect(frame, ready);
@@ -457,7 +458,7 @@ export class Journal {
     }
   }
 
-  /** Continues in another file. */
+  /** Switches to another journal file. */
   async #nextFile(): Promise<void> {
     await this.#continueIn(this.#ring.freeFile ?? (await this.#makeFile()) ?? (await this.#reclaimOldest()));
   }

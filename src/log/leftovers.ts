@@ -15,7 +15,7 @@ export async function removeGroup(disk: Disk, path: string, group: number): Prom
   await move(disk, path, `${path}/groups/${group}`, `${group}`);
 }
 
-/** As `removeGroup`, for the folder of one of its logs. */
+/** Like `removeGroup`, but removes the folder of only one of the group's logs. */
 export async function removeLog(disk: Disk, path: string, group: number, logNumber: number): Promise<void> {
   await move(disk, path, `${path}/groups/${group}/${logNumber}`, `${group}-${logNumber}`);
 }

@@ -150,7 +150,7 @@ export async function truncatePrefix(log: ChangedLog, checkpointIndex: number): 
 
 /**
  * Replaces the log with one that begins with a stored checkpoint. The new log is written beside the old one, and a
- * record switches to it. Then the old files are removed.
+ * journal record makes it the current log. Then the old files are removed.
  */
 export async function installLog(log: ChangedLog, checkpoint: Uint8Array): Promise<void> {
   const { state, segments, context } = log;

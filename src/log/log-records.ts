@@ -89,7 +89,7 @@ export function addRecords(
 /**
  * Offers each frame to `add` until it returns true. Calls `written` as soon as that frame is durable, and resolves with
  * the result of `written`.
- * @throws As `writeRecords`.
+ * @throws The same errors as `writeRecords`.
  */
 export async function writeUrgent<T>(
   journal: Journal,
@@ -114,6 +114,6 @@ export async function writeUrgent<T>(
       rejected: reject,
     });
   });
-  // If the journal has failed, `settled` never settles.
+  // If the journal has failed, `settled` stays pending. So also wait for `idle()`, which throws the failure.
   return await Promise.race([settled, journal.idle().then(() => settled)]);
 }

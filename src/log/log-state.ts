@@ -23,7 +23,7 @@ export interface LogState {
   /** Segments are synced up to here. */
   flushed: SegmentPosition;
   unflushed: UnflushedBatches;
-  /** A truncation of segments that is durable in the journal, but may not be applied to the files yet. */
+  /** A truncation of segments that is durable in the journal, but might not have been applied to the files yet. */
   openTruncation: SegmentPosition | undefined;
   /** End of the durable batches. */
   durable: LogPosition;

@@ -84,7 +84,10 @@ export class QueuedAppends {
     this.#bytes += pending.bytes;
   }
 
-  /** Adds the log's own checkpoint at the front. The positions of the other queued appends are then unknown. */
+  /**
+   * Puts an automatic checkpoint (see `isDueCheckpoint`) at the front of the queue. The positions of the other queued
+   * appends are then unknown.
+   */
   putFirst(pending: PendingAppend): void {
     pending.isDueCheckpoint = true;
     this.#waiting.unshift(pending);
@@ -99,7 +102,7 @@ export class QueuedAppends {
     return first;
   }
 
-  /** Removes and returns the log's own checkpoint, if it is queued. It is always first. */
+  /** Removes and returns the automatic checkpoint, if one is queued. It is always first. */
   takeDueCheckpoint(): PendingAppend | undefined {
     const { first } = this;
     return first?.isDueCheckpoint ? this.takeFirst(first) : undefined;

@@ -1,6 +1,6 @@
 /**
- * Recovers the logs of a data folder. After an unclean stop, each log's segments are scanned from the point up to which
- * they are known to be synced (the flushed position). The result is then made durable.
+ * Recovers the logs of a data folder. After an unclean stop, each log's segments are scanned from the flushed position,
+ * up to which they are known to be synced. The result is then made durable.
  * @module
  */
 
@@ -95,9 +95,9 @@ interface StoppedLog {
 }
 
 /**
- * After a clean stop, the journal refers to all segments. If other segments exist, the journal is outdated, for example
- * because a backup copied it before the segments. Startup must then fail, because recovery would otherwise remove those
- * segments.
+ * After a clean stop, the journal refers to all segments. If a segment exists that the journal doesn't refer to, the
+ * journal is outdated, for example because a backup copied it before the segments. Startup must then fail, because
+ * recovery would otherwise remove those segments.
  */
 async function rejectOlderJournal(
   { disk, hash, groupsFolder, replayed, idsFrom }: RecoveryInput,
@@ -195,7 +195,7 @@ const noSegments: ListedSegments = { segments: [], corruption: undefined, leftov
 
 /**
  * Sets the end of the log to the end of its journaled batches or of its segments, whichever is later. Reports
- * corruption if batches are missing between the two, which happens if a recorded flush was lost.
+ * corruption if batches are missing between the two, which happens if the segments have lost flushed batches.
  */
 function recoverEnd(log: LogState, replayed: ReplayedGroup): void {
   const { unflushed, flushed } = log;

@@ -1,6 +1,6 @@
 /**
- * Relocates the unflushed batches of small logs to the newest journal file, so that an old file can be reused. A batch
- * is *unflushed* while it is only in the journal, and not yet in a segment.
+ * Relocates unflushed batches to the newest journal file, so that an old file can be reused. This is meant for logs
+ * with few unflushed bytes. A batch is *unflushed* while it is only in the journal, and not yet in a segment.
  *
  * All unflushed batches of a log are copied together and in order, and precede any new batches of that log in the
  * frame. Corrupt logs can't be flushed, so their unflushed batches are relocated whatever their size. That may take
@@ -27,7 +27,7 @@ interface Copy {
   isComplete: boolean;
 }
 
-/** Relocates the unflushed batches of some logs from one file. */
+/** Relocates the unflushed batches of the given logs out of one journal file. */
 export class Relocation implements Contributor {
   /** Whether appends are waiting for the file. */
   readonly urgent: boolean;
@@ -61,7 +61,7 @@ export class Relocation implements Contributor {
       if (this.urgent) this.#context.journal.submit(this);
       else this.#context.journal.submitFirst(this);
     });
-    // If the journal has failed, `settled` never settles.
+    // If the journal has failed, `settled` stays pending. So also wait for `idle()`, which throws the failure.
     await Promise.race([settled, this.#context.journal.idle().then(() => settled)]);
   }
 
@@ -73,7 +73,7 @@ export class Relocation implements Contributor {
       if (!batches) this.#copies = this.#copies.filter((copy) => copy.log !== log);
       this.#logs.shift();
     }
-    // With nothing to copy, there may be no frame, and `written` would not be called.
+    // If nothing was copied, resolve now, because the journal might never call `written`.
     if (this.#copies.length === 0) this.#settle?.resolve();
     return true;
   }
@@ -126,7 +126,7 @@ export class Relocation implements Contributor {
       // rule relocate-whole-tail: batches appended after `#readUnflushed` ran are still in memory
       const bytes = read.get(entry.ringPosition) ?? this.#context.journal.bytesAt(entry.ringPosition, entry.bytes);
       if (!bytes) return undefined;
-      // A corrupt batch must not get the valid checksum of a new frame.
+      // Never copy a corrupt batch: the new frame's valid checksum would hide the corruption.
       if (readBatch(bytes, log.group, this.#context.hash)?.index !== index) {
         throw corruptJournaledBatch(this.#slot, { group: log.group, index });
       }

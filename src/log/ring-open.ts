@@ -133,7 +133,7 @@ async function findRing(input: RingOptions, id: FolderId): Promise<OpenedRing> {
   const clean = newest.lastKind === FrameKind.clean;
   // This is needed even after a clean stop, because the frame that recorded the stop may be in the page cache only.
   await rewriteNewestFrame(found);
-  // rule sync-found-names: the names of the id file and of the newest journal file may be in the page cache only, too
+  // rule sync-found-names: the directory entries of the id file and the newest journal file may also be unsynced
   for (const folder of [path, place.folder]) await disk.syncFolder(folder);
   syncs.other += 1;
   syncs.folder += 2;

@@ -1,5 +1,5 @@
 /**
- * Finds the end of the journal at startup, and distinguishes a torn write from corruption. Nothing here writes.
+ * Finds the end of the journal at startup, and distinguishes a torn write from corruption. This module only reads.
  *
  * - Frames are numbered consecutively across all files, so the frame numbers give the order of the files.
  * - Each frame has a field `freed`: frames up to that number are no longer needed. All later frames must exist. An
@@ -145,7 +145,7 @@ export async function surveyRing(place: RingPlace, files?: readonly JournalFile[
     // in it is corrupt.
     const above = live.includes(run) ? newest.last : newest.freed;
     const beyond = await reader(place, run.file).validFrameBeyond(position, above);
-    // rule find-corrupt-frames: a crash tears the last frame only
+    // rule find-corrupt-frames: a crash can tear only the last frame
     if (!beyond) continue;
     const why = `the frame there is invalid, but frame ${beyond.number} at ${beyond.position} is valid`;
     corruptions.push({ path: run.path, position, why });

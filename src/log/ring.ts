@@ -3,8 +3,8 @@
  * *ring position* is the number of a journal file times the file size, plus the position in that file.
  *
  * - Frames only overwrite bytes that are already allocated. Space is allocated in steps, by writing zeros ahead.
- * - A file is never synced by two calls at once, because the kernel reports a failed write to only one of them. So the
- *   sync of a frame also covers the zeros written ahead.
+ * - A file is never synced by two calls at once, because the kernel reports a failed write to only one of them. So
+ *   zeros that are written along with a frame get no sync of their own: the frame's sync covers them.
  * - A frame that was rejected for lack of space is rolled back, so that recovery never accepts it.
  * @module
  */
@@ -129,7 +129,7 @@ export class Ring {
     }
   }
 
-  /** Space for frames before the oldest file must be reused. */
+  /** How many bytes of frames can still be written before the oldest file has to be reused. */
   get freeBytes(): number {
     const { journalFiles, journalFileBytes, reservedBytes } = this.#context.settings;
     const uncreated = Math.max(journalFiles - this.#files.length, 0);
@@ -147,7 +147,7 @@ export class Ring {
     return this.#current.slot * this.#context.settings.journalFileBytes + this.#head + atInFrame;
   }
 
-  /** File and position of a ring position. */
+  /** Converts a ring position to a journal file and a position in that file. */
   locate(ringPosition: number): { file: RingFile; position: number } {
     const { journalFileBytes } = this.#context.settings;
     const slot = this.slotOf(ringPosition);
@@ -187,11 +187,12 @@ export class Ring {
   }
 
   /**
-   * Continues in a free file, with this frame at its beginning.
-   * @throws {NoSpaceError} The current file doesn't change.
+   * Switches to a free file, and writes `frame` at its start.
+   * @throws {NoSpaceError} The journal stays in the current file.
    */
   async continueIn(file: RingFile, frame: Uint8Array, number: number): Promise<void> {
-    // rule wait-for-readers: the batches are in segments by now, but an earlier read may still be using this file
+    // rule wait-for-readers: this file's batches are in segments by now, but an earlier read may still be using the
+    // file
     if (file.readers > 0) {
       await new Promise<void>((resolve) => {
         file.onReadsDone = resolve;
@@ -287,7 +288,7 @@ export class Ring {
     }
   }
 
-  /** Writes the next zeros before they are needed. Returns the number of bytes that are on disk after the next sync. */
+  /** Preallocates more of the file by writing zeros. Returns the file's allocated length as of the next sync. */
   async #zeroAhead(file: RingFile, end: number, stepBytes: number): Promise<number> {
     const { reservedBytes, journalFillBytes } = this.#context.settings;
     const bytes = Math.min(this.#fillBytes(file), stepBytes);

@@ -93,7 +93,10 @@ export class Rolling {
     return Math.min(appendTimeMicros, this.#clock.nowMicros());
   }
 
-  /** The log was truncated or replaced. If that changed which checkpoint is the newest, its append time is unknown. */
+  /**
+   * The log was truncated or replaced. If a different checkpoint is now the newest, that checkpoint's append time is
+   * unknown.
+   */
   changed(): void {
     const before = this.#firstIndex;
     this.rolledBack();
@@ -102,7 +105,7 @@ export class Rolling {
     this.#sinceMicros = undefined;
   }
 
-  /** All batches that are not durable lost their positions. */
+  /** Called when all batches that weren't durable have been rolled back. */
   rolledBack(): void {
     const { unflushed } = this.#log;
     const checkpoint = unflushed.lastCheckpoint;

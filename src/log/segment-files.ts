@@ -1,5 +1,5 @@
 /**
- * Lists the segment files of a log, and checks them by name, size and first header. Nothing here writes.
+ * Lists the segment files of a log, and checks them by name, size and first header. This module only reads.
  *
  * A log's *base* is its first batch. Its *flushed position* is the point up to which its segments are synced.
  * @module
@@ -34,7 +34,7 @@ export interface SegmentFile extends SegmentSize {
    * removed, because it may be the only copy.
    */
   readonly misnamed: string | undefined;
-  /** Whether it begins with a valid header of the right checkpoint. */
+  /** Whether the file begins with a valid header of the checkpoint that its name indicates. */
   readonly hasValidStart: boolean;
 }
 
@@ -73,7 +73,7 @@ export async function firstSegment(disk: DiskReads, hash: Hash, log: SegmentFold
   return found && segmentName(found.firstIndex);
 }
 
-/** First indexes of the segments among the names of a folder, ascending. */
+/** Finds the segment files among a folder's entries, and returns their first indexes in ascending order. */
 export function segmentIndexes(names: readonly string[]): number[] {
   const indexes = names.map(parseSegmentName).filter((index) => index !== undefined);
   return indexes.sort((a, b) => a - b);
@@ -147,14 +147,14 @@ function misnamedIn(files: readonly SegmentFile[]): string | undefined {
   return more.length === 0 ? first : `${first}; further misplaced files in this log: ${more.length}`;
 }
 
-/** Describes the fault if the file with the flushed position is missing or too short. */
+/** Describes the fault if the file that contains the flushed position is missing or too short. */
 export function whyShort(path: string, sizeBytes: number | undefined, position: number): string | undefined {
   if (sizeBytes === undefined) return `${inDataFolder(path)} is missing`;
   // rule find-lost-batches
   return sizeBytes < position ? `${inDataFolder(path)} has ${sizeBytes} bytes, but ${position} were synced` : undefined;
 }
 
-/** The segments before the one with the flushed position. */
+/** The segments before the one that contains the flushed position. */
 export function sealedSegments(files: readonly SegmentFile[], { baseIndex, flushed }: FlushedLog): SegmentSize[] {
   return files
     .filter(({ firstIndex, misnamed }) => {

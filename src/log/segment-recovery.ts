@@ -7,7 +7,7 @@ import type { Disk, DiskFile } from "../host/disk.ts";
 import type { FlushedLog } from "./segment-files.ts";
 import type { ScannedSegments, UnsyncedSegment } from "./segment-scan.ts";
 
-/** Bytes that are rewritten at once. */
+/** Number of bytes to rewrite at a time. */
 const pieceBytes = 1 << 20;
 
 /** Returns the number of syncs. */
@@ -20,7 +20,7 @@ export async function recoverSegments(
   for (const segment of scanned.unsynced) await syncSegment(disk, segment);
   let syncs = scanned.unsynced.length;
   const end = scanned.flushed;
-  // rule sync-recovered-names: the name of the newest segment may be in the page cache only
+  // rule sync-recovered-names: the directory entry of the newest segment may be in the page cache only
   if (end.position > 0 && (end.segment > flushed.segment || flushed.position === 0)) {
     syncs += await syncNames(disk, folder);
   }
@@ -32,7 +32,8 @@ export async function recoverSegments(
 async function syncSegment(disk: Disk, { path, from, to, sizeBytes }: UnsyncedSegment): Promise<void> {
   const file = present(await disk.open(path, { create: false }), `${path} has disappeared`);
   try {
-    // rule rewrite-recovered-batches: a failed sync may have marked unwritten pages clean, so a new sync skips them
+    // rule rewrite-recovered-batches: a failed sync may have marked unwritten pages clean, so another sync alone would
+    // skip them
     await rewrite(file, from, to);
     // rule shorten-recovered-segment
     if (sizeBytes > to) await file.truncate(to);

@@ -66,8 +66,8 @@ export async function repairLog(log: ChangedLog, index: number, bytes: Uint8Arra
 }
 
 /**
- * End of the log before `index`. If `index` is the log's first batch, the previous batch is gone. Its term and digest
- * are then taken from the checkpoint at the start of `bytes`.
+ * The log position just before the batch at `index`. If that is the log's first batch, the previous batch is gone. Its
+ * term and digest are then taken from the checkpoint at the start of `bytes`.
  */
 async function placeBefore(log: ChangedLog, index: number, bytes: Uint8Array): Promise<LogPosition | undefined> {
   const { state, reader, context } = log;
@@ -93,8 +93,8 @@ function beginningAt({ segments }: ChangedLog, index: number): Place | undefined
 }
 
 /**
- * Whether the next stored batch, or the flushed position, continues this batch. If so, this batch is proven to be the
- * lost one.
+ * Whether this batch's digest is confirmed by the next stored batch, or by the digest recorded with the flushed
+ * position. If so, this batch is proven to be the lost one.
  */
 async function isFollowed(log: ChangedLog, { end }: VerifiedBatch, following: Place): Promise<boolean> {
   const { flushed } = log.state;

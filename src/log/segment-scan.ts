@@ -1,6 +1,6 @@
 /**
- * Finds the end of a log's segments after an unclean stop, by reading them from the point up to which they are known to
- * be synced (the flushed position). Nothing here writes: `segment-recovery.ts` applies the result.
+ * Finds the end of a log's segments after an unclean stop, by reading them from the flushed position, up to which they
+ * are known to be synced. This module only reads: `segment-recovery.ts` applies the result.
  * @module
  */
 
@@ -54,7 +54,8 @@ export async function scanSegments(
 ): Promise<ScannedSegments> {
   const { group, folder, flushed, journaled } = log;
   const names = (await disk.list(folder)) ?? [];
-  // The file with the flushed position is opened below. Faults in other files don't prevent finding the log's end.
+  // The file that contains the flushed position is opened below. Faults in other files don't prevent finding the log's
+  // end.
   const others = segmentIndexes(names).filter((firstIndex) => firstIndex !== flushed.segment);
   const files = await readSegmentFiles(disk, hash, log, others);
   const segments = sealedSegments(files, log);

@@ -1,7 +1,7 @@
 /**
  * A segment: a file of contiguous batches, and the sparse index that locates them.
  *
- * - Bytes below `sizeBytes` are valid and synced. Bytes beyond it don't count.
+ * - Bytes below `sizeBytes` are valid and synced. Later bytes are ignored.
  * - Losing the index costs a scan, never data.
  * @module
  */
@@ -84,7 +84,7 @@ export class Segment {
     this.#folder = folder;
     this.path = `${folder}/${segmentName(options.firstIndex)}`;
     this.#context = context;
-    // A new segment is indexed from its first byte on.
+    // A new segment starts with an empty index, so there is nothing to load.
     if (options.sizeBytes === 0) this.#index = new SegmentIndex();
   }
 
@@ -108,7 +108,7 @@ export class Segment {
     this.#touchIndex();
   }
 
-  /** Writes the index file of the active segment if memory for indexes is short, so that the index can be dropped. */
+  /** Writes the index file of the active segment if index memory is running low, so that the index can be evicted. */
   async saveIndex(): Promise<void> {
     if (this.#indexChanged && this.#context.indexes.mustWrite) await this.writeIndexFile();
   }
@@ -215,7 +215,7 @@ export class Segment {
 
   /**
    * Indexes of the control batches.
-   * @throws {TailraceError} `damaged`: the list may be incomplete.
+   * @throws {TailraceError} `damaged`: the segment is corrupt, so the list could be incomplete.
    */
   async controls(): Promise<readonly number[]> {
     for (let time = 1; ; time++) {
@@ -227,7 +227,7 @@ export class Segment {
     }
   }
 
-  /** Headers of some batches in `[index, belowIndex)`, without their payloads. */
+  /** Headers of the batches in `[index, belowIndex)`. For a long range, only the first headers are returned. */
   async headers(index: number, belowIndex: number): Promise<BatchHeader[]> {
     return await this.#scanFrom(
       (entries) => entries.lastBelow("index", index + 1),
@@ -490,8 +490,9 @@ export class Segment {
 }
 
 /**
- * The index entry at which a read begins. This is normally the last entry below `value`. If the very next batch has an
- * entry that equals `value`, the read begins there, which avoids reading an unwanted batch.
+ * The index entry at which a read begins. This is normally the last entry below `value`. But if the following entry
+ * equals `value` and no batch lies between the two, the read begins at that entry, which avoids reading an unwanted
+ * batch.
  */
 function readStart(index: SegmentIndex, { key, value }: { key: IndexKey; value: number }): ScanStart | undefined {
   const before = index.lastBelow(key, value);

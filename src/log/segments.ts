@@ -35,7 +35,7 @@ export class Segments {
     this.restart(folder, found);
   }
 
-  /** Replaces all segments by those in another folder. */
+  /** Replaces all segments with those in another folder. */
   restart(folder: string, found: readonly SegmentSize[]): void {
     const group = this.#group;
     this.leave();
@@ -129,7 +129,7 @@ export class Segments {
       try {
         const { batches, end } = await segment.read(from, from.wanted, limit);
         if (batches.length > 0 || !end) return batches;
-        // The segment has grown since its end was read. It may even be sealed.
+        // The segment has grown, and may even have been sealed, since the read reached its end. Read it again.
         if (end.position < segment.sizeBytes) continue;
         // The next segment must continue here, otherwise batches are missing.
         if (next && end.nextIndex !== next.firstIndex)
@@ -144,7 +144,7 @@ export class Segments {
     return [];
   }
 
-  /** Headers of some batches from `index` on, all from one segment. */
+  /** Headers of the next few batches from `index` on, all from one segment. */
   async headers(index: number, belowIndex: number): Promise<BatchHeader[]> {
     return (await this.#holding(index)?.headers(index, belowIndex)) ?? [];
   }
@@ -203,7 +203,7 @@ export class Segments {
   }
 }
 
-/** Number of segments with batches. The first batches of the last segment may still be being written. */
+/** Number of segments with batches. The last segment is empty until its first write has been synced. */
 function countNonEmpty(segments: readonly Segment[]): number {
   return segments.length - (segments.at(-1)?.sizeBytes === 0 ? 1 : 0);
 }
@@ -225,7 +225,8 @@ async function lastBelow(segments: readonly Segment[], { key, value }: Pick<Want
 
 /**
  * Array index of the next readable segment, provided that the wanted batch can't be in an earlier segment. The read can
- * then skip the corrupt batches in between. This doesn't apply to append times, which two segments may share.
+ * then skip the corrupt batches in between. A search by append time never skips, because batches in two segments may
+ * have the same time.
  */
 async function skipCorrupt(
   segments: readonly Segment[],

@@ -12,7 +12,7 @@ export interface LogSettings {
   readonly journalUnitBytes: number;
   /** Journal files are allocated in steps of this size. */
   readonly journalFillBytes: number;
-  /** Largest frame: at most 4 MiB, and a quarter of a file. */
+  /** Maximum size of a frame: 4 MiB or a quarter of a journal file, whichever is smaller. */
   readonly frameMaxBytes: number;
   /** Journal space reserved for urgent records: those that release space, such as deletions. */
   readonly reservedBytes: number;

@@ -37,7 +37,7 @@ export class VerifiedBatch {
   }
 }
 
-/** Why the batch at `index` was not accepted. Nothing of it was written. */
+/** The batch at `index` was rejected, and no part of it was written. */
 export class BatchRejectedError extends Error {
   override readonly name = "BatchRejectedError";
   readonly index: number;
@@ -54,9 +54,9 @@ export class BatchRejectedError extends Error {
 export interface VerifiedRun {
   /** The valid batches, in order. */
   readonly batches: readonly VerifiedBatch[];
-  /** End of the log after them. */
+  /** End of the log after the valid batches. */
   readonly end: LogPosition;
-  /** Their total length. */
+  /** Total length of the valid batches. */
   readonly bytes: number;
   /** The first batch that doesn't continue the log; `undefined` if all do. */
   readonly rejected: { readonly index: number; readonly why: string } | undefined;

@@ -13,7 +13,7 @@ import type { LogState } from "./log-state.ts";
 import type { Segments } from "./segments.ts";
 import type { AppendedBatch, TermStart } from "./types.ts";
 
-/** Looks up terms and digests by index. The batches may not be durable yet. */
+/** Looks up terms and digests by index, including those of batches that aren't durable yet. */
 export class TermStarts {
   readonly #log: LogState;
   readonly #segments: Segments;
@@ -82,7 +82,8 @@ export class TermStarts {
   }
 
   /**
-   * The durable terms, beginning with that of the base. Empty if the log was changed while they were read.
+   * The start of each term among the durable batches, beginning with the term of the log's first batch. Empty if the
+   * log was changed during the read.
    * @throws {TailraceError} `damaged`
    */
   async #durable(): Promise<readonly TermStart[]> {

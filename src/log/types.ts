@@ -7,7 +7,7 @@ import type { VerifiedBatch } from "./stored-batch.ts";
 export interface Replica {
   /** 16 bytes. */
   readonly diskId: Uint8Array;
-  /** Generation of the replica: how often this group's log was lost on that disk and rebuilt. */
+  /** Generation of the replica: how many times this group's log was lost on that disk and rebuilt. */
   readonly generation: number;
 }
 
@@ -25,7 +25,7 @@ export interface LogPosition {
   readonly digest: Uint8Array;
 }
 
-/** The current term, and the replica that got this replica's vote in it. */
+/** The current term, and the candidate that this replica voted for in that term. */
 export interface Vote {
   readonly term: number;
   readonly votedFor?: Replica;
@@ -84,8 +84,8 @@ export interface Proposal {
  */
 export interface StateMachine {
   /**
-   * Decides whether `proposal` may be appended at `at`. All batches before that position are applied. Must not change
-   * the state: the log may ask again, for the same position or another.
+   * Decides whether `proposal` may be appended at `at`. All earlier batches have been applied. Must not change the
+   * state: the log may ask again, for the same position or another.
    * @returns The error that rejects the append before anything is written. `undefined` accepts it.
    */
   admit(proposal: Proposal, at: LogPosition): Error | undefined;
@@ -107,7 +107,7 @@ export interface StateMachine {
 
 /** Options for appending a batch that was replicated from a leader. */
 export interface StoredAppendOptions {
-  /** As in `Proposal`. */
+  /** See `Proposal`. */
   readonly note?: Uint8Array;
   readonly trace?: WriteTrace | undefined;
 }
@@ -208,11 +208,14 @@ export interface GroupLog {
    * @param batch Verified by `verifyStored` for the position where it will be appended, usually `end`.
    * @throws {BatchRejectedError} The batch did not continue the log when its turn came. Replicated batches queued after
    * it are rejected too.
-   * @throws {NoSpaceError} As `append`.
-   * @throws {TailraceError} As `append`.
+   * @throws {NoSpaceError} See `append`.
+   * @throws {TailraceError} See `append`.
    */
   appendStored(batch: VerifiedBatch, options?: StoredAppendOptions): Promise<AppendedBatch>;
-  /** Resolves when the batch at `index`, which must have its position, is durable. Rejects if its append fails. */
+  /**
+   * Resolves when the batch at `index` is durable, and rejects if its append fails. The batch must already have been
+   * assigned its position.
+   */
   whenDurable(index: number): Promise<void>;
   /**
    * Resolves when the state is durable and applied.
@@ -227,9 +230,9 @@ export interface GroupLog {
   /** Calls `listener` whenever the durable end has advanced, until the returned function is called. */
   onDurable(listener: () => void): () => void;
   /**
-   * Calls `listener` after batches that were not durable yet were rolled back because the disk rejected them, until the
-   * returned function is called. `end` is lower then, and other batches will get the same positions. A leader that
-   * already sent such a batch to a follower must step down.
+   * Calls `listener` after each rollback, until the returned function is called. A rollback happens when the disk
+   * rejects batches that aren't durable yet: `end` moves back, and other batches will get the same positions. A leader
+   * that already sent a rolled-back batch to a follower must step down.
    */
   onRolledBack(listener: () => void): () => void;
   /** Calls `listener` whenever `commit` has advanced, until the returned function is called. */
@@ -247,11 +250,11 @@ export interface GroupLog {
   selfCheck(checkpointIndex?: number): Promise<{ readonly index: number } | undefined>;
   /**
    * Repairs corrupt bytes in segments with batches from another replica. They are accepted only if the digest chain of
-   * this log, on both sides of the corruption, proves that they are the lost ones. Clears `corruption` if a read set
-   * it.
+   * this log, on both sides of the corruption, proves that they are the lost ones. Clears `corruption` if it was set by
+   * a read.
    * @param bytes Stored batches, beginning with the one at `index`. Only as many as needed are used.
    * @returns End of the repaired batches.
-   * @throws {BatchRejectedError} The batches don't fit, or there are too few. Nothing was written.
+   * @throws {BatchRejectedError} The batches don't match the digest chain, or there are too few. Nothing was written.
    * @throws {TailraceError} `damaged`: batches before `index` are corrupt, too, or recovery found the log incomplete.
    */
   repair(index: number, bytes: Uint8Array): Promise<{ readonly belowIndex: number }>;
@@ -272,8 +275,8 @@ export interface GroupLog {
   /** All segments from the base on. Unflushed batches count towards the segment they will be flushed to. */
   segmentSizes(): SegmentSize[];
   /**
-   * Moves the base to a committed checkpoint, and removes the segments below it. Flushes first if that segment is only
-   * in the journal.
+   * Moves the base to a committed checkpoint, and removes the segments below it. Flushes first if the checkpoint is
+   * only in the journal.
    */
   truncatePrefix(checkpointIndex: number): Promise<void>;
   /** Replaces the log with one that begins with this committed checkpoint, a whole stored batch. */
@@ -310,7 +313,7 @@ export interface GroupLog {
 
 export interface NewGroup {
   readonly group: number;
-  /** State for batch 0, a checkpoint in term 0: its payload after the first 40 bytes. */
+  /** The state to store in batch 0, which is a checkpoint in term 0. Excludes the payload's 40-byte prefix. */
   readonly checkpointState: Uint8Array;
   /** Offset of the first record. */
   readonly startOffset: number;
@@ -371,7 +374,7 @@ export interface LogMetrics {
   readonly unflushedBytes: number;
   readonly ringBytesUsed: number;
   readonly ringBytesMax: number;
-  /** How often appends waited for journal reclamation. */
+  /** Number of times that appends waited for journal reclamation. */
   readonly ringWaits: number;
   /** Whether the disk has no space for some or all appends. */
   readonly isFull: boolean;
@@ -390,7 +393,7 @@ export interface DataFolder {
   readonly nodeId: string;
   /** 16 bytes. */
   readonly diskId: Uint8Array;
-  /** How often the folder was opened, including this time. */
+  /** How many times the folder has been opened, including this time. */
   readonly incarnation: number;
   readonly report: RecoveryReport;
   readonly metrics: LogMetrics;

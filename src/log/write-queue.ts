@@ -6,7 +6,7 @@
  * - Batches get their positions (index and offset) when they are written, in order.
  * - A batch is journaled only when all earlier batches are durable or in the journal. So small batches wait for a large
  *   write, and recovery never finds a journaled batch without its predecessor.
- * - When the disk is full, all batches that are not durable lose their positions and are rejected.
+ * - When the disk is full, all batches that are not durable yet are rolled back and rejected.
  * @module
  */
 
@@ -423,8 +423,8 @@ export class WriteQueue implements Contributor, FlushSource {
       // rule leader-places-checkpoints
       if (!first || first.stored || first.batch.kind === BatchKind.checkpoint) return;
       if (!this.rolling.isDue && !(first.batch.startsSegment && this.rolling.isBegun)) return;
-      // The checkpoint is written only together with an accepted batch. Its snapshot must cover all batches that have a
-      // position, so the snapshot is taken only now.
+      // Add the checkpoint only if the batch after it is accepted. The snapshot can't be taken any earlier, because it
+      // must cover all batches that have a position.
       if (this.#admits(first)) break;
     }
     const due = new PendingAppend(this.rolling.checkpoint());
@@ -445,8 +445,8 @@ export class WriteQueue implements Contributor, FlushSource {
   }
 
   /**
-   * Checks whether the next append may have the next position. If not, removes the append from the queue and rejects
-   * it.
+   * Checks whether the next append may be written at the current end of the log. If not, removes the append from the
+   * queue and rejects it.
    */
   #admits(next: PendingAppend): boolean {
     const rejection = this.#positions.errorOf(next);

@@ -70,13 +70,16 @@ export type Effect =
     }
   /** Appends a control batch of the leader's term. The input `appended` then reports the batch with its index. */
   | { readonly kind: "append"; readonly group: number; readonly term: number; readonly batch: ControlBatch }
-  /** Appends the leader's batches to a follower's log, byte for byte. Results in `synced` or `writeRejected`. */
+  /**
+   * Appends the leader's batches to a follower's log, byte for byte. The result arrives as the input `synced` or
+   * `writeRejected`.
+   */
   | { readonly kind: "write"; readonly group: number; readonly generation: number; readonly batches: readonly Batch[] }
   /** Truncates the log: removes batches from `index` on. `voters` is the set in force after the truncation. */
   | { readonly kind: "truncate"; readonly group: number; readonly index: number; readonly voters: readonly ReplicaId[] }
-  /** Replaces the log by a checkpoint. `synced` reports when it is in place. */
+  /** Replaces the log with a checkpoint. The input `synced` reports when the checkpoint is durable. */
   | { readonly kind: "install"; readonly group: number; readonly generation: number; readonly checkpoint: Batch }
-  /** Reads batches for a follower. Results in `read`. */
+  /** Reads batches for a follower. The result arrives as the input `read`. */
   | {
       readonly kind: "read";
       readonly group: number;
@@ -90,7 +93,7 @@ export type Effect =
     }
   /** Batches below `index` are committed, and durable on this node. */
   | { readonly kind: "commit"; readonly group: number; readonly index: number }
-  /** Answers a linearizable read from the batches below `index`. */
+  /** A linearizable read may now be served. `index` is its read index. */
   | { readonly kind: "answerRead"; readonly group: number; readonly read: number; readonly index: number }
   | { readonly kind: "rejectRead"; readonly group: number; readonly read: number; readonly why: string }
   /** A change of voters is committed, or failed. */
@@ -102,9 +105,12 @@ export type Effect =
     }
   /** A leadership transfer has succeeded or failed. */
   | { readonly kind: "transferred"; readonly group: number; readonly rejection: string | undefined }
-  /** Verifies the chain of digests from the start of the log. Results in `logVerified`. */
+  /** Verifies the chain of digests from the start of the log. The result arrives as the input `logVerified`. */
   | { readonly kind: "verifyLog"; readonly group: number }
-  /** Replaces the corrupt range that begins at `index` by the bytes of another replica. Results in `repaired`. */
+  /**
+   * Replaces the corrupt range that begins at `index` with the bytes of another replica. The result arrives as the
+   * input `repaired`.
+   */
   | { readonly kind: "repair"; readonly group: number; readonly index: number }
   | { readonly kind: "event"; readonly group: number; readonly event: RaftEvent; readonly term: number }
   /** Effects on sessions, and messages to send. */

@@ -45,8 +45,8 @@ export function campaign(g: Group, context: StepContext): void {
 }
 
 /**
- * Campaigns, or waits briefly if too many groups of this node are campaigning. A group that retries a failed campaign
- * has to wait too, so that groups that can't get a majority don't block the others.
+ * Campaigns, or waits briefly if too many groups of this node are campaigning. The limit also applies to retries of a
+ * failed campaign. Otherwise groups without a majority could block the others.
  */
 export function tryCampaign(g: Group, context: StepContext): void {
   if (context.mayStartCampaign) {
@@ -58,7 +58,7 @@ export function tryCampaign(g: Group, context: StepContext): void {
   g.role = { kind: "follower", upstream: upstreamOf(g), campaignAtMs };
 }
 
-/** Ends a campaign of a replica that may no longer campaign, and looks for a leader instead. */
+/** Gives up the campaign because this replica is no longer eligible, and looks for a leader instead. */
 export function abandonCampaign(g: Group, context: StepContext): void {
   g.role = { kind: "follower", upstream: upstreamOf(g), campaignAtMs: context.nowMs };
   findLeader(g, context);
@@ -79,7 +79,8 @@ export function onVoteRequest(g: Group, request: VoteRequest, context: StepConte
     // The addressed replica lost its disk or its log. This replica doesn't know the votes of its predecessor, so it
     // must not vote in its place.
     emitEvent(g, context, "rejected a vote: addressed to another replica");
-    // A candidate whose fellow voters have all been rebuilt has no other way to find the leader.
+    // Still answer a pre-vote with a leader hint: if all other voters were rebuilt, the candidate has no other way to
+    // find the leader.
     if (request.pre && leaderHintOf(g) !== null) respond(g, request, false, context);
     return;
   }
@@ -102,8 +103,8 @@ function respond(g: Group, request: VoteRequest, granted: boolean, context: Step
 }
 
 /**
- * An observer doesn't know the leader, so it names its upstream instead. A candidate may need this hint, because all
- * the voters in the candidate's log may have been replaced.
+ * Returns the leader hint for a vote response. An observer doesn't know the leader, so it names its upstream instead. A
+ * candidate may need this hint, because all the voters in the candidate's log may have been replaced.
  */
 function leaderHintOf(g: Group): ReplicaId | null {
   const upstream = upstreamOf(g);

@@ -1,8 +1,8 @@
 /**
  * Serves the fetches of other replicas: compares their logs, sends batches, and tracks their progress.
  * - A leader sends all batches to the voters, and committed ones to observers.
- * - Any other voter serves observers only, up to its own commit index. Such a voter can't tell whether the observer's
- *   log has diverged.
+ * - A voter that isn't the leader serves only observers, and only up to its own commit index. Such a voter can't tell
+ *   whether the observer's log has diverged.
  * @module
  */
 import { advanceCommit } from "./commit.ts";
@@ -31,15 +31,16 @@ export function onFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: Ste
   if (known && known.replica !== replica) deleteFetch(g, known.replica, context);
   endFetch(g, replica, node, context);
   if (!isLeader) {
-    // rule only-leader-finds-divergence: a voter that doesn't lead may only tell the observer to restart at this log's
-    // base (its first checkpoint), which is committed
+    // rule only-leader-finds-divergence: only the leader may report a divergence. Another voter can merely tell the
+    // observer to restart at this log's base (its first checkpoint), which is committed
     if (next < log.base.index) sendToFollower(g, context, node, restartMessage(g, id));
     // rule serve-committed-logs: the observer's batches beyond this replica's commit index might never be committed
     else if (next > log.commit || !log.holds(next, before)) rejectFetch(g, node, context);
     else acceptFetch(g, fetch, node, context);
     return;
   }
-  // rule leaving-replica-asks-leader: after `notYet`, the replica fetches again without `leaving`
+  // rule leaving-replica-asks-leader: if the replica can't be deleted yet, it gets `notYet`, and fetches again without
+  // `leaving`
   if (fetch.leaving && !mayLeave(g, role, replica, context)) {
     sendToFollower(g, context, node, { kind: "notYet", group: g.group });
     checkQuorum(g, role, context);
@@ -108,7 +109,7 @@ export function onUnfetch(g: Group, node: NodeId, context: StepContext): void {
   if (g.role.kind === "leader") voterLeft(g, g.role, found.replica, context);
 }
 
-/** The session with a node ended, and its fetch with it. */
+/** The session with a node ended, which also ends that node's fetch. */
 export function sessionEnded(g: Group, node: NodeId, context: StepContext): void {
   const found = pendingFetchOf(g, node);
   if (found) deleteFetch(g, found.replica, context);
@@ -258,9 +259,9 @@ function acceptFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: StepCo
 }
 
 /**
- * Updates the durable end of a replica. If it is lower than before, the replica lost data and counts toward no majority
- * in this term. Once the replica has reached its former end again, the leader starts a new term, in which the replica
- * counts again.
+ * Updates the durable end of a replica. If it is lower than before, the replica lost data and doesn't count toward any
+ * majority in this term. Once the replica has reached its former end again, the leader starts a new term, in which the
+ * replica counts again.
  */
 function updateProgress(g: Group, role: LeaderRole, replica: ReplicaId, durable: number, context: StepContext): void {
   const progress = progressOf(role, replica);

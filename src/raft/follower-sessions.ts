@@ -247,7 +247,7 @@ export class FollowerSessions {
 
 /** Whether a session replaces an earlier session of the same node. */
 function isLater(hello: Hello, than: Hello): boolean {
-  // The node has another disk, so the numbers aren't comparable. The session that arrived last wins.
+  // The node has a different disk now, so the numbers aren't comparable. The session that arrived last wins.
   if (hello.disk !== than.disk) return true;
   if (hello.incarnation !== than.incarnation) return hello.incarnation > than.incarnation;
   return hello.number > than.number;

@@ -33,7 +33,7 @@ import {
 
 type Of<K extends LeaderMessage["kind"]> = Extract<LeaderMessage, { kind: K }>;
 
-/** Follows another replica from now on. */
+/** Starts to follow another replica. */
 export function fetchFrom(g: Group, from: ReplicaId, context: StepContext): void {
   const { role } = g;
   const node = nodeOf(from);
@@ -78,7 +78,8 @@ export function onLead(g: Group, call: Extract<Call, { kind: "lead" }>, context:
     g.role = { kind: "follower", upstream: undefined, campaignAtMs: context.nowMs + electionTimeout(context) };
   }
   const upstream = upstreamOf(g);
-  // A leader repeats `lead` only until it receives the fetch. So if the fetch was sent long ago, it was lost.
+  // A leader repeats `lead` only until it receives the fetch. So if `lead` arrives long after the fetch was sent, the
+  // fetch was lost.
   if (upstream?.node !== nodeOf(call.from)) fetchFrom(g, call.from, context);
   else if (context.nowMs >= upstream.fetchedAtMs + context.settings.electionMinMs) retryFetch(g, context);
 }
@@ -142,8 +143,8 @@ export function upstreamLost(g: Group, delayMs: number, context: StepContext): v
 
 /**
  * No leader was found in time. This replica isn't allowed to campaign, so it fetches from the hinted leader, or else
- * from the next voter, which may know the leader. The voters are asked in turn, continuing after the one that was asked
- * last, because several of them may name the same unreachable leader.
+ * from the next voter, which may know the leader. The voters are asked in round-robin order, because several of them
+ * may name the same unreachable leader.
  */
 export function findLeader(g: Group, context: StepContext): void {
   if (g.role.kind !== "follower") return;
@@ -185,8 +186,8 @@ export function onFollowing(g: Group, upstream: Upstream, message: Of<"following
   g.role = { kind: "follower", upstream, campaignAtMs: Number.POSITIVE_INFINITY };
   emitEvent(g, context, isLeaderOn(g, upstream.node) ? "follows" : "follows a replica that does not lead");
   updateCommit(g, upstream, message.commit, context);
-  // The fetch didn't report batches that were synced after it was sent, and the leader may need an acknowledgement of
-  // those batches to commit them.
+  // Acknowledge any batches that were synced after the fetch was sent: the leader may need that acknowledgement to
+  // commit them.
   if (g.log.durable > upstream.fetchedDurable) acknowledge(g, upstream, context);
 }
 
@@ -275,8 +276,8 @@ export function onNotYet(g: Group, from: NodeId, context: StepContext): void {
 }
 
 /**
- * The log appended batches that this replica proposed as the leader, but the replica has since stepped down. Fetches
- * again, because the latest fetch reported a shorter log.
+ * Called when the log has appended batches that this replica proposed before it stepped down. Fetches again, because
+ * the latest fetch reported a shorter log.
  */
 export function appendedAfterLeading(g: Group, batches: readonly BatchInfo[], context: StepContext): void {
   for (const batch of batches) g.log.append(batch);
@@ -336,7 +337,7 @@ function scheduleRetry(upstream: Upstream, context: StepContext): void {
 }
 
 interface FetchOptions {
-  /** Fetches from a new start of the log. `credit` is the flow-control window. */
+  /** Fetches the checkpoint that will replace this log. `credit` is the flow-control window. */
   readonly restart?: { readonly next: number; readonly before: PreviousBatch; readonly credit: number };
   readonly isLeaving?: boolean;
 }
@@ -389,12 +390,12 @@ function sendFetch(
     role.campaignAtMs = Math.min(role.campaignAtMs, context.nowMs + electionTimeout(context));
 }
 
-/** Truncates the stored log to the end of the log in memory. An earlier set of voters may be in force again. */
+/** Truncates the stored log to the end of the log in memory. This may restore an earlier set of voters. */
 function truncateStoredLog({ group, log }: Group, context: StepContext): void {
   context.effect({ kind: "truncate", group, index: log.end, voters: log.voters });
 }
 
-/** Replaces the log by the requested checkpoint. `g.floor` records where the discarded log ended. */
+/** Replaces the log with the requested checkpoint. `g.floor` records where the discarded log ended. */
 function installCheckpoint(g: Group, checkpoint: Batch, upstream: Upstream, context: StepContext): void {
   const { log } = g;
   assert(
@@ -406,7 +407,7 @@ function installCheckpoint(g: Group, checkpoint: Batch, upstream: Upstream, cont
   const { term, end } = log.last;
   if (term > g.floor.term || (term === g.floor.term && end - 1 > g.floor.index)) g.floor = { term, index: end - 1 };
   save(g, context);
-  // The discarded batches can't be sent any more, so the replicas that fetch from here need another upstream.
+  // The discarded batches can't be sent any more, so the replicas that fetch from this one need another upstream.
   rejectAllFetches(g, context);
   log.restart(checkpoint);
   emitEvent(g, context, "restarted at a checkpoint");

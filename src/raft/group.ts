@@ -39,7 +39,7 @@ export interface Upstream {
   fetchedAtMs: number;
   /** The durable end that the latest fetch reported. */
   fetchedDurable: number;
-  /** When the fetch is sent again, or 0. */
+  /** The time at which to send the fetch again, or 0 if no retry is scheduled. */
   retryAtMs: number;
   /** If set, the next fetch is sent as soon as the new checkpoint is installed, without waiting for `retryAtMs`. */
   waitsForInstall: boolean;
@@ -72,8 +72,8 @@ export interface Progress {
   /** The latest heartbeat that the replica acknowledged while its fetch was pending. */
   ackedHeartbeat: number;
   /**
-   * The replica reported a lower durable end than before. It may have lost a vote as well, so it counts toward no
-   * majority in this term.
+   * The replica reported a lower durable end than before. It may have lost a vote as well, so it doesn't count toward
+   * any majority in this term.
    */
   hasLostData: boolean;
   /** The replica ended its fetch, because it moved to a higher term or to another leader. */
@@ -84,8 +84,8 @@ export interface Progress {
 export interface WaitingRead {
   readonly read: number;
   /**
-   * The read index: the leader's commit index when the read arrived or, if later, when `LeaderRole.confirmed` became
-   * true. Undefined until then.
+   * The read index: the leader's commit index when the read arrived. If `LeaderRole.confirmed` was still false at that
+   * time, the index is undefined until `confirmed` becomes true.
    */
   index: number | undefined;
   /** The read is answered when a majority has acknowledged this heartbeat, or a later one. */
@@ -121,11 +121,11 @@ export interface LeaderRole {
   readonly progress: Map<ReplicaId, Progress>;
   /** The commit index covers everything that earlier leaders committed, so reads can be answered. */
   confirmed: boolean;
-  /** The `leaderChange` batch of this term: not proposed, proposed, or its index. */
+  /** The `leaderChange` batch of this term: not proposed, proposed, or its index once it has been appended. */
   leaderChange: "none" | "proposed" | number;
   /** The index after the highest batch that was sent to any replica. */
   sentEnd: number;
-  /** When the leader sends `lead` again to voters that aren't fetching. */
+  /** The time at which the leader resends `lead` to voters that aren't fetching. */
   announceAtMs: number;
   /** The interval between repeated `lead` messages. It doubles each time. */
   announceGapMs: number;
@@ -140,7 +140,7 @@ export interface LeaderRole {
   needsNewTerm: boolean;
   readonly reads: WaitingRead[];
   transfer: { readonly to: ReplicaId; readonly untilMs: number; isRequested: boolean } | undefined;
-  /** The requested change of voters. It may still wait for a commit in this term. */
+  /** The requested change of voters. It may still be waiting for the first commit of this term. */
   change: VotersChange | undefined;
 }
 
@@ -282,8 +282,8 @@ export function countsForQuorum(g: Group, role: LeaderRole, voter: ReplicaId): b
 }
 
 /**
- * Whether the leader has committed a batch of its own term. From then on, uncommitted batches of earlier leaders can't
- * be committed any more.
+ * Whether the leader has committed a batch of its own term. From then on, any batch of an earlier term that is still
+ * uncommitted can never be committed.
  */
 export function hasCommittedInTerm({ log }: Group, { leaderChange }: LeaderRole): boolean {
   return typeof leaderChange === "number" && log.commit > leaderChange;

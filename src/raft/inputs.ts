@@ -84,8 +84,8 @@ export type Input =
   /** The group is closed on this node for good. */
   | { readonly kind: "close"; readonly group: number }
   /**
-   * The catalogue is known up to this group number, and this node has opened all its groups with lower numbers. So a
-   * missing group whose number is less than `below` was deleted, while any other missing group may still be created.
+   * This node knows the catalogue up to the group number `below`, and has opened all its groups with lower numbers. So
+   * a missing group with a lower number was deleted, whereas any other missing group may still be created.
    */
   | { readonly kind: "known"; readonly below: number }
   | { readonly kind: "group"; readonly group: number; readonly input: GroupInput }

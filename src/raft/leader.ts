@@ -1,6 +1,6 @@
 /**
- * Leads a term: announces itself to the voters, appends to the log, checks that a majority follows, and transfers
- * leadership.
+ * The leader role. A leader announces itself to the voters, appends to the log, checks that a majority follows, and
+ * transfers leadership.
  * @module
  */
 import { BatchKind } from "../base/batch.ts";
@@ -15,7 +15,8 @@ import { continueChange } from "./voters.ts";
 /**
  * Starts to lead. If the log has batches above the commit index, the leader proposes a `leaderChange` batch at once:
  * committing that batch commits them too. Otherwise the commit index already covers everything that was acknowledged,
- * and the `leaderChange` batch is deferred until the first append. So a change of leader costs an idle group no write.
+ * and the `leaderChange` batch is deferred until the first append. So in an idle group, a change of leader appends
+ * nothing to the log.
  */
 export function becomeLeader(g: Group, context: StepContext): void {
   // rule confirm-commit-first
@@ -59,7 +60,7 @@ export function takesAppends({ role }: Group): boolean {
   return role.kind === "leader" && role.transfer === undefined;
 }
 
-/** The log appended batches. They are sent while the disk syncs them. */
+/** Called when the log has appended batches. They are sent to the followers in parallel with the local sync. */
 export function appended(g: Group, role: LeaderRole, batches: readonly BatchInfo[], context: StepContext): void {
   for (const batch of batches) {
     g.log.append(batch);
@@ -103,7 +104,7 @@ function announce(g: Group, role: LeaderRole, context: StepContext): void {
   role.announceGapMs = Math.min(role.announceGapMs * 2, context.settings.electionMinMs);
 }
 
-/** Sends `lead` to those of the replicas that aren't fetching, and returns their number. */
+/** Sends `lead` to each of `replicas` that isn't fetching, and returns the number of messages sent. */
 export function announceTo(g: Group, replicas: readonly ReplicaId[], context: StepContext): number {
   const { group, term, self } = g;
   const missing = replicas.filter((replica) => replica !== self && !g.pendingFetches.has(replica));
@@ -123,8 +124,8 @@ function isFollowing(g: Group, voter: ReplicaId, context: StepContext): boolean 
 }
 
 /**
- * Checks whether a majority follows. Followers that lost data do count for this check: if the leader stepped down
- * before they had caught up, a replica without all acknowledged batches could win with their votes.
+ * Checks whether a majority of the voters follows this leader. Followers that lost data do count for this check: if the
+ * leader stepped down before they had caught up, a replica without all acknowledged batches could win with their votes.
  * @param sinceMs The time at which the majority was lost. Used only if no majority follows.
  */
 export function checkQuorum(g: Group, role: LeaderRole, context: StepContext, sinceMs = context.nowMs): void {
@@ -197,8 +198,8 @@ export function onLeaderTime(g: Group, role: LeaderRole, context: StepContext): 
 }
 
 /**
- * Steps down and campaigns again soon, so that a replica which lost data counts again. The election also reveals a
- * higher term that such a replica may have forgotten.
+ * Steps down and campaigns again soon, so that a replica that lost data counts toward majorities again. The election
+ * also reveals a higher term that such a replica may have forgotten.
  */
 function beginNewTerm(g: Group, context: StepContext): void {
   stepDown(g, "stepped down: a follower recovered", context);
@@ -240,8 +241,8 @@ export function continueTransfer(g: Group, role: LeaderRole, context: StepContex
 }
 
 /**
- * This node's disk hangs, while the disks of other voters work. The leader steps down if the other voters form a majority
- * by themselves. An idle group steps down too, because its next append would hang.
+ * Called when this node's disk hangs while the disks of other voters work. The leader steps down if the other voters
+ * form a majority by themselves. An idle group steps down too, because its next append would hang.
  */
 export function stepDownForDisk(g: Group, context: StepContext): void {
   if (isMajority(g.log.voters, (voter) => voter !== g.self)) stepDown(g, "stepped down: cannot write", context);

@@ -29,7 +29,7 @@ export interface OpenedLog {
   readonly terms: readonly TermStart[];
   /** The end of the log. All batches below it are durable. */
   readonly end: number;
-  /** Digests from the batch before `commit` to the end. */
+  /** Digests of the batches from index `commit - 1` to the end of the log. */
   readonly digests: readonly Uint8Array[];
   /** The stored commit index. It is always above the base. */
   readonly commit: number;
@@ -44,10 +44,7 @@ export class LogView {
   end: number;
   durable: number;
   commit: number;
-  /**
-   * Before the log was opened (in an earlier run), this replica may have reported batches below this index as
-   * committed.
-   */
+  /** Upper bound on any commit index that this replica reported in an earlier run, before the log was opened. */
   reportedEnd: number;
   generation = 0;
   /** Digests from `#digestsFrom` to the end. Those before the last committed batch are dropped. */
@@ -111,7 +108,7 @@ export class LogView {
 
   /**
    * Whether this log's batch at `next - 1` matches `before`. For old batches only the terms are compared, because their
-   * digests are no longer in memory. The receiver of the following batches verifies the digest.
+   * digests are no longer in memory. The follower still verifies the digest when it receives the next batch.
    */
   holds(next: number, before: PreviousBatch): boolean {
     if (this.termAt(next - 1) !== before.term) return false;
@@ -195,7 +192,7 @@ export class LogView {
     this.#digests.splice(first - this.#digestsFrom, this.end - first, ...digests.slice(first - from));
   }
 
-  /** Replaces the log by a committed checkpoint. */
+  /** Replaces the log with a committed checkpoint. */
   restart(checkpoint: BatchInfo): void {
     const { index, term, digest } = checkpoint;
     this.base = { index, before: present(checkpoint.before, "a checkpoint names the batch before it") };

@@ -51,7 +51,7 @@ export class RaftNode implements NodeContext {
 
   /**
    * Returns how long ago a replica last had all committed batches, in milliseconds. For a leader that is the time since
-   * it last heard from a majority. Undefined if no other replica reports a commit index.
+   * it last heard from a majority. Undefined for a follower that isn't connected to an upstream.
    */
   lagMs(group: number, nowMs: number): number | undefined {
     const found = this.#groups.get(group);

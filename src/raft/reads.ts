@@ -1,7 +1,8 @@
 /**
  * Linearizable reads without clocks (Raft paper, section 8). The leader sends a new heartbeat, and answers the read
  * when a majority of the voters has acknowledged that heartbeat. A follower's acknowledgement counts only while its
- * fetch of this term is pending. This proves that no later leader existed when the read began.
+ * fetch of this term is pending. A majority of such acknowledgements proves that no later leader existed when the read
+ * began.
  * @module
  */
 

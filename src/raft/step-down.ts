@@ -89,7 +89,7 @@ export function rejectFetch(g: Group, node: NodeId, context: StepContext): void 
   sendToFollower(g, context, node, { kind: "notLeader", group: g.group, term: g.term, leader: g.leaderHint });
 }
 
-/** Removes the batches of an ended fetch from the node's flow control. */
+/** Releases the share of the node's flow-control window that an ended fetch was using. */
 export function releaseInFlight({ node, inFlightBytes, reservedBytes }: PendingFetch, context: StepContext): void {
   context.followers.addInFlight(node, -(inFlightBytes + reservedBytes));
 }

@@ -9,8 +9,8 @@ import type { BatchKind } from "../base/batch.ts";
 export type NodeId = string;
 
 /**
- * A replica's name: `NODE/DISK/GENERATION`. The generation counts how often the group's log was lost on that disk. A
- * replica that lost its log or its disk gets a new name, because it may have forgotten a vote.
+ * A replica's name: `NODE/DISK/GENERATION`. The generation counts how many times the group's log was lost on that disk.
+ * A replica that lost its log or its disk gets a new name, because it may have forgotten a vote.
  */
 export type ReplicaId = string;
 
@@ -18,7 +18,7 @@ export function replicaId(node: NodeId, disk: string, generation: number): Repli
   return `${node}/${disk}/${generation}`;
 }
 
-/** Returns the node that has a replica. */
+/** Returns the node that hosts a replica. */
 export function nodeOf(replica: ReplicaId): NodeId {
   return replica.slice(0, replica.lastIndexOf("/", replica.lastIndexOf("/") - 1));
 }
@@ -112,7 +112,7 @@ export type LeaderMessage =
   | { readonly kind: "gone"; readonly group: number }
   /** The two logs have different batches at `index`. The leader verified its own log, and found it valid. */
   | (Header & { readonly kind: "disagree"; readonly index: number })
-  /** Heartbeat `n`. It also names the latest heartbeat whose response has arrived. */
+  /** Heartbeat `n`. `lastAcked` is the latest heartbeat whose response has arrived. */
   | { readonly kind: "heartbeat"; readonly n: number; readonly lastAcked: number };
 
 interface CallHeader extends Header {

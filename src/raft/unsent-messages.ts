@@ -1,8 +1,8 @@
 /**
- * A group's outgoing messages, held until its term and vote are saved to disk.
- * If the disk is full, the save can take days, and meanwhile timers and
- * requests from other nodes keep producing messages. So a new message removes the earlier ones that it supersedes. What
- * remains for each node is a few messages, plus the batches of one fetch, which the flow-control window limits.
+ * A group's outgoing messages, held until its term and vote are saved to disk. If the disk is full, the save can take
+ * days, and meanwhile timers and requests from other nodes keep producing messages. So a new message removes the
+ * earlier ones that it supersedes. What remains for each node is a few messages, plus the batches of one fetch, which
+ * the flow-control window limits.
  * @module
  */
 import type { Call, FollowerMessage, LeaderMessage, NodeId } from "./types.ts";

@@ -220,7 +220,7 @@ export class ClusterReplicas implements Replicas {
     this.#replicas.set(log.group, replica);
     group.repairFailed = (failed) => {
       this.#options.repairFailed(log.group, failed);
-      // The catalogue's machine has no `logClosed`: its log is rebuilt only when the node starts.
+      // The catalogue's state machine has no `logClosed`: its log is rebuilt only when the node starts.
       if (!failed.isElsewhere || machine.logClosed === undefined || this.#isSoleVoter(log)) return;
       this.#beyondRepair.add(log.group);
       this.#awaitRebuild(replica);

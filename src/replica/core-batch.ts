@@ -1,5 +1,5 @@
 /**
- * Converts stored batches and replicas to the types of the Raft core, and back.
+ * Converts stored batches and replica ids to the types of the Raft core, and back.
  * @module
  */
 import { BatchKind, type StoredBatch } from "../base/batch.ts";

@@ -13,7 +13,7 @@ import { beforeOf, hexOf, votersIn } from "./core-batch.ts";
 
 export interface LoadedGroup {
   readonly opened: OpenedGroup;
-  /** The log's trim batches, each with the index below which it allows the log to be dropped. */
+  /** The log's trim batches, each with its new base index, below which the log may be dropped. */
   readonly trims: readonly { readonly index: number; readonly baseIndex: number }[];
 }
 
@@ -54,7 +54,7 @@ export async function loadGroup(log: GroupLog, self: ReplicaId): Promise<LoadedG
 }
 
 /**
- * Whether `voter` refers to this replica without a node id. A standalone node writes such names, which identify the
+ * Whether `voter` is this replica's name without the node id. A standalone node writes such names, which identify the
  * voter by its disk id only.
  */
 function isUnnamed(voter: ReplicaId, self: ReplicaId): boolean {

@@ -89,7 +89,8 @@ function withBadIndex(message: Batches, expected: number): Batches {
 }
 
 /**
- * Verifies a checkpoint that will replace the log. It need not continue that log, and only has to be self-consistent.
+ * Verifies a checkpoint that will replace the log. The checkpoint only has to be self-consistent, and doesn't have to
+ * continue the old log.
  */
 function receiveBase(message: Batches, restartAt: number, hash: Hash): Batches {
   const [first] = message.batches;
@@ -187,7 +188,7 @@ function change(replica: ReplicaGroup, work: () => Promise<void>): void {
   run();
 }
 
-/** Replaces the log by a checkpoint. */
+/** Replaces the log with a checkpoint. */
 async function install(replica: ReplicaGroup, checkpoint: Batch): Promise<void> {
   const { log } = replica;
   // The floor records how far the discarded log reached. Without it, this replica could vote for a candidate that lacks
@@ -205,7 +206,8 @@ function read(replica: ReplicaGroup, effect: EffectOf<"read">): void {
     (batches) => report(batches.map(coreBatch)),
     (error: unknown) => {
       if (error instanceof NoSpaceError) driver.options.clock.after(retryMs, () => read(replica, effect));
-      // The batches were truncated or trimmed. The core knows what to send instead.
+      // Otherwise report an empty read, for example because the batches were truncated or trimmed. The core knows what
+      // to send instead.
       else report([]);
       if (isBug(error)) driver.broken(error);
       if (isCorruption(error)) replica.submit({ kind: "corruptionFound" });
@@ -223,7 +225,7 @@ async function verifyLog(replica: ReplicaGroup): Promise<void> {
   }
 }
 
-/** Repairs the log, and reports its digests to the core once all of it is durable. Stops if the group is closed. */
+/** Repairs the log, and reports its digests to the core once the whole log is durable. Stops if the group is closed. */
 async function repair(replica: ReplicaGroup, index: number): Promise<void> {
   const { driver } = replica;
   let isWhole: boolean;

@@ -1,6 +1,6 @@
 /**
- * Repairs a corrupt log with batches from the other voters. If those batches don't match the log's digest chain, the replica
- * can only be rebuilt.
+ * Repairs a corrupt log with batches from the other voters. If those batches don't match the log's digest chain, the
+ * only remedy is to rebuild the replica.
  * @module
  */
 
@@ -14,7 +14,7 @@ import type { ReplicaGroup } from "./replica-group.ts";
 /** Maximum bytes requested from another replica at a time. A longer corrupt range can't be repaired in place. */
 const rangeMaxBytes = 8 << 20;
 
-/** Delay after a voter couldn't help. It doubles after each pass over all voters. */
+/** Delay after a failed attempt. It doubles after each pass over all voters. */
 const retryMinMs = 100;
 const retryMaxMs = 10_000;
 
@@ -73,8 +73,8 @@ export async function repairFromOthers(replica: ReplicaGroup, index: number): Pr
       why = `${node}: ${errorMessageOf(error)}`;
     }
     if (attempt % Math.max(others.length, 1) === 0) {
-      // Voters that were still catching up may have sent too little. So the repair counts as hopeless only if their
-      // batches still don't match after they have caught up.
+      // Voters that were still catching up may have sent too few batches. So the repair counts as hopeless only if
+      // their batches still don't match after they have caught up.
       const isHopeless = isElsewhere && isMajority(mismatched.size);
       if (isHopeless ? reported !== "hopeless" : retryMs === retryMaxMs && reported === undefined) {
         reported = isHopeless ? "hopeless" : "late";

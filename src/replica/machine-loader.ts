@@ -19,17 +19,17 @@ import type { GroupMachine } from "./types.ts";
 const readBytes = 1 << 20;
 
 export class MachineLoader {
-  /** Raft state that checkpoints store next to the state of the machine. */
+  /** Raft state that is stored in checkpoints, alongside the state machine's own state. */
   voters: readonly StoredReplica[] = none;
   termStarts: readonly TermStart[] = none;
-  /** Index of the batch that ends the stream. */
+  /** Index of the `closed` batch, after which the stream accepts no appends. */
   closedAt: number | undefined;
   /** Whether the log's producer state has been loaded into the machine too. */
   hasProducers = false;
   readonly #log: GroupLog;
   readonly #machine: GroupMachine;
   readonly #slots: Semaphore;
-  /** The machine has all batches below this index; undefined while it has no state. */
+  /** The machine has applied all batches below this index. Undefined while the machine has no state. */
   #next: number | undefined;
   /** The machine has applied all batches of the log, and knows which are committed. */
   #isLoaded = false;
@@ -50,7 +50,7 @@ export class MachineLoader {
     return this.#isLoaded;
   }
 
-  /** Brings the machine to the end of the log. */
+  /** Applies batches until the machine has caught up with the end of the log. */
   async load(): Promise<void> {
     await this.#slots.acquire();
     try {

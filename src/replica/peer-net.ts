@@ -9,7 +9,7 @@ import type { Call, FollowerMessage, LeaderMessage, NodeId } from "../raft/types
 export interface StoredRange {
   /** The stored batches, concatenated. Empty if the node doesn't have them. */
   readonly batches: Uint8Array;
-  /** First index of that node's log. A committed trim has dropped the batches below. */
+  /** First index of that node's log. Earlier batches were dropped by a committed trim. */
   readonly baseIndex: number;
 }
 

@@ -134,7 +134,9 @@ export class RaftDriver {
     this.submit({ kind: "fromFollower", hello, messages });
   }
 
-  /** Batches are verified first. They wait while their log is being truncated or replaced. */
+  /**
+   * Batches are verified before the core sees them, and are held back while their log is being truncated or replaced.
+   */
   fromLeader(node: NodeId, number: number, messages: readonly LeaderMessage[]): void {
     for (const message of messages) {
       if (message.kind === "batches") this.#batches(node, number, message);
@@ -176,7 +178,10 @@ export class RaftDriver {
     });
   }
 
-  /** Like `submitLater`, for a batch that a log appended. The batches that a group adds to one frame share one step. */
+  /**
+   * Like `submitLater`, for a batch that a log appended. A group's batches that go into the same journal frame are
+   * reported in a single step.
+   */
   appended(group: number, batch: BatchInfo): void {
     const last = this.#inputs.at(-1);
     const isSame = last?.kind === "group" && last.group === group && last.input.kind === "appended";
@@ -184,7 +189,7 @@ export class RaftDriver {
     else this.submitLater(group, { kind: "appended", batches: [batch] });
   }
 
-  /** Reports a bug that has no caller to throw it to. */
+  /** Reports a bug from code that has no caller to throw to. */
   broken(error: unknown): void {
     const { broken } = this.options;
     if (broken) broken(error);
@@ -306,7 +311,7 @@ export class RaftDriver {
   #batches(node: NodeId, number: number, message: Extract<LeaderMessage, { kind: "batches" }>): void {
     const replica = this.#groups.get(message.group);
     if (replica && replica.changing > 0) {
-      // The core drops responses to older fetches anyway.
+      // Hold only the responses to the newest fetch: the core would drop the others anyway.
       if (replica.held[0]?.message.id !== message.id) replica.held.length = 0;
       replica.held.push({ node, number, message });
       return;

@@ -30,7 +30,7 @@ export class RejectedError extends Error {
   override readonly name = "RejectedError";
 }
 
-/** The stream's log is closed. The closure is final once everything below `end` is committed. */
+/** The stream's log is closed. This becomes final once everything below `end` is committed. */
 export class ClosedError extends Error {
   override readonly name = "ClosedError";
   readonly end: number;

@@ -56,13 +56,13 @@ export class ReplicaGroup implements StateMachine, Consensus {
    * Called when the other voters couldn't repair the log. The repair is retried unless the callback closes the group.
    */
   repairFailed: (failed: FailedRepair) => void = () => {};
-  /** Undefined while only the core uses the group. */
+  /** Undefined until `attach` is called. */
   #replica: ReplicaMachine | undefined;
   /** The newest voter set that this replica appended. The core may not know of it yet. */
   #appendedVoters: { readonly index: number; readonly voters: readonly ReplicaId[] } | undefined;
   /** The functions that unsubscribe from the log's events. */
   readonly #subscriptions: readonly (() => void)[];
-  /** Trim batches in log order, each with the index below which it allows the log to be dropped. */
+  /** Trim batches in log order, each with its new base index, below which the log may be dropped. */
   readonly #trims: { readonly index: number; readonly baseIndex: number }[] = [];
   readonly #listeners = new Listeners();
   #waiting: WaitingAppend[] = [];
@@ -138,7 +138,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
   /** Nothing to do: the core appends the `leaderChange` batch when a leader is requested. */
   begin(): undefined {}
 
-  /** Nothing to do: `applyTrims()` drops the files. */
+  /** Nothing to do: `applyTrims()` drops the trimmed files. */
   async loaded(): Promise<void> {}
 
   get lagMs(): number | undefined {
@@ -179,7 +179,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
    * @throws {NotLeaderError} Nothing was written.
    * @throws {OutcomeUnknownError}
    * @throws {TailraceError} `limit`: too many batches are uncommitted.
-   * @throws {Error} As `GroupLog.append`.
+   * @throws {Error} See `GroupLog.append`.
    */
   async append(proposal: Proposal): Promise<AppendedBatch> {
     const { state } = this;
@@ -373,7 +373,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     this.#trims.unshift({ index: 0, baseIndex });
   }
 
-  /** The highest base that newly committed trims allow, or 0. Each trim is consumed by the call. */
+  /** Removes the committed trims from the queue, and returns their highest base index, or 0 if there are none. */
   takeDueBase(): number {
     const commit = this.log.commit.index;
     let due = 0;
@@ -382,8 +382,8 @@ export class ReplicaGroup implements StateMachine, Consensus {
   }
 
   /**
-   * Settles the appends below the commit index. If this replica is still the leader in an append's term, the committed
-   * batch at that index must be the append. Otherwise the digests of the two are compared.
+   * Resolves or rejects the waiting appends below the commit index. If this replica is still the leader in an append's
+   * term, the committed batch at that index must be the append. Otherwise the digests of the two are compared.
    */
   answerCommitted(): void {
     const { state } = this;

@@ -68,7 +68,7 @@ export class Replica implements ReplicaMachine {
   #isPartlyLoaded = false;
   /** The term for which the leader's state is loaded; undefined while this replica doesn't lead. */
   #loadedTerm: number | undefined;
-  /** The term in which appends go straight to the log. */
+  /** The term for which this leader is ready. In that term, appends go straight to the log without waiting. */
   #readyTerm: number | undefined;
   #isPreparing = false;
   #waiting: readonly WaitingAppend[] = none;
@@ -143,7 +143,9 @@ export class Replica implements ReplicaMachine {
     return this.#log.corruption !== undefined;
   }
 
-  /** Whether this replica has yet to catch up since it was opened. Other nodes may then know a higher commit index. */
+  /**
+   * Whether this replica is still catching up after being opened. If so, other nodes may know a higher commit index.
+   */
   get isIncomplete(): boolean {
     if (this.#isComplete) return false;
     const { committedEnd } = this.#consensus;
@@ -214,7 +216,7 @@ export class Replica implements ReplicaMachine {
     await this.#until(() => this.commit.index > index, term);
   }
 
-  /** Resolves once everything that any node acknowledged before the call is below `commit`. @throws {NotLeaderError} */
+  /** Resolves once `commit` covers every batch that any node acknowledged before the call. @throws {NotLeaderError} */
   async confirm(): Promise<void> {
     const index = await this.#consensus.linearize();
     await this.#until(() => this.commit.index >= index);
@@ -276,7 +278,7 @@ export class Replica implements ReplicaMachine {
     return this.#log.onCommit(listener);
   }
 
-  // Callbacks from the consensus.
+  // Callbacks from `Consensus`.
 
   admit(proposal: Proposal, at: LogPosition): Error | undefined {
     if (this.#loadedTerm !== this.#consensus.leadingTerm) return this.#consensus.notLeader();
@@ -318,8 +320,8 @@ export class Replica implements ReplicaMachine {
   }
 
   /**
-   * Rejects a trim whose checkpoint no longer exists, because every replica truncates its prefix to that checkpoint.
-   * This leader looked up the checkpoint earlier, and another leader may have truncated the log since then.
+   * Rejects a trim whose checkpoint no longer exists, because the replicas couldn't truncate their prefix to that
+   * checkpoint. This can happen if another leader truncated the log after this leader had looked up the checkpoint.
    */
   #checkTrim({ kind, payload }: Proposal): Error | undefined {
     if (kind !== BatchKind.trim) return undefined;

@@ -147,7 +147,7 @@ class SoleVoter implements Consensus, StateMachine {
     return this.log.append(proposal);
   }
 
-  /** The local log is up to date unless other nodes are voters: only voters acknowledge appends. */
+  /** Only voters acknowledge appends, so the local log is up to date if no other node is a voter. */
   async linearize(): Promise<number> {
     if (hasOtherVoters(this.log, this.#diskId)) throw foreignLog(this.log.group, "serve a linearizable read from");
     return 0;
@@ -157,7 +157,10 @@ class SoleVoter implements Consensus, StateMachine {
     return this.log.truncatePrefix(baseIndex);
   }
 
-  /** Removes the files left by a crash between a trim and its prefix truncation. */
+  /**
+   * Removes trimmed files that remain because the node crashed after committing a trim, but before truncating the
+   * prefix.
+   */
   async loaded(logStart: number): Promise<void> {
     const { log } = this;
     if (log.corruption !== undefined) return;

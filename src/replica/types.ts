@@ -105,7 +105,7 @@ export interface Consensus {
   notLeader(): Error;
 }
 
-/** The callbacks that a replica gets from its consensus, in log order. */
+/** The callbacks that a replica gets from its `Consensus`, in log order. */
 export interface ReplicaMachine {
   admit(proposal: Proposal, at: LogPosition): Error | undefined;
   apply(batch: BatchHeader, payload: Uint8Array): void;
@@ -156,8 +156,8 @@ export interface Replicas {
   /** Removes a group permanently. Resolves when the removal is durable. */
   remove(group: number): Promise<void>;
   /**
-   * Removes the local log of a stream that moved to other nodes. The replica leaves replication at once. Resolves when its
-   * files are removed. If the stream is placed here again, it is opened as an empty log and fetched.
+   * Removes the local log of a stream that moved to other nodes. The replica leaves replication at once. Resolves when
+   * its files are removed. If the stream is placed here again, the replica starts with an empty log and catches up.
    * @throws {NoSpaceError} The log is unchanged, and may be opened again.
    */
   leave(stream: StoredStream): Promise<void>;
@@ -168,8 +168,8 @@ export interface Replicas {
    */
   forceSoleVoter(stream: StoredStream): Promise<void>;
   /**
-   * The catalogue is known below this index of `_meta`: a group with a lower id that has no log on this node will never
-   * get one.
+   * This node knows the catalogue (`_meta`) below this index. So a group with a lower id that has no log on this node
+   * will never get one.
    */
   known(belowIndex: number): void;
 }

@@ -27,7 +27,7 @@ describe("a policy", () => {
     for (const operation of clusterOperations) assert.equal(access.decide(named("cert:a"), operation), false);
   });
 
-  test("gives roles to subjects, and accepts those of a credential", () => {
+  test("gives roles to subjects, and accepts the roles in a credential", () => {
     const roles = new Map([["ops", ["cert:ops-*", "token:7"]]]);
     const access = new Access({ roles, rules: [{ subject: "role:ops", allow: ["observe"], streams: [] }] });
     assert.equal(access.decide(named("cert:ops-1"), "observe"), true);
@@ -37,7 +37,7 @@ describe("a policy", () => {
     assert.equal(access.decide(named("jwt:a:b"), "observe"), false);
   });
 
-  test("covers callers without a credential only by their name", () => {
+  test("covers callers without a credential only in rules for anonymous", () => {
     const everybody = allowing({ subject: "*", allow: ["read"], streams: ["*"] });
     assert.equal(everybody.decide(named("token:1"), "read", "a"), true);
     assert.equal(everybody.decide(anonymous, "read", "a"), false);
@@ -119,7 +119,7 @@ describe("a policy", () => {
     assert.equal(access.decide({ ...token, isAdministrator: true }, "append", "orders/eu/1"), false);
   });
 
-  test("allows a token what its creator may do, or what a rule allows to it, within its limits", () => {
+  test("grants a token the rights of its creator and of its own rules, within its limits", () => {
     const creator = named("cert:alice");
     const token: Subject = {
       ...named("token:1"),
@@ -208,7 +208,7 @@ describe("explain()", () => {
   });
   const alice = named("cert:alice");
 
-  test("names the first rule that allows it", () => {
+  test("names the first rule that allows the request", () => {
     assert.deepEqual(access.explain(alice, "read", "invoices/eu"), {
       allowed: true,
       why: 'rules[2] allows "role:billing" to read "invoices/*"',
@@ -216,7 +216,7 @@ describe("explain()", () => {
     });
   });
 
-  test("names the rules that cover the subject if none allows it", () => {
+  test("names the rules that cover the subject if none allows the request", () => {
     assert.deepEqual(access.explain(alice, "delete", "news"), {
       allowed: false,
       why: 'No rule allows "cert:alice" to delete "news". Rules for this subject: rules[1], rules[2], rules[3]',
@@ -245,15 +245,15 @@ describe("explain()", () => {
   });
 });
 
-test("agrees with a plain reading of the rules, before and after a change", () => {
+test("decisions match a reference implementation, before and after a policy change", () => {
   fc.assert(
     fc.property(policies, policies, fc.array(requests, { minLength: 1, maxLength: 20 }), (first, second, asked) => {
       for (const policy of [first, second, first]) {
         const access = new Access(parsePolicy(formatPolicy(policy)));
         for (const { subject, operation, stream } of [...asked, ...asked]) {
-          const wanted = reference(policy, subject, operation, stream);
-          assert.equal(access.decide(subject, operation, stream), wanted);
-          assert.equal(access.explain(subject, operation, stream).allowed, wanted);
+          const expected = reference(policy, subject, operation, stream);
+          assert.equal(access.decide(subject, operation, stream), expected);
+          assert.equal(access.explain(subject, operation, stream).allowed, expected);
         }
       }
     }),

@@ -18,11 +18,11 @@ describe("the bearer token of a request", () => {
     { title: "a scheme and a space", header: "Bearer " },
     { title: "a token alone", header: "secret" },
     { title: "another scheme", header: "Basic secret" },
-    { title: "a scheme that only begins alike", header: "Bearers secret" },
+    { title: "a scheme that only begins with Bearer", header: "Bearers secret" },
     { title: "a tab", header: "Bearer\tsecret" },
     { title: "two tokens", header: "Bearer secret secret" },
     { title: "a newline at the end", header: "Bearer secret\n" },
-    { title: "a letter that no token has", header: "Bearer secreté" },
+    { title: "a character that is not allowed in tokens", header: "Bearer secreté" },
   ];
   for (const { title, header } of rejected) {
     test(`is rejected with ${title}`, () => {

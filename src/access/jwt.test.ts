@@ -32,7 +32,7 @@ function keyFor(algorithm: string): SigningKey {
   return key;
 }
 
-/** A verifier of the server's keys for one test. */
+/** Runs `use` with a new verifier that trusts the server's keys. */
 async function withVerifier(
   use: (verifier: JwtVerifier, clock: ManualClock) => Promise<void>,
   settings: Partial<JwtSettings> = {},
@@ -86,7 +86,7 @@ describe("a JWT", () => {
   const accepted: { title: string; change: JWTPayload }[] = [
     { title: "one of several audiences", change: { aud: ["marked-other", claims.aud] } },
     { title: "an expiry within the clock tolerance", change: { exp: nowS - 59 } },
-    { title: "a begin within the clock tolerance", change: { nbf: nowS + 60 } },
+    { title: "a not-before time within the clock tolerance", change: { nbf: nowS + 60 } },
   ];
   for (const { title, change } of accepted) {
     test(`with ${title} is accepted`, async () => {
@@ -101,17 +101,17 @@ describe("a JWT", () => {
     { title: "without audience", change: { aud: undefined }, reason: "malformed", says: '"aud"' },
     { title: "without subject", change: { sub: undefined }, reason: "malformed", says: '"sub"' },
     { title: "without expiry", change: { exp: undefined }, reason: "malformed", says: '"exp"' },
-    { title: "with an expiry that is a text", change: { exp: "marked" }, reason: "malformed", says: '"exp"' },
+    { title: "with an expiry that is a string", change: { exp: "marked" }, reason: "malformed", says: '"exp"' },
     { title: "with an empty subject", change: { sub: "" }, reason: "malformed", says: '"sub"' },
     { title: "with a subject of two lines", change: { sub: "marked\nroot" }, reason: "malformed", says: '"sub"' },
     { title: "with a subject that is a list", change: { sub: ["marked"] }, reason: "malformed", says: '"sub"' },
     { title: "with a long subject", change: { sub: "marked".repeat(200) }, reason: "malformed", says: '"sub"' },
-    { title: "of another issuer", change: { iss: others.iss }, reason: "wrong_issuer", says: '"iss"' },
-    { title: "of a list of issuers", change: { iss: [issuer] }, reason: "wrong_issuer", says: '"iss"' },
+    { title: "from another issuer", change: { iss: others.iss }, reason: "wrong_issuer", says: '"iss"' },
+    { title: "with a list of issuers", change: { iss: [issuer] }, reason: "wrong_issuer", says: '"iss"' },
     { title: "for another audience", change: { aud: others.aud }, reason: "wrong_audience", says: '"aud"' },
     { title: "for no audience", change: { aud: [] }, reason: "wrong_audience", says: '"aud"' },
     { title: "that has expired", change: { exp: nowS - 60 }, reason: "expired", says: "new token" },
-    { title: "that begins later", change: { nbf: nowS + 61 }, reason: "not_yet_valid", says: '"nbf"' },
+    { title: "that is not valid yet", change: { nbf: nowS + 61 }, reason: "not_yet_valid", says: '"nbf"' },
   ];
   for (const { title, change, reason, says } of rejected) {
     test(`${title} is rejected`, async () => {
@@ -170,11 +170,16 @@ describe("a JWT", () => {
 
 describe("the roles of a JWT", () => {
   const read: { title: string; rolesClaim: string; change: JWTPayload; roles: string[] }[] = [
-    { title: "a text", rolesClaim: "role", change: { role: "writer" }, roles: ["writer"] },
-    { title: "a text with spaces", rolesClaim: "role", change: { role: " a  b " }, roles: ["a", "b"] },
+    { title: "a string", rolesClaim: "role", change: { role: "writer" }, roles: ["writer"] },
+    { title: "a string with spaces", rolesClaim: "role", change: { role: " a  b " }, roles: ["a", "b"] },
     { title: "a list", rolesClaim: "role", change: { role: ["a b", "c"] }, roles: ["a b", "c"] },
     { title: "no claim", rolesClaim: "role", change: {}, roles: [] },
-    { title: "an object's list", rolesClaim: "realm.roles", change: { realm: { roles: ["a"] } }, roles: ["a"] },
+    {
+      title: "a list in a nested object",
+      rolesClaim: "realm.roles",
+      change: { realm: { roles: ["a"] } },
+      roles: ["a"],
+    },
     { title: "a name with dots", rolesClaim: "https://x.y/r", change: { "https://x.y/r": "a" }, roles: ["a"] },
     { title: "a name that every object has", rolesClaim: "constructor.name", change: {}, roles: [] },
   ];
@@ -207,7 +212,7 @@ describe("a forged JWT (C099)", () => {
     return `${signed}.${createHmac("sha256", secret).update(signed).digest("base64url")}`;
   };
 
-  test("of HS256 with the text of the public key is rejected", async () => {
+  test("that uses the public key as its HS256 secret is rejected", async () => {
     await withVerifier(async (verifier) => {
       const { id, jwk } = keyFor("RS256");
       const publicKey = createPublicKey({ key: { ...jwk, kty: "RSA" }, format: "jwk" });
@@ -220,7 +225,7 @@ describe("a forged JWT (C099)", () => {
   });
 
   for (const alg of ["none", "None", "NONE", "", undefined, "constructor", ["RS256"]]) {
-    test(`of the algorithm ${JSON.stringify(alg)} is rejected`, async () => {
+    test(`with the algorithm ${JSON.stringify(alg)} is rejected`, async () => {
       await withVerifier(async (verifier) => {
         const kid = keyFor("RS256").id;
         for (const signature of ["", "AAAA"]) {
@@ -230,7 +235,7 @@ describe("a forged JWT (C099)", () => {
     });
   }
 
-  test("with its own key in the header is rejected, and no address in it is read", async () => {
+  test("with its own key in the header is rejected, and no URL in the header is fetched", async () => {
     const rogue = await KeyServer.start();
     try {
       for (const algorithm of ["RS256", "ES256", "EdDSA"]) {
@@ -268,7 +273,7 @@ describe("a forged JWT (C099)", () => {
     });
   });
 
-  test("with an algorithm that the key is not for is rejected", async () => {
+  test("with an algorithm that doesn't match the key is rejected", async () => {
     const [rsa, ec] = [keyFor("RS256"), keyFor("ES256")];
     const own = await KeyServer.start();
     const secret: JWK = { kty: "oct", k: Buffer.from("marked-secret").toString("base64url"), kid: "hmac" };
@@ -311,12 +316,12 @@ describe("settings for JWTs", () => {
   const wrong: { title: string; settings: Partial<JwtSettings>; message: RegExp }[] = [
     { title: "no issuer", settings: { issuers: [] }, message: /issuer/ },
     { title: "an empty issuer", settings: { issuers: [""] }, message: /issuer/ },
-    { title: "issuers whose subjects can have one name", settings: { issuers: ["a", "a:b"] }, message: /"a:b"/ },
+    { title: "issuers whose subject names can collide", settings: { issuers: ["a", "a:b"] }, message: /"a:b"/ },
     { title: "no audience", settings: { audiences: [] }, message: /audience/ },
     { title: "no algorithm", settings: { algorithms: [] }, message: /ES256/ },
     { title: "HMAC", settings: { algorithms: ["HS256" as "RS256"] }, message: /ES256/ },
     { title: "a long clock tolerance", settings: { clockToleranceMs: 600_001 }, message: /600000/ },
-    { title: "a clock tolerance that is no number", settings: { clockToleranceMs: Number.NaN }, message: /600000/ },
+    { title: "a clock tolerance that is not a number", settings: { clockToleranceMs: Number.NaN }, message: /600000/ },
   ];
   for (const { title, settings, message } of wrong) {
     test(`cannot have ${title}`, () => {

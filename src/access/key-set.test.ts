@@ -44,7 +44,7 @@ function verifierOf(keySet: { url: string } | { file: string } = { url: server.u
   return verifier;
 }
 
-/** "accepted", or why not. */
+/** Returns "accepted", or the reason for the rejection. */
 async function outcomeOf(verifier: JwtVerifier, token: string): Promise<string> {
   return await verifier.verify(token).then(
     () => "accepted",
@@ -61,13 +61,13 @@ async function failureOf(verifier: JwtVerifier): Promise<string> {
   return verifier.keySetStatus.failure ?? "";
 }
 
-/** Signatures are checked last, so these need none. */
+/** Returns a token with an unknown key id. It needs no valid signature, because signatures are checked last. */
 function inventToken(number: number): string {
   const header = { alg: "ES256", kid: `invented-${number}` };
   return `${Buffer.from(JSON.stringify(header)).toString("base64url")}.e30.AAAA`;
 }
 
-/** C101: rotated keys are rejected for a long time, or unknown ones cause a storm of fetches. */
+/** C101: guards against rejecting rotated keys for a long time, and against a storm of fetches for unknown keys. */
 describe("the key set of a URL (C101)", () => {
   test("is fetched at once for a token with a new key", async () => {
     const verifier = verifierOf();
@@ -145,7 +145,7 @@ describe("the key set of a URL (C101)", () => {
     server.answer = (_, response) => void response.writeHead(503).end();
     await clock.pass(pollMs);
     assert.match(await failureOf(verifier), /status 503/);
-    // The issuer may have added its key since.
+    // The issuer may have added this token's key since the last successful fetch.
     assert.equal(await outcomeOf(verifier, await signToken(second, claims)), "key_set_unavailable");
     const { requests } = server;
     assert.equal(await outcomeOf(verifier, inventToken(0)), "key_set_unavailable");
@@ -177,8 +177,8 @@ describe("the key set of a URL (C101)", () => {
 
 describe("a fetch of a key set", () => {
   const hanging: { title: string; begin: string }[] = [
-    { title: "no answer", begin: "" },
-    { title: "half an answer", begin: '{"keys":[' },
+    { title: "no response", begin: "" },
+    { title: "half a response", begin: '{"keys":[' },
   ];
   for (const { title, begin } of hanging) {
     test(`times out with ${title}`, async () => {

@@ -51,14 +51,14 @@ describe("every route to the data has a requirement", () => {
   test("the table in docs/access.md matches", () => {
     const page = fs.readFileSync(new URL("../../docs/access.md", import.meta.url), "utf8");
     const rows = [...page.matchAll(/^\| `(\w+\/\w+)` \|[^|]*\| (?:`(\w+)`|none) \| (.*) \|$/gm)];
-    const wanted = [...rpcRequirements].map(([path, requirement]) => {
+    const expected = [...rpcRequirements].map(([path, requirement]) => {
       const rpc = path.replace("/tailrace.v1.", "");
       if (requirement.of === "caller") return [rpc, undefined, "the caller's own tokens"];
       return [rpc, requirement.operation, requirement.of === "cluster" ? "the cluster" : `\`${requirement.field}\``];
     });
     assert.deepEqual(
       rows.map(([, path, operation, field]) => [path, operation, field?.replace(/,.*/, "")]),
-      wanted,
+      expected,
     );
   });
 });

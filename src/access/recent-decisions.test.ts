@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { decisionKeyMaxLength, decisionsMax, RecentDecisions } from "./recent-decisions.ts";
 
 describe("RecentDecisions", () => {
-  test("keeps the most recently used half, and never more than decisionsMax", () => {
+  test("keeps the most recently used decisions, and never more than decisionsMax", () => {
     const decisions = new RecentDecisions();
     let mostKept = 0;
     for (let at = 0; at < 3 * decisionsMax; at++) {
@@ -11,7 +11,7 @@ describe("RecentDecisions", () => {
       assert.equal(decisions.get("0"), true);
       mostKept = Math.max(mostKept, decisions.size);
     }
-    // Key "0" leaves the older half as soon as it is used.
+    // One less than the limit, because each use moves key "0" out of the older half of the cache.
     assert.equal(mostKept, decisionsMax - 1);
     assert.equal(decisions.get("1"), undefined);
     for (let at = 3 * decisionsMax - decisionsMax / 2 + 1; at < 3 * decisionsMax; at++) {

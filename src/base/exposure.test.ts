@@ -17,7 +17,7 @@ interface Case {
 const cases: readonly Case[] = [
   { name: "TLS and known callers", clients: "required", knowsCallers: true, peers: "required", expected: [] },
   {
-    name: "nothing at all",
+    name: "neither TLS nor authentication",
     clients: "none",
     peers: "none",
     expected: ["clients_without_tls", "clients_without_authentication", "peers_without_certificates"],
@@ -30,14 +30,14 @@ const cases: readonly Case[] = [
     expected: ["clients_tls_optional", "peer_certificates_optional"],
   },
   {
-    name: "no TLS is meant: the peer port still lacks authentication",
+    name: "TLS is off on purpose: the peer port still lacks authentication",
     clients: "none",
     peers: "none",
     accepted: { noTls: true },
     expected: ["clients_without_authentication", "peers_without_certificates"],
   },
   {
-    name: "no authentication is meant: the peer port still lacks TLS",
+    name: "authentication is off on purpose: the peer port still lacks TLS",
     clients: "optional",
     peers: "optional",
     accepted: { noAuthentication: true },
@@ -52,7 +52,7 @@ const cases: readonly Case[] = [
     onLoopback: ["anonymous_administrators"],
   },
   {
-    name: "a policy that lets anonymous callers administer a node that doesn't know callers",
+    name: "a policy that lets anonymous callers administer a node that doesn't authenticate callers",
     clients: "required",
     anonymousMay: ["administer"],
     expected: ["anonymous_administrators"],
@@ -73,7 +73,7 @@ const cases: readonly Case[] = [
     expected: [],
   },
   {
-    name: "a policy that lets anonymous callers administer, and that is meant",
+    name: "a policy that lets anonymous callers administer on purpose",
     clients: "required",
     knowsCallers: true,
     anonymousMay: ["administer"],
@@ -81,7 +81,7 @@ const cases: readonly Case[] = [
     expected: [],
   },
   {
-    name: "both are meant",
+    name: "TLS and authentication are both off on purpose",
     clients: "none",
     peers: "none",
     accepted: { noTls: true, noAuthentication: true },

@@ -18,7 +18,7 @@ const cases = [
   { text: "a b:1", is: undefined },
 ];
 for (const { text, is } of cases) {
-  test(`"${text}" is ${is ? `port ${is.port} of ${is.host}` : "no host and port"}`, () => {
+  test(`"${text}" is ${is ? `port ${is.port} of ${is.host}` : "not a host and port"}`, () => {
     assert.deepEqual(readHostPort(text), is);
     assert.equal(is && writeHostPort(is), is && text);
   });

@@ -18,25 +18,25 @@ const limits: Limits = {
 const text = (value: string) => new TextEncoder().encode(value);
 const name255 = "n".repeat(255);
 
-/** A Records with one record of these bytes. */
+/** Encodes a Records message with one record that consists of these bytes. */
 const record = (...bytes: number[]) => Uint8Array.of(0x0a, bytes.length, ...bytes);
-/** The same with one header, or one time, of these bytes. */
+/** Like `record`, but the bytes are the record's only header, or its time. */
 const header = (...bytes: number[]) => record(0x12, bytes.length, ...bytes);
 const time = (...bytes: number[]) => record(0x22, bytes.length, ...bytes);
 const empties = (count: number) => new Uint8Array(2 * count).map((_, at) => (at % 2 === 0 ? 0x0a : 0));
 const headers = (count: number) => record(...Array.from({ length: count }, () => [0x12, 3, 0x0a, 1, 0x61]).flat());
 
-const taken: { name: string; payload: Uint8Array; count: number }[] = [
+const accepted: { name: string; payload: Uint8Array; count: number }[] = [
   { name: "an empty record", payload: record(), count: 1 },
-  { name: "as many records as may be", payload: empties(5), count: 5 },
+  { name: "the maximum number of records", payload: empties(5), count: 5 },
   {
     name: "key, header, value and time",
     payload: record(0x0a, 0, 0x12, 3, 0x0a, 1, 0x61, 0x1a, 1, 0, 0x22, 0),
     count: 1,
   },
   { name: "a field twice", payload: record(0x1a, 1, 1, 0x1a, 1, 2), count: 1 },
-  { name: "as many headers as may be", payload: headers(3), count: 1 },
-  { name: "a longest name", payload: toBinary(RecordsSchema, named(name255)), count: 1 },
+  { name: "the maximum number of headers", payload: headers(3), count: 1 },
+  { name: "a header name of the maximum length", payload: toBinary(RecordsSchema, named(name255)), count: 1 },
   { name: "a name of four-byte characters", payload: toBinary(RecordsSchema, named("🌊🌊")), count: 1 },
   {
     name: "unknown fields of all types",
@@ -50,9 +50,9 @@ const taken: { name: string; payload: Uint8Array; count: number }[] = [
     payload: time(0x08, 0x80, 0x92, 0xb8, 0xc3, 0x98, 0xfe, 0xff, 0xff, 0xff, 0x01),
     count: 1,
   },
-  { name: "a length longer than need be", payload: Uint8Array.of(0x0a, 0x82, 0x80, 0, 0x1a, 0), count: 1 },
+  { name: "a length with an overlong encoding", payload: Uint8Array.of(0x0a, 0x82, 0x80, 0, 0x1a, 0), count: 1 },
 ];
-for (const { name, payload, count } of taken)
+for (const { name, payload, count } of accepted)
   test(`checkRecords() accepts ${name}`, () => {
     assert.equal(checkRecords(payload, limits, "batch"), count);
     const decoded = fromBinary(RecordsSchema, payload);
@@ -60,7 +60,7 @@ for (const { name, payload, count } of taken)
     toJson(RecordsSchema, decoded);
   });
 
-const refused: { name: string; payload: Uint8Array; why: RegExp }[] = [
+const rejected: { name: string; payload: Uint8Array; why: RegExp }[] = [
   { name: "nothing", payload: Uint8Array.of(), why: /^Invalid batch: it holds no record$/ },
   {
     name: "another field",
@@ -108,9 +108,9 @@ const refused: { name: string; payload: Uint8Array; why: RegExp }[] = [
     payload: time(0x08, 0x80, 0xf8, 0xea, 0xbc, 0xff, 0x07),
     why: /years 1 to 9999$/,
   },
-  { name: "a negative part of a second", payload: time(0x10, ...new Array(9).fill(0xff), 1), why: /nanos/ },
+  { name: "negative nanoseconds", payload: time(0x10, ...new Array(9).fill(0xff), 1), why: /nanos/ },
 ];
-for (const { name, payload, why } of refused)
+for (const { name, payload, why } of rejected)
   test(`checkRecords() rejects ${name}`, () =>
     assert.throws(() => checkRecords(payload, limits, "batch"), {
       name: "TailraceError",
@@ -124,13 +124,13 @@ test("checkRecords() names the record in the field's path", () => {
   assert.throws(() => checkRecords(bad, limits, "batch"), { facts: { field: "batch" } });
 });
 
-const passed: { payload: Uint8Array; limit: { name: string; value: number; actual?: number } }[] = [
+const exceeded: { payload: Uint8Array; limit: { name: string; value: number; actual?: number } }[] = [
   { payload: new Uint8Array(4001), limit: { name: "batch_max_bytes", value: 4000, actual: 4001 } },
   { payload: empties(6), limit: { name: "batch_max_records", value: 5 } },
   { payload: headers(4), limit: { name: "record_max_headers", value: 3 } },
   { payload: toBinary(RecordsSchema, valued(601)), limit: { name: "record_max_bytes", value: 600, actual: 604 } },
 ];
-for (const { payload, limit } of passed)
+for (const { payload, limit } of exceeded)
   test(`checkRecords() names the limit ${limit.name}`, () =>
     assert.throws(() => checkRecords(payload, limits, "batch"), {
       reason: "limit",
@@ -161,14 +161,14 @@ const anyRecords = fc
   .array(anyRecord, { minLength: 1, maxLength: 5 })
   .map((records) => create(RecordsSchema, { records }));
 /** Well-formed bytes with a few bytes changed, removed or inserted. */
-const damagedPayload = fc
+const corruptPayload = fc
   .tuple(
     anyRecords,
     fc.array(fc.tuple(fc.nat(), fc.integer({ min: 0, max: 255 }), fc.integer({ min: 0, max: 2 })), { maxLength: 3 }),
   )
-  .map(([records, damages]) => {
+  .map(([records, changes]) => {
     const bytes = [...toBinary(RecordsSchema, records)];
-    for (const [at, byte, kind] of damages)
+    for (const [at, byte, kind] of changes)
       bytes.splice(at % (bytes.length + 1), kind === 0 ? 0 : 1, ...(kind === 2 ? [] : [byte]));
     return Uint8Array.from(bytes);
   });
@@ -185,12 +185,12 @@ test("checkRecords() accepts the output of protobuf-es", { timeout: 60_000 }, ()
 test("protobuf-es reads any accepted payload with the same record count, in binary and as JSON", {
   timeout: 60_000,
 }, () => {
-  let takenCount = 0;
+  let acceptedCount = 0;
   fc.assert(
-    fc.property(fc.oneof({ weight: 9, arbitrary: damagedPayload }, { weight: 1, arbitrary: anyBytes }), (payload) => {
-      const count = countOrRefusal(payload);
+    fc.property(fc.oneof({ weight: 9, arbitrary: corruptPayload }, { weight: 1, arbitrary: anyBytes }), (payload) => {
+      const count = countIfValid(payload);
       if (count === undefined) return;
-      takenCount++;
+      acceptedCount++;
       const decoded = fromBinary(RecordsSchema, payload);
       assert.equal(decoded.records.length, count);
       toJson(RecordsSchema, decoded);
@@ -198,7 +198,7 @@ test("protobuf-es reads any accepted payload with the same record count, in bina
     }),
     { numRuns: 5000 },
   );
-  assert.ok(takenCount > 100, `only ${takenCount} payloads were taken`);
+  assert.ok(acceptedCount > 100, `only ${acceptedCount} payloads were accepted`);
 });
 
 test("sliceRecords() returns the bytes of the requested records", () => {
@@ -207,10 +207,10 @@ test("sliceRecords() returns the bytes of the requested records", () => {
       const payload = toBinary(RecordsSchema, records);
       const first = Math.min(skip, records.records.length);
       const count = Math.min(take, records.records.length - first);
-      const cut = sliceRecords(payload, first, count);
-      const wanted = create(RecordsSchema, { records: records.records.slice(first, first + count) });
-      assert.deepEqual(cut, toBinary(RecordsSchema, wanted));
-      assert.equal(cut.buffer, payload.buffer);
+      const sliced = sliceRecords(payload, first, count);
+      const requested = create(RecordsSchema, { records: records.records.slice(first, first + count) });
+      assert.deepEqual(sliced, toBinary(RecordsSchema, requested));
+      assert.equal(sliced.buffer, payload.buffer);
     }),
   );
 });
@@ -234,7 +234,7 @@ test("eachRecord(), recordValue() and recordHeader() agree with protobuf-es", ()
   );
 });
 
-test("protobuf-es reads the output of RecordsWriter, which is empty after take()", () => {
+test("protobuf-es reads the output of RecordsWriter, and take() empties the writer", () => {
   const writer = new RecordsWriter(8);
   const source = text(
     "one\n\nthree has a value that is longer than what the writer copies byte by byte, by far, for sure\n",
@@ -268,7 +268,7 @@ function valued(bytes: number) {
   return create(RecordsSchema, { records: [{ value: new Uint8Array(bytes) }] });
 }
 
-function countOrRefusal(payload: Uint8Array): number | undefined {
+function countIfValid(payload: Uint8Array): number | undefined {
   try {
     return checkRecords(payload, defaultLimits, "batch");
   } catch (error) {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Semaphore } from "./semaphore.ts";
 
-test("admits a limited number at once, and the others in order of arrival", async () => {
+test("admits a limited number of callers at once, and the others in order of arrival", async () => {
   const slots = new Semaphore(2);
   const got: number[] = [];
   const all = [1, 2, 3, 4, 5].map((who) => slots.acquire().then(() => got.push(who)));

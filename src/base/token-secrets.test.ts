@@ -9,15 +9,15 @@ const secret = "0123456789abcdef".repeat(3);
 describe("redacted text", () => {
   const cases: readonly [name: string, text: string, shown: string][] = [
     ["an access token", `no stream "tailrace_${id}_${secret}"`, `no stream "tailrace_${id}_…"`],
-    ["the beginning of one", `"tailrace_${id}_${secret.slice(0, 14)}"`, `"tailrace_${id}_…"`],
-    ["one with a mistyped id", `tailrace_${id.slice(1)}_${secret}`, `tailrace_${id.slice(1)}_…`],
+    ["a truncated access token", `"tailrace_${id}_${secret.slice(0, 14)}"`, `"tailrace_${id}_…"`],
+    ["an access token with a mistyped id", `tailrace_${id.slice(1)}_${secret}`, `tailrace_${id.slice(1)}_…`],
     ["a JWT", "jwt eyJhbGciOiJFUzI1NiJ9.eyJzdWIiOiJhIn0.c2lnbmF0-dXJl_", "jwt eyJhbGciOiJFUzI1NiJ9.eyJzdWIiOiJhIn0.…"],
   ];
   for (const [name, text, shown] of cases) {
     test(`has no secret of ${name}`, () => assert.equal(withoutTokenSecrets(text), shown));
   }
 
-  test("keeps names that only look alike", () => {
+  test("keeps names that only resemble tokens", () => {
     const text = `tailrace_${id}, tailrace_append_bytes_total, tailrace_orders/eu and eyJ.json`;
     assert.equal(withoutTokenSecrets(text), text);
   });

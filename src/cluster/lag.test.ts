@@ -9,12 +9,12 @@ function led(name: string, voters: readonly string[]): LedGroup {
   return { name, group: group as never, log: {} as never, placement: ["a", "b"] };
 }
 
-test("a node that has yet to begin its copy is catching up", async () => {
+test("a node that hasn't started to copy a stream is reported as catching up", async () => {
   const lags = await lagsOf([led("restored", ["a"])], 0);
   assert.deepEqual(lags.get("b"), { stream: "restored", reason: "catching_up", streams: 1 });
 });
 
-test("a voter that does not follow is reported before a copy that has yet to begin", async () => {
+test("a voter that does not follow is reported in preference to a copy that hasn't started", async () => {
   const lags = await lagsOf([led("restored", ["a"]), led("orders", ["a", "b"])], 0);
   assert.deepEqual(lags.get("b"), { stream: "orders", reason: "not_following", streams: 2 });
 });

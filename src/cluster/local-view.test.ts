@@ -20,7 +20,7 @@ function groupOn(nodes: readonly string[]): Group {
   return openGroup({ group: 7, self: "a/01/0", hardState, floor: { term: 0, index: 0 }, log }, 0);
 }
 
-test("a node holds a stream that is moving away for as long as it votes in it", () => {
+test("a node holds a stream that is moving away for as long as the node is one of its voters", () => {
   const stream: StoredStream = {
     id: 7,
     createdMicros: 0,

@@ -15,7 +15,7 @@ interface Case {
   readonly nodes?: readonly string[];
   readonly soleVoter?: SoleVoter;
   readonly lost?: readonly string[];
-  /** By node, its present disk and its copy. */
+  /** The copy that each responding node reports. Undefined if the node has none. */
   readonly copies: Readonly<Record<string, StreamCopy | undefined>>;
   readonly disks?: Readonly<Record<string, string>>;
   readonly unsure?: readonly string[];
@@ -28,19 +28,19 @@ interface Case {
 describe("recovery of a stream with copies on lost disks", () => {
   const three = [a, d, e];
   const five = [a, b, c, d, e];
-  /** Its log names the stream's first voter. */
+  /** A new, empty replica. Its log names only the stream's first voter. */
   const blank = copy("a/01/1", [b], { term: 0, endIndex: 1, endOffset: 0 });
   const moved = { nodes: ["a"], lost: ["d"], disks: { b: "02" } };
   const cases: readonly Case[] = [
     { name: "the surviving copy continues", copies: { a: copy(a, three) }, expected: { best: a } },
     {
-      name: "it waits for a leader that has not noticed the loss yet",
+      name: "recovery waits for a leader that has not noticed the loss yet",
       copies: { a: copy(a, three, { isLed: true }) },
       expected: { best: a, isPending: true },
     },
     { name: "nothing is lost while a majority survives", copies: { a: copy(a, [a, b, d]) }, expected: undefined },
     {
-      name: "nothing is lost if the nodes answer with their disks",
+      name: "nothing is lost if the nodes respond and still have their disks",
       copies: { a: copy(a, three), d: copy(d, three) },
       expected: undefined,
     },
@@ -57,7 +57,7 @@ describe("recovery of a stream with copies on lost disks", () => {
       expected: { best: b },
     },
     {
-      name: "within a term the longest copy continues, even without a vote",
+      name: "within a term the longest copy continues, even if it is not a voter",
       lost: ["c", "d", "e"],
       copies: { a: copy(a, five), b: copy(b, five), o: copy("o/09/0", five, { endIndex: 101 }) },
       expected: { best: "o/09/0" },
@@ -170,12 +170,12 @@ describe("recovery of a stream with copies on lost disks", () => {
         answers.set(node, { disk: `${node}/${disk}`, copies: found ? [found] : [] });
       }
       const [found] = lostMajorities({ streams: [stream], lostNodes: lost, answers, unsure });
-      const told = found && {
+      const actual = found && {
         ...(copyLeft(found) && { best: copyLeft(found)?.replica }),
         ...(found.missing.length > 0 && { missing: found.missing }),
         ...(found.isPending && { isPending: true }),
       };
-      assert.deepEqual(told, expected);
+      assert.deepEqual(actual, expected);
     });
   }
 });

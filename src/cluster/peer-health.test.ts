@@ -30,12 +30,12 @@ class World {
 describe("PeerHealthCache", () => {
   test("asks all nodes at once, and omits those that don't answer", async () => {
     const world = new World();
-    const told = world.of("a", "b", "c");
+    const result = world.of("a", "b", "c");
     assert.deepEqual(world.asked, ["a", "b", "c"]);
     world.answers("c", serving);
     world.answers("b", undefined);
     world.answers("a", full);
-    assert.deepEqual(await told, [
+    assert.deepEqual(await result, [
       ["a", full],
       ["c", serving],
     ]);
@@ -43,15 +43,15 @@ describe("PeerHealthCache", () => {
 
   test("asks no node twice within the interval, however many callers there are", async () => {
     const world = new World();
-    const told = [world.of("a"), world.of("a")];
+    const result = [world.of("a"), world.of("a")];
     world.answers("a", full);
-    assert.deepEqual(await Promise.all(told), [[["a", full]], [["a", full]]]);
+    assert.deepEqual(await Promise.all(result), [[["a", full]], [["a", full]]]);
     world.clock.take(1_999);
     assert.deepEqual(await world.of("a"), [["a", full]]);
     assert.deepEqual(world.asked, ["a"]);
   });
 
-  test("returns the previous answer while it asks again, but not for long", async () => {
+  test("returns the previous answer during a refresh, unless that answer is too old", async () => {
     const world = new World();
     const first = world.of("a");
     world.answers("a", full);
@@ -97,11 +97,11 @@ describe("canLead()", () => {
   const why = "a reason";
   const cases: readonly [string, ServerHealth | undefined, boolean][] = [
     ["a node that serves", { kind: "serving" }, true],
-    ["one with a damaged stream", { kind: "degraded", why }, true],
-    ["one with a full disk", { kind: "degraded", why, rejectsAppends: true }, false],
-    ["one that starts", { kind: "starting", why }, false],
-    ["one that stops, though gossip says that it is alive", { kind: "stopping", why }, false],
-    ["one that doesn't answer in time, though it follows the leader", undefined, true],
+    ["a node with a corrupt stream", { kind: "degraded", why }, true],
+    ["a node with a full disk", { kind: "degraded", why, rejectsAppends: true }, false],
+    ["a node that is starting", { kind: "starting", why }, false],
+    ["a node that is stopping, though gossip says that it is alive", { kind: "stopping", why }, false],
+    ["a node that doesn't answer in time, though it follows the leader", undefined, true],
   ];
   for (const [name, health, expected] of cases) test(name, () => assert.equal(canLead(health), expected));
 });

@@ -35,8 +35,8 @@ function replica(id: number, { self = a, voters = [a, b, c], follows, lacks = 0 
   const answered = { id: 1, isAccepted: true, requiresLeader: voters.includes(self), matched: end, reportedCommit };
   const since = { behindSinceMs: undefined, restartAt: undefined, fetchedAtMs: 0, fetchedDurable: end, retryAtMs: 0 };
   const rest = { initialCommit: reportedCommit, ownLogIsValid: false, waitsForInstall: false, isLeaving: false };
-  const source = { node: follows, replica: `${follows}/02/0`, ...answered, ...since, ...rest };
-  g.role = { kind: "follower", upstream: source, campaignAtMs: Number.POSITIVE_INFINITY };
+  const upstream = { node: follows, replica: `${follows}/02/0`, ...answered, ...since, ...rest };
+  g.role = { kind: "follower", upstream, campaignAtMs: Number.POSITIVE_INFINITY };
   return g;
 }
 
@@ -108,7 +108,7 @@ describe("after its start a node is", () => {
     readonly reason: RegExp | undefined;
   }[] = [
     { name: "not ready without a leader", groups: { 0: {} }, reason: /^the cluster has no leader: / },
-    { name: "ready when it follows one", groups: { 0: led }, reason: undefined },
+    { name: "ready when it follows a leader", groups: { 0: led }, reason: undefined },
     { name: "ready when it is the only voter", groups: { 0: { voters: [a] } }, reason: undefined },
     {
       name: "not ready while it is far behind in the cluster's log",
@@ -116,12 +116,12 @@ describe("after its start a node is", () => {
       reason: /catching up with the catalogue$/,
     },
     {
-      name: "not ready while its previous disk has its vote",
+      name: "not ready while the replica on its previous disk is still the voter",
       groups: { 0: { ...led, self: "a/09/0" } },
       reason: /catching up with the catalogue$/,
     },
     {
-      name: "not ready while both disks have a vote",
+      name: "not ready while the replicas on its old and new disks are both voters",
       groups: { 0: { ...led, self: "a/09/0", voters: [a, b, c, "a/09/0"] } },
       reason: /catching up with the catalogue$/,
     },

@@ -19,23 +19,23 @@ class World {
     roundTrip: (node, ms) => void this.trips.push([node, ms]),
   });
 
-  says(to: string, ...messages: LeaderMessage[]): void {
+  send(to: string, ...messages: LeaderMessage[]): void {
     this.watch.stepped(tick, [{ kind: "toFollower", hello: hello(to), messages }]);
   }
 
-  beats(to: string, n: number): void {
-    this.says(to, { kind: "heartbeat", n, lastAcked: 0 });
+  sendHeartbeat(to: string, n: number): void {
+    this.send(to, { kind: "heartbeat", n, lastAcked: 0 });
   }
 
-  hears(from: string, ...messages: FollowerMessage[]): void {
+  receive(from: string, ...messages: FollowerMessage[]): void {
     this.watch.stepped({ kind: "fromFollower", hello: hello(from), messages }, []);
   }
 
-  echoes(from: string, n: number): void {
-    this.hears(from, { kind: "heartbeatResponse", n });
+  receiveResponse(from: string, n: number): void {
+    this.receive(from, { kind: "heartbeatResponse", n });
   }
 
-  happens(group: number, term: number, ...events: RaftEvent[]): void {
+  emit(group: number, term: number, ...events: RaftEvent[]): void {
     this.watch.stepped(
       tick,
       events.map((event): Effect => ({ kind: "event", group, event, term })),
@@ -46,14 +46,14 @@ class World {
 describe("ReplicationWatch", () => {
   test("measures the round trip of heartbeats to each node", () => {
     const world = new World();
-    world.beats("b", 1);
-    world.beats("c", 1);
+    world.sendHeartbeat("b", 1);
+    world.sendHeartbeat("c", 1);
     world.nowMs = 3;
-    world.echoes("c", 1);
+    world.receiveResponse("c", 1);
     world.nowMs = 100;
-    world.says("b", { kind: "commit", group: 1, term: 1, commit: 5 }, { kind: "heartbeat", n: 2, lastAcked: 0 });
+    world.send("b", { kind: "commit", group: 1, term: 1, commit: 5 }, { kind: "heartbeat", n: 2, lastAcked: 0 });
     world.nowMs = 104;
-    world.hears("b", { kind: "ack", group: 1, term: 1, durable: 5, credit: 9 }, { kind: "heartbeatResponse", n: 2 });
+    world.receive("b", { kind: "ack", group: 1, term: 1, durable: 5, credit: 9 }, { kind: "heartbeatResponse", n: 2 });
     assert.deepEqual(world.trips, [
       ["c", 3],
       ["b", 4],
@@ -63,59 +63,59 @@ describe("ReplicationWatch", () => {
 
   test("a heartbeat covered by a later response is neither missed nor measured", () => {
     const world = new World();
-    world.beats("b", 1);
-    world.beats("b", 2);
-    world.echoes("b", 2);
-    world.echoes("b", 1);
+    world.sendHeartbeat("b", 1);
+    world.sendHeartbeat("b", 2);
+    world.receiveResponse("b", 2);
+    world.receiveResponse("b", 1);
     world.nowMs = 1000;
-    world.beats("b", 3);
+    world.sendHeartbeat("b", 3);
     assert.deepEqual(world.trips, [["b", 0]]);
     assert.deepEqual([...world.watch.missed], []);
   });
 
   test("a heartbeat without a timely response is missed once, and a late response is not measured", () => {
     const world = new World();
-    world.beats("b", 1);
+    world.sendHeartbeat("b", 1);
     world.nowMs = 100;
-    world.beats("b", 2);
+    world.sendHeartbeat("b", 2);
     world.nowMs = 200;
-    world.beats("b", 3);
+    world.sendHeartbeat("b", 3);
     assert.deepEqual([...world.watch.missed], []);
     world.nowMs = 301;
-    world.beats("b", 4);
+    world.sendHeartbeat("b", 4);
     assert.deepEqual([...world.watch.missed], [["b", 2]]);
     world.nowMs = 310;
-    world.echoes("b", 2);
-    world.echoes("b", 4);
+    world.receiveResponse("b", 2);
+    world.receiveResponse("b", 4);
     assert.deepEqual(world.trips, [["b", 9]]);
     assert.deepEqual([...world.watch.missed], [["b", 2]]);
   });
 
   test("heartbeats that are unanswered when a session ends are not missed", () => {
     const world = new World();
-    world.beats("b", 1);
+    world.sendHeartbeat("b", 1);
     world.watch.stepped({ kind: "ended", hello: hello("b") }, []);
     world.nowMs = 1000;
-    world.beats("b", 2);
+    world.sendHeartbeat("b", 2);
     assert.deepEqual([...world.watch.missed], []);
   });
 
   test("the number of tracked heartbeats is limited", () => {
     const world = new World();
-    for (let n = 1; n <= 1000; n++) world.beats("b", n);
+    for (let n = 1; n <= 1000; n++) world.sendHeartbeat("b", n);
     world.nowMs = 1000;
-    world.beats("b", 1001);
+    world.sendHeartbeat("b", 1001);
     assert.deepEqual([...world.watch.missed], [["b", 256]]);
   });
 
   test("counts elections, leaders by term, and events of replicas", () => {
     const world = new World();
-    world.happens(1, 1, "started an election", "became leader");
-    world.happens(2, 1, "follows", "follows");
-    world.happens(2, 1, "lost its leader", "follows");
-    world.happens(2, 3, "started an election");
-    world.happens(2, 4, "follows", "repaired");
-    world.happens(3, 1, "became leader without a batch", "restarted at a checkpoint", "committed");
+    world.emit(1, 1, "started an election", "became leader");
+    world.emit(2, 1, "follows", "follows");
+    world.emit(2, 1, "lost its leader", "follows");
+    world.emit(2, 3, "started an election");
+    world.emit(2, 4, "follows", "repaired");
+    world.emit(3, 1, "became leader without a batch", "restarted at a checkpoint", "committed");
     const { elections, electionsWon, leaders, repaired, restarted, renewed } = world.watch;
     assert.deepEqual(
       { elections, electionsWon, leaders, repaired, restarted, renewed },
@@ -125,22 +125,22 @@ describe("ReplicationWatch", () => {
 
   test("a reelection is an election won after the loss of a leader, not a transfer", () => {
     const world = new World();
-    world.happens(1, 1, "started an election", "became leader");
-    world.happens(1, 2, "follows", "stepped up");
-    world.happens(1, 3, "started an election", "became leader without a batch");
+    world.emit(1, 1, "started an election", "became leader");
+    world.emit(1, 2, "follows", "stepped up");
+    world.emit(1, 3, "started an election", "became leader without a batch");
     assert.equal(world.watch.reelections, 0);
     // This transfer fails.
-    world.happens(1, 4, "follows", "stepped up");
-    world.happens(1, 5, "started an election");
-    world.happens(1, 6, "started an election", "became leader");
+    world.emit(1, 4, "follows", "stepped up");
+    world.emit(1, 5, "started an election");
+    world.emit(1, 6, "started an election", "became leader");
     assert.equal(world.watch.reelections, 1);
   });
 
   test("a closed group is forgotten", () => {
     const world = new World();
-    world.happens(1, 1, "follows");
+    world.emit(1, 1, "follows");
     world.watch.stepped({ kind: "close", group: 1 }, []);
-    world.happens(1, 1, "follows");
+    world.emit(1, 1, "follows");
     assert.equal(world.watch.leaders, 2);
   });
 
@@ -149,18 +149,18 @@ describe("ReplicationWatch", () => {
     const stop = world.watch.onChange(() => {
       world.changes += 1;
     });
-    const told: RaftEvent[] = [
+    const notable: RaftEvent[] = [
       "became leader",
       "stepped down: no majority follows",
       "lost its leader",
       "changed voters",
     ];
-    for (const event of told) world.happens(1, 1, event);
-    world.happens(2, 1, "follows");
-    world.happens(2, 1, "follows", "committed", "answered a read", "granted a vote");
+    for (const event of notable) world.emit(1, 1, event);
+    world.emit(2, 1, "follows");
+    world.emit(2, 1, "follows", "committed", "answered a read", "granted a vote");
     assert.equal(world.changes, 5);
     stop();
-    world.happens(1, 2, "became leader");
+    world.emit(1, 2, "became leader");
     assert.equal(world.changes, 5);
   });
 });

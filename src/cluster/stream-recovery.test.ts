@@ -11,7 +11,7 @@ const emptyDisks = new Map(["d", "e"].map((node): [string, NodeCopies] => [node,
 
 /**
  * A cluster whose nodes d and e came back with empty disks. The last copy of s1 is on a, and that of s2 on c.
- * @param answers The first answers of c, one for each call. After them it answers correctly.
+ * @param answers Scripted responses of c, one for each call. When they run out, c responds normally.
  */
 function clusterWith(
   answers: readonly (((copy: StreamCopy) => NodeCopies | undefined) | undefined)[],
@@ -28,13 +28,13 @@ function clusterWith(
     }),
   );
   const decided = new Map<number, SoleVoter>();
-  const alone = new Set<string>();
+  const soleVoters = new Set<string>();
   const copyOn = (node: string): StreamCopy => {
     const group = node === "a" ? 1 : 2;
     const replica = `${node}/disk/0`;
-    const isAlone = alone.has(replica);
-    const voters = isAlone ? [replica] : [replica, "d/old/0", "e/old/0"];
-    return { group, replica, voters, term: 3, endIndex: 10, endOffset: 9, isLed: isAlone };
+    const isSoleVoter = soleVoters.has(replica);
+    const voters = isSoleVoter ? [replica] : [replica, "d/old/0", "e/old/0"];
+    return { group, replica, voters, term: 3, endIndex: 10, endOffset: 9, isLed: isSoleVoter };
   };
   const answer = (node: string): NodeCopies => ({ disk: `${node}/disk`, copies: [copyOn(node)] });
   const chosenVoters = { number: 0, added: [], removed: [], lostDisks: [] };
@@ -48,7 +48,7 @@ function clusterWith(
         for (const { id, soleVoter } of placements) {
           if (soleVoter === undefined) continue;
           decided.set(id, soleVoter);
-          alone.add(soleVoter.replica);
+          soleVoters.add(soleVoter.replica);
           streams = streams.map((stream) => (stream.id === id ? { ...stream, soleVoter } : stream));
         }
       },
@@ -85,7 +85,7 @@ describe("streams that lost a majority are all recovered", () => {
     test(name, async () => {
       const { context, decided } = clusterWith(answers);
       const recovered = await recoverStreams(context, lostNodes, true);
-      // From now on no replica continues alone, not even one whose folder is restored from an older snapshot.
+      // From now on no replica may become the sole voter, even if its folder is restored from an older snapshot.
       const done = { replica: "", endIndex: 0, number: 2 };
       assert.deepEqual([decided.get(1), decided.get(2)], [done, done]);
       assert.deepEqual(

@@ -34,8 +34,8 @@ describe("sha256Into()", () => {
   const long = "248d6a61d20638b8e5c026930c3e6039a33ce45964ff2167f6ecedd419db06c1";
   const cases = [
     { name: "one part", parts: ["abc"], digest: abc },
-    { name: "two parts are as if joined", parts: ["a", "bc"], digest: abc },
-    { name: "empty parts count for nothing", parts: ["", "ab", "", "c"], digest: abc },
+    { name: "two parts are hashed as their concatenation", parts: ["a", "bc"], digest: abc },
+    { name: "empty parts are ignored", parts: ["", "ab", "", "c"], digest: abc },
     { name: "no part", parts: [], digest: empty },
     { name: "an empty part", parts: [""], digest: empty },
     { name: "two blocks", parts: ["abcdbcdecdefdefgefghfghighijhijkijkljklmklmnlmnomnopnopq"], digest: long },

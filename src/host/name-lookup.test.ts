@@ -25,7 +25,7 @@ const search = "nameserver 10.0.0.1\nsearch ns.svc.cluster.local. internal\nopti
 
 describe("a host name is resolved", () => {
   const cases: readonly Case[] = [
-    { name: "in /etc/hosts, all its addresses", host: "localhost", found: ["127.0.0.1", "::1"] },
+    { name: "in /etc/hosts, to all its addresses", host: "localhost", found: ["127.0.0.1", "::1"] },
     { name: "in /etc/hosts by another spelling", host: "node-7.EXAMPLE.", found: ["10.0.0.7"] },
     { name: "in /etc/hosts with its interface", host: "link", found: ["fe80::1%eth0"] },
     { name: "if it is another name for the machine itself", host: "a.localhost", found: ["127.0.0.1", "::1"] },
@@ -68,9 +68,9 @@ describe("a host name is resolved", () => {
     },
   ];
   const missing: readonly Case[] = [
-    { name: "not, if no source has it", host: "broken", found: "ENOTFOUND", asked: ["broken"] },
+    { name: "but not if no source has it", host: "broken", found: "ENOTFOUND", asked: ["broken"] },
     {
-      name: "not, if no name server answers; the next names are not tried",
+      name: "but not if no name server answers, and then no other search domain is tried",
       host: "node-0",
       resolvConf: search,
       names: { "node-0.ns.svc.cluster.local": [] },

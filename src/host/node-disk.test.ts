@@ -45,8 +45,8 @@ describe("write() and read()", () => {
     { name: "an empty part", lengths: [0] },
     { name: "one byte", lengths: [1] },
     { name: "parts with empty ones between", lengths: [0, 3, 0, 5, 0] },
-    { name: "the most that is written on this thread", lengths: [100, syncWriteMaxBytes - 100] },
-    { name: "one byte more, so on another thread", lengths: [100, syncWriteMaxBytes - 99] },
+    { name: "the largest write that runs on the main thread", lengths: [100, syncWriteMaxBytes - 100] },
+    { name: "the smallest write that runs on another thread", lengths: [100, syncWriteMaxBytes - 99] },
     { name: "more small parts than the system takes at once", lengths: Array(2500).fill(7) },
     { name: "more large parts than the system takes at once", lengths: Array(2500).fill(300) },
     { name: "8 MiB in one part", lengths: [8 << 20] },
@@ -182,7 +182,7 @@ describe("failures name the operation, the path and the system's error code", ()
   const full = "/dev/full";
   const hasFull = unless(fs.existsSync(full), "the system has no /dev/full");
   for (const bytes of [10, syncWriteMaxBytes + 1]) {
-    test(`no room for ${bytes} bytes`, hasFull, async () => {
+    test(`no space for ${bytes} bytes`, hasFull, async () => {
       const file = present(await disk.open(full, { create: false }), "it is there");
       await assert.rejects(file.write([pattern(bytes)], 0), { name: "NoSpaceError", code: "ENOSPC" });
       await assert.rejects(file.sync(), { name: "DiskError", code: "EINVAL" });
@@ -197,8 +197,8 @@ describe("failures name the operation, the path and the system's error code", ()
     const script = `${ignore}ulimit -f 100 && exec "$0" "$@"`;
     for (const bytes of [40_000, 60_000, 200_000]) {
       const place = path.join(folder, `limited-${bytes}`);
-      const told = execFileSync("sh", ["-c", script, ...child, "write", place, String(bytes)], { encoding: "utf8" });
-      assert.equal(told, `${JSON.stringify(bytes > 51_200 ? "NoSpaceError EFBIG" : "written")}\n`);
+      const output = execFileSync("sh", ["-c", script, ...child, "write", place, String(bytes)], { encoding: "utf8" });
+      assert.equal(output, `${JSON.stringify(bytes > 51_200 ? "NoSpaceError EFBIG" : "written")}\n`);
     }
   });
 
@@ -225,7 +225,7 @@ describe("a small volume", () => {
   });
 
   for (const bytes of [syncWriteMaxBytes, 600_000]) {
-    test(`fills up in writes of ${bytes} bytes, and accepts more when there is room again`, mounts, async () => {
+    test(`fills up in writes of ${bytes} bytes, and accepts more when there is space again`, mounts, async () => {
       const place = path.join(volume, `fill-${bytes}`);
       const file = await openFile(place);
       let size = 0;
@@ -252,6 +252,6 @@ describe("a small volume", () => {
   });
 });
 
-test("lack of room and fatal failures have different classes", () => {
+test("lack of space and fatal failures have different classes", () => {
   assert.ok(!(new NoSpaceError("") instanceof DiskError));
 });

@@ -34,7 +34,7 @@ before(async () => {
   keyPem = fs.readFileSync(server.key, "utf8");
 });
 
-/** Writes a file of the test. */
+/** Writes a file into the test's folder, and returns its path. */
 function file(name: string, content: string | Uint8Array): string {
   const written = path.join(folder, name);
   fs.writeFileSync(written, content);
@@ -119,24 +119,24 @@ describe("says which file it can't use, and what to do", () => {
   }
   const cases: readonly Case[] = [
     {
-      name: "the certificate of a client, for a server",
+      name: "a client certificate used by a server",
       files: () => client,
       says: /^The certificate in \S+client-a\.crt is not for a server: .* \| .* certs issue server"/,
     },
     {
-      name: "the certificate of a server, for a client",
+      name: "a server certificate used by a client",
       use: "client",
       files: () => server,
       says: /^The certificate in \S+server\.crt is not for a client: .* \| .* certs issue client"/,
     },
     {
-      name: "the certificate of a server, for a node",
+      name: "a server certificate used as a peer certificate",
       use: "peer",
       files: () => server,
       says: /^The certificate in \S+server\.crt is not for a client: .* \| .* certs issue peer"/,
     },
     {
-      name: "the certificate of a server, for an authority",
+      name: "a server certificate used as an authority",
       files: () => ({ ca: server.cert }),
       says: /^\S+server\.crt has a leaf certificate, but no certificate of an authority \| .*ca\.crt/,
     },
@@ -208,14 +208,14 @@ describe("says which file it can't use, and what to do", () => {
       says: /^Certificate 2 in \S+cut-chain\.crt is corrupt \| Copy the file again/,
     },
     {
-      name: "a damaged certificate in a chain",
+      name: "a corrupt certificate in a chain",
       files: () => ({
         cert: file("damaged.crt", certPem + authority.pem.replace(/\n.{20}/, "\nAAAAAAAAAAAAAAAAAAAA")),
       }),
       says: /^Certificate 2 in \S+damaged\.crt is corrupt \| Copy the file again/,
     },
     {
-      name: "the files of certificate and key in each other's place",
+      name: "swapped certificate and key files",
       files: () => ({ cert: server.key, key: server.cert }),
       says: /^\S+server\.key has a private key, but no certificate \| .*certificate/,
     },
@@ -231,7 +231,7 @@ describe("says which file it can't use, and what to do", () => {
 });
 
 describe("files that change", () => {
-  /** A folder with the first pair, and the errors reported for its files. */
+  /** Watches a copy of the server's certificate files, and collects the errors that are reported for them. */
   async function open(name: string) {
     const clock = new ManualClock(Date.now() * 1_000);
     const reported: string[] = [];
@@ -242,7 +242,7 @@ describe("files that change", () => {
     const paths = { cert, key, ca };
     const files = await TlsFiles.open(paths, { clock, onUnusable: ({ message }) => reported.push(message) });
     const next = await authority.make({ kind: "server", name: "next", hosts: [] });
-    /** Lets the files be read a few times. */
+    /** Advances the clock until the files have been polled a few times. */
     const readAgain = async () => {
       const readsBefore = clock.started;
       await until(async () => {

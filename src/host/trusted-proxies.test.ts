@@ -64,9 +64,17 @@ describe("the client's address", () => {
     { name: "may be IPv6 in brackets", reported: "[2001:db8::9]", client: "2001:db8::9" },
     { name: "may be IPv6 with a port", reported: "[2001:db8::9]:4711, [fd00::1]:80", client: "2001:db8::9" },
     { name: "may be IPv4 mapped to IPv6", reported: "::ffff:203.0.113.9, ::ffff:a00:5", client: "203.0.113.9" },
-    { name: "is the last known one before garbage", reported: "203.0.113.9, unknown, 10.0.0.5", client: "10.0.0.5" },
-    { name: "is the proxy's own if all is garbage", reported: "203.0.113.9 \u0000<script>", client: "10.0.0.1" },
-    { name: "may stand among empty entries", reported: ", 203.0.113.9, ,", client: "203.0.113.9" },
+    {
+      name: "is the entry to the right of an invalid entry",
+      reported: "203.0.113.9, unknown, 10.0.0.5",
+      client: "10.0.0.5",
+    },
+    {
+      name: "is the proxy's own if the whole header is invalid",
+      reported: "203.0.113.9 \u0000<script>",
+      client: "10.0.0.1",
+    },
+    { name: "may be surrounded by empty entries", reported: ", 203.0.113.9, ,", client: "203.0.113.9" },
   ];
   for (const { name, reported, client } of rows) {
     test(name, () => assert.equal(proxies.clientOf("10.0.0.1", reported), client));

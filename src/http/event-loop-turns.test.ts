@@ -20,7 +20,7 @@ async function begunAfterEachTurn(turns: EventLoopTurns, count: number, bytes: n
   return after;
 }
 
-test("large batches get a turn of the event loop each, and leave others free", async () => {
+test("large batches get a turn of the event loop each, with free turns in between", async () => {
   const turns = new EventLoopTurns();
   const after = await begunAfterEachTurn(turns, 50, turnMaxBytes);
   for (const [at, begun] of after.entries()) {

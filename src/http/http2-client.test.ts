@@ -86,7 +86,7 @@ async function certificates(): Promise<TlsFiles> {
 
 const nobody: ResponseReader = { onResponse() {}, onData() {}, onEnd() {}, onWritable() {}, onFailure() {} };
 
-/** Servers that return a request's body: ours, and that of node:http2, which nodes of older versions use. */
+/** Echo servers: our own, and one built on node:http2, which older versions of tailrace use. */
 const servers = {
   "our server": async (tls?: PortOptions["tls"]) => {
     const port = new Port({
@@ -291,7 +291,7 @@ describe("a connection that ends", () => {
     assert.ok(isServed);
   });
 
-  test("because its server is no longer trusted finishes its calls within a grace period", async () => {
+  test("because its server is no longer trusted may finish its calls within a grace period", async () => {
     const files = await certificates();
     const connections = new Set<SecuredConnection>();
     const tls = { files, isRequired: true, checkServer: () => undefined, connections };
@@ -340,10 +340,10 @@ describe("a connection that ends", () => {
 });
 
 describe("a server at its limit of calls for a connection", () => {
-  /** A server that answers requests for `/held` only when `release` is called, and its client. */
+  /** Starts a server and its client. The server holds requests for `/held` until `release` is called. */
   const start = async (connectionsMax: number) => {
     const held: Exchange[] = [];
-    let refused = 0;
+    let rejected = 0;
     const respond = (exchange: Exchange) => {
       void exchange.send(200, {}, []);
       exchange.handlerEnded();
@@ -351,7 +351,7 @@ describe("a server at its limit of calls for a connection", () => {
     const port = new Port({
       clock: systemClock,
       answerStallMaxMs: 1000,
-      onRejected: () => refused++,
+      onRejected: () => rejected++,
       settings: {
         connectionsMax,
         callsPerConnectionMax: 100,
@@ -365,7 +365,7 @@ describe("a server at its limit of calls for a connection", () => {
     closers.push(() => port.close());
     const client = clientOf((await port.listen("127.0.0.1", 0)).url);
     const hold = (count: number) => Promise.all(Array.from({ length: count }, () => ask(client, "", "/held")));
-    return { port, client, held, hold, refused: () => refused, release: () => held.splice(0).forEach(respond) };
+    return { port, client, held, hold, rejected: () => rejected, release: () => held.splice(0).forEach(respond) };
   };
 
   test("gets another connection, and no request waits behind long ones", async () => {
@@ -379,11 +379,11 @@ describe("a server at its limit of calls for a connection", () => {
   });
 
   test("gets the waiting requests when it has capacity, if it rejects another connection", async () => {
-    const { client, held, hold, refused, release } = await start(1);
+    const { client, held, hold, rejected, release } = await start(1);
     const long = hold(100);
     await until(() => held.length === 100);
     const waiting = [ask(client), ask(client)];
-    await until(() => refused() === 1);
+    await until(() => rejected() === 1);
     release();
     assert.deepEqual(await Promise.all(waiting), ["200 ", "200 "]);
     await long;

@@ -83,7 +83,7 @@ async function withClient(
   const client = new Http2Socket(url);
   await body(client);
   client.socket.destroy();
-  // The port waits for open connections by its clock.
+  // close() times its wait for open connections with the port's clock, and a manual clock wouldn't advance.
   if (clock instanceof ManualClock) await until(() => port.connections === 0);
   await port.close();
 }
@@ -157,7 +157,7 @@ test("a client sends no faster than the reader consumes, over either version of 
   }
 });
 
-test("a client may keep sending after an early response, because some lose the response if they are stopped", async () => {
+test("a client may keep sending after an early response, because some clients lose the response on a reset", async () => {
   const listener = (exchange: Exchange) => void exchange.send(413, {}, []);
   await withClient(listener, async (client) => {
     client.send(headers(1, fields));
@@ -189,7 +189,7 @@ test("an early response that waits for the client to read is not cut off", async
   await withClient(listener, body, clock);
 });
 
-test("each response over HTTP/2 has its own status, and the date of its second", async () => {
+test("each response over HTTP/2 has its own status, and the current date to the second", async () => {
   const answers = [
     { status: 200, second: 0 },
     { status: 404, second: 0 },
@@ -274,7 +274,7 @@ test("a client that reads may send any number of pings", async () => {
   });
 });
 
-test("a client that has half-closed still gets its responses, and one that is gone ends its calls", async () => {
+test("a client that has half-closed still gets its responses, but a disconnect ends its calls", async () => {
   const waiting: Exchange[] = [];
   const ended: boolean[] = [];
   const listener = (exchange: Exchange) => {
@@ -333,8 +333,8 @@ describe("an HTTP/2 client", () => {
         client.socket.pause();
         const write = async () => {
           for (;;) {
-            const room = exchange?.write(new Uint8Array(partBytes));
-            if (room !== undefined) await room;
+            const writable = exchange?.write(new Uint8Array(partBytes));
+            if (writable !== undefined) await writable;
             if (exchange?.isClosed) return;
           }
         };

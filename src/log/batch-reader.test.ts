@@ -14,8 +14,8 @@ function batchWith(bytes: { readonly [at: number]: number } = {}): Uint8Array {
   const payload = Uint8Array.from({ length: 40 }, (_, at) => at);
   const batch = new Uint8Array(168);
   batch.set(payload, 128);
-  const stamp = { kind: BatchKind.records, group, index: 4, baseOffset: 90, recordCount: 3, term: 2 };
-  writeBatchHeader(batch.subarray(0, 128), payload, { ...stamp, appendTimeMicros: 77 }, before, systemHash, batch);
+  const fields = { kind: BatchKind.records, group, index: 4, baseOffset: 90, recordCount: 3, term: 2 };
+  writeBatchHeader(batch.subarray(0, 128), payload, { ...fields, appendTimeMicros: 77 }, before, systemHash, batch);
   for (const [at, byte] of Object.entries(bytes)) batch[Number(at)] = byte;
   new DataView(batch.buffer).setUint32(0, systemHash.crc32(batch.subarray(4, 128)), true);
   return batch;
@@ -44,8 +44,15 @@ describe("the batch reader", () => {
   test("returns the producer", () => {
     const producer = { id: new Uint8Array(16).fill(200), epoch: 0xffff_fffe, sequence: 2 ** 53 - 1 };
     const batch = new Uint8Array(128);
-    const stamp = { kind: BatchKind.records, group, index: 4, baseOffset: 90, recordCount: 3, term: 2 };
-    writeBatchHeader(batch, new Uint8Array(0), { ...stamp, appendTimeMicros: 77, producer }, before, systemHash, batch);
+    const fields = { kind: BatchKind.records, group, index: 4, baseOffset: 90, recordCount: 3, term: 2 };
+    writeBatchHeader(
+      batch,
+      new Uint8Array(0),
+      { ...fields, appendTimeMicros: 77, producer },
+      before,
+      systemHash,
+      batch,
+    );
     assert.deepEqual(readBatch(batch, group, systemHash)?.producer, producer);
   });
 
@@ -73,14 +80,14 @@ describe("the batch reader", () => {
     assert.equal(readBatch(batchWith(), group + 1, systemHash), undefined);
   });
 
-  const unsound = [
-    { name: "a payload longer than a batch may be", bytes: { 15: 1 } },
+  const invalid = [
+    { name: "a payload above the maximum length", bytes: { 15: 1 } },
     { name: "an index beyond 2^53", bytes: { 31: 1 } },
     { name: "an offset beyond 2^53", bytes: { 39: 1 } },
     { name: "a term beyond 2^53", bytes: { 55: 1 } },
     { name: "a time beyond 2^53", bytes: { 63: 1 } },
   ];
-  for (const { name, bytes } of unsound) {
+  for (const { name, bytes } of invalid) {
     test(`rejects a batch with ${name}, even if its checksum is right`, () => {
       assert.equal(readHeader(batchWith(bytes), group, systemHash), undefined);
     });
@@ -117,7 +124,7 @@ test("checking a digest doesn't change a batch that is in a Buffer", () => {
   assert.deepEqual(new Uint8Array(bytes), batchWith());
 });
 
-test("a digest continues only the previous one", () => {
+test("a digest matches only its own payload and the previous digest", () => {
   const batch = readBatch(batchWith(), group, systemHash);
   assert.ok(batch);
   assert.equal(digestFollows(batch, before, systemHash), true);

@@ -6,7 +6,7 @@ import { BatchKind } from "../base/batch.ts";
 import { systemHash } from "../host/hash.ts";
 import { type BatchFields, checkpointPayload, writeBatchHeader } from "./batch-writer.ts";
 
-const stamp: BatchFields = {
+const batchFields: BatchFields = {
   kind: BatchKind.records,
   group: 7,
   index: 2 ** 40 + 3,
@@ -18,10 +18,10 @@ const stamp: BatchFields = {
 const payload = Uint8Array.of(0x0a, 0, 0x0a, 0);
 const digestBefore = new Uint8Array(32).fill(0xaa);
 
-function stamped(): Uint8Array {
+function writtenBatch(): Uint8Array {
   const batch = new Uint8Array(128 + payload.length);
   batch.set(payload, 128);
-  writeBatchHeader(batch.subarray(0, 128), payload, stamp, digestBefore, systemHash, batch);
+  writeBatchHeader(batch.subarray(0, 128), payload, batchFields, digestBefore, systemHash, batch);
   return batch;
 }
 
@@ -39,7 +39,7 @@ describe("a batch's header", () => {
       "producer id, sequence, epoch: none": [64, "00".repeat(28)],
       payload: [128, "0a000a00"],
     } as const;
-    const batch = stamped();
+    const batch = writtenBatch();
     for (const [field, [at, hex]] of Object.entries(fields)) {
       const expected = hex.replaceAll(" ", "");
       assert.equal(Buffer.from(batch).toString("hex", at, at + expected.length / 2), expected, field);
@@ -47,7 +47,7 @@ describe("a batch's header", () => {
   });
 
   test("has a checksum of the payload, a digest that covers the previous one, and a checksum of itself", () => {
-    const batch = Buffer.from(stamped());
+    const batch = Buffer.from(writtenBatch());
     assert.equal(batch.readUInt32LE(92), zlib.crc32(payload));
     const covered = Buffer.concat([batch.subarray(4, 96), digestBefore, payload]);
     assert.deepEqual(batch.subarray(96, 128), crypto.createHash("sha256").update(covered).digest());
@@ -56,8 +56,8 @@ describe("a batch's header", () => {
 
   test("is the same if header and payload are not contiguous", () => {
     const header = new Uint8Array(128).fill(0xff);
-    writeBatchHeader(header, payload, stamp, digestBefore, systemHash);
-    assert.deepEqual(header, stamped().slice(0, 128));
+    writeBatchHeader(header, payload, batchFields, digestBefore, systemHash);
+    assert.deepEqual(header, writtenBatch().slice(0, 128));
   });
 });
 

@@ -63,7 +63,7 @@ describe("the commit index", () => {
     });
   });
 
-  test("never decreases, and reaches the highest index that was set while an offset was read", async () => {
+  test("never decreases, and reaches the highest index that was set during an offset lookup", async () => {
     await logOf30(async (log) => {
       const seen: number[] = [];
       log.onCommit(() => seen.push(log.commit.index));

@@ -40,7 +40,7 @@ function open(data: string, settings: LogOptions = {}, disk: Disk = nodeDisk()):
   });
 }
 
-/** Segments of a few batches each, and at most one unflushed batch. */
+/** Flushes each batch to its segment at once. */
 const flushedAtOnce: LogOptions = { unflushedMaxBytes: 1 };
 
 function make(folder: DataFolder, segmentMaxBytes = 1 << 20): GroupLog {
@@ -86,7 +86,7 @@ function activeSegment(data: string): string {
   return fileIn(data, filesIn(data).findLast((name) => name.endsWith(".log")) ?? "");
 }
 
-/** A copy as after a crash, with everything that was written. No write may be in progress. */
+/** Copies an open folder, to simulate a crash that loses no write. No write may be in progress. */
 function killed(data: string): string {
   const copy = newPath();
   fs.cpSync(data, copy, { recursive: true });
@@ -108,7 +108,7 @@ async function stopped(): Promise<{ data: string; batches: StoredBatch[] }> {
   return { data, batches };
 }
 
-async function refusalOf(data: string): Promise<DataFolderError> {
+async function openError(data: string): Promise<DataFolderError> {
   const error = await open(data).then(
     async (folder) => {
       await folder.close();
@@ -116,7 +116,7 @@ async function refusalOf(data: string): Promise<DataFolderError> {
     },
     (reason: unknown) => reason,
   );
-  assert.ok(error instanceof DataFolderError, `it opened, or: ${error}`);
+  assert.ok(error instanceof DataFolderError, `expected a DataFolderError, got ${error}`);
   return error;
 }
 
@@ -191,9 +191,9 @@ describe("a data folder", () => {
   test("is used by one node at a time", async () => {
     const data = newPath();
     const folder = await open(data);
-    const refusal = await refusalOf(data);
-    assert.match(refusal.message, new RegExp(`^The data folder ${data} is in use by another node$`));
-    assert.match(refusal.todo, /--data/);
+    const error = await openError(data);
+    assert.match(error.message, new RegExp(`^The data folder ${data} is in use by another node$`));
+    assert.match(error.todo, /--data/);
     await folder.close();
     await (await open(data)).close();
   });
@@ -269,8 +269,8 @@ describe("a data folder", () => {
       const data = newPath();
       fs.mkdirSync(path.dirname(path.join(data, stranger)), { recursive: true });
       fs.writeFileSync(path.join(data, stranger), "mine");
-      const refusal = await refusalOf(data);
-      assert.match(refusal.message, new RegExp(`^${data} is not a tailrace data folder: it contains ${stranger}`));
+      const error = await openError(data);
+      assert.match(error.message, new RegExp(`^${data} is not a tailrace data folder: it contains ${stranger}`));
       assert.equal(fs.readFileSync(path.join(data, stranger), "utf8"), "mine");
     }
   });
@@ -278,25 +278,33 @@ describe("a data folder", () => {
 
 describe("a data folder with missing or corrupt files (C008)", () => {
   const cases = [
-    { name: "its id", spoil: (data: string) => fs.rmSync(path.join(data, "id")), says: /not a tailrace data folder/ },
     {
-      name: "its id, emptied",
+      name: "a missing id file",
+      spoil: (data: string) => fs.rmSync(path.join(data, "id")),
+      says: /not a tailrace data folder/,
+    },
+    {
+      name: "an empty id file",
       spoil: (data: string) => fs.truncateSync(path.join(data, "id")),
       says: /\/id is corrupt/,
     },
-    { name: "its id, one bit", spoil: (data: string) => flip(path.join(data, "id"), 20), says: /\/id is corrupt/ },
     {
-      name: "its journal",
+      name: "a flipped bit in the id file",
+      spoil: (data: string) => flip(path.join(data, "id"), 20),
+      says: /\/id is corrupt/,
+    },
+    {
+      name: "a missing journal",
       spoil: (data: string) => fs.rmSync(path.join(data, "journal"), { recursive: true }),
       says: /The journal is corrupt: .*holds no valid frame/,
     },
     {
-      name: "its journal, emptied",
+      name: "an empty journal file",
       spoil: (data: string) => fs.truncateSync(path.join(data, "journal", "0")),
       says: /The journal is corrupt: .*holds no valid frame/,
     },
     {
-      name: "its journal, a bit of an early frame, without the journal's index",
+      name: "a flipped bit in an early journal frame, and no journal index",
       spoil: (data: string) => {
         flip(path.join(data, "journal", "0"), 4096 + 200);
         fs.rmSync(path.join(data, "journal", "unflushed.index"));
@@ -304,7 +312,7 @@ describe("a data folder with missing or corrupt files (C008)", () => {
       says: /The journal is corrupt: .*\/journal\/0, from byte 4096: .* is valid/,
     },
     {
-      name: "its journal, replaced by another folder's",
+      name: "the journal of another folder",
       spoil: async (data: string) => {
         const other = await stopped();
         fs.cpSync(path.join(other.data, "journal"), path.join(data, "journal"), { recursive: true });
@@ -317,21 +325,21 @@ describe("a data folder with missing or corrupt files (C008)", () => {
       const { data } = await stopped();
       await spoil(data);
       const before = contentsOf(data);
-      const refusal = await refusalOf(data);
-      assert.match(refusal.message, says);
-      assert.ok(refusal.todo.length > 20);
+      const error = await openError(data);
+      assert.match(error.message, says);
+      assert.ok(error.todo.length > 20);
       assert.deepEqual(contentsOf(data), before);
     });
   }
 
-  test("the id file, while only the journal has data: the data is kept", async () => {
+  test("a missing id file, while only the journal has data: the data is kept", async () => {
     const data = newPath();
     const folder = await open(data);
     await append(make(folder), 3);
     await folder.close();
     fs.rmSync(path.join(data, "id"));
     const before = contentsOf(data);
-    assert.match((await refusalOf(data)).message, /not a tailrace data folder: it contains a journal, and no id file/);
+    assert.match((await openError(data)).message, /not a tailrace data folder: it contains a journal, and no id file/);
     assert.deepEqual(contentsOf(data), before);
   });
 });
@@ -425,7 +433,7 @@ describe("bytes after the end of a log after a crash", () => {
   }
 });
 
-test("the next start removes the rest of trimmed segments after a crash, also an index alone", async () => {
+test("a start after a crash removes the remaining files of trimmed segments, including orphaned indexes", async () => {
   const data = newPath();
   const folder = await open(data, flushedAtOnce);
   const log = make(folder, 1000);
@@ -553,8 +561,8 @@ describe("a log that ends below its flushed position", () => {
       const again = await open(copy);
       const log = logIn(again);
       assert.match(log.corruption ?? "", new RegExp(`^${activeSegment(data).slice(data.length + 1)} `));
-      const isDamage = (error: unknown) => error instanceof TailraceError && error.reason === "damaged";
-      await assert.rejects(append(log, 1), isDamage);
+      const isCorruption = (error: unknown) => error instanceof TailraceError && error.reason === "damaged";
+      await assert.rejects(append(log, 1), isCorruption);
       const healthy = again.log(8);
       assert.ok(healthy);
       await append(healthy, 1);
@@ -586,33 +594,33 @@ describe("unflushed batches of a corrupt log", () => {
       await new Promise((resolve) => setTimeout(resolve, 150));
       await folder.close();
       const again = await open(data, { journalFiles: 4 });
-      const tailStart = logIn(again).durableEnd.index;
+      const firstUnflushed = logIn(again).durableEnd.index;
       await append(logIn(again), batches, bytes);
       assert.ok(again.metrics.unflushedBytes > 0);
       await again.close();
       fs.rmSync(activeSegment(data));
 
-      const end = tailStart + batches;
+      const end = firstUnflushed + batches;
       // With different sizes, the relocated batches fit into one journal file, or continue in the next.
       for (const [start, otherBytes] of [15_000, 11_000, 20_000, 9000, 17_000].entries()) {
-        const damaged = await open(data, { journalFiles: 4 });
-        assert.match(logIn(damaged).corruption ?? "", /is missing/);
-        assert.equal(logIn(damaged).durableEnd.index, end);
-        const other = damaged.log(8) ?? makeOther(damaged, 8);
+        const corrupt = await open(data, { journalFiles: 4 });
+        assert.match(logIn(corrupt).corruption ?? "", /is missing/);
+        assert.equal(logIn(corrupt).durableEnd.index, end);
+        const other = corrupt.log(8) ?? makeOther(corrupt, 8);
         // All journal files are reused twice.
-        while (damaged.metrics.frameBytes < 5 << 20) await append(other, 1, otherBytes);
-        const request = { from: { index: tailStart }, belowIndex: end, maxBytes: 1 << 30 };
-        const tail = await logIn(damaged).read(request);
+        while (corrupt.metrics.frameBytes < 5 << 20) await append(other, 1, otherBytes);
+        const request = { from: { index: firstUnflushed }, belowIndex: end, maxBytes: 1 << 30 };
+        const unflushed = await logIn(corrupt).read(request);
         assert.deepEqual(
-          tail.map(({ index, payload }) => [index, payload.length, payload[0]]),
-          Array.from({ length: batches }, (_, i) => [tailStart + i, bytes, tailStart + i]),
+          unflushed.map(({ index, payload }) => [index, payload.length, payload[0]]),
+          Array.from({ length: batches }, (_, i) => [firstUnflushed + i, bytes, firstUnflushed + i]),
         );
         if (start === 0) fs.cpSync(data, `${data}-killed`, { recursive: true });
-        await damaged.close();
+        await corrupt.close();
       }
       const afterKill = await open(`${data}-killed`, { journalFiles: 4 });
-      const [first] = await logIn(afterKill).read({ from: { index: tailStart }, belowIndex: end, maxBytes: 1 });
-      assert.equal(first?.index, tailStart);
+      const [first] = await logIn(afterKill).read({ from: { index: firstUnflushed }, belowIndex: end, maxBytes: 1 });
+      assert.equal(first?.index, firstUnflushed);
       assert.equal(logIn(afterKill).durableEnd.index, end);
       await afterKill.close();
     });
@@ -620,9 +628,9 @@ describe("unflushed batches of a corrupt log", () => {
 });
 
 describe("an invalid batch above the flushed position", () => {
-  for (const { name, batches, damaged } of [
-    { name: "ends the log if no batch follows more than two flushes further on", batches: 3, damaged: false },
-    { name: "is corruption if a valid batch follows more than two flushes further on", batches: 6, damaged: true },
+  for (const { name, batches, corrupt } of [
+    { name: "ends the log if no batch follows more than two flushes further on", batches: 3, corrupt: false },
+    { name: "is corruption if a valid batch follows more than two flushes further on", batches: 6, corrupt: true },
   ]) {
     test(name, { timeout: 20_000 }, async () => {
       const data = newPath();
@@ -633,8 +641,8 @@ describe("an invalid batch above the flushed position", () => {
       await folder.close();
       flip(activeSegment(copy), 1000);
       const again = await open(copy, { journalFileBytes: 4 << 20 });
-      assert.equal(logIn(again).corruption !== undefined, damaged);
-      assert.equal(again.report.truncatedBytes > 0, !damaged);
+      assert.equal(logIn(again).corruption !== undefined, corrupt);
+      assert.equal(again.report.truncatedBytes > 0, !corrupt);
       await again.close();
     });
   }

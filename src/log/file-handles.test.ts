@@ -5,12 +5,12 @@ import type { Disk, DiskFile } from "../host/disk.ts";
 import { FileHandles } from "./file-handles.ts";
 
 /** A disk that records which files are opened and closed. */
-function notedDisk(paths: readonly string[]): { disk: Disk; log: string[]; isFull: boolean } {
+function recordingDisk(paths: readonly string[]): { disk: Disk; log: string[]; isFull: boolean } {
   const there = new Set(paths);
-  const noted = { log: [] as string[], isFull: false, disk: {} as Disk };
-  const { log } = noted;
+  const recorded = { log: [] as string[], isFull: false, disk: {} as Disk };
+  const { log } = recorded;
   const unused = () => Promise.reject(new Error("not used here"));
-  noted.disk = {
+  recorded.disk = {
     list: unused,
     makeFolder: unused,
     rename: unused,
@@ -20,7 +20,7 @@ function notedDisk(paths: readonly string[]): { disk: Disk; log: string[]; isFul
     lock: unused,
     async open(path, { create }) {
       await undefined;
-      if (noted.isFull) throw new NoSpaceError("full");
+      if (recorded.isFull) throw new NoSpaceError("full");
       if (create) there.add(path);
       if (!there.has(path)) return undefined;
       log.push(`open ${path}`);
@@ -37,7 +37,7 @@ function notedDisk(paths: readonly string[]): { disk: Disk; log: string[]; isFul
       return file;
     },
   };
-  return noted;
+  return recorded;
 }
 
 const nothing = async () => {};
@@ -53,14 +53,14 @@ function held(): { work: () => Promise<void>; end: () => void } {
 
 describe("file handles", () => {
   test("are reused, and closed when too many other files were used since", async () => {
-    const { disk, log } = notedDisk(["/a", "/b", "/c"]);
+    const { disk, log } = recordingDisk(["/a", "/b", "/c"]);
     const handles = new FileHandles(disk, 2);
     for (const path of ["/a", "/b", "/a", "/c", "/a"]) await handles.use(path, false, nothing);
     assert.deepEqual(log, ["open /a", "open /b", "open /c", "close /b"]);
   });
 
   test("are never closed while in use, however many there are", async () => {
-    const { disk, log } = notedDisk(["/a", "/b", "/c"]);
+    const { disk, log } = recordingDisk(["/a", "/b", "/c"]);
     const handles = new FileHandles(disk, 1);
     const [a, b] = [held(), held()];
     const uses = [handles.use("/a", false, a.work), handles.use("/b", false, b.work)];
@@ -73,7 +73,7 @@ describe("file handles", () => {
   });
 
   test("are not kept for missing files, so a file that is created later is found", async () => {
-    const { disk, log } = notedDisk([]);
+    const { disk, log } = recordingDisk([]);
     const handles = new FileHandles(disk, 5);
     assert.equal(await handles.use("/a", false, async (file) => file === undefined), true);
     assert.equal(await handles.use("/a", true, async (file) => file !== undefined), true);
@@ -82,24 +82,24 @@ describe("file handles", () => {
   });
 
   test("are created even if another call has just found the file missing", async () => {
-    const { disk } = notedDisk([]);
+    const { disk } = recordingDisk([]);
     const handles = new FileHandles(disk, 5);
-    const looks = handles.use("/a", false, async (file) => file !== undefined);
-    const makes = handles.use("/a", true, async (file) => file !== undefined);
-    assert.deepEqual(await Promise.all([looks, makes]), [false, true]);
+    const opens = handles.use("/a", false, async (file) => file !== undefined);
+    const creates = handles.use("/a", true, async (file) => file !== undefined);
+    assert.deepEqual(await Promise.all([opens, creates]), [false, true]);
   });
 
   test("are opened again after an error", async () => {
-    const noted = notedDisk(["/a"]);
-    const handles = new FileHandles(noted.disk, 5);
-    noted.isFull = true;
+    const recorded = recordingDisk(["/a"]);
+    const handles = new FileHandles(recorded.disk, 5);
+    recorded.isFull = true;
     await assert.rejects(handles.use("/a", false, nothing), NoSpaceError);
-    noted.isFull = false;
+    recorded.isFull = false;
     assert.equal(await handles.use("/a", false, async (file) => file !== undefined), true);
   });
 
   test("are not kept if the file was opened during its removal", async () => {
-    const { disk, log } = notedDisk(["/a"]);
+    const { disk, log } = recordingDisk(["/a"]);
     const handles = new FileHandles(disk, 5);
     disk.remove = () => handles.use("/a", false, nothing);
     await handles.remove("/a");
@@ -108,7 +108,7 @@ describe("file handles", () => {
   });
 
   test("of one folder are closed when they are no longer in use", async () => {
-    const { disk, log } = notedDisk(["/g/1/a", "/g/1/b", "/g/10/a"]);
+    const { disk, log } = recordingDisk(["/g/1/a", "/g/1/b", "/g/10/a"]);
     const handles = new FileHandles(disk, 5);
     const reading = held();
     for (const path of ["/g/1/b", "/g/10/a"]) await handles.use(path, false, nothing);

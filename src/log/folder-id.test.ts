@@ -37,13 +37,13 @@ describe("the id file", () => {
 
   test("is rejected with any flipped bit or missing byte, by an error that names the remedy", () => {
     const file = writeId(makeId(systemRandom), systemHash);
-    const isDamage = (error: unknown) =>
+    const isCorruption = (error: unknown) =>
       error instanceof DataFolderError && /^\/data\/id is corrupt/.test(error.message) && /backup/.test(error.todo);
     for (let at = 0; at < file.length; at++) {
       const flipped = file.slice();
       flipped[at] = (flipped[at] ?? 0) ^ 1;
-      assert.throws(() => readId(flipped, "/data/id", systemHash), isDamage, `byte ${at}`);
-      assert.throws(() => readId(file.subarray(0, at), "/data/id", systemHash), isDamage, `${at} bytes`);
+      assert.throws(() => readId(flipped, "/data/id", systemHash), isCorruption, `byte ${at}`);
+      assert.throws(() => readId(file.subarray(0, at), "/data/id", systemHash), isCorruption, `${at} bytes`);
     }
   });
 

@@ -15,7 +15,7 @@ function frame(number: number, bodyBytes = 100, more: { owner?: typeof owner; fr
   const builder = new FrameBuilder(new Uint8Array(64 << 10));
   const body = builder.add(RecordKind.vote, 5, 1, bodyBytes);
   builder.bytes.fill(number, body, body + bodyBytes);
-  const stamp = {
+  const fields = {
     kind: FrameKind.frame,
     files: 1,
     number,
@@ -23,7 +23,7 @@ function frame(number: number, bodyBytes = 100, more: { owner?: typeof owner; fr
     freed: more.freed ?? 0,
     ...(more.owner ?? owner),
   };
-  return builder.finish(stamp, systemHash).slice();
+  return builder.finish(fields, systemHash).slice();
 }
 
 function fileOf(...parts: Uint8Array[]): DiskFile {
@@ -151,7 +151,7 @@ describe("the search for a valid frame beyond an invalid one", () => {
     assert.equal(await beyond(fileOf(frame(5), torn), 8192, 5), undefined);
   });
 
-  test("ignores frames within payloads, which begin elsewhere", async () => {
+  test("ignores frames within payloads, which are not aligned to 4 KiB", async () => {
     assert.equal(await beyond(fileOf(frame(5), new Uint8Array(80), frame(7), zeros), 4096, 5), undefined);
   });
 });

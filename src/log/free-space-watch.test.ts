@@ -9,7 +9,7 @@ const mebibyte = 1 << 20;
 const gibibyte = 1 << 30;
 
 function watched(space: DiskSpace, reserve = 0.01) {
-  const world = { space, nowMs: 0, looks: 0, fails: false, failures: [] as Error[] };
+  const world = { space, nowMs: 0, checks: 0, fails: false, failures: [] as Error[] };
   const unused = () => Promise.reject(new Error("not used here"));
   const disk: Disk = {
     open: unused,
@@ -20,56 +20,56 @@ function watched(space: DiskSpace, reserve = 0.01) {
     syncFolder: unused,
     lock: unused,
     async space() {
-      world.looks += 1;
+      world.checks += 1;
       if (world.fails) throw new DiskError("no", "EIO");
       return world.space;
     },
   };
   const clock: Clock = { nowMicros: () => 0, monotonicMs: () => world.nowMs, after: () => ({ cancel: () => {} }) };
-  const rooms = new FreeSpaceWatch(disk, clock, "/data", reserve, (error) => world.failures.push(error));
-  return { world, rooms };
+  const watch = new FreeSpaceWatch(disk, clock, "/data", reserve, (error) => world.failures.push(error));
+  return { world, watch };
 }
 
 const turn = () => new Promise((resolve) => setTimeout(resolve, 1));
 
 describe("FreeSpaceWatch", () => {
   test("reports missing inodes, which affect only some appends", async () => {
-    const { rooms } = watched({ freeBytes: gibibyte, totalBytes: gibibyte, freeInodes: 0 });
-    await rooms.check();
-    assert.equal(rooms.rejection(0), undefined);
-    assert.equal(rooms.lack(0)?.code, "ENOSPC_INODES");
+    const { watch } = watched({ freeBytes: gibibyte, totalBytes: gibibyte, freeInodes: 0 });
+    await watch.check();
+    assert.equal(watch.rejection(0), undefined);
+    assert.equal(watch.lack(0)?.code, "ENOSPC_INODES");
   });
 
   test("counts the disk as full for 30 seconds after it rejected an append", async () => {
-    const { world, rooms } = watched({ freeBytes: gibibyte, totalBytes: gibibyte, freeInodes: 1 });
-    await rooms.check();
-    assert.equal(rooms.lack(0), undefined);
+    const { world, watch } = watched({ freeBytes: gibibyte, totalBytes: gibibyte, freeInodes: 1 });
+    await watch.check();
+    assert.equal(watch.lack(0), undefined);
     const error = new NoSpaceError("the quota is used up", "EDQUOT");
-    rooms.rejected(error);
+    watch.rejected(error);
     world.nowMs = 29_999;
-    assert.equal(rooms.lack(0), error);
+    assert.equal(watch.lack(0), error);
     world.nowMs = 30_000;
-    assert.equal(rooms.lack(0), undefined);
+    assert.equal(watch.lack(0), undefined);
   });
 
   test("accepts appends before the first check", () => {
-    assert.equal(watched({ freeBytes: 0, totalBytes: gibibyte }).rooms.rejection(0), undefined);
+    assert.equal(watched({ freeBytes: 0, totalBytes: gibibyte }).watch.rejection(0), undefined);
   });
 
   const cases = [
     { name: "64 MiB of a volume of 1 GiB", totalBytes: gibibyte, reserve: 64 * mebibyte },
-    { name: "a hundredth of a large one", totalBytes: 100 * gibibyte, reserve: gibibyte },
-    { name: "a hundredth of a small one", totalBytes: 100 * mebibyte, reserve: mebibyte },
+    { name: "1% of a large volume", totalBytes: 100 * gibibyte, reserve: gibibyte },
+    { name: "1% of a small volume", totalBytes: 100 * mebibyte, reserve: mebibyte },
   ];
   for (const { name, totalBytes, reserve } of cases) {
     test(`reserves ${name}, and space for unflushed batches`, async () => {
-      const { rooms } = watched({ freeBytes: reserve + 1000, totalBytes });
-      await rooms.check();
-      assert.equal(rooms.rejection(1000), undefined);
-      const refusal = rooms.rejection(1001);
-      assert.ok(refusal instanceof NoSpaceError);
+      const { watch } = watched({ freeBytes: reserve + 1000, totalBytes });
+      await watch.check();
+      assert.equal(watch.rejection(1000), undefined);
+      const error = watch.rejection(1001);
+      assert.ok(error instanceof NoSpaceError);
       assert.match(
-        refusal.message,
+        error.message,
         new RegExp(
           `has ${reserve + 1000} bytes free\\. 1001 of them are needed .* free_space_reserve keeps ${reserve} free$`,
         ),
@@ -78,24 +78,24 @@ describe("FreeSpaceWatch", () => {
   }
 
   test("checks at most twice a second", async () => {
-    const { world, rooms } = watched({ freeBytes: 0, totalBytes: gibibyte });
-    await rooms.check();
+    const { world, watch } = watched({ freeBytes: 0, totalBytes: gibibyte });
+    await watch.check();
     world.space = { freeBytes: gibibyte, totalBytes: gibibyte };
     world.nowMs = 499;
-    assert.ok(rooms.rejection(0));
-    assert.equal(world.looks, 1);
+    assert.ok(watch.rejection(0));
+    assert.equal(world.checks, 1);
     world.nowMs = 500;
-    assert.ok(rooms.rejection(0));
-    assert.ok(rooms.rejection(0));
-    assert.equal(world.looks, 2);
+    assert.ok(watch.rejection(0));
+    assert.ok(watch.rejection(0));
+    assert.equal(world.checks, 2);
     await turn();
-    assert.equal(rooms.rejection(0), undefined);
+    assert.equal(watch.rejection(0), undefined);
   });
 
   test("reports a failed check", async () => {
-    const { world, rooms } = watched({ freeBytes: 0, totalBytes: gibibyte });
+    const { world, watch } = watched({ freeBytes: 0, totalBytes: gibibyte });
     world.fails = true;
-    rooms.rejection(0);
+    watch.rejection(0);
     await turn();
     assert.equal(world.failures.length, 1);
   });

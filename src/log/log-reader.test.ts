@@ -44,7 +44,7 @@ class World {
     this.#disk = new SimDisk({ timeline: this.timeline, random, totalBytes: 1 << 30, tally: new Map() });
   }
 
-  /** A disk and a clock that a test may change below the log. */
+  /** Opens the data folder. Also returns its disk, so that a test can change the files directly. */
   async open(): Promise<{ folder: DataFolder; disk: ReturnType<SimDisk["attach"]> }> {
     const disk = this.#disk.attach();
     const clock = new SimClock(this.timeline, () => true);
@@ -228,12 +228,12 @@ describe("reading a log", () => {
       const found = again.log(group);
       assert.ok(found);
       const read = (index: number) => found.read({ from: { index }, belowIndex: 1000, maxBytes: 1 << 20 });
-      const isDamage = (error: unknown) => error instanceof TailraceError && error.reason === "damaged";
+      const isCorruption = (error: unknown) => error instanceof TailraceError && error.reason === "damaged";
       const before = await found.read({ from: { index: 0 }, belowIndex: second + 1, maxBytes: 1 << 20 });
       assert.equal(before.length, second + 1);
-      await assert.rejects(read(second + 2), isDamage);
-      await assert.rejects(read(third), isDamage);
-      await assert.rejects(read(third + 1), isDamage);
+      await assert.rejects(read(second + 2), isCorruption);
+      await assert.rejects(read(third), isCorruption);
+      await assert.rejects(read(third + 1), isCorruption);
       await again.close();
     });
   });

@@ -1,4 +1,7 @@
-/** Memory of an idle stream's log. (For that of an unflushed batch, see test/sim, "an unflushed batch takes 16 bytes of memory".) */
+/**
+ * Measures the memory of an idle stream's log. For unflushed batches, see the test
+ * "an unflushed batch takes 16 bytes of memory" in test/sim.
+ */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as os from "node:os";
@@ -71,7 +74,7 @@ async function bytesAGroup(use: (count: number) => Promise<DataFolder>): Promise
 describe("memory of the log", () => {
   const isBun = "Bun" in globalThis;
 
-  const options = { timeout: 60_000, ...unless(isBun, "how much is in use is asked of Bun") };
+  const options = { timeout: 60_000, ...unless(isBun, "only Bun can measure the memory in use") };
 
   test("is under 4 KiB for an idle stream", options, async () => {
     const made = await bytesAGroup(async (count) => {

@@ -68,26 +68,30 @@ describe("the end of the journal", () => {
 
   const ends = [
     { name: "at a torn frame", files: [[...frames(1, 3), torn(4)]], last: 3 },
-    { name: "where frames of an older lap continue", files: [[...frames(11, 12, 10), ...frames(3, 9)]], last: 12 },
+    {
+      name: "where stale frames from an earlier use of the file follow",
+      files: [[...frames(11, 12, 10), ...frames(3, 9)]],
+      last: 12,
+    },
     { name: "where the next file was not begun", files: [frames(1, 9), [nothing]], last: 9 },
     { name: "where the next file's first frame is torn", files: [frames(1, 9), [torn(10)]], last: 9 },
     {
-      name: "where a file of an older lap was reused, and its first frame torn",
+      name: "where the first frame of a reused file is torn",
       files: [frames(6, 9, 5), [torn(10), ...frames(2, 5)]],
       last: 9,
     },
     {
-      name: "before the remains of an older start's frame, whose number was used again",
+      name: "at the newer frame, if a frame left over from an earlier start has the same number",
       files: [[...frames(1, 9), frame(10, 0, 2)], [frame(10)]],
       last: 10,
     },
     {
-      name: "beyond the number of such remains",
+      name: "at the newest frame, if a frame left over from an earlier start has a lower number",
       files: [[...frames(1, 9), frame(10, 0, 2), frame(11, 0, 2)], [frame(10)]],
       last: 11,
     },
     {
-      name: "after a file that was freed and has holes",
+      name: "after a reclaimed file that has holes",
       files: [[frame(1), nothing, frame(3)], frames(6, 7, 5)],
       last: 7,
     },
@@ -98,7 +102,7 @@ describe("the end of the journal", () => {
 });
 
 describe("corruption is distinguished from a torn end, and reported with file, position and frame", () => {
-  const damages = [
+  const corruptions = [
     {
       name: "no valid frame at all",
       files: [[nothing], [torn(3)]],
@@ -120,27 +124,27 @@ describe("corruption is distinguished from a torn end, and reported with file, p
       says: /\/journal, from byte 0: it should have 3 files, but has 2/,
     },
     {
-      name: "the oldest file missing",
+      name: "a missing oldest file",
       files: [undefined, frames(3, 4), frames(5, 6)],
       says: /\/journal, from byte 0: it should have 3 files, but has 2/,
     },
     {
-      name: "the first frame of a file above `freed` bad",
+      name: "an invalid first frame in a file that was not reclaimed",
       files: [[torn(3), frame(4)], frames(1, 2)],
       says: /\/journal\/0, from byte 0: the frame there is invalid, but frame 4 at 4096 is valid/,
     },
     {
-      name: "the first frame of the oldest file above `freed` bad",
+      name: "an invalid first frame in the oldest file that was not reclaimed",
       files: [frames(5, 6), [torn(3), frame(4)]],
       says: /\/journal\/1, from byte 0: the frame there is invalid, but frame 4 at 4096 is valid/,
     },
     {
-      name: "frames that were not freed overwritten",
+      name: "frames that were overwritten before they were reclaimed",
       files: [frames(8, 9, 3), [frame(1)]],
       says: /\/journal\/0, from byte 0: the frames 4 to 7 are missing/,
     },
   ];
-  for (const { name, files, says } of damages) {
+  for (const { name, files, says } of corruptions) {
     test(name, async () => {
       await assert.rejects(scan(...files), (error) => {
         assert.ok(error instanceof DataFolderError);

@@ -1,4 +1,4 @@
-/** When the segments of a real log roll, including after the limits change. */
+/** Checks when the segments of a real log roll, including after the limits change. */
 
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
@@ -90,18 +90,18 @@ describe("a checkpoint that is due", () => {
     for (let at = 0; at < 3; at++) await append();
     endSegments(log, { ...wide, maxBytes: 500 }, state);
     const asked: number[] = [];
-    const refused = new Set<Proposal>();
+    const rejected = new Set<Proposal>();
     log.attach({
       ...stateless,
       admit: (proposal, { index }) => {
         asked.push(index);
-        return refused.has(proposal) ? new Error("not the leader") : undefined;
+        return rejected.has(proposal) ? new Error("not the leader") : undefined;
       },
     });
     const batch = { kind: records, payload: new Uint8Array(100), recordCount: 1 };
     const large = { ...batch, payload: new Uint8Array(400_000) };
     for (const proposal of [batch, large]) {
-      refused.add(proposal);
+      rejected.add(proposal);
       await assert.rejects(log.append(proposal), /not the leader/);
       assert.equal(log.end.index, 4);
     }

@@ -72,11 +72,11 @@ describe("a segment's index", () => {
     fc.assert(
       fc.property(batches, fc.nat(), (all, pick) => {
         const index = indexOf(all);
-        const wanted = all[pick % all.length];
-        assert.ok(wanted);
+        const target = all[pick % all.length];
+        assert.ok(target);
         for (const key of ["baseOffset", "index", "appendTimeMicros", "position"] satisfies IndexKey[]) {
-          const first = all.find((entry) => entry[key] >= wanted[key]);
-          const from = index.lastBelow(key, wanted[key])?.position ?? 0;
+          const first = all.find((entry) => entry[key] >= target[key]);
+          const from = index.lastBelow(key, target[key])?.position ?? 0;
           assert.ok(first && from <= first.position, key);
           const before = all.findLast((entry) => entry.position < first.position);
           if (before) assert.ok(before.position - from < 4096 || from > before.position, key);

@@ -111,7 +111,7 @@ describe("a log with replicated batches", () => {
       (await kindsOf(other.log, 1)).filter((kind) => kind === checkpoint),
       [],
     );
-    // Batches that it received as a follower count towards its own limits.
+    // Once the follower leads, the batches that it has replicated count towards its own limits.
     await append(other.log, [100]);
     assert.deepEqual(await kindsOf(other.log, 13), [checkpoint, records]);
     await follow(one.log, other.log);
@@ -201,16 +201,16 @@ describe("a replicated batch for another position", () => {
     await append(leader.log, [30]);
     const [next] = verify(await bytesFrom(leader.log, 3), follower.log.end).batches;
     assert.ok(next);
-    let takenBack = 0;
+    let rollbacks = 0;
     follower.log.onRolledBack(() => {
-      takenBack += 1;
+      rollbacks += 1;
     });
-    const cut = follower.log.truncateSuffix(2);
+    const truncation = follower.log.truncateSuffix(2);
     await Promise.resolve();
     const waiting = follower.log.appendStored(next);
     await assert.rejects(waiting, /the log ends at 2/);
-    await cut;
-    assert.equal(takenBack, 1);
+    await truncation;
+    assert.equal(rollbacks, 1);
     assert.deepEqual(follower.log.end, follower.log.durableEnd);
     await follow(follower.log, leader.log);
     await leader.folder.close();

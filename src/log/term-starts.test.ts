@@ -1,4 +1,4 @@
-/** Terms and digests by index need few reads. The result must be that of a full scan. */
+/** Looking up a term or digest by index must take few reads, and give the same result as a full scan. */
 
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";

@@ -5,7 +5,7 @@ import { BatchKind } from "../base/batch.ts";
 import { UnflushedBatches } from "./unflushed.ts";
 
 /** The unflushed batches as a plain array. */
-class NaiveTail {
+class NaiveBatches {
   startIndex: number;
   entries: { ringPosition: number; bytes: number; baseOffset: number; micros: number; kind: BatchKind }[] = [];
 
@@ -42,8 +42,8 @@ function pushes() {
 test("the unflushed batches agree with a plain array", () => {
   fc.assert(
     fc.property(steps, fc.nat({ max: 1000 }), fc.nat({ max: 2 ** 45 }), (changes, startIndex, firstOffset) => {
-      const tail = new UnflushedBatches(startIndex);
-      const naive = new NaiveTail(startIndex);
+      const unflushed = new UnflushedBatches(startIndex);
+      const naive = new NaiveBatches(startIndex);
       let [offset, micros] = [firstOffset, 1_700_000_000_000_000];
       for (const change of changes) {
         const at = naive.startIndex + (change.kind === "push" ? 0 : change.at);
@@ -53,67 +53,67 @@ test("the unflushed batches agree with a plain array", () => {
             if (offset - (naive.entries[0]?.baseOffset ?? offset) > 0xffff_ffff) break;
             micros += change.laterMicros;
             const { ringPosition, bytes, batchKind: kind } = change;
-            tail.push({ ringPosition, bytes, baseOffset: offset, appendTimeMicros: micros, kind });
+            unflushed.push({ ringPosition, bytes, baseOffset: offset, appendTimeMicros: micros, kind });
             naive.entries.push({ ringPosition, bytes, baseOffset: offset, micros, kind });
             offset += change.records;
             break;
           }
           case "dropBefore":
-            tail.removeBefore(at);
+            unflushed.removeBefore(at);
             naive.entries = naive.entries.slice(change.at);
             naive.startIndex = at;
             break;
           case "dropFrom":
             if (at > naive.endIndex) break;
-            tail.truncateTo(at);
+            unflushed.truncateTo(at);
             naive.entries = naive.entries.slice(0, change.at);
             break;
           case "move": {
             const moved = naive.entries[change.at];
             if (!moved) break;
-            tail.move(at, 77);
+            unflushed.move(at, 77);
             moved.ringPosition = 77;
           }
         }
-        agrees(tail, naive);
+        agrees(unflushed, naive);
       }
     }),
     { numRuns: 200 },
   );
 });
 
-function agrees(tail: UnflushedBatches, naive: NaiveTail): void {
+function agrees(unflushed: UnflushedBatches, naive: NaiveBatches): void {
   const { startIndex, endIndex, entries } = naive;
   const indexOf = (at: number) => (at < 0 ? endIndex : startIndex + at);
-  assert.equal(tail.startIndex, startIndex);
-  assert.equal(tail.endIndex, endIndex);
-  assert.equal(tail.count, entries.length);
+  assert.equal(unflushed.startIndex, startIndex);
+  assert.equal(unflushed.endIndex, endIndex);
+  assert.equal(unflushed.count, entries.length);
   assert.equal(
-    tail.bytes,
+    unflushed.bytes,
     entries.reduce((sum, { bytes }) => sum + bytes, 0),
   );
   const controls = entries.flatMap(({ kind }, i) => (kind === BatchKind.records ? [] : [startIndex + i]));
-  assert.deepEqual(tail.controls, controls);
+  assert.deepEqual(unflushed.controls, controls);
   entries.forEach(({ ringPosition, bytes, baseOffset, kind }, i) => {
     const checkpoint = kind === BatchKind.checkpoint;
-    assert.deepEqual(tail.entry(startIndex + i), { ringPosition, bytes, baseOffset });
-    assert.equal(tail.isCheckpoint(startIndex + i), checkpoint);
+    assert.deepEqual(unflushed.entry(startIndex + i), { ringPosition, bytes, baseOffset });
+    assert.equal(unflushed.isCheckpoint(startIndex + i), checkpoint);
   });
   const last = entries.findLastIndex(({ kind }) => kind === BatchKind.checkpoint);
-  assert.equal(tail.lastCheckpoint, last < 0 ? undefined : startIndex + last);
+  assert.equal(unflushed.lastCheckpoint, last < 0 ? undefined : startIndex + last);
   for (const i of [0, 1, entries.length >> 1]) {
     const next = entries.findIndex((entry, at) => entry.kind === BatchKind.checkpoint && at >= i);
-    assert.equal(tail.checkpointFrom(startIndex + i), next < 0 ? undefined : startIndex + next);
+    assert.equal(unflushed.checkpointFrom(startIndex + i), next < 0 ? undefined : startIndex + next);
   }
   const middle = entries[entries.length >> 1];
   if (!middle) return;
   for (const offset of [0, middle.baseOffset - 1, middle.baseOffset, middle.baseOffset + 1]) {
     const first = entries.findIndex(({ baseOffset }) => baseOffset >= offset);
-    assert.equal(tail.firstAtOffset(offset), indexOf(first), `offset ${offset}`);
+    assert.equal(unflushed.firstAtOffset(offset), indexOf(first), `offset ${offset}`);
   }
   for (const micros of [0, middle.micros - 1, middle.micros, middle.micros + 1]) {
     const first = indexOf(entries.findIndex((entry) => entry.micros >= micros));
-    const found = tail.firstAtTime(micros);
+    const found = unflushed.firstAtTime(micros);
     // Times are stored in milliseconds and saturate. The result may be too early, but never too late.
     assert.ok(found <= first, `time ${micros}`);
     const saturates = middle.micros - (entries[0]?.micros ?? 0) >= 0xffff_ffff * 1000;

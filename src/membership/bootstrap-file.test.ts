@@ -63,7 +63,7 @@ describe("the bootstrap file", () => {
       disk.powerCut();
       const again = await passTime(timeline, BootstrapFile.open("/data", disk.attach(), systemHash));
       assert.deepEqual(again.agreement, found, `seed ${seed}`);
-      // The remains of a longer file after a kill do no harm.
+      // A shorter state can be saved even if the kill left a longer file behind.
       await passTime(timeline, again.saveAgreement(nothing));
       assert.deepEqual(await opened(timeline, disk.attach()), nothing, `seed ${seed}`);
     }
@@ -80,20 +80,20 @@ describe("the bootstrap file", () => {
     assert.ok(stored);
     const bytes = new Uint8Array(await passTime(timeline, stored.size()));
     await passTime(timeline, stored.read(bytes, 0));
-    const isDamage = (error: unknown) =>
+    const isCorruption = (error: unknown) =>
       error instanceof DataFolderError && /^\/data\/bootstrap is corrupt/.test(error.message) && error.todo !== "";
     for (let at = 0; at < bytes.length; at++) {
       const flipped = bytes.slice();
       flipped[at] = (flipped[at] ?? 0) ^ 1;
       await passTime(timeline, stored.write([flipped], 0));
-      // Only an intact first line can identify a newer version.
+      // Skip the version digit: changing it makes the file look like a newer version, not like a corrupt one.
       if (at === "tailrace-bootstrap ".length) continue;
-      await assert.rejects(opened(timeline, process), isDamage, `byte ${at}`);
+      await assert.rejects(opened(timeline, process), isCorruption, `byte ${at}`);
     }
     for (let length = 0; length < bytes.length; length++) {
       await passTime(timeline, stored.write([bytes], 0));
       await passTime(timeline, stored.truncate(length));
-      await assert.rejects(opened(timeline, process), isDamage, `${length} bytes`);
+      await assert.rejects(opened(timeline, process), isCorruption, `${length} bytes`);
     }
     await passTime(timeline, stored.write([new TextEncoder().encode("tailrace-bootstrap 2 00000000\n{}")], 0));
     await assert.rejects(opened(timeline, process), /written by a newer version/);

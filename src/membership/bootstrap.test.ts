@@ -1,4 +1,4 @@
-/** Directed executions, and random ones with lost messages, restarts and nodes that see different members. */
+/** Scripted scenarios, and random ones with lost messages, restarts and nodes that see different members. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { nodeOf, type ReplicaId } from "../raft/types.ts";
@@ -192,7 +192,7 @@ describe("forming a cluster", () => {
     const world = new World(4);
     const [a, b, c] = [world.add("a"), world.add("b"), world.add("c")];
     for (const node of [a, b, c]) node.see("a", "b", "c");
-    // Its proposals arrive, but the answers are lost.
+    // The proposals of a arrive, but the answers are lost.
     world.deliver();
     world.deliver();
     world.messages.length = 0;

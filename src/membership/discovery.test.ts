@@ -99,7 +99,7 @@ for (const [when, failsAfterMs] of [
   ["before", 0],
   ["after", 2_000],
 ] as const) {
-  test(`a node that only a non-seed can't reach reports that, if it hears so ${when} it joins`, async () => {
+  test(`a node logs that a peer other than its seed can't reach it, if it learns of that ${when} it joins`, async () => {
     const world = new World();
     const { clock, cuts, received } = world;
     const clusterId = "x";
@@ -117,7 +117,7 @@ for (const [when, failsAfterMs] of [
       '(node "other" at other:1: no connection)';
     assert.deepEqual(log, [error]);
 
-    // Another process there can't reach it either.
+    // The peer restarts, and still can't reach the new node.
     await world.start("other", { clusterId });
     await clock.pass(90_000);
     assert.deepEqual([...new Set(log)], [error]);

@@ -51,7 +51,7 @@ class Machine {
 const isCopy = { kind: "copy", copy: { diskId: "d1", original: "a:1" } } as const;
 
 describe("a process that starts with the disk id of an active node", () => {
-  test("has a copy, and stays out in all later starts, as does a copy of the copy", async () => {
+  test("learns that its folder is a copy, and remembers that after a restart or another copy", async () => {
     const machine = new Machine();
     const original = await machine.start("/original");
     assert.ok(await original.claims.confirm({ disk: "d1", instance: "an earlier one" }));
@@ -69,11 +69,11 @@ describe("a process that starts with the disk id of an active node", () => {
     assert.equal((await machine.start("/copy", { diskId: "d2" })).claims.copy, undefined);
   });
 
-  test("uses the same folder, if it finds its own instance there", async () => {
+  test("learns that both use the same folder, if it finds its own instance id there", async () => {
     const machine = new Machine();
     const [first, second] = [await machine.start("/data"), await machine.start("/data")];
     assert.ok(await first.claims.confirm(second.own));
-    // Other writes of the second one don't change the claim.
+    // Other writes of the second process don't change the claim.
     await (await BootstrapFile.open("/data", machine.disk, systemHash)).saveAgreement({
       accepted: undefined,
       refused: ["x"],
@@ -83,10 +83,10 @@ describe("a process that starts with the disk id of an active node", () => {
   });
 
   const unproven = [
-    { name: "the other one has another disk id", start: { diskId: "d2" }, claim: "new", failures: 0 },
-    { name: "the other one is the same process", start: {}, claim: "1", failures: 0 },
-    { name: "the other one has lost its folder", start: { hasFolder: false }, claim: "new", failures: 0 },
-    { name: "the other one can't write to its folder", start: { isFull: true }, claim: "new", failures: 1 },
+    { name: "the active node has another disk id", start: { diskId: "d2" }, claim: "new", failures: 0 },
+    { name: "the active node is the same process", start: {}, claim: "1", failures: 0 },
+    { name: "the active node has lost its folder", start: { hasFolder: false }, claim: "new", failures: 0 },
+    { name: "the active node can't write to its folder", start: { isFull: true }, claim: "new", failures: 1 },
   ];
   for (const { name, start, claim, failures } of unproven) {
     test(`is not proven to have a copy if ${name}`, async () => {

@@ -40,7 +40,7 @@ describe("a stream has moved away from a node", () => {
     { name: "but not if the placement names the node", voters: [b, c, d], placement: ["a", "b", "c"], away: false },
     { name: "but not while it votes", voters: [a, b, c, d], placement: ["b", "c", "d"], away: false },
     {
-      name: "but not before the removal of its vote is committed",
+      name: "but not before its removal from the voters is committed",
       voters: [b, c, d],
       placement: ["b", "c", "d"],
       commit: 2,
@@ -80,7 +80,7 @@ describe("a stream has moved away from a node", () => {
 });
 
 describe("its replica may leave", () => {
-  const source: Upstream = {
+  const upstream: Upstream = {
     node: "b",
     replica: b,
     requiresLeader: false,
@@ -100,7 +100,7 @@ describe("its replica may leave", () => {
   };
   const following = (changed: Partial<Upstream> = {}): Group => {
     const g = groupOf(a, [b, c, d]);
-    g.role = { kind: "follower", upstream: { ...source, ...changed }, campaignAtMs: Number.POSITIVE_INFINITY };
+    g.role = { kind: "follower", upstream: { ...upstream, ...changed }, campaignAtMs: Number.POSITIVE_INFINITY };
     return g;
   };
 
@@ -119,7 +119,7 @@ describe("its replica may leave", () => {
   ];
   for (const { name, group, commit = 3 } of cases) test(name, () => assert.equal(mayLeave(group(), commit), false));
 
-  test("the commit index is that of the upstream, if that is higher", () => {
+  test("upstreamCommit() returns the higher of the upstream's commit index and the local one", () => {
     assert.equal(upstreamCommit(following({ reportedCommit: 9 })), 9);
     assert.equal(upstreamCommit(following({ reportedCommit: 0 })), 3);
     assert.equal(upstreamCommit(following({ isAccepted: false })), undefined);

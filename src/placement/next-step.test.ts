@@ -1,5 +1,5 @@
 /**
- * A directed case for each rule, then random clusters whose nodes fail, are wiped and are moved. No step may make a
+ * One case for each rule, then random clusters whose nodes fail, are wiped and are moved. No step may make a
  * group depend on a node that is down, and each group must end in its placement.
  */
 import assert from "node:assert/strict";
@@ -37,7 +37,7 @@ describe("nextStep()", () => {
   const cases: readonly Case[] = [
     { name: "nothing to do", voters: abc, follow: ["b", "c"], placement: abc, step: undefined },
     { name: "grows by one", voters: ["a"], follow: ["b", "c"], placement: abc, step: add("b") },
-    { name: "then by another", voters: ["a", "b"], follow: ["b", "c"], placement: abc, step: add("c") },
+    { name: "grows from two voters to three", voters: ["a", "b"], follow: ["b", "c"], placement: abc, step: add("c") },
     {
       name: "waits for a replica that does not follow",
       voters: ["a", "b"],
@@ -92,14 +92,14 @@ describe("nextStep()", () => {
       follow: ["b", "c", follows("d", { caughtUp: false })],
     },
     {
-      name: "the same with two voters",
+      name: "the replaced one of two voters stays while its replacement does not follow",
       voters: ["a", "b"],
       follow: ["b"],
       placement: ["a", "d"],
       step: undefined,
     },
     {
-      name: "then removes",
+      name: "replacing removes the old voter once the new one votes",
       voters: [...abc, "d"],
       follow: ["b", "c", "d"],
       placement: ["a", "b", "d"],
@@ -114,7 +114,7 @@ describe("nextStep()", () => {
     },
     { name: "a voter that is down is removed first", voters: abc, follow: ["b"], placement: ["a"], step: remove("c") },
     {
-      name: "even before another removable voter",
+      name: "a voter that is down is removed before another removable voter",
       voters: [...abc, "d"],
       follow: ["b", "c"],
       placement: ["a", "c"],
@@ -141,7 +141,7 @@ describe("nextStep()", () => {
       placement: ["a", "c"],
       step: undefined,
     },
-    { name: "nor if there is no majority now", voters: abc, placement: ["a", "b"], step: undefined },
+    { name: "no voter is removed if there is no majority now", voters: abc, placement: ["a", "b"], step: undefined },
     {
       name: "with too many voters and none removable, the next one is added anyway",
       voters: ["a", "b", "x", "y", "z"],
@@ -158,7 +158,7 @@ describe("nextStep()", () => {
       step: add("c2"),
     },
     {
-      name: "and its old replica is removed",
+      name: "the old replica of a wiped node is removed",
       voters: [...abc, "c2"],
       follow: ["b", "c2"],
       placement: abc,
@@ -181,7 +181,7 @@ describe("nextStep()", () => {
       step: transfer("a"),
     },
     {
-      name: "not before it has been caught up for some time",
+      name: "leadership doesn't go to a replica that has only just caught up",
       self: "b",
       voters: abc,
       placement: abc,
@@ -189,7 +189,7 @@ describe("nextStep()", () => {
       follow: [follows("a", { steadyMs: stableMs - 1 }), "c"],
     },
     {
-      name: "not to a replica that lacks committed batches, or whose last transfer just failed",
+      name: "leadership doesn't go to a replica that lacks committed batches, or whose last transfer just failed",
       self: "b",
       voters: abc,
       placement: abc,
@@ -197,7 +197,7 @@ describe("nextStep()", () => {
       follow: [follows("a", { mayLead: false }), "c"],
     },
     {
-      name: "not before the current leader has led for some time",
+      name: "leadership doesn't move before the current leader has led for some time",
       self: "b",
       voters: abc,
       follow: ["a", "c"],
@@ -206,7 +206,7 @@ describe("nextStep()", () => {
       step: undefined,
     },
     {
-      name: "not to a replica that gossip reports as dead",
+      name: "leadership doesn't go to a replica that gossip reports as dead",
       self: "b",
       voters: ["a", "b"],
       follow: ["a"],
@@ -231,14 +231,14 @@ describe("nextStep()", () => {
       step: transfer("b"),
     },
     {
-      name: "to another placed replica if the preferred one can't lead",
+      name: "a leader outside the placement picks another placed replica if the preferred one can't lead",
       voters: [...abc, "d"],
       follow: [follows("b", { caughtUp: false }), "c", "d"],
       placement: ["b", "c", "d"],
       step: transfer("c"),
     },
     {
-      name: "not at all if no replica can lead",
+      name: "a leader outside the placement stays if no other replica can lead",
       voters: ["a"],
       follow: [follows("b", { caughtUp: false })],
       placement: ["b"],
@@ -393,9 +393,9 @@ class World {
   }
 
   checkEnd(): void {
-    const wanted = this.#placement.map((node) => this.#replicaOf(node));
-    assert.deepEqual([...this.#voters].sort(), [...wanted].sort(), this.name);
-    assert.equal(this.#leader, wanted[0], this.name);
+    const expected = this.#placement.map((node) => this.#replicaOf(node));
+    assert.deepEqual([...this.#voters].sort(), [...expected].sort(), this.name);
+    assert.equal(this.#leader, expected[0], this.name);
   }
 
   /** The number of further failures that leave a majority. Negative if there is no majority. */

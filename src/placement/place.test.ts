@@ -1,4 +1,4 @@
-/** The placement of new groups: directed cases, and the even spread of many. */
+/** The placement of new groups: individual cases, and the even spread of many groups. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { SimRandom } from "../sim/random.ts";
@@ -70,7 +70,7 @@ describe("place()", () => {
     { nodes: 7, factor: 3 },
     { nodes: 7, factor: 5 },
   ]) {
-    test(`1,000 groups of ${factor} on ${nodes} nodes: no node has two more than another, and none leads two more`, () => {
+    test(`1,000 groups of ${factor} on ${nodes} nodes: replica and leader counts differ by at most one`, () => {
       const load = filled(nodes, () => factor, 1000);
       assert.ok(spread(load, "replicas") <= 1, `replicas differ by ${spread(load, "replicas")}`);
       assert.ok(spread(load, "leaders") <= 1, `leaders differ by ${spread(load, "leaders")}`);

@@ -1,4 +1,4 @@
-/** Rebalancing when nodes come and go: directed cases, and random clusters that must converge to an even spread. */
+/** Rebalancing when nodes come and go: individual cases, and random clusters that must converge to an even spread. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { chooseSeed } from "../../test/support/seeded.ts";
@@ -32,13 +32,13 @@ describe("rebalance()", () => {
       changes: [[1, ["a", "b", "c"]]],
     },
     {
-      name: "a node that is no voter any more is replaced",
+      name: "a node that is no longer a voter is replaced",
       cluster: { voters: ["a", "b", "d"] },
       groups: [group(1, ["a", "c", "b"])],
       changes: [[1, ["a", "b", "d"]]],
     },
     {
-      name: "if it was the preferred leader, the node that leads the fewest takes over",
+      name: "if the replaced node was the preferred leader, the node that leads the fewest takes over",
       cluster: { voters: ["a", "b", "d"] },
       groups: [group(1, ["c", "b", "a"]), group(2, ["a"], 1), group(3, ["b"], 1)],
       changes: [[1, ["d", "b", "a"]]],
@@ -94,7 +94,7 @@ describe("rebalance()", () => {
     const moved = changes.filter(({ id, nodes }) => nodes.some((node) => !groups[id]?.nodes.includes(node)));
     // 270 replicas on four nodes are 67 or 68 each.
     assert.ok(moved.length === 67 || moved.length === 68, `${moved.length} replicas moved`);
-    assert.equal(changes.length, moved.length, "leaders go along with replicas: none moves beside");
+    assert.equal(changes.length, moved.length, "a leader changes only in groups whose replicas move");
     const after = applied(groups, changes);
     assertEven(after, cluster, "replicas");
     assertEven(after, cluster, "leaders");

@@ -39,7 +39,7 @@ describe("Reconciler", () => {
   for (const { name, error, broken } of cases) {
     test(name, async () => {
       const clock = new ManualClock();
-      const told: unknown[] = [];
+      const reported: unknown[] = [];
       const driver = new RaftDriver({
         node: "1",
         disk: "11".repeat(16),
@@ -50,7 +50,7 @@ describe("Reconciler", () => {
         hash: systemHash,
         random: () => 0.5,
         settings: lanSettings,
-        broken: (what) => told.push(what),
+        broken: (what) => reported.push(what),
       });
       let rounds = 0;
       const reconcile = () => {
@@ -80,7 +80,7 @@ describe("Reconciler", () => {
         replaced: () => {},
       });
       await clock.pass(600);
-      assert.deepEqual(told, broken);
+      assert.deepEqual(reported, broken);
       await clock.pass(600);
       assert.equal(rounds, 2);
       reconciler.stop();
@@ -122,7 +122,7 @@ describe("a replica of a stream that was moved away", () => {
       canLead: never,
       replaced: () => {},
     });
-    // Half a second more, and it would look for the leader elsewhere.
+    // In another half second, the node would look for the leader elsewhere.
     await clock.pass(5_700);
     const { leaving } = await node.fetch();
     assert.deepEqual([leaving, left], [true, []]);
@@ -154,7 +154,7 @@ describe("a replica of a stream that was moved away", () => {
   });
 });
 
-test("a replica continues alone only after the catalogue has caught up: the decision may have been carried out before", async () => {
+test("a replica becomes the sole voter only after the catalogue has caught up, because the decision may be outdated", async () => {
   const clock = new ManualClock();
   const self = "a/disk/0";
   const voters = [self, "d/disk/0", "e/disk/0"];
@@ -170,7 +170,7 @@ test("a replica continues alone only after the catalogue has caught up: the deci
     commitIsCurrent: false,
   };
   const groups = new Map([0, 7].map((id) => [id, { ...group, group: id }]));
-  const alone: number[] = [];
+  const forced: number[] = [];
   const creation = { name: "s", startOffset: 0, checkpoint: new Uint8Array(0) };
   const soleVoter = { replica: self, endIndex: 10, number: 1 };
   const stream = { id: 7, nodes: ["a"], creation, createdMicros: 0, isDeleting: false, soleVoter };
@@ -192,7 +192,7 @@ test("a replica continues alone only after the catalogue has caught up: the deci
       leave: never,
       delete: never,
       reconcile: async () => {},
-      forceSoleVoter: async (id) => void alone.push(id),
+      forceSoleVoter: async (id) => void forced.push(id),
       caughtUp: async () => {},
       chosenVoters: { added: [], removed: [], lostDisks: [] },
     },
@@ -202,10 +202,10 @@ test("a replica continues alone only after the catalogue has caught up: the deci
     replaced: () => {},
   });
   await clock.pass(1_100);
-  assert.deepEqual(alone, []);
+  assert.deepEqual(forced, []);
   groups.set(0, { ...group, group: 0, commitIsCurrent: true });
   await clock.pass(1_100);
-  assert.deepEqual(new Set<number>(alone), new Set([7]));
+  assert.deepEqual(new Set<number>(forced), new Set([7]));
   reconciler.stop();
 });
 
@@ -265,7 +265,7 @@ describe("a replica of the catalogue without a leader", () => {
 });
 
 describe("a stream whose only copy is on c, which was removed", () => {
-  /** Runs some rounds on a node whose replica knows this voter. The stream is to be on a. */
+  /** Runs some rounds on node `self`, whose replica knows only `voter`. The stream is placed on a. */
   async function rounds(self: string, voter: string) {
     const clock = new ManualClock();
     const did = new Set<string>();
@@ -367,7 +367,7 @@ describe("leadership goes to the preferred leader", () => {
   }
 
   const cases = [
-    { name: "and after a failure only after a pause", durable: 100, canLead: true, count: 1 },
+    { name: "but a failed transfer is retried only after a pause", durable: 100, canLead: true, count: 1 },
     { name: "but not while it lacks a committed batch, as with a full disk", durable: 99, canLead: true, count: 0 },
     { name: "but not while its node rejects appends", durable: 100, canLead: false, count: 0 },
   ];
@@ -389,7 +389,7 @@ test("a stream of a former standalone node gets its other replicas, though anoth
     group: () => undefined,
   };
   const settings = { version: 1, ...builtInSettings };
-  // A standalone node doesn't name itself.
+  // The replica of a standalone node has no node id.
   const creation = creationOf({ name: "s", settings, ...emptyState }, 0, [{ diskId: bytesOf(disks.a), generation: 0 }]);
   const placed: Placement[] = [];
   const members = Object.keys(disks).map((id) => ({ id, state: "alive", role: "voter", region: "" }));
@@ -421,7 +421,7 @@ test("a stream of a former standalone node gets its other replicas, though anoth
   assert.deepEqual([first?.id, first?.nodes.toSorted()], [7, ["a", "b", "c"]]);
 });
 
-test("deletions that can't finish leave room for other steps, and each is tried", async () => {
+test("deletions that can't finish don't block other steps, and each is tried", async () => {
   const clock = new ManualClock();
   const log = { voters: ["a/disk/0", "b/disk/0"], votersAreCommitted: true, end: 1, durable: 1, commit: 1 };
   const role = { kind: "leader", progress: new Map() };
@@ -473,7 +473,7 @@ test("deletions that can't finish leave room for other steps, and each is tried"
   reconciler.stop();
 });
 
-test("a node without seeds names the others once, as soon as its cluster has other voters", async () => {
+test("a node without seeds logs the addresses of its peers once, as soon as its cluster has other voters", async () => {
   const clock = new ManualClock();
   const lines: string[] = [];
   const logger = pino({ base: null }, { write: (line: string) => void lines.push(JSON.parse(line).seeds) });

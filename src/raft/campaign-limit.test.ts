@@ -13,7 +13,7 @@ import { RaftNode } from "./node.ts";
 import { lanSettings, type NodeId, replicaId } from "./types.ts";
 
 const groups = 1_000;
-/** Each of them has one replica that is up, and two on nodes that are down. */
+/** Each of these groups has one replica that is up, and two on nodes that are down. */
 const groupsWithoutMajority = 2_400;
 const nodeIds = ["a", "b", "c"];
 /** The time that a node needs for one message. Requesting votes for all groups takes some seconds. */
@@ -31,7 +31,7 @@ class World {
   readonly #busyUntilMs = new Map<NodeId, number>();
   readonly #wakeAtMs = new Map<NodeId, number>();
 
-  /** @param groups The groups of all three nodes. Those after them have no majority. */
+  /** @param groups Number of groups with a replica on all three nodes. Groups with higher ids have no majority. */
   constructor(campaigningMaxGroups: number, groups: number, groupsWithoutMajority = 0) {
     this.#groups = groups;
     const settings = { ...lanSettings, campaigningMaxGroups };

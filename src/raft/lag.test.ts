@@ -1,4 +1,4 @@
-/** How far a replica is behind, as far as it can know. */
+/** A replica's own estimate of its lag. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { present } from "../base/assert.ts";

@@ -1,10 +1,11 @@
 /**
- * Runs the scripts in `testdata/`. Each shows a rule, or an execution that explains one. Together they describe the protocol.
- * The part below `----` is the result: `UPDATE_SCRIPTS=1` rewrites it, so review that difference. `testdata/commands.ts` lists
- * the commands.
- * `why/` has the executions behind the rules, by number. The missing numbers are tested elsewhere:
- * - 7 (ii and iii), 8, 28, and the part of 5 about deleted files: in the tests of the log. Memory of groups: `memory.test.ts`.
- * - 9, 13, 23 and 31: in the stream layer. 9 and 13 are directed runs of the simulator (`test/sim/steered-runs.test.ts`).
+ * Runs the scripts in `testdata/`, which together describe the protocol. Each shows a rule, or a scenario that explains
+ * why a rule is needed. The part below `----` is the expected output. `UPDATE_SCRIPTS=1` rewrites it: review the diff.
+ * `testdata/commands.ts` lists the commands.
+ * `why/` has the numbered scenarios behind the rules. The missing numbers are tested elsewhere:
+ * - 7 (ii and iii), 8, 28, and the part of 5 about deleted files: in the tests of the log. Memory of groups:
+ *   `memory.test.ts`.
+ * - 9, 13, 23 and 31: in the stream layer. 9 and 13 are scripted simulator runs (`test/sim/steered-runs.test.ts`).
  * - 24: `bootstrap.test.ts`.
  * - 14 (duplicates of forwarded requests) and 15 (the cluster's own log) concern parts above the core.
  */
@@ -16,7 +17,7 @@ import { Session } from "./testdata/commands.ts";
 import { readScript, type Script, writeScript } from "./testdata/script.ts";
 
 const folder = fileURLToPath(new URL("./testdata/", import.meta.url));
-/** A script takes milliseconds. The rest is for busy machines. */
+/** A script takes milliseconds. The long timeout is for busy machines. */
 const timeoutMs = 60_000;
 const rewrites = process.env["UPDATE_SCRIPTS"] === "1";
 

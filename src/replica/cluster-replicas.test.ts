@@ -24,7 +24,7 @@ import { sharedLimits } from "./replica.ts";
 import { emptyState } from "./types.ts";
 
 const group = 1;
-const part = { name: "s", settings: { version: 1, ...builtInSettings }, ...emptyState };
+const state = { name: "s", settings: { version: 1, ...builtInSettings }, ...emptyState };
 const silent: PeerNet = {
   open() {},
   closeSession() {},
@@ -43,7 +43,7 @@ async function logsOf(
   others: readonly StoredReplica[] = [second],
 ) {
   const own = await openFolder(temporaryFolder());
-  const creation = creationOf(part, 0, [replicaOf(replicaId("1", hexOf(own.diskId), 0)), ...others]);
+  const creation = creationOf(state, 0, [replicaOf(replicaId("1", hexOf(own.diskId), 0)), ...others]);
   await own.create(newGroup({ group, creation, appendTimeMicros: 1 })).made;
   const folder = replaced(own, instead(own));
   const broken: unknown[] = [];
@@ -60,8 +60,14 @@ async function logsOf(
     broken: (error) => broken.push(error),
   });
   const never = () => Promise.reject(new Error("no test asks for it"));
-  const told = { place: () => [], endLog: never, rebuilt: () => {}, repairFailed: () => {}, left: () => {} };
-  const logs = new ClusterReplicas({ driver, folder, isObserver: false, shared: sharedLimits(defaultLimits), ...told });
+  const callbacks = { place: () => [], endLog: never, rebuilt: () => {}, repairFailed: () => {}, left: () => {} };
+  const logs = new ClusterReplicas({
+    driver,
+    folder,
+    isObserver: false,
+    shared: sharedLimits(defaultLimits),
+    ...callbacks,
+  });
   const stream = { id: group, createdMicros: 1, creation, nodes: ["1", "2"], isDeleting: false };
   return { logs, driver, stream, broken };
 }
@@ -94,13 +100,13 @@ test("the longest names of all founders of a cluster fit into a replica's note",
 
 describe("ClusterReplicas", () => {
   test("a group is opened again after too many open files", async () => {
-    let refusals = 2;
+    let failures = 2;
     const { logs, driver, stream, broken } = await logsOf((folder) => ({
       log: (id) => {
         const log = present(folder.log(id), "it was made");
         return replaced(log, {
           async *controlBatches(index) {
-            if (refusals-- > 0) throw new NoSpaceError("too many open files", "EMFILE");
+            if (failures-- > 0) throw new NoSpaceError("too many open files", "EMFILE");
             yield* log.controlBatches(index);
           },
         });
@@ -129,25 +135,25 @@ describe("ClusterReplicas", () => {
       // The stream was placed on another node, too, which has no data yet.
       { nodes: ["1", "2"], others: [], lost: 0 },
     ]) {
-      let damage: string | undefined;
-      const renewed: number[] = [];
+      let corruption: string | undefined;
+      const rebuiltGroups: number[] = [];
       const { logs, stream, broken } = await logsOf(
         (folder) => ({
           log: (id) => {
             const log = present(folder.log(id), "it was made");
             return replaced(log, {
               get corruption() {
-                return damage;
+                return corruption;
               },
               async *controlBatches(index) {
                 yield* log.controlBatches(index);
-                damage = "a byte is another";
-                throw new TailraceError("damaged", { what: "Cannot read", why: damage, todo: "Wait" });
+                corruption = "a byte is another";
+                throw new TailraceError("damaged", { what: "Cannot read", why: corruption, todo: "Wait" });
               },
             });
           },
           rebuild: async (made) => {
-            renewed.push(made.group);
+            rebuiltGroups.push(made.group);
             return present(folder.log(made.group), "it was made");
           },
         }),
@@ -155,15 +161,15 @@ describe("ClusterReplicas", () => {
       );
       let losses = 0;
       logs.open({ ...stream, nodes }, { ...idleMachine, logClosed: () => (losses += 1) });
-      await until(() => damage !== undefined);
+      await until(() => corruption !== undefined);
       await new Promise((resolve) => setImmediate(resolve));
       assert.deepEqual([losses, logs.replica(group) === undefined, broken], [lost, lost > 0, []]);
       await logs.prepare([{ ...stream, nodes }]);
-      assert.equal(renewed.length, lost);
+      assert.equal(rebuiltGroups.length, lost);
     }
   });
 
-  test("a log that others can't repair is rebuilt once they have all of it, unless it belongs to the only voter", async () => {
+  test("a log that others can't repair is rebuilt once they have all its batches, unless its replica is the only voter", async () => {
     for (const { others, isElsewhere, generation } of [
       { others: [second], isElsewhere: true, generation: 1 },
       { others: [second], isElsewhere: false, generation: 0 },

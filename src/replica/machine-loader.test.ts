@@ -11,7 +11,7 @@ import { StandaloneReplicas } from "./standalone.ts";
 import type { GroupMachine } from "./types.ts";
 
 /** A state machine that needs all batches, and records the calls. */
-function notedMachine() {
+function recordingMachine() {
   const events: string[] = [];
   const machine: GroupMachine = {
     ...idleMachine,
@@ -40,7 +40,7 @@ async function logOfTwoRecords() {
 describe("MachineLoader", () => {
   test("the machine learns what is committed only when it has all batches", async () => {
     const log = await logOfTwoRecords();
-    const { machine, events } = notedMachine();
+    const { machine, events } = recordingMachine();
     const loader = new MachineLoader(log, machine, new Semaphore(1));
     const read = log.read.bind(log);
     log.read = async () => {
@@ -59,7 +59,7 @@ describe("MachineLoader", () => {
 
   test("the machine counts as loaded only when it knows what is committed", async () => {
     const log = await logOfTwoRecords();
-    const { machine, events } = notedMachine();
+    const { machine, events } = recordingMachine();
     const loader = new MachineLoader(log, machine, new Semaphore(1));
     let isOver = false;
     const loading = loader.load().finally(() => {
@@ -74,7 +74,7 @@ describe("MachineLoader", () => {
 
   test("a log that was replaced is loaded again from its new base", async () => {
     const log = await logOfTwoRecords();
-    const { machine, events } = notedMachine();
+    const { machine, events } = recordingMachine();
     const loader = new MachineLoader(log, machine, new Semaphore(1));
     await loader.load();
     loader.truncate(0);

@@ -59,10 +59,10 @@ async function checkpointOfSecond(): Promise<Batch> {
 
 describe("RaftDriver", () => {
   test("a vote that a full disk rejected is saved together with later votes", async () => {
-    let refusals = 2;
+    let rejections = 2;
     const node = await ReplicaNode.make((log) => ({
       save: (promised) => {
-        if (refusals-- > 0) return Promise.reject(new NoSpaceError("the disk is full"));
+        if (rejections-- > 0) return Promise.reject(new NoSpaceError("the disk is full"));
         return log.save(promised);
       },
     }));
@@ -149,7 +149,7 @@ describe("RaftDriver", () => {
     assert.deepEqual(lost.map(({ kind }) => kind).slice(3), [BatchKind.checkpoint, BatchKind.records, BatchKind.trim]);
     const before = present(checkpoint?.before, "a segment begins");
 
-    // Its batch 0 is the same as in the leaders' logs, because they have the same voters.
+    // The node's batch 0 is the same as in the leaders' logs, because they have the same voters.
     const node = await ReplicaNode.make(() => ({}), { voters: [second] });
     await node.followsSecond(1);
     const early = { group, term: 1, id: node.lastFetch, commit: 1 };
@@ -158,17 +158,17 @@ describe("RaftDriver", () => {
     await node.followsSecond(2);
     node.receives({ kind: "restart", group, term: 2, id: node.lastFetch, base: 2, before });
     await node.fetch();
-    const anew = { group, term: 2, id: node.lastFetch, commit: 3 };
+    const afterRestart = { group, term: 2, id: node.lastFetch, commit: 3 };
     node.receives(
-      { kind: "following", ...anew },
-      { kind: "batches", ...anew, batches: [present(checkpoint, "it is")] },
+      { kind: "following", ...afterRestart },
+      { kind: "batches", ...afterRestart, batches: [present(checkpoint, "it is")] },
     );
     await until(() => node.log.base.index === 2);
     await node.fetch();
     const rest = { group, term: 2, id: node.lastFetch, commit: 7 };
     node.receives({ kind: "following", ...rest }, { kind: "batches", ...rest, batches: kept });
     await until(() => node.log.commit.index === 7);
-    // Nothing awaits a later error, so it would end the process.
+    // A late error would be an unhandled rejection, and would end the process.
     await new Promise((resolve) => setTimeout(resolve, 20));
     assert.equal(node.log.base.index, 2);
     node.driver.stop();
@@ -316,7 +316,7 @@ describe("RaftDriver", () => {
     { complete: ["2"], isElsewhere: false },
   ]) {
     const has = complete.length === 2 ? "have" : "lack";
-    test(`a log that can't be repaired is reported, and whether the others ${has} all of it`, async () => {
+    test(`a failed repair is reported, and says that the other replicas ${has} the whole log`, async () => {
       const node = await ReplicaNode.make(() => ({ selfCheck: async () => ({ index: 0 }) }));
       node.net.range = async (to, _group, _from, maxBytes) => {
         const isEmpty = maxBytes === 1 && !complete.includes(to);
@@ -368,7 +368,7 @@ describe("RaftDriver", () => {
     await until(() => node.core.repairing);
     node.driver.closeGroup(group);
     await node.driver.options.folder.remove(group);
-    // Nothing awaits a later error, so it would end the process.
+    // A late error would be an unhandled rejection, and would end the process.
     for (let i = 0; i < 10; i++) {
       node.clock.passes();
       await new Promise((resolve) => setTimeout(resolve, 1));
@@ -443,10 +443,10 @@ describe("RaftDriver", () => {
   });
 
   test("the logs of a sole voter and of a new stream are complete at once", async () => {
-    const alone = await ReplicaNode.make(() => ({}), { isAlone: true, before: oneBatch });
-    const lone = replicaOfGroup(alone.replica);
-    assert.deepEqual([lone.isIncomplete, lone.commit.index], [false, 2]);
-    alone.driver.stop();
+    const soleVoter = await ReplicaNode.make(() => ({}), { isAlone: true, before: oneBatch });
+    const soleReplica = replicaOfGroup(soleVoter.replica);
+    assert.deepEqual([soleReplica.isIncomplete, soleReplica.commit.index], [false, 2]);
+    soleVoter.driver.stop();
     const node = await ReplicaNode.make(() => ({}));
     assert.equal(replicaOfGroup(node.replica, true).isIncomplete, false);
     node.driver.stop();
@@ -460,7 +460,7 @@ describe("RaftDriver", () => {
     node.driver.stop();
   });
 
-  test("a record that is committed while its time is searched is not skipped", async () => {
+  test("a record that is committed during a search by time is not skipped", async () => {
     const node = await ReplicaNode.make(
       (log) => ({
         findTime: async (micros, belowIndex) => {
@@ -480,11 +480,11 @@ describe("RaftDriver", () => {
   });
 
   test("a commit position is read again if the log is replaced meanwhile", async () => {
-    let isAnew = false;
+    let isReplaced = false;
     const gone = (log: GroupLog) => async (index: number) => {
-      if (isAnew) return await log.digestAt(index);
+      if (isReplaced) return await log.digestAt(index);
       // The committed batches disappear during the first read.
-      isAnew = true;
+      isReplaced = true;
       log.setCommit(2);
       return undefined;
     };
@@ -495,8 +495,11 @@ describe("RaftDriver", () => {
   });
 
   test("a sole voter campaigns only if a leader was requested, even before it was open", async () => {
-    const wanted = await ReplicaNode.make(() => ({}), { isAlone: true, added: (replica) => replica.requestLeader() });
-    await until(() => wanted.core.role.kind === "leader");
+    const requested = await ReplicaNode.make(() => ({}), {
+      isAlone: true,
+      added: (replica) => replica.requestLeader(),
+    });
+    await until(() => requested.core.role.kind === "leader");
     const idle = await ReplicaNode.make(() => ({}), { isAlone: true });
     assert.equal(idle.core.role.kind, "follower");
   });
@@ -524,9 +527,9 @@ describe("RaftDriver", () => {
       name: "RejectedError",
       message: "too many linearizable reads are pending: the limit reads_max is 2",
     });
-    const refused = waiting.map((one) => assert.rejects(one, { name: "NotLeaderError" }));
+    const rejected = waiting.map((one) => assert.rejects(one, { name: "NotLeaderError" }));
     node.hears({ kind: "lead", group, term: 9, from: third, to: node.self });
-    await Promise.all(refused);
+    await Promise.all(rejected);
     node.driver.stop();
   });
 
@@ -606,7 +609,7 @@ describe("RaftDriver", () => {
     const node = await ReplicaNode.make(() => ({}));
     await node.wins();
     const lost = ["a", "b"].map((text) => node.replica.append(records(text)));
-    const refused = lost.map((one) =>
+    const rejected = lost.map((one) =>
       assert.rejects(one, {
         name: "RejectedError",
         message: "a later leader replaced the batch before it was committed",
@@ -623,12 +626,12 @@ describe("RaftDriver", () => {
     const answer = { group, term: 2, id: node.lastFetch, commit: 2 };
     const batches = [present(begun, "it was written")];
     node.receives({ kind: "following", ...answer }, { kind: "batches", ...answer, batches });
-    await Promise.all(refused);
+    await Promise.all(rejected);
     assert.equal(node.core.log.commit, 2);
     node.driver.stop();
   });
 
-  test("waiting appends are answered after the log was replaced, not by its old batches", async () => {
+  test("waiting appends are answered only after the log was replaced, and its old batches don't count as committed", async () => {
     const begins = gate();
     const node = await ReplicaNode.make((log) => ({
       install: async (bytes) => {
@@ -656,8 +659,8 @@ describe("RaftDriver", () => {
     assert.equal(base, 2);
     node.receives({ kind: "restart", group, term: 2, id: node.lastFetch, base, before });
     await node.fetch();
-    const anew = { group, term: 2, id: node.lastFetch, commit: base + 1 };
-    node.receives({ kind: "following", ...anew }, { kind: "batches", ...anew, batches: [checkpoint] });
+    const afterRestart = { group, term: 2, id: node.lastFetch, commit: base + 1 };
+    node.receives({ kind: "following", ...afterRestart }, { kind: "batches", ...afterRestart, batches: [checkpoint] });
     await until(() => node.core.log.base.index === base);
     // An append from before the replacement becomes durable only now.
     node.replica.answerCommitted();

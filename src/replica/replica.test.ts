@@ -11,7 +11,7 @@ import type { ReplicaGroup } from "./replica-group.ts";
 import type { GroupMachine } from "./types.ts";
 
 /** Records its fence and the batches of producers. */
-class NotedMachine implements GroupMachine {
+class RecordingMachine implements GroupMachine {
   readonly needsRecords = false;
   readonly settings = anyState.settings;
   readonly logStart = 0;
@@ -80,7 +80,7 @@ describe("Replica", () => {
       },
     );
     isOpen = true;
-    const machine = new NotedMachine();
+    const machine = new RecordingMachine();
     const replica = replicaWith(node.replica, machine);
     const read = replica.ready();
     await until(() => checkpoints === 1);
@@ -113,11 +113,11 @@ describe("Replica", () => {
         },
       },
     );
-    const machine = new NotedMachine();
+    const machine = new RecordingMachine();
     const replica = replicaWith(node.replica, machine);
     await node.wins();
     const early = replica.append(records("a"));
-    const refused = assert.rejects(early, { name: "NotLeaderError" });
+    const rejected = assert.rejects(early, { name: "NotLeaderError" });
     await until(() => readings === 1);
     await node.followsSecond(node.core.term + 1);
     await node.wins();
@@ -125,7 +125,7 @@ describe("Replica", () => {
     late.catch(() => {});
     await until(() => node.log.durableEnd.term === node.core.term);
     first.open();
-    await refused;
+    await rejected;
     await until(() => node.log.durableEnd.offset === 3);
     assert.deepEqual(machine.produced, [1, 2]);
     node.driver.stop();
@@ -136,26 +136,28 @@ describe("Replica", () => {
     const replica = replicaWith(node.replica, idleMachine);
     await node.wins();
     const appended = replica.append(records("a"));
-    const refused = assert.rejects(appended, { name: "OutcomeUnknownError" });
+    const rejected = assert.rejects(appended, { name: "OutcomeUnknownError" });
     await until(() => node.log.durableEnd.offset === 1);
-    const settled = assert.rejects(replica.whenCommitted(node.log.durableEnd.index - 1), { name: "NotLeaderError" });
+    const committedWait = assert.rejects(replica.whenCommitted(node.log.durableEnd.index - 1), {
+      name: "NotLeaderError",
+    });
     node.driver.stop();
-    await Promise.all([refused, settled]);
+    await Promise.all([rejected, committedWait]);
   });
 
   test("an append loads the state even if the previous append ran out of file handles", async () => {
-    let refusals = 0;
+    let failures = 0;
     const node = await ReplicaNode.make(
       (log) => ({
         headers: async function* (index) {
-          if (refusals-- > 0) throw new NoSpaceError("too many open files", "EMFILE");
+          if (failures-- > 0) throw new NoSpaceError("too many open files", "EMFILE");
           yield* log.headers(index);
         },
       }),
       { isAlone: true },
     );
-    refusals = 1;
-    const replica = replicaWith(node.replica, new NotedMachine());
+    failures = 1;
+    const replica = replicaWith(node.replica, new RecordingMachine());
     await assert.rejects(replica.append(records("a")), { name: "NoSpaceError" });
     assert.equal((await replica.append(records("a"))).baseOffset, 0);
     node.driver.stop();

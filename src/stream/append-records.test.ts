@@ -56,11 +56,11 @@ describe("appends of a producer", () => {
     await send(stream, 0);
     folder.refuse = 1;
     const both = [send(stream, 1), send(stream, 1)];
-    await Promise.all(both.map((refused) => assertRejectsWith(refused, { reason: "disk_full" })));
+    await Promise.all(both.map((rejected) => assertRejectsWith(rejected, { reason: "disk_full" })));
     assert.equal((await send(stream, 1)).startOffset, 1);
   });
 
-  test("a retry of a rejected append is no duplicate, even if a fence, trim or update has its index by now", async () => {
+  test("a retry of a rejected append is not a duplicate, even if a fence, trim or update has its index by now", async () => {
     const { folder, stream } = await newStream();
     await send(stream, 0);
     const changes = [() => stream.fence(token), () => stream.trim(1), () => stream.update({ retentionAgeS: 3600 })];
@@ -88,9 +88,9 @@ describe("appends of a producer", () => {
     const { folder, stream } = await newStream();
     const first = await send(stream, 0);
     folder.refuse = 1;
-    const refused = assertRejectsWith(stream.append(payloadOf("a")), { reason: "disk_full" });
+    const rejected = assertRejectsWith(stream.append(payloadOf("a")), { reason: "disk_full" });
     assert.deepEqual(await send(stream, 0), { ...first, duplicate: true });
-    await refused;
+    await rejected;
   });
 
   for (const [limit, limits] of [
@@ -156,7 +156,7 @@ describe("appends of a producer", () => {
     const receipts: AppendResult[] = [];
     for (let sequence = 0; sequence < 7; sequence++) receipts.push(await send(stream, sequence));
     const again = (await streamsOf(folder.reopen())).get("a");
-    // Of batches before the second-to-last checkpoint, it knows only that they are duplicates.
+    // For batches before the second-to-last checkpoint, the stream knows only that they are duplicates.
     assert.deepEqual(await send(again, 0), { streamId: stream.id, duplicate: true });
     for (const sequence of [5, 6])
       assert.deepEqual(await send(again, sequence), { ...receipts[sequence], duplicate: true });
@@ -168,8 +168,8 @@ describe("appends of a producer", () => {
     const { folder, stream } = await newStream();
     await send(stream, 0);
     folder.refuse = 1;
-    const refused = [1, 2, 3].map((sequence) => send(stream, sequence));
-    for (const append of refused) await assertRejectsWith(append, { reason: "disk_full" });
+    const rejected = [1, 2, 3].map((sequence) => send(stream, sequence));
+    for (const append of rejected) await assertRejectsWith(append, { reason: "disk_full" });
     const offsets = await Promise.all([1, 2, 3].map((sequence) => send(stream, sequence)));
     assert.deepEqual(
       offsets.map(({ startOffset, duplicate }) => [startOffset, duplicate]),
@@ -181,7 +181,7 @@ describe("appends of a producer", () => {
     );
   });
 
-  test("a rejected append is no duplicate, even if another batch has its offset", async () => {
+  test("a rejected append is not a duplicate, even if another batch has its offset", async () => {
     const changes: ((stream: Stream) => Promise<unknown>)[] = [
       (stream) => stream.fence(new Uint8Array(0)),
       (stream) => stream.trim(1),
@@ -203,9 +203,9 @@ describe("a conditional append", () => {
   test("is accepted only at the expected offset, and rejected with the next one", async () => {
     const { stream } = await newStream();
     await stream.append(payloadOf("a"), { expectedOffset: 0 });
-    const refusal = { reason: "offset_taken", facts: { nextOffset: 1, fate: "nothing_written" } } as const;
-    await assertRejectsWith(stream.append(payloadOf("b"), { expectedOffset: 0 }), refusal);
-    await assertRejectsWith(stream.append(payloadOf("b"), { expectedOffset: 2 }), refusal);
+    const rejection = { reason: "offset_taken", facts: { nextOffset: 1, fate: "nothing_written" } } as const;
+    await assertRejectsWith(stream.append(payloadOf("b"), { expectedOffset: 0 }), rejection);
+    await assertRejectsWith(stream.append(payloadOf("b"), { expectedOffset: 2 }), rejection);
     await stream.append(payloadOf("b", "c"), { expectedOffset: 1 });
     assert.equal(stream.highWatermark, 3);
   });
@@ -214,22 +214,22 @@ describe("a conditional append", () => {
     const { folder, stream } = await newStream();
     await stream.append(payloadOf("a"));
     folder.hold = true;
-    const settled: string[] = [];
+    const results: string[] = [];
     const all = Array.from({ length: 5 }, (_, at) =>
       stream.append(payloadOf(`${at}`), { expectedOffset: 1 }).then(
-        () => settled.push("taken"),
-        () => settled.push("refused"),
+        () => results.push("taken"),
+        () => results.push("refused"),
       ),
     );
     await new Promise((resolve) => setTimeout(resolve, 20));
-    assert.deepEqual(settled, []);
+    assert.deepEqual(results, []);
     folder.release();
     await Promise.all(all);
-    assert.deepEqual(settled.sort(), ["refused", "refused", "refused", "refused", "taken"]);
+    assert.deepEqual(results.sort(), ["refused", "refused", "refused", "refused", "taken"]);
     assert.equal(stream.highWatermark, 2);
   });
 
-  test("an append is rejected for lack of space if the one that took its offset was", async () => {
+  test("an append fails with disk_full if the append that took its offset failed with it", async () => {
     const { folder, stream } = await newStream();
     await stream.append(payloadOf("a"));
     folder.refuse = 1;
@@ -368,7 +368,7 @@ describe("the conditions of an append", () => {
     folder.refuse = 1;
     const pipeline = { isBroken: false };
     const both = [send(stream, 1), send(stream, 1, { pipeline })];
-    await Promise.all(both.map((refused) => assertRejectsWith(refused, { reason: "disk_full" })));
+    await Promise.all(both.map((rejected) => assertRejectsWith(rejected, { reason: "disk_full" })));
     await assertRejectsWith(stream.append(payloadOf("b"), { pipeline }), { reason: "not_ready" });
     assert.equal(stream.highWatermark, 1);
   });

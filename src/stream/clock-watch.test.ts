@@ -9,15 +9,15 @@ test("each stream with an append time ahead of the clock is reported once", asyn
     { name: "right", micros: 1e15 + 30e6 },
     { name: "ahead", micros: 1e15 + 3600e6 },
   ];
-  const told: string[] = [];
-  const watch = new ClockWatch({ clock, streams: () => streams, warn: (text) => told.push(text) });
-  assert.equal(told.length, 1);
-  assert.match(told[0] ?? "", /^Stream "ahead" has records with times ahead of this node's clock/);
+  const warnings: string[] = [];
+  const watch = new ClockWatch({ clock, streams: () => streams, warn: (text) => warnings.push(text) });
+  assert.equal(warnings.length, 1);
+  assert.match(warnings[0] ?? "", /^Stream "ahead" has records with times ahead of this node's clock/);
   await clock.pass(180_000);
-  assert.equal(told.length, 1);
+  assert.equal(warnings.length, 1);
   for (let more = 0; more < 7; more++) streams.push({ name: `more-${more}`, micros: 1e15 + 7200e6 });
   await clock.pass(60_000);
-  assert.equal(told.length, 2);
-  assert.match(told[1] ?? "", /^Streams "more-0", .*"more-4" and 2 more have/);
+  assert.equal(warnings.length, 2);
+  assert.match(warnings[1] ?? "", /^Streams "more-0", .*"more-4" and 2 more have/);
   watch.stop();
 });

@@ -12,7 +12,7 @@ describe("CreationRate", () => {
     const clock = new ManualClock();
     const rate = new CreationRate(4, clock);
     take(rate, "a", 4);
-    const refusal = {
+    const rejection = {
       reason: "limit",
       message: /stream_creations_max_per_s is 4/,
       facts: {
@@ -22,15 +22,15 @@ describe("CreationRate", () => {
         fate: "nothing_written",
       },
     } as const;
-    assertThrowsWith(() => rate.take("a", "s"), refusal);
+    assertThrowsWith(() => rate.take("a", "s"), rejection);
     await clock.pass(100);
-    assertThrowsWith(() => rate.take("a", "s"), { ...refusal, facts: { ...refusal.facts, retryAfterMs: 150 } });
+    assertThrowsWith(() => rate.take("a", "s"), { ...rejection, facts: { ...rejection.facts, retryAfterMs: 150 } });
     await clock.pass(150);
     take(rate, "a", 1);
-    assertThrowsWith(() => rate.take("a", "s"), refusal);
+    assertThrowsWith(() => rate.take("a", "s"), rejection);
     await clock.pass(10_000);
     take(rate, "a", 4);
-    assertThrowsWith(() => rate.take("a", "s"), refusal);
+    assertThrowsWith(() => rate.take("a", "s"), rejection);
   });
 
   test("counts each client separately", () => {

@@ -226,7 +226,7 @@ describe("a keyed log", () => {
         await put(log, `gone${at}`, "old");
         expected.set(`k${at}`, "old");
       }
-      // Leads again when the records of removed keys are trimmed.
+      // A former leader. It leads again after the records of the removed keys have been trimmed.
       const earlier = keyedLog(stream, { isObsolete });
       await all(earlier);
       for (let at = 0; at < 30; at++) {

@@ -28,7 +28,7 @@ const empty: StoredGroup = {
 };
 const request: LeaseRequest = { maxRecords: 100, maxBytes: 1_000, leaseMs: 1_000 };
 
-/** Facts of records with these keys, each of 10 bytes. */
+/** Describes records with these keys, each of 10 bytes. */
 function factsOf(keys: readonly number[], startOffset = 0, logStart = 0): RecordFacts {
   return { logStart, startOffset, keys: keys.map(BigInt), bytes: keys.map(() => 10) };
 }
@@ -74,7 +74,7 @@ describe("a lease", () => {
     assert.deepEqual([offsetsOf(idle), idle.dueMs], [[], 1_000]);
   });
 
-  test("ignores facts that don't begin where the group continues", () => {
+  test("takes new records only from the group's next offset on", () => {
     const { group } = leaseRecords(empty, factsOf([0, 0, 0]), request);
     assert.deepEqual(offsetsOf(leaseRecords(group, factsOf([0, 0], 5), request)), []);
     assert.deepEqual(offsetsOf(leaseRecords(group, factsOf([0, 0, 0, 0], 0), request)), [3]);
@@ -221,7 +221,7 @@ class Model {
   }
 }
 
-/** Leases before the first delivery mean nothing. */
+/** Omits the lease id of a record that was never delivered, because it has no meaning yet. */
 function known({ leaseId, ...record }: OpenRecord): object {
   return record.deliveries === 0 ? record : { ...record, leaseId };
 }

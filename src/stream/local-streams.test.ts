@@ -75,9 +75,9 @@ describe("a first start", () => {
     const log = folder.log(0);
     assert.ok(log);
     const read = log.read.bind(log);
-    let refusals = 1;
+    let failures = 1;
     log.read = async (request) => {
-      if (refusals-- > 0) throw new NoSpaceError("too many open files", "EMFILE");
+      if (failures-- > 0) throw new NoSpaceError("too many open files", "EMFILE");
       return await read(request);
     };
     await streams.create("a", {});
@@ -192,12 +192,12 @@ describe("create()", () => {
     await streams.create("a", {}, client);
     await Promise.all([streams.getForAppend("b", undefined, client), streams.getForAppend("b", undefined, client)]);
     await streams.create("c", {}, client);
-    const refusal = {
+    const rejection = {
       reason: "limit",
       facts: { stream: "d", limit: { name: "stream_creations_max_per_s", value: 3 }, retryAfterMs: 334 },
     } as const;
-    await assertRejectsWith(streams.create("d", {}, client), refusal);
-    await assertRejectsWith(streams.getForAppend("d", undefined, client), refusal);
+    await assertRejectsWith(streams.create("d", {}, client), rejection);
+    await assertRejectsWith(streams.getForAppend("d", undefined, client), rejection);
     assert.deepEqual(names(streams), ["a", "b", "c"]);
     assert.equal((await streams.create("c", {}, client)).created, false);
     await streams.getForAppend("c", undefined, client);
@@ -657,5 +657,5 @@ test("a retried deletion adds nothing to the catalogue until the stream's nodes 
   isDown = false;
   await streams.delete("a");
   assert.deepEqual(names(streams), []);
-  assert.equal((folder.log(0)?.batches.length ?? 0) - before, 2, "it is being deleted, and it is deleted");
+  assert.equal((folder.log(0)?.batches.length ?? 0) - before, 2, "one batch begins the deletion, and one ends it");
 });

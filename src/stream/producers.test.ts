@@ -14,7 +14,7 @@ const idOf = (producer: number) => new Uint8Array(16).fill(producer + 1);
 
 /** An entry of the naive log. */
 type Entry =
-  | { readonly kind: "batch"; readonly stamp: ProducerPosition; readonly batch: ProducedBatch }
+  | { readonly kind: "batch"; readonly position: ProducerPosition; readonly batch: ProducedBatch }
   | { readonly kind: "checkpoint"; readonly logTimeMicros: number };
 
 interface NaiveProducer {
@@ -40,10 +40,10 @@ function stateOf(log: readonly Entry[]): Map<number, NaiveProducer> {
       keepNewest();
       continue;
     }
-    const key = entry.stamp.id[0] ?? 0;
+    const key = entry.position.id[0] ?? 0;
     const producer = known.get(key);
-    if (producer?.epoch === entry.stamp.epoch) producer.batches.push(entry.batch);
-    else known.set(key, { id: entry.stamp.id, epoch: entry.stamp.epoch, batches: [entry.batch] });
+    if (producer?.epoch === entry.position.epoch) producer.batches.push(entry.batch);
+    else known.set(key, { id: entry.position.id, epoch: entry.position.epoch, batches: [entry.batch] });
     if (known.size >= 2 * limits.producersMax) keepNewest();
   }
   return known;
@@ -63,7 +63,7 @@ function verdictOf(state: Map<number, NaiveProducer>, { id, epoch, sequence }: P
 }
 
 type Step =
-  | { readonly kind: "send"; readonly stamp: { producer: number; epoch: number; sequence: number } }
+  | { readonly kind: "send"; readonly position: { producer: number; epoch: number; sequence: number } }
   | { readonly kind: "retry"; readonly back: number }
   | { readonly kind: "go on"; readonly producer: number }
   | { readonly kind: "pass"; readonly micros: number }
@@ -79,7 +79,7 @@ const steps = fc.array(
       weight: 3,
       arbitrary: fc.record({
         kind: fc.constant("send" as const),
-        stamp: fc.record({ producer, epoch: fc.nat(2), sequence: fc.nat(7) }),
+        position: fc.record({ producer, epoch: fc.nat(2), sequence: fc.nat(7) }),
       }),
     },
     { weight: 8, arbitrary: fc.record({ kind: fc.constant("go on" as const), producer }) },
@@ -114,7 +114,7 @@ class Pair {
   run(step: Step): void {
     switch (step.kind) {
       case "send": {
-        const { producer: number, epoch, sequence } = step.stamp;
+        const { producer: number, epoch, sequence } = step.position;
         this.#send({ id: idOf(number), epoch, sequence });
         return;
       }
@@ -122,8 +122,8 @@ class Pair {
         this.#send(this.#nextOf(step.producer));
         return;
       case "retry": {
-        const stamp = this.#sent.at(-1 - step.back);
-        if (stamp) this.#send(stamp);
+        const position = this.#sent.at(-1 - step.back);
+        if (position) this.#send(position);
         return;
       }
       case "pass":
@@ -148,7 +148,7 @@ class Pair {
     }
   }
 
-  /** Both must give the same verdict on every batch that could be sent now. */
+  /** The producers and the model must give the same verdict on every batch that could be sent now. */
   check(): void {
     const known = stateOf(this.log);
     for (let number = 0; number < 10; number++) {
@@ -174,26 +174,26 @@ class Pair {
     assert.ok(this.producers.batchCount <= this.producers.count + limits.recentMaxAll);
   }
 
-  #judge(stamp: ProducerPosition, state = stateOf(this.log)): Verdict {
-    const verdict = this.producers.classify(stamp);
-    const expected = verdictOf(state, stamp);
+  #judge(position: ProducerPosition, state = stateOf(this.log)): Verdict {
+    const verdict = this.producers.classify(position);
+    const expected = verdictOf(state, position);
     // For batches before the last one, the receipt may be forgotten.
     const last = stateOf(this.log)
-      .get(stamp.id[0] ?? 0)
+      .get(position.id[0] ?? 0)
       ?.batches.at(-1)?.sequence;
-    const mayForget = verdict.kind === "duplicate" && verdict.first === undefined && stamp.sequence !== last;
+    const mayForget = verdict.kind === "duplicate" && verdict.first === undefined && position.sequence !== last;
     assert.deepEqual(verdict, mayForget ? { ...expected, first: undefined } : expected);
     return verdict;
   }
 
-  #send(stamp: ProducerPosition): void {
-    this.#sent.push(stamp);
-    if (this.#judge(stamp).kind !== "next") return;
+  #send(position: ProducerPosition): void {
+    this.#sent.push(position);
+    if (this.#judge(position).kind !== "next") return;
     const index = this.log.length;
-    const place = { index, startOffset: index * 3, recordCount: 1 + (index % 3), appendTimeMicros: this.#nowMicros };
-    const batch = { sequence: stamp.sequence, ...place, digest: new Uint8Array(32).fill(index) };
-    this.producers.add(stamp, batch);
-    this.log.push({ kind: "batch", stamp, batch });
+    const stored = { index, startOffset: index * 3, recordCount: 1 + (index % 3), appendTimeMicros: this.#nowMicros };
+    const batch = { sequence: position.sequence, ...stored, digest: new Uint8Array(32).fill(index) };
+    this.producers.add(position, batch);
+    this.log.push({ kind: "batch", position, batch });
   }
 
   #nextOf(number: number): ProducerPosition {
@@ -228,7 +228,7 @@ class Pair {
       before.flatMap(({ id, epoch, batches }) => batches.slice(-1).map((last) => ({ id, epoch, ...last }))),
     );
     for (const entry of this.log.slice(at + 1)) {
-      if (entry.kind === "batch") producers.add(entry.stamp, entry.batch);
+      if (entry.kind === "batch") producers.add(entry.position, entry.batch);
     }
     undo.commit(this.log.length);
     this.undo = undo;
@@ -257,8 +257,8 @@ describe("Producers", () => {
     const producers = new Producers(undo, { ...limits, recentMax: 3, recentMaxAll: 100 });
     const id = idOf(0);
     for (let sequence = 0; sequence < 6; sequence++) {
-      const place = { index: sequence, startOffset: sequence * 10, recordCount: 10, appendTimeMicros: 1 };
-      producers.add({ id, epoch: 0, sequence }, { sequence, ...place, digest: new Uint8Array(32) });
+      const stored = { index: sequence, startOffset: sequence * 10, recordCount: 10, appendTimeMicros: 1 };
+      producers.add({ id, epoch: 0, sequence }, { sequence, ...stored, digest: new Uint8Array(32) });
     }
     const firstOf = (sequence: number) => {
       const verdict = producers.classify({ id, epoch: 0, sequence });
@@ -280,8 +280,8 @@ describe("Producers", () => {
     const id = idOf(0);
     const add = ({ producers }: { producers: Producers }, from: number, to: number) => {
       for (let sequence = from; sequence < to; sequence++) {
-        const place = { index: sequence, startOffset: sequence, recordCount: 1, appendTimeMicros: 1 };
-        producers.add({ id, epoch: 0, sequence }, { sequence, ...place, digest: new Uint8Array(32) });
+        const stored = { index: sequence, startOffset: sequence, recordCount: 1, appendTimeMicros: 1 };
+        producers.add({ id, epoch: 0, sequence }, { sequence, ...stored, digest: new Uint8Array(32) });
       }
     };
     const [uncommitted, idle, busy] = [newStream(), newStream(), newStream()];
@@ -291,7 +291,7 @@ describe("Producers", () => {
     add(busy, 0, 4);
     const counts = () => [uncommitted, idle, busy].map(({ producers }) => producers.batchCount);
     assert.deepEqual(counts(), [3, 1, 4]);
-    // A change that is undone finds the batches before it.
+    // After a rollback, the earlier batches are still known.
     uncommitted.undo.truncate(1);
     assert.deepEqual(uncommitted.producers.classify({ id, epoch: 0, sequence: 1 }), { kind: "next" });
     // A stream that is closed makes room for the others.
@@ -307,9 +307,9 @@ test("a first batch that is sent again is not taken for new if its producer may 
   const minute = 60e6;
   const producers = new Producers(new UndoList(), { ...limits, forgetAfterMicros: 100 * minute });
   const add = (producer: number, minutes: number) => {
-    const position = { index: producer, startOffset: producer, recordCount: 1, digest: new Uint8Array(32) };
-    const stamp = { id: idOf(producer), epoch: 0, sequence: 0 };
-    producers.add(stamp, { ...position, sequence: 0, appendTimeMicros: minutes * minute });
+    const stored = { index: producer, startOffset: producer, recordCount: 1, digest: new Uint8Array(32) };
+    const position = { id: idOf(producer), epoch: 0, sequence: 0 };
+    producers.add(position, { ...stored, sequence: 0, appendTimeMicros: minutes * minute });
   };
   const isInDoubt = (producer: number, ageMinutes: number) =>
     producers.mayHaveForgotten(
@@ -318,7 +318,7 @@ test("a first batch that is sent again is not taken for new if its producer may 
     );
   add(0, 10);
   assert.deepEqual([isInDoubt(9, 15), isInDoubt(9, 100), isInDoubt(0, 100)], [false, true, false]);
-  // The sixth one pushes the first three out.
+  // The sixth producer evicts the first three.
   for (let producer = 1; producer < 6; producer++) add(producer, 10 + producer);
   assert.deepEqual([isInDoubt(0, 10), isInDoubt(3, 10), isInDoubt(9, 5)], [true, false, false]);
   assert.equal(producers.mayHaveForgotten({ id: idOf(9), epoch: 0, sequence: 0 }, 20 * minute), false);

@@ -24,12 +24,15 @@ async function reopened(folder: MemoryFolder): Promise<Stream> {
 }
 
 /** The settings in each checkpoint, and those that the batches before it determine. */
-function checkpoints(folder: MemoryFolder, group: number): { said: VersionedSettings; asked: VersionedSettings }[] {
-  let asked = first;
+function checkpoints(
+  folder: MemoryFolder,
+  group: number,
+): { stored: VersionedSettings; replayed: VersionedSettings }[] {
+  let replayed = first;
   return (folder.log(group)?.batches ?? []).flatMap(({ kind, payload }) => {
-    if (kind === BatchKind.settings) asked = decodeSettings(payload);
+    if (kind === BatchKind.settings) replayed = decodeSettings(payload);
     if (kind !== BatchKind.checkpoint) return [];
-    return [{ said: decodeCheckpoint(payload.subarray(checkpointPrefixBytes)).settings, asked }];
+    return [{ stored: decodeCheckpoint(payload.subarray(checkpointPrefixBytes)).settings, replayed }];
   });
 }
 
@@ -120,7 +123,7 @@ describe("update()", () => {
     });
     for (let record = 0; record < 4; record++) await stream.append(payloadOf("larger than 5"));
     assert.deepEqual(stream.settings, first);
-    assert.ok(checkpoints(folder, stream.id).every(({ said }) => said.version === 1));
+    assert.ok(checkpoints(folder, stream.id).every(({ stored }) => stored.version === 1));
   });
 
   test("rejects changes of _meta and of deleted streams", async () => {
@@ -198,7 +201,7 @@ describe("update()", () => {
           }
           assert.deepEqual(stream.settings, expected);
         }
-        for (const { said, asked } of checkpoints(folder, stream.id)) assert.deepEqual(said, asked);
+        for (const { stored, replayed } of checkpoints(folder, stream.id)) assert.deepEqual(stored, replayed);
       }),
       { numRuns: 100 },
     );
@@ -209,7 +212,7 @@ describe("settings in force", () => {
   const small = payloadOf("123");
   const large = payloadOf("123456789");
 
-  test("a stream's own limits reject by name, and 0 means the node's limit", async () => {
+  test("a rejection names the stream's own limit, and 0 means the node's limit", async () => {
     const stream = await streamOf(new MemoryFolder());
     await stream.update({ recordMaxBytes: 8 });
     await stream.append(small);
@@ -244,15 +247,15 @@ describe("settings in force", () => {
     const before = await streamOf(folder);
     await before.update({ recordMaxBytes: 8 });
     const stream = (await streamsOf(folder.reopen())).get("a");
-    const [one, refused, two] = await Promise.allSettled([
+    const [one, rejected, two] = await Promise.allSettled([
       stream.append(small),
       stream.append(large),
       stream.append(small),
     ]);
     assert.ok(one.status === "fulfilled" && two.status === "fulfilled");
     assert.deepEqual([one.value.startOffset, two.value.startOffset], [0, 1]);
-    assert.ok(refused.status === "rejected");
-    await assertRejectsWith(Promise.reject(refused.reason), { reason: "limit" });
+    assert.ok(rejected.status === "rejected");
+    await assertRejectsWith(Promise.reject(rejected.reason), { reason: "limit" });
   });
 
   test("segments roll by the new settings from the next append on", async () => {
@@ -271,6 +274,6 @@ describe("settings in force", () => {
     folder.refuse = 1;
     await assertRejectsWith(stream.update({ segmentMaxBytes: 1 << 30 }), { reason: "disk_full" });
     for (let at = 0; at < 2; at++) await stream.append(half);
-    assert.equal(segments(), 4, "a change that was refused is not in force");
+    assert.equal(segments(), 4, "a rejected change is not in force");
   });
 });

@@ -95,7 +95,7 @@ describe("readSlices()", () => {
           const first = startOffset + (start % (replica.commit.offset - startOffset + 1));
           const limits = endOffset === undefined ? {} : { endOffset };
           const whole: ReadRequest = { startOffset: first, ...limits, maxBytes: 1e9, controlBatches };
-          const wanted = naive(counts, maxRecords === undefined ? whole : { ...whole, maxRecords });
+          const expected = naive(counts, maxRecords === undefined ? whole : { ...whole, maxRecords });
           const got: string[] = [];
           let left = maxRecords ?? 1e9;
           let request: ReadRequest = { ...whole, maxBytes };
@@ -110,7 +110,7 @@ describe("readSlices()", () => {
             request = { ...request, startOffset: result.nextOffset, startIndex };
             if (left === 0) break;
           }
-          assert.deepEqual(got, wanted);
+          assert.deepEqual(got, expected);
         },
       ),
     );
@@ -126,7 +126,7 @@ describe("readSlices()", () => {
       next: 13,
     },
     {
-      name: "control batches between, and nothing but them within the limit",
+      name: "control batches that use up the byte limit before the first record",
       counts: [0, 0, 0, 2, 0, 0, 1],
       request: { maxBytes: 100 },
       taken: ["3: 10", "3: 11"],

@@ -17,24 +17,24 @@ describe("SortedNames", () => {
         fc.integer({ min: 1, max: 5 }),
         (first, changes, { prefix, after }, limit) => {
           const names = new SortedNames(first);
-          const twin = new Set(first);
+          const model = new Set(first);
           for (const { name, isAdded } of changes) {
-            if (isAdded && !twin.has(name)) {
-              twin.add(name);
+            if (isAdded && !model.has(name)) {
+              model.add(name);
               names.add(name);
-            } else if (!isAdded && twin.has(name)) {
-              twin.delete(name);
+            } else if (!isAdded && model.has(name)) {
+              model.delete(name);
               names.delete(name);
             }
           }
-          const wanted = [...twin]
+          const expected = [...model]
             .filter((name) => name.startsWith(prefix) && (isSystemName(prefix) || !isSystemName(name)))
             .filter((name) => after === undefined || Buffer.compare(Buffer.from(name), Buffer.from(after)) > 0)
             .sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
           const request = after === undefined ? { prefix, limit } : { prefix, after, limit };
           assert.deepEqual(names.page(request), {
-            names: wanted.slice(0, limit),
-            hasMore: wanted.length > limit,
+            names: expected.slice(0, limit),
+            hasMore: expected.length > limit,
           });
         },
       ),

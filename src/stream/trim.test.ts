@@ -18,12 +18,12 @@ async function appendMany(stream: Stream, count: number): Promise<void> {
 }
 
 /** The log start in each checkpoint, and the one that the trims before it determine. */
-function checkpoints(folder: MemoryFolder, group: number): { said: number; asked: number }[] {
-  let asked = 0;
+function checkpoints(folder: MemoryFolder, group: number): { stored: number; replayed: number }[] {
+  let replayed = 0;
   return (folder.log(group)?.batches ?? []).flatMap(({ kind, payload }) => {
-    if (kind === BatchKind.trim) asked = decodeTrim(payload).logStart;
+    if (kind === BatchKind.trim) replayed = decodeTrim(payload).logStart;
     if (kind !== BatchKind.checkpoint) return [];
-    return [{ said: decodeCheckpoint(payload.subarray(checkpointPrefixBytes)).logStart, asked }];
+    return [{ stored: decodeCheckpoint(payload.subarray(checkpointPrefixBytes)).logStart, replayed }];
   });
 }
 
@@ -104,7 +104,7 @@ describe("trim()", () => {
     await assertRejectsWith(stream.trim(4), { reason: "disk_full", facts: { stream: "a", fate: "nothing_written" } });
     assert.equal(stream.logStart, 0);
     await appendMany(stream, 5);
-    assert.ok(checkpoints(folder, stream.id).every(({ said }) => said === 0));
+    assert.ok(checkpoints(folder, stream.id).every(({ stored }) => stored === 0));
   });
 
   test("works on a disk that is too full for appends", async () => {
@@ -215,7 +215,7 @@ describe("trim()", () => {
           logStart = Math.max(logStart, offset);
           assert.deepEqual([stream.logStart, stream.highWatermark], [logStart, next]);
         }
-        assert.ok(checkpoints(folder, stream.id).every(({ said, asked }) => said === asked));
+        assert.ok(checkpoints(folder, stream.id).every(({ stored, replayed }) => stored === replayed));
       }),
       { numRuns: 100 },
     );

@@ -12,12 +12,12 @@ function stored(folder: MemoryFolder): number {
   return [...folder.groups()].reduce((sum, group) => sum + (folder.log(group)?.storedBytes ?? 0), 0);
 }
 
-/** Streams that begin a segment every three batches. `settled` passes the time until their sizes are counted. */
+/** Streams that begin a segment every three batches. `recount` advances the clock until their sizes are counted. */
 async function open(folder: MemoryFolder, options: StreamsTestOptions = {}) {
   folder.rollAfterBatches = 3;
   const clock = new ManualClock();
   const streams = await streamsOf(folder, { clock, retentionIntervalMs: 1000, ...options });
-  return { streams, settled: () => clock.pass(2000) };
+  return { streams, recount: () => clock.pass(2000) };
 }
 
 const payload = payloadOf("x".repeat(1000));
@@ -40,7 +40,7 @@ describe("the size of all streams", () => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { maxLength: 20 }), async (steps) => {
         let folder = new MemoryFolder();
-        let { streams, settled } = await open(folder);
+        let { streams, recount } = await open(folder);
         const append = async (name: string) => (await streams.getForAppend(name)).append(payload);
         for (const step of steps) {
           switch (step.kind) {
@@ -66,11 +66,11 @@ describe("the size of all streams", () => {
             case "start":
               streams.stop();
               folder = folder.reopen();
-              ({ streams, settled } = await open(folder));
+              ({ streams, recount } = await open(folder));
               break;
           }
         }
-        await settled();
+        await recount();
         assert.equal(streams.storedBytes, stored(folder));
         streams.stop();
       }),

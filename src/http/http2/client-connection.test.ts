@@ -46,7 +46,7 @@ describe("a request", () => {
     assert.deepEqual(server.events(), ["1 response 200", "1 end", "1 over"]);
   });
 
-  test("may follow in parts, as the server's window allows", () => {
+  test("may send its body in parts, as the server's window allows", () => {
     const server = Http2Server.ready();
     server.send(settings([4, 3]));
     server.events();
@@ -130,15 +130,15 @@ describe("a response", () => {
   for (const { name, frames } of [
     { name: "data before its headers", frames: [data(1, "hi", end)] },
     { name: "no status", frames: [headers(1, [["a", "b"]], end)] },
-    { name: "a status that is none", frames: [headers(1, [[":status", "20"]], end)] },
+    { name: "an invalid status", frames: [headers(1, [[":status", "20"]], end)] },
     { name: "two statuses", frames: [headers(1, [...ok, ...ok], end)] },
     { name: "a request's headers", frames: [headers(1, post, end)] },
     { name: "a header of HTTP/1.1", frames: [headers(1, okWith(["connection", "close"]), end)] },
     { name: "two lengths", frames: [headers(1, okWith(["content-length", "1"], ["content-length", "2"]))] },
     { name: "a length and no body", frames: [headers(1, okWith(["content-length", "1"]), end)] },
-    { name: "an end before the last word", frames: [headers(1, [[":status", "100"]], end)] },
+    { name: "END_STREAM before the final status", frames: [headers(1, [[":status", "100"]], end)] },
     { name: "headers twice", frames: [headers(1, ok), headers(1, ok)] },
-    { name: "a status behind its body", frames: [headers(1, ok), headers(1, ok, end)] },
+    { name: "a status in its trailers", frames: [headers(1, ok), headers(1, ok, end)] },
   ])
     test(`with ${name} ends its call only`, () => {
       const server = Http2Server.ready();
@@ -178,7 +178,7 @@ describe("a connection", () => {
     assert.deepEqual(server.events(), ["1 response 200", "1 end", "1 over", "over"]);
   });
 
-  test("ends with its last stream id", () => {
+  test("ends when it has used up its stream ids", () => {
     const server = Http2Server.ready({ streamIdMax: 3 });
     server.request(hi);
     assert.equal(server.connection.canRequest, true);
@@ -226,15 +226,19 @@ const reset = (streamId: number) => number(FrameType.resetStream, streamId, Erro
 
 describe("an error of the server ends the connection", () => {
   for (const { name, frames, says } of [
-    { name: "an answer in HTTP/1.1", frames: [bytesOf("HTTP/1.1 400 Bad Request\r\n\r\n")], says: "frameSizeError" },
-    { name: "a promise", frames: [frame(FrameType.pushPromise, 4, 1, [0, 0, 0, 2])], says: "protocolError: a server" },
-    { name: "a stream of its own", frames: [headers(2, ok)], says: "protocolError" },
+    { name: "a response in HTTP/1.1", frames: [bytesOf("HTTP/1.1 400 Bad Request\r\n\r\n")], says: "frameSizeError" },
+    {
+      name: "PUSH_PROMISE",
+      frames: [frame(FrameType.pushPromise, 4, 1, [0, 0, 0, 2])],
+      says: "protocolError: a server",
+    },
+    { name: "a stream that the server opens", frames: [headers(2, ok)], says: "protocolError" },
     { name: "headers for an idle stream", frames: [headers(3, ok)], says: "protocolError: HEADERS for stream 3" },
     { name: "data for an idle stream", frames: [data(3, "hi")], says: "protocolError" },
     { name: "RST_STREAM for an idle stream", frames: [reset(3)], says: "protocolError" },
     { name: "a bad header block", frames: [frame(1, 4, 1, [0x80])], says: "compressionError" },
     {
-      name: "pings whose answers it does not read",
+      name: "pings whose acknowledgements the server does not read",
       frames: Array(10_002).fill(frame(FrameType.ping, 0, 0, new Uint8Array(8))),
       says: "enhanceYourCalm: the server is not reading: unsent replies exceed controlFramesMax (10000)",
     },
@@ -268,7 +272,7 @@ describe("an error of the server ends the connection", () => {
   });
 });
 
-/** Frames that are mostly valid, for calls that are mostly open, so that a run gets far. */
+/** Frames that are mostly valid, for calls that are mostly open, so that few runs end early with an error. */
 const anyStream = fc.nat({ max: 4 }).map((i) => 2 * i + 1);
 const anyEnd = fc.constantFrom(0, end);
 const anyFrames = fc.array(

@@ -29,7 +29,7 @@ class Windows {
     this.#bytes.set(streamId, this.get(streamId) + bytes);
   }
 
-  /** Counts data of a stream; returns false if there is no room for it. */
+  /** Subtracts data from the stream's window and the connection's. Returns false if either is too small. */
   use(streamId: number, bytes: number): boolean {
     if (bytes > Math.min(this.get(0), this.get(streamId))) return false;
     this.extend(0, -bytes);

@@ -5,7 +5,7 @@ import { FrameWriter } from "./frame-writer.ts";
 import { FrameType } from "./frames.ts";
 
 /** Writes `count` frames of 1009 bytes and returns how many arrays they are in. */
-function turn(writer: FrameWriter, count: number): number {
+function writeFrames(writer: FrameWriter, count: number): number {
   for (let i = 0; i < count; i++) {
     const at = writer.begin(FrameType.data, 0, 1, 1000);
     writer.block.fill(i, at, at + 1000);
@@ -18,12 +18,12 @@ function turn(writer: FrameWriter, count: number): number {
   return taken.length;
 }
 
-test("the output of a turn is one array, after a turn of similar size", () => {
+test("take() returns a single array if the previous output had a similar size", () => {
   // 260 frames fill `outputMaxBytes`, the most that a connection collects for one write.
   for (const count of [3, 50, 260]) {
     const writer = new FrameWriter();
-    turn(writer, count);
-    assert.deepEqual([turn(writer, count), turn(writer, count), turn(writer, count)], [1, 1, 1]);
+    writeFrames(writer, count);
+    assert.deepEqual([writeFrames(writer, count), writeFrames(writer, count), writeFrames(writer, count)], [1, 1, 1]);
   }
 });
 
@@ -39,7 +39,7 @@ test("output that was taken is not overwritten", () => {
   assert.deepEqual(first, before);
 });
 
-test("bulk output uses a block again once its socket has sent it, and not before", () => {
+test("bulk output reuses a block once its socket has sent it, and not before", () => {
   const writer = new FrameWriter();
   const bulk = () => {
     for (let i = 0; i < 16; i++) writer.begin(FrameType.data, 0, 1, 16_384);
@@ -56,7 +56,7 @@ test("bulk output uses a block again once its socket has sent it, and not before
 
 test("a large array is not kept", () => {
   const writer = new FrameWriter();
-  turn(writer, 1000);
+  writeFrames(writer, 1000);
   assert.equal(writer.block.length, 0);
   assert.deepEqual(writer.take(), []);
 });

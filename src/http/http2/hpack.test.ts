@@ -39,7 +39,7 @@ const thirdResponse = [
 /** RFC 7541, appendix C. The examples of one section share a table. */
 const sections: readonly { name: string; tableBytes: number; examples: readonly Example[] }[] = [
   {
-    name: "C.2.1, a literal that is put in the table",
+    name: "C.2.1, a literal with indexing",
     tableBytes: 4096,
     examples: [
       {
@@ -50,12 +50,12 @@ const sections: readonly { name: string; tableBytes: number; examples: readonly 
     ],
   },
   {
-    name: "C.2.2, a literal that is not",
+    name: "C.2.2, a literal without indexing",
     tableBytes: 4096,
     examples: [{ hex: "040c 2f73 616d 706c 652f 7061 7468", fields: [":path: /sample/path"], tableBytes: 0 }],
   },
   {
-    name: "C.2.3, a literal that never may be",
+    name: "C.2.3, a literal that is never indexed",
     tableBytes: 4096,
     examples: [{ hex: "1008 7061 7373 776f 7264 0673 6563 7265 74", fields: ["password: secret"], tableBytes: 0 }],
   },
@@ -158,7 +158,7 @@ const rejected = [
   { name: "a number that never ends", hex: "ffffffffffffffff" },
   { name: "a name that is cut off", hex: "400a 6375" },
   { name: "a value that is missing", hex: "44" },
-  { name: "a size of the table behind a field", hex: "8220" },
+  { name: "a table size update after a field", hex: "8220" },
   { name: "a value with a bad Huffman code", hex: "0484ffffffff" },
 ];
 for (const { name, hex } of rejected)
@@ -227,7 +227,7 @@ test("encoded response headers can be decoded", () => {
   );
 });
 
-test("a response's headers can't end early", () => {
+test("a response header with a line break is rejected", () => {
   assert.throws(() => responseHeaders(200, [["x", "a\r\nb: c"]]), /a header has a character/);
 });
 

@@ -27,8 +27,8 @@ test("each byte has its code", () => {
 });
 
 const rejected = [
-  { name: "the code of the end", hex: "ffffffff" },
-  { name: "the code of the end behind a byte", hex: "1fffffffff" },
+  { name: "the EOS symbol", hex: "ffffffff" },
+  { name: "the EOS symbol after a character", hex: "1fffffffff" },
   { name: "a padding of 8 ones", hex: "07ff" },
   { name: "a padding that has a zero", hex: "06" },
   { name: "a code that is cut off", hex: "fffffe" },

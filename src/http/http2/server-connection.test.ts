@@ -127,7 +127,7 @@ describe("a call", () => {
     assert.deepEqual(client.frames(), ["1 headers :status: 100", `1 ${okText} end`]);
   });
 
-  test("is answered within the event that begins it", () => {
+  test("may be answered synchronously by its request handler", () => {
     const client = Http2Client.ready({}, (connection, streamId, event) => {
       if (event === "request") connection.respond(streamId, ok, bytesOf(""));
     });
@@ -135,7 +135,7 @@ describe("a call", () => {
     assert.deepEqual(client.events(), ["1 request POST /a end", "1 sent"]);
   });
 
-  test("has one response: the first, even if it still waits", () => {
+  test("ignores further responses, even if the first one is still waiting for the window", () => {
     const client = Http2Client.ready();
     client.send(settings([4, 3]), headers(1, post, end));
     client.connection.respond(1, ok, bytesOf("hello"));
@@ -256,7 +256,7 @@ describe("flow control", () => {
     assert.deepEqual(read(100_000), ["1 window +100000"]);
   });
 
-  test("data that its owner claims frees the window of the connection, but not that of its own call", () => {
+  test("data that a handler claims frees the window of the connection, but not the window of the call", () => {
     const windows = { streamWindowBytes: 70_000, streamWindowMaxBytes: 70_000, connectionWindowBytes: 70_000 };
     const client = Http2Client.ready(windows);
     const kib16 = frame(FrameType.data, 0, 1, new Uint8Array(16_000));
@@ -265,7 +265,7 @@ describe("flow control", () => {
     assert.deepEqual(client.frames(), ["0 window +40000"]);
     client.connection.consumed(1, 48_000);
     assert.deepEqual(client.frames(), ["1 window +48000"]);
-    // It counts only once.
+    // Data that was claimed and then consumed extends the connection's window only once.
     client.send(
       headers(3),
       frame(FrameType.data, 0, 3, new Uint8Array(16_000)),
@@ -334,7 +334,7 @@ describe("control replies count as queued until they are taken", () => {
     pings: () => [frame(FrameType.ping, 0, 0, new Uint8Array(8))],
     settings: () => [settings()],
     "wrong frames": (streamId: number) => [headers(streamId, [])],
-    "requests that ask whether to go on": (streamId: number) => [headers(streamId), reset(streamId)],
+    "requests that get 100 Continue": (streamId: number) => [headers(streamId), reset(streamId)],
   };
   for (const [what, next] of Object.entries(floods))
     test(what, () => {
@@ -380,7 +380,7 @@ describe("the end of a connection", () => {
     assert.deepEqual(client.frames(), ["goAway 2147483647 noError: idle", "ping"]);
     client.send(headers(3, post, end), frame(FrameType.ping, Flag.acknowledge, 0, bytesOf("  drain ")));
     assert.deepEqual(client.frames(), ["goAway 3 noError: idle"]);
-    // The client sent these before it knew. The last header block refers to the one before.
+    // The client sent these before it saw the GOAWAY. The last header block refers to the previous one.
     client.send(headers(5), data(5, "hi"), headers(5, [["x", "y"]], end));
     client.send(frame(FrameType.headers, 4, 7, bytesOf("@\x01x\x01y")), frame(FrameType.headers, 4, 9, [0xbe]));
     client.connection.respond(3, ok, bytesOf(""));
@@ -393,7 +393,7 @@ describe("the end of a connection", () => {
     const said = closes ? ["goAway 2147483647 noError: ", "ping"] : ["goAway 2147483647 noError: "];
     const what = closes ? "that the connection closes" : "to go elsewhere";
 
-    test(`a client is told ${what} with its last response, because some fail all calls that are open then`, () => {
+    test(`a client is told ${what} with its last response, because some clients fail all open calls on GOAWAY`, () => {
       const client = Http2Client.ready();
       client.connection.leave({ closes, isOverdue: false });
       assert.deepEqual(client.frames(), []);
@@ -416,7 +416,7 @@ describe("the end of a connection", () => {
       }
     });
 
-    test(`connect-node is told ${what} during a call, because it fails the next one if none is open`, () => {
+    test(`connect-node is told ${what} during a call, because a GOAWAY between calls makes it fail the next call`, () => {
       const client = Http2Client.ready();
       const fields: HeaderFields = [...post, ["user-agent", "connect-es/2.1.2"], ["content-type", "application/grpc"]];
       client.send(headers(1, fields, end));
@@ -501,14 +501,14 @@ const streamErrors: readonly { name: string; frames: readonly Uint8Array[]; code
   { name: "a path with a space at its end", frames: [headers(1, [[":path", "/a "], ...without(":path")])] },
   { name: "an unknown pseudo-header", frames: [headers(1, [[":x", "y"], ...post])] },
   { name: "a response's pseudo-header", frames: [headers(1, [[":status", "200"], ...post])] },
-  { name: "a pseudo-header behind others", frames: [headers(1, [["accept", "x"], ...post])] },
+  { name: "a pseudo-header after regular headers", frames: [headers(1, [["accept", "x"], ...post])] },
   ...[":method", ":scheme", ":path"].map((field) => ({
     name: `no ${field}`,
     frames: [headers(1, without(field))],
   })),
   ...post.map(([field, value]) => ({ name: `two ${field}`, frames: [headers(1, [[field, value], ...post])] })),
   { name: "an empty path", frames: [headers(1, [[":path", ""], ...without(":path")])] },
-  { name: "a path that is an address", frames: [headers(1, [[":path", "http://a/"], ...without(":path")])] },
+  { name: "a path that is an absolute URL", frames: [headers(1, [[":path", "http://a/"], ...without(":path")])] },
   { name: "a user in the authority", frames: [headers(1, [[":authority", "me@here"], ...without(":authority")])] },
   { name: "CONNECT with a path", frames: [headers(1, [[":method", "CONNECT"], ...without(":method")])] },
   ...["connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"].map((field) => ({
@@ -516,7 +516,7 @@ const streamErrors: readonly { name: string; frames: readonly Uint8Array[]; code
     frames: [headers(1, withField(field, "x"))],
   })),
   { name: "te other than trailers", frames: [headers(1, withField("te", "gzip"))] },
-  { name: "a content-length that is no number", frames: [headers(1, withField("content-length", "1x"))] },
+  { name: "a content-length that is not a number", frames: [headers(1, withField("content-length", "1x"))] },
   {
     name: "two values of content-length",
     frames: [headers(1, [...withField("content-length", "1"), ["content-length", "2"]])],
@@ -524,10 +524,10 @@ const streamErrors: readonly { name: string; frames: readonly Uint8Array[]; code
   { name: "less than content-length, without a body", frames: [headers(1, withField("content-length", "1"), end)] },
   { name: "less than content-length", frames: [headers(1, withField("content-length", "3")), data(1, "hi", end)] },
   { name: "more than content-length", frames: [headers(1, withField("content-length", "1")), data(1, "hi")] },
-  { name: "headers behind the headers", frames: [headers(1), headers(1)] },
+  { name: "a second header block that doesn't end the stream", frames: [headers(1), headers(1)] },
   { name: "a pseudo-header in the trailers", frames: [headers(1), headers(1, post, end)] },
-  { name: "DATA behind the end", frames: [headers(1, post, end), data(1, "hi")], code: "streamClosed" },
-  { name: "trailers behind the end", frames: [headers(1, post, end), headers(1, [], end)], code: "streamClosed" },
+  { name: "DATA after END_STREAM", frames: [headers(1, post, end), data(1, "hi")], code: "streamClosed" },
+  { name: "trailers after END_STREAM", frames: [headers(1, post, end), headers(1, [], end)], code: "streamClosed" },
   { name: "a window extended by 0", frames: [headers(1), number(FrameType.windowUpdate, 1, 0)] },
   {
     name: "a window that is too large",
@@ -564,10 +564,18 @@ const kib16 = frame(FrameType.data, 0, 1, new Uint8Array(16_000));
 /** Errors that end the connection: the error code, and a part of the message for the client. */
 const connectionErrors: readonly { name: string; frames: readonly Uint8Array[]; says: string }[] = [
   { name: "a frame that is too large", frames: [Uint8Array.of(0, 0x40, 1, 0, 0, 0, 0, 0, 1)], says: "frameSizeError" },
-  { name: "a response's frame", frames: [frame(FrameType.pushPromise, 4, 1, [0, 0, 0, 2])], says: "protocolError" },
-  { name: "a stream of the server", frames: [headers(2)], says: "protocolError: a client can't open stream 2" },
+  {
+    name: "PUSH_PROMISE from the client",
+    frames: [frame(FrameType.pushPromise, 4, 1, [0, 0, 0, 2])],
+    says: "protocolError",
+  },
+  { name: "an even stream id", frames: [headers(2)], says: "protocolError: a client can't open stream 2" },
   { name: "headers on stream 0", frames: [headers(0)], says: "protocolError" },
-  { name: "a lower stream", frames: [headers(5), headers(3)], says: "protocolError: stream 3 comes after stream 5" },
+  {
+    name: "a stream id below an earlier one",
+    frames: [headers(5), headers(3)],
+    says: "protocolError: stream 3 comes after stream 5",
+  },
   { name: "headers for a closed stream", frames: [headers(1), reset(1), headers(1)], says: "streamClosed" },
   { name: "data on stream 0", frames: [data(0, "hi")], says: "protocolError" },
   { name: "data for an idle stream", frames: [data(1, "hi")], says: "protocolError" },
@@ -587,7 +595,11 @@ const connectionErrors: readonly { name: string; frames: readonly Uint8Array[]; 
   { name: "GOAWAY on a stream", frames: [frame(FrameType.goAway, 0, 1, new Uint8Array(8))], says: "protocolError" },
   { name: "settings on a stream", frames: [frame(FrameType.settings, 0, 1)], says: "protocolError" },
   { name: "settings of a wrong length", frames: [frame(FrameType.settings, 0, 0, [1])], says: "frameSizeError" },
-  { name: "an answer with settings", frames: [frame(FrameType.settings, 1, 0, [1])], says: "frameSizeError" },
+  {
+    name: "a SETTINGS acknowledgement with a payload",
+    frames: [frame(FrameType.settings, 1, 0, [1])],
+    says: "frameSizeError",
+  },
   { name: "SETTINGS_ENABLE_PUSH of 2", frames: [settings([2, 2])], says: "protocolError" },
   { name: "a window setting that is too large", frames: [settings([4, 0x8000_0000])], says: "flowControlError" },
   { name: "a frame size that is too small", frames: [settings([5, 16_383])], says: "protocolError" },
@@ -601,7 +613,7 @@ const connectionErrors: readonly { name: string; frames: readonly Uint8Array[]; 
   { name: "padding without its length", frames: [headers(1), frame(0, 8, 1)], says: "frameSizeError" },
   { name: "a bad header block", frames: [frame(1, 4, 1, [0x80])], says: "compressionError" },
   { name: "headers that are interrupted", frames: [frame(1, 0, 1), data(1, "hi")], says: "protocolError" },
-  { name: "headers that go on elsewhere", frames: [frame(1, 0, 1), frame(9, 4, 3)], says: "protocolError" },
+  { name: "CONTINUATION on another stream", frames: [frame(1, 0, 1), frame(9, 4, 3)], says: "protocolError" },
   { name: "CONTINUATION alone", frames: [headers(1), frame(9, 4, 1)], says: "protocolError" },
   {
     name: "headers that never end",
@@ -614,7 +626,7 @@ const connectionErrors: readonly { name: string; frames: readonly Uint8Array[]; 
     says: "flowControlError",
   },
   {
-    name: "pings whose answers are not read",
+    name: "pings whose acknowledgements are not read",
     frames: Array(10_002).fill(frame(FrameType.ping, 0, 0, new Uint8Array(8))),
     says: "enhanceYourCalm: the client is not reading: unsent replies exceed controlFramesMax (10000)",
   },
@@ -646,7 +658,7 @@ describe("an error of the connection ends it", () => {
   });
 });
 
-/** Frames that are mostly valid, for calls that are mostly open, so that a run gets far. */
+/** Frames that are mostly valid, for calls that are mostly open, so that few runs end early with an error. */
 const anyFrames = fc.array(
   fc.oneof(
     {

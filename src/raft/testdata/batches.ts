@@ -34,13 +34,13 @@ export function batchAfter(before: PreviousBatch, place: { index: number; term: 
   };
 }
 
-/** Returns the batch with a corrupt payload, or with a corrupt digest beside it. */
-export function damaged(batch: Batch, part: "payload" | "digest"): Batch {
+/** Returns a copy of the batch with a corrupt payload or a corrupt digest. */
+export function corrupted(batch: Batch, part: "payload" | "digest"): Batch {
   if (part === "digest") return { ...batch, digest: batch.digest.map((byte) => 255 - byte) };
   return { ...batch, bytes: Uint8Array.from(batch.bytes, (byte, at) => (at === batch.bytes.length - 1 ? 0 : byte)) };
 }
 
-/** Returns a log with another text from the first batch on, and with a valid chain of digests. */
+/** Rewrites the batches, with `text` in the first one. The chain of digests stays valid. */
 export function forged(before: Batch, batches: readonly Batch[], text: string): Batch[] {
   const made: Batch[] = [];
   for (const { index, term, kind, voters } of batches) {
@@ -80,8 +80,8 @@ export function openedLog(batches: readonly Batch[], commit: number): OpenedLog 
 }
 
 /**
- * Returns the name of a replica in scripts: `2` is node 2 with its first disk, `2b` with its second one, and `2+1` is its next
- * generation on the first disk.
+ * Returns the name of a replica in scripts: `2` is node 2 with its first disk, `2b` with its second one, and `2+1` is
+ * its next generation on the first disk.
  */
 export function shortName(replica: ReplicaId): string {
   const [node = "", disk = "", generation = ""] = replica.split("/");

@@ -48,7 +48,7 @@ const quietEvents: ReadonlySet<RaftEvent> = new Set<RaftEvent>([
   "rejected a change of voters",
 ]);
 
-/** An untrue message. */
+/** Describes a forged message, for the script command `say`. */
 interface Untrue {
   readonly from: NodeId;
   readonly to: NodeId;
@@ -181,7 +181,7 @@ export class Cluster implements World {
     }
   }
 
-  /** Creates a message that a node wouldn't send, with a wrong end of a log. */
+  /** Forges a message that a correct node wouldn't send, such as one with a wrong log end. */
   untrue({ from, to, kind, group, end, as }: Untrue): Parcel {
     const { term, self } = present(this.machine(from).raft?.group(group), `${from} runs`);
     if (kind === "diverged" || kind === "restart") {

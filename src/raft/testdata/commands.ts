@@ -1,40 +1,42 @@
 /**
  * The commands of the scripts. `2` is node 2, and its replica on its first disk.
  * Clusters and time:
- * - `cluster voters=(1,2,3) [others=(4)] [leader=1] [groups=2] [fast=(2)] [slow=(3)] [catchUp=9]`: a new cluster. Fast nodes
- *   get the shortest of all random times, slow ones the longest.
+ * - `cluster voters=(1,2,3) [others=(4)] [leader=1] [groups=2] [fast=(2)] [slow=(3)] [catchUp=9]`: a new cluster. Fast
+ *   nodes get the shortest possible random timeouts, slow ones the longest.
  * - `group 2`: the following commands concern this group.
- * - `elect 2`: lets time pass until 2 leads. Vote requests of other nodes are lost meanwhile. `stand 2`: 2 campaigns at once.
- * - `run 1500ms`: lets time pass, and delivers messages. `tick 1500ms`: lets time pass without messages. `settle`: delivers all
- *   messages in flight.
+ * - `elect 2`: lets time pass until 2 leads. Vote requests of other nodes are lost meanwhile. `stand 2`: 2 campaigns at
+ *   once.
+ * - `run 1500ms`: lets time pass, and delivers messages. `tick 1500ms`: lets time pass without messages. `settle`:
+ *   delivers all messages in flight.
  * Requests:
  * - `append 1 "a" "b" [kib=700]`, `checkpoint 1`, `trim 1 to 4`, `read 1`, `change 1 voters=(1,2) [force]`,
  *   `transfer 1 [-> 2]`.
  * - `hint 3 -> 4`: the driver of 3 names 4 as a replica of the group.
  * - `leave 2`: the node wants to delete its replica, and asks the leader. `stay 2`: it keeps the replica.
- * - `close 2`: the node closes the group. `known 2 below 5`: it knows the catalogue up to there.
+ * - `close 2`: the node closes the group. `known 2 below 5`: the node knows the catalogue below index 5.
  * Messages:
- * - `deliver 1 -> 2 [KIND] [last]`, `drop 1 -> 2 [KIND]`, `double 1 -> 2 [KIND]`: delivers, loses or repeats one.
+ * - `deliver 1 -> 2 [KIND] [last]`, `drop 1 -> 2 [KIND]`, `double 1 -> 2 [KIND]`: delivers, loses or repeats a message.
  *   `drop all 1 -> 2 [KIND]`: loses all.
  * - `hold 1 -> 2 [KIND]`: delays them until `release [1 -> 2]`.
  * - `cut 1 from (2,3)`: cuts the links in both directions. `cut 1 -> 2`: cuts one direction. `heal` restores all.
  *   `reset 2 -> 1`: breaks a session.
- * - `say 3 -> 1 ack 9`, `say 3 -> 1 fetch 9 [as 2]`, `say 1 -> 3 diverged 1`, `say 1 -> 3 restart 0`: sends a message in the
- *   open session, even if it is untrue.
+ * - `say 3 -> 1 ack 9`, `say 3 -> 1 fetch 9 [as 2]`, `say 1 -> 3 diverged 1`, `say 1 -> 3 restart 0`: sends a message
+ *   in the open session, even if a correct node wouldn't send it.
  * Disks:
- * - `hold syncs 2`: writes aren't synced until `release syncs 2`. `sync 2 [N]`: syncs the N oldest ones. `begin sync 2`,
- *   `end sync 2`: syncs what was written before the first command, and reports it with the second one.
+ * - `hold syncs 2`: writes aren't synced until `release syncs 2`. `sync 2 [N]`: syncs the N oldest ones.
+ *   `begin sync 2`, `end sync 2`: `begin` syncs the writes made so far, and `end` reports the result to the node.
  * - `hold checks 1`, `hold reads 1`: delays the verification of its log, or its reads for followers, until `release`.
- * - `full 2`, `room 2`: its disk rejects or accepts batches. `unwrite 1 from 4`: the log rolls back batches. `cannotWrite 1`:
- *   its disk doesn't respond.
- * - `crash 2`: the process dies, and loses its unsynced writes. `restart 2`. `wipe 2`: it gets a new disk. `lose 2`: the log is
- *   lost.
- * - `discard 2 from 3`: the replica discards batches, and remembers its floor. `rollback 2 to 3`: an older copy of the log is
- *   restored, without a trace.
+ * - `full 2`, `room 2`: its disk rejects or accepts batches. `unwrite 1 from 4`: the log rolls back batches.
+ *   `cannotWrite 1`: its disk doesn't respond.
+ * - `crash 2`: the process dies, and loses its unsynced writes. `restart 2`. `wipe 2`: it gets a new disk. `lose 2`:
+ *   the log is lost.
+ * - `discard 2 from 3`: the replica discards batches, and remembers its floor. `rollback 2 to 3`: an older copy of the
+ *   log is restored, without a trace.
  * - `damage 2 at 3 [digest]`: corrupts a payload, or a digest. `forge 2 at 3 "x"`: replaces batches and their digests.
  *   `repair 2 from 3`.
  * Output:
- * - `state`, `logs`, `held`, `waiting`: print the states, the logs, the number of unsent messages, or the messages in flight.
+ * - `state`, `logs`, `held`, `waiting`: print the states, the logs, the number of unsent messages, or the messages in
+ *   flight.
  * - `trace KIND...`: prints `events`, all `messages`, or some kinds of them, until `trace off`.
  * @module
  */
@@ -167,7 +169,7 @@ export class Session {
         return;
       case "damage":
         cluster.invariants.isBroken = words[3] === "digest";
-        this.#machine(first).damage(group, Number(words[2]), words[3] === "digest" ? "digest" : "payload");
+        this.#machine(first).corrupt(group, Number(words[2]), words[3] === "digest" ? "digest" : "payload");
         return;
       case "forge":
         cluster.invariants.isBroken = true;

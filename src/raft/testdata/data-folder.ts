@@ -1,5 +1,5 @@
 /**
- * A node's disk. Writes become durable in order, when they are synced. A crash loses the others.
+ * A node's disk. Writes become durable in order, when they are synced. A crash loses the unsynced writes.
  * @module
  */
 import { present } from "../../base/assert.ts";
@@ -70,7 +70,7 @@ export class DataFolder {
     this.#groups.set(group, { ...this.#kept(group), saved: { ...saved, floor: { term, index: last } } });
   }
 
-  /** Restores an older copy of the log, without a trace. */
+  /** Restores an older copy of the log. Unlike `discard()`, it leaves no record of the lost batches. */
   rollBack(group: number, index: number): void {
     const kept = this.#kept(group);
     const log = kept.log.filter((batch) => batch.index < index);

@@ -1,6 +1,6 @@
 /**
- * The invariants that are checked after each step of a script: those of Raft (Ongaro and Ousterhout 2014, figure 3), and the
- * ones that fetching adds.
+ * The invariants that are checked after each step of a script: those of Raft (Ongaro and Ousterhout 2014, figure 3),
+ * and the ones that fetching adds.
  * @module
  */
 import assert from "node:assert/strict";
@@ -15,7 +15,7 @@ export interface Seen {
 }
 
 export class Invariants {
-  /** The script makes replicas differ, so their logs are no longer compared. */
+  /** Set when the script makes replicas differ on purpose. Their logs are then no longer compared. */
   isBroken = false;
   readonly #leaders = new Map<string, ReplicaId>();
   readonly #digests = new Map<string, string>();
@@ -29,7 +29,7 @@ export class Invariants {
     return this.#committed.get(group)?.length ?? 0;
   }
 
-  /** Checks a call when it is sent. It may reveal a vote, also one for the sender itself. */
+  /** Checks that a replica votes once in a term. A vote request counts as the sender's vote for itself. */
   called(call: Call): void {
     const isVote = (call.kind === "voted" && call.granted && !call.pre) || (call.kind === "vote" && !call.pre);
     if (!isVote) return;
@@ -52,7 +52,10 @@ export class Invariants {
     assert.ok(term <= promised, `${node} sends term ${term}, but its disk has only ${promised}`);
   }
 
-  /** Checks all running replicas of a group. @param durable Returns the digest that a replica has durably at an index. */
+  /**
+   * Checks all running replicas of a group.
+   * @param durable Returns the digest that a replica has durably at an index.
+   */
   check(
     group: number,
     replicas: readonly Seen[],
@@ -124,7 +127,7 @@ export class Invariants {
   /** A leader has all committed batches. */
   #checkHolds(group: number, { group: { log, self, role, term }, log: batches }: Seen): void {
     const known = this.#committed.get(group) ?? [];
-    // A deposed leader that doesn't know it yet may lack later ones.
+    // A leader that doesn't know yet that it is deposed may lack batches of later terms.
     const isNewest = ![...this.#leaders.keys()].some((key) => isLater(key, group, term));
     if (role.kind !== "leader" || !isNewest) return;
     const held = new Map(batches.map(({ index, digest }) => [index, hex(digest)]));

@@ -10,7 +10,7 @@ import type { GroupInput, Input } from "../inputs.ts";
 import { takesAppends } from "../leader.ts";
 import { RaftNode } from "../node.ts";
 import type { Batch, LeaderMessage, NodeId, RaftSettings, ReplicaId } from "../types.ts";
-import { batchAfter, type Content, damaged, firstBad, nothing, shortName } from "./batches.ts";
+import { batchAfter, type Content, corrupted, firstBad, nothing, shortName } from "./batches.ts";
 import { DataFolder } from "./data-folder.ts";
 
 /** The environment of a machine. */
@@ -42,11 +42,11 @@ export class Machine {
   readonly #checks = new Set<number>();
   #checksAreHeld = false;
   /** The start of the corrupt range that is to be repaired, by group. */
-  readonly #damageAt = new Map<number, number>();
+  readonly #corruptAt = new Map<number, number>();
   #isStepping = false;
   /** The disk is full, and rejects the leader's batches. */
   isFull = false;
-  /** Position of its random times between the lowest (0) and the highest (1). */
+  /** The value of every random draw: 0 gives the shortest timeouts, and 1 the longest. */
   random = 0.5;
 
   constructor(node: NodeId, world: World) {
@@ -160,8 +160,8 @@ export class Machine {
   }
 
   /** Corrupts a batch on disk and in later reads. */
-  damage(group: number, index: number, part: "payload" | "digest"): void {
-    const spoil = (batch: Batch) => (batch.index === index ? damaged(batch, part) : batch);
+  corrupt(group: number, index: number, part: "payload" | "digest"): void {
+    const spoil = (batch: Batch) => (batch.index === index ? corrupted(batch, part) : batch);
     this.folder.replace(group, this.folder.log(group).map(spoil));
     this.#set(group, this.written(group).map(spoil));
   }
@@ -198,9 +198,9 @@ export class Machine {
     if (this.#firstBad(repaired) !== undefined) throw new Error(`the batches of ${from.node} do not fit`);
     this.folder.replace(group, repaired.slice(0, this.folder.log(group).length));
     this.#set(group, repaired);
-    const damage = present(this.#damageAt.get(group), "a repair was requested");
-    const digests = repaired.filter(({ index }) => index >= damage).map(({ digest }) => digest);
-    this.stepGroup(group, { kind: "repaired", isWhole: true, from: damage, digests });
+    const start = present(this.#corruptAt.get(group), "a repair was requested");
+    const digests = repaired.filter(({ index }) => index >= start).map(({ digest }) => digest);
+    this.stepGroup(group, { kind: "repaired", isWhole: true, from: start, digests });
   }
 
   /** Verifies received batches, as a driver does, and removes those that don't follow the log. */
@@ -288,7 +288,7 @@ export class Machine {
         if (!this.#checksAreHeld) this.#check();
         return;
       case "repair":
-        this.#damageAt.set(effect.group, effect.index);
+        this.#corruptAt.set(effect.group, effect.index);
         this.#world.print(`${this.node} repairs its log from batch ${effect.index}`, effect.group);
         return;
       case "wake":

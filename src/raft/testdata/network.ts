@@ -1,6 +1,6 @@
 /**
- * Messages between nodes. Sessions deliver in order, and lose messages only when they break. Calls are lost if the link is cut.
- * The script decides when a message arrives.
+ * Messages between nodes. Sessions deliver in order, and lose messages only when they break. Calls are lost if the link
+ * is cut. The script decides when a message arrives.
  * @module
  */
 import type { Hello } from "../inputs.ts";
@@ -87,7 +87,8 @@ export class Network {
   }
 
   /**
-   * Removes and returns the first message on a link, of a kind if one is given, even if it is held. Sessions keep their order.
+   * Removes and returns the first message on a link, of a kind if one is given, even if it is held. Sessions keep their
+   * order.
    */
   first(from: NodeId, to: NodeId, kind: string | undefined): Parcel | undefined {
     const isMeant = (parcel: Parcel) =>
@@ -120,8 +121,8 @@ export class Network {
   }
 
   /**
-   * Whether an earlier message of the session is held. Small messages from a leader may overtake batches, and heartbeats delay
-   * no other message.
+   * Whether an earlier message of the session is held. Small messages from a leader may overtake batches, and
+   * heartbeats delay no other message.
    */
   #isBehind(parcel: Parcel): boolean {
     const blocks = (earlier: Parcel) => {

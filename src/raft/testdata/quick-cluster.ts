@@ -1,6 +1,6 @@
 /**
- * Three nodes with many groups, for benchmarks. Messages arrive at once, and disks sync at once. Nothing is checked, and only
- * the latest batches of a log are kept.
+ * Three nodes with many groups, for benchmarks. Messages arrive at once, and disks sync at once. Nothing is checked,
+ * and only the latest batches of a log are kept.
  * @module
  */
 import { present } from "../../base/assert.ts";
@@ -155,7 +155,10 @@ function helloOf(from: NodeId, number: number): Hello {
   return { from, disk: "a", incarnation: 1, number };
 }
 
-/** Returns the stored state of a group with its first batch. Each replica has its own copy, as after reading it from disk. */
+/**
+ * Returns the stored state of a group with its first batch. Each replica has its own copy, as after reading it from
+ * disk.
+ */
 function opened(group: number, node: NodeId): OpenedGroup {
   const digest = () => new Uint8Array(32);
   return {

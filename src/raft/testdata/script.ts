@@ -1,5 +1,6 @@
 /**
- * Parses scripts: a comment that says what the script shows, then blocks of commands, each with its output below `----`.
+ * Parses scripts: a comment that says what the script shows, then blocks of commands, each with its output below
+ * `----`.
  * @module
  */
 

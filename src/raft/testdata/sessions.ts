@@ -1,5 +1,5 @@
 /**
- * Opens and closes the sessions between the nodes of a script. Each side learns of it by a message.
+ * Opens and closes the sessions between the nodes of a script. Each side learns of a change by a message.
  * @module
  */
 import { present } from "../../base/assert.ts";

@@ -30,7 +30,7 @@ function open(memory: AnswerMemory, client: ClientUsage, bytes: number): { excha
   return opened;
 }
 
-test("slow clients leave room for others", () => {
+test("slow clients leave memory for others", () => {
   const memory = newMemory(64);
   const slow = [newClient(), newClient(), newClient()];
   const held = () => slow.map(({ answerBytes }) => answerBytes);
@@ -39,7 +39,7 @@ test("slow clients leave room for others", () => {
   const close = read(memory, newClient());
   assert.equal(memory.bytes, 64);
   close();
-  // All clients share the memory that the first one takes.
+  // The memory that the first client releases is shared among all clients.
   for (const close of reads[0]?.slice(0, 40) ?? []) close();
   assert.deepEqual(held(), [18, 20, 20]);
   for (const close of reads.flat()) close();
@@ -58,7 +58,7 @@ test("waiting clients take turns", () => {
   assert.deepEqual([busy.answerBytes, modest.answerBytes], [0, 1]);
 });
 
-test("smaller reads overtake the first one of a client only when it gives up", () => {
+test("a small read waits behind another client's large read until that one is cancelled", () => {
   const memory = newMemory(10);
   read(memory, newClient(), 8);
   const [large, small] = [newClient(), newClient()];
@@ -79,7 +79,7 @@ test("a single response may be larger than the limit", () => {
   assert.equal(client.answerBytes, 30);
 });
 
-test("memory is reported as wanted if its holder or a client without any is waiting", () => {
+test("a response's memory is reported as wanted if its own client, or a client that holds none, is waiting", () => {
   const memory = newMemory(64);
   const [busy, modest] = [newClient(), newClient()];
   const wanted = () => [ofBusy, ofModest].map(({ exchange }) => memory.isWanted(exchange));

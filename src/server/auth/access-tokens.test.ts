@@ -8,7 +8,7 @@ import { AccessTokens, type ClusterTokens, tokensCutOffMaxMs, tokensWaitingMax }
 /** The tokens of a cluster that can be unreachable, and this node's view of them. */
 class TestCluster implements ClusterTokens {
   all = new Map<string, StoredToken>();
-  /** The cluster's own tokens. */
+  /** The tokens that the cluster has committed. `all` is this node's copy. */
   committed = new Map<string, StoredToken>();
   isReachable = true;
   asked = 0;
@@ -128,7 +128,7 @@ describe("access tokens", () => {
     await tokens.verify(known);
     await clock.pass(2_000);
     await Promise.all(waiting);
-    // There is room again.
+    // The queue accepts tokens again.
     const late = assert.rejects(async () => await verify(), { message: /can't reach the cluster/ });
     await clock.pass(2_000);
     await late;

@@ -12,7 +12,7 @@ test("a notice is logged when it begins, gets worse and ends, and once a day", a
   const notice: Notice = { kind: "a", severity: "warning", what: "a key is old", todo: "Replace it" };
   let notices: readonly Notice[] = [notice];
   const watch = new NoticeWatch({ clock, logger, notices: () => notices });
-  /** Lines that a minute adds. */
+  /** Lets a minute pass, and returns the lines that were logged meanwhile. */
   const minute = async () => {
     const before = logged.length;
     await clock.pass(60_000);
@@ -24,7 +24,7 @@ test("a notice is logged when it begins, gets worse and ends, and once a day", a
   assert.equal(logged.length, 1);
   assert.deepEqual(await minute(), []);
   notices = [{ ...notice, what: "a key is older" }];
-  assert.deepEqual(await minute(), [], "other words are no news");
+  assert.deepEqual(await minute(), [], "a change of wording is not logged");
   notices = [{ ...notice, severity: "problem", what: "a key is too old" }];
   assert.deepEqual(await minute(), ["50 a: A key is too old. Replace it"]);
   clock.take(repeatIntervalMs - 60_000);

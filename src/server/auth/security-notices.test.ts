@@ -18,9 +18,9 @@ describe("certificateNotice()", () => {
       certificate(344, 21),
       "tls_cert_expires, warning: the certificate in a.crt (--tls-cert) expires at 2030-06-22T12:00Z",
     ],
-    ["one of ten days, in its middle", certificate(5, 5), undefined],
+    ["valid for ten days, 5 days left", certificate(5, 5), undefined],
     [
-      "one of ten days, near its end",
+      "valid for ten days, 1.5 days left",
       certificate(8.5, 1.5, "peer_cert"),
       "peer_cert_expires, warning: the certificate in a.crt (--peer-cert) expires at 2030-06-03T00:00Z",
     ],

@@ -168,7 +168,7 @@ for (const [what, change] of [
     });
     const there = { path: "", message: () => new Uint8Array(0), answer: () => undefined };
     const done = atLeader<unknown>(stream, { verb: what, here: change, there, repeats: false });
-    await new Promise((settled) => setImmediate(settled));
+    await new Promise((resolve) => setImmediate(resolve));
     await log.end();
     lose();
     await assertRejectsWith(done, { reason: "stream_not_found", facts: { fate: "unknown" } });
@@ -209,12 +209,12 @@ describe("a stream without a local copy", () => {
   });
 
   test("passes on another node's rejection, and detects its deletion", { timeout }, async () => {
-    let refusal = pastEnd("s", 9, { logStart: 0, nextOffset: 4 });
-    const read = () => Promise.reject(refusal);
+    let rejection = pastEnd("s", 9, { logStart: 0, nextOffset: 4 });
+    const read = () => Promise.reject(rejection);
     const { stream } = streamOf(new ScriptedGroup(false), { read }, ["a", "b"]);
     await assertRejectsWith(stream.read(readFrom(9)), { reason: "past_end", facts: { nextOffset: 4 } });
     assert.equal(stream.deleted, false);
-    refusal = streamNotFound("s");
+    rejection = streamNotFound("s");
     await assertRejectsWith(stream.read(readFrom(0)), { reason: "stream_not_found" });
     assert.equal(stream.deleted, true);
   });
@@ -289,19 +289,19 @@ describe("a stream whose log moves away from this node", () => {
     group.follow("a");
     group.commit(3, 2);
     const asked: AskedRead[] = [];
-    const read = async (_node: string, _stream: unknown, wanted: AskedRead) => {
-      asked.push(wanted);
-      if ((wanted.atLeastOffset ?? 0) > 9) await new Promise(() => {});
+    const read = async (_node: string, _stream: unknown, request: AskedRead) => {
+      asked.push(request);
+      if ((request.atLeastOffset ?? 0) > 9) await new Promise(() => {});
       return answer;
     };
     const peers: ScriptedNodes = { read, confirm: async () => 6 };
-    const later: ScriptedNodes = { ...peers, read: (...wanted) => (peers.read ?? read)(...wanted) };
+    const later: ScriptedNodes = { ...peers, read: (...request) => (peers.read ?? read)(...request) };
     return { group, asked, peers, ...streamOf(group, later, ["a"]) };
   }
 
   for (const { how, fail } of [
-    { how: "is refused there", fail: true },
-    { how: "finds nothing there", fail: false },
+    { how: "fails locally", fail: true },
+    { how: "finds nothing locally", fail: false },
   ]) {
     test(`a read that was in progress, and ${how}, is served by another node`, { timeout }, async () => {
       const { group, stream, log } = followed();
@@ -310,7 +310,7 @@ describe("a stream whose log moves away from this node", () => {
         settle = fail ? () => reject(new Error("it is gone")) : resolve;
       });
       const read = stream.read(readFrom(0));
-      await new Promise((settled) => setImmediate(settled));
+      await new Promise((resolve) => setImmediate(resolve));
       await log.leave();
       settle();
       assert.deepEqual(await read, answer);
@@ -329,7 +329,7 @@ describe("a stream whose log moves away from this node", () => {
   test("a read that waits for the leader's read index goes to other nodes instead", { timeout }, async () => {
     const { stream, log, asked } = followed();
     const confirmed = stream.confirm();
-    await new Promise((settled) => setImmediate(settled));
+    await new Promise((resolve) => setImmediate(resolve));
     await log.leave();
     await confirmed;
     assert.equal(asked[0]?.linearizable, true);

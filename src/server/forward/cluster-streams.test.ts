@@ -52,7 +52,7 @@ async function lateStreams(
 }
 
 test("the remote view of a stream is freed with it, whichever node deletes it", {
-  ...unless(process.versions["bun"] !== undefined, "collecting on demand is Bun's"),
+  ...unless(process.versions["bun"] !== undefined, "only Bun can collect garbage on demand"),
 }, async () => {
   const all = await streamsOf(new MemoryFolder());
   const streams = new ClusterStreams({ ...routeContext({}), local: all, createOnAppend: true });

@@ -16,7 +16,7 @@ import { Waits } from "./waits.ts";
 const label = { what: 'Cannot append to stream "s"', stream: "s" };
 const timeout = 10_000;
 
-interface Way {
+interface Fixture {
   readonly group: ScriptedGroup;
   readonly answers: Answers;
   lead(options?: {
@@ -27,7 +27,7 @@ interface Way {
   }): Promise<string>;
 }
 
-function wayOf(holders: readonly string[] = [], isHeld = true): Way {
+function setUp(holders: readonly string[] = [], isHeld = true): Fixture {
   const group = new ScriptedGroup(isHeld);
   const answers = new Answers();
   const context = routeContext({}, holders);
@@ -47,28 +47,28 @@ function wayOf(holders: readonly string[] = [], isHeld = true): Way {
 
 const say = (text: string) => () => Promise.resolve(text);
 const fail = (error: Error) => () => Promise.reject(error);
-const points = (to: string | undefined) =>
+const redirectTo = (to: string | undefined) =>
   fail(notLeader(label, to === undefined ? undefined : { nodeId: to, url: "" }));
 
 describe("a request for a leader", () => {
   test("is served locally if this node leads", { timeout }, async () => {
-    const { group, answers, lead } = wayOf();
+    const { group, answers, lead } = setUp();
     group.lead();
     assert.equal(await lead({ here: say("done here") }), "done here");
     assert.deepEqual(answers.asked, []);
   });
 
   test("goes to the node that is known to lead", { timeout }, async () => {
-    const { group, answers, lead } = wayOf();
+    const { group, answers, lead } = setUp();
     group.follow("a");
     answers.of("a", say("done"));
     assert.equal(await lead({ repeats: false }), "done");
   });
 
   test("follows the leader hint in a rejection", { timeout }, async () => {
-    const { group, answers, lead } = wayOf();
+    const { group, answers, lead } = setUp();
     group.follow("a");
-    answers.of("a", points("b")).of("b", say("done by b"));
+    answers.of("a", redirectTo("b")).of("b", say("done by b"));
     assert.equal(await lead({ repeats: false }), "done by b");
     assert.deepEqual(answers.asked, ["a", "b"]);
   });
@@ -76,8 +76,8 @@ describe("a request for a leader", () => {
   test("ignores a hint that names this node if it does not have the stream", {
     timeout,
   }, async () => {
-    const { answers, lead } = wayOf(["a"], false);
-    answers.of("a", points("here")).of("a", say("done by a"));
+    const { answers, lead } = setUp(["a"], false);
+    answers.of("a", redirectTo("here")).of("a", say("done by a"));
     assert.equal(await lead({ here: fail(new Error("a log would be made")), repeats: false }), "done by a");
     assert.deepEqual(answers.asked, ["a", "a"]);
   });
@@ -93,23 +93,23 @@ describe("a request for a leader", () => {
   });
 
   test("that is rejected locally follows the hint", { timeout }, async () => {
-    const { group, answers, lead } = wayOf();
+    const { group, answers, lead } = setUp();
     group.lead();
     answers.of("b", say("done by b"));
     assert.equal(await lead({ here: fail(new NotLeaderError(7, "b/00/0")), repeats: false }), "done by b");
   });
 
   test("requests a leader, and waits for it", { timeout }, async () => {
-    const { group, lead } = wayOf();
+    const { group, lead } = setUp();
     const led = lead({ here: say("done") });
-    assert.equal(group.wanted, 1);
+    assert.equal(group.leaderRequests, 1);
     group.lead();
     assert.equal(await led, "done");
   });
 
   test("is retried if the first attempt had no effect", { timeout }, async () => {
     for (const error of [new UnreachableError("down"), notLeader(label, undefined)]) {
-      const { group, answers, lead } = wayOf();
+      const { group, answers, lead } = setUp();
       group.follow("a");
       answers.of("a", fail(error)).of("a", say("done"));
       assert.equal(await lead({ repeats: false }), "done");
@@ -117,7 +117,7 @@ describe("a request for a leader", () => {
   });
 
   test("can be served locally after an attempt on another node", { timeout }, async () => {
-    const { group, answers, lead } = wayOf();
+    const { group, answers, lead } = setUp();
     group.follow("a");
     answers.of("a", () => {
       group.lead();
@@ -127,17 +127,17 @@ describe("a request for a leader", () => {
   });
 
   test("tries the nodes that hold the stream if this one doesn't", { timeout }, async () => {
-    const { answers, lead } = wayOf(["a", "b"], false);
+    const { answers, lead } = setUp(["a", "b"], false);
     answers.of("b", say("done by b"));
     assert.equal(await lead({ repeats: false }), "done by b");
     assert.deepEqual(answers.asked, ["a", "b"]);
     answers.of("b", say("again"));
     assert.equal(await lead({ repeats: false }), "again");
-    assert.deepEqual(answers.asked, ["a", "b", "b"], "who led is asked first");
+    assert.deepEqual(answers.asked, ["a", "b", "b"], "the last known leader is asked first");
   });
 
   test("gives up in time, and reports that nothing was written", { timeout }, async () => {
-    const { lead } = wayOf();
+    const { lead } = setUp();
     const beginMs = performance.now();
     await assertRejectsWith(lead(), {
       reason: "not_ready",
@@ -148,7 +148,7 @@ describe("a request for a leader", () => {
   });
 
   test("fails with the leader's rejection", { timeout }, async () => {
-    const { group, answers, lead } = wayOf();
+    const { group, answers, lead } = setUp();
     group.follow("a");
     const limit = new TailraceError(
       "limit",
@@ -161,7 +161,7 @@ describe("a request for a leader", () => {
   });
 
   test("reports a closed stream only once that is committed", { timeout }, async () => {
-    const { group, lead } = wayOf();
+    const { group, lead } = setUp();
     group.lead();
     await assertRejectsWith(lead({ here: fail(new ClosedError(7, 4)) }), {
       reason: "stream_not_found",
@@ -178,7 +178,7 @@ describe("a lost response", () => {
     timeout,
   }, async () => {
     for (const loss of losses) {
-      const { group, answers, lead } = wayOf();
+      const { group, answers, lead } = setUp();
       group.follow("a");
       answers.of("a", fail(loss)).of("a", say("twice"));
       await assertRejectsWith(lead({ repeats: false }), {
@@ -191,7 +191,7 @@ describe("a lost response", () => {
 
   test("leads to a retry of an idempotent request", { timeout }, async () => {
     for (const loss of losses) {
-      const { group, answers, lead } = wayOf();
+      const { group, answers, lead } = setUp();
       group.follow("a");
       answers.of("a", fail(loss)).of("a", say("once"));
       assert.equal(await lead(), "once");
@@ -200,7 +200,7 @@ describe("a lost response", () => {
   });
 
   test("makes the outcome unknown in all later errors", { timeout }, async () => {
-    const { group, answers, lead } = wayOf();
+    const { group, answers, lead } = setUp();
     group.follow("a");
     const fenced = new TailraceError(
       "fenced",
@@ -213,7 +213,7 @@ describe("a lost response", () => {
 
   test("leaves no unknown outcome for a read", { timeout }, async () => {
     for (const routing of ["pass_on", "forwarded"] as const) {
-      const { group, answers, lead } = wayOf();
+      const { group, answers, lead } = setUp();
       if (routing === "forwarded") group.lead();
       else group.follow("a");
       for (let tries = 0; tries < 100; tries++) answers.of("a", fail(new NoResponseError("cut")));
@@ -224,14 +224,14 @@ describe("a lost response", () => {
   });
 
   test("leaves the outcome unknown if no node responds in time", { timeout }, async () => {
-    const { group, answers, lead } = wayOf();
+    const { group, answers, lead } = setUp();
     group.follow("a");
     answers.of("a", fail(new NoResponseError("cut")));
     await assertRejectsWith(lead(), { reason: "fate_unknown", facts: { fate: "unknown" } });
   });
 
   test("is not awaited once another node leads", { timeout }, async () => {
-    const { group, answers } = wayOf();
+    const { group, answers } = setUp();
     group.follow("a");
     const context = routeContext({});
     answers.of("b", say("done by b"));
@@ -249,7 +249,7 @@ describe("a lost response", () => {
   });
 
   test("is not awaited by a node that stops", { timeout }, async () => {
-    const { group } = wayOf();
+    const { group } = setUp();
     group.follow("a");
     const context = routeContext({});
     const there = (_: string, { signal }: { signal: AbortSignal }) =>
@@ -266,7 +266,7 @@ describe("a lost response", () => {
   });
 
   test("of the local log times out when no leader is known any more", { timeout }, async () => {
-    const { group, lead } = wayOf();
+    const { group, lead } = setUp();
     group.lead();
     const never = () => {
       group.follow(undefined);
@@ -278,8 +278,10 @@ describe("a lost response", () => {
     });
   });
 
-  test("is handled alike locally: only an append that certainly had no effect is retried", { timeout }, async () => {
-    const { group, lead } = wayOf();
+  test("is handled the same way locally: only an append that certainly had no effect is retried", {
+    timeout,
+  }, async () => {
+    const { group, lead } = setUp();
     group.lead();
     const lost = fail(new OutcomeUnknownError("the node stopped"));
     await assertRejectsWith(lead({ here: lost, repeats: false }), { reason: "fate_unknown" });
@@ -330,10 +332,10 @@ describe("a leader that stops responding", () => {
   });
 
   test("isn't asked even if another node still names it", { timeout }, async () => {
-    const { group, answers } = wayOf([], false);
+    const { group, answers } = setUp([], false);
     const members = new ScriptedMembers();
     members.fallSilent("a");
-    answers.of("b", points("a")).of("b", say("done by b"));
+    answers.of("b", redirectTo("a")).of("b", say("done by b"));
     const route = new LeaderRoute(routeContext({}, ["a", "b"], quickLimits, members), group, { address: "" });
     assert.equal(await route.lead({ label, here: say("here"), there: answers.ask, repeats: false }), "done by b");
     assert.deepEqual(answers.asked, ["b", "b"]);
@@ -351,7 +353,7 @@ describe("a leader that stops responding", () => {
 
 describe("a request that must not be forwarded", () => {
   test("is rejected at once if the log is not local, naming a node that holds it", { timeout }, async () => {
-    const { lead } = wayOf(["b", "c"], false);
+    const { lead } = setUp(["b", "c"], false);
     const beginMs = performance.now();
     const facts = { leader: { nodeId: "b", url: "http://b:8400" } };
     await assertRejectsWith(lead({ routing: "refuse" }), { reason: "not_leader", facts });
@@ -359,7 +361,7 @@ describe("a request that must not be forwarded", () => {
   });
 
   test("is rejected, naming the leader", { timeout }, async () => {
-    const { group, answers, lead } = wayOf();
+    const { group, answers, lead } = setUp();
     group.follow("a");
     for (const routing of ["refuse", "forwarded"] as const) {
       await assertRejectsWith(lead({ routing }), {
@@ -372,7 +374,7 @@ describe("a request that must not be forwarded", () => {
   });
 
   test("waits for a leader if it comes from a client, but not if it comes from a node", { timeout }, async () => {
-    const { group, lead } = wayOf();
+    const { group, lead } = setUp();
     await assertRejectsWith(lead({ routing: "forwarded" }), { reason: "not_leader" });
     const led = lead({ routing: "refuse", here: say("done") });
     group.lead();
@@ -382,7 +384,7 @@ describe("a request that must not be forwarded", () => {
   });
 
   test("reports an unknown outcome, and is never retried", { timeout }, async () => {
-    const { group, lead } = wayOf();
+    const { group, lead } = setUp();
     group.lead();
     let tries = 0;
     const lost = () => {
@@ -398,7 +400,7 @@ describe("a request that must not be forwarded", () => {
 });
 
 describe("a request at an observer", () => {
-  /** Its clock stands still, so a request that waits for anything never ends. */
+  /** The observer's clock stands still, so a request that waits for anything never ends. */
   function observer(members = new ScriptedMembers()) {
     const group = new ScriptedGroup();
     group.observe();
@@ -412,7 +414,7 @@ describe("a request at an observer", () => {
 
   test("is forwarded at once, and the next ones go straight to the node that answered", { timeout }, async () => {
     const { answers, route, lead } = observer();
-    answers.of("a", points("b")).of("b", say("first")).of("b", say("second"));
+    answers.of("a", redirectTo("b")).of("b", say("first")).of("b", say("second"));
     assert.deepEqual([await lead(), await lead()], ["first", "second"]);
     assert.deepEqual(answers.asked, ["a", "b", "b"]);
     assert.equal(route().elsewhere, "b", "pipelined appends go there too");

@@ -30,34 +30,34 @@ class ScriptedLeaders {
   /** All values that were sent through a pipeline, in order. */
   readonly sent: number[] = [];
   /** Values that every leader rejects. */
-  readonly refused = new Set<number>();
+  readonly rejected = new Set<number>();
   /** Appends in flight: each continues when its function is called. */
   readonly #waiting: (() => void)[] = [];
-  #way: { isCut: boolean } | undefined;
+  #connection: { isCut: boolean } | undefined;
 
   readonly open = (): Pipeline | undefined => {
     const { leader } = this;
     if (leader === undefined) return undefined;
-    const way = { isBroken: false, isCut: false };
-    this.#way = way;
+    const connection = { isBroken: false, isCut: false };
+    this.#connection = connection;
     const leads = () => this.leader === leader;
     return {
       get isCurrent() {
-        return leads() && !way.isBroken && !way.isCut;
+        return leads() && !connection.isBroken && !connection.isCut;
       },
       append: async ([value = -1]) => {
         this.sent.push(value);
         await this.#turn();
-        if (way.isCut) throw new NoResponseError("cut");
-        if (way.isBroken)
+        if (connection.isCut) throw new NoResponseError("cut");
+        if (connection.isBroken)
           throw leader === "here" ? pipelineBroken("s") : new UnreachableError("one before it was refused");
         try {
-          const at = this.#place(value, leads());
+          const at = this.#store(value, leads());
           await this.#turn();
-          if (way.isCut) throw new NoResponseError("cut");
+          if (connection.isCut) throw new NoResponseError("cut");
           return answerAt(at);
         } catch (error) {
-          way.isBroken = true;
+          connection.isBroken = true;
           const isHere = leader === "here" || !(error instanceof NotLeaderError);
           throw isHere ? error : notLeader({ what: "Cannot append", stream: "s" }, undefined);
         }
@@ -71,12 +71,12 @@ class ScriptedLeaders {
 
   readonly appendOne = async ([value = -1]: Uint8Array): Promise<AppendResult> => {
     await this.#turn();
-    return answerAt(this.#place(value, true));
+    return answerAt(this.#store(value, true));
   };
 
   /** Appends in flight get no answer. */
   cut(): void {
-    if (this.#way) this.#way.isCut = true;
+    if (this.#connection) this.#connection.isCut = true;
   }
 
   /** Lets the oldest `count` appends in flight continue. */
@@ -90,11 +90,11 @@ class ScriptedLeaders {
   }
 
   /** Stores a value once, however often it is sent. */
-  #place(value: number, leads: boolean): number {
+  #store(value: number, leads: boolean): number {
     if (!leads) throw new NotLeaderError(1, null);
     const known = this.log.indexOf(value);
     if (known >= 0) return known;
-    if (this.refused.has(value)) throw offsetTaken("s", value, this.log.length);
+    if (this.rejected.has(value)) throw offsetTaken("s", value, this.log.length);
     return this.log.push(value) - 1;
   }
 
@@ -124,10 +124,10 @@ const steps = fc.array(
 describe("pipelined appends across leader changes", () => {
   test("stay in order, and none is stored after a rejected one", { timeout }, async () => {
     await fc.assert(
-      fc.asyncProperty(steps, fc.option(fc.integer({ min: 0, max: 20 })), async (script, refused) => {
-        const ways = new ScriptedLeaders();
-        if (refused !== null) ways.refused.add(refused);
-        const routed = new PipelinedAppends(ways, { isBroken: false });
+      fc.asyncProperty(steps, fc.option(fc.integer({ min: 0, max: 20 })), async (script, rejected) => {
+        const leaders = new ScriptedLeaders();
+        if (rejected !== null) leaders.rejected.add(rejected);
+        const routed = new PipelinedAppends(leaders, { isBroken: false });
         const producer = { id: new Uint8Array(16).fill(1), epoch: 0, sequence: 0 };
         const outcomes: Promise<string>[] = [];
         for (const step of script) {
@@ -139,19 +139,19 @@ describe("pipelined appends across leader changes", () => {
                 () => "refused",
               ),
             );
-          } else if (step.kind === "go") await ways.go(step.count);
-          else if (step.kind === "cut") ways.cut();
-          else ways.leader = step.leader;
+          } else if (step.kind === "go") await leaders.go(step.count);
+          else if (step.kind === "cut") leaders.cut();
+          else leaders.leader = step.leader;
         }
-        while (ways.hasWaiting) await ways.go(1);
+        while (leaders.hasWaiting) await leaders.go(1);
         const all = await Promise.all(outcomes);
-        const end = refused === null ? all.length : Math.min(refused, all.length);
+        const end = rejected === null ? all.length : Math.min(rejected, all.length);
         assert.deepEqual(
           all,
           all.map((_, i) => (i < end ? `at ${i}` : "refused")),
         );
         assert.deepEqual(
-          ways.log,
+          leaders.log,
           Array.from({ length: end }, (_, i) => i),
         );
       }),
@@ -160,32 +160,32 @@ describe("pipelined appends across leader changes", () => {
   });
 
   test("are pipelined again once a leader is found", { timeout }, async () => {
-    const ways = new ScriptedLeaders();
-    ways.leader = undefined;
-    const routed = new PipelinedAppends(ways, { isBroken: false });
+    const leaders = new ScriptedLeaders();
+    leaders.leader = undefined;
+    const routed = new PipelinedAppends(leaders, { isBroken: false });
     const appended = Array.from({ length: 5 }, (_, i) => routed.append(Uint8Array.of(i), {}));
-    ways.leader = "there";
-    // The first alone, then the others together.
-    for (const count of [1, 4, 4]) await ways.go(count);
-    assert.deepEqual(ways.log, [0, 1, 2, 3, 4]);
+    leaders.leader = "there";
+    // The first append is sent by itself, and then the others are pipelined.
+    for (const count of [1, 4, 4]) await leaders.go(count);
+    assert.deepEqual(leaders.log, [0, 1, 2, 3, 4]);
     assert.equal((await Promise.all(appended)).length, 5);
   });
 
   test("are never resent without a producer, even if earlier ones are", { timeout }, async () => {
-    const ways = new ScriptedLeaders();
-    const routed = new PipelinedAppends(ways, { isBroken: false });
+    const leaders = new ScriptedLeaders();
+    const routed = new PipelinedAppends(leaders, { isBroken: false });
     const producer = { id: new Uint8Array(16).fill(1), epoch: 0, sequence: 0 };
     const appended = [routed.append(Uint8Array.of(0), { producer }), routed.append(Uint8Array.of(1), {})];
-    const said = Promise.allSettled(appended);
-    await ways.go(2);
-    ways.cut();
-    while (ways.hasWaiting) await ways.go(1);
+    const results = Promise.allSettled(appended);
+    await leaders.go(2);
+    leaders.cut();
+    while (leaders.hasWaiting) await leaders.go(1);
     assert.deepEqual(
-      (await said).map(({ status }) => status),
+      (await results).map(({ status }) => status),
       ["fulfilled", "rejected"],
     );
     assert.deepEqual(
-      [ways.sent, ways.log],
+      [leaders.sent, leaders.log],
       [
         [0, 1],
         [0, 1],
@@ -196,16 +196,16 @@ describe("pipelined appends across leader changes", () => {
   test("report an unknown outcome if an earlier attempt may have been stored, whatever fails later", {
     timeout,
   }, async () => {
-    const ways = new ScriptedLeaders();
+    const leaders = new ScriptedLeaders();
     // Every leader rejects the second append, but the first leader is lost before it responds.
-    ways.refused.add(1);
-    const routed = new PipelinedAppends(ways, { isBroken: false });
+    leaders.rejected.add(1);
+    const routed = new PipelinedAppends(leaders, { isBroken: false });
     const producer = { id: new Uint8Array(16).fill(1), epoch: 0, sequence: 0 };
     const appended = [0, 1].map((value) => routed.append(Uint8Array.of(value), { producer }));
-    const said = Promise.allSettled(appended);
-    ways.cut();
-    while (ways.hasWaiting) await ways.go(1);
-    const [first, second] = await said;
+    const results = Promise.allSettled(appended);
+    leaders.cut();
+    while (leaders.hasWaiting) await leaders.go(1);
+    const [first, second] = await results;
     assert.equal(first?.status, "fulfilled");
     const reason = second?.status === "rejected" && second.reason;
     assert.ok(reason instanceof TailraceError);
@@ -213,22 +213,22 @@ describe("pipelined appends across leader changes", () => {
   });
 
   test("end at an append with an unknown outcome that can't be retried", { timeout }, async () => {
-    const ways = new ScriptedLeaders();
-    const series: PipelineState = { isBroken: false };
-    const routed = new PipelinedAppends(ways, series);
+    const leaders = new ScriptedLeaders();
+    const state: PipelineState = { isBroken: false };
+    const routed = new PipelinedAppends(leaders, state);
     const append = (value: number, options: AppendOptions = {}) => routed.append(Uint8Array.of(value), options);
     const [first, second] = [append(0), append(1)];
-    const said = Promise.allSettled([first, second]);
-    await ways.go(2);
-    ways.cut();
-    await ways.go(2);
-    const reasons = (await said).map((outcome) => outcome.status === "rejected" && outcome.reason);
+    const results = Promise.allSettled([first, second]);
+    await leaders.go(2);
+    leaders.cut();
+    await leaders.go(2);
+    const reasons = (await results).map((outcome) => outcome.status === "rejected" && outcome.reason);
     assert.ok(reasons.every((reason) => reason instanceof NoResponseError));
-    assert.equal(series.isBroken, true);
+    assert.equal(state.isBroken, true);
     await assert.rejects(
       append(2),
       (error) => error instanceof TailraceError && error.facts.fate === "nothing_written",
     );
-    assert.deepEqual(ways.log, [0, 1]);
+    assert.deepEqual(leaders.log, [0, 1]);
   });
 });

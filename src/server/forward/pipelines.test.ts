@@ -9,15 +9,15 @@ import { quickLimits, routeContext, ScriptedGroup, ScriptedMembers } from "./tes
 
 test("a node without the stream abandons idempotent appends to a leader that stops responding", async () => {
   const members = new ScriptedMembers();
-  const home = routeContext({}, ["a", "b"], quickLimits, members);
+  const scripted = routeContext({}, ["a", "b"], quickLimits, members);
   const group = new ScriptedGroup(false);
-  home.leaders.set(group.id, "a");
+  scripted.leaders.set(group.id, "a");
   let abandon = () => {};
   const abandoned = new Promise<never>((_, reject) => {
     abandon = () => reject(new NoResponseError("given up"));
   });
-  const series: PeerAppendStream = { isOpen: true, append: () => abandoned, end() {}, abandon: () => abandon() };
-  const context = { ...home, peers: { ...home.peers, openAppendStream: () => series } };
+  const appendStream: PeerAppendStream = { isOpen: true, append: () => abandoned, end() {}, abandon: () => abandon() };
+  const context = { ...scripted, peers: { ...scripted.peers, openAppendStream: () => appendStream } };
   const client = { address: "" };
   const { stream: local } = await (await streamsOf(new MemoryFolder())).create("s", {});
   const label = { what: 'Cannot append to stream "s"', stream: "s" };

@@ -51,7 +51,7 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
     confirm: async () => {},
   };
   change(here);
-  const find = async (wanted: string) => (wanted === "a" ? here : streams.get(wanted));
+  const find = async (streamName: string) => (streamName === "a" ? here : streams.get(streamName));
   const groups = new Groups(
     new ConsumerLog({ limits: defaultLimits, isDeleted: () => false, clock: systemClock }),
     systemClock,
@@ -61,7 +61,7 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
   const api = {
     state: () => ({
       kind: "serving",
-      streams: { find, get: (wanted: string) => streams.get(wanted), cursors: async () => log },
+      streams: { find, get: (streamName: string) => streams.get(streamName), cursors: async () => log },
     }),
     drain: { isDraining: false },
     permissions: new Permissions(),
@@ -216,7 +216,7 @@ test("trimmed records don't block their key on a node without a replica", async 
   assert.deepEqual(received, ["1 y 1"]);
 });
 
-test("records that can't be read are not delivered, and never dead", async () => {
+test("records that can't be read are neither delivered nor moved to the dead-letter stream", async () => {
   let isReadable = false;
   const { fail, isFree, receive, set } = await nodeWith(["x"], (here) => {
     const { read } = here;

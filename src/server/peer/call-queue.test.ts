@@ -11,8 +11,8 @@ function queue(): {
 } {
   const sent: number[][] = [];
   const open: ((isLost: boolean) => void)[] = [];
-  const calls = new CallQueue((gathered) => {
-    sent.push(gathered.map(({ group }) => group));
+  const calls = new CallQueue((queued) => {
+    sent.push(queued.map(({ group }) => group));
     return new Promise<void>((resolve, reject) => {
       open.push((isLost) => (isLost ? reject(new Error("lost")) : resolve()));
     });
@@ -43,7 +43,7 @@ test("calls are queued while two requests are in flight, and then sent together,
   assert.deepEqual(sent, [[1], [2], [3, 4, 5], [6]]);
 });
 
-test("a failed request makes room for the next, and its calls are not resent", async () => {
+test("a failed request lets the next one start, and its calls are not resent", async () => {
   const { add, sent, answer } = queue();
   for (const group of [1, 2, 3]) add(group);
   await answer(true);

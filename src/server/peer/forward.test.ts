@@ -70,10 +70,10 @@ describe("a forwarded request", () => {
     await assert.rejects(forward.call("a", appendPath, new Uint8Array(1), { client, timeoutMs: 1000, signal }));
     assert.deepEqual({ ...headers, ...expected, "connect-timeout-ms": "1000" }, { ...headers });
 
-    const series = forward.openAppendStream("a", { name: "s", id: 1 }, client);
+    const appendStream = forward.openAppendStream("a", { name: "s", id: 1 }, client);
     serve.push((stream) => stream.close());
-    const appended = assert.rejects(series.append(new Uint8Array(1), {}));
-    series.end();
+    const appended = assert.rejects(appendStream.append(new Uint8Array(1), {}));
+    appendStream.end();
     await appended;
     assert.deepEqual({ ...headers, ...expected, "grpc-timeout": "1235m" }, { ...headers });
   });

@@ -16,16 +16,16 @@ const tooLarge = 2n ** 60n;
 
 /** An append stream to another node that the test scripts. */
 class OtherNode {
-  readonly series: ForwardedAppendStream;
+  readonly appendStream: ForwardedAppendStream;
   /** Received requests: the values of `batch`, and the end. */
   readonly received: string[] = [];
   /** How many requests it accepts before its window is full. */
-  room = Number.POSITIVE_INFINITY;
+  windowRequests = Number.POSITIVE_INFINITY;
   #reader: ResponseReader | undefined;
 
   /** @param isWaiting There is no connection yet. */
   constructor({ isWaiting = false } = {}) {
-    this.series = new ForwardedAppendStream({
+    this.appendStream = new ForwardedAppendStream({
       connection: {
         request: (_method, _path, _headers, reader) => {
           this.#reader = reader;
@@ -34,8 +34,8 @@ class OtherNode {
             write: (chunk) => {
               const { batch, stream } = fromBinary(AppendStreamRequestSchema, chunk.subarray(5));
               this.received.push(`${stream}${batch.join()}`);
-              this.room -= 1;
-              return this.room > 0;
+              this.windowRequests -= 1;
+              return this.windowRequests > 0;
             },
             end: () => this.received.push("end"),
             consumed: () => {},
@@ -65,17 +65,17 @@ class OtherNode {
   }
 }
 
-const append = (node: OtherNode, value: number) => node.series.append(Uint8Array.of(value), {});
+const append = (node: OtherNode, value: number) => node.appendStream.append(Uint8Array.of(value), {});
 
 test("appends are sent in order as the window allows, and the call ends after the last one", async () => {
   const node = new OtherNode();
   const answers = [1, 2, 3].map((value) => append(node, value));
   assert.deepEqual(node.received, []);
-  node.room = 2;
+  node.windowRequests = 2;
   node.reader.onWritable();
   assert.deepEqual(node.received, ["s1", "2"]);
-  node.series.end();
-  node.room = 2;
+  node.appendStream.end();
+  node.windowRequests = 2;
   node.reader.onWritable();
   node.reader.onWritable();
   assert.deepEqual(node.received, ["s1", "2", "3", "end"]);
@@ -91,7 +91,7 @@ test("appends are sent in order as the window allows, and the call ends after th
 describe("a call that fails", () => {
   const cases = [
     {
-      name: "by a rejection: the appends behind it were not processed",
+      name: "with a rejection: the later appends were not processed",
       fail: (node: OtherNode) =>
         node.reject(withDetail(Code.NotFound, "Cannot append: there is none", { reason: Reason.STREAM_NOT_FOUND })),
       errors: ["TailraceError", "UnreachableError"],
@@ -108,17 +108,17 @@ describe("a call that fails", () => {
       errors: ["NoResponseError", "NoResponseError"],
     },
     {
-      name: "by an end without all answers",
+      name: "because it ends before all responses have arrived",
       fail: (node: OtherNode) => node.reader.onEnd([{ name: "grpc-status", value: "0" }]),
       errors: ["NoResponseError", "NoResponseError"],
     },
     {
-      name: "by an answer with an invalid position",
+      name: "because a response has an invalid position",
       fail: (node: OtherNode) => node.answer({ streamId: tooLarge }),
       errors: ["NoResponseError", "NoResponseError"],
     },
     {
-      name: "by a rejection with an invalid position",
+      name: "because a rejection has an invalid position",
       fail: (node: OtherNode) =>
         node.reject(
           withDetail(Code.NotFound, "Cannot append: there is none", {
@@ -140,7 +140,7 @@ describe("a call that fails", () => {
         outcomes.map((outcome) => outcome.status === "rejected" && outcome.reason.name),
         errors,
       );
-      assert.equal(node.series.isOpen, false);
+      assert.equal(node.appendStream.isOpen, false);
     });
   }
 });
@@ -149,7 +149,7 @@ test("appends that were never sent can go to another node", async () => {
   for (const isWaiting of [true, false]) {
     const node = new OtherNode({ isWaiting });
     const appended = append(node, 1);
-    node.series.abandon();
+    node.appendStream.abandon();
     await assert.rejects(appended, { name: isWaiting ? "UnreachableError" : "NoResponseError" });
   }
 });

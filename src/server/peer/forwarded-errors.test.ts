@@ -34,10 +34,10 @@ describe("a rejection by another node", () => {
         const here = forwardedError(there);
         assert.ok(here instanceof TailraceError);
         assert.deepEqual([here.reason, here.facts.fate, here.todo], [reason, fate, words.todo]);
-        const told = map(here, { callId: "here", rpc: "r", fate: "unknown" });
-        assert.deepEqual([told.code, told.rawMessage], [there.code, there.rawMessage]);
-        assert.deepEqual({ ...detailOf(told), requestId: "" }, { ...detailOf(there), requestId: "" });
-        assert.equal(detailOf(told)?.requestId, "here");
+        const passedOn = map(here, { callId: "here", rpc: "r", fate: "unknown" });
+        assert.deepEqual([passedOn.code, passedOn.rawMessage], [there.code, there.rawMessage]);
+        assert.deepEqual({ ...detailOf(passedOn), requestId: "" }, { ...detailOf(there), requestId: "" });
+        assert.equal(detailOf(passedOn)?.requestId, "here");
       }
     });
   }

@@ -84,7 +84,7 @@ describe("a round trip preserves", () => {
 });
 
 describe("invalid messages are rejected:", () => {
-  const greetings = [
+  const handshakes = [
     { name: "nothing", greeting: undefined, why: /^Invalid greeting: it is missing$/ },
     {
       name: "another protocol",
@@ -100,7 +100,7 @@ describe("invalid messages are rejected:", () => {
       why: /^Invalid greeting: one of its fields is too long$/,
     },
   ];
-  for (const { name, greeting: changes, why } of greetings) {
+  for (const { name, greeting: changes, why } of handshakes) {
     test(`${name}, as a handshake`, () => {
       const message = changes && create(GreetingSchema, { ...handshakeMessage(handshake), ...changes });
       assert.throws(() => readHandshake(message), { message: why });

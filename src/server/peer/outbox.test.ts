@@ -2,13 +2,13 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Outbox } from "./outbox.ts";
 
-/** Reads the next groups of messages, `turns` of them. */
-async function take(outbox: Outbox<string>, turns: number): Promise<(readonly string[])[]> {
+/** Reads the next `count` groups of messages. */
+async function take(outbox: Outbox<string>, count: number): Promise<(readonly string[])[]> {
   const sent: (readonly string[])[] = [];
-  if (turns === 0) return sent;
+  if (count === 0) return sent;
   for await (const messages of outbox) {
     sent.push(messages);
-    if (sent.length === turns) break;
+    if (sent.length === count) break;
   }
   return sent;
 }

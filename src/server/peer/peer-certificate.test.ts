@@ -20,30 +20,38 @@ describe("a request to the peer port is accepted as a node's", () => {
   const peer = certificateOf("DNS:n1.example", "URI:tailrace://node/n1");
   const cases = [
     { name: "with its certificate", request: requestWith(peer), why: undefined },
-    { name: "with its certificate, for a client", request: requestWith(peer, "n1"), why: undefined },
     {
-      name: "with the certificate of all nodes",
+      name: "with its certificate, when it forwards a client's request",
+      request: requestWith(peer, "n1"),
+      why: undefined,
+    },
+    {
+      name: "with a wildcard certificate",
       request: requestWith(certificateOf("URI:tailrace://node/*"), "n2"),
       why: undefined,
     },
-    { name: "not with another node's name", request: requestWith(peer, "n2"), why: /n1 is not valid for n2/ },
-    { name: "not without a certificate", request: requestWith(undefined), why: /no certificate/ },
+    { name: "but not with another node's name", request: requestWith(peer, "n2"), why: /n1 is not valid for n2/ },
+    { name: "but not without a certificate", request: requestWith(undefined), why: /no certificate/ },
     {
-      name: "not with a client's",
+      name: "but not with a client certificate",
       request: requestWith(certificateOf("URI:tailrace://role/admin")),
       why: /not a node certificate/,
     },
     {
-      name: "not with one for two nodes",
+      name: "but not with a certificate for two nodes",
       request: requestWith(certificateOf("URI:tailrace://node/n1", "URI:tailrace://node/n2")),
       why: /not a node certificate/,
     },
     {
-      name: "not with one of another authority",
+      name: "but not with a certificate from another authority",
       request: requestWith({ ...peer, problem: "UNABLE_TO_VERIFY_LEAF_SIGNATURE" }),
       why: /not trusted \(\w+\)\. Append any intermediate certificates/,
     },
-    { name: "not with one that is blocked", request: requestWith({ ...peer, serialNumber: "02" }), why: /blocks/ },
+    {
+      name: "but not with a blocked certificate",
+      request: requestWith({ ...peer, serialNumber: "02" }),
+      why: /blocks/,
+    },
   ];
   for (const { name, request, why } of cases) {
     test(name, () => {

@@ -11,7 +11,7 @@ import { Http2Client } from "../../http/http2-client.ts";
 import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { peerTransport } from "./peer-transport.ts";
 
-/** The server belongs to node:http2, which nodes of older versions use. */
+/** The server is built on node:http2, which older versions of tailrace use. */
 describe("a Connect client over a peer connection", () => {
   let connection: Http2Client;
   let call: HandlerContext | undefined;

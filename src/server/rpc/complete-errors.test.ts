@@ -24,7 +24,7 @@ const stream = {
   message: encodeEnvelope(0, toBinary(TailRequestSchema, create(TailRequestSchema))),
 };
 
-/** The response of a method that fails with this message, with the completed error. */
+/** Calls a method that fails with `text`, and returns the response after `completeErrors()` has rewritten it. */
 async function answer({ method, message }: typeof unary | typeof stream, contentType: string, text: string) {
   const router = createConnectRouter({ acceptCompression: [...compressions] });
   const fail = () => {

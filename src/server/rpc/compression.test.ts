@@ -4,7 +4,7 @@ import { promisify } from "node:util";
 import * as zlib from "node:zlib";
 import { compressions } from "./compression.ts";
 
-test("answers are compressed at the fastest level", async () => {
+test("responses are compressed at the fastest level", async () => {
   const bytes = Buffer.from(Array.from({ length: 500 }, (_, n) => `{"value":"${(n * n).toString(36)}"}`).join());
   const atLevel1: Record<string, () => Promise<Uint8Array>> = {
     gzip: () => promisify(zlib.gzip)(bytes, { level: 1 }),

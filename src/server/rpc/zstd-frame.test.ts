@@ -2,12 +2,12 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { zstdFrameBytes } from "./zstd-frame.ts";
 
-/** As the command `zstd` writes them. */
+/** Frames as the `zstd` command writes them. */
 const frames = [
   { name: "one raw block, with its size", hex: "28b52ffd200529000068656c6c6f" },
   { name: "no size, with a checksum", hex: "28b52ffd045829000068656c6c6fa36d9f88" },
   { name: "a byte that is repeated", hex: "28b52ffd2064230300" + "61" },
-  { name: "a frame to skip", hex: "502a4d1803000000" + "010203" },
+  { name: "a skippable frame", hex: "502a4d1803000000" + "010203" },
 ];
 
 describe("zstdFrameBytes()", () => {

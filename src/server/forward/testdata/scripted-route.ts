@@ -154,7 +154,7 @@ export function routeContext(
 export class ScriptedGroup {
   readonly id = 7;
   /** How often the replica was asked to request a leader. */
-  wanted = 0;
+  leaderRequests = 0;
   /** Index of the last batch whose commit was awaited. */
   awaitedIndex: number | undefined;
   /** How often `confirm` was called. */
@@ -185,7 +185,7 @@ export class ScriptedGroup {
         return leadership();
       },
       requestLeader: () => {
-        this.wanted += 1;
+        this.leaderRequests += 1;
       },
       onLeadership: (listener) => {
         this.#leadershipListeners.add(listener);

@@ -11,7 +11,7 @@ import { startNode } from "./support/node-process.ts";
 import { unless } from "./support/skip.ts";
 
 /** Clients that connect, make calls and close gracefully, with this many concurrent and sequential calls each. */
-const clients = { count: 30, callsAtOnce: 16, callsInTurn: 6 };
+const clients = { count: 30, callsAtOnce: 16, callsInSequence: 6 };
 
 const root = fileURLToPath(new URL("../", import.meta.url));
 const deno = path.join(root, "node_modules", "deno", "deno");
@@ -22,7 +22,7 @@ after(() => fs.rmSync(data, { recursive: true, force: true }));
 const hasDeno = unless(fs.existsSync(deno), "npm did not install Deno");
 
 describe("a node on Deno", () => {
-  test("outlives clients that close their connections", { ...hasDeno, timeout: 120_000 }, async () => {
+  test("survives clients that close their connections", { ...hasDeno, timeout: 120_000 }, async () => {
     const node = await startNode({ data, program });
     for (let number = 0; number < clients.count; number++) await callAndDisconnect(node.url);
     const input = Buffer.from("one\ntwo\n");
@@ -58,7 +58,7 @@ async function callAndDisconnect(url: string): Promise<void> {
       request.end();
     });
   const calls = async () => {
-    for (let number = 0; number < clients.callsInTurn; number++) await call();
+    for (let number = 0; number < clients.callsInSequence; number++) await call();
   };
   await Promise.all(Array.from({ length: clients.callsAtOnce }, calls));
   await new Promise<void>((resolve) => session.close(resolve));

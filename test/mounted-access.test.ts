@@ -17,7 +17,7 @@ const dataFolder = path.join(folder, "data");
 
 let node: TailraceNode;
 const servers: http.Server[] = [];
-/** The authorization of each caller. */
+/** The request headers of each caller. */
 let callers: Readonly<Record<"stranger" | "nobody" | "reader", Record<string, string>>>;
 before(async () => {
   const rule = { subject: `jwt:${issuer}:reader`, allow: ["read"] as const, streams: ["open"] };

@@ -112,7 +112,7 @@ test("without a port, pages of other origins are rejected", async () => {
   assert.deepEqual([await from("http://shop.example"), await from("http://other.example")], [200, 403]);
 });
 
-test("options that need a port say so", async () => {
+test("options that need a port are rejected without one", async () => {
   await assert.rejects(start({ tls: { cert: "a.crt", key: "a.key" } }), /tls requires the option listen/);
 });
 

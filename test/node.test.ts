@@ -40,7 +40,7 @@ async function metric(node: TailraceNode, name: string): Promise<number> {
 }
 
 /** Checks that the error has a hint and no stack trace. */
-function hasTodo(message: RegExp): (error: unknown) => boolean {
+function hasHint(message: RegExp): (error: unknown) => boolean {
   return (error) => {
     assert.ok(error instanceof Error && "todo" in error && typeof error.todo === "string" && error.todo !== "");
     assert.match(error.message, message);
@@ -75,7 +75,7 @@ describe("createNode()", () => {
     assert.ok(address !== null && typeof address === "object");
     const data = path.join(temporaryFolder(), "data");
     const listen = { host: "127.0.0.1", port: address.port };
-    await assert.rejects(start(data, { listen }), hasTodo(new RegExp(`${address.port}`)));
+    await assert.rejects(start(data, { listen }), hasHint(new RegExp(`${address.port}`)));
     assert.equal(fs.existsSync(data), false);
     server.close();
   });
@@ -83,7 +83,7 @@ describe("createNode()", () => {
   test("rejects a folder that another node uses", { timeout: 30_000 }, async () => {
     const data = temporaryFolder();
     const node = await start(data);
-    await assert.rejects(start(data), hasTodo(/in use by another node/));
+    await assert.rejects(start(data), hasHint(/in use by another node/));
     assert.equal((await append(node, "a", "still there")).startOffset, "0");
     await node.close();
   });
@@ -91,17 +91,17 @@ describe("createNode()", () => {
   test("rejects an unusable folder, and releases the port", async () => {
     const file = path.join(temporaryFolder(), "file");
     fs.writeFileSync(file, "");
-    await assert.rejects(start(file), hasTodo(/the path is a file/));
-    await assert.rejects(start(path.join(file, "below")), hasTodo(/the path is a file/));
+    await assert.rejects(start(file), hasHint(/the path is a file/));
+    await assert.rejects(start(path.join(file, "below")), hasHint(/the path is a file/));
   });
 
   test("rejects invalid options", async () => {
     const data = path.join(temporaryFolder(), "data");
-    await assert.rejects(start(data, { limits: { streamsMax: 10_001 } }), hasTodo(/streams_max can't be 10001/));
-    await assert.rejects(start(data, { limits: { readMaxBytes: 0 } }), hasTodo(/read_max_bytes can't be 0/));
-    await assert.rejects(start(data, { streamDefaults: { segmentMaxAgeS: 1 } }), hasTodo(/settings.segment_max_age_s/));
+    await assert.rejects(start(data, { limits: { streamsMax: 10_001 } }), hasHint(/streams_max can't be 10001/));
+    await assert.rejects(start(data, { limits: { readMaxBytes: 0 } }), hasHint(/read_max_bytes can't be 0/));
+    await assert.rejects(start(data, { streamDefaults: { segmentMaxAgeS: 1 } }), hasHint(/settings.segment_max_age_s/));
     assert.equal(fs.existsSync(data), false);
-    await assert.rejects(start(data, { log: { journalFiles: 1 } }), hasTodo(/journal/));
+    await assert.rejects(start(data, { log: { journalFiles: 1 } }), hasHint(/journal/));
   });
 
   test("creates no stream on append if that is turned off", { timeout: 30_000 }, async () => {

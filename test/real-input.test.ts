@@ -15,7 +15,7 @@ import { startNode } from "./support/node-process.ts";
 import { readByRest, textByRest } from "./support/rest-reader.ts";
 import { chooseSeed, seeded } from "./support/seeded.ts";
 
-/** The most and the least real text that the test uses. */
+/** Bounds on the amount of real text that the test uses. */
 const text = { mostBytes: 8 << 20, leastBytes: 2 << 20, logsLeastBytes: 1 << 20 };
 const generatedLines = 20_000;
 /** A line's record may have 1 MiB at most. */
@@ -101,7 +101,7 @@ describe("following while it is appended", () => {
       await new Promise((resolve) => setTimeout(resolve, pieces.pauseMs));
       // This follower has to switch from stored records to new ones.
       if (number === pieces.count >> 1) {
-        assert.ok(early.stdoutBytes() > 0, "what was appended is seen before its writer ends");
+        assert.ok(early.stdoutBytes() > 0, "the follower sees records before the writer exits");
         late = startCli(url, ["read", stream, "--follow", "--from", "1", "--count", String(lines)]);
       }
     }
@@ -125,16 +125,16 @@ function linesOf(bytes: Buffer): Buffer[] {
   return lines;
 }
 
-/** As deepEqual, which would print megabytes. */
+/** Like deepEqual, but doesn't print megabytes on failure. */
 function assertSame(actual: Buffer, expected: Buffer): void {
   if (actual.equals(expected)) return;
   const at = actual.findIndex((byte, index) => byte !== expected[index]);
-  assert.fail(`${actual.length} bytes instead of ${expected.length}, first other byte at ${at}`);
+  assert.fail(`${actual.length} bytes instead of ${expected.length}, first difference at byte ${at}`);
 }
 
 function assertSameLines(actual: readonly Uint8Array[], expected: readonly Buffer[]): void {
   const other = expected.findIndex((line, index) => !line.equals(actual[index] ?? new Uint8Array(0)));
-  assert.equal(other, -1, `record ${other} is another`);
+  assert.equal(other, -1, `record ${other} differs`);
   assert.equal(actual.length, expected.length);
 }
 
@@ -206,9 +206,9 @@ function textsBelow(top: string, wanted: (name: string) => boolean): Buffer[] {
 function* filesBelow(folder: string): Generator<string> {
   const entries = unlessUnreadable(() => fs.readdirSync(folder, { withFileTypes: true })) ?? [];
   for (const entry of entries.sort((one, other) => (one.name < other.name ? -1 : 1))) {
-    const place = path.join(folder, entry.name);
-    if (entry.isDirectory()) yield* filesBelow(place);
-    else if (entry.isFile()) yield place;
+    const entryPath = path.join(folder, entry.name);
+    if (entry.isDirectory()) yield* filesBelow(entryPath);
+    else if (entry.isFile()) yield entryPath;
   }
 }
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { tidyEnvironment } from "./environment.ts";
 
-test("tidyEnvironment() removes what env files leave around values", () => {
+test("tidyEnvironment() strips the quotes and whitespace that env files leave around values", () => {
   const environment = {
     TAILRACE_SERVER: " http://127.0.0.1:8400\r",
     TAILRACE_DATA: '"/data/a b"',

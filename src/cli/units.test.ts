@@ -11,29 +11,29 @@ import {
 } from "./units.ts";
 
 describe("formatting of numbers", () => {
-  const cases: { said: string; expected: string }[] = [
-    { said: formatCount(0), expected: "0" },
-    { said: formatCount(999), expected: "999" },
-    { said: formatCount(1000), expected: "1,000" },
-    { said: formatCount(1234567), expected: "1,234,567" },
-    { said: formatRecords(1), expected: "1 record" },
-    { said: formatRecords(2000), expected: "2,000 records" },
-    { said: formatBytes(0), expected: "0 B" },
-    { said: formatBytes(999), expected: "999 B" },
-    { said: formatBytes(1000), expected: "1.0 kB" },
-    { said: formatBytes(999_960), expected: "1.0 MB" },
-    { said: formatBytes(20_123_456), expected: "20.1 MB" },
-    { said: formatBytes(5e15), expected: "5000.0 TB" },
-    { said: formatSeconds(21), expected: "0.02 s" },
-    { said: formatSeconds(75_400), expected: "75 s" },
-    { said: formatDuration(-5), expected: "0.0 s" },
-    { said: formatDuration(1460), expected: "1.5 s" },
-    { said: formatDuration(119_999), expected: "119 s" },
-    { said: formatDuration(5 * 60_000 + 59_000), expected: "5 min" },
-    { said: formatDuration(3 * 3_600_000), expected: "3 h" },
-    { said: formatDuration(50 * 3_600_000), expected: "2 d" },
+  const cases: { actual: string; expected: string }[] = [
+    { actual: formatCount(0), expected: "0" },
+    { actual: formatCount(999), expected: "999" },
+    { actual: formatCount(1000), expected: "1,000" },
+    { actual: formatCount(1234567), expected: "1,234,567" },
+    { actual: formatRecords(1), expected: "1 record" },
+    { actual: formatRecords(2000), expected: "2,000 records" },
+    { actual: formatBytes(0), expected: "0 B" },
+    { actual: formatBytes(999), expected: "999 B" },
+    { actual: formatBytes(1000), expected: "1.0 kB" },
+    { actual: formatBytes(999_960), expected: "1.0 MB" },
+    { actual: formatBytes(20_123_456), expected: "20.1 MB" },
+    { actual: formatBytes(5e15), expected: "5000.0 TB" },
+    { actual: formatSeconds(21), expected: "0.02 s" },
+    { actual: formatSeconds(75_400), expected: "75 s" },
+    { actual: formatDuration(-5), expected: "0.0 s" },
+    { actual: formatDuration(1460), expected: "1.5 s" },
+    { actual: formatDuration(119_999), expected: "119 s" },
+    { actual: formatDuration(5 * 60_000 + 59_000), expected: "5 min" },
+    { actual: formatDuration(3 * 3_600_000), expected: "3 h" },
+    { actual: formatDuration(50 * 3_600_000), expected: "2 d" },
   ];
-  for (const { said, expected } of cases) test(expected, () => assert.equal(said, expected));
+  for (const { actual, expected } of cases) test(expected, () => assert.equal(actual, expected));
 });
 
 describe("parseBytes()", () => {

@@ -10,8 +10,8 @@ import { RequestError } from "./errors.ts";
 
 type Detail = MessageInitShape<typeof ErrorDetailSchema>;
 
-/** An error with a node's detail. */
-function refusal(code: Code, detail: Detail): ConnectError {
+/** An error with an `ErrorDetail`, as a node sends it. */
+function rejection(code: Code, detail: Detail): ConnectError {
   return new ConnectError("no", code, undefined, [
     { desc: ErrorDetailSchema, value: create(ErrorDetailSchema, { fate: Fate.NOTHING_WRITTEN, ...detail }) },
   ]);
@@ -66,7 +66,7 @@ describe("appendBatch()", () => {
   });
 
   test("retries with the same sequence number when the connection was lost or the node was not ready", async () => {
-    const { client, requests } = nodeThatFails(lost(), refusal(Code.Unavailable, { reason: Reason.NOT_READY }));
+    const { client, requests } = nodeThatFails(lost(), rejection(Code.Unavailable, { reason: Reason.NOT_READY }));
     const { startOffset } = await appendBatch(client, { stream: "s", payload, producer: { id, sequence: 4 } });
     assert.equal(startOffset, 7n);
     assert.deepEqual(
@@ -82,21 +82,24 @@ describe("appendBatch()", () => {
   });
 
   test("retries a throttled append even without a producer", async () => {
-    const limited = () => refusal(Code.ResourceExhausted, { reason: Reason.LIMIT, retryAfterMs: 1 });
+    const limited = () => rejection(Code.ResourceExhausted, { reason: Reason.LIMIT, retryAfterMs: 1 });
     const failures = Array.from({ length: 12 }, limited);
     const appended = nodeThatFails(...failures);
     assert.equal((await appendBatch(appended.client, { stream: "s", payload })).startOffset, 7n);
     assert.equal(appended.requests.length, 13);
-    const gap = refusal(Code.FailedPrecondition, { reason: Reason.SEQUENCE_GAP, producer: at(0, 5n) });
+    const gap = rejection(Code.FailedPrecondition, { reason: Reason.SEQUENCE_GAP, producer: at(0, 5n) });
     assert.equal((await producerPlace(nodeThatFails(limited(), gap).client, "s", { id })).sequence, 5);
-    const lasting = nodeThatFails(refusal(Code.ResourceExhausted, { reason: Reason.LIMIT }));
+    const lasting = nodeThatFails(rejection(Code.ResourceExhausted, { reason: Reason.LIMIT }));
     await failureOf(appendBatch(lasting.client, { stream: "s", payload, producer: { id, sequence: 4 } }));
     assert.equal(lasting.requests.length, 1);
   });
 
-  test("doesn't retry a node that names another leader", async () => {
-    const refused = refusal(Code.Unavailable, { reason: Reason.NOT_LEADER, leader: { nodeId: "b", url: "http://b" } });
-    const { client, requests } = nodeThatFails(refused);
+  test("doesn't retry when the node names another node as the leader", async () => {
+    const notLeader = rejection(Code.Unavailable, {
+      reason: Reason.NOT_LEADER,
+      leader: { nodeId: "b", url: "http://b" },
+    });
+    const { client, requests } = nodeThatFails(notLeader);
     const options = { stream: "s", payload, producer: { id, sequence: 4 }, refuseElsewhere: true };
     const { detail, isPassing } = await failureOf(appendBatch(client, options));
     assert.deepEqual([detail?.leader?.url, isPassing, requests.length], ["http://b", false, 1]);
@@ -110,7 +113,7 @@ describe("appendBatch()", () => {
     assert.equal(requests.length, 2);
   });
 
-  test("begins no new try a minute after the first failure", async () => {
+  test("stops retrying a minute after the first failure", async () => {
     const { now } = Date;
     let laterMs = 0;
     Date.now = () => now() + laterMs;
@@ -133,7 +136,7 @@ describe("appendBatch()", () => {
   });
 
   test("a rejected retry leaves the outcome of the first try unknown", async () => {
-    const stale = refusal(Code.FailedPrecondition, { reason: Reason.STALE_EPOCH, producer: at(2, 0n) });
+    const stale = rejection(Code.FailedPrecondition, { reason: Reason.STALE_EPOCH, producer: at(2, 0n) });
     const { client } = nodeThatFails(lost(), stale);
     const failure = await failureOf(appendBatch(client, { stream: "s", payload, producer: { id, sequence: 0 } }));
     assert.deepEqual([failure.conflict?.kind, failure.nothingWritten], ["staleEpoch", false]);
@@ -166,7 +169,7 @@ describe("appendBatch()", () => {
   ];
   for (const { name, detail, conflict } of conflicts) {
     test(`a rejection for ${name} reports the current state, and is final`, async () => {
-      const { client, requests } = nodeThatFails(refusal(Code.FailedPrecondition, detail));
+      const { client, requests } = nodeThatFails(rejection(Code.FailedPrecondition, detail));
       const failure = await failureOf(appendBatch(client, { stream: "s", payload, producer: { id, sequence: 9 } }));
       assert.deepEqual(failure.conflict, conflict);
       assert.deepEqual([failure.nothingWritten, requests.length], [true, 1]);
@@ -176,8 +179,8 @@ describe("appendBatch()", () => {
 
 describe("producerPlace()", () => {
   test("returns the expected position of a known or unknown producer", async () => {
-    const gap = refusal(Code.FailedPrecondition, { reason: Reason.SEQUENCE_GAP, producer: at(1, 6n) });
-    const unknown = refusal(Code.FailedPrecondition, { reason: Reason.UNKNOWN_PRODUCER, producer: at(1, 0n) });
+    const gap = rejection(Code.FailedPrecondition, { reason: Reason.SEQUENCE_GAP, producer: at(1, 6n) });
+    const unknown = rejection(Code.FailedPrecondition, { reason: Reason.UNKNOWN_PRODUCER, producer: at(1, 0n) });
     const { client } = nodeThatFails(gap, unknown);
     assert.deepEqual(await producerPlace(client, "s", { id, epoch: 1 }), { epoch: 1, sequence: 6 });
     assert.deepEqual(await producerPlace(client, "s", { id, epoch: 1 }), { epoch: 1, sequence: 0 });
@@ -185,7 +188,7 @@ describe("producerPlace()", () => {
 
   test("a higher epoch is an error that names the epoch", async () => {
     const { client } = nodeThatFails(
-      refusal(Code.FailedPrecondition, { reason: Reason.STALE_EPOCH, producer: at(4, 6n) }),
+      rejection(Code.FailedPrecondition, { reason: Reason.STALE_EPOCH, producer: at(4, 6n) }),
     );
     const failure = await failureOf(producerPlace(client, "s", { id, epoch: 1 }));
     assert.equal(failure.message, `Cannot append to stream "s" in epoch 1: the producer is already in epoch 4`);

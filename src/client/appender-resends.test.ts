@@ -9,7 +9,7 @@ import { AppendError, Appender, type AppenderOptions } from "./appender.ts";
 import { createClient } from "./client.ts";
 import { NotConnectedError } from "./errors.ts";
 
-/** Says whether a call fails before or after storing its n-th request (from 0), or continues. */
+/** Makes a call fail at request number `at` (from 0), either before or after that request is stored. */
 interface Failing {
   readonly at: number;
   readonly isStored: boolean;
@@ -21,7 +21,7 @@ class ModelNode {
   readonly stored: string[] = [];
   /** Sequence numbers of the requests of each call. */
   readonly calls: number[][] = [];
-  /** Stream's id and name in each call's first request. */
+  /** The stream name and id in each call's first request. */
   readonly named: string[] = [];
   /** Sequence numbers that a forwarding node sends twice. The client gets the second response. */
   readonly sentTwice = new Set<number>();
@@ -48,8 +48,8 @@ class ModelNode {
       const duplicate = sequence < this.stored.length;
       if (!duplicate) assert.equal(sequence, this.stored.push(Buffer.from(batch).toString()) - 1, "no gap");
       if (isFailing) throw failing.failure();
-      const place = { streamId: 2n, startOffset: BigInt(sequence), nextOffset: BigInt(sequence + 1) };
-      yield { appended: { ...place, duplicate: duplicate || this.sentTwice.has(sequence) } };
+      const position = { streamId: 2n, startOffset: BigInt(sequence), nextOffset: BigInt(sequence + 1) };
+      yield { appended: { ...position, duplicate: duplicate || this.sentTwice.has(sequence) } };
     }
   }
 }
@@ -70,13 +70,13 @@ async function appendTo(
   node: ModelNode,
   options: Partial<AppenderOptions<{ payload: Uint8Array; records: number }>> = {},
 ) {
-  const told: string[] = [];
+  const reports: string[] = [];
   const appender = new Appender(node.client, {
     stream: "s",
     producer,
     ...options,
     onAppended: ({ payload }, { startOffset }, wasThere) => {
-      told.push(`${Buffer.from(payload)}@${startOffset}${wasThere ? " was there" : ""}`);
+      reports.push(`${Buffer.from(payload)}@${startOffset}${wasThere ? " was there" : ""}`);
     },
   });
   const failure = await (async () => {
@@ -84,10 +84,10 @@ async function appendTo(
     await appender.finish();
   })().catch((error: unknown) => error);
   assert.ok(failure === undefined || failure instanceof AppendError);
-  return { told, failure };
+  return { reports, failure };
 }
 
-const toldOnce = ["a@0", "b@1", "c@2", "d@3", "e@4"];
+const reportedOnce = ["a@0", "b@1", "c@2", "d@3", "e@4"];
 
 describe("an appender with a producer", () => {
   for (const isStored of [true, false]) {
@@ -97,9 +97,9 @@ describe("an appender with a producer", () => {
         { at: 1, isStored, failure: lost },
         { at: 0, isStored, failure: lost },
       );
-      const { told, failure } = await appendTo(node);
+      const { reports, failure } = await appendTo(node);
       assert.equal(failure, undefined);
-      assert.deepEqual([node.stored, told], [texts, toldOnce]);
+      assert.deepEqual([node.stored, reports], [texts, reportedOnce]);
       assert.deepEqual(
         node.calls.map(([first]) => first),
         [0, 2, 3, 3],
@@ -111,16 +111,16 @@ describe("an appender with a producer", () => {
   test("reports batches of an earlier run as already stored, by the given sequence numbers", async () => {
     const node = new ModelNode();
     node.stored.push("x", "y", "a", "b");
-    const { told } = await appendTo(node, { producer: { ...producer, sequence: 2 } });
-    assert.deepEqual(told, ["a@2 was there", "b@3 was there", "c@4", "d@5", "e@6"]);
+    const { reports } = await appendTo(node, { producer: { ...producer, sequence: 2 } });
+    assert.deepEqual(reports, ["a@2 was there", "b@3 was there", "c@4", "d@5", "e@6"]);
   });
 
-  test("after a new batch, reports a duplicate from a forwarding node as new", async () => {
+  test("once a batch was new, reports later duplicates as new too, since a forwarding node resent them", async () => {
     const node = new ModelNode();
     node.stored.push("a");
     node.sentTwice.add(2).add(4);
-    const { told } = await appendTo(node);
-    assert.deepEqual([node.stored, told], [texts, ["a@0 was there", ...toldOnce.slice(1)]]);
+    const { reports } = await appendTo(node);
+    assert.deepEqual([node.stored, reports], [texts, ["a@0 was there", ...reportedOnce.slice(1)]]);
   });
 
   test("gives up after triesMax tries, with an unknown outcome", async () => {
@@ -129,7 +129,7 @@ describe("an appender with a producer", () => {
     assert.deepEqual([node.calls.length, failure?.nothingWritten, failure?.unacknowledged], [3, false, 5]);
   });
 
-  test("waits for the calls of its lost connection, which the node still counts, but not for other open calls", async () => {
+  test("retries at the call limit only after a lost connection, whose calls the node still counts", async () => {
     const tooMany = () =>
       new ConnectError("too many calls", Code.ResourceExhausted, undefined, [
         {
@@ -152,11 +152,11 @@ describe("an appender with a producer", () => {
 
   test("a node that was never reachable is reported at once", async () => {
     let calls = 0;
-    const noWay: Interceptor = () => () => {
+    const unreachable: Interceptor = () => () => {
       calls++;
       throw new ConnectError("gone", Code.Unavailable, undefined, undefined, new NotConnectedError("gone"));
     };
-    const transport = createRouterTransport(() => {}, { transport: { interceptors: [noWay] } });
+    const transport = createRouterTransport(() => {}, { transport: { interceptors: [unreachable] } });
     const appender = new Appender(createClient(transport), { stream: "s", producer });
     await assert.rejects(appender.finish(), { nothingWritten: true });
     assert.equal(calls, 1);
@@ -175,7 +175,7 @@ describe("an appender with a producer", () => {
     assert.deepEqual([failure?.cause.conflict?.kind, failure?.nothingWritten], ["staleEpoch", false]);
   });
 
-  test("a call whose credential is rejected is repeated with the next one, once between two answers", async () => {
+  test("a call whose credential is rejected is retried with a new credential, but not twice in a row", async () => {
     const detail = { desc: ErrorDetailSchema, value: { fate: Fate.NOTHING_WRITTEN } };
     const expired = (at: number) => {
       return { at, isStored: false, failure: () => new ConnectError("no", Code.Unauthenticated, undefined, [detail]) };

@@ -19,7 +19,7 @@ const answer = (offset: number): Answer => ({
   appended: { startOffset: BigInt(offset), nextOffset: BigInt(offset + 1) },
 });
 const batch = (text: string) => ({ payload: Buffer.from(text), records: 1 });
-const refusal = (fate: Fate, facts: MessageInitShape<typeof ErrorDetailSchema> = { reason: Reason.DISK_FULL }) =>
+const rejection = (fate: Fate, facts: MessageInitShape<typeof ErrorDetailSchema> = { reason: Reason.DISK_FULL }) =>
   new ConnectError("no room", Code.ResourceExhausted, undefined, [
     { desc: ErrorDetailSchema, value: create(ErrorDetailSchema, { fate, todo: "Wait", ...facts }) },
   ]);
@@ -37,7 +37,7 @@ async function failureOf(client: TailraceClient, sent: readonly string[]) {
 }
 
 describe("Appender", () => {
-  test("sends in order, names the stream once, and gives each answer to its batch", async () => {
+  test("sends in order, names the stream once, and matches each response to its batch", async () => {
     const seen: string[] = [];
     const client = clientOf(async function* (requests) {
       let offset = 0;
@@ -58,15 +58,15 @@ describe("Appender", () => {
     assert.equal(appender.acknowledged, 3);
   });
 
-  test("waits when as many batches as allowed are in flight", async () => {
-    let letAnswer = () => {};
-    const mayAnswer = new Promise<void>((resolve) => {
-      letAnswer = resolve;
+  test("waits when maxInFlight batches are in flight", async () => {
+    let allowResponse = () => {};
+    const responseAllowed = new Promise<void>((resolve) => {
+      allowResponse = resolve;
     });
     const client = clientOf(async function* (requests) {
       let offset = 0;
       for await (const _ of requests) {
-        await mayAnswer;
+        await responseAllowed;
         yield answer(offset++);
       }
     });
@@ -81,7 +81,7 @@ describe("Appender", () => {
     });
     await new Promise((resolve) => setTimeout(resolve, 20));
     assert.equal(isSent, false);
-    letAnswer();
+    allowResponse();
     await third;
     await appender.finish();
     assert.equal(appender.acknowledged, 3);
@@ -89,18 +89,18 @@ describe("Appender", () => {
 
   const failures = [
     {
-      name: "a refusal of the second batch",
-      fail: () => refusal(Fate.NOTHING_WRITTEN),
+      name: "a rejection of the second batch",
+      fail: () => rejection(Fate.NOTHING_WRITTEN),
       expected: { kind: "refused", acknowledged: 1, unacknowledged: 2, nothingWritten: true },
     },
     {
-      name: "a limit that never passes",
-      fail: () => refusal(Fate.NOTHING_WRITTEN, { reason: Reason.LIMIT }),
+      name: "a permanent limit error",
+      fail: () => rejection(Fate.NOTHING_WRITTEN, { reason: Reason.LIMIT }),
       expected: { kind: "refused", acknowledged: 1, unacknowledged: 2, nothingWritten: true },
     },
     {
-      name: "a failure whose fate is not known",
-      fail: () => refusal(Fate.UNKNOWN),
+      name: "a failure with an unknown outcome",
+      fail: () => rejection(Fate.UNKNOWN),
       expected: { kind: "refused", acknowledged: 1, unacknowledged: 2, nothingWritten: false },
     },
     {
@@ -133,7 +133,7 @@ describe("Appender", () => {
           sent++;
           if (allowance-- === 0) {
             allowance = 2;
-            throw refusal(Fate.NOTHING_WRITTEN, { reason: Reason.LIMIT, retryAfterMs: 5 });
+            throw rejection(Fate.NOTHING_WRITTEN, { reason: Reason.LIMIT, retryAfterMs: 5 });
           }
           yield answer(stored.push(Buffer.from(batch).toString()) - 1);
         }
@@ -147,7 +147,7 @@ describe("Appender", () => {
     });
   }
 
-  test("a call that ends with unanswered batches is a failure", async () => {
+  test("a call that ends with unacknowledged batches is a failure", async () => {
     const client = clientOf(async function* (requests) {
       for await (const _ of requests) {
         yield answer(0);
@@ -174,7 +174,7 @@ describe("Appender", () => {
       const call = ++calls;
       for await (const { batch } of requests) {
         seen.push(`${Buffer.from(batch)} in call ${call}`);
-        // The next call would overtake it.
+        // Delay this batch, so that a call that started too early would overtake it.
         await new Promise((resolve) => setImmediate(resolve));
         seen.push(`${Buffer.from(batch)} stored`);
         yield answer(offset++);
@@ -187,7 +187,7 @@ describe("Appender", () => {
     assert.deepEqual(seen, ["a in call 1", "a stored", "b in call 2", "b stored", "c in call 2", "c stored"]);
   });
 
-  test("a credential that expires while nothing is unanswered is replaced", async () => {
+  test("a credential that expires while no batch is in flight is replaced", async () => {
     let calls = 0;
     const client = clientOf(async function* (requests) {
       if (++calls === 1) throw new ConnectError("expired", Code.Unauthenticated);
@@ -200,7 +200,7 @@ describe("Appender", () => {
     assert.equal(appender.acknowledged, 1);
   });
 
-  test("a credential that expires before an answer is a failure, since the batch may be stored", async () => {
+  test("a credential that expires while a batch is in flight is a failure, since the batch may be stored", async () => {
     let calls = 0;
     const client = clientOf(async function* (requests) {
       calls++;
@@ -215,9 +215,9 @@ describe("Appender", () => {
     assert.equal(calls, 1);
   });
 
-  test("a failure rejects a send that is waiting for room", async () => {
+  test("a failure rejects a send that is blocked by maxInFlight", async () => {
     const client = clientOf(async function* (requests) {
-      for await (const _ of requests) throw refusal(Fate.NOTHING_WRITTEN);
+      for await (const _ of requests) throw rejection(Fate.NOTHING_WRITTEN);
       yield answer(0);
     });
     const appender = new Appender(client, { stream: "s", maxInFlight: 1 });

@@ -19,7 +19,7 @@ class FakeCluster {
   streams = ["s"];
   /** Notifies the watchers of a change. */
   changed = () => {};
-  /** Addresses at which nobody answers. */
+  /** Addresses that refuse connections. */
   readonly dead = new Set<string>();
   /** Addresses that accept calls and never answer. */
   readonly silent = new Set<string>();
@@ -32,14 +32,14 @@ class FakeCluster {
   /** Nodes that reject reads, and why. */
   readonly unreadable = new Map<string, Reason>();
   isObservable = true;
-  /** Whether the transport can send requests one by one. */
+  /** Whether the transport supports request streaming. */
   canStream = true;
   /** Whether the last read was linearizable. */
   isLinearizable = false;
-  /** Nodes that were called, or tried. */
+  /** Nodes that the client tried to call, whether or not it reached them. */
   readonly asked = new Set<string>();
-  /** Calls of GetServers that have ended. */
-  looks = 0;
+  /** The number of completed GetServers calls. */
+  discoveries = 0;
 
   readonly transport = (address: string): Transport => {
     const id = new URL(address).hostname;
@@ -48,7 +48,7 @@ class FakeCluster {
       services.service(LogService, {
         append: ({ routing }) => {
           this.calls.push(`${id} Append`);
-          if (this.cutOff.has(id)) throw refusal(Code.Unavailable, { reason: Reason.NOT_READY });
+          if (this.cutOff.has(id)) throw rejection(Code.Unavailable, { reason: Reason.NOT_READY });
           if (routing === Routing.REFUSE && id !== this.leader) throw this.#notLeader();
           return { startOffset: 0n, nextOffset: 1n, streamId: 1n };
         },
@@ -60,7 +60,7 @@ class FakeCluster {
           this.calls.push(`${id} Read`);
           this.isLinearizable = consistency === Consistency.LINEARIZABLE;
           const reason = this.unreadable.get(id);
-          if (reason !== undefined) throw refusal(Code.Unavailable, { reason });
+          if (reason !== undefined) throw rejection(Code.Unavailable, { reason });
           return { streamId: 1n };
         },
       });
@@ -74,7 +74,7 @@ class FakeCluster {
         try {
           return await this.#reach(id, () => router.unary(...call), call[1], call[2]);
         } finally {
-          if (call[0].name === "GetServers") this.looks += 1;
+          if (call[0].name === "GetServers") this.discoveries += 1;
         }
       },
       stream: async (...call) => {
@@ -86,13 +86,13 @@ class FakeCluster {
     };
   };
 
-  /** Resolves when a client has asked for the nodes, and has checked this many of them. */
-  async lookedFor(nodes: number): Promise<void> {
-    await until(() => this.looks > nodes);
+  /** Resolves when a client has fetched the node list, and has probed this many of the nodes. */
+  async discovered(nodes: number): Promise<void> {
+    await until(() => this.discoveries > nodes);
     await new Promise((resolve) => setImmediate(resolve));
   }
 
-  /** The calls since the last time. */
+  /** Returns the recorded calls, and clears the list. */
   taken(): string[] {
     return this.calls.splice(0);
   }
@@ -120,7 +120,7 @@ class FakeCluster {
   }
 
   #servers(self: string) {
-    if (!this.isObservable) throw refusal(Code.PermissionDenied, { reason: Reason.DENIED });
+    if (!this.isObservable) throw rejection(Code.PermissionDenied, { reason: Reason.DENIED });
     return {
       cluster: { id: this.foreign.has(self) ? "other" : "this" },
       servers: (this.cutOff.has(self) ? [self] : this.ids).map((id) => ({
@@ -135,11 +135,11 @@ class FakeCluster {
 
   #notLeader(): ConnectError {
     const leader = { nodeId: this.leader, url: `http://${this.leader}` };
-    return refusal(Code.Unavailable, { reason: Reason.NOT_LEADER, leader });
+    return rejection(Code.Unavailable, { reason: Reason.NOT_LEADER, leader });
   }
 }
 
-function refusal(code: Code, detail: MessageInitShape<typeof ErrorDetailSchema>): ConnectError {
+function rejection(code: Code, detail: MessageInitShape<typeof ErrorDetailSchema>): ConnectError {
   const value = create(ErrorDetailSchema, { fate: Fate.NOTHING_WRITTEN, ...detail });
   return new ConnectError("no", code, undefined, [{ desc: ErrorDetailSchema, value }]);
 }
@@ -152,13 +152,13 @@ async function clientOf(cluster: FakeCluster) {
   const read = () => log.read({ stream: "s" });
   await append();
   await append();
-  await cluster.lookedFor(cluster.isObservable ? 3 : 0);
+  await cluster.discovered(cluster.isObservable ? 3 : 0);
   assert.deepEqual(cluster.taken(), ["b Append", "b Append"]);
   return { tailrace, append, read };
 }
 
 describe("a client of a cluster", () => {
-  test("appends at the leader, and follows it", async () => {
+  test("sends appends to the leader, also after the leader changes", async () => {
     const cluster = new FakeCluster();
     const { append } = await clientOf(cluster);
     await append();
@@ -189,18 +189,18 @@ describe("a client of a cluster", () => {
     await append();
     await read();
     assert.equal(cluster.isLinearizable, true);
-    const { looks } = cluster;
+    const { discoveries } = cluster;
     cluster.streams = Array.from({ length: 2_000 }, (_, i) => `other${i}`);
     cluster.ids.push("d");
     cluster.changed();
-    await cluster.lookedFor(looks);
+    await cluster.discovered(discoveries);
     await tailrace.services.log.read({ stream: "other" });
     assert.equal(cluster.isLinearizable, false);
     await read();
     assert.equal(cluster.isLinearizable, true);
   });
 
-  test("reads what it has appended at another node when one is stopping", async () => {
+  test("reads its own appends from another node when the first is stopping", async () => {
     const cluster = new FakeCluster();
     const { append, read } = await clientOf(cluster);
     await read();
@@ -217,23 +217,23 @@ describe("a client of a cluster", () => {
   });
 
   test("reads at another node when one is silent, or has a corrupt copy", async () => {
-    const spoil: ((cluster: FakeCluster, reader: string) => void)[] = [
+    const faults: ((cluster: FakeCluster, reader: string) => void)[] = [
       ({ silent }, reader) => silent.add(reader),
       ({ unreadable }, reader) => unreadable.set(reader, Reason.DAMAGED),
     ];
-    for (const spoiled of spoil) {
+    for (const applyFault of faults) {
       const cluster = new FakeCluster();
       const { tailrace, read } = await clientOf(cluster);
       await read();
       const [reader = ""] = cluster.taken();
-      spoiled(cluster, reader[0] ?? "");
+      applyFault(cluster, reader[0] ?? "");
       await tailrace.services.log.read({ stream: "s" }, { timeoutMs: 50 });
       await read();
       assert.notEqual(cluster.taken().pop(), reader);
     }
   });
 
-  test("leaves a node where a tail fell silent", async () => {
+  test("switches away from a node whose tail has gone silent", async () => {
     const cluster = new FakeCluster();
     const { tailrace, read } = await clientOf(cluster);
     await read();
@@ -247,7 +247,7 @@ describe("a client of a cluster", () => {
     assert.notEqual(cluster.taken().pop(), reader);
   });
 
-  test("reads again at the node that it prefers when that is back", async () => {
+  test("returns to its preferred node for reads when that node is back", async () => {
     const cluster = new FakeCluster();
     const tailrace = connect("http://b", {
       transport: cluster.transport,
@@ -272,9 +272,9 @@ describe("a client of a cluster", () => {
         cluster.isObservable = false;
       },
     ];
-    for (const spoil of unusable) {
+    for (const applyFault of unusable) {
       const cluster = new FakeCluster();
-      spoil(cluster);
+      applyFault(cluster);
       const { append, read } = await clientOf(cluster);
       for (const call of [append, read, append, read]) await call();
       const calls = cluster.taken().filter((call, i, all) => call !== all[i - 1]);
@@ -282,16 +282,16 @@ describe("a client of a cluster", () => {
     }
   });
 
-  test("never leaves TLS", async () => {
+  test("never switches from TLS to a plain address", async () => {
     const cluster = new FakeCluster();
     const { log } = connect("https://b", { transport: cluster.transport }).services;
     for (let i = 0; i < 2; i++) await log.read({ stream: "s" });
-    await cluster.lookedFor(0);
+    await cluster.discovered(0);
     await log.read({ stream: "s" });
     assert.deepEqual([...cluster.asked], ["b"]);
   });
 
-  test("in a page calls no address of a private network, unless it was given one", async () => {
+  test("in a browser, calls private network addresses only if it was configured with one", async () => {
     Object.defineProperty(globalThis.navigator, "onLine", { value: true, configurable: true });
     try {
       for (const [given, asked] of [
@@ -302,7 +302,7 @@ describe("a client of a cluster", () => {
         cluster.ids = ["b", "10.0.0.1", "10.0.0.2"];
         const { log } = connect(`http://${given}`, { transport: cluster.transport }).services;
         for (let i = 0; i < 2; i++) await log.read({ stream: "s" });
-        await cluster.lookedFor(asked.length === 1 ? 0 : 3);
+        await cluster.discovered(asked.length === 1 ? 0 : 3);
         assert.deepEqual([...cluster.asked], asked);
       }
     } finally {
@@ -318,7 +318,7 @@ describe("a client of a cluster", () => {
     assert.equal((await tailrace.services.cluster.getServers({})).servers.length, 3);
   });
 
-  test("gives up calls to a leader that falls silent, when the others count it as dead", async () => {
+  test("abandons calls to a silent leader when the other nodes declare it dead", async () => {
     const cluster = new FakeCluster();
     const { tailrace } = await clientOf(cluster);
     cluster.silent.add("a");
@@ -332,7 +332,7 @@ describe("a client of a cluster", () => {
     assert.deepEqual(cluster.taken(), ["c Append"]);
   });
 
-  test("gives up an append to a silent leader in time, although the others count it as alive", async () => {
+  test("times out an append to a silent leader that the other nodes still consider alive", async () => {
     const cluster = new FakeCluster();
     const { tailrace } = await clientOf(cluster);
     cluster.silent.add("a");
@@ -341,16 +341,16 @@ describe("a client of a cluster", () => {
     assert.deepEqual(cluster.taken(), ["b Append"]);
   });
 
-  test("keeps its calls where a proxy doesn't forward the discovery calls", async () => {
+  test("doesn't abort its calls when a proxy doesn't forward discovery calls", async () => {
     const cluster = new FakeCluster();
-    let looks = 0;
+    let discoveries = 0;
     let answer: (() => void) | undefined;
     const transport = (address: string): Transport => {
       const node = cluster.transport(address);
       const unary: Transport["unary"] = async (...call) => {
         const [{ name }, signal] = call;
         if (name === "GetServers") {
-          looks += 1;
+          discoveries += 1;
           throw new ConnectError("HTTP 404", Code.Unimplemented);
         }
         if (name === "Append") {
@@ -366,13 +366,13 @@ describe("a client of a cluster", () => {
     const { log } = connect("http://b", { transport }).services;
     await log.read({ stream: "s" });
     const appended = log.append({ stream: "s", records: [{}] });
-    await until(() => looks === 2 && answer !== undefined);
+    await until(() => discoveries === 2 && answer !== undefined);
     await new Promise((resolve) => setImmediate(resolve));
     answer?.();
     assert.equal((await appended).nextOffset, 1n);
   });
 
-  test("sends full batches to another node when the leader can't be reached", async () => {
+  test("sends pipelined appends to another node when the leader can't be reached", async () => {
     const cluster = new FakeCluster();
     const { tailrace } = await clientOf(cluster);
     const appendBatches = async () => {
@@ -385,7 +385,7 @@ describe("a client of a cluster", () => {
     assert.deepEqual(cluster.taken(), ["a AppendStream", "b AppendStream"]);
   });
 
-  test("stays with the leader when the transport can't send full batches", async () => {
+  test("stays with the leader when the transport can't pipeline appends", async () => {
     const cluster = new FakeCluster();
     const { tailrace, append } = await clientOf(cluster);
     cluster.canStream = false;
@@ -395,20 +395,20 @@ describe("a client of a cluster", () => {
     assert.deepEqual(cluster.taken(), ["a Append"]);
   });
 
-  test("appends through other nodes when its address is cut off from them", async () => {
+  test("appends through other nodes when its configured node is partitioned from them", async () => {
     const cluster = new FakeCluster();
     const { tailrace, append } = await clientOf(cluster);
     cluster.cutOff.add("b");
-    const { looks } = cluster;
+    const { discoveries } = cluster;
     cluster.changed();
-    await cluster.lookedFor(looks + 1);
+    await cluster.discovered(discoveries + 1);
     await append();
     assert.deepEqual(cluster.taken(), ["a Append"]);
     await tailrace.services.log.append({ stream: "other", records: [{}] });
     assert.deepEqual(cluster.taken(), ["b Append", "a Append"]);
   });
 
-  test("takes several addresses, and needs one that answers", async () => {
+  test("accepts several addresses, of which only one must be reachable", async () => {
     const cluster = new FakeCluster();
     cluster.dead.add("a").add("b");
     const tailrace = connect(["http://a", "http://b", "http://c"], { transport: cluster.transport });
@@ -428,7 +428,7 @@ describe("a client of a cluster", () => {
     const read = () => tailrace.services.log.read({ stream: "s" });
     await read();
     await read();
-    await cluster.lookedFor(0);
+    await cluster.discovered(0);
     await read();
     assert.deepEqual(cluster.taken(), ["b Read", "b Read", "c Read"]);
   });

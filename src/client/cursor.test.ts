@@ -36,7 +36,7 @@ function clientOfTwoRecords() {
   return { tailrace: connect("http://a", { transport }), commits };
 }
 
-/** Both are empty. */
+/** A batch of two empty records. */
 const twoRecords = { recordCount: 2, payload: Uint8Array.of(0x0a, 0, 0x0a, 0) };
 
 test("closing the client commits the cursors of its readers", async () => {
@@ -54,7 +54,7 @@ test("closing the client commits the cursors of its readers", async () => {
   }
 });
 
-test("a reader of new records commits where it begins", async () => {
+test("a reader that starts at the latest offset commits that offset", async () => {
   for (const isPrefix of [false, true]) {
     const { tailrace, commits } = clientOfTwoRecords();
     const options = { cursor: "billing", from: "latest", follow: true } as const;

@@ -28,7 +28,7 @@ const batchOf = ([start, count]: readonly [number, number], skip = 0) => ({
 const frameOf = (batch: readonly [number, number]): Frame => ({ frame: { case: "batch", value: batchOf(batch) } });
 const endOf = (reason: TailEndReason): Frame => ({ frame: { case: "end", value: { reason } } });
 
-/** A node that answers each read with one batch, up to what it holds at the time, and tails as scripted. */
+/** A node that returns one batch per read, and serves tails as scripted. `held[n]` is its log after n tails. */
 function nodeOf(held: Batches[], tails: ((request: TailRequest) => AsyncGenerator<Frame>)[] = []) {
   const reads: string[] = [];
   let tailNumber = 0;
@@ -62,24 +62,24 @@ function nodeOf(held: Batches[], tails: ((request: TailRequest) => AsyncGenerato
 
 /** Start and end of each part that has records. */
 async function ranges(parts: AsyncIterable<ReadPart>): Promise<string[]> {
-  const said: string[] = [];
+  const seen: string[] = [];
   for await (const { startOffset, nextOffset } of parts) {
-    if (nextOffset > startOffset) said.push(`${startOffset}-${nextOffset}`);
+    if (nextOffset > startOffset) seen.push(`${startOffset}-${nextOffset}`);
   }
-  return said;
+  return seen;
 }
 
-/** The same, until the parts fail; the failure comes last. */
+/** Like `ranges`, but appends the error that ends the iteration. */
 async function rangesAndFailure(parts: AsyncIterable<ReadPart>): Promise<string[]> {
-  const said: string[] = [];
+  const seen: string[] = [];
   try {
     for await (const { startOffset, nextOffset } of parts) {
-      if (nextOffset > startOffset) said.push(`${startOffset}-${nextOffset}`);
+      if (nextOffset > startOffset) seen.push(`${startOffset}-${nextOffset}`);
     }
-    return said;
+    return seen;
   } catch (error) {
     assert.ok(error instanceof RequestError);
-    return [...said, `${error.kind}: ${error.message}`];
+    return [...seen, `${error.kind}: ${error.message}`];
   }
 }
 
@@ -92,7 +92,7 @@ const held: Batches = [
 const stream = "s";
 
 describe("readParts()", () => {
-  test("reads to the high watermark of its first answer", async () => {
+  test("reads to the high watermark of the first response", async () => {
     const { client, reads } = nodeOf([held]);
     assert.deepEqual(await ranges(readParts(client, { stream, start: atOffset(0) })), ["0-2", "2-5", "5-6"]);
     assert.deepEqual(reads, ["offset 0", "offset 2 to 6", "offset 5 to 6"]);
@@ -179,7 +179,7 @@ describe("followParts()", () => {
         },
       ],
     );
-    // Seconds pass as milliseconds.
+    // Speed up timers by a factor of 1,000.
     globalThis.setTimeout = ((run: () => void, ms: number) => setTimeout(run, ms / 1_000)) as typeof setTimeout;
     try {
       const parts = followParts(client, {
@@ -210,7 +210,7 @@ describe("followParts()", () => {
     ]);
   });
 
-  test("retries once if a node can't read its copy, since another one may have a good one", async () => {
+  test("retries once if a node can't read its copy, since another node may have an intact copy", async () => {
     const damaged = create(ErrorDetailSchema, { reason: Reason.DAMAGED });
     const fail = async function* () {
       yield* [];
@@ -284,7 +284,7 @@ describe("followParts()", () => {
       throw new ConnectError("expired", Code.Unauthenticated);
     };
     const client = createClient(createRouterTransport((router) => router.service(LogService, { read, tail })));
-    // Without the function, the transport may have a newer credential anyway.
+    // Even without `hasNewCredential`, the transport may have a newer credential.
     for (const hasNewCredential of [() => reads < 10, undefined]) {
       reads = 0;
       const parts = followParts(client, { stream, start: atOffset(9), hasNewCredential });
@@ -303,7 +303,7 @@ describe("followParts()", () => {
     ]);
   });
 
-  test("a node that can't answer yet is asked again, unless it has waited for the offset", async () => {
+  test("retries a node that is not ready, unless the node has already waited for atLeastOffset", async () => {
     const notReady = (facts: MessageInitShape<typeof ErrorDetailSchema>, code = Code.Unavailable) =>
       new ConnectError("not yet", code, undefined, [
         { desc: ErrorDetailSchema, value: { reason: Reason.NOT_READY, retryAfterMs: 1, ...facts } },
@@ -329,7 +329,7 @@ describe("followParts()", () => {
     ]);
   });
 
-  test("waits for the calls of its lost connection, which the node still counts, but not for other open calls", async () => {
+  test("retries at the tail limit only after a lost connection, whose tails the node still counts", async () => {
     const tooMany = async function* () {
       yield* [];
       const value = { reason: Reason.LIMIT, retryAfterMs: 1, limit: { name: "client_tails_max", value: 1n } };

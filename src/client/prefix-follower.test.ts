@@ -60,7 +60,7 @@ test("a stream that the watch reports is read without waiting for the next list"
   }
 });
 
-/** Runs a function for which seconds pass as milliseconds. */
+/** Runs a function with timers sped up by a factor of 1,000. */
 async function quickly<T>(run: () => Promise<T>): Promise<T> {
   const { setTimeout } = globalThis;
   globalThis.setTimeout = ((done: () => void, ms: number) => setTimeout(done, ms / 1_000)) as typeof setTimeout;
@@ -71,7 +71,7 @@ async function quickly<T>(run: () => Promise<T>): Promise<T> {
   }
 }
 
-test("a stream without a leader at first is followed from its cursor, or from its end", async () => {
+test("a stream that initially has no leader is followed from its cursor, or from its end", async () => {
   let lists = 0;
   const transport = createRouterTransport(({ service }) => {
     service(ConsumerService, {
@@ -100,7 +100,7 @@ test("a stream without a leader at first is followed from its cursor, or from it
   assert.deepEqual([await first({ cursor: "audit" }), await first({ from: "latest" }), await first({})], [3, 5, 0]);
 });
 
-/** Follows two streams. Resolves with the cursors when it has ended, after the commit for "a/x" was rejected. */
+/** Follows two streams while the node rejects commits for "a/x". Returns the committed cursors and any error. */
 async function rejectedCommit(code: Code, reason: Reason) {
   const cursors: Record<string, bigint> = {};
   let reject = () => {};

@@ -97,7 +97,7 @@ test("a batch is not split if it was rejected for a reason other than its size",
   assert.deepEqual(sizes, [41]);
 });
 
-test("reading continues after the last record when an answer is lost, to the same end", async () => {
+test("reading continues after the last record when a response is lost, and keeps its end offset", async () => {
   const reads: string[] = [];
   const transport = createRouterTransport(({ service }) =>
     service(LogService, {
@@ -117,7 +117,7 @@ test("reading continues after the last record when an answer is lost, to the sam
   assert.deepEqual(reads, ["0 to undefined", "1 to 2", "1 to 2"]);
 });
 
-test("an error says what to do if nobody answers", async () => {
+test("an error says what to do if the node is unreachable", async () => {
   // Port 1 is free on any machine.
   const error = await connect("http://127.0.0.1:1")
     .stream("s")
@@ -128,11 +128,13 @@ test("an error says what to do if nobody answers", async () => {
   assert.deepEqual([error.kind, error.todo], ["unreachable", "Start the node, or check its address"]);
 });
 
-test("an address needs its protocol", () => {
+test("an address without a scheme is rejected", () => {
   assert.throws(() => connect("localhost:8400"), /"localhost:8400" is not a URL that starts with http/);
 });
 
-/** A stream whose node answers an append when the test says so. Records the first byte of each record. */
+/**
+ * A stream whose node holds each append's response until the test releases it. Records the first byte of each record.
+ */
 function slowStream() {
   const got: (number | undefined)[] = [];
   const answers: (() => void)[] = [];
@@ -159,7 +161,7 @@ test("the caller may change its bytes as soon as the call returns", async () => 
   assert.deepEqual(got, [1, 2, 3]);
 });
 
-test("an aborted append is left out if it still waits, and has an unknown outcome if it was sent", async () => {
+test("an aborted append is dropped if it is still queued, and has an unknown outcome if it was sent", async () => {
   const { stream, got, sent, answer } = slowStream();
   const abort = new AbortController();
   const append = (byte: number) => stream.append(Uint8Array.of(byte), { signal: abort.signal }).catch((error) => error);
@@ -177,7 +179,7 @@ test("an aborted append is left out if it still waits, and has an unknown outcom
   assert.deepEqual([(await third).offset, got], [1, [1, 3]]);
 });
 
-test("ready() waits while half of the limit is unanswered", async () => {
+test("ready() waits while unacknowledged appends fill half of the buffer", async () => {
   const { stream, sent, answer } = slowStream();
   const appended = stream.append(new Uint8Array(33 << 20));
   let isReady = false;
@@ -189,7 +191,7 @@ test("ready() waits while half of the limit is unanswered", async () => {
   await Promise.all([answer(), appended, ready]);
 });
 
-test("arguments that can't be sent are errors at once", async () => {
+test("invalid arguments fail before anything is sent", async () => {
   const tailrace = connect("http://a", { transport: createRouterTransport(() => {}) });
   const stream = tailrace.stream("s", { codec: text });
   await assert.rejects(stream.cursor("c").commit(-1), /^RangeError: offset is -1/);
@@ -206,7 +208,7 @@ test("arguments that can't be sent are errors at once", async () => {
   assert.throws(() => tailrace.stream("s", { codec: { "~standard": {} } as never }), /pass json\(validator\)/);
 });
 
-test("a value that its schema would reject when it is read is not appended", () => {
+test("a value is not appended if its schema would reject it on reading", () => {
   const validate = (value: unknown) => (value instanceof Date ? { value } : { issues: [{ message: "no date" }] });
   assert.throws(() => json({ "~standard": { version: 1, vendor: "test", validate } }).encode(new Date()), /no date/);
 });

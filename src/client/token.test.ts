@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Token } from "./token.ts";
 
-test("a token is used until it expires or is rejected while the token function fails", async () => {
+test("if the token function fails, the old token is used until it expires or is rejected", async () => {
   const { now } = Date;
   let nowMs = now();
   Date.now = () => nowMs;
@@ -31,7 +31,7 @@ test("a token is used until it expires or is rejected while the token function f
   }
 });
 
-test("a token is used while the token function hangs, and later calls ask again", async () => {
+test("if the token function hangs, the old token is used, and the function is called again later", async () => {
   const { now } = Date;
   let nowMs = now();
   Date.now = () => nowMs;

@@ -32,7 +32,7 @@ function aborted(signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => signal.addEventListener("abort", () => resolve()));
 }
 
-test("a lease is extended in time although one answer is lost", { timeout: 60_000 }, async () => {
+test("a lease is extended in time although one response is lost", { timeout: 60_000 }, async () => {
   const stop = new AbortController();
   const beginMs = Date.now();
   let tries = 0;

@@ -7,7 +7,7 @@ import { withCluster } from "../cluster/support/cluster.ts";
 import { isLong } from "../support/long.ts";
 import { ifChromium, type Pages, startPages } from "./support/pages.ts";
 
-/** In pages: the exports of `tailrace/client`. */
+/** A global in the browser: the exports of `tailrace/client`. */
 declare const tailrace: typeof import("../../src/client/index.ts");
 
 describe("a page", ifChromium, () => {
@@ -17,7 +17,7 @@ describe("a page", ifChromium, () => {
   });
   after(() => pages.close());
 
-  test("reads what it has appended, and each record once and in order while leaders are killed", {
+  test("reads its own appends, and gets each record once and in order while leaders are killed", {
     timeout: 600_000,
   }, async () => {
     await withCluster({ nodes: 3 }, async (cluster) => {

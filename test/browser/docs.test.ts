@@ -25,7 +25,7 @@ after(async () => {
   for (const close of closing) await close();
 });
 
-/** Replaces parts of an example that must be there. */
+/** Replaces parts of an example. Fails if a part is missing. */
 function adapted(code = "", parts: Readonly<Record<string, string>>): string {
   return Object.entries(parts).reduce((changed, [part, by]) => {
     assert.ok(changed.includes(part), `no ${part} in ${code}`);

@@ -11,7 +11,7 @@ import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { ifChromium, type Pages, startPages } from "./support/pages.ts";
 
-/** In pages. */
+/** A global in the browser. */
 declare const EventSource: new (
   url: string,
 ) => {

@@ -12,12 +12,12 @@ import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 import { ifChromium, type Pages, startPages } from "./support/pages.ts";
 
-/** In pages: the exports of `tailrace/client`. */
+/** A global in the browser: the exports of `tailrace/client`. */
 declare const tailrace: typeof import("../../src/client/index.ts");
 
 const timeout = 120_000;
 
-/** Follows streams in a page. Returns accessors for the values received, and for the reason why a follower stopped. */
+/** Follows streams in a page. Returns a function that lists the values received so far, and any errors. */
 async function follow(page: Page, url: string, streams: readonly string[], token?: string) {
   const read = await page.evaluateHandle(
     ({ url, streams, token }) => {
@@ -67,7 +67,7 @@ describe("a page", ifChromium, () => {
     await page.close();
   });
 
-  test("of an origin that the node doesn't serve can't call it", { timeout }, async () => {
+  test("can't call the node from an origin that isn't allowed", { timeout }, async () => {
     const page = await pages.open("other.example");
     const failure = await page.evaluate(async (url) => {
       const records = tailrace.connect(url).stream("orders").read();
@@ -127,7 +127,7 @@ describe("a page", ifChromium, () => {
     await until(async () => (await tails()) === 0);
   });
 
-  test("has six connections to a node over HTTP/1.1, which it shares with other tabs", { timeout }, async () => {
+  test("shares the browser's six HTTP/1.1 connections to a node with other tabs", { timeout }, async () => {
     const names = Array.from({ length: 6 }, (_, i) => `connections/${i}`);
     const backend = connect(node.url);
     const appendAll = async (value: string) => {

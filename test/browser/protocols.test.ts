@@ -14,7 +14,7 @@ import { temporaryFolder } from "../support/data-folder.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { ifChromium, type Pages, startPages } from "./support/pages.ts";
 
-/** In the page. */
+/** A global in the browser. */
 declare const stock: typeof import("./support/protocols-page.ts").stock;
 
 const timeout = 120_000;

@@ -72,7 +72,7 @@ describe("the final report", () => {
 
 const hasPty = spawnSync("script", ["-qec", "true", "/dev/null"], { stdio: "ignore" }).status === 0;
 
-describe("on a terminal", { ...unless(hasPty, "no pseudo-terminal to be had by script") }, () => {
+describe("on a terminal", { ...unless(hasPty, "script can't create a pseudo-terminal here") }, () => {
   /** The terminal output of `tailrace append` with input from `source`. */
   function shown(source: string, ...args: string[]): string {
     const words = [...cliCommand, "append", ...args, "--server", url()].map((word) => `'${word}'`).join(" ");
@@ -100,7 +100,7 @@ describe("inputs", () => {
     assert.equal(await content("input/order"), "1\n2\n3\n4\n5\n");
   });
 
-  test("a file after one without a last newline begins a line", { timeout }, async () => {
+  test("a file starts on a new line if the previous file had no final newline", { timeout }, async () => {
     assert.equal((await runCli(url(), ["append", "input/cut", file("cut", "a\nb"), file("more", "c\nd")])).code, 0);
     assert.equal(await content("input/cut"), "a\nb\nc\nd");
   });
@@ -212,7 +212,7 @@ describe("rejections", () => {
       code: 1,
       says: /^tailrace: Invalid stream: "a\/\/b" has an empty path segment\. Use .*\n$/,
     },
-    { name: "a name of the system's", stream: "_meta", code: 1, says: /^tailrace: .*_meta.*\n$/ },
+    { name: "the name of a system stream", stream: "_meta", code: 1, says: /^tailrace: .*_meta.*\n$/ },
   ];
   for (const { name, stream, code, says } of cases) {
     test(name, { timeout }, async () => {
@@ -266,11 +266,11 @@ describe("interrupted", () => {
   });
 
   test("a node that is lost while nothing is in flight is reported at once", { timeout }, async () => {
-    const mortal = await startNode({ data: path.join(folder, "idle") });
-    const writer = startCli(mortal.url, ["append", "s"]);
+    const victim = await startNode({ data: path.join(folder, "idle") });
+    const writer = startCli(victim.url, ["append", "s"]);
     await writer.write(Buffer.from("a\n"));
-    await until(async () => (await runCli(mortal.url, ["read", "s"])).code === 0);
-    await mortal.end("SIGKILL");
+    await until(async () => (await runCli(victim.url, ["read", "s"])).code === 0);
+    await victim.end("SIGKILL");
     const { code, stderr } = await writer.ended;
     assert.equal(code, 3);
     assert.match(
@@ -283,8 +283,8 @@ describe("interrupted", () => {
     timeout,
   }, async () => {
     const data = path.join(folder, "killed");
-    const mortal = await startNode({ data });
-    const writer = startCli(mortal.url, ["append", "s"]);
+    const victim = await startNode({ data });
+    const writer = startCli(victim.url, ["append", "s"]);
     const lines = Buffer.from(`${"x".repeat(99)}\n`.repeat(10_000));
     let [written, hasEnded] = [0, false];
     void writer.ended.then(() => {
@@ -294,14 +294,14 @@ describe("interrupted", () => {
       for (; written < 400 && !hasEnded; written++) await Promise.race([writer.write(lines), writer.ended]);
     })();
     await until(() => written > 10);
-    await mortal.end("SIGKILL");
+    await victim.end("SIGKILL");
     const { code, stderr } = await writer.ended;
     await writing;
     assert.equal(code, 5, stderr);
-    const said =
+    const pattern =
       /^tailrace: lost the connection to the node \(.*\)\. ([\d,]+) records were appended, the last one at offset (\d+)\. It is not known whether the next ([\d,]+) records were appended, from standard input, line (\d+) on\. Read the stream from offset (\d+) on to see which of them arrived\.\n$/;
-    assert.match(stderr, said);
-    const [, acknowledged = "", last, unknown = "", line, next] = said.exec(stderr) ?? [];
+    assert.match(stderr, pattern);
+    const [, acknowledged = "", last, unknown = "", line, next] = pattern.exec(stderr) ?? [];
     const count = Number(acknowledged.replaceAll(",", ""));
     assert.deepEqual([Number(last), Number(line), Number(next)], [count - 1, count + 1, count]);
     const again = await startNode({ data });
@@ -315,7 +315,7 @@ describe("interrupted", () => {
 });
 
 for (const args of [[], ["--producer", "000102030405060708090a0b0c0d0e0f"]]) {
-  test(`${args[0] ?? "without a producer"}: a rate limit slows it down`, { timeout }, async () => {
+  test(`${args[0] ?? "without a producer"}: a rate limit slows the command down`, { timeout }, async () => {
     const data = path.join(folder, `slow${args.length}`);
     const limited = await startNode({ data, args: ["--client-appends-max-bytes-per-s", "500000"] });
     try {
@@ -329,7 +329,7 @@ for (const args of [[], ["--producer", "000102030405060708090a0b0c0d0e0f"]]) {
   });
 }
 
-test("a limit that a batch never fits ends it", { timeout }, async () => {
+test("the command fails if a batch can never fit within a limit", { timeout }, async () => {
   const limited = await startNode({ data: path.join(folder, "small"), args: ["--append-queue-max-bytes", "1000"] });
   try {
     assert.equal((await runCli(limited.url, ["append", "s"], Buffer.from("a\n"))).code, 0);

@@ -1,5 +1,6 @@
 /**
- * `tailrace backup` and `tailrace restore` with a standalone node. test/cluster/backup.test.ts has clusters under load.
+ * `tailrace backup` and `tailrace restore` with a standalone node. test/cluster/backup.test.ts covers clusters under
+ * load.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -49,15 +50,15 @@ const backUp = async ({ url }: NodeProcess, ...args: string[]) =>
   JSON.parse(await runOk(url, ["backup", "--json", ...args]));
 
 /** Verifies a restored folder, and starts a node on it. */
-async function restored(place: string, ...args: string[]): Promise<Tailrace & { url: string }> {
+async function restored(location: string, ...args: string[]): Promise<Tailrace & { url: string }> {
   const data = newPath();
-  await runOk("", ["restore", place, data, ...args]);
+  await runOk("", ["restore", location, data, ...args]);
   await runOk("", ["verify", data]);
   const { url } = await start(data);
   return Object.assign(connect(url), { url });
 }
 
-/** The beginning of each value. */
+/** The records of a stream as `OFFSET:VALUE`, without padding. */
 async function valuesOf(client: Tailrace, stream: string): Promise<string[]> {
   const values: string[] = [];
   for await (const { offset, value } of client.stream(stream, { codec: text }).read())
@@ -90,13 +91,13 @@ test("a restored node has the records, ids, settings, fences, producers, cursors
     (await services.streams.listStreams({})).streams.map(({ storedBytes, digest, nextIndex, ...same }) => same);
   const before = { streams: await described(client), trimmed: await valuesOf(client, "trimmed") };
 
-  const place = newPath();
-  await backUp(node, place);
+  const location = newPath();
+  await backUp(node, location);
   await orders.append("later");
   await orders.cursor("billing").commit(4);
   const later = await client.stream("later").append(new Uint8Array(1));
 
-  const copy = await restored(place, "--node-id", "a");
+  const copy = await restored(location, "--node-id", "a");
   assert.deepEqual({ streams: await described(copy), trimmed: await valuesOf(copy, "trimmed") }, before);
   const again = copy.stream("orders", { codec: text });
   assert.equal(await again.cursor("billing").get(), 2);
@@ -110,42 +111,42 @@ test("a restored node has the records, ids, settings, fences, producers, cursors
 test("a backup copies only what is new or missing, and --keep removes what no backup needs", async () => {
   const node = await start();
   const client = connect(node.url);
-  const place = newPath();
+  const location = newPath();
   await fill(client, "s", 9);
-  const first = await backUp(node, place);
+  const first = await backUp(node, location);
   assert.ok(first.copiedBytes > 9 * 300_000);
-  assert.equal((await backUp(node, place)).copiedBytes, 0);
+  assert.equal((await backUp(node, location)).copiedBytes, 0);
   await fill(client, "s", 1);
-  assert.equal(Math.floor((await backUp(node, place)).copiedBytes / 300_000), 1);
-  const [piece = ""] = filesIn(place).filter((file) => fs.statSync(file).size > 1 << 20);
+  assert.equal(Math.floor((await backUp(node, location)).copiedBytes / 300_000), 1);
+  const [piece = ""] = filesIn(location).filter((file) => fs.statSync(file).size > 1 << 20);
   for (const change of [() => fs.rmSync(piece), () => fs.truncateSync(piece, 1_000_000)]) {
     change();
-    assert.equal(Math.floor((await backUp(node, place)).copiedBytes / 300_000), 4);
+    assert.equal(Math.floor((await backUp(node, location)).copiedBytes / 300_000), 4);
   }
-  assert.equal((await valuesOf(await restored(place, "--backup", first.name), "s")).length, 9);
+  assert.equal((await valuesOf(await restored(location, "--backup", first.name), "s")).length, 9);
 
   await client.services.streams.trimStream({ name: "s", logStart: 8n });
   await until(
     async () => ((await client.services.streams.getStream({ name: "s" })).stream?.storedBytes ?? 0n) < 1n << 20n,
   );
-  const last = await backUp(node, place, "--keep", "1");
+  const last = await backUp(node, location, "--keep", "1");
   assert.deepEqual([last.removed.length, last.removed[0]], [5, first.name]);
   assert.match(
-    await runOk("", ["backup", place, "--list"]),
+    await runOk("", ["backup", location, "--list"]),
     new RegExp(`^BACKUP .*\\n${last.name} +${last.clusterId} +1\\n$`),
   );
-  assert.equal(Math.floor(filesIn(place).reduce((sum, file) => sum + fs.statSync(file).size, 0) / 300_000), 2);
-  assert.deepEqual(await valuesOf(await restored(place), "s"), ["8:s 8", "9:s 0"]);
+  assert.equal(Math.floor(filesIn(location).reduce((sum, file) => sum + fs.statSync(file).size, 0) / 300_000), 2);
+  assert.deepEqual(await valuesOf(await restored(location), "s"), ["8:s 8", "9:s 0"]);
 });
 
 test("a follower that has read beyond the backup fails at the restored node, instead of skipping new records", async () => {
   const node = await start();
   const stream = connect(node.url).stream("s", { codec: text });
-  const [place, data] = [newPath(), newPath()];
+  const [location, data] = [newPath(), newPath()];
   await stream.append("kept");
-  await backUp(node, place);
+  await backUp(node, location);
   await stream.append("lost");
-  await runOk("", ["restore", place, data]);
+  await runOk("", ["restore", location, data]);
   const first = await start(data);
   for (const value of ["new", "newer"]) await connect(first.url).stream("s", { codec: text }).append(value);
   await first.end("SIGTERM");
@@ -157,48 +158,48 @@ test("a follower that has read beyond the backup fails at the restored node, ins
   assert.match((await failure).message, /has a different record at offset 1 than before/);
 });
 
-test("a wrong place is an error, and a corrupt manifest hides no other backup", async () => {
+test("an invalid backup location is an error, and a corrupt manifest hides no other backup", async () => {
   const node = await start();
-  const place = newPath();
+  const location = newPath();
   assert.equal((await run(node.url, ["backup", "s3:/bucket"])).code, 2);
-  assert.equal((await run("", ["backup", place, "--list"])).code, 4);
-  const [first, second] = [await backUp(node, place), await backUp(node, place)];
-  fs.writeFileSync(path.join(place, "backups", `${first.name}.json`), "{");
-  const listed = await run("", ["backup", place, "--list"]);
+  assert.equal((await run("", ["backup", location, "--list"])).code, 4);
+  const [first, second] = [await backUp(node, location), await backUp(node, location)];
+  fs.writeFileSync(path.join(location, "backups", `${first.name}.json`), "{");
+  const listed = await run("", ["backup", location, "--list"]);
   assert.deepEqual(
     [listed.code, listed.stdout.includes(second.name), listed.stderr.includes(first.name)],
     [1, true, true],
   );
-  const pruned = await run(node.url, ["backup", place, "--keep", "1"]);
+  const pruned = await run(node.url, ["backup", location, "--keep", "1"]);
   assert.deepEqual(
-    [pruned.code, pruned.stdout.startsWith("created"), filesIn(path.join(place, "backups")).length],
+    [pruned.code, pruned.stdout.startsWith("created"), filesIn(path.join(location, "backups")).length],
     [1, true, 3],
   );
 });
 
-test("clusters that have the same first records and different later ones get separate pieces in one place", async () => {
+test("clusters whose streams have diverged can share a backup location", async () => {
   const node = await start();
-  const place = newPath();
+  const location = newPath();
   await connect(node.url).stream("s", { codec: text }).append("shared");
-  await backUp(node, place);
-  const copy = await restored(place);
+  await backUp(node, location);
+  const copy = await restored(location);
   const names: string[] = [];
   for (const [url, value] of [
     [node.url, "old"],
     [copy.url, "new"],
   ] as const) {
-    // The old one must be no longer than the new one, or its pieces aren't even considered.
+    // The old stream must not be longer than the new one, or the backup won't even consider reusing its files.
     for (const each of value === "old" ? [value] : [value, value])
       await connect(url).stream("s", { codec: text }).append(each);
-    names.push(JSON.parse(await runOk(url, ["backup", place, "--json", "--keep", "1"])).name);
+    names.push(JSON.parse(await runOk(url, ["backup", location, "--json", "--keep", "1"])).name);
   }
-  assert.deepEqual(await valuesOf(await restored(place, "--backup", names[0] ?? ""), "s"), ["0:shared", "1:old"]);
-  assert.deepEqual(await valuesOf(await restored(place), "s"), ["0:shared", "1:new", "2:new"]);
+  assert.deepEqual(await valuesOf(await restored(location, "--backup", names[0] ?? ""), "s"), ["0:shared", "1:old"]);
+  assert.deepEqual(await valuesOf(await restored(location), "s"), ["0:shared", "1:new", "2:new"]);
 });
 
 describe("a backup of 30 segments", () => {
   const records = 120;
-  const place = newPath();
+  const location = newPath();
   const isLarge = (file: string) => (fs.statSync(file, { throwIfNoEntry: false })?.size ?? 0) > 1 << 20;
   const largeIn = (at: string, pattern: RegExp) =>
     fs.existsSync(at)
@@ -221,32 +222,32 @@ describe("a backup of 30 segments", () => {
     return files();
   }
 
-  test("continues where it was killed", async () => {
-    const pieces = await killed(["backup", place], () => largeIn(place, /\/\d+-\d+-/));
-    const { code, stderr } = await run("", ["restore", place, newPath()]);
+  test("resumes after it was killed", async () => {
+    const pieces = await killed(["backup", location], () => largeIn(location, /\/\d+-\d+-/));
+    const { code, stderr } = await run("", ["restore", location, newPath()]);
     assert.deepEqual([code, /has no complete backup/.test(stderr)], [4, true]);
-    assert.equal(Math.floor((await backUp(node, place)).copiedBytes / 300_000), records - 4 * pieces.length);
+    assert.equal(Math.floor((await backUp(node, location)).copiedBytes / 300_000), records - 4 * pieces.length);
   });
 
-  test("is restored by a second run, without the pieces that the first has fetched; no node starts before", async () => {
+  test("is restored by rerunning a killed restore, which skips fetched files; until then no node starts", async () => {
     const data = newPath();
-    await killed(["restore", place, data], () => largeIn(data, /\.log$/));
+    await killed(["restore", location, data], () => largeIn(data, /\.log$/));
     const serve = await run("", ["serve", "--data", data, "--listen", "127.0.0.1:0"]);
     assert.deepEqual([serve.code, /Run "tailrace restore" again/.test(serve.stderr)], [1, true], serve.stderr);
-    const [first = ""] = largeIn(place, /\/0-\d+-/).map((name) => path.join(place, name));
+    const [first = ""] = largeIn(location, /\/0-\d+-/).map((name) => path.join(location, name));
     fs.renameSync(first, `${first}.away`);
-    await runOk("", ["restore", place, data]);
+    await runOk("", ["restore", location, data]);
     fs.renameSync(`${first}.away`, first);
     assert.deepEqual(await valuesOf(connect((await start(data)).url), "s"), await valuesOf(connect(node.url), "s"));
     assert.match(
-      (await run("", ["restore", place, data])).stderr,
+      (await run("", ["restore", location, data])).stderr,
       /it is the data folder of a node. Give an empty folder/,
     );
   });
 
   test("is rejected if any of its files is changed, truncated or missing, and the error names the file", async () => {
-    assert.match(await runOk("", ["restore", place, "--check"]), /is intact: 1 stream, /);
-    const files = filesIn(place).filter((file) => !file.includes("draft"));
+    assert.match(await runOk("", ["restore", location, "--check"]), /is intact: 1 stream, /);
+    const files = filesIn(location).filter((file) => !file.includes("draft"));
     const flip = (file: string) => {
       const bytes = fs.readFileSync(file);
       fs.writeFileSync(
@@ -272,15 +273,19 @@ describe("a backup of 30 segments", () => {
       change(file);
       const data = newPath();
       for (const args of [["--check"], [data]]) {
-        const { code, stderr } = await run("", ["restore", place, ...args]);
-        assert.deepEqual([code, stderr.includes(`${path.relative(place, file)} in ${place} is`)], [1, true], stderr);
+        const { code, stderr } = await run("", ["restore", location, ...args]);
+        assert.deepEqual(
+          [code, stderr.includes(`${path.relative(location, file)} in ${location} is`)],
+          [1, true],
+          stderr,
+        );
       }
       assert.ok(!fs.existsSync(path.join(data, "id")));
       fs.writeFileSync(file, bytes);
     }
   });
 
-  test("continues when the stream is trimmed beyond what is copied", async () => {
+  test("continues when the stream is trimmed past the position copied so far", async () => {
     const overtaken = newPath();
     const command = startCli(node.url, ["backup", overtaken]);
     await until(() => largeIn(overtaken, /\/\d+-\d+-/).length > 0);
@@ -294,7 +299,7 @@ describe("a backup of 30 segments", () => {
   });
 });
 
-test("a secured node's backup needs an administrator, and has the policy but no key and no token", async () => {
+test("a secured node's backup needs an administrator, and has the policy but no private key or token", async () => {
   const authority = await TestAuthority.create(newPath());
   const server = await authority.server();
   const admin = authority.write("admin", await authority.make({ kind: "client", name: "admin", roles: ["admin"] }));
@@ -306,17 +311,17 @@ test("a secured node's backup needs an administrator, and has the policy but no 
   await runOk(node.url, ["acl", "allow", "cert:shop", "read", "*", ...as(admin)]);
   const created = await runOk(node.url, ["tokens", "create", "--allow", "read", "--streams", "s", ...as(admin)]);
   const [token = ""] = /tailrace_\S+/.exec(created) ?? [];
-  const place = newPath();
-  assert.match((await run(node.url, ["backup", place, ...as(shop)])).stderr, /Cannot administer the cluster/);
-  await runOk(node.url, ["backup", place, ...as(admin)]);
-  for (const file of filesIn(place)) {
+  const location = newPath();
+  assert.match((await run(node.url, ["backup", location, ...as(shop)])).stderr, /Cannot administer the cluster/);
+  await runOk(node.url, ["backup", location, ...as(admin)]);
+  for (const file of filesIn(location)) {
     assert.equal(fs.statSync(file).mode & 0o077, 0);
     for (const secret of ["PRIVATE KEY", token.slice(-20)]) assert.ok(!fs.readFileSync(file).includes(secret), file);
   }
 
   const data = newPath();
   const flags = /with --tls-cert, --tls-key and --client-ca/;
-  assert.match(await runOk("", ["restore", place, data]), flags);
+  assert.match(await runOk("", ["restore", location, data]), flags);
   const withoutCertificates = await start(data);
   assert.match(withoutCertificates.output(), flags);
   assert.match((await run(withoutCertificates.url, ["read", "s"])).stderr, flags);
@@ -367,9 +372,9 @@ test(
     const node = await start();
     const client = connect(node.url);
     await fill(client, "s", 5);
-    const place = "s3://backups/of/tailrace/";
+    const location = "s3://backups/of/tailrace/";
     const backup = async (...args: string[]) =>
-      JSON.parse(await runOk(node.url, ["backup", place, "--json", ...args], withKey("secret")));
+      JSON.parse(await runOk(node.url, ["backup", location, "--json", ...args], withKey("secret")));
     // A listing has 1,000 keys on a page, and these come first.
     fs.mkdirSync(path.join(root, "backups/of/tailrace/logs"), { recursive: true });
     for (let i = 0; i < 1_000; i++) fs.writeFileSync(path.join(root, `backups/of/tailrace/logs/-${i}`), "");
@@ -377,18 +382,18 @@ test(
     const second = await backup("--keep", "1");
     assert.deepEqual([second.copiedBytes, second.removed], [0, [first.name]]);
     const data = newPath();
-    await runOk("", ["restore", place, data], withKey("secret"));
+    await runOk("", ["restore", location, data], withKey("secret"));
     assert.deepEqual(await valuesOf(connect((await start(data)).url), "s"), await valuesOf(client, "s"));
 
     assert.match(
-      (await run(node.url, ["backup", place], withKey("wrong"))).stderr,
+      (await run(node.url, ["backup", location], withKey("wrong"))).stderr,
       /status 403, SignatureDoesNotMatch. Check AWS_ACCESS_KEY_ID/,
     );
     assert.match(
       (await run(node.url, ["backup", "s3://none"], withKey("secret"))).stderr,
       /NoSuchBucket. Create the bucket/,
     );
-    assert.match((await run(node.url, ["backup", place], withKey(""))).stderr, /without credentials/);
+    assert.match((await run(node.url, ["backup", location], withKey(""))).stderr, /without credentials/);
   },
 );
 

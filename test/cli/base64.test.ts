@@ -1,6 +1,6 @@
 /**
- * The installed command gives Node the method with which protobuf-es encodes bytes as JSON. Without it, that takes a
- * hundred times as long.
+ * On Node, the installed command polyfills `toBase64`, which protobuf-es uses to encode bytes in JSON. Without it,
+ * encoding takes a hundred times as long.
  */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";

@@ -60,7 +60,7 @@ describe("init", () => {
     assert.deepEqual(made.sort(), names.flatMap((name) => [`${name}.crt`, `${name}.key`]).sort());
   });
 
-  test("prints the commands that start a node and call it, and the node takes renewed certificates", {
+  test("prints the commands that start a node and call it, and the node picks up renewed certificates", {
     timeout: 2 * timeout,
   }, async () => {
     const [, serve = "", call = ""] = printed.replaceAll("\\\n", "").split(/^ {2}tailrace /m);
@@ -87,7 +87,7 @@ describe("init", () => {
     }
   });
 
-  test("overwrites no authority", { timeout }, async () => {
+  test("doesn't overwrite an existing authority", { timeout }, async () => {
     const before = read("ca.key");
     const { code, stderr } = await run("init", "--out", certs);
     assert.equal(code, 1);
@@ -95,7 +95,7 @@ describe("init", () => {
     assert.equal(read("ca.key"), before);
   });
 
-  test("names the node as its data folder does", { timeout }, async () => {
+  test("takes the node id from an existing data folder", { timeout }, async () => {
     const data = path.join(folder, "earlier");
     fs.mkdirSync(data);
     fs.writeFileSync(path.join(data, "id"), writeId(makeId(systemRandom, "fra7"), systemHash));
@@ -106,7 +106,7 @@ describe("init", () => {
     assert.equal(other.code, 0);
   });
 
-  test("prints commands that fit together for another loopback address", { timeout }, async () => {
+  test("prints consistent commands for a different loopback address", { timeout }, async () => {
     const hosts = ["--host", "127.0.0.41", "--host", "localhost"];
     const text = await runOk("init", "--out", path.join(folder, "loopback"), "--node-id", "a", ...hosts);
     assert.match(text, /--listen 127\.0\.0\.41:8400 .* --peer-listen 127\.0\.0\.41:8401 /s);
@@ -178,7 +178,7 @@ describe("TLS", () => {
     const seen = await connect(one, other);
     assert.match(seen.client, /^n2 .*URI:tailrace:\/\/node\/n2$/);
     assert.equal(seen.server, "n1");
-    // The second one is known by another address.
+    // The certificate of n2 has a different host name.
     const back = await connect(other, { ...one, servername: "n2.example.com" });
     assert.match(back.client, /^n1 .*URI:tailrace:\/\/node\/n1$/);
     assert.equal(back.server, "n2");
@@ -237,12 +237,12 @@ describe("issue", () => {
     assert.match(await runOk("show", file("peer.crt")), /^role +peer \(any node\)$/m);
   });
 
-  test("uses the authority in the folder for the files, or else in ./certs", { timeout }, async () => {
+  test("uses the authority in the --out folder, or else the one in ./certs", { timeout }, async () => {
     const [own, plain] = [path.join(folder, "own"), path.join(folder, "plain")];
     await runOk("init", "--out", own);
     const [command = "", ...args] = cliCommand;
     const issue = (...more: string[]) => {
-      // Its ./certs has another authority.
+      // In this working directory, ./certs holds a different authority.
       execFileSync(command, [...args, "certs", "issue", "peer", "n3", ...more], { cwd: folder });
     };
     const issuer = (out: string) => certificate(path.join(out, "peer-n3.crt")).issuer;
@@ -306,7 +306,7 @@ describe("renew", () => {
     );
   });
 
-  test("a reader finds whole files at any time", { timeout }, async () => {
+  test("a concurrent reader never sees a partial file", { timeout }, async () => {
     let isRunning = true;
     const renewing = runOk("renew", file("server.crt")).finally(() => {
       isRunning = false;

@@ -22,7 +22,7 @@ const timeout = 60_000;
 const folder = temporaryFolder();
 
 /** One node of a fake cluster: it reports a given status, and records the requests. */
-class MadeUpCluster implements ClusterView {
+class FakeCluster implements ClusterView {
   readonly #self: string;
   leader = "a";
   readonly servers: { -readonly [Key in keyof ServerStatus]: ServerStatus[Key] }[];
@@ -107,7 +107,7 @@ const server = (id: string, more: Partial<ServerStatus>): ServerStatus => ({
 interface Two {
   readonly a: TestNode;
   readonly b: TestNode;
-  readonly views: { readonly a: MadeUpCluster; readonly b: MadeUpCluster };
+  readonly views: { readonly a: FakeCluster; readonly b: FakeCluster };
 }
 
 async function startTwo(): Promise<Two> {
@@ -116,7 +116,7 @@ async function startTwo(): Promise<Two> {
     server("b", {}),
     server("c", { state: "dead", stateSinceMicros: (Date.now() - 3 * 3_600_000) * 1000, health: undefined }),
   ];
-  const views = { a: new MadeUpCluster("a", servers), b: new MadeUpCluster("b", servers) };
+  const views = { a: new FakeCluster("a", servers), b: new FakeCluster("b", servers) };
   const [a, b] = await Promise.all([startTestNode({ cluster: views.a }), startTestNode({ cluster: views.b })]);
   for (const view of [views.a, views.b]) {
     for (const node of view.servers) node.apiUrl = node.id === "a" ? a.url : node.id === "b" ? b.url : "";
@@ -232,26 +232,26 @@ describe("a cluster", () => {
     );
   });
 
-  const changes: { args: string[]; asked: unknown[]; code: number; said: string; json: object }[] = [
+  const changes: { args: string[]; asked: unknown[]; code: number; printed: string; json: object }[] = [
     {
       args: ["add", "d"],
       asked: ["add", "d"],
       code: 0,
-      said: "node d is a voter; the voters are a, b, c, d\n",
+      printed: "node d is a voter; the voters are a, b, c, d\n",
       json: { voters: ["a", "b", "c", "d"] },
     },
     {
       args: ["remove", "b"],
       asked: ["remove", "b", false],
       code: 0,
-      said: "node b is not a voter any more; the voters are a, c\n",
+      printed: "node b is not a voter any more; the voters are a, c\n",
       json: { voters: ["a", "c"] },
     },
     {
       args: ["remove", "b", "--force"],
       asked: ["remove", "b", true],
       code: 0,
-      said: "node b is not a voter any more; the voters are a, c\n",
+      printed: "node b is not a voter any more; the voters are a, c\n",
       json: { voters: ["a", "c"] },
     },
     {
@@ -259,7 +259,7 @@ describe("a cluster", () => {
       asked: ["recover", ["b", "c"], true],
       ...{
         code: 0,
-        said:
+        printed:
           "STREAM  COPY LEFT  MAY BE LOST                  LOST COPIES  STATE\n" +
           "orders  a          records from offset 1234 on  b, c         accepts appends\n\n" +
           "Streams with several replicas are now being copied to other nodes. See tailrace cluster status for the progress.\n" +
@@ -273,7 +273,7 @@ describe("a cluster", () => {
       asked: ["recover", ["b"], false],
       ...{
         code: 0,
-        said:
+        printed:
           "STREAM    COPY LEFT  MAY BE LOST  LOST COPIES  STATE\n" +
           "payments  none       all records  b            accepts no appends\n\n" +
           "A stream without a copy would start again, empty.\n" +
@@ -286,27 +286,27 @@ describe("a cluster", () => {
       args: ["transfer", "orders", "--to", "b"],
       asked: ["transfer", { kind: "stream", name: "orders", to: "b" }, "a"],
       code: 0,
-      said: "1 stream has a new leader\n",
+      printed: "1 stream has a new leader\n",
       json: { moved: 1, failed: 0 },
     },
     {
       args: ["transfer", "--from", "a"],
       asked: ["transfer", { kind: "node", id: "a", to: undefined }, "a"],
       code: 1,
-      said: "4 streams have a new leader; 1 was not transferred: node c does not hold it.\n",
+      printed: "4 streams have a new leader; 1 was not transferred: node c does not hold it.\n",
       json: { moved: 4, failed: 1, failure: "node c does not hold it" },
     },
     {
       args: ["transfer", "--spread"],
       asked: ["transfer", { kind: "spread" }, "a"],
       code: 1,
-      said: "4 streams have a new leader; 1 was not transferred: node c does not hold it.\n",
+      printed: "4 streams have a new leader; 1 was not transferred: node c does not hold it.\n",
       json: { moved: 4, failed: 1, failure: "node c does not hold it" },
     },
   ];
-  for (const { args, asked, code, said, json } of changes) {
+  for (const { args, asked, code, printed, json } of changes) {
     test(args.join(" "), { timeout }, async () => {
-      assert.deepEqual(await cluster(...args), { code, stdout: said, stderr: "" });
+      assert.deepEqual(await cluster(...args), { code, stdout: printed, stderr: "" });
       assert.deepEqual(two.views.a.asked.at(-1), asked);
       assert.deepEqual(JSON.parse((await cluster(...args, "--json")).stdout), json);
     });
@@ -358,13 +358,13 @@ test("a standalone node is shown as a cluster of one", { timeout }, async () => 
   await runCli(node.url, ["append", "orders"], Buffer.from("a\n"));
   const { code, stdout } = await runCli(node.url, ["cluster", "status"]);
   assert.equal(code, 0);
-  const [head = "", said, , , row = ""] = stdout.toString().split("\n");
+  const [head = "", verdict, , , row = ""] = stdout.toString().split("\n");
   assert.match(head, /^cluster [0-9a-f]{32}, 1 node, 1 voter, leader \S+, 1 stream$/);
-  assert.equal(said, "nothing is wrong");
+  assert.equal(verdict, "nothing is wrong");
   assert.match(row, /^\S+ +- +leader +alive +1 +1 +-$/);
-  const refused = await runCli(node.url, ["cluster", "remove", "n2"]);
-  assert.equal(refused.code, 1);
-  assert.match(refused.stderr, /^tailrace: Cannot remove node "n2": this is a standalone node\. .*--peer-listen.*\n$/);
+  const rejected = await runCli(node.url, ["cluster", "remove", "n2"]);
+  assert.equal(rejected.code, 1);
+  assert.match(rejected.stderr, /^tailrace: Cannot remove node "n2": this is a standalone node\. .*--peer-listen.*\n$/);
   await node.end("SIGTERM");
 });
 

@@ -26,7 +26,7 @@ before(async () => {
   for (const [name, pem] of Object.entries({ ca, cert, key }))
     fs.writeFileSync(path.join(folder, `my ${name}`), String(pem));
   fs.writeFileSync(path.join(folder, "unique.log"), "");
-  // It completes like the command, and records other lines instead of running them.
+  // This wrapper passes completion requests to the real command. It records other command lines without running them.
   const program = `#!/bin/sh
 case "$1" in __complete | completion) exec ${cliCommand.map(shellWord).join(" ")} "$@" ;; esac
 echo "$@" >> ${shellWord(ran)}
@@ -43,27 +43,31 @@ const shells = {
 
 for (const [name, { flags, setup }] of Object.entries(shells)) {
   const options = { timeout, ...withTerminal(), ...unless(toolPath(name) !== undefined, `${name} is not installed`) };
-  test(`${name} completes commands, flags, choices, files, and streams as the line's caller`, options, async () => {
-    const shell = inTerminal([name, ...flags, "-i"], { HOME: folder, PATH: `${folder}:${process.env["PATH"]}` });
-    const entered = async (keys: string) => {
-      fs.writeFileSync(ran, "");
-      shell.type(`${keys}\n`);
-      await until(() => fs.readFileSync(ran, "utf8").endsWith("\n"), shell.screen);
-      return fs.readFileSync(ran, "utf8").trim();
-    };
-    await entered(`cd; ${setup}; tailrace ready`);
-    assert.equal(await entered("tailrace streams desc\t--js\t"), "streams describe --json");
-    assert.equal(await entered("tailrace read a --consistency=li\t"), "read a --consistency=linearizable");
-    assert.equal(await entered("tailrace append a uniq\t"), "append a unique.log");
-    const caller = `--ca 'my ca' --key="$HOME/my key" --cert ~/my\\ cert`;
-    const server = ` --server ${node.url}`;
-    // Ctrl-B goes back. Fish doesn't show the text after the cursor.
-    const rest = name === "fish" ? `${server} ord` : ` ord${server}${"\u0002".repeat(server.length)}`;
-    // A busy machine may exceed the second that the node has.
-    await until(async () => (await entered(`tailrace read ${caller}${rest}\t`)).includes(" orders/eu"), shell.screen);
-    shell.type("exit\n");
-    await shell.ended;
-  });
+  test(
+    `${name} completes commands, flags, choices, files, and streams, using the credentials on the line`,
+    options,
+    async () => {
+      const shell = inTerminal([name, ...flags, "-i"], { HOME: folder, PATH: `${folder}:${process.env["PATH"]}` });
+      const entered = async (keys: string) => {
+        fs.writeFileSync(ran, "");
+        shell.type(`${keys}\n`);
+        await until(() => fs.readFileSync(ran, "utf8").endsWith("\n"), shell.screen);
+        return fs.readFileSync(ran, "utf8").trim();
+      };
+      await entered(`cd; ${setup}; tailrace ready`);
+      assert.equal(await entered("tailrace streams desc\t--js\t"), "streams describe --json");
+      assert.equal(await entered("tailrace read a --consistency=li\t"), "read a --consistency=linearizable");
+      assert.equal(await entered("tailrace append a uniq\t"), "append a unique.log");
+      const caller = `--ca 'my ca' --key="$HOME/my key" --cert ~/my\\ cert`;
+      const server = ` --server ${node.url}`;
+      // Ctrl-B goes back. Fish doesn't show the text after the cursor.
+      const rest = name === "fish" ? `${server} ord` : ` ord${server}${"\u0002".repeat(server.length)}`;
+      // Retry, because on a busy machine the node may miss the one-second timeout.
+      await until(async () => (await entered(`tailrace read ${caller}${rest}\t`)).includes(" orders/eu"), shell.screen);
+      shell.type("exit\n");
+      await shell.ended;
+    },
+  );
 }
 
 test("a node that hangs or is down gives no names and no error", { timeout }, async () => {

@@ -11,7 +11,7 @@ import { temporaryFolder } from "./support.ts";
 const timeout = 120_000;
 const root = fileURLToPath(new URL("../../", import.meta.url));
 
-/** npm runs scripts in the folder of their package.json: a copy of the checkout has the two files. */
+/** npm runs scripts in the folder of their package.json, so the two files go into a copy of the checkout. */
 const folder = temporaryFolder();
 fs.copyFileSync(path.join(root, "package.json"), path.join(folder, "package.json"));
 for (const name of ["src", "node_modules"]) fs.symlinkSync(path.join(root, name), path.join(folder, name));
@@ -25,7 +25,7 @@ const serve = ["--data", path.join(folder, "node"), "--listen", "127.0.0.1:0"];
 const cases = [
   { command: ["npm", "start", "--", ...serve], ready: "Ready at" },
   { command: ["npm", "run", "tailrace", "--", "serve", ...serve], ready: "Ready at" },
-  // Its nodes are processes that it starts.
+  // This command starts its nodes as child processes.
   { command: ["npm", "run", "cluster", "--", "--port", "0"], ready: "Try, in another terminal:" },
 ];
 
@@ -38,7 +38,7 @@ describe("a node ignores .env and bunfig.toml of the current folder", () => {
         cwd: folder,
         env: { ...process.env, PATH: `${bin}:${process.env["PATH"]}` },
         stdio: ["ignore", "pipe", "pipe"],
-        // In a process group of its own: npm and its shell end with the node.
+        // Use a separate process group, so that one signal stops npm, its shell and the node.
         detached: true,
       });
       let output = "";

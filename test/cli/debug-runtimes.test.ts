@@ -20,7 +20,7 @@ const programs = [
   ...runtimePrograms.map((each) => ({ ...each, name: each.runtime })),
   { name: "the executable", runtime: "bun", program: [executableIn(folder)] },
 ];
-/** It has the form of a class name. */
+/** Record content that looks like a class name, and must not appear in a bundle. */
 const secret = "RecordContentThatIsSecret";
 
 test("on Node, a call fails when its node stops answering, unless it waits for a heap summary", {
@@ -32,7 +32,7 @@ test("on Node, a call fails when its node stops answering, unless it waits for a
   try {
     const args = ["debug", "profile", "--for", "60s", "-o", "-"];
     const run = runCli(node.url, args, undefined, program);
-    // The call that asks is open, too.
+    // The count includes the GetDiagnostics call itself.
     await until(async () => /^tailrace_open_calls 2$/m.test((await patient.client.debug.getDiagnostics({})).metrics));
     node.pause();
     const waiting = patient.client.debug.getLogLevel({});

@@ -1,5 +1,6 @@
 /**
- * `tailrace debug` and SIGHUP with a standalone node. test/cluster/debugging.test.ts has clusters, rights and secrets.
+ * `tailrace debug` and SIGHUP with a standalone node. test/cluster/debugging.test.ts covers clusters, permissions and
+ * secrets.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -95,7 +96,10 @@ test("the reload of the systemd unit applies the file's level, and an invalid fi
   assert.deepEqual([inForce("log-level"), inForce("retention-age"), logLevel?.until], ["debug", "none", undefined]);
 });
 
-test("a node in a terminal outlives SIGHUP, but not the terminal", { timeout, ...withTmux() }, async () => {
+test("a node in a terminal survives SIGHUP, but stops when the terminal closes", {
+  timeout,
+  ...withTmux(),
+}, async () => {
   const log = path.join(folder, "terminal.log");
   const logged = () => (fs.existsSync(log) ? fs.readFileSync(log, "utf8") : "");
   const terminal = new Tmux(folder, 80, 24);
@@ -129,7 +133,7 @@ test("one profile runs at a time, and it ends early if its client disconnects", 
   assert.ok(performance.now() - leftMs < 45_000);
 });
 
-test("profile writes a new file that covers the time, and overwrites none", { timeout }, async () => {
+test("profile covers the requested duration, and doesn't overwrite an existing file", { timeout }, async () => {
   const file = path.join(folder, "node.cpuprofile");
   const args = ["debug", "profile", "--for", "300ms", "--output", file];
   assert.equal((await runCli(node.url, args)).code, 0);

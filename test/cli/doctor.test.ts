@@ -20,7 +20,7 @@ const nowhere = "http://127.0.0.1:1";
 const folder = temporaryFolder();
 const anyPort = ["--listen", "127.0.0.1:0"];
 const inCluster = ["--peer-listen", "127.0.0.1:0"];
-/** For tests of other checks: no data folder can be there, so the disk is not measured. */
+/** A path that can't be a data folder. Tests of other checks use it to skip the disk measurement. */
 const noDisk = ["--data", "/dev/null/data"];
 const isLinux = unless(process.platform === "linux", "only Linux shows limits and mounts");
 const hasStrace = unless(spawnSync("strace", ["-qq", "-o", "/dev/null", "true"]).status === 0, "strace is missing");
@@ -51,7 +51,7 @@ async function doctor(args: readonly string[], wrapper: readonly string[] = []):
   };
 }
 
-/** The check reports the error with which `serve` ends. */
+/** Asserts that a check reports the same error that `serve` exits with. */
 async function assertSameAsServe(check: Check, args: readonly string[]): Promise<void> {
   const served = await runCli(nowhere, ["serve", ...anyPort, ...args]);
   const report = await doctor(args);
@@ -109,7 +109,7 @@ describe("on a volume with ext4", unless(typeof ext4 !== "string", `ext4 can't b
   });
 
   test("a signal during the measurement leaves nothing behind", { timeout, ...hasStrace }, async () => {
-    // The shell prints the id that the command will have.
+    // The shell prints its pid, which the command inherits through `exec`.
     const program = [...traced("delay_exit=300000"), "sh", "-c", 'echo $$ >&2; exec "$@"', "sh", ...cliCommand];
     const run = startCli(nowhere, ["doctor", ...anyPort, ...data], program);
     const { bfree } = fs.statfsSync(volume);
@@ -145,7 +145,7 @@ describe("it reports the errors of serve in the same words", () => {
     await assertSameAsServe("data-folder", ["--data", path.join(folder, "foreign")]);
   });
 
-  test("a folder and a port that a node uses, and the folder of another node", { timeout }, async () => {
+  test("a folder or port that is in use, and a folder that belongs to another node", { timeout }, async () => {
     const used = path.join(folder, "used");
     const node = await startNode({ data: used, args: ["--node-id", "a"] });
     await assertSameAsServe("data-folder", ["--data", used]);
@@ -185,7 +185,7 @@ test("low limits of the process are found", { timeout, ...isLinux }, async () =>
   assert.match(report.of("memory"), /^warning: .*lower --append-queue-max-bytes/);
 });
 
-test("an expired certificate, a readable key and another host are found", { timeout }, async () => {
+test("an expired certificate, a world-readable key and a host name mismatch are found", { timeout }, async () => {
   const authority = await TestAuthority.create(path.join(folder, "expired"));
   const hosts = [{ type: "dns", value: "one.test" }] as const;
   const { cert, key } = authority.write("old", await authority.make({ kind: "server", name: "old", hosts }, "expired"));
@@ -299,7 +299,7 @@ describe("seeds", () => {
   });
 });
 
-test("a misspelled variable is a warning here and in the log of a node, but the service variables of Kubernetes are not", {
+test("a misspelled variable causes a warning in doctor and in the node's log, but Kubernetes service variables don't", {
   timeout,
 }, async () => {
   const variables = [

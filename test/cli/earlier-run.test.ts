@@ -11,7 +11,7 @@ import { startRealNode } from "../protocols/support/real-node.ts";
 /** Serialized Records: one record, `a`. */
 const payload = Uint8Array.of(0x0a, 3, 0x1a, 1, 0x61);
 
-/** Reads are answered as by a follower that has one record, unless they wait for more. */
+/** Simulates a follower that has only one record, except for reads that set `atLeastOffset`. */
 const behind: Interceptor = (next) => async (request) => {
   const read = request.message as ReadRequest;
   if (request.stream || request.method.name !== "Read" || read.atLeastOffset !== undefined) return await next(request);

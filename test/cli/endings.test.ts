@@ -95,7 +95,7 @@ test("a connection that breaks while the lines before an overlong line are appen
   await runCli(node.url, ["streams", "create", "long/lost", "--record-max-bytes", "100"]);
   const proxy = await startChangingProxy(node.url);
   try {
-    // The first answer rejects the whole batch, the second one is for the lines before the long one.
+    // The first response rejects the whole batch. Truncate the second, for the lines before the long one.
     proxy.changeNext((rejection) => {
       proxy.changeNext((answer) => ({ ...answer, body: new Uint8Array(0) }));
       return rejection;

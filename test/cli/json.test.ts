@@ -58,10 +58,10 @@ test("certs prints the files that it wrote", { timeout }, async () => {
 });
 
 test("restore and repair print one object", { timeout }, async () => {
-  const [place, restored] = [path.join(folder, "backups"), path.join(folder, "restored")];
+  const [location, restored] = [path.join(folder, "backups"), path.join(folder, "restored")];
   await node.append("saved", "a");
-  const [{ copiedBytes, removed, ...backup }] = await json("backup", place);
-  assert.deepEqual(await json("restore", place, restored), [{ ...backup, folder: restored }]);
+  const [{ copiedBytes, removed, ...backup }] = await json("backup", location);
+  assert.deepEqual(await json("restore", location, restored), [{ ...backup, folder: restored }]);
   const [{ needsRepair, check, report }] = await json("repair", restored);
   assert.deepEqual(
     [needsRepair, check.findings, report],

@@ -34,7 +34,7 @@ for (const signal of ["SIGTERM", "SIGINT"] as const) {
 
 test("npm start: one Ctrl-C, which reaches the node directly and through npm, is one signal", {
   timeout,
-  ...unless(hasPty, "no pseudo-terminal to be had by script"),
+  ...unless(hasPty, "script can't create a pseudo-terminal here"),
 }, async () => {
   const command = npmStart("terminal").map((word) => `'${word}'`);
   const terminal = spawn("script", ["-qec", command.join(" "), "/dev/null"], { stdio: ["pipe", "pipe", "inherit"] });

@@ -16,7 +16,7 @@ let count = 0;
 
 interface Started {
   readonly node: ServerProcess;
-  /** Where this machine reaches it. */
+  /** The node's URL on loopback. */
   readonly url: string;
   /** The kinds of exposure that its log warned of. */
   readonly warnings: readonly string[];
@@ -32,7 +32,7 @@ async function startOpen(args: readonly string[]): Promise<Started> {
   return { node, url: `${scheme}://127.0.0.1:${port}`, warnings };
 }
 
-describe("a node that other machines can reach warns", () => {
+describe("a node that other machines can reach", () => {
   let secured: readonly string[] = [];
   before(async () => {
     const authority = await TestAuthority.create(path.join(folder, "certs"));
@@ -41,29 +41,29 @@ describe("a node that other machines can reach warns", () => {
   });
 
   const cases: readonly { name: string; args: () => readonly string[]; warnings: readonly string[] }[] = [
-    { name: "not if it has TLS and knows its callers", args: () => secured, warnings: [] },
+    { name: "doesn't warn if it has TLS and authenticates callers", args: () => secured, warnings: [] },
     {
-      name: "that TLS is optional",
+      name: "warns that TLS is optional",
       args: () => [...secured, "--tls-mode", "optional"],
       warnings: ["clients_tls_optional"],
     },
     {
-      name: "of missing authentication alone, if proxies terminate TLS",
+      name: "warns only of missing authentication, if proxies terminate TLS",
       args: () => ["--trusted-proxies", "127.0.0.2"],
       warnings: ["clients_without_authentication"],
     },
     {
-      name: "of missing authentication, if proxies lead to it on loopback",
+      name: "warns of missing authentication, if it listens on loopback behind a proxy",
       args: () => ["--listen", "127.0.0.1:0", "--trusted-proxies", "127.0.0.1"],
       warnings: ["clients_without_authentication"],
     },
     {
-      name: "that everybody can be a peer",
+      name: "warns that anyone can act as a peer",
       args: () => ["--insecure-no-tls", "--peer-listen", "0.0.0.0:0"],
       warnings: ["clients_without_authentication", "peers_without_certificates"],
     },
     {
-      name: "of nothing that is meant",
+      name: "doesn't warn of exposures that --insecure flags confirm",
       args: () => ["--insecure-no-tls", "--insecure-no-authentication", "--peer-listen", "0.0.0.0:0"],
       warnings: [],
     },
@@ -76,18 +76,18 @@ describe("a node that other machines can reach warns", () => {
     });
   }
 
-  test("in its log, in `cluster status`, which still exits with 0, and in a metric", { timeout }, async () => {
+  test("warns in its log, in a metric and in `cluster status`, which still exits with 0", { timeout }, async () => {
     const { node, url, warnings } = await startOpen([]);
     assert.deepEqual(warnings, ["clients_without_tls", "clients_without_authentication"]);
     const { code, stdout } = await runCli(url, ["cluster", "status"]);
     assert.equal(code, 0);
-    const [, ...said] = stdout.toString().split("\n\n", 1)[0]?.split("\n") ?? [];
-    assert.equal(said.length, 2);
+    const [, ...findings] = stdout.toString().split("\n\n", 1)[0]?.split("\n") ?? [];
+    assert.equal(findings.length, 2);
     assert.match(
-      said[0] ?? "",
+      findings[0] ?? "",
       /^warning: On node \w+, clients connect without TLS.* "tailrace certs init".*-no-tls\.$/,
     );
-    assert.match(said[1] ?? "", /^warning: On node \w+, anyone .* "tailrace certs init".*-no-authentication\.$/);
+    assert.match(findings[1] ?? "", /^warning: On node \w+, anyone .* "tailrace certs init".*-no-authentication\.$/);
     const metrics = await (await fetch(`${url}/metrics`)).text();
     assert.match(metrics, /^tailrace_exposures 2$/m);
     await node.end("SIGTERM");

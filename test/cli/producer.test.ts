@@ -66,7 +66,7 @@ function linesOf(seed: number, count: number): Buffer {
 }
 
 const linesIn = (bytes: Buffer) => bytes.filter((byte) => byte === 0x0a).length;
-/** A batch, and the longest line. */
+/** An upper bound on a batch's size: the size limit plus the longest line. */
 const batchMostBytes = (256 << 10) + 400;
 
 describe("the same input again", () => {
@@ -111,7 +111,7 @@ describe("the same input again", () => {
     assert.equal(again.stdout, "appended 0 records to again/files, 6,001 were there already\n");
   });
 
-  test("the same bytes of another producer are another input", { timeout }, async () => {
+  test("the same bytes from a different producer are stored again", { timeout }, async () => {
     for (const id of ["p", "q"]) await run(["append", "again/other", "--producer", id], Buffer.from("a\n"));
     assert.equal((await content("again/other")).toString(), "a\na\n");
   });
@@ -149,7 +149,7 @@ describe("kill -9 of the client", () => {
 });
 
 describe("the server", () => {
-  /** A node on a port that stays the same. */
+  /** Starts a node at the address of `server`. */
   async function startAt(data: string, server: string): Promise<NodeProcess> {
     return await startNode({ data, args: ["--listen", new URL(server).host] });
   }
@@ -158,8 +158,8 @@ describe("the server", () => {
     const seed = chooseSeed("kill -9 of the server");
     const random = seeded(seed, 1 << 10);
     const data = path.join(folder, "mortal");
-    let mortal = await startNode({ data });
-    const server = mortal.url;
+    let victim = await startNode({ data });
+    const server = victim.url;
     const bytes = linesOf(seed, 30_000);
     const client = startCli(server, ["append", "s", "--producer", "p", "--retries", "30"]);
     let written = 0;
@@ -174,8 +174,8 @@ describe("the server", () => {
       const writing = writeTo(Math.floor(bytes.length * share));
       const target = random.between(1 + 30_000 * low, 30_000 * high);
       await until(async () => (await recordsOf("s", server)) >= target);
-      await mortal.end("SIGKILL");
-      mortal = await startAt(data, server);
+      await victim.end("SIGKILL");
+      victim = await startAt(data, server);
       await writing;
     }
     await writeTo(bytes.length);
@@ -188,7 +188,7 @@ describe("the server", () => {
       assert.match(stderr, /^(tailrace: .* Connecting again\.\ntailrace: connected again\n){1,2}$/);
       assert.ok((await content("s", server)).equals(bytes), `seed ${seed}: stored once, in order, byte for byte`);
     } finally {
-      await mortal.end("SIGTERM");
+      await victim.end("SIGTERM");
     }
   });
 
@@ -196,16 +196,16 @@ describe("the server", () => {
     timeout,
   }, async () => {
     const data = path.join(folder, "gone");
-    const mortal = await startNode({ data });
+    const victim = await startNode({ data });
     const bytes = linesOf(4, 20_000);
     const args = ["append", "s", "--producer", "p", "--retries", "2"];
-    const client = startCli(mortal.url, args);
+    const client = startCli(victim.url, args);
     void client.write(bytes);
-    await until(async () => (await recordsOf("s", mortal.url)) > 0);
+    await until(async () => (await recordsOf("s", victim.url)) > 0);
     // The node no longer responds, so all further input is in flight when it dies.
-    process.kill(mortal.pid, "SIGSTOP");
+    process.kill(victim.pid, "SIGSTOP");
     await client.write(bytes);
-    await mortal.end("SIGKILL");
+    await victim.end("SIGKILL");
     client.closeInput();
     const { code, stdout, stderr } = await client.ended;
     assert.deepEqual([code, stdout.length], [5, 0]);
@@ -225,11 +225,11 @@ describe("the server", () => {
   });
 
   test("is gone, and SIGTERM ends the client while it reconnects", { timeout }, async () => {
-    const mortal = await startNode({ data: path.join(folder, "stopped") });
-    const client = startCli(mortal.url, ["append", "s", "--producer", "p", "--retries", "1000"]);
+    const victim = await startNode({ data: path.join(folder, "stopped") });
+    const client = startCli(victim.url, ["append", "s", "--producer", "p", "--retries", "1000"]);
     await client.write(linesOf(4, 4_000));
-    await until(async () => (await recordsOf("s", mortal.url)) > 0);
-    await mortal.end("SIGKILL");
+    await until(async () => (await recordsOf("s", victim.url)) > 0);
+    await victim.end("SIGKILL");
     await until(() => client.stderr().includes("Connecting again"));
     client.kill("SIGTERM");
     const { code, stdout, stderr } = await client.ended;
@@ -254,7 +254,7 @@ describe("an input that has grown", () => {
   /** The input of each run. */
   const inputs: Record<string, readonly Buffer[]> = {
     "by whole lines, again and again": ["", "c\n", "c\n", "c\nd\ne\n", "c\nd\ne\nf\n"].map(grownFrom(small)),
-    "behind full batches, by more than one": [
+    "by several batches, after full batches": [
       begin,
       Buffer.concat([begin, begin]),
       Buffer.concat([begin, begin, begin]),
@@ -326,7 +326,7 @@ describe("an input that has grown", () => {
   });
 });
 
-/** Gives a text after what was there. */
+/** Returns a function that appends text to `begin`. */
 function grownFrom(begin: Buffer): (more: string) => Buffer {
   return (more) => Buffer.concat([begin, Buffer.from(more)]);
 }
@@ -334,10 +334,10 @@ function grownFrom(begin: Buffer): (more: string) => Buffer {
 describe("another input of the same producer", () => {
   const begin = linesOf(5, 3_000);
   const otherwise = [
-    { name: "whose last line is another", bytes: Buffer.concat([begin.subarray(0, -9), Buffer.from("otherwise\n")]) },
+    { name: "whose last line differs", bytes: Buffer.concat([begin.subarray(0, -9), Buffer.from("otherwise\n")]) },
     { name: "that is shorter", bytes: begin.subarray(0, 1000) },
-    { name: "that is empty, as a rotated file", bytes: Buffer.alloc(0) },
-    { name: "with new lines, as a rotated file", bytes: linesOf(6, 3_000) },
+    { name: "that is empty, like a rotated file,", bytes: Buffer.alloc(0) },
+    { name: "with all new lines, like a rotated file,", bytes: linesOf(6, 3_000) },
   ];
   for (const [number, { name, bytes }] of otherwise.entries()) {
     test(`one ${name} is rejected, and nothing of it is appended`, { timeout }, async () => {
@@ -386,7 +386,7 @@ describe("another input of the same producer", () => {
 });
 
 describe("an input that is cut short", () => {
-  test("Ctrl-C appends the lines that were read, and another run the rest", { timeout }, async () => {
+  test("Ctrl-C appends the lines that were read, and a second run appends the rest", { timeout }, async () => {
     const bytes = linesOf(6, 4_000);
     const args = ["append", "short/stopped", "--producer", "p"];
     const client = startCli(url(), args);
@@ -405,7 +405,7 @@ describe("an input that is cut short", () => {
     assert.ok((await content("short/stopped")).equals(whole));
   });
 
-  test("the lines before one that is too long are appended, and the rest when it was split", { timeout }, async () => {
+  test("the lines before an overlong line are appended, and the rest once it is split", { timeout }, async () => {
     const args = ["append", "short/long", "--producer", "p"];
     const { code, stderr } = await run(args, Buffer.from(`a\nb\n${"x".repeat(2 << 20)}\nc\n`));
     assert.equal(code, 1);
@@ -419,7 +419,7 @@ describe("an input that is cut short", () => {
 });
 
 describe("conditions", () => {
-  test("--expected-offset: each batch follows the one before it, and a second run is no conflict", {
+  test("--expected-offset: each batch follows the one before it, and a rerun doesn't conflict", {
     timeout,
   }, async () => {
     const bytes = linesOf(7, 5_000);

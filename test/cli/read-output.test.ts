@@ -107,7 +107,7 @@ describe("--output", () => {
     assert.deepEqual(fs.readdirSync(path.dirname(file)).sort(), ["large.txt", "large.txt.tailrace"]);
   });
 
-  test("a later run keeps the start, the count and an unfinished line, and compares the bytes that a killed run left", {
+  test("a rerun keeps the original start and count, completes an unfinished line, and checks a killed run's output", {
     timeout,
   }, async () => {
     const file = path.join(folder, "grown.txt");
@@ -121,7 +121,7 @@ describe("--output", () => {
     assert.equal(textOf(file), "b\nc\nd\ne\n");
   });
 
-  test("it rejects whatever doesn't continue the file, and changes nothing", { timeout }, async () => {
+  test("a run that can't continue the file fails, and leaves the file unchanged", { timeout }, async () => {
     const file = path.join(folder, "kept.txt");
     const assertRejected = async (content: string, why: RegExp, ...flags: string[]) => {
       fs.writeFileSync(file, content);

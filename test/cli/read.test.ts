@@ -110,7 +110,7 @@ describe("what it prints", () => {
     );
   });
 
-  test("a reader that goes away ends it quietly", { timeout }, async () => {
+  test("it exits quietly when its output pipe is closed", { timeout }, async () => {
     await append("long", `${"x".repeat(200)}\n`.repeat(50_000));
     const [command, ...rest] = cliCommand;
     for (const extra of [[], ["--json"], ["--follow"]]) {
@@ -198,7 +198,7 @@ describe("--follow", () => {
     assert.match(stdout.toString(), /^new \d+\nnew \d+\nnew \d+\n$/);
   });
 
-  test("a deleted stream ends it with a message", { timeout }, async () => {
+  test("exits with a message when the stream is deleted", { timeout }, async () => {
     await append("gone", "a\n");
     const reader = startCli(url(), ["read", "gone", "--follow"]);
     await until(() => reader.stdoutBytes() > 0);
@@ -228,8 +228,8 @@ describe("--follow", () => {
         reader.kill("SIGINT");
         const { stdout, stderr } = await reader.ended;
         assert.equal(stdout.toString(), "1\n2\n3\n4\n5\n");
-        const said = /^tailrace: .*\. Connecting again\.\ntailrace: connected again, continuing at offset 3\n$/;
-        assert.match(stderr, said);
+        const pattern = /^tailrace: .*\. Connecting again\.\ntailrace: connected again, continuing at offset 3\n$/;
+        assert.match(stderr, pattern);
       } finally {
         await second.end("SIGTERM");
       }

@@ -86,7 +86,7 @@ describe("a key set", () => {
     fs.writeFileSync(file, keySet.slice(0, -9));
     await node.until("it warned", () => noticesOf(node)[0]);
     fs.writeFileSync(file, keySet);
-    await node.until("it was content", () => noticesOf(node)[1]);
+    await node.until("it cleared the warning", () => noticesOf(node)[1]);
     assert.deepEqual(noticesOf(node), ["40 jwt_keys_unreadable", "30 jwt_keys_unreadable"]);
     await node.end("SIGTERM");
   });
@@ -125,7 +125,7 @@ describe("a certificate", () => {
       "soon",
       await authority.make({ kind: "server", name: "a", hosts }, "valid", lifetimeMs),
     );
-    // The certificate began an hour before it was made, so half of its life is over: that is not soon.
+    // The certificate is backdated by an hour, so half of its lifetime remains: too much for a warning.
     const args = ["--node-id", "a", "--tls-cert", own.cert, "--tls-key", own.key, "--peer-listen", "127.0.0.1:0"];
     const peer = ["--peer-cert", expired.cert, "--peer-key", expired.key, "--peer-ca", authority.ca];
     const node = await startNode({ data: path.join(folder, "expired"), args: [...args, ...peer], ca: authority.pem });
@@ -152,7 +152,7 @@ describe("a certificate", () => {
 });
 
 describe("a private key", () => {
-  test("that others can read or that is among the authorities is reported until that has changed", {
+  test("that is world-readable or is in the CA file is reported until this is fixed", {
     timeout,
   }, async () => {
     const { cert, key } = await authority.server();
@@ -165,7 +165,7 @@ describe("a private key", () => {
     assert.ok(node.output().includes(`Run \\"chmod 600 ${key}\\"`));
     fs.chmodSync(key, 0o640);
     fs.writeFileSync(ca, authority.pem);
-    await node.until("it was content", () => noticesOf(node)[3]);
+    await node.until("it cleared the warnings", () => noticesOf(node)[3]);
     assert.deepEqual(noticesOf(node).slice(2).sort(), ["30 client_ca_has_key", "30 tls_key_readable"]);
     await node.end("SIGTERM");
   });
@@ -221,32 +221,32 @@ describe("a node that accepts only tokens", () => {
     return node;
   };
 
-  test("warns that nobody can administer it, until the policy names somebody", { timeout }, async () => {
-    const alone = await start("tokens");
-    assert.match(alone.output(), warning);
-    await alone.end("SIGTERM");
+  test("warns that nobody can administer it, until the policy names an administrator", { timeout }, async () => {
+    const tokensOnly = await start("tokens");
+    assert.match(tokensOnly.output(), warning);
+    await tokensOnly.end("SIGTERM");
     const { cert, key } = await authority.server();
-    const knows = ["--tls-cert", cert, "--tls-key", key, "--client-ca", authority.ca];
-    const knowing = await start("tokens", knows, authority.pem);
-    assert.doesNotMatch(knowing.output(), warning);
-    const allowed = await runCli(knowing.url, ["acl", "allow", "role:operators", "administer", ...admin]);
+    const clientCaFlags = ["--tls-cert", cert, "--tls-key", key, "--client-ca", authority.ca];
+    const withClientCa = await start("tokens", clientCaFlags, authority.pem);
+    assert.doesNotMatch(withClientCa.output(), warning);
+    const allowed = await runCli(withClientCa.url, ["acl", "allow", "role:operators", "administer", ...admin]);
     assert.equal(allowed.code, 0, allowed.stderr);
-    await knowing.end("SIGTERM");
+    await withClientCa.end("SIGTERM");
     const named = await start("tokens");
     assert.doesNotMatch(named.output(), warning);
     await named.end("SIGTERM");
   });
 
-  test("doesn't warn if another node of its cluster takes certificates", { timeout }, async () => {
+  test("doesn't warn if another node of its cluster accepts client certificates", { timeout }, async () => {
     const [port] = await freePorts("127.0.0.1", 1);
     const peerFlags = async (name: string) => {
       const { cert, key } = await authority.peer(name);
       return ["--peer-cert", cert, "--peer-key", key, "--peer-ca", authority.ca];
     };
     const { cert, key } = await authority.server();
-    const knows = ["--tls-cert", cert, "--tls-key", key, "--client-ca", authority.ca];
+    const clientCaFlags = ["--tls-cert", cert, "--tls-key", key, "--client-ca", authority.ca];
     const listen = ["--peer-listen", `127.0.0.1:${port}`];
-    const first = await start("first", [...knows, ...listen, ...(await peerFlags("first"))], authority.pem);
+    const first = await start("first", [...clientCaFlags, ...listen, ...(await peerFlags("first"))], authority.pem);
     const joins = ["--peer-listen", "127.0.0.1:0", "--seeds", `127.0.0.1:${port}`];
     const second = await start("second", [...joins, ...(await peerFlags("second"))]);
     assert.doesNotMatch(second.output(), warning);
@@ -261,9 +261,9 @@ describe("a node that has an access policy, but can't authenticate callers", () 
     fs.writeFileSync(policy, JSON.stringify({ rules: [{ subject: "cert:a", allow: ["read"], streams: ["s"] }] }));
     const { cert, key } = await authority.server();
     const args = ["--tls-cert", cert, "--tls-key", key];
-    const knowing = await startNode({ data, args: [...args, "--client-ca", authority.ca], ca: authority.pem });
-    assert.deepEqual((await runCli(knowing.url, ["acl", "set", policy, ...admin])).stderr, "");
-    await knowing.end("SIGTERM");
+    const withClientCa = await startNode({ data, args: [...args, "--client-ca", authority.ca], ca: authority.pem });
+    assert.deepEqual((await runCli(withClientCa.url, ["acl", "set", policy, ...admin])).stderr, "");
+    await withClientCa.end("SIGTERM");
     const node = await startNode({ data, args, ca: authority.pem });
     assert.deepEqual(noticesOf(node), ["50 callers_unknown"]);
     const { stderr } = await runCli(node.url, ["cluster", "status", ...admin]);

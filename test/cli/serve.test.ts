@@ -46,7 +46,7 @@ describe("a node that starts and stops", () => {
     assert.equal(logLines(node.output()).at(-1)?.msg, "Stopped");
   });
 
-  test("exits with 0 on SIGINT too, while it is followed and appended to", { timeout }, async () => {
+  test("exits with 0 on SIGINT too, while clients follow and append", { timeout }, async () => {
     const node = await startNode({ data: path.join(folder, "busy") });
     const writer = startCli(node.url, ["append", "s"]);
     await writer.write(Buffer.from("a\n"));
@@ -123,7 +123,7 @@ describe("a node that starts and stops", () => {
 
   test("prints a banner on a terminal", {
     timeout,
-    ...unless(hasPty, "no pseudo-terminal to be had by script"),
+    ...unless(hasPty, "script can't create a pseudo-terminal here"),
   }, async () => {
     const data = path.join(folder, "terminal");
     const serve = [...cliCommand, "serve", "--data", data, "--listen", "127.0.0.1:0"]
@@ -148,7 +148,7 @@ describe("a node that starts and stops", () => {
 });
 
 describe("a node that can't start says why in one line", () => {
-  async function refused(args: readonly string[]): Promise<string> {
+  async function startError(args: readonly string[]): Promise<string> {
     const { code, stderr } = await runCli("", ["serve", ...args]);
     assert.equal(code, 1);
     assert.match(stderr, /^tailrace: [^\n]*\.\n$/);
@@ -170,7 +170,7 @@ describe("a node that can't start says why in one line", () => {
     const listen = `127.0.0.1:${address.port}`;
     const data = path.join(folder, "port");
     assert.equal(
-      await refused(["--data", data, "--listen", listen]),
+      await startError(["--data", data, "--listen", listen]),
       `tailrace: Cannot listen on ${listen}: the port is in use. Stop the program that uses it, or choose another port.\n`,
     );
     await new Promise((resolve) => other.close(resolve));
@@ -179,17 +179,17 @@ describe("a node that can't start says why in one line", () => {
   });
 
   test("the address is another machine's", { timeout }, async () => {
-    const said = await refused(["--data", path.join(folder, "address"), "--listen", "192.0.2.1:8400"]);
+    const message = await startError(["--data", path.join(folder, "address"), "--listen", "192.0.2.1:8400"]);
     // Deno doesn't report the cause.
-    assert.match(said, /^tailrace: Cannot listen on 192\.0\.2\.1:8400: /);
+    assert.match(message, /^tailrace: Cannot listen on 192\.0\.2\.1:8400: /);
   });
 
   test("the data folder is locked by another node", { timeout }, async () => {
     const data = path.join(folder, "locked");
     const node = await startNode({ data });
     try {
-      const said = await refused(["--data", data, "--listen", "127.0.0.1:0"]);
-      assert.ok(said.includes(data));
+      const message = await startError(["--data", data, "--listen", "127.0.0.1:0"]);
+      assert.ok(message.includes(data));
     } finally {
       await node.end("SIGTERM");
     }
@@ -198,16 +198,16 @@ describe("a node that can't start says why in one line", () => {
   test("the data folder can't be made", { timeout }, async () => {
     const file = path.join(folder, "a-file");
     fs.writeFileSync(file, "");
-    const said = await refused(["--data", path.join(file, "data"), "--listen", "127.0.0.1:0"]);
-    assert.ok(said.includes("a-file"));
+    const message = await startError(["--data", path.join(file, "data"), "--listen", "127.0.0.1:0"]);
+    assert.ok(message.includes("a-file"));
   });
 
   test("the data folder holds something else", { timeout }, async () => {
     const data = path.join(folder, "foreign");
     fs.mkdirSync(data);
     fs.writeFileSync(path.join(data, "notes.txt"), "mine");
-    const said = await refused(["--data", data, "--listen", "127.0.0.1:0"]);
-    assert.ok(said.includes(data));
+    const message = await startError(["--data", data, "--listen", "127.0.0.1:0"]);
+    assert.ok(message.includes(data));
     assert.deepEqual(
       fs.readdirSync(data).filter((name) => name !== "lock"),
       ["notes.txt"],

@@ -1,4 +1,4 @@
-/** The settings of a node from flags, variables and a file, as `serve`, `doctor` and `config show` take them. */
+/** The settings of a node from flags, variables and a file, as `serve`, `doctor` and `config show` resolve them. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";

@@ -47,7 +47,7 @@ test("no stream yet", { timeout }, async () => {
   assert.deepEqual(await streams("ls", "--json"), { code: 0, stdout: "", stderr: "" });
 });
 
-test("create, again, and with other settings", { timeout }, async () => {
+test("create is idempotent, and rejects different or invalid settings", { timeout }, async () => {
   const created = await streams("create", "orders", "--segment-max-bytes", "2MiB", "--segment-max-age", "1d");
   assert.match(created.stdout, /^created orders \(id \d+\)\n$/);
   const again = await streams("create", "orders", "--segment-max-bytes", "2097152", "--segment-max-age", "24h");
@@ -55,9 +55,9 @@ test("create, again, and with other settings", { timeout }, async () => {
   const other = await streams("create", "orders", "--segment-max-bytes", "3MiB");
   assert.equal(other.code, 1);
   assert.match(other.stderr, /^tailrace: .*"orders".*\.\n$/);
-  const refused = await streams("create", "tiny", "--segment-max-bytes", "1");
-  assert.equal(refused.code, 1);
-  assert.match(refused.stderr, /^tailrace: .*segment_max_bytes.*\.\n$/);
+  const rejected = await streams("create", "tiny", "--segment-max-bytes", "1");
+  assert.equal(rejected.code, 1);
+  assert.match(rejected.stderr, /^tailrace: .*segment_max_bytes.*\.\n$/);
   const asJson = await streams("create", "made/for/json", "--json");
   const { isNew, name, state, settings } = JSON.parse(asJson.stdout);
   assert.deepEqual([isNew, name, state], [true, "made/for/json", "normal"]);

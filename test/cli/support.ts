@@ -19,7 +19,7 @@ export function temporaryFolder(): string {
 /** Options for a test that needs `script` of util-linux. */
 export function withTerminal(): { skip?: string } {
   const hasPty = spawnSync("script", ["-qec", "true", "/dev/null"], { stdio: "ignore" }).status === 0;
-  return unless(hasPty, "no pseudo-terminal to be had by script");
+  return unless(hasPty, "script can't create a pseudo-terminal here");
 }
 
 /** A command whose input and output are a terminal. */
@@ -43,7 +43,7 @@ export function inTerminal(command: readonly string[], environment: NodeJS.Proce
   return { ended, screen: () => screen, type: (keys) => void child.stdin.write(keys) };
 }
 
-/** A node that keeps its address through restarts, and a client of it. It ends with the tests of the file. */
+/** A node that keeps its address through restarts, and a client of it. The node stops after the file's tests. */
 export function restartingNode(data: string, args: readonly string[] = []) {
   let node: NodeProcess | undefined;
   let connection: Connection | undefined;

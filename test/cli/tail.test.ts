@@ -23,7 +23,7 @@ const untilLines = (run: CliRun, count: number) =>
   );
 
 describe("tail", () => {
-  test("follows patterns and names, new streams from their first record, and outlives deleted ones", {
+  test("follows patterns and names, new streams from their first record, and continues when one is deleted", {
     timeout,
   }, async () => {
     for (const stream of ["orders/eu", "audit", "audit2"]) await node.append(stream, "old", "last");
@@ -112,7 +112,9 @@ describe("tail", () => {
     assert.ok((await shown({}, "--json")).includes('"value":"\\u001b[2Ja\\u009b\\rb'));
   });
 
-  test("it leaves a stream while it may not read it, and ends when the caller is blocked", { timeout }, async () => {
+  test("it skips a stream while it lacks read permission, and exits when the caller is blocked", {
+    timeout,
+  }, async () => {
     const known = await Credentials.create(folder);
     const reading = (...streams: string[]): Policy => ({
       roles: new Map(),

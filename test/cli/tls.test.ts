@@ -1,4 +1,4 @@
-/** The command line and TLS: it connects on each runtime, and says why it can't. */
+/** The command line with TLS: it connects on each runtime, and explains failed connections. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import * as fs from "node:fs";
@@ -65,7 +65,7 @@ async function administrator(): Promise<CertificateFiles> {
 
 const flagsOf = ({ cert, key }: CertificateFiles) => ["--cert", cert, "--key", key];
 
-/** Serves the certificate, and answers nothing. */
+/** Starts a TLS server that presents the certificate and never responds. */
 async function listen({ certificate: cert, key }: PemPair, options: tls.TlsOptions = {}): Promise<string> {
   const all = { cert, key, ALPNProtocols: ["h2"], ...options };
   const server = tls.createServer(all, (socket) => socket.on("error", () => {}));
@@ -139,7 +139,7 @@ for (const { runtime, program } of runtimePrograms)
 interface CertificateCase {
   /** The secured node by default. */
   readonly url?: () => string;
-  /** The client's. */
+  /** The client's certificate and key. */
   readonly files?: () => Promise<CertificateFiles>;
   readonly code: number;
   readonly says: RegExp;

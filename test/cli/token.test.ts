@@ -1,4 +1,4 @@
-/** Access tokens of the command line, against a node that takes them. */
+/** Access tokens of the command line, against a node that accepts them. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import * as fs from "node:fs";
@@ -23,7 +23,7 @@ import { temporaryFolder } from "./support.ts";
 const timeout = 120_000;
 const folder = temporaryFolder();
 const issuer = "https://login.example.com";
-/** Of a client's certificate. */
+/** The common name of the client's certificate. */
 const certificateName = createContextKey("");
 let authority: TestAuthority;
 let key: SigningKey;
@@ -59,7 +59,7 @@ after(async () => {
   await node.end("SIGTERM");
 });
 
-/** A file of this name with this text. */
+/** Writes a file, and returns its path. */
 function file(name: string, text: string): string {
   const full = path.join(folder, name);
   fs.writeFileSync(full, text);
@@ -155,7 +155,7 @@ describe("read --follow, cluster status --watch and a long append outlive", () =
       const expired = new Promise<void>((resolve) => {
         expire = resolve;
       });
-      /** Resolves if the caller's credential is the new one, and ends the call when the old one has expired. */
+      /** Returns at once for the new credential. For the old one, waits until it expires, then fails the call. */
       const serve = async (call: string, { requestHeader, values }: HandlerContext) => {
         const shown = requestHeader.get("authorization")?.replace("Bearer ", "") ?? values.get(certificateName);
         served.push(`${call} with ${shown}`);
@@ -163,10 +163,10 @@ describe("read --follow, cluster status --watch and a long append outlive", () =
         await expired;
         throw new ConnectError("expired", Code.Unauthenticated);
       };
-      const place = { streamId: 1n, startOffset: 0n, nextOffset: 1n };
+      const position = { streamId: 1n, startOffset: 0n, nextOffset: 1n };
       const adapter = connectNodeAdapter({
         contextValues: ({ socket }) => {
-          // Without one, the result depends on the runtime.
+          // If the client has no certificate, the result depends on the runtime.
           const certificate: PeerCertificate | undefined = (socket as TLSSocket).getPeerCertificate();
           return createContextValues().set(certificateName, String(certificate?.subject?.CN));
         },
@@ -183,7 +183,7 @@ describe("read --follow, cluster status --watch and a long append outlive", () =
             },
             async *appendStream(requests, context) {
               await serve("append", context);
-              for await (const _ of requests) yield { appended: place };
+              for await (const _ of requests) yield { appended: position };
             },
           });
           router.service(ClusterService, {

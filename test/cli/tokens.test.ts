@@ -125,7 +125,9 @@ test("a whole token that is pasted as an argument is not printed", { timeout }, 
   assert.doesNotMatch(node.output(), secret);
 });
 
-test("a certificate grants only what it may do, for no longer than it is valid", { timeout }, async () => {
+test("a token has at most the permissions and the lifetime of the certificate that created it", {
+  timeout,
+}, async () => {
   const create = ["tokens", "create", "--streams", "orders/*,news", "--allow", "read,append"];
   const denied = await run(billing, create);
   assert.deepEqual([denied.code, denied.stdout], [1, ""]);

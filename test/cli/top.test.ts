@@ -1,4 +1,4 @@
-/** `tailrace top` with a standalone node. test/cluster/debugging.test.ts has clusters. */
+/** `tailrace top` with a standalone node. test/cluster/debugging.test.ts covers clusters. */
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { test } from "node:test";
@@ -64,7 +64,10 @@ test("it survives a restart of the node, and shows no rates across the reset of 
   const running = new ServerProcess(top("--json"));
   await running.until("its first update", () => viewsOf(running)[0]);
   await node.end("SIGKILL");
-  await running.until("it missed the node", () => running.output().match(/no node answers, trying again/) ?? undefined);
+  await running.until(
+    "it lost the connection",
+    () => running.output().match(/no node answers, trying again/) ?? undefined,
+  );
   const count = viewsOf(running).length;
   await node.start();
   await running.until("it had rates again", () => viewsOf(running)[count + 1]);
@@ -82,7 +85,10 @@ test("a bad interval and a node that is down are plain errors", { timeout }, asy
   assert.deepEqual([down.code, down.stdout.length], [3, 0]);
 });
 
-test("in a terminal it fits each size, and q, Ctrl-C and Ctrl-Z restore it", { timeout, ...withTmux() }, async () => {
+test("it adapts to the terminal size, and restores the terminal on q, Ctrl-C and Ctrl-Z", {
+  timeout,
+  ...withTmux(),
+}, async () => {
   const stream = `region/${"long-".repeat(30)}end`;
   await node.append(stream, "a");
   await node.client().consumers.commitCursor({ stream, cursor: "reader", offset: 0n });
@@ -98,7 +104,7 @@ test("in a terminal it fits each size, and q, Ctrl-C and Ctrl-Z restore it", { t
     assert.doesNotMatch(await terminal.shows(/exit 0\n icanon/), /NODE/);
     assert.equal(modes(), "0 1 1");
 
-    // No update comes in time: the resize itself must redraw.
+    // The next update is an hour away, so the resize itself must cause a redraw.
     terminal.start(["env", "NO_COLOR=1", ...top("--interval", "1h")], report);
     await terminal.shows(/TAILS\n/);
     assert.equal(styled(), false);

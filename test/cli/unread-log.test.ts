@@ -19,7 +19,7 @@ after(() => {
   for (const child of running) child.kill("SIGKILL");
 });
 
-/** A named pipe with one open end for a process to write to, and one that could read. */
+/** Creates a named pipe, and opens both ends. */
 function openPipe(name: string): { readonly reader: number; readonly writer: number } {
   const file = path.join(folder, name);
   execFileSync("mkfifo", [file]);
@@ -60,7 +60,7 @@ function readSome(reader: number): string {
   try {
     return buffer.toString("utf8", 0, fs.readSync(reader, buffer));
   } catch {
-    return ""; // Nothing does.
+    return ""; // The pipe is empty.
   }
 }
 
@@ -77,7 +77,7 @@ async function startAt(port: number, command: readonly string[], output: number)
 }
 
 async function isReady(port: number): Promise<boolean> {
-  // Bun can wait for ever on a connection that it kept to a process that was killed.
+  // Bun can hang on a keep-alive connection to a process that was killed.
   const headers = { connection: "close" };
   const answer = await fetch(`http://127.0.0.1:${port}/readyz`, { headers }).catch(() => undefined);
   return answer?.status === 200;
@@ -108,9 +108,9 @@ for (const { runtime, program } of runtimePrograms.filter(({ runtime }) => runti
     for (const [name, { losesLines, open }] of Object.entries(outputs)) {
       test(name, { timeout }, async () => {
         const [port = 0] = await freePorts("127.0.0.1", 1);
-        const place = `${runtime}-${name.replaceAll(" ", "-")}`;
-        const serve = [...program, "serve", "--data", path.join(folder, `data-${place}`)];
-        const child = await startAt(port, [...serve, "--listen", `127.0.0.1:${port}`], open(place));
+        const label = `${runtime}-${name.replaceAll(" ", "-")}`;
+        const serve = [...program, "serve", "--data", path.join(folder, `data-${label}`)];
+        const child = await startAt(port, [...serve, "--listen", `127.0.0.1:${port}`], open(label));
         assert.equal(await appendAndRead(port), "a\n");
         assert.equal((await lostLines(port)) > 0, losesLines);
         assert.equal(await end(child), 0);

@@ -179,13 +179,13 @@ describe("mistakes in a command", () => {
 });
 
 describe("something else at the address", () => {
-  const strangers = [
+  const otherServers = [
     { name: "HTTP/1.1", scheme: "http", why: "does not speak HTTP/2", create: () => http.createServer() },
     { name: "no TLS", scheme: "https", why: "does not speak TLS (", create: () => http.createServer() },
     { name: "hangs up", scheme: "http", why: "", create: () => net.createServer((socket) => socket.destroy()) },
     { name: "frozen", scheme: "http", why: "failed: no ", create: () => net.createServer((socket) => socket.resume()) },
   ];
-  for (const { name, scheme, why, create } of strangers) {
+  for (const { name, scheme, why, create } of otherServers) {
     test(name, { timeout }, async () => {
       const server = create();
       await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
@@ -209,7 +209,7 @@ describe("something else at the address", () => {
 });
 
 describe("a node that is not there", () => {
-  const said =
+  const message =
     "tailrace: cannot connect to a node: http://127.0.0.1:1 refuses connections. " +
     'Start one with "tailrace serve", or give the address of another one with --server.\n';
   const commands = [
@@ -226,7 +226,7 @@ describe("a node that is not there", () => {
   for (const args of commands) {
     test(`tailrace ${args.join(" ")}`, { timeout }, async () => {
       const { code, stderr } = await runCli(nowhere, args, Buffer.from("a line\n"));
-      assert.deepEqual({ code, stderr }, { code: 3, stderr: said });
+      assert.deepEqual({ code, stderr }, { code: 3, stderr: message });
     });
   }
 });

@@ -22,7 +22,7 @@ const folders = [
 ];
 const files = [".DS_Store", "._data", ".directory", "Thumbs.db", "aquota.user", ".nfs000000000001", ".gitkeep"];
 
-/** Root may read anything, so there the commands run as a user that may not. */
+/** Root can read anything, so under root the commands run as `nobody`. */
 const asNobody = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"];
 const isRoot = process.getuid?.() === 0;
 const canBeNobody =
@@ -32,7 +32,7 @@ const user = isRoot ? asNobody : [];
 describe("a data folder that is the root of a volume", () => {
   test("is used by every command, though lost+found can't be read", {
     timeout,
-    ...unless(canBeNobody, "no other user than root can run commands here"),
+    ...unless(canBeNobody, "only root can run the command here"),
   }, async () => {
     const data = fs.mkdtempSync(path.join(root, "volume-"));
     for (const name of folders) fs.mkdirSync(path.join(data, name));
@@ -85,7 +85,7 @@ describe("other users can't read the streams", () => {
       const modeOf = (folder: string) => (fs.statSync(folder).mode & 0o777).toString(8);
       assert.deepEqual([made, volume].map(modeOf), ["700", "755"]);
       for (const name of ["journal", "groups"]) assert.equal(modeOf(path.join(volume, name)), "700", name);
-      // A backup may read it as another user.
+      // An operator may widen the mode, so that a backup can run as another user.
       fs.chmodSync(made, 0o750);
       const again = await startNode({ data: made, program });
       assert.equal(await again.end("SIGTERM"), 0);

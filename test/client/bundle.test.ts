@@ -13,7 +13,7 @@ const generated = path.join("src", "wire", "gen");
 
 const folder = createWebApp();
 
-test("a page with the client loads less than 40 KB, and nothing of a server runtime", { timeout: 60_000 }, async () => {
+test("a page with the client loads less than 40 KB, and no server-only modules", { timeout: 60_000 }, async () => {
   const code = bundlePage(folder, 'export { connect, json } from "tailrace/client";\n');
   assert.ok(gzipSync(code).length < 40_000, `${gzipSync(code).length} bytes`);
   assert.ok(!/["'](?:node:|@connectrpc\/connect-node)/.test(code));
@@ -43,7 +43,7 @@ function described({ messages, enums, services }: DescFile): string {
   return JSON.stringify([messages, enums, services], show, 1);
 }
 
-test("the build keeps what the generated code says about messages and services", async () => {
+test("the build preserves the descriptors of messages and services", async () => {
   const names = fs.readdirSync(path.join(root, generated), { recursive: true, encoding: "utf8" });
   for (const name of names.filter((each) => each.endsWith("_pb.ts"))) {
     const files = [root, path.join(folder, "node_modules", "tailrace")].map(async (from) => {

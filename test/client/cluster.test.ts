@@ -75,7 +75,7 @@ test("appends go to each stream's leader, and reads spread over its followers", 
   });
 });
 
-test("a program that has nothing more to do ends, although it doesn't close its client", { timeout }, async () => {
+test("an idle program exits even if it doesn't close its client", { timeout }, async () => {
   await withCluster({ nodes: 3 }, async ({ nodes }) => {
     const program = new ServerProcess([
       ...runtimeCommand("./support/idle-client", import.meta.url),
@@ -94,7 +94,7 @@ test("a client that reaches only one node appends, reads and follows through it"
     const hidden = others.map(({ host }) => host.name);
     await hosts.cut(between([client], hidden));
     await using tailrace = connect(reached.url);
-    // Some of them are led by the others.
+    // Some of these streams have their leader on an unreachable node.
     for (let i = 0; i < 6; i++) {
       const stream = tailrace.stream(`hidden/${i}`, { codec: text });
       for (const value of ["a", "b", "c"]) await stream.append(value);
@@ -126,7 +126,7 @@ test("workers process each record, and continue when nodes are killed", { timeou
     const working = streams.map((stream) =>
       stream.work("all", work, { concurrency: 3, leaseMs: 5_000, signal: stop.signal }),
     );
-    // One of them leads the stream, and one leads `_consumers`.
+    // One of the nodes leads the stream, and one leads `_consumers`.
     for (const [i, node] of cluster.nodes.entries()) {
       await until(() => worked.size >= 150 * i + 50);
       await node.end("SIGKILL");

@@ -1,4 +1,4 @@
-/** Readers that continue where they were, with cursors that the cluster keeps. */
+/** Readers that resume from cursors stored in the cluster. */
 import assert from "node:assert/strict";
 import * as net from "node:net";
 import { after, before, test } from "node:test";
@@ -32,7 +32,7 @@ async function tenRecords(name: string) {
   return { stream, read, cursor: stream.cursor("billing") };
 }
 
-test("a reader continues at its cursor, with the record at which the last one stopped", {
+test("a reader resumes at its cursor, with the record at which the previous reader stopped", {
   timeout: 60_000,
 }, async () => {
   const { stream, read, cursor } = await tenRecords("continued");
@@ -45,7 +45,7 @@ test("a reader continues at its cursor, with the record at which the last one st
   assert.equal(await read({}), "new");
 });
 
-test("a cursor is committed by hand, and only forward", { timeout: 60_000 }, async () => {
+test("a cursor can be committed manually, and only moves forward", { timeout: 60_000 }, async () => {
   const { read, cursor } = await tenRecords("by-hand");
   await cursor.commit(7);
   await cursor.commit(3);
@@ -89,7 +89,7 @@ test("if unread records were deleted, the reader fails, or continues as ifDelete
   assert.equal(await read({ ifDeleted: "earliest" }), "789");
 });
 
-test("a reader that skips deleted records to the latest commits that at once", async () => {
+test("a reader that skips from deleted records to the latest offset commits that offset at once", async () => {
   const { stream, read } = await tenRecords("skipped");
   await stream.cursor("billing").commit(1);
   await tailrace.services.streams.trimStream({ name: "skipped", logStart: 3n });

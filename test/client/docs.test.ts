@@ -33,7 +33,7 @@ async function assertPrints(parts: readonly (string | undefined)[], lines: reado
   assert.deepEqual(program.output().trimEnd().split("\n"), lines);
 }
 
-/** The beginning of the first example, and what the others take for granted. */
+/** The beginning of the first example, and the definitions that the other examples assume. */
 const beginning = `${first.split("\n\n").slice(0, 2).join("\n")}
 const bill = ({ id }) => console.log("billed", id);
 const { signal } = new AbortController();

@@ -1,4 +1,4 @@
-/** Full batches that don't wait for the answers to earlier ones, over HTTP/2. */
+/** Over HTTP/2, full batches are pipelined: the client sends them without waiting for earlier responses. */
 import assert from "node:assert/strict";
 import * as net from "node:net";
 import { after, before, test } from "node:test";
@@ -28,14 +28,14 @@ async function pipelines(): Promise<number> {
   return Number(/rpc="LogService\/AppendStream",protocol="connect",code="ok"\} (\d+)/.exec(page)?.[1] ?? 0);
 }
 
-/** Each is more than half a batch. */
+/** A value that fills more than half a batch. */
 function large(name: string | number): string {
   return `${name}:${"x".repeat(600_000)}`;
 }
 
 const nameOf = (value: string) => value.split(":")[0];
 
-test("they are stored in order, in one call", { timeout: 60_000 }, async () => {
+test("full batches are stored in order, in one call", { timeout: 60_000 }, async () => {
   await using tailrace = connect(node.url, overHttp2);
   const stream = tailrace.stream("ordered", { codec: text });
   const answers = await Promise.all(Array.from({ length: 30 }, (_, i) => stream.append(large(i))));
@@ -50,7 +50,7 @@ test("they are stored in order, in one call", { timeout: 60_000 }, async () => {
   assert.equal(await pipelines(), 1);
 });
 
-test("one that the node rejects doesn't affect the later ones", { timeout: 60_000 }, async () => {
+test("a rejected batch doesn't affect later batches", { timeout: 60_000 }, async () => {
   await using tailrace = connect(node.url, overHttp2);
   const stream = tailrace.stream("rejected", { codec: text });
   const values = [large(0), large(1), "x".repeat(2 << 20), large(2), large(3), large(4)];
@@ -64,7 +64,7 @@ test("one that the node rejects doesn't affect the later ones", { timeout: 60_00
   assert.deepEqual((await valuesOf("rejected")).map(nameOf), ["0", "1", "2", "3", "4"]);
 });
 
-test("each is stored once, although connections break", { timeout: 60_000 }, async () => {
+test("each batch is stored once, although connections break", { timeout: 60_000 }, async () => {
   let cuts = 0;
   const proxy = net.createServer((socket) => {
     const there = net.connect(node.port, "127.0.0.1");
@@ -100,7 +100,7 @@ test("each is stored once, although connections break", { timeout: 60_000 }, asy
   }
 });
 
-test("each is stored once, although a connection swallows all packets", { timeout: 60_000 }, async () => {
+test("each batch is stored once, although a connection drops all packets", { timeout: 60_000 }, async () => {
   let swallowed = 0;
   let connections = 0;
   const proxy = net.createServer((socket) => {
@@ -109,7 +109,7 @@ test("each is stored once, although a connection swallows all packets", { timeou
     let bytes = 0;
     const pass = (part: Buffer, to: net.Socket) => {
       bytes += part.length;
-      // Some batches are stored, and not all of them were answered.
+      // Some batches are stored, and not all of them were acknowledged.
       if (isFirst && bytes > 1_000_000) swallowed += part.length;
       else to.write(part);
     };
@@ -143,7 +143,7 @@ test("each is stored once, although a connection swallows all packets", { timeou
   }
 });
 
-test("without HTTP/2 they are sent one after the other", { timeout: 60_000 }, async () => {
+test("without HTTP/2, batches are sent one at a time", { timeout: 60_000 }, async () => {
   await using tailrace = connect(node.url);
   const stream = tailrace.stream("fetch", { codec: text });
   await Promise.all([0, 1, 2, 3].map((i) => stream.append(large(i))));

@@ -1,5 +1,5 @@
 /**
- * `tailrace/client/http2`. full-batches.test.ts has its pipelined appends, and restarts.test.ts runs it on each
+ * `tailrace/client/http2`. full-batches.test.ts covers its pipelined appends, and restarts.test.ts runs it on each
  * runtime.
  */
 import assert from "node:assert/strict";
@@ -31,7 +31,7 @@ test("readers that pause don't hold up other calls, and get all records afterwar
   await stream.append(new Uint8Array(1));
   const readers = Array.from({ length: 3 }, () => stream.read({ follow: true }));
   for (const reader of readers) await reader.next();
-  // From the second record on they tail.
+  // From the second record on, the readers use a tail.
   await Promise.all([...readers.map((reader) => reader.next()), stream.append(new Uint8Array(1))]);
   const records = 20;
   for (let i = 0; i < records; i++) await stream.append(new Uint8Array(1_000_000));
@@ -49,7 +49,7 @@ test("a call that reaches no node had no effect, and its error says why", async 
 
 test("a program ends soon after it has aborted its appends to a node that is down", async () => {
   const program = new ServerProcess(runtimeCommand("./support/aborting-client", import.meta.url));
-  // An append is tried for a minute.
+  // Without the abort, an append would be retried for a minute.
   const lateMs = performance.now() + 25_000;
   assert.deepEqual([await program.ended, program.output()], [0, "4 rejected\n"]);
   assert.ok(performance.now() < lateMs);
@@ -66,7 +66,7 @@ test("a program ends when its calls have ended, and not before, on each runtime"
   assert.ok(performance.now() < lateMs);
 });
 
-test("each connection names the host, and shows the newest certificate that can be used", async () => {
+test("each connection sends the host name (SNI), and presents the newest usable certificate", async () => {
   const authority = await TestAuthority.create(path.join(folder, "certs"));
   const read = (files: { cert: string; key: string }) => {
     return { ca: authority.pem, cert: fs.readFileSync(files.cert), key: fs.readFileSync(files.key) };

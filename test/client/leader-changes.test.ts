@@ -34,20 +34,20 @@ describe("a client of a cluster", () => {
         counts[i] = value + 1;
       }
     });
-    const goOn = async () => {
+    const untilProgress = async () => {
       const before = [...counts];
       await until(
         () => counts.every((count, i) => count > (before[i] ?? 0)),
         () => `appended: ${before}, then ${counts}`,
       );
     };
-    await goOn();
+    await untilProgress();
     for (let round = 0; round < (isLong ? 20 : 1); round++) {
       await tailrace.services.cluster.transferLeadership({ what: { case: "spread", value: true } });
-      await goOn();
+      await untilProgress();
       const leader = await cluster.leaderOf(`many/${round}`);
       await leader.end("SIGKILL");
-      await goOn();
+      await untilProgress();
       leader.start();
       await leader.ready();
     }
@@ -60,7 +60,7 @@ describe("a client of a cluster", () => {
     }
   });
 
-  test("C098: appends at the next leader when one has left", { timeout }, async () => {
+  test("C098: sends appends to the new leader after the old one has stopped", { timeout }, async () => {
     const stream = tailrace.stream("left", { codec: json<number>() });
     await stream.append(0);
     const left = await cluster.leaderOf("left");

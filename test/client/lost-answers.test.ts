@@ -1,4 +1,4 @@
-/** Appends whose answers are lost on the way are stored once, and in order. */
+/** Appends whose responses are lost in transit are stored once, and in order. */
 import assert from "node:assert/strict";
 import * as http from "node:http";
 import type { AddressInfo } from "node:net";
@@ -16,7 +16,7 @@ let beforeLoss = async () => {};
 
 before(async () => {
   node = await startTestNode();
-  // Every second append reaches the node, and its answer doesn't reach the client.
+  // The proxy forwards every append, but drops every second response.
   proxy = http.createServer((request, response) => {
     const isAppend = request.url?.endsWith("/Append") === true;
     const isLost = isAppend && appends++ % 2 === 0;
@@ -57,7 +57,7 @@ test("each record is stored once, in the order of the calls", { timeout: 30_000 
   const read: string[] = [];
   for await (const { value } of connect(node.url).stream("once", { codec: text }).read()) read.push(value);
   assert.deepEqual(read, expected);
-  assert.ok(appends > 6, "answers were lost");
+  assert.ok(appends > 6, "responses were lost");
 });
 
 test("a first append whose producer is forgotten before the retry is stored once", { timeout: 60_000 }, async () => {

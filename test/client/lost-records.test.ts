@@ -28,7 +28,7 @@ describe("C088: a reader whose next records are deleted", () => {
   test("gets an error with the first remaining offset, and can continue there", { timeout: 60_000 }, async () => {
     await using tailrace = connect(node.url);
     const stream = tailrace.stream("trimmed", { codec: text });
-    // An answer has about 10 of them.
+    // A read response holds about 10 of these records.
     for (let i = 0; i < 60; i++) await stream.append("x".repeat(100_000));
     const records = stream.read({ follow: true });
     for (let i = 0; i < 10; i++) offsets.push((await records.next()).value?.offset ?? -1);
@@ -96,7 +96,7 @@ describe("C094: a failed append says whether it was certainly not stored", () =>
     return [error.kind, error.nothingWritten];
   }
 
-  test("before it is sent", async () => {
+  test("the connection fails before the request is sent", async () => {
     const free = net.createServer();
     await new Promise<void>((resolve) => free.listen(0, "127.0.0.1", resolve));
     const { port } = free.address() as net.AddressInfo;
@@ -104,14 +104,14 @@ describe("C094: a failed append says whether it was certainly not stored", () =>
     assert.deepEqual(await failure(`http://127.0.0.1:${port}`, "a"), ["unreachable", true]);
   });
 
-  test("while it is sent", async () => {
+  test("the connection breaks while the request is sent", async () => {
     await withProxy(
       (sent) => sent > 100_000,
       async (url) => assert.deepEqual(await failure(url, "b"), ["lost", false]),
     );
   });
 
-  test("before its answer", async () => {
+  test("the connection breaks before the response arrives", async () => {
     await withProxy(
       (_, received) => received > 0,
       async (url) => assert.deepEqual(await failure(url, "c"), ["lost", false]),
@@ -119,7 +119,7 @@ describe("C094: a failed append says whether it was certainly not stored", () =>
     assert.equal((await connect(node.url).stream("c").read().next()).value?.value.length, 500_000);
   });
 
-  test("by the node", async () => {
+  test("the node rejects the append", async () => {
     assert.deepEqual(await failure(node.url, "d", 5), ["refused", true]);
   });
 });

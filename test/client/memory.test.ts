@@ -18,7 +18,7 @@ after(async () => {
   await node.end("SIGTERM");
 });
 
-test("a client on Node forgets the answers that it has read", { timeout: 120_000 }, async () => {
+test("a client on Node frees the responses that it has read", { timeout: 120_000 }, async () => {
   await using tailrace = connect(node.url);
   const records = Array.from({ length: 10 }, () => ({ value: new Uint8Array(100_000) }));
   await tailrace.stream("large").appendAll(records);
@@ -27,7 +27,7 @@ test("a client on Node forgets the answers that it has read", { timeout: 120_000
   assert.ok(Number(read) < 25, `${read} MiB are left`);
 });
 
-test("a tail on Node ends with its signal after a garbage collection", { timeout: 120_000 }, () => {
+test("a tail on Node can still be aborted after a garbage collection", { timeout: 120_000 }, () => {
   const reader = "test/client/support/collected-reader.ts";
   compileForNode(reader);
   const [command = "", ...args] = programsOf(reader).find(({ runtime }) => runtime === "node")?.program ?? [];

@@ -1,4 +1,4 @@
-/** Positions that a reader saves, to continue there. */
+/** Positions that a reader saves in order to resume later. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { connect, text } from "../../src/client/index.ts";

@@ -58,10 +58,10 @@ test("records of all streams come in order, new streams included, and deleted on
   assert.deepEqual(read, { "a/x": "123again", "a/y": "123", "a/new": "1" });
 });
 
-test("from the latest record on, a new stream is read from its first record", { timeout }, async () => {
+test("a follower from the latest record reads a new stream from its first record", { timeout }, async () => {
   await append("l/old", "0");
   const { read, stop } = following("l/", "latest");
-  // Until the follower knows the stream.
+  // Append until the follower has found the stream.
   await until(async () => {
     await append("l/old", "1");
     return read["l/old"] !== undefined;
@@ -85,7 +85,7 @@ test("a follower continues at the cursors of its streams", { timeout }, async ()
   await append("c/y", "2");
   assert.deepEqual(await readTo("2"), ["c/x 1", "c/y 1", "c/y 2"]);
   await append("c/z", "3");
-  // The record at which the first loop was left comes again.
+  // The record at which the first loop exited is delivered again.
   assert.deepEqual(await readTo("3"), ["c/y 2", "c/z 3"]);
 });
 
@@ -97,7 +97,9 @@ test("a program waits for the first stream, and exits when it leaves the loop", 
     return [...counts].reduce((sum, [, count]) => sum + Number(count), 0);
   };
   const before = await lists();
-  await program.until("it had looked twice", async () => ((await lists()) >= before + 2 ? true : undefined));
+  await program.until("it had listed the streams twice", async () =>
+    (await lists()) >= before + 2 ? true : undefined,
+  );
   await append("none/x", "a");
   assert.equal(await program.ended, 0, program.output());
   assert.match(program.output(), /^none\/x: a$/m);
@@ -118,7 +120,7 @@ test("many streams share one tail, and each record comes once", { timeout }, asy
   await stop();
 });
 
-test("if records were deleted before they were read, that is an error, or the next ones follow", {
+test("if unread records were deleted, the follower fails, or skips them as ifDeleted says", {
   timeout,
 }, async () => {
   const readTo3 = async (name: string, ifDeleted?: "earliest") => {

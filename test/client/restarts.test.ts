@@ -32,7 +32,7 @@ test("C090, C092: busy and idle clients continue after each restart, without a f
   const read = (program: ServerProcess, protocol: string) =>
     [...program.output().matchAll(new RegExp(`^${protocol} (\\d+)$`, "gm"))].map(([, number]) => Number(number));
   const counts = () => programs.flatMap((each) => ["fetch", "http2"].map((protocol) => read(each, protocol).length));
-  const goOn = async () => {
+  const untilProgress = async () => {
     const before = counts();
     await until(
       () =>
@@ -43,12 +43,12 @@ test("C090, C092: busy and idle clients continue after each restart, without a f
   };
 
   const idle = connect(url).stream("idle", { codec: text });
-  await goOn();
+  await untilProgress();
   for (let i = 0; i < restarts; i++) {
     await node.end("SIGTERM");
     node = await startNode({ data, args: ["--listen", new URL(url).host] });
     assert.equal((await idle.append("a")).offset, i);
-    await goOn();
+    await untilProgress();
   }
   for (const program of programs) {
     assert.equal(await program.end("SIGTERM"), 0, program.output().slice(-2_000));

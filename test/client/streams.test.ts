@@ -72,7 +72,7 @@ test("appends are stored in the order of their calls, and share batches", async 
   assert.ok(batches.length < 100, `${batches.length} batches`);
 });
 
-test("a value that can't be encoded leaves the order of the others", async () => {
+test("a value that can't be encoded doesn't change the order of the others", async () => {
   await using tailrace = connect(node.url);
   const encode = async (value: number) => {
     if (value === 1) throw new Error("no such value");
@@ -111,7 +111,7 @@ test("an append that the node rejects doesn't affect those that share its batch"
   );
 });
 
-test("an append for a certain offset fails if another came first, and says which offset is next", async () => {
+test("an append with an expected offset fails if another came first, and says which offset is next", async () => {
   await using tailrace = connect(node.url);
   const stream = tailrace.stream("expected");
   const append = () => stream.append(Uint8Array.of(1), { expectedOffset: 0 });
@@ -121,7 +121,7 @@ test("an append for a certain offset fails if another came first, and says which
   assert.deepEqual(lost.reason.conflict, { kind: "offsetTaken", nextOffset: 1 });
 });
 
-test("a reader that follows gets new records, and ends with its signal or its client", async () => {
+test("a reader that follows gets new records, until it is aborted or its client is closed", async () => {
   const tailrace = connect(node.url);
   const stream = tailrace.stream("followed", { codec: text });
   const { nextOffset } = await stream.append("a");

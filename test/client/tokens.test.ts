@@ -1,4 +1,4 @@
-/** Tokens of the client: from a string or a function, which is asked again. */
+/** The client's token: either a string, or a function that is called again for a new token. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { http2 } from "../../src/client/http2.ts";
@@ -23,7 +23,7 @@ before(async () => {
 });
 after(() => node.close());
 
-/** @param lifetimeS The token is valid for so many seconds. */
+/** @param lifetimeS The token is valid for this many seconds. */
 async function tokenOf(name: string, lifetimeS = 60): Promise<string> {
   const { headers } = await known.token(name, { exp: Math.floor(Date.now() / 1_000) + lifetimeS });
   return (headers["authorization"] ?? "").slice("Bearer ".length);
@@ -66,14 +66,14 @@ test("pipelined appends continue when their token expires, and each is stored on
   let asked = 0;
   const token = () => {
     asked += 1;
-    // An open call goes on with any later token of its subject.
+    // An open call continues if its subject presents a newer token.
     return tokenOf("writer", 2);
   };
   await using tailrace = connect(node.url, { token, http: http2() });
   const stream = tailrace.stream("pipelined");
   const records = Array.from({ length: 3_000 }, () => ({ value: new Uint8Array(0) }));
   const offsets: number[] = [];
-  // So many at a time that the call never ends for lack of appends.
+  // Keep enough appends in flight that the call never goes idle and ends.
   const append = async () => {
     while (asked < 2) offsets.push((await stream.appendAll(records)).offset);
   };
@@ -106,7 +106,7 @@ test("a token is not sent to another machine without TLS", () => {
   connect("https://log.example.com", { token: "t" });
 });
 
-test("a call ends with its signal although the token function hangs", async () => {
+test("a call can be aborted while the token function hangs", async () => {
   const tailrace = connect(node.url, { token: () => new Promise<string>(() => {}) });
   const reading = tailrace.stream("a").read({ signal: AbortSignal.timeout(50) });
   assert.equal((await reading.next()).done, true);

@@ -16,7 +16,7 @@ export const h2specExceptions: readonly Exception[] = [
     names: ["http2/3.5: Sends invalid connection preface"],
     reason:
       "The port speaks HTTP/1.1 as well. A connection that doesn't begin with the preface of HTTP/2 gets status 400 of HTTP/1.1 " +
-      "before it is closed, and h2spec takes no answer but the end of the connection",
+      "before it is closed, and h2spec expects the connection to close without a response",
   },
 ];
 
@@ -47,7 +47,7 @@ export const connectExceptions: readonly Exception[] = [
       "gRPC-Web Unexpected Requests/HTTPVersion:2/TLS:false/unexpected-verb",
     ],
     reason:
-      "The same errors. The suite's clients for gRPC don't wait for such a body, and its check then takes it for an empty one",
+      "The same errors. The suite's gRPC clients don't wait for the error's body, so the suite may see an empty body",
     isRace: true,
   },
 ];

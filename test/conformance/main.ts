@@ -1,6 +1,7 @@
 /**
- * `npm run test:conformance [-- WORD…]`: runs the conformance programs of other projects against tailrace, on each runtime. Words
- * choose programs (`h2spec`, `connect`) and runtimes (`bun`, `node`, `deno`). Prints the cases that fail.
+ * `npm run test:conformance [-- WORD…]`: runs the conformance programs of other projects against tailrace, on each
+ * runtime. The arguments select programs (`h2spec`, `connect`) and runtimes (`bun`, `node`, `deno`). Prints the cases
+ * that fail.
  * @module
  */
 import { compileForNode, hasDeno, programsOf, type RuntimeProgram, removeCompiled } from "../support/runtimes.ts";

@@ -1,9 +1,9 @@
 /**
- * A server for the conformance suite of the Connect project. It serves the suite's own service by the code that serves tailrace's
- * RPCs: the port, its exchanges, and the adapter for connect's handlers.
+ * A server for the conformance suite of the Connect project. It serves the suite's own service with the code that
+ * serves tailrace's RPCs: the port, its exchanges, and the adapter for connect's handlers.
  *
- * The suite starts one process for each protocol and version of HTTP. It writes its request to standard input, and reads
- * the address from standard output. Both messages have a length prefix.
+ * The suite starts one process for each protocol and version of HTTP. It writes a request to the process's standard
+ * input, and reads the server's address from its standard output. Both messages have a length prefix.
  * @module
  */
 import { createRegistry, fromBinary, toBinary } from "@bufbuild/protobuf";

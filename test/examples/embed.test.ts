@@ -1,4 +1,7 @@
-/** examples/embed on each runtime: a node without a port of its own, below a prefix in the runtime's server. */
+/**
+ * examples/embed on each runtime: a node without a port of its own, mounted under a path prefix in the runtime's HTTP
+ * server.
+ */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import * as fs from "node:fs";

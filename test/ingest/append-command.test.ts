@@ -18,7 +18,7 @@ before(async () => {
 }, options);
 after(() => node.end("SIGKILL"));
 
-/** A file with a byte for each character. */
+/** Writes a file in Latin-1, so that each character is one byte. */
 function file(name: string, content: string): string {
   fs.writeFileSync(path.join(folder, name), content, "latin1");
   return path.join(folder, name);
@@ -51,7 +51,7 @@ test("--whole names a file that is too large, and says what was appended", optio
   assert.deepEqual(await valuesOf(node.url, "large"), ["a\n"]);
 });
 
-test("keys and times come from fields, and odd lines are appended and reported", options, async () => {
+test("keys and times come from fields, and lines without them are appended and reported", options, async () => {
   const records = [
     {
       value: '\xef\xbb\xbf{"u":{"id":18446744073709551617},"t":1767225600.5}\r',
@@ -69,7 +69,7 @@ test("keys and times come from fields, and odd lines are appended and reported",
 });
 
 test(
-  "with a producer, fields and a rate, a second run appends only what is new, without waiting for the rest",
+  "with a producer, fields and a rate, a second run appends only new lines, and the rate doesn't apply to old ones",
   options,
   async () => {
     const lines = numbers(12_000).map((number) => `{"id":${number}}`);

@@ -75,7 +75,7 @@ for (const version of ["HTTP/1.1", "HTTP/2"] as const) {
       });
 
       test(
-        "a body beyond all limits of a request is stored in order, and answered with its range",
+        "a body that exceeds the request limits is stored in order, and the response has its offset range",
         options,
         async () => {
           const lines = numbers(1500).map((number) => number.padEnd(Number(number) > 1000 ? 400 : 10, "."));
@@ -92,7 +92,7 @@ for (const version of ["HTTP/1.1", "HTTP/2"] as const) {
         },
       );
 
-      test("keys and times come from fields, and odd lines are stored without them", options, async () => {
+      test("keys and times come from fields, and lines that lack them are stored anyway", options, async () => {
         const records = [
           {
             value: '{"u":{"id":9007199254740993},"t":1767225600123456789}',
@@ -197,18 +197,22 @@ test("a rejected body that fits into a batch stores nothing, and the error says 
   assert.deepEqual(await values("rejected"), []);
 });
 
-test("a body with a producer is one batch or rejected, so its next sequence number is free", options, async () => {
-  const url = at("producer", `producer_id=${"1".repeat(32)}&producer_sequence=0`);
-  const tooLong = await post(url, linesOf(numbers(101)), ...ndjson);
-  assert.deepEqual([tooLong.status, tooLong.detail?.fate], [413, "FATE_NOTHING_WRITTEN"]);
-  for (const duplicate of [false, true]) {
-    const curl = startCurl(["-T", "-", url]);
-    await curl.write("one\n");
-    await pause(300);
-    assert.equal((await curl.end("two\n")).duplicate, duplicate);
-  }
-  assert.deepEqual(await values("producer"), ["one", "two"]);
-});
+test(
+  "a body with a producer is stored as one batch or rejected, so it uses only one sequence number",
+  options,
+  async () => {
+    const url = at("producer", `producer_id=${"1".repeat(32)}&producer_sequence=0`);
+    const tooLong = await post(url, linesOf(numbers(101)), ...ndjson);
+    assert.deepEqual([tooLong.status, tooLong.detail?.fate], [413, "FATE_NOTHING_WRITTEN"]);
+    for (const duplicate of [false, true]) {
+      const curl = startCurl(["-T", "-", url]);
+      await curl.write("one\n");
+      await pause(300);
+      assert.equal((await curl.end("two\n")).duplicate, duplicate);
+    }
+    assert.deepEqual(await values("producer"), ["one", "two"]);
+  },
+);
 
 test("with expected_offset no other writer gets between the batches", options, async () => {
   assert.equal((await post(at("dense", "expected_offset=0"), linesOf(numbers(250)), ...ndjson)).nextOffset, "250");

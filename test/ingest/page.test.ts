@@ -25,7 +25,7 @@ const syslogNg = toolPath("syslog-ng");
 const tailrace = `tailrace() { ${cliCommand.map((word) => `'${word}'`).join(" ")} "$@"; }`;
 const openChapters = ["Records", "Keys and times", "Long and live bodies", "Failures"];
 
-/** The blocks that are not console sessions. */
+/** The code blocks other than console sessions. */
 function blocksIn(text: string): string[] {
   return [...text.matchAll(/^```(\w+)\n(.*?)^```/gms)].flatMap(([, kind, block = ""]) =>
     kind === "console" ? [] : block,
@@ -232,7 +232,10 @@ describe("a node with certificates", options, () => {
       await prints("max_records=1", "line 1 ");
       await node.end("SIGKILL");
       fs.appendFileSync(log, linesOf(lines.slice(5_000)));
-      await shipper.until("it missed the node", () => /error sending HTTP request/.exec(shipper.output()) ?? undefined);
+      await shipper.until(
+        "it lost the connection",
+        () => /error sending HTTP request/.exec(shipper.output()) ?? undefined,
+      );
       node = await start(new URL(node.url).host);
       await prints("from=-1", "line 6000 ");
     } finally {
@@ -241,7 +244,7 @@ describe("a node with certificates", options, () => {
     const records = await recordsOf("syslog-ng");
     const events: { message: string; host: string; time: string }[] = records.map(({ value }) => JSON.parse(value));
     assert.deepEqual([...new Set(events.map(({ message }) => message))], lines);
-    assert.ok(records.length <= lines.length + 100, "at most the request that got no answer is stored twice");
+    assert.ok(records.length <= lines.length + 100, "at most the request that got no response is stored twice");
     assert.deepEqual(
       [records[0]?.key, records[0]?.time],
       [events[0]?.host, new Date(events[0]?.time ?? 0).toISOString()],

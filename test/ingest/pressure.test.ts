@@ -1,4 +1,4 @@
-/** Streamed bodies against the limits of a node: memory, time and rates, with a disk that a test can hold back. */
+/** Streamed bodies against the limits of a node: memory, time and rates, with a disk that a test can stall. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
@@ -108,7 +108,7 @@ test("a batch with an unknown outcome is reported as uncertain, and nothing foll
 });
 
 test(
-  "after body_timeout_ms an open body goes on, unless it has a length or stalls in a long line",
+  "after body_timeout_ms an open body continues, unless it has a content-length or stalls in a long line",
   options,
   async () => {
     await withNode({ settings: { bodyTimeoutMs: 500 } }, async (node, url) => {

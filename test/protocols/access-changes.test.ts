@@ -86,7 +86,7 @@ describe("a change of the policy ends the calls that it forbids, and no others",
       node.permissions.use(fewer);
       const beginMs = performance.now();
       for (const call of forbidden) await assertEnds(call, "permission_denied", beginMs);
-      await assertGoesOn(allowed);
+      await assertStillOpen(allowed);
       caller.close();
     });
   }
@@ -96,7 +96,7 @@ describe("a block of one certificate ends its calls, and no others of its subjec
   for (const protocol of rpcProtocols) {
     test(`over ${protocol}`, { timeout: 30_000 }, async () => {
       node.permissions.use(rights);
-      // Administrators can't be locked out by rules, but by a block.
+      // Rules can't lock out an administrator, but a block can.
       const stolen = await known.certificate("a", { roles: ["admin"] });
       const caller = new RpcCaller(node.url, protocol, stolen);
       const other = new RpcCaller(node.url, protocol, await known.certificate("a"));
@@ -106,12 +106,12 @@ describe("a block of one certificate ends its calls, and no others of its subjec
       node.permissions.use(parsePolicy(formatPolicy({ ...rights, blocked: [`serial:${serialNumber}`] })));
       const beginMs = performance.now();
       for (const call of forbidden) await assertEnds(call, "permission_denied", beginMs);
-      // An empty list would hide why.
+      // The caller gets an error, because an empty list would hide the reason.
       const { error } = await caller.call(StreamService.method.listStreams, {});
       assert.match(error?.message ?? "", /the access policy blocks the certificate with the serial number [0-9a-f]+$/);
       const health = await ask(node.url, { method: "GET", path: "/healthz" }, stolen);
       assert.deepEqual([health.status, health.body], [200, "ok\n"]);
-      await assertGoesOn(allowed);
+      await assertStillOpen(allowed);
       caller.close();
       other.close();
     });
@@ -169,7 +169,7 @@ test("an expired token ends its calls, and no others on the connection", { timeo
       const allowed = await OpenCall.start(other, LogService.method.tail, { streams: [{ stream: "kept" }] });
       const caller = new RpcCaller(node.url, protocol, await known.token("short", { exp }), other);
       await assertEndsAtExpiry(caller, exp * 1_000);
-      await assertGoesOn(allowed);
+      await assertStillOpen(allowed);
       other.close();
     }),
   );
@@ -203,7 +203,7 @@ test("a read that waits for records ends when the policy forbids it", { timeout:
   caller.close();
 });
 
-test("a read that waits in a host server gets nothing that the policy forbids meanwhile", {
+test("a read that waits in a host server gets no records if the policy forbids it in the meantime", {
   timeout: 30_000,
 }, async () => {
   node.permissions.use(rights);
@@ -221,7 +221,7 @@ test("a read that waits in a host server gets nothing that the policy forbids me
   assert.equal(await reading, 403);
 });
 
-test("the first policy of an open node ends anonymous calls", { timeout: 30_000 }, async () => {
+test("the first policy of an unsecured node ends anonymous calls", { timeout: 30_000 }, async () => {
   const permissions = new Permissions();
   const open = await startTestNode({ tls: known.server, permissions });
   await open.streams.getForAppend("kept");
@@ -232,7 +232,7 @@ test("the first policy of an open node ends anonymous calls", { timeout: 30_000 
   permissions.use({ roles: new Map(), rules: [{ subject: "anonymous", allow: ["read"], streams: ["kept"] }] });
   const beginMs = performance.now();
   for (const call of forbidden) await assertEnds(call, "unauthenticated", beginMs);
-  await assertGoesOn(allowed, open);
+  await assertStillOpen(allowed, open);
   caller.close();
   await open.close();
 });
@@ -328,7 +328,7 @@ async function assertEnds(call: OpenCall, code: string, beginMs: number): Promis
 }
 
 /** Checks that a tail of "kept" still gets records. */
-async function assertGoesOn(tail: OpenCall, at: TestNode = node): Promise<void> {
+async function assertStillOpen(tail: OpenCall, at: TestNode = node): Promise<void> {
   const seen = tail.answers.length;
   const stream = await at.streams.getForAppend("kept");
   await stream.append(payloadOf("more"));
@@ -437,7 +437,7 @@ describe("an open call outlives its token", () => {
     await show(await tokenFor("a", 2));
     await show(await tokenFor("b", 9));
     await clock.pass(lifetimeS * 1_000);
-    for (const tail of tails) await assertGoesOn(tail, renewing);
+    for (const tail of tails) await assertStillOpen(tail, renewing);
     assert.deepEqual(
       open.filter(({ isOver }) => isOver),
       [],
@@ -448,8 +448,8 @@ describe("an open call outlives its token", () => {
     for (const caller of callers) caller.close();
   });
 
-  /** Waits until the node has sent its batched queries to its peers. */
-  const settled = async <T>(work: () => Promise<T>): Promise<T> => {
+  /** Runs `work`, and advances the clock so that the node sends its batched queries to its peers. */
+  const withPeerQuery = async <T>(work: () => Promise<T>): Promise<T> => {
     const { started } = clock;
     const outcome = work();
     await until(() => clock.started > started);
@@ -464,14 +464,14 @@ describe("an open call outlives its token", () => {
     const expired = await begin(renewing, { ...appendStreamTo("lost"), headers }, tls);
     const renewed = await begin(renewing, { ...appendStreamTo("kept"), headers }, tls);
     await clock.pass(2 * lifetimeS * 1_000);
-    assert.equal(detailIn(await settled(expired))?.reason, Reason.UNAUTHENTICATED);
+    assert.equal(detailIn(await withPeerQuery(expired))?.reason, Reason.UNAUTHENTICATED);
     await assert.rejects(renewing.streams.find("lost"), /lost/);
 
     const { renewals } = renewing.openCalls;
     const { askOthers } = renewals;
     const subject = { name: `jwt:${issuer}:short`, roles: [], isAdministrator: false };
     renewals.askOthers = async () => [{ subject, expiresAtMicros: clock.nowMicros() + lifetimeS * 1e6 }];
-    assert.equal(detailIn(await settled(renewed)), undefined);
+    assert.equal(detailIn(await withPeerQuery(renewed)), undefined);
     renewals.askOthers = askOthers;
   });
 

@@ -1,5 +1,5 @@
 /**
- * AccessService by each protocol and library, on a standalone node.
+ * AccessService with each protocol and library, on a standalone node.
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
@@ -11,7 +11,7 @@ import { startTestNode, type TestNode } from "./support/test-node.ts";
 const timeout = 20_000;
 let node: TestNode;
 let callers: Caller[] = [];
-/** Without it, the policy would lock out the callers. */
+/** Without this rule, the policy would lock out the callers. */
 const administrator = { subject: "anonymous", allow: ["administer"] };
 /** The version of the policy after the last change. */
 let version = 0;
@@ -58,13 +58,13 @@ for (const [number, { name }] of callerKinds().entries())
     });
     const rejected: { name: string; rpc: string; request: JsonObject; reason: Reason; field: string }[] = [
       {
-        name: "a policy for another version than the current one",
+        name: "a policy whose expected version is not the current one",
         rpc: "SetPolicy",
         request: { policy: JSON.stringify({ rules: [administrator] }), expectedVersion: 1000 },
         ...{ reason: Reason.POLICY_CHANGED, field: "" },
       },
       {
-        name: "a policy that locks out who sets it",
+        name: "a policy that locks out its author",
         rpc: "SetPolicy",
         request: { policy: '{"rules":[]}' },
         ...{ reason: Reason.CLUSTER_REFUSED, field: "" },
@@ -76,19 +76,19 @@ for (const [number, { name }] of callerKinds().entries())
         ...{ reason: Reason.INVALID_FIELD, field: "policy" },
       },
       {
-        name: "a wrong rule, by its field",
+        name: "an invalid rule, and names the field",
         rpc: "SetPolicy",
         request: { policy: '{"rules":[{"subject":"cert:a","allow":["observe","write"]}]}' },
         ...{ reason: Reason.INVALID_FIELD, field: "rules[0].allow[1]" },
       },
       {
-        name: "a policy that is too long as it would be stored",
+        name: "a policy that is too long in its stored form",
         rpc: "SetPolicy",
         request: { policy: large },
         ...{ reason: Reason.LIMIT, field: "policy" },
       },
       {
-        name: "a question about an operation that doesn't exist",
+        name: "an access check for an operation that doesn't exist",
         rpc: "CheckAccess",
         request: { subject: "cert:a", operation: "write", stream: "a" },
         ...{ reason: Reason.INVALID_FIELD, field: "operation" },

@@ -101,11 +101,16 @@ describe("CreateToken", () => {
       message: /lacks these permissions: read "\*", delete "orders\/eu\/\*", delete "\*", observe the cluster$/,
     },
     { name: "no operation", request: { allow: [] }, code: "invalid_argument", message: /Invalid allow/ },
-    { name: "an unknown one", request: { allow: ["fly"] }, code: "invalid_argument", message: /Invalid allow\[0\]/ },
+    {
+      name: "an unknown operation",
+      request: { allow: ["fly"] },
+      code: "invalid_argument",
+      message: /Invalid allow\[0\]/,
+    },
     { name: "no stream", request: { streams: [] }, code: "invalid_argument", message: /Invalid streams/ },
     { name: "a wrong pattern", request: { streams: ["a*b"] }, code: "invalid_argument", message: /streams\[0\]/ },
     {
-      name: "streams for the cluster",
+      name: "a cluster operation that is limited to streams",
       request: { allow: ["observe"] },
       code: "invalid_argument",
       message: /observe can't be limited/,
@@ -164,7 +169,7 @@ test("a node without key sets rejects other bearer tokens, even with a certifica
   await node.close();
 });
 
-test("creators see and revoke their own tokens, and administrators all", { timeout }, async () => {
+test("creators see and revoke their own tokens, and administrators any token", { timeout }, async () => {
   const [a, b] = [await known.certificate("a"), await known.certificate("b")];
   const admin = await known.certificate("admin", { roles: ["admin"] });
   const { id, credential } = await create(b);

@@ -82,11 +82,11 @@ type Verdict = "unauthenticated" | "permission_denied" | "served";
 
 const folder = temporaryFolder();
 let known: Credentials;
-let stranger: TestAuthority;
+let otherAuthority: TestAuthority;
 let node: SecuredNode;
 before(async () => {
   known = await Credentials.create(folder);
-  stranger = await TestAuthority.create(path.join(folder, "stranger"));
+  otherAuthority = await TestAuthority.create(path.join(folder, "stranger"));
   node = await startSecuredNode(known, policy);
 });
 after(() => node.close());
@@ -99,7 +99,7 @@ const kinds: readonly { name: string; gets: Verdict; make: () => Credential | Pr
   {
     name: "a certificate of another authority",
     gets: "unauthenticated",
-    make: () => known.certificate("right", { by: stranger }),
+    make: () => known.certificate("right", { by: otherAuthority }),
   },
   {
     name: "an expired certificate",
@@ -121,7 +121,11 @@ const kinds: readonly { name: string; gets: Verdict; make: () => Credential | Pr
     gets: "unauthenticated",
     make: async () => known.token("right", {}, await signingKey(known.signingKey.id)),
   },
-  { name: "a token for others", gets: "unauthenticated", make: () => known.token("right", { aud: "others" }) },
+  {
+    name: "a token for another audience",
+    gets: "unauthenticated",
+    make: () => known.token("right", { aud: "others" }),
+  },
   { name: "an expired token", gets: "unauthenticated", make: () => known.token("right", { exp: past() }) },
   { name: "a token without a rule", gets: "permission_denied", make: () => known.token("nobody") },
   { name: "a token with all rights", gets: "served", make: () => known.token("right") },
@@ -247,7 +251,7 @@ for (const { name, gets, make } of kinds) {
             assert.equal(verdicts[rpc], "served");
             verdicts[rpc] = gets;
           }
-          // A list is never denied, but shows nothing.
+          // A list call is never denied. It returns an empty list.
           const isList = rpcRequirements.get(rpc)?.of === "response";
           if (isList && gets === "permission_denied") {
             assert.deepEqual(outcome, { answers: [rpc.endsWith("/Watch") ? { caughtUp: true } : {}] });
@@ -453,7 +457,7 @@ describe("a caller who may change a stream, but not read it, learns nothing else
       gets: () => ({ streamId: id, logStart: "1" }),
     },
     {
-      name: "from a trim behind the end",
+      name: "from a trim past the end",
       ...{ by: "delete", method: trimStream, request: { name: stream, logStart: "99" } },
       gets: () => `Cannot trim stream "${stream}" to offset 99: the stream ends before this offset`,
     },
@@ -537,7 +541,7 @@ test("a caller without a credential gets what the policy allows to anonymous", {
       news: await read("news", known.none),
       other: await read("open/a", known.none),
       missing: await read("none", known.none),
-      // A credential must be valid, and the rule is not for its subject.
+      // The anonymous rule doesn't apply to callers with a credential, whether valid or expired.
       withCertificate: await read("news", nobody),
       withExpiredToken: await read("news", expired),
     },
@@ -563,7 +567,7 @@ function withoutName(text: string, stream: string): string {
 
 describe("a list", () => {
   before(async () => {
-    // More than a node checks in one turn of the event loop.
+    // More streams than a node checks in one turn of the event loop.
     const hidden = Array.from({ length: 120 }, (_, number) => `list/hidden-${number}`);
     const names = ["hidden-0", "list/a", "list/b", ...hidden, "list/z", "zz-hidden"];
     for (const name of names) await node.streams.getForAppend(name);

@@ -1,6 +1,6 @@
 /**
- * AppendStream: requests are accepted ahead of the disk and get their responses in order, and the first failure ends
- * the call.
+ * AppendStream accepts requests before earlier ones are on disk, and responds in order. The first failure ends the
+ * call.
  */
 import assert from "node:assert/strict";
 import { after, before, beforeEach, describe, test } from "node:test";
@@ -69,7 +69,7 @@ async function send(client: TailraceClient, all: Request[], last = Promise.resol
   }
 }
 
-const told = (detail: ErrorDetail | undefined) => [detail?.reason, detail?.requestNumber, detail?.fate];
+const errorFacts = (detail: ErrorDetail | undefined) => [detail?.reason, detail?.requestNumber, detail?.fate];
 
 for (const [number, name] of ["gRPC", "Connect"].entries())
   describe(name, () => {
@@ -88,7 +88,7 @@ for (const [number, name] of ["gRPC", "Connect"].entries())
       );
     });
 
-    test("accepts requests ahead of the disk, up to the limit", { timeout: 20_000 }, async () => {
+    test("accepts requests while earlier ones wait for the disk, up to the limit", { timeout: 20_000 }, async () => {
       let release = () => {};
       const held = new Promise<void>((resolve) => {
         release = resolve;
@@ -107,7 +107,7 @@ for (const [number, name] of ["gRPC", "Connect"].entries())
       const { offsets, detail, code } = await send(client(), all);
       assert.deepEqual(offsets, [0n, 1n, 2n]);
       assert.equal(code, Code.InvalidArgument);
-      assert.deepEqual(told(detail), [Reason.INVALID_FIELD, 3n, Fate.NOTHING_WRITTEN]);
+      assert.deepEqual(errorFacts(detail), [Reason.INVALID_FIELD, 3n, Fate.NOTHING_WRITTEN]);
       assert.equal(node.streams.get(all[0]?.stream ?? "").highWatermark, 3);
     });
 
@@ -122,7 +122,7 @@ for (const [number, name] of ["gRPC", "Connect"].entries())
       const { offsets, detail, code } = await send(client(), all);
       assert.deepEqual(offsets, [0n, 1n]);
       assert.equal(code, Code.ResourceExhausted);
-      assert.deepEqual(told(detail), [Reason.LIMIT, 2n, Fate.NOTHING_WRITTEN]);
+      assert.deepEqual(errorFacts(detail), [Reason.LIMIT, 2n, Fate.NOTHING_WRITTEN]);
       assert.equal(gate.passedOn.length, 3, "nothing was passed on after it");
       assert.equal(node.streams.get(all[0]?.stream ?? "").highWatermark, 2);
     });
@@ -138,7 +138,7 @@ for (const [number, name] of ["gRPC", "Connect"].entries())
       const { offsets, detail, code } = await send(client(), requests(8));
       assert.deepEqual(offsets, [0n, 1n]);
       assert.equal(code, Code.ResourceExhausted);
-      assert.deepEqual(told(detail), [Reason.DISK_FULL, 2n, Fate.NOTHING_WRITTEN]);
+      assert.deepEqual(errorFacts(detail), [Reason.DISK_FULL, 2n, Fate.NOTHING_WRITTEN]);
     });
 
     test("an internal error is reported without its cause, and logged", { timeout: 20_000 }, async () => {
@@ -146,7 +146,7 @@ for (const [number, name] of ["gRPC", "Connect"].entries())
       gate.beforeAppend = () => Promise.reject(new Error("secret inner state"));
       const { detail, code } = await send(client(), requests(1));
       assert.equal(code, Code.Internal);
-      assert.deepEqual(told(detail), [Reason.UNSPECIFIED, 0n, Fate.UNKNOWN]);
+      assert.deepEqual(errorFacts(detail), [Reason.UNSPECIFIED, 0n, Fate.UNKNOWN]);
       const [line, ...more] = node.logged;
       assert.deepEqual(more, []);
       assert.equal(line?.err?.message, "secret inner state");

@@ -59,7 +59,7 @@ async function call(
   return error?.code ?? "ok";
 }
 
-test("every RPC that changes more than records is recorded, whatever its outcome", () => {
+test("every RPC that changes anything other than records is audited, whatever its outcome", () => {
   const recorded = [
     "AccessService/CreateToken",
     "AccessService/RevokeToken",
@@ -92,7 +92,7 @@ describe("an entry", () => {
   });
   after(() => node.close());
 
-  /** The entries that `work` leaves, once they are stored. */
+  /** The audit entries that `work` produces, once they are stored. */
   async function entriesOf(work: () => Promise<unknown>): Promise<Entry[]> {
     const from = node.logged().length;
     await work();
@@ -152,7 +152,7 @@ describe("an entry", () => {
       leaves: { ...root, method: "ClusterService/AddVoter", operation: "administer", outcome: "cluster_refused" },
     },
     {
-      name: "of a policy that another one has replaced",
+      name: "of a policy change with a stale version",
       work: rpc(byAdmin, "AccessService/SetPolicy", { policy: '{"rules":[]}', expectedVersion: "7" }),
       leaves: { ...root, method: "AccessService/SetPolicy", target: "policy:8", outcome: "policy_changed" },
     },
@@ -408,7 +408,7 @@ test("a flood of denials gives few entries, which count all of them", { timeout:
     entries.reduce((sum, { count }) => sum + count, 0),
     denied,
   );
-  // The first of each kind, then one in each interval.
+  // Each kind of denial gets one entry at once, then one per interval.
   const intervals = Math.ceil((performance.now() - startedMs) / intervalMs);
   assert.ok(entries.length <= 11 * (1 + intervals), `${entries.length} entries`);
 });
@@ -430,7 +430,7 @@ test("secrets in credentials, headers, payloads and URLs are shown nowhere", { t
   };
   const otherHeaders = () => ({ ...secrets.nextHeaders(), "tailrace-forwarded-caller": secret() });
   const credentials: Readonly<Record<string, Credential>> = {
-    // First: after 200 kinds of denials, the audit counts the others without their subjects.
+    // This comes first: after 200 kinds of denials, the audit log counts further ones without their subjects.
     "a token without rights": secrets.addToken(await known.token("nobody", { jti: secret() })),
     "no credential": known.none,
     "a token that isn't one": bearer(known.none, secret()),
@@ -451,7 +451,7 @@ test("secrets in credentials, headers, payloads and URLs are shown nowhere", { t
       const client = new RpcCaller(node.url, protocol, { ...credential, headers });
       for (const [rpc, method] of allRpcs) {
         const isAppend = method.input.fields.some(({ name }) => name === "records");
-        // Readers would get the records again.
+        // Append to a separate stream, or reads would return the secret records.
         const stream = isAppend ? "open/written" : "open/a";
         const { error } = await client.call(method, {
           ...requestOn(rpc, stream),
@@ -480,7 +480,7 @@ test("secrets in credentials, headers, payloads and URLs are shown nowhere", { t
       const query = `access_token=${secret()}`;
       const headers = { ...otherHeaders(), ...credential.headers };
       const request = { method, path: `${target}?${query}`, ...(body === undefined ? {} : { body }) };
-      // The header of a new session has the token, as it must.
+      // Headers are not checked, because the cookie of a new session must contain the token.
       const { status, body: answer } = await ask(node.url, request, { ...credential, headers });
       keep({ status, answer });
     }

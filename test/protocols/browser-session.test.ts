@@ -118,7 +118,7 @@ test("a node that can't check a token sets no cookie, even for a caller with a c
   await withoutKeys.close();
 });
 
-test("cookies and access tokens end with the token, although the node accepts it for a minute longer", async () => {
+test("cookies and access tokens expire with the JWT, although the node accepts it for a minute longer", async () => {
   const accepted = { keySet: { file: credentials.keySet }, issuers: [issuer], audiences: [audience] };
   const tokens = new JwtVerifier(accepted, { clock: systemClock, lookup: lookupToConnect });
   const tolerant = await startSecuredNode(credentials, policy, { tokens });
@@ -149,7 +149,7 @@ test("a cookie lasts no longer than browsers allow, however long the token does"
   assert.ok(Date.parse(expires) < Date.now() + 400 * 86_400_000, expires);
 });
 
-test("a token that no browser keeps in a cookie is rejected", async () => {
+test("a token that is too large for a cookie is rejected", async () => {
   const { status, body } = await begin(large);
   assert.deepEqual([status, JSON.parse(body).detail.field], [400, "authorization"]);
 });

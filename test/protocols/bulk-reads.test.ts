@@ -14,7 +14,7 @@ const batches = 120;
 let node: RealNode;
 let session: Http2Session;
 
-/** One record, whose bytes are those of no other batch nearby. */
+/** A batch of one record, whose bytes differ from those of nearby batches. */
 function payloadOf(stream: string, offset: number): Uint8Array {
   const writer = new RecordsWriter();
   writer.add(new Uint8Array(100_000).fill(offset + 50 * streams.indexOf(stream)));
@@ -30,7 +30,7 @@ function clients() {
   return [
     createGrpcTransport({ ...common, sessionManager: session }),
     createConnectTransport({ ...common, httpVersion: "2", sessionManager: session }),
-    // Its window of 64 KiB makes responses wait in the node.
+    // This client's flow-control window of 64 KiB makes responses wait in the node.
     createGrpcTransport({ ...common, idleConnectionTimeoutMs: 100 }),
     createConnectTransport({ ...common, httpVersion: "1.1" }),
   ].map((transport) => createClient(LogService, transport));

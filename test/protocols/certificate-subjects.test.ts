@@ -16,7 +16,7 @@ const cases: { title: string; subject: string; names: JsonGeneralNames; covered:
   { title: "a URI alone", subject: "", names: [host, role, uri], covered: [`cert:URI:${uri.value}`] },
   { title: "a host name alone", subject: "O=Example", names: [host], covered: [`cert:DNS:${host.value}`] },
   {
-    title: "another one's URI as common name",
+    title: "another certificate's URI as its common name",
     subject: `CN=URI:${uri.value}`,
     names: [host],
     covered: [`cert:DNS:${host.value}`],

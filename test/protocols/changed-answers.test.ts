@@ -1,6 +1,6 @@
 /**
- * How the client handles responses that a proxy truncates or replaces. All of these batches are written, so it must
- * never report that nothing was. With a producer, each is stored once. A read never skips records.
+ * How the client handles responses that a proxy truncates or replaces. Every batch here is stored, so the client must
+ * never report that nothing was written. With a producer, each batch is stored once. A read never skips records.
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";

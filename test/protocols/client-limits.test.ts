@@ -64,7 +64,7 @@ const tail = {
   body: envelope(Buffer.from('{"streams":[{"stream":"s","start":{"latest":true}}]}')),
 };
 
-/** Opens a tail that lasts. */
+/** Opens a tail, and leaves it open. */
 function openTail(node: TestNode, localAddress: string): { session: http2.ClientHttp2Session; first: Promise<Buffer> } {
   const session = connect(node, localAddress);
   const stream = session.request({ ":method": "POST", ":path": tail.path, ...tail.headers });
@@ -132,7 +132,7 @@ describe("each client has a limit on", unless(process.platform === "linux", oneA
     const waiting = Array.from({ length: 3 }, () => ask(node, greedy, { ...longPoll, timeoutMs: timeout }));
     await until(async () => (await openCalls(node)) === 3);
     assertLimited(await ask(node, greedy, append()), "client_calls_max", 3);
-    // The record ends the waits.
+    // This append ends the long polls.
     assert.equal((await ask(node, modest, append())).status, 200);
     assert.deepEqual(
       (await Promise.all(waiting)).map(({ status }) => status),
@@ -221,7 +221,7 @@ for (const { runtime, program } of runtimePrograms)
     if (runtime === "node") removeCompiled();
   });
 
-test("a forwarded request counts where it entered the cluster, not again", { timeout }, async () => {
+test("a forwarded request counts only at the node where it entered the cluster", { timeout }, async () => {
   const node = await start({ clientRequestsMaxPerS: 1, clientAppendsMaxBytesPerS: 1 });
   const peerPort = http.createServer((incoming, outgoing) =>
     node.api.serve(new NodeExchange(incoming, outgoing, { clock: systemClock, answerStallMaxMs: 1_000 })),

@@ -1,4 +1,4 @@
-/** ClusterService by each protocol and library, on a fake cluster and on a standalone node. */
+/** ClusterService with each protocol and library, on a fake cluster and on a standalone node. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { fromJson, type JsonObject, toJson } from "@bufbuild/protobuf";
@@ -153,7 +153,7 @@ for (const [number, { name }] of callerKinds().entries())
       assert.deepEqual(cluster.asked, [{ node: "b", force: true }]);
     });
 
-    test("says why one can't be added", { timeout }, async () => {
+    test("says why a voter can't be added", { timeout }, async () => {
       const { answers, code, message, reason } = await call("AddVoter", { nodeId: "z" });
       assert.deepEqual(
         { answers, code, reason },

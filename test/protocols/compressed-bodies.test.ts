@@ -32,7 +32,7 @@ const hello = Buffer.from("hello");
 const bomb = zlib.gzipSync(Buffer.alloc(64 << 20));
 const brotliBomb = brotli(Buffer.alloc(64 << 20));
 
-const packed: { readonly encoding: string; readonly body: Uint8Array; readonly value: Uint8Array }[] = [
+const compressed: { readonly encoding: string; readonly body: Uint8Array; readonly value: Uint8Array }[] = [
   { encoding: "gzip", body: zlib.gzipSync(text), value: text },
   { encoding: "GZip", body: zlib.gzipSync(hello), value: hello },
   { encoding: "x-gzip", body: zlib.gzipSync(hello), value: hello },
@@ -117,7 +117,7 @@ for (const { runtime, program } of runtimePrograms)
     };
 
     test("REST: stores the decompressed body", async () => {
-      for (const { encoding, body, value } of hasZstd ? [...packed, ...zstd] : packed) {
+      for (const { encoding, body, value } of hasZstd ? [...compressed, ...zstd] : compressed) {
         const answer = await post("rest", encoding, body);
         assert.equal(answer.status, 200, `${encoding}: ${await answer.text()}`);
         assert.ok((await lastValue("rest")).equals(value), encoding);
@@ -188,7 +188,7 @@ for (const { runtime, program } of runtimePrograms)
     const append = "/tailrace.v1.LogService/Append";
     const request = (stream: string, value: Uint8Array) =>
       toBinary(AppendRequestSchema, create(AppendRequestSchema, { stream, records: [{ value }] }));
-    const said = (answer: RawAnswer) => JSON.stringify(answer.trailers) + answer.body.toString("latin1");
+    const textOf = (answer: RawAnswer) => JSON.stringify(answer.trailers) + answer.body.toString("latin1");
 
     test("Connect: a unary body may have any HTTP content encoding", async () => {
       const json = Buffer.from(JSON.stringify({ stream: "connect", records: [{ value: hello.toString("base64") }] }));
@@ -201,12 +201,12 @@ for (const { runtime, program } of runtimePrograms)
       for (const [type, encoding, body] of asked) {
         const headers = { "content-type": type, "content-encoding": encoding, "content-length": String(body.length) };
         const answer = await rawRequest(node.url, { path: append, headers, body });
-        assert.equal(answer.status, 200, `${encoding}: ${said(answer)}`);
+        assert.equal(answer.status, 200, `${encoding}: ${textOf(answer)}`);
         assert.ok((await lastValue("connect")).equals(type === "application/json" ? hello : text), encoding);
       }
       const headers = { "content-type": "application/proto", "content-encoding": "snappy" };
       const unknown = await rawRequest(node.url, { path: append, headers, body: hello });
-      assert.match(said(unknown), /"unimplemented"/);
+      assert.match(textOf(unknown), /"unimplemented"/);
       assert.match(String(unknown.headers["accept-encoding"]), /^gzip, deflate, br/);
     });
 
@@ -225,18 +225,18 @@ for (const { runtime, program } of runtimePrograms)
         ];
         for (const [encoding, body] of asked) {
           const before = Number(await nextOffset("grpc"));
-          assert.match(said(await send(encoding, body)), /grpc-status"?:\s?"?0/, `${type} ${encoding}`);
+          assert.match(textOf(await send(encoding, body)), /grpc-status"?:\s?"?0/, `${type} ${encoding}`);
           assert.equal(await nextOffset("grpc"), String(before + 1));
           assert.ok((await lastValue("grpc")).equals(text), encoding);
         }
         const before = await nextOffset("grpc");
         const cut = await send("gzip", zlib.gzipSync(message).subarray(0, -9));
-        assert.match(said(cut), /grpc-status"?:\s?"?3/);
+        assert.match(textOf(cut), /grpc-status"?:\s?"?3/);
         const large = await send("gzip", bomb);
-        assert.match(said(large), /grpc-status"?:\s?"?8/);
+        assert.match(textOf(large), /grpc-status"?:\s?"?8/);
         const unknown = await send("snappy", message);
-        assert.match(said(unknown), /grpc-status"?:\s?"?12/);
-        assert.match(said(unknown) + JSON.stringify(unknown.headers), /grpc-accept-encoding"?:\s?"?gzip,deflate,br/);
+        assert.match(textOf(unknown), /grpc-status"?:\s?"?12/);
+        assert.match(textOf(unknown) + JSON.stringify(unknown.headers), /grpc-accept-encoding"?:\s?"?gzip,deflate,br/);
         assert.equal(await nextOffset("grpc"), before);
       }
     });

@@ -157,7 +157,7 @@ describe("cursors", () => {
     assert.equal((await commit(stream, "c0")).error, undefined);
   });
 
-  test("can't be changed through their stream", { timeout }, async () => {
+  test("can't be changed through the system stream that stores them", { timeout }, async () => {
     const name = "_consumers";
     await streamOf(any(), "own", 1);
     await ask(any(), "ConsumerService/CommitCursor", { stream: "own", cursor: "a", offset: "1" });

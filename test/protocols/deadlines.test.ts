@@ -63,7 +63,7 @@ for (const { contentType, header } of ways)
         if (outcome === undefined) assert.equal(error, undefined);
         else {
           assert.match(error ?? "it succeeded", outcome);
-          assert.ok(performance.now() - begin < appendMs - 200, "the answer is there before the append is");
+          assert.ok(performance.now() - begin < appendMs - 200, "the response arrives before the append completes");
         }
       });
   });

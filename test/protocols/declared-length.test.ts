@@ -45,7 +45,7 @@ test("C032: 100 slow senders that claim 4 GiB are rejected at the prefix, and ta
   const residentBytes = async () => (await Metrics.of(node.url)).get("process_resident_memory_bytes");
   const beforeBytes = await residentBytes();
   const sessions = Array.from({ length: 100 }, () => http2.connect(node.url));
-  // A busy machine may need another round to be in time. A node that waits for the message never is.
+  // Retry, because a busy machine may miss the time limit. A node that waits for the message always misses it.
   await until(async () => {
     const answers = await Promise.all(sessions.map(claim));
     assert.deepEqual(new Set(answers.map(({ status }) => status)), new Set(["8"]));

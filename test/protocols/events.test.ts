@@ -1,4 +1,4 @@
-/** Server-Sent Events, as a program sees them. test/browser/events.test.ts has a real EventSource. */
+/** Server-Sent Events, as a program sees them. test/browser/events.test.ts uses a real EventSource. */
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, describe, test } from "node:test";
@@ -51,7 +51,7 @@ test("a reader continues after its last event, in the middle of a batch too", { 
   }
 });
 
-test("a reader that began at the end and got no record misses none while it is away", { timeout }, async () => {
+test("a reader that began at the end and got no record misses none while it is disconnected", { timeout }, async () => {
   await appendLines(url, "quiet", "old");
   for (const stream of ["quiet", "quiet-and-missing"]) {
     const first = await follow(stream, "?from=latest");
@@ -107,7 +107,7 @@ test("several streams share a connection, and each continues where it was", { ti
   }
 });
 
-test("a deleted stream ends, and the others go on", { timeout }, async () => {
+test("a deleted stream ends, and the others continue", { timeout }, async () => {
   await appendLines(url, "doomed", "d0");
   const keptId = await appendLines(url, "kept", "k0");
   const address = `${url}/v1/events?stream=doomed,kept`;

@@ -157,7 +157,7 @@ for (const [number, { name: callerName, canStreamRequests }] of callerKinds().en
         },
       });
       const next = await call("Append", request({ expectedOffset: "3" }));
-      assert.equal(next.error, undefined, "nothing went in behind it");
+      assert.equal(next.error, undefined, "nothing was stored after the rejected request");
     });
   });
 

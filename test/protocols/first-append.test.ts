@@ -1,4 +1,4 @@
-/** An append creates the stream that it names, but only if a new stream accepts it. */
+/** An append creates the stream that it names, but only if an empty stream would accept the append. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { streamNotFound } from "../../src/stream/stream-errors.ts";
@@ -91,7 +91,7 @@ test("an append whose conditions hold for an empty stream creates it", async () 
   assert.equal((await append("begun", { records, ...begins })).status, 200);
 });
 
-test("an append to a stream that this node doesn't know yet is judged by that stream", async () => {
+test("an append to a stream that this node doesn't know yet is checked against the existing stream", async () => {
   assert.equal((await append("elsewhere", { records })).status, 200);
   notKnownYet.add("elsewhere");
   assert.equal((await append("elsewhere", { records, expectedOffset: "1" })).status, 200);

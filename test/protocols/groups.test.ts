@@ -48,7 +48,7 @@ async function append(stream: string, ...records: string[]): Promise<void> {
 
 interface Received {
   readonly leaseId: string;
-  /** `OFFSET value`, and the number of deliveries from the second on. */
+  /** `OFFSET value`, followed by the delivery count if it is above 1. */
   readonly records: readonly string[];
 }
 
@@ -64,7 +64,7 @@ async function receive(stream: string, request: JsonObject = {}, caller = any())
   return { leaseId: String(leaseId), records: received };
 }
 
-/** Resolves with the offsets that the lease had lost. */
+/** Calls an RPC on leased records. Returns the offsets that the lease no longer holds. */
 async function change(rpc: string, stream: string, leaseId: string, offsets: string[], more: JsonObject = {}) {
   const request = { stream, group: "g", leaseId, offsets, ...more };
   return (await ask(any(), `ConsumerService/${rpc}`, request))["lostOffsets"] ?? [];
@@ -117,7 +117,7 @@ describe("records", () => {
     assert.deepEqual((await receive(stream)).records, ["0 a"]);
   });
 
-  test("cost nothing while workers wait for them", { timeout }, async () => {
+  test("cause no writes while workers wait for them", { timeout }, async () => {
     const stream = "idle";
     await append(stream, "k=1", "k=2");
     await receive(stream);
@@ -199,7 +199,7 @@ describe("a group", () => {
     assert.equal((await groupOf(stream))?.["deleted"], "4");
   });
 
-  test("that is set up for a trimmed stream has lost nothing", { timeout }, async () => {
+  test("that is created after a trim counts no records as deleted", { timeout }, async () => {
     const stream = "trimmed/before";
     await append(stream, "a", "b");
     await ask(any(), "StreamService/TrimStream", { name: stream, logStart: "1" });
@@ -272,7 +272,7 @@ describe("a group", () => {
     assert.deepEqual(await change("AcknowledgeRecords", stream, leaseId, ["0"]), ["0"]);
   });
 
-  test("is not created if the stream has too many", { timeout }, async () => {
+  test("is not created if the stream has too many groups", { timeout }, async () => {
     await append("many", "a");
     const create = (group: string) => any().call("ConsumerService/ReceiveRecords", { stream: "many", group });
     const outcomes = await Promise.all(Array.from({ length: 101 }, (_, at) => create(`g${at}`)));

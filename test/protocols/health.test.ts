@@ -17,7 +17,7 @@ const readinessNames = ["", "readiness", ...publicServices.filter((name) => name
 
 describe("health", () => {
   for (const protocol of protocols)
-    test(`${protocol.name}: follows /readyz from the start to the stop`, { timeout }, async () => {
+    test(`${protocol.name}: follows /readyz from startup to shutdown`, { timeout }, async () => {
       // If an open call delayed the stop, it would outlast the test.
       const node = await startTestNode({ settings: { drainGraceMs: 2 * timeout } });
       const client = new StandardClient(node.url, { protocol });

@@ -1,4 +1,4 @@
-/** Awkward values pass each RPC protocol unchanged, or are rejected with a reason. */
+/** Awkward values pass through each RPC protocol unchanged, or are rejected with a reason. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { gzipSync } from "node:zlib";
@@ -63,7 +63,9 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
       }
     });
 
-    test("such names of streams, and positions from 2^53 on, are rejected with their field", { timeout }, async () => {
+    test("hostile stream names and offsets from 2^53 on are rejected, and the error names the field", {
+      timeout,
+    }, async () => {
       const cases: [JsonObject, string][] = [
         ...texts.slice(0, 7).map((stream): [JsonObject, string] => [{ stream }, "stream"]),
         [{ expectedOffset: "9007199254740992" }, "expected_offset"],
@@ -107,7 +109,7 @@ describe("a header name that is not UTF-8 is rejected, and nothing is stored", (
 });
 
 describe("C030: an offset in JSON is parsed exactly or rejected, never rounded", () => {
-  /** By POST and by GET. */
+  /** Reads from an offset, once with POST and once with GET. */
   const read = (offset: string) => {
     const message = `{"stream":"long","maxRecords":1,"start":{"offset":${offset}}}`;
     const url = node.url + pathOf("Read");

@@ -57,7 +57,7 @@ const calls = {
     "a producer without id": [envelope(append({ producer: { id: new Uint8Array(3) } }))],
     "an unknown codec": [envelope(Buffer.concat([append({}), Uint8Array.of(codecTag, 9)]))],
     "the id of another stream": [envelope(append({ streamId: 99n }))],
-    "a name that none may have": [envelope(append({ stream: "a\nb" }))],
+    "an invalid stream name": [envelope(append({ stream: "a\nb" }))],
     "a record that is too large": [envelope(append({ records: [{ value: new Uint8Array(33 << 10) }] }))],
     ...anyRequests,
   },

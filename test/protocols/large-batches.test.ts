@@ -36,7 +36,7 @@ function batchOf(first: number, records: number, bytes: number): Uint8Array {
   }
 }
 
-/** Number of the first record of each batch, and its records and bytes. */
+/** For each batch: the number of its first record, its record count, and its size. */
 const batches: [first: number, records: number, bytes: number][] = [
   [0, 2, 100],
   [2, 100, batchMaxBytes],
@@ -126,7 +126,7 @@ describe("batches of 4 MiB, for clients that accept messages of 4 MiB", () => {
       assert.deepEqual(await tailAll(caller, "large", { form: "FORM_PAYLOAD", maxBytes: 4 << 20 }), all);
     });
 
-  test("receipts of such batches are proven", { timeout: 60_000 }, async () => {
+  test("tailrace verify accepts the receipts of these batches", { timeout: 60_000 }, async () => {
     const file = path.join(temporaryFolder(), "receipts");
     fs.writeFileSync(file, receipts.map((receipt) => JSON.stringify(receipt)).join("\n"));
     const { code, stdout, stderr } = await runCli(node.url, ["verify", "large", "--receipt", file]);
@@ -164,7 +164,7 @@ describe("records above 4 MiB", () => {
   });
 });
 
-test("a node without the stream forwards reads of such batches", { timeout: 60_000 }, async () => {
+test("a node without the stream forwards reads of 4 MiB batches", { timeout: 60_000 }, async () => {
   const folder = temporaryFolder();
   const cluster = await newCluster(folder, ["a", "b"], { batchMaxBytes });
   cluster.place = () => ["a"];

@@ -22,12 +22,12 @@ import { startTestNode, type TestNode } from "./support/test-node.ts";
 
 const records = [{ value: Uint8Array.of(1) }];
 
-/** For `assert.rejects`: the node stops, and the append was not written. */
+/** For `assert.rejects`: checks that the node is stopping, and that the append was not written. */
 function saysNothingWritten(cause: unknown): boolean {
   const error = ConnectError.from(cause);
   const [detail] = error.findDetails(ErrorDetailSchema);
-  const said = [error.code, detail?.reason, detail?.fate];
-  assert.deepEqual(said, [Code.Unavailable, Reason.NOT_READY, Fate.NOTHING_WRITTEN]);
+  const actual = [error.code, detail?.reason, detail?.fate];
+  assert.deepEqual(actual, [Code.Unavailable, Reason.NOT_READY, Fate.NOTHING_WRITTEN]);
   return true;
 }
 
@@ -150,7 +150,7 @@ describe("a stopping node", () => {
     const offsets = [(await held).startOffset, ...(await streamed)];
     assert.deepEqual(offsets.sort(), [1n, 2n, 3n]);
     await closed;
-    assert.ok(performance.now() - begin < 10_000, "it did not wait for the grace to pass");
+    assert.ok(performance.now() - begin < 10_000, "it did not wait for the grace period to end");
     await assert.rejects(fetch(`${node.url}/healthz`));
     sessionManager.close();
   });
@@ -314,12 +314,12 @@ describe("listening", () => {
     const client = createClient(createConnectTransport({ baseUrl: node.url, httpVersion: "2", sessionManager }));
     await client.log.append({ stream: "a", records });
     const begin = performance.now();
-    const lives = (async () => {
+    const healthyTail = (async () => {
       for await (const _ of client.log.tail({ streams: [{ stream: "a" }] }, { timeoutMs: 1500 }));
     })();
     await dropped;
     assert.ok(performance.now() - begin < 3000);
-    await assert.rejects(lives, { code: Code.DeadlineExceeded });
+    await assert.rejects(healthyTail, { code: Code.DeadlineExceeded });
     sessionManager.close();
     await node.close();
   });

@@ -19,7 +19,7 @@ import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { envelope } from "./support/raw-call.ts";
 
-/** Runtimes have closed idle responses after 10 s, and nginx does after 60 s. */
+/** Runtimes have closed idle responses after 10 s, and nginx closes them after 60 s. */
 const quietMs = isLong ? 300_000 : 16_000;
 const dropsEach = isLong ? 1_000 : 90;
 const timeout = quietMs + 300_000;
@@ -112,7 +112,9 @@ describe("tails", unless(hasNginx && hasDeno, "nginx or Deno is not installed"),
   });
 
   for (const { runtime } of runtimePrograms) {
-    test(`C040: clients leave by FIN and RST, and a node on ${runtime} serves the others`, { timeout }, async () => {
+    test(`C040: clients disconnect with FIN or RST, and a node on ${runtime} serves the others`, {
+      timeout,
+    }, async () => {
       const node = nodes.get(runtime) ?? assert.fail();
       const handles = () => fs.readdirSync(`/proc/${node.pid}/fd`).length;
       const values = ["first"];

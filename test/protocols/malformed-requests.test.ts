@@ -28,7 +28,7 @@ after(() => node.close());
 const good = toBinary(AppendRequestSchema, create(AppendRequestSchema, { stream: "s", records: [{}] }));
 afterEach(async () => {
   assert.equal((await rawCall(node.url, "LogService/Append", "application/grpc", good)).error, undefined);
-  // The first client that tries TLS is logged, since its operator may need help.
+  // The first client that tries TLS is logged, to help the operator find the misconfiguration.
   const unexpected = node.logged.filter(({ msg }) => !msg.includes("tried a TLS handshake"));
   assert.deepEqual(unexpected, []);
 });
@@ -86,7 +86,7 @@ const cases: Case[] = [
     answer: invalid,
   },
   {
-    name: "JSON: no JSON",
+    name: "JSON: invalid JSON",
     request: { path: append, headers: json, body: Buffer.from("{nope") },
     answer: invalid,
     status: 400,
@@ -102,7 +102,7 @@ const cases: Case[] = [
     status: 400,
   },
   {
-    name: "JSON: a record of 30 February",
+    name: "JSON: a record dated 30 February",
     request: {
       path: append,
       headers: json,
@@ -112,7 +112,7 @@ const cases: Case[] = [
     status: 400,
   },
   {
-    name: "JSON: a stream of appends with a record of hour 24",
+    name: "JSON: a stream of appends with a record time in hour 24",
     request: {
       path: appendStream,
       headers: connectJson,
@@ -132,7 +132,7 @@ const cases: Case[] = [
     status: 400,
   },
   {
-    name: "JSON: no JSON for a tail",
+    name: "JSON: invalid JSON for a tail",
     request: { path: tailPath, headers: connectJson, body: envelope(Buffer.from("[")) },
     answer: invalid,
   },
@@ -245,7 +245,7 @@ const cases: Case[] = [
     status: 429,
   },
   {
-    name: "gRPC with gzip: no gzip",
+    name: "gRPC with gzip: invalid gzip data",
     request: { path: append, headers: { ...grpc, "grpc-encoding": "gzip" }, body: envelope(garbage, 1) },
     answer: invalid,
   },
@@ -468,7 +468,7 @@ describe("over HTTP/1.1 and below", () => {
       answer: /^HTTP\/1.1 200 OK\r\n.*ok\n/s,
     },
     {
-      name: "an unknown expectation",
+      name: "an unknown Expect header",
       parts: ["GET /healthz HTTP/1.1\r\nhost: x\r\nconnection: close\r\nexpect: gold\r\n\r\n"],
       answer: /^HTTP\/1.1 200 OK\r\n.*ok\n/s,
     },

@@ -15,7 +15,7 @@ before(async () => {
 });
 after(() => node.close());
 
-/** A page of this machine: the node listens on loopback, and serves no other. */
+/** A local origin. The node listens on loopback, so it rejects pages from other machines. */
 const origin = "http://localhost:5173";
 const page = (path: string) => fetch(node.url + path);
 const list = (header: string | null) => (header ?? "").split(",").map((name) => name.trim().toLowerCase());
@@ -86,7 +86,7 @@ describe("browsers", () => {
       assert.deepEqual(seen, ["heartbeat", "batch", "end"]);
     });
 
-  test("origins can be chosen", async () => {
+  test("the allowed origins are configurable", async () => {
     const named = "https://app.example";
     const strict = await startRealNode({}, { corsOrigins: [named] });
     const allowed = async (from: string) => {

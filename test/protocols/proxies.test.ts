@@ -48,7 +48,7 @@ describe("behind a trusted proxy", unless(process.platform === "linux", oneAddre
         proxy.close();
         await node.end("SIGTERM");
       });
-      /** Creates several streams at once, and returns the different statuses in their order. */
+      /** Creates several streams at once, and returns the distinct statuses, sorted. */
       const createSome = async (create: (name: string) => Promise<number>) => {
         const names = Array.from({ length: 4 }, () => crypto.randomUUID());
         return [...new Set(await Promise.all(names.map(create)))].sort();
@@ -104,7 +104,7 @@ const ownAddress = Object.values(os.networkInterfaces())
 
 describe("a node without a certificate, behind trusted proxies", () => {
   const options = { timeout, ...unless(ownAddress !== undefined, "this machine has only loopback addresses") };
-  test("serves the proxies and its own machine, and others only probes", options, async () => {
+  test("serves the proxies and its own machine; other clients get only the health probes", options, async () => {
     const address = ownAddress ?? "";
     const start = async (proxies: string) => {
       const args = ["--listen", `${address}:0`, "--insecure-no-authentication", "--trusted-proxies", proxies];

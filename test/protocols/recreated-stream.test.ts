@@ -84,7 +84,7 @@ const calls: { rpc: string; what: string; request: (name: string) => JsonObject;
     ...{ rpc: "StreamService/UpdateStream", what: "a change of settings", idIn: "id" },
     request: (name) => ({ name, settings: { retentionAgeS: "60" } }),
   },
-  { rpc: "StreamService/GetStream", what: "a description", request: (name) => ({ name }), idIn: "id" },
+  { rpc: "StreamService/GetStream", what: "a GetStream call", request: (name) => ({ name }), idIn: "id" },
 ];
 
 for (const [number, { name: caller, canStreamRequests }] of callerKinds().entries())
@@ -111,7 +111,7 @@ for (const [number, { name: caller, canStreamRequests }] of callerKinds().entrie
         assert.notEqual(answers[0]?.["streamId"], old);
       });
 
-      if (what === "a description") continue;
+      if (what === "a GetStream call") continue;
       test(`${what} that names the old stream's id never goes to the new stream`, async () => {
         const name = `named/${number}/${at}`;
         const { old, now } = await goneStream(name, true);

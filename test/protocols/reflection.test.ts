@@ -100,7 +100,7 @@ describe("reflection", () => {
     );
   });
 
-  test("over HTTP/1.1, the requests of a call have one limit", { timeout }, async () => {
+  test("over HTTP/1.1, the requests of a call share one size limit", { timeout }, async () => {
     const questions = Array.from({ length: 20 }, () => symbol("x".repeat(1000)));
     assert.equal((await client.reflect(questions)).length, 20);
     const old = new StandardClient(node.url, { protocol: protocols[1] });

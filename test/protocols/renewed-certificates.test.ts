@@ -24,7 +24,7 @@ after(removeCompiled);
 test("a renewed certificate is used for new connections, and no request fails", { timeout: 120_000 }, async () => {
   compileForNode();
   const authority = await TestAuthority.create(path.join(folder, "authority"));
-  // All of them wait for the nodes to read the files, so they can do so together.
+  // Each run mostly waits for its node to reload the files, so the runtimes are tested concurrently.
   await Promise.all(runtimePrograms.filter(({ runtime }) => runtime !== "deno" || hasDeno).map(renewAt(authority)));
 });
 
@@ -53,7 +53,7 @@ const renewAt =
       await load.seen(third);
       assert.equal(node.output().split(complaint).length, 2, "it is reported once");
 
-      // Bun would use it.
+      // Bun would accept the weak key.
       if (runtime !== "bun") {
         secret.replace(await makeWeakPair());
         const why = `The certificate in ${secret.cert} can't be used`;
@@ -100,7 +100,7 @@ class Secret {
   }
 }
 
-/** Appends over one lasting connection and over new ones, and follows the stream meanwhile. Nothing is retried. */
+/** Appends over one long-lived connection and over new ones, and follows the stream meanwhile. Nothing is retried. */
 class Load {
   /** The serial number of the certificate on the newest connection. */
   serialNumber = "";
@@ -119,11 +119,14 @@ class Load {
     const failed = (error: unknown) => {
       this.#failure ??= error;
     };
-    this.#running = [this.#keepOne(client).catch(failed), this.#connectAnew(url, ca).catch(failed)];
+    this.#running = [
+      this.#appendOnOneConnection(client).catch(failed),
+      this.#appendOnNewConnections(url, ca).catch(failed),
+    ];
     this.#following = this.#follow(client, failed).catch(failed);
   }
 
-  /** Resolves when a new connection is shown this certificate. */
+  /** Resolves when the node presents this certificate to a new connection. */
   async seen(pair: PemPair): Promise<void> {
     await this.#until(() => this.serialNumber === serialNumberOf(pair));
   }
@@ -148,7 +151,7 @@ class Load {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  async #keepOne(client: TailraceClient): Promise<void> {
+  async #appendOnOneConnection(client: TailraceClient): Promise<void> {
     while (!this.#isStopping) {
       await client.log.append({ stream: "s", records: [{}] });
       this.#appended++;
@@ -156,7 +159,7 @@ class Load {
     }
   }
 
-  async #connectAnew(url: string, ca: string): Promise<void> {
+  async #appendOnNewConnections(url: string, ca: string): Promise<void> {
     while (!this.#isStopping) {
       this.serialNumber = await appendOnce(`${url}/v1/streams/s/records`, ca);
       this.#appended++;

@@ -43,7 +43,7 @@ describe("hostile values come back unchanged", () => {
     assert.equal(lines.length, hostileValues.length);
   });
 
-  test("as plain text and bytes, which no browser takes for a page", async () => {
+  test("as plain text and bytes, which no browser interprets as HTML", async () => {
     const response = await get("hostile/records?format=text");
     const lines = Buffer.concat(hostileValues.flatMap((value) => [value, Buffer.from("\n")]));
     assert.deepEqual(Buffer.from(await response.arrayBuffer()), lines);
@@ -88,7 +88,7 @@ test("a record in JSON has its key, headers and both times", async () => {
   ]);
 });
 
-test("the links of the responses lead through a range, in every format", async () => {
+test("the Link headers page through a range, in every format", async () => {
   await appendLines(url, "linked", "a", "b", "c", "d", "e");
   for (const format of ["json", "ndjson", "text", "bytes"]) {
     const ends: (string | null)[] = [];
@@ -105,7 +105,7 @@ test("the links of the responses lead through a range, in every format", async (
   }
 });
 
-test("a list of records has at most 10,000", async () => {
+test("a response has at most 10,000 records", async () => {
   for (let count = 0; count < 2; count++) await appendLines(url, "tiny", ...Array.from({ length: 6_000 }, () => "x"));
   const { records, nextOffset } = await restCall(url, "GET", "tiny/records?values=text&max_records=11000");
   assert.deepEqual([records.length, nextOffset], [10_000, "10000"]);

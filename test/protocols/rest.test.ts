@@ -156,7 +156,7 @@ describe("REST", () => {
       assert.equal(answer.headers["content-encoding"], packed, `${accept} ${encodings}`);
       assert.deepEqual(packed === undefined ? answer.body : gunzipSync(answer.body), plain.body);
       assert.ok(packed === undefined || answer.body.length < plain.body.length / 5);
-      // A cache that keeps one of them must not give it to all clients.
+      // A cache must not serve one encoding to all clients.
       assert.equal(answer.headers.vary, plain.headers.vary);
       assert.ok(packed === undefined || /accept-encoding/i.test(String(answer.headers.vary)));
     }
@@ -271,7 +271,7 @@ describe("REST: errors", () => {
       detail: { field: "start.offset" },
     },
     {
-      name: "half an offset",
+      name: "a fractional offset",
       ask: () => get("one", "?from=1.5"),
       status: 400,
       code: "invalid_argument",
@@ -566,7 +566,7 @@ describe("caching", () => {
     await response.arrayBuffer();
     return [response.status, response.headers.get("cache-control")];
   };
-  test("Connect GET: the same", async () => {
+  test("Connect GET follows the same caching rules", async () => {
     const range = { stream: "cached", start: { offset: "0" }, endOffset: "2" };
     assert.deepEqual(await rpc({ ...range, streamId: id }), [200, immutable]);
     assert.deepEqual(await rpc(range), [200, "no-store"]);

@@ -1,4 +1,4 @@
-/** The same calls by each protocol and library: every client reads what any client wrote. */
+/** The same calls with each protocol and library: every client reads what any client wrote. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { fromJson, type JsonObject, type JsonValue, toBinary } from "@bufbuild/protobuf";
@@ -107,7 +107,7 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
       assert.deepEqual(headers, [128, 128]);
     });
 
-    test("tails to an end", { timeout: 20_000 }, async () => {
+    test("tails up to an end offset", { timeout: 20_000 }, async () => {
       const frames = await call("LogService/Tail", {
         streams: [{ stream, start: { earliest: true }, endOffset: "4" }],
       });
@@ -162,7 +162,7 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
     });
 
     if (!canStreamRequests) return;
-    test("appends by stream", { timeout: 20_000 }, async () => {
+    test("appends with AppendStream", { timeout: 20_000 }, async () => {
       const requests = [{ stream: `${stream}/s`, records }, { records }, { stream: `${stream}/s`, batch }];
       const answers = await call("LogService/AppendStream", requests);
       const offsets = answers.map(({ appended }) => {

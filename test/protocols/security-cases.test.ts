@@ -39,7 +39,7 @@ describe("C101: rotated signing keys", () => {
       { keySet: { url: server.url }, issuers: [issuer], audiences: [audience] },
       { clock: systemClock, lookup: lookupToConnect },
     );
-    // Otherwise the node soon checks no more tokens of this address.
+    // With a rate limit, the node would soon stop checking tokens from this address.
     const limits = { clientRequestsMaxPerS: 0 };
     const node = await startSecuredNode(known, policy, { tokens, limits });
     const list = { method: "GET", path: "/v1/streams" };

@@ -36,7 +36,7 @@ async function read(url: string, target: string, headers: Record<string, string>
   };
 }
 
-test("a complete range has a tag for each format, and is not sent again", { timeout }, async () => {
+test("a complete range has an ETag for each format, and is not sent again", { timeout }, async () => {
   await appendLines(node.url, "tagged", "a", "b");
   const range = "tagged/records?from=0&end=2";
   const { tag } = await read(node.url, range);
@@ -60,7 +60,7 @@ test("a complete range has a tag for each format, and is not sent again", { time
   assert.equal((await read(node.url, range, { "if-none-match": tag })).status, 200);
 });
 
-test("caches keep a range no longer than the stream would", { timeout }, async () => {
+test("caches keep a range no longer than the stream's retention", { timeout }, async () => {
   await restCall(node.url, "PUT", "short", '{"retentionAgeS":600}');
   const id = await appendLines(node.url, "short", "a");
   const { headers } = await fetch(`${node.url}/v1/streams/short/records?from=0&end=1&stream_id=${id}`);

@@ -58,7 +58,7 @@ async function appendAndTail(call: Call, stream: string): Promise<void> {
   );
 }
 
-/** Calls by a tool that takes messages one after the other, and prints them indented. */
+/** Makes calls through a tool that takes concatenated JSON messages, and prints indented JSON. */
 function byTool(program: string, args: (rpc: string, data: string) => string[]): Call {
   return async (method, requests) => {
     const data = requests.map((request) => JSON.stringify(request)).join("");

@@ -228,7 +228,7 @@ describe("Tail", { timeout: 30_000 }, () => {
     const value = "x".repeat(1_000_000);
     for (let n = 0; n < 40; n++) await append("big", value);
     const before = await readBytes();
-    const clients = Array.from({ length: 4 }, () => deafTail("big"));
+    const clients = Array.from({ length: 4 }, () => unreadTail("big"));
     await passed(1500);
     const given = (await readBytes()) - before;
     for (const one of clients) one.destroy();
@@ -238,7 +238,7 @@ describe("Tail", { timeout: 30_000 }, () => {
 });
 
 /** Asks for a tail over a connection that it never reads from. */
-function deafTail(stream: string): net.Socket {
+function unreadTail(stream: string): net.Socket {
   const message = envelope(Buffer.from(JSON.stringify({ streams: [{ stream, start: { earliest: true } }] })));
   const socket = net.connect(node.port, "127.0.0.1");
   socket.pause();

@@ -28,7 +28,7 @@ const handshakeEndMs = { least: 9_000, most: 20_000 };
 
 let authority: TestAuthority;
 let flags: readonly string[] = [];
-/** One on each runtime. */
+/** One node per runtime. */
 const nodes: NodeProcess[] = [];
 before(async () => {
   compileForNode();
@@ -215,7 +215,7 @@ async function stopInHandshake(node: NodeProcess): Promise<void> {
   const garbage = Buffer.concat([Buffer.from([0x16, 3, 1, 0, 200]), Buffer.alloc(200, 7)]);
   const beginMs = performance.now();
   await exchange(node, garbage);
-  assert.ok(performance.now() - beginMs < 5_000, "garbage is not waited for");
+  assert.ok(performance.now() - beginMs < 5_000, "garbage is rejected without waiting");
   let isOver = false;
   const waiting = Promise.all(ends).finally(() => {
     isOver = true;

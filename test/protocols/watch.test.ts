@@ -42,21 +42,23 @@ function callerOf(url: string, protocol: RpcProtocol = "gRPC", credential: Crede
 const watch = (caller: RpcCaller, request: JsonObject) => OpenCall.start(caller, StreamService.method.watch, request);
 
 /** `+name` for a creation, `-name` for a deletion, and `|` where the list is complete. */
-function story({ answers }: { readonly answers: readonly JsonObject[] }): string[] {
-  const markAt = answers.findIndex(({ caughtUp }) => caughtUp);
+function eventsOf({ answers }: { readonly answers: readonly JsonObject[] }): string[] {
+  const caughtUpAt = answers.findIndex(({ caughtUp }) => caughtUp);
   return answers.flatMap(({ changes = [] }, at) => [
     ...(changes as JsonObject[]).map(({ name, deleted }) => `${deleted ? "-" : "+"}${name}`),
-    ...(at === markAt ? ["|"] : []),
+    ...(at === caughtUpAt ? ["|"] : []),
   ]);
 }
 
 async function assertEvents(call: Pick<OpenCall, "answers">, expected: readonly string[]): Promise<void> {
-  await until(() => story(call).length >= expected.length);
-  assert.deepEqual(story(call), expected);
+  await until(() => eventsOf(call).length >= expected.length);
+  assert.deepEqual(eventsOf(call), expected);
 }
 
 for (const [at, protocol] of rpcProtocols.entries()) {
-  test(`over ${protocol}, the streams come first, then caught up, changes and heartbeats`, { timeout }, async () => {
+  test(`over ${protocol}, a watch sends the existing streams, caughtUp, then changes and heartbeats`, {
+    timeout,
+  }, async () => {
     const [a, b] = [`p${at}/a`, `p${at}/b`];
     await node.streams.create(a, {});
     const call = await watch(callerOf(node.url, protocol), { prefix: `p${at}/*`, heartbeatMs: 100 });
@@ -97,12 +99,12 @@ test("changes during the list are neither missed nor sent twice", { timeout }, a
     return list(request);
   };
   const call = await watch(callerOf(url), {});
-  await until(() => story(call).includes("|"));
+  await until(() => eventsOf(call).includes("|"));
   await Promise.all(changes);
   await streams.create("last", {});
-  await until(() => story(call).includes("+last"));
+  await until(() => eventsOf(call).includes("+last"));
   const known = new Set<string>();
-  for (const step of story(call).filter((each) => each !== "|")) {
+  for (const step of eventsOf(call).filter((each) => each !== "|")) {
     const name = step.slice(1);
     assert.equal(known.delete(name), step.startsWith("-"), step);
     if (step.startsWith("+")) known.add(name);
@@ -113,7 +115,7 @@ test("changes during the list are neither missed nor sent twice", { timeout }, a
   );
 });
 
-test("a watch shows what the caller may read, and ends when a permission or the credential does", {
+test("a watch shows what the caller may read, and ends when the caller loses a permission or its credential", {
   timeout,
 }, async () => {
   const known = await Credentials.create(folder);

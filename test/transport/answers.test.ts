@@ -30,10 +30,10 @@ const post = (contentType: string, body: Uint8Array, headers = {}) => ({
 /** Responses whose length is known. */
 const requests: { name: string; method?: string; path: string; headers?: Record<string, string>; body?: Buffer }[] = [
   { name: "a small page", path: "/healthz" },
-  { name: "the first page", path: "/" },
+  { name: "the start page", path: "/" },
   { name: "the version", path: "/version" },
   { name: "metrics", path: "/metrics" },
-  { name: "nothing there", path: "/nope" },
+  { name: "an unknown path", path: "/nope" },
   { name: "a large read as JSON", path: records },
   { name: "a large read as text", path: records, headers: { accept: "text/plain" } },
   { name: "a large read with gzip", path: records, headers: { "accept-encoding": "gzip" } },
@@ -48,7 +48,7 @@ const requests: { name: string; method?: string; path: string; headers?: Record<
     ...post("application/grpc-web+json", envelope(query), { "grpc-accept-encoding": "gzip" }),
   },
   { name: "an error of gRPC-Web", ...post("application/grpc-web+json", envelope(Buffer.from('{"stream":"none"}'))) },
-  { name: "an RPC that there isn't", ...post("application/grpc-web+json", envelope(query)), path: "/a.B/C" },
+  { name: "an unknown RPC", ...post("application/grpc-web+json", envelope(query)), path: "/a.B/C" },
 ];
 
 /** A response of 16 MB as JSON, more than the socket buffers between node and client hold. */
@@ -98,7 +98,7 @@ for (const { runtime, program } of runtimePrograms)
         if (method !== "GET" || path === "/metrics") continue;
         const head = await rawRequest(node.url, { method: "HEAD", path, headers });
         assert.equal(head.status, answer.status, name);
-        // An error has the id of its call, which can be a character longer than that of the call before.
+        // An error contains its request id, which can be one character longer than the previous id.
         const longer = Number(head.headers["content-length"]) - answer.body.length;
         assert.ok(longer === 0 || (longer === 1 && answer.status >= 400), `${name}: ${longer} more bytes`);
       }

@@ -49,7 +49,7 @@ const canResolveBoth =
 
 for (const { runtime, program } of runtimePrograms)
   describe(`on ${runtime}`, unless(runtime !== "deno" || hasDeno, "npm did not install Deno"), () => {
-    test("the startup message names the addresses of localhost, and no RPC needs the host", {
+    test("the startup message names the addresses of localhost, and RPCs ignore the host header", {
       timeout: 30_000,
     }, async () => {
       const node = await startNode({ data: path.join(folder, runtime), program, args: ["--listen", "localhost:0"] });
@@ -101,7 +101,7 @@ test("a host name stands for all its addresses, and the startup message names th
   }
 });
 
-test("a port that is in use on one address of a name is an error that names it", needsNamespace, async () => {
+test("if the port is in use on one address of a host name, the error names that address", needsNamespace, async () => {
   const other = await serverAt("::1");
   const address = other.address();
   assert.ok(address !== null && typeof address === "object");

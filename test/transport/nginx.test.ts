@@ -13,7 +13,7 @@ import { payloadOf } from "../support/streams.ts";
 describe("behind nginx", unless(hasNginx, "nginx is not installed"), () => {
   let node: TestNode;
   let nginx: Nginx;
-  /** Its clients speak HTTP/2. */
+  /** An nginx that accepts HTTP/2 from clients. */
   let nginx2: Nginx;
   before(async () => {
     node = await startTestNode();

@@ -88,13 +88,17 @@ const cases: Case[] = [
     allowed: true,
   },
   {
-    who: "a page whose host name points here",
+    who: "a page whose host name resolves to this machine (DNS rebinding)",
     headers: { host: "evil.example:PORT", origin: "http://evil.example:PORT", ...untrusted },
     allowed: false,
   },
-  { who: "its reads, which have no origin", headers: { host: "evil.example:PORT", ...untrusted }, allowed: false },
   {
-    who: "its reads, in a browser that trusts it",
+    who: "reads by such a page, which have no origin",
+    headers: { host: "evil.example:PORT", ...untrusted },
+    allowed: false,
+  },
+  {
+    who: "reads by such a page, which the browser marks as same-origin",
     headers: { host: "evil.example:PORT", "sec-fetch-site": "same-origin" },
     allowed: false,
   },

@@ -14,7 +14,7 @@ function policyOf(...rules: readonly Rule[]): Policy {
 describe("withPermission()", () => {
   const cases: readonly { name: string; added: Rule; rules: readonly Rule[] }[] = [
     {
-      name: "of another subject adds a rule",
+      name: "for another subject adds a rule",
       added: { subject: "cert:c", allow: ["read"], streams: ["a"] },
       rules: [invoices, other, { subject: "cert:c", allow: ["read"], streams: ["a"] }],
     },
@@ -52,7 +52,7 @@ describe("withPermission()", () => {
 describe("withoutPermission()", () => {
   const all = { allow: undefined, streams: undefined };
   const cases = [
-    { name: "removes all of a subject", removal: all, rules: [other] },
+    { name: "removes all rules of a subject", removal: all, rules: [other] },
     {
       name: "removes an operation on all streams",
       removal: { ...all, allow: ["append"] },

@@ -44,7 +44,7 @@ describe("lines to records", () => {
     { name: "an empty line", input: text("\n"), values: [""] },
     { name: "empty lines", input: text("\n\na\n\n"), values: ["", "", "a", ""] },
     { name: "a carriage return stays", input: text("a\r\n\r\n"), values: ["a\r", "\r"] },
-    { name: "a line over chunks", input: text("ab", "cd", "ef\ng", "h"), values: ["abcdef", "gh, none"] },
+    { name: "a line that spans chunks", input: text("ab", "cd", "ef\ng", "h"), values: ["abcdef", "gh, none"] },
     { name: "a newline alone in a chunk", input: text("ab", "\n", "\n"), values: ["ab", ""] },
   ];
   for (const { name, input, values } of cases) {
@@ -114,8 +114,8 @@ describe("lines that are too long", () => {
 
   const cases = [
     { name: "in one chunk", input: [`a\nb\n${"x".repeat(longest + 1)}\n`] },
-    { name: "over chunks", input: ["a\nb\n", "x".repeat(longest), "x\n"] },
-    { name: "without an end", input: ["a\nb\n", "x".repeat(longest), "x", "never reached"] },
+    { name: "across chunks", input: ["a\nb\n", "x".repeat(longest), "x\n"] },
+    { name: "without a newline", input: ["a\nb\n", "x".repeat(longest), "x", "never reached"] },
   ];
   for (const { name, input } of cases) {
     test(`one byte more is rejected, with the line number: ${name}`, () => {
@@ -142,7 +142,7 @@ describe("round trip of lines", () => {
     );
   });
 
-  test("a file after one without a last newline begins on a line of its own", () => {
+  test("a file starts on a new line if the previous file had no final newline", () => {
     const batcher = new LineBatcher();
     const batches = [feed(batcher, "one", text("a\nb")), feed(batcher, "two", text("c\nd"))].flat();
     assert.equal(printed(batches).toString(), "a\nb\nc\nd");

@@ -1,4 +1,4 @@
-/** The findings for a cluster, given the answers of its nodes. */
+/** The findings for a cluster, given the responses of its nodes. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
@@ -31,7 +31,7 @@ interface Case {
   readonly nodes?: { readonly [id: string]: ServerInit };
   readonly answered?: readonly string[];
   readonly unreached?: readonly Unreached[];
-  readonly said: readonly string[];
+  readonly expected: readonly string[];
 }
 
 const dead = (seconds: number): ServerInit => ({ state: ServerState.DEAD, stateSince: ago(seconds) });
@@ -53,13 +53,13 @@ const startOrRepair =
   '"tailrace repair DIR --alone" on the most complete data folder: see "A majority is lost" in docs/cluster-recovery.md';
 
 const cases: readonly Case[] = [
-  { name: "all is well", said: [] },
-  { name: "the node that is asked follows, but does not know the leader", cluster: { leader: "" }, said: [] },
-  { name: "a standalone node", voters: ["a"], said: [] },
+  { name: "all is well", expected: [] },
+  { name: "the queried node is a follower that does not know the leader", cluster: { leader: "" }, expected: [] },
+  { name: "a standalone node", voters: ["a"], expected: [] },
   {
-    name: "more streams lack replicas than the nodes name",
+    name: "more streams are under-replicated than the nodes list by name",
     cluster: { underReplicated: 2000n, underReplicatedStreams: ["orders", "users"] },
-    said: [
+    expected: [
       "warning: 2,000 streams have fewer replicas than they should: orders, users and 1,998 more | " +
         "Replicas are added automatically while the voters are up. Until then, don't stop any node: losing a disk may lose records",
     ],
@@ -68,7 +68,7 @@ const cases: readonly Case[] = [
     name: "a majority is missing",
     nodes: { b: dead(700), c: { state: ServerState.UNSPECIFIED } },
     cluster: { leader: "" },
-    said: [
+    expected: [
       "problem: The cluster has no majority: 1 of 3 voters is up, and 2 are needed. Missing: b (dead for 11 min), c (not heard of) | " +
         startOrRepair,
     ],
@@ -83,7 +83,7 @@ const cases: readonly Case[] = [
       leaderlessStreams: ["_meta", "orders"].map((name) => ({ name, voters: ["a", "b", "c"] })),
     },
     unreached: [refusing("b"), refusing("c")],
-    said: [
+    expected: [
       "problem: The cluster has no majority: 1 of 3 voters is up, and 2 are needed. Missing: b (no answer), c (no answer) | " +
         startOrRepair,
       "problem: 1 stream has no leader and can't be appended to: orders. A majority of its copies is on nodes that are down " +
@@ -94,7 +94,7 @@ const cases: readonly Case[] = [
   {
     name: "one node refuses connections, and gossip has not noticed",
     unreached: [refusing("c")],
-    said: [
+    expected: [
       "warning: Voter c is down: no answer | Start it again. If its disk is lost, start it with an empty data folder",
     ],
   },
@@ -102,50 +102,50 @@ const cases: readonly Case[] = [
     name: "a suspect node that answers is up",
     nodes: { c: { state: ServerState.SUSPECT } },
     answered: ["c"],
-    said: [],
+    expected: [],
   },
   {
     name: "a voter that has been down since the others started",
     voters: ["a", "b", "x"],
-    said: [
+    expected: [
       "warning: Voter x is down: no running node has any information about it | Start it again. If its disk is lost, start it with an empty data folder",
     ],
   },
   {
-    name: "a node that is blocked, though clients reach it",
+    name: "a node whose certificate is blocked, though clients can reach it",
     nodes: { c: { ...dead(700), ...lag(LagReason.NOT_FOLLOWING, 0, 5), blockedSerialNumber: "1c5e" } },
     answered: ["c"],
-    said: [
+    expected: [
       "warning: Other nodes reject node c, because the access policy blocks its certificate (serial:1c5e) | " +
         'Renew the certificate with "tailrace certs renew", and the node will rejoin. If the block was a mistake, run ' +
         '"tailrace acl unblock serial:1c5e". If the node was stolen, run "tailrace cluster remove c"',
     ],
   },
   {
-    name: "a copy that stays out",
+    name: "a node on a copied data folder stays out of the cluster",
     nodes: { b: { copyAddress: "10.0.0.9:8401" } },
-    said: [
+    expected: [
       "warning: The node at 10.0.0.9:8401 was started on a copy of the data folder of node b, and stays out of the cluster | " +
         "See its log or its /readyz for what to do",
     ],
   },
   {
-    name: "a copy that became a node of its own",
+    name: "a node on a copied data folder has since joined under its own id",
     nodes: { b: { copyAddress: "10.0.0.9:8401" }, c: { peerAddress: "10.0.0.9:8401" } },
-    said: [],
+    expected: [],
   },
   {
-    name: "a voter that no node reports is missing too",
+    name: "a voter that no node has heard of counts as missing",
     voters: ["a", "x", "y"],
-    said: [
+    expected: [
       "problem: The cluster has no majority: 1 of 3 voters is up, and 2 are needed. Missing: x (not heard of), y (not heard of) | " +
         startOrRepair,
     ],
   },
   {
-    name: "no leader, though they are up",
+    name: "no leader, though all voters are up",
     cluster: { leader: "", leaderless: 1n, leaderlessStreams: [{ name: "_meta", voters: ["a", "b", "c"] }] },
-    said: [
+    expected: [
       "problem: The cluster has no leader, though 3 of 3 voters are up | " +
         "Check again in a few seconds. If this persists, the voters can't reach each other's peer ports",
     ],
@@ -154,7 +154,7 @@ const cases: readonly Case[] = [
     name: "a stream without a leader, while a node that was removed is down",
     nodes: { d: { ...dead(5), role: ServerRole.VOTER, isVoter: false } },
     cluster: { leaderless: 1n, leaderlessStreams: [{ name: "single", voters: ["b"] }] },
-    said: [
+    expected: [
       "problem: 1 stream has no leader and can't be appended to: single. The only copy may be on a node that was removed and is " +
         "down: d | Keep that node's data folder, even if the HOLDS column shows 0. If this persists, start the node with its data, and stop it when it holds no " +
         'stream. If its disk is permanently lost, run "tailrace cluster recover d" to see what is lost',
@@ -164,7 +164,7 @@ const cases: readonly Case[] = [
     name: "streams without a leader, whose voters are down",
     nodes: { c: dead(5) },
     cluster: { leaderless: 2n, leaderlessStreams: ["s1", "s2"].map((name) => ({ name, voters: ["c"] })) },
-    said: [
+    expected: [
       "problem: 2 streams have no leader and can't be appended to: s1, s2. A majority of their copies is on nodes that " +
         "are down or lost their data: c | Start these nodes with their data. If the disks are permanently lost, " +
         'run "tailrace cluster recover c" to see what is lost',
@@ -177,44 +177,44 @@ const cases: readonly Case[] = [
       leaderless: 1234n,
       leaderlessStreams: Array.from({ length: 7 }, (_, at) => ({ name: `s${at}`, voters: ["a", "b", "c"] })),
     },
-    said: [
+    expected: [
       "problem: 1,234 streams have no leader and can't be appended to: s0, s1, s2, s3, s4 and 2 more | " +
         "Check again in a few seconds. If this persists, the nodes that have these streams can't reach each other",
     ],
   },
   {
-    name: "a node that is degraded comes before one that is dead",
+    name: "a degraded node is listed before a dead one",
     nodes: { a: dead(20), b: { health: ServerHealth.DEGRADED, healthReason: "no room" } },
-    said: [
+    expected: [
       "problem: Node b is degraded: no room | See the log of that node",
       "warning: Voter a is down: dead for 20 s | Start it again. If its disk is lost, start it with an empty data folder",
     ],
   },
   {
-    name: "a node that stops",
+    name: "a node that is stopping",
     nodes: { c: { health: ServerHealth.STOPPING, healthReason: "it was told to" } },
-    said: ["warning: Node c is stopping: it was told to | "],
+    expected: ["warning: Node c is stopping: it was told to | "],
   },
-  { name: "an observer may be dead", nodes: { o: { ...dead(10), role: ServerRole.OBSERVER } }, said: [] },
+  { name: "a dead observer is not reported", nodes: { o: { ...dead(10), role: ServerRole.OBSERVER } }, expected: [] },
   {
     name: "a node that answers, but that its peers can't reach",
     nodes: { c: { ...dead(10), peerAddress: "10.0.0.3:8401" } },
     answered: ["c"],
-    said: [
+    expected: [
       "warning: Node c answers this command, but other nodes can't reach it | " +
         "Check that the other nodes can reach its peer port, 10.0.0.3:8401",
     ],
   },
-  { name: "a small lag is not reported", nodes: { b: lag(LagReason.UNSPECIFIED, 9999, 999) }, said: [] },
+  { name: "a small lag is not reported", nodes: { b: lag(LagReason.UNSPECIFIED, 9999, 999) }, expected: [] },
   {
-    name: "behind for long",
+    name: "a node that has lagged for a long time",
     nodes: { b: lag(LagReason.UNSPECIFIED, 10_000, 1) },
-    said: ["warning: Node b is 1 batch, 10 s behind in orders: it is catching up | Check again in a while"],
+    expected: ["warning: Node b is 1 batch, 10 s behind in orders: it is catching up | Check again in a while"],
   },
   {
-    name: "far behind, and slow",
+    name: "a slow node that is far behind",
     nodes: { b: lag(LagReason.SLOW, 100, 12_000, 4) },
-    said: [
+    expected: [
       "warning: Node b is 12,000 batches, 0.1 s behind in orders, and also lags in 3 other streams: its disk or " +
         "network can't keep up | Check that node's disk and network",
     ],
@@ -222,15 +222,15 @@ const cases: readonly Case[] = [
   {
     name: "a live node that does not follow, with an unknown lag",
     nodes: { b: { lag: create(LagSchema, { stream: "orders", reason: LagReason.NOT_FOLLOWING, streams: 1n }) } },
-    said: [
+    expected: [
       "warning: Node b is behind in orders: it does not follow the leader | " +
         "See that node's log. The node and the leader must be able to reach each other's peer ports",
     ],
   },
   {
-    name: "a node that is to get copies, as after a restore",
+    name: "a node that is waiting for its replicas, as after a restore",
     nodes: { b: { lag: create(LagSchema, { stream: "orders", streams: 3n }) } },
-    said: [
+    expected: [
       "warning: Node b is getting a copy of orders, and is behind in 2 other streams | " +
         "Check again in a while. If the copy never starts, see that node's log: the node must be able to reach the leader's peer port",
     ],
@@ -238,14 +238,14 @@ const cases: readonly Case[] = [
   {
     name: "the lag of a node that is down is not reported",
     nodes: { b: { ...dead(10), ...lag(LagReason.NOT_FOLLOWING, 99_000, 99_000) } },
-    said: [
+    expected: [
       "warning: Voter b is down: dead for 10 s | Start it again. If its disk is lost, start it with an empty data folder",
     ],
   },
   {
     name: "two voters",
     voters: ["a", "b"],
-    said: [
+    expected: [
       'warning: There are two voters: while one of them is down, nothing can be appended | Run "tailrace cluster add c"',
     ],
   },
@@ -253,17 +253,17 @@ const cases: readonly Case[] = [
     name: "four voters",
     voters: ["a", "b", "c", "d"],
     nodes: { d: {} },
-    said: [
+    expected: [
       "warning: There are 4 voters: the cluster survives no more failures than with 3 | " +
         'Start another node with these nodes in --seeds, or remove a voter with "tailrace cluster remove"',
     ],
   },
   {
-    name: "fewer voters than are wanted",
+    name: "fewer voters than configured",
     voters: ["a", "b", "c"],
     cluster: { votersWanted: 5 },
     nodes: { d: {}, o: { role: ServerRole.OBSERVER } },
-    said: [
+    expected: [
       "warning: The cluster has 3 of 5 voters. Not a voter yet: d | " +
         'Wait until that node has caught up. If it was removed, run "tailrace cluster add d"',
     ],
@@ -271,7 +271,7 @@ const cases: readonly Case[] = [
   {
     name: "voters that were restarted as observers, and a node to take their place",
     nodes: { b: { role: ServerRole.OBSERVER }, c: { role: ServerRole.OBSERVER }, d: {} },
-    said: [
+    expected: [
       "warning: These nodes were started as observers, but are still voters: b, c | " +
         'Run "tailrace cluster add d", then "tailrace cluster remove b"',
     ],
@@ -279,7 +279,7 @@ const cases: readonly Case[] = [
   {
     name: "a voter that was restarted as an observer, and no node to take its place",
     nodes: { c: { role: ServerRole.OBSERVER } },
-    said: [
+    expected: [
       "warning: These nodes were started as observers, but are still voters: c | " +
         'Start c with --role voter, or add another voter and run "tailrace cluster remove c"',
     ],
@@ -287,22 +287,22 @@ const cases: readonly Case[] = [
   {
     name: "a voter without streams",
     nodes: { c: { holds: 0n } },
-    said: [
+    expected: [
       "warning: Node c holds none of the cluster's 9 streams | " +
         "Check again in a few seconds: streams are moved there automatically",
     ],
   },
   {
-    name: "a voter without streams, where there are few",
+    name: "a voter without streams, in a cluster with few streams",
     nodes: { c: { holds: 0n } },
     cluster: { streams: 2n },
-    said: [],
+    expected: [],
   },
   {
-    name: "a node that other nodes reach can't be asked from here",
+    name: "a node that its peers can reach refuses this command's connection",
     nodes: { b: { health: ServerHealth.SERVING } },
     unreached: [refusing("b")],
-    said: [
+    expected: [
       "warning: Node b is up, but does not answer at http://b:8400: http://b:8400 refuses connections | " +
         "Set its --advertise-api to a URL that works from here. The streams that it leads were not checked",
     ],
@@ -311,43 +311,43 @@ const cases: readonly Case[] = [
     name: "a node has a certificate that is not trusted here",
     nodes: { b: { health: ServerHealth.SERVING } },
     unreached: [{ id: "b", url: "https://b", why: "untrusted", isRefused: false, hint: "Name it with --ca" }],
-    said: [
+    expected: [
       "warning: Node b is up, but does not answer at https://b: untrusted | " +
         "Name it with --ca. The streams that it leads were not checked",
     ],
   },
   {
-    name: "a node gives no answer in time, and gossip says that it is alive",
+    name: "a node times out, but gossip says that it is alive",
     unreached: [{ id: "b", url: "http://10.0.0.2:8400", why: "timed out", isRefused: false }],
-    said: [
+    expected: [
       "warning: Node b does not answer at http://10.0.0.2:8400: timed out | Check again in a few seconds. If this persists, " +
         "set its --advertise-api to a URL that works from here. The streams that it leads were not checked",
     ],
   },
   {
-    name: "a node that other nodes reach gives no answer in time",
+    name: "a node that its peers can reach times out",
     nodes: { b: { health: ServerHealth.SERVING } },
     unreached: [{ id: "b", url: "http://10.0.0.2:8400", why: "timed out", isRefused: false }],
-    said: [
+    expected: [
       "warning: Node b is up, but does not answer at http://10.0.0.2:8400: timed out | Check again in a few seconds. If this " +
         "persists, set its --advertise-api to a URL that works from here. The streams that it leads were not checked",
     ],
   },
   {
-    name: "a node that starts can't be asked, and others know why",
+    name: "a starting node can't be queried, and its peers know why",
     nodes: { b: { health: ServerHealth.STARTING, healthReason: "3 of 9 streams are read", stateSince: ago(5) } },
     unreached: [{ id: "b", url: "http://10.0.0.2:8400", why: "the node starts", isRefused: false }],
-    said: ["warning: Node b is starting: 3 of 9 streams are read | Check again in a few seconds"],
+    expected: ["warning: Node b is starting: 3 of 9 streams are read | Check again in a few seconds"],
   },
   {
     name: "a node that has been starting for too long",
     nodes: { b: { health: ServerHealth.STARTING, healthReason: "waiting for a leader", stateSince: ago(121) } },
-    said: ["problem: Node b is starting: waiting for a leader | See the log of that node"],
+    expected: ["problem: Node b is starting: waiting for a leader | See the log of that node"],
   },
   {
-    name: "a restored stream whose new copy has come as far as the restore",
+    name: "a restored stream whose new replica is still catching up",
     cluster: { leaderless: 1n, leaderlessStreams: [{ name: "s", voters: [""] }] },
-    said: [
+    expected: [
       "problem: 1 stream has no leader and can't be appended to: s | Check again in a few seconds. If this persists, the nodes that have " +
         "these streams can't reach each other",
     ],
@@ -355,19 +355,19 @@ const cases: readonly Case[] = [
   {
     name: "a restored stream whose new copy still names the disks of the old cluster",
     cluster: { leaderless: 1n, leaderlessStreams: [{ name: "s", voters: ["a", "b"], replacedVoters: ["a", "b"] }] },
-    said: [
+    expected: [
       "problem: 1 stream has no leader and can't be appended to: s. A majority of its copies is on nodes that are down or lost their " +
         "data: a, b | If these nodes have just joined, check again in a minute. Start these nodes with their data. If the disks are " +
         'permanently lost, run "tailrace cluster recover a b" to see what is lost',
     ],
   },
   {
-    name: "a stream that had copies on a disk that was replaced, and on a node that is not known any more",
+    name: "a stream that had replicas on a replaced disk and on a node that is no longer known",
     cluster: {
       leaderless: 1n,
       leaderlessStreams: [{ name: "s", voters: ["a", "c", "x"], replacedVoters: ["c"] }],
     },
-    said: [
+    expected: [
       "problem: 1 stream has no leader and can't be appended to: s. A majority of its copies is on nodes that " +
         "are down or lost their data: c, x | Start these nodes with their data. If the disks are permanently lost, " +
         'run "tailrace cluster recover c x" to see what is lost',
@@ -376,7 +376,7 @@ const cases: readonly Case[] = [
   {
     name: "versions differ",
     nodes: { b: { version: "2.0.0" } },
-    said: ["warning: Nodes run versions 1.0.0 and 2.0.0 | Upgrade all nodes to the newest version"],
+    expected: ["warning: Nodes run versions 1.0.0 and 2.0.0 | Upgrade all nodes to the newest version"],
   },
   {
     name: "nodes that are open to unauthenticated callers",
@@ -384,7 +384,7 @@ const cases: readonly Case[] = [
       a: { exposures: [Exposure.CLIENTS_TLS_OPTIONAL, Exposure.PEERS_WITHOUT_CERTIFICATES] },
       c: { exposures: [Exposure.PEERS_WITHOUT_CERTIFICATES, 99 as Exposure] },
     },
-    said: [
+    expected: [
       "warning: On node a, clients may connect without TLS | Remove --tls-mode optional once all clients and nodes have certificates. " +
         "If this is intended, add --insecure-no-tls",
       "warning: On nodes a, c, anyone who can reach the peer port can act as a node of the cluster | " +
@@ -393,22 +393,22 @@ const cases: readonly Case[] = [
     ],
   },
   {
-    name: "nodes that report something about their security",
+    name: "nodes that report security notices",
     nodes: {
       a: { notices: [noticeOf({ what: "it expires", todo: "Renew it" })] },
       b: { notices: [noticeOf({ what: "it has expired", todo: "Renew it", isProblem: true })] },
       c: { notices: [noticeOf({ what: "it expires", todo: "Renew it" })] },
     },
-    said: ["problem: On node b, it has expired | Renew it", "warning: On nodes a, c, it expires | Renew it"],
+    expected: ["problem: On node b, it has expired | Renew it", "warning: On nodes a, c, it expires | Renew it"],
   },
 ];
 
 describe("findingsOf()", () => {
-  for (const { name, said, ...made } of cases) {
+  for (const { name, expected, ...made } of cases) {
     test(name, () =>
       assert.deepEqual(
-        findingsOf(pictureOf(made), nowMs).map(({ severity, what, todo }) => `${severity}: ${what} | ${todo}`),
-        said,
+        findingsOf(overviewOf(made), nowMs).map(({ severity, what, todo }) => `${severity}: ${what} | ${todo}`),
+        expected,
       ),
     );
   }
@@ -418,7 +418,7 @@ function noticeOf(notice: MessageInitShape<typeof NoticeSchema>): Notice {
   return create(NoticeSchema, notice);
 }
 
-function pictureOf({
+function overviewOf({
   voters = ["a", "b", "c"],
   cluster,
   nodes = {},

@@ -1,4 +1,4 @@
-/** Combining the answers of several nodes. */
+/** Combining the responses of several nodes. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
@@ -21,15 +21,18 @@ const find = (servers: readonly Server[], id: string): Server => {
 };
 
 describe("assemble()", () => {
-  test("one node that knows of a newer feature rules a downgrade out, whichever node leads", () => {
-    const knowing = (...blockedBy: string[]) => answer({ downgrade: { version: "0.1.0", blockedBy } });
+  test("a downgrade is blocked if any node, leader or not, reports a newer feature", () => {
+    const downgradeBlockedBy = (...blockedBy: string[]) => answer({ downgrade: { version: "0.1.0", blockedBy } });
     const released = answer({ leader: "a", term: 9n });
-    const { cluster } = assemble([released, knowing(), knowing("policy"), knowing("policy", "tokens")], []);
+    const { cluster } = assemble(
+      [released, downgradeBlockedBy(), downgradeBlockedBy("policy"), downgradeBlockedBy("policy", "tokens")],
+      [],
+    );
     assert.deepEqual(cluster.downgrade?.blockedBy, ["policy", "tokens"]);
     assert.equal(assemble([released], []).cluster.downgrade, undefined);
   });
 
-  test("a node's load and health come from its own answer, and its state from the first answer", () => {
+  test("a node's load and health come from its own response, and its state from the first response", () => {
     const first = answer(
       undefined,
       { id: "a", isSelf: true, state: ServerState.ALIVE, leads: 1n, leadsStreams: ["x"], holds: 3n },
@@ -50,14 +53,14 @@ describe("assemble()", () => {
       },
     );
     const { servers, answered } = assemble([first, second], []);
-    const told = servers.map(({ id, state, leads, leadsStreams, holds }) => ({
+    const reported = servers.map(({ id, state, leads, leadsStreams, holds }) => ({
       id,
       state,
       leads,
       leadsStreams,
       holds,
     }));
-    assert.deepEqual(told, [
+    assert.deepEqual(reported, [
       { id: "a", state: ServerState.ALIVE, leads: 1n, leadsStreams: ["x"], holds: 3n },
       { id: "b", state: ServerState.DEAD, leads: 2n, leadsStreams: ["y", "z"], holds: 3n },
     ]);
@@ -98,7 +101,7 @@ describe("assemble()", () => {
     assert.deepEqual([cluster.underReplicated, cluster.underReplicatedStreams], [6n, ["x", "y"]]);
   });
 
-  test("a node that only a later answer names is included", () => {
+  test("a node that appears only in a later response is included", () => {
     const { servers } = assemble([answer(undefined, { id: "b" }), answer(undefined, { id: "a" }, { id: "b" })], []);
     assert.deepEqual(
       servers.map(({ id }) => id),
@@ -144,13 +147,13 @@ describe("assemble()", () => {
     assert.deepEqual([cluster.leaderless, cluster.leaderlessStreams.map(({ name }) => name)], [1n, ["x"]]);
   });
 
-  test("a copy is lost if one node says so", () => {
-    const told = (...replacedVoters: string[]) => ({
+  test("a replica counts as lost if any node reports it as lost", () => {
+    const reporting = (...replacedVoters: string[]) => ({
       term: 1n,
       leaderless: 1n,
       leaderlessStreams: [{ name: "x", voters: ["a", "b"], replacedVoters }],
     });
-    const { cluster } = assemble([answer(told("a", "b"), { id: "a" }), answer(told("b"), { id: "b" })], []);
+    const { cluster } = assemble([answer(reporting("a", "b"), { id: "a" }), answer(reporting("b"), { id: "b" })], []);
     assert.deepEqual(
       cluster.leaderlessStreams.map(({ replacedVoters }) => replacedVoters),
       [["a", "b"]],

@@ -28,12 +28,12 @@ describe("records as JSON", () => {
     { name: "an empty key", record: { key: bytes("") }, line: `${head},"key":"","value":""}` },
     { name: "a key in base64", record: { key: Buffer.from([0x80]) }, line: `${head},"keyBase64":"gA==","value":""}` },
     {
-      name: "a time of its own",
+      name: "a record with its own time",
       record: { time: fromMicros(1), value: bytes("v") },
       line: '{"offset":7,"time":"1970-01-01T00:00:00.000001Z","appendTime":"2026-05-01T12:00:00.000Z","value":"v"}',
     },
     {
-      name: "headers, a name twice",
+      name: "headers with a repeated name",
       record: {
         headers: [
           { name: "a", value: bytes("1") },

@@ -6,7 +6,7 @@ import { BatchSchema, RecordsSchema } from "../../wire/gen/tailrace/v1/record_pb
 import { LinePrinter } from "./line-printer.ts";
 import { RawPrinter } from "./raw-printer.ts";
 
-/** Each length at which a varint of the value or of its record grows, and its neighbours. */
+/** Value lengths around the points where the length varint of the value or record gains a byte. */
 const lengths = [0, 1, 124, 125, 126, 127, 128, 129, 16_379, 16_380, 16_381, 16_383, 16_384, 0, 300_000, 5, 0];
 
 for (const [Printer, separator] of [[LinePrinter, "\n"] as const, [RawPrinter, ""] as const]) {
@@ -32,7 +32,7 @@ for (const [Printer, separator] of [[LinePrinter, "\n"] as const, [RawPrinter, "
   });
 }
 
-test("lines are printed without a view for each", () => {
+test("printing doesn't allocate a subarray per line", () => {
   const records = Array.from({ length: 1_000 }, () => ({ value: new Uint8Array(100) }));
   const payload = toBinary(RecordsSchema, create(RecordsSchema, { records }));
   const subarray = payload.subarray.bind(payload);

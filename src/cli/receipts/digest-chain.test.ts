@@ -8,7 +8,7 @@ import { DigestChain } from "./digest-chain.ts";
 
 const streamId = 5;
 
-/** A stored batch of two records in the layout of docs/format.md, which follows a given digest. */
+/** A stored batch of two records in the layout of docs/format.md. `before` is the previous batch's digest. */
 function batchOf(index: number, before: Uint8Array, change: (header: Buffer) => void = () => {}, kind = 0): Batch {
   const payload = kind === 1 ? Buffer.alloc(44, 1) : Buffer.from(`payload ${index}`);
   if (kind === 1) payload.set(before, 8);
@@ -58,7 +58,7 @@ describe("a chain of digests", () => {
 
   const cases: { name: string; batch: Batch; says: RegExp }[] = [
     {
-      name: "another digest before it",
+      name: "a batch that is chained to a different digest",
       batch: batchOf(1, new Uint8Array(32)),
       says: /digest of batch 1 does not match its bytes/,
     },

@@ -34,10 +34,10 @@ describe("readReceipts() accepts the usual ways to save receipts", () => {
     "old Mac line ends": lines.replaceAll("\n", "\r"),
     "empty lines and spaces": `\n \t${lines.replaceAll("\n", "  \n\n")}`,
     "a byte-order mark": `\ufeff${lines}`,
-    "UTF-16 by PowerShell": utf16,
+    "UTF-16 as PowerShell writes it": utf16,
     "UTF-16 with the other byte order": Buffer.from(utf16).swap16(),
     indented: receipts.map((receipt) => JSON.stringify(receipt, undefined, 2)).join("\n"),
-    "indented, by Windows": receipts
+    "indented, with Windows line ends": receipts
       .map((receipt) => JSON.stringify(receipt, undefined, "\t"))
       .join("\n")
       .replaceAll("\n", "\r\n"),

@@ -60,33 +60,33 @@ describe("flags are converted to cluster options", () => {
 
 describe("conflicting flags are rejected with a hint", () => {
   const cases = [
-    { line: "--seeds a:8401", said: "--seeds is only for a node of a cluster: add --peer-listen HOST:PORT." },
+    { line: "--seeds a:8401", message: "--seeds is only for a node of a cluster: add --peer-listen HOST:PORT." },
     {
       line: "--voters-wanted 5",
-      said: "--voters-wanted is only for a node of a cluster: add --peer-listen HOST:PORT.",
+      message: "--voters-wanted is only for a node of a cluster: add --peer-listen HOST:PORT.",
     },
     {
       line: "--peer-listen 10.0.0.1:0 --seeds [fd00::1]",
-      said: "The seed [fd00::1] has no port, and the port of --peer-listen is 0: give [fd00::1]:PORT.",
+      message: "The seed [fd00::1] has no port, and the port of --peer-listen is 0: give [fd00::1]:PORT.",
     },
     {
       line: "--peer-listen 10.0.0.1:8401 --role observer",
-      said: "An observer needs a cluster to follow: name some of its nodes with --seeds.",
+      message: "An observer needs a cluster to follow: name some of its nodes with --seeds.",
     },
     {
       line: "--peer-listen 10.0.0.1:8401 --role observer --seeds a --bootstrap-expect 3",
-      said: "An observer can't start a cluster: remove --bootstrap-expect or --role observer.",
+      message: "An observer can't start a cluster: remove --bootstrap-expect or --role observer.",
     },
     {
       line: "--peer-listen 10.0.0.1:8401 --seeds a --bootstrap-expect 13",
-      said: "A cluster can start with 12 voters at most: lower --bootstrap-expect, and let other nodes join later.",
+      message: "A cluster can start with 12 voters at most: lower --bootstrap-expect, and let other nodes join later.",
     },
   ];
-  for (const { line, said } of cases) {
+  for (const { line, message } of cases) {
     test(line, async () => {
       await assert.rejects(
         () => optionsOf(line),
-        (error) => error instanceof CommandError && error.exitCode === exitCodes.usage && error.message === said,
+        (error) => error instanceof CommandError && error.exitCode === exitCodes.usage && error.message === message,
       );
     });
   }

@@ -41,18 +41,18 @@ describe("every file format yields the same settings", () => {
     "with CRLF": plain.replaceAll("\n", "\r\n"),
     "with CR": plain.replaceAll("\n", "\r"),
     "in UTF-16LE": Buffer.from(`\ufeff${plain}`, "utf16le"),
-    "in UTF-16LE without a mark": Buffer.from(plain, "utf16le"),
+    "in UTF-16LE without a byte-order mark": Buffer.from(plain, "utf16le"),
     "in UTF-16BE": Buffer.from(`\ufeff${plain}`, "utf16le").swap16(),
     "with a comment in Latin-1": Buffer.concat([Buffer.from("# é\n", "latin1"), Buffer.from(plain)]),
     "with tabs around values": plain.replaceAll(": ", ":\t").replaceAll("\n", "\t\n"),
     "with underscores": plain.replaceAll("-", "_"),
-    "with markers of a document": `---\n${plain}...\n`,
+    "with YAML document markers": `---\n${plain}...\n`,
     "with commas": plain.replace("[a, b]", "a, b"),
     "with a block list": plain.replace(" [a, b]", "\n  - a # first\n  - 'b'"),
     "with a number in quotes": plain.replace("5000", '"5000"'),
-    "with a number of Helm": plain.replace("5000", "5e+03"),
+    "with a number in exponent form, as Helm writes it": plain.replace("5000", "5e+03"),
     "with a decimal point": plain.replace("5000", "5000.0"),
-    "with a choice in capitals": plain.replace("debug", "DEBUG"),
+    "with an enum value in capitals": plain.replace("debug", "DEBUG"),
     "with grouped digits": plain.replace("5000", "5_000"),
     "with empty values": `${plain}region:\ndata: ""\nnode-id: null\nrole: ~\ntrusted-proxies: []\n`,
     "as JSON": JSON.stringify(json),
@@ -113,16 +113,16 @@ describe("a mistake in a file is reported with its line and column", () => {
     ["data: a\n---\ndata: b", "2:1: a second document begins here."],
     ["TAILRACE_DATA=/data", '1:1: expected a line "name: value"'],
   ];
-  for (const [content, said] of cases) {
+  for (const [content, expected] of cases) {
     test(JSON.stringify(String(content)), async () => {
       const error = await read(content).catch((thrown: unknown) => thrown);
       assert.ok(error instanceof CommandError);
-      assert.equal(error.message.slice(0, `${file}:${said}`.length), `${file}:${said}`);
+      assert.equal(error.message.slice(0, `${file}:${expected}`.length), `${file}:${expected}`);
     });
   }
 });
 
-test("an overridden mistake is an error in the file, and a warning in a variable", async () => {
+test("an invalid value that a flag overrides is an error in the file, but only a warning in a variable", async () => {
   const flags = { logLevel: "warn" };
   await assert.rejects(resolveSettings({ ...inputWith("log-level: loud"), flags }), /:1:12: log-level can't be 'loud'/);
   const { values, warnings } = await resolveSettings({ flags, environment: { TAILRACE_LOG_LEVEL: "loud" } });

@@ -48,7 +48,7 @@ test("a standard variable that the node can't use is a warning", async () => {
   }
 });
 
-test("an invalid setting of ours is an error, which shows no header", async () => {
+test("an invalid TAILRACE_TRACE variable is an error, and the message hides header values", async () => {
   await assert.rejects(resolved({ TAILRACE_TRACE_SAMPLE_RATIO: "5%" }), /Give a number from 0 to 1/);
   await assert.rejects(resolved({ TAILRACE_TRACE_ENDPOINT: "collector:4318" }), /Give a URL that begins with/);
   await assert.rejects(
@@ -57,7 +57,7 @@ test("an invalid setting of ours is an error, which shows no header", async () =
   );
 });
 
-test("the callers' requests for traces can be ignored with 0", async () => {
+test("the rate of traces that callers request can be set to 0", async () => {
   const { values } = await resolveSettings({ flags: {}, environment: { TAILRACE_TRACE_CALLER_MAX_PER_S: "0" } });
   assert.equal(values.traceCallerMaxPerS, 0);
 });

@@ -45,7 +45,7 @@ async function callUnknown(baseUrl: string) {
   return await Promise.all(calls.map((call) => call.then(() => "no error", shown)));
 }
 
-/** With Google's client in its default form: appends each value when an open tail has delivered the one before. */
+/** Uses Google's client in its default (text) format. Appends each value once a tail has delivered the previous one. */
 async function appendAndTail(baseUrl: string, stream: string, values: number[][]): Promise<number[][]> {
   const received: number[][] = [];
   const appendNext = () =>
@@ -100,7 +100,7 @@ function descriptorOf<I extends DescMessage, O extends DescMessage>(
   { name, input, output }: Method<I, O>,
   kind: string,
 ) {
-  // The client never makes messages itself.
+  // The client never calls the message constructors.
   const unused = Object as never;
   const serialize = (request: MessageShape<I>) => toBinary(input, request);
   const parse = (bytes: Uint8Array) => fromBinary(output, bytes);

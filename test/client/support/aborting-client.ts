@@ -1,6 +1,6 @@
 /**
- * A program that gives up its appends, a batch by `fetch` and a pipeline by `http2()`. Its node takes calls, and never
- * answers.
+ * A program that aborts its appends: a single batch over `fetch`, and pipelined batches over `http2()`. Its server
+ * accepts connections, but never responds.
  */
 import * as net from "node:net";
 import { http2 } from "../../../src/client/http2.ts";

@@ -1,5 +1,5 @@
 /**
- * Which nodes a client calls, by the metrics of the nodes.
+ * Uses the nodes' metrics to find out which nodes a client calls.
  * @module
  */
 import type { Cluster } from "../../cluster/support/cluster.ts";
@@ -14,7 +14,7 @@ async function callsAt({ url }: ClusterNode, rpc: "Append" | "Read"): Promise<nu
   return [...counts].reduce((sum, [, count]) => sum + Number(count), 0);
 }
 
-/** How many calls `body` makes at each node that is up, by their ids. */
+/** How many calls `body` makes to each running node, by node id. */
 export async function callsOf(
   cluster: Cluster,
   rpc: "Append" | "Read",

@@ -1,6 +1,6 @@
 /**
- * A program that appends numbers to two streams and prints what it reads there, until SIGTERM: by `fetch`, and by
- * `http2()`. Any failed append ends it with an error.
+ * A program that appends numbers and prints them as it reads them back, until SIGTERM. It uses one stream over `fetch`
+ * and one over `http2()`. Any failed append ends it with an error.
  */
 import { http2 } from "../../../src/client/http2.ts";
 import { connect, json } from "../../../src/client/index.ts";
@@ -21,7 +21,7 @@ await Promise.all(
         await stream.append(count++);
         await new Promise((resolve) => setTimeout(resolve, 5));
       }
-      // The reader may have all others already, and ends with this one.
+      // The reader may have read everything already. This last record wakes it, so that it can exit.
       await stream.append(count++);
     };
     await stream.append(count++);

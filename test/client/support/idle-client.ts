@@ -4,7 +4,7 @@ import { connect } from "../../../src/client/index.ts";
 
 const [, , url = "", protocol] = process.argv;
 const stream = connect(url, protocol === "http2" ? { http: http2() } : {}).stream("idle");
-// Until the client watches the nodes.
+// Append long enough for the client to start watching the cluster's nodes.
 for (const endMs = Date.now() + 1_000; Date.now() < endMs; ) await stream.append(new Uint8Array(1));
 for await (const _ of stream.read()) break;
 console.log("done");

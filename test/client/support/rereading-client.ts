@@ -1,4 +1,4 @@
-/** Reads a stream again and again, then prints how many MiB of answers are in memory. Needs `--expose-gc`. */
+/** Reads a stream again and again, then prints how many MiB of responses are in memory. Needs `--expose-gc`. */
 import { connect } from "../../../src/client/index.ts";
 
 const [url = "", times = "0"] = process.argv.slice(2);

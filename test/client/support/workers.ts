@@ -19,7 +19,7 @@ export interface Workers {
   stop(): Promise<void>;
 }
 
-/** Runs in pages, too, so it uses nothing but its arguments. */
+/** This function also runs in a browser, so it uses nothing but its arguments. */
 export function startWorkers({ connect, json }: ClientLibrary, urls: readonly string[], stream: string): Workers {
   const clients = [0, 1, 2, 3, 4].map((i) => connect(urls[i % urls.length] ?? ""));
   const streams = clients.map((client) => client.stream(stream, { codec: json<Value>() }));
@@ -57,7 +57,7 @@ export async function killLeaders(
   cluster: Cluster,
   { stream, kills, appended }: { stream: string; kills: number; appended: () => Promise<readonly number[]> },
 ): Promise<void> {
-  const goesOn = async () => {
+  const untilProgress = async () => {
     const before = await appended();
     let now = before;
     await until(
@@ -68,17 +68,17 @@ export async function killLeaders(
       () => `appended: ${before}, then ${now}`,
     );
   };
-  await goesOn();
+  await untilProgress();
   for (let kill = 0; kill < kills; kill++) {
     const leader = await cluster.leaderOf(stream);
     await leader.end("SIGKILL");
-    await goesOn();
+    await untilProgress();
     leader.start();
     await leader.ready();
   }
 }
 
-/** Each consumer has read each record once, and those of each producer in order. */
+/** Asserts that each consumer has read each record once, and each producer's records in order. */
 export function assertExact({ appended, read }: Pick<Workers, "appended" | "read">): void {
   assert.equal(read.length, 5);
   for (const values of read) {

@@ -1,6 +1,6 @@
 /**
- * Tests an example of `examples/`: the commands of its README as typed, then its program while leaders are stopped.
- * Both with a cluster of three processes.
+ * Tests an example of `examples/`: runs the commands of its README verbatim, then runs its program while leaders are
+ * stopped. Both use a cluster of three processes.
  * @module
  */
 import assert from "node:assert/strict";
@@ -73,7 +73,7 @@ export function testExample({ language, folder, tools, program }: Example): void
       const others = urls().filter((url) => url !== leader);
       const linesMax = lines + 3 * linesPerLeader;
       const tail = start(`tail ${stream} 0 ${linesMax}`, [leader, ...others]);
-      // It knows only a follower, so it has to take the leader's address from errors.
+      // The appender knows only a follower, so it has to take the leader's address from errors.
       const append = start(`append ${stream}`, others.slice(1));
       const send = () => {
         for (let i = 0; i < linesPerLeader; i++, lines++) append.child.stdin.write(`line ${lines}\n`);

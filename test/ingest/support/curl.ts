@@ -66,7 +66,7 @@ export function post(url: string, body: string | Uint8Array, ...args: string[]):
 
 export const ndjson = ["-H", "content-type: application/x-ndjson"];
 
-/** Key and value have a character for each byte. */
+/** A stored record. Key and value are decoded as Latin-1, so each character is one byte. */
 export interface Stored {
   readonly value: string;
   readonly key?: string;

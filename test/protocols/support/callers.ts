@@ -39,7 +39,7 @@ export interface Caller {
   readonly name: string;
   /** Whether it can stream requests: HTTP/2 only. */
   readonly canStreamRequests: boolean;
-  /** @param rpc Such as `LogService/Read`. @param requests One, or several for a stream of them. */
+  /** @param rpc Such as `LogService/Read`. @param requests One request, or several for a streaming call. */
   call(rpc: string, requests: JsonObject | JsonObject[], options?: CallOptions): Promise<Outcome>;
   close(): void;
 }

@@ -17,7 +17,7 @@ const definition = loadSync(
   },
 );
 
-/** A stock gRPC client, with the .proto files as any user of another language has them. */
+/** A stock gRPC client, which loads the .proto files as a client in another language would. */
 export function grpcJsCaller(url: string, readMaxBytes: number, tls: SecureContextOptions): Caller {
   const { protocol, host } = new URL(url);
   const credentials =
@@ -26,7 +26,7 @@ export function grpcJsCaller(url: string, readMaxBytes: number, tls: SecureConte
       : grpc.credentials.createInsecure();
   const client = new grpc.Client(host, credentials, {
     "grpc.max_receive_message_length": readMaxBytes,
-    // The library can't ask for the certificate of an address.
+    // The library can't use an IP address as the TLS server name.
     ...(protocol === "https:" ? { "grpc.ssl_target_name_override": "localhost" } : {}),
   });
   return {

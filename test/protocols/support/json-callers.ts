@@ -7,7 +7,7 @@ import { codeToString, errorFromJson } from "@connectrpc/connect/protocol-connec
 import { ErrorDetailSchema } from "../../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { asObject, type Caller, methodOf, type Outcome } from "./callers.ts";
 
-/** Plain fetch: what a script without any library does. Streams of responses are read as Connect frames them. */
+/** Plain fetch: what a script without any library does. Streamed responses are parsed as Connect frames. */
 export function jsonOverHttp1(url: string, tls: SecureContextOptions): Caller {
   return {
     name: "JSON by fetch over HTTP/1.1",
@@ -15,7 +15,7 @@ export function jsonOverHttp1(url: string, tls: SecureContextOptions): Caller {
     close() {},
     async call(rpc, requests, { timeoutMs, signal } = {}) {
       const { headers, body, isStream } = requestOf(rpc, requests, timeoutMs);
-      // Bun's fetch accepts authorities, but not the versions of TLS.
+      // Bun's fetch has an option for trusted authorities, but none for TLS versions.
       const trust = tls.ca === undefined ? {} : { tls: { ca: tls.ca } };
       const options = { ...(signal === undefined ? {} : { signal }), ...trust };
       const response = await fetch(`${url}/tailrace.v1.${rpc}`, { method: "POST", headers, body, ...options });

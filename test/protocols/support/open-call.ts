@@ -30,7 +30,7 @@ export class OpenCall {
     return call;
   }
 
-  /** Sends another request, if the RPC has several. */
+  /** Sends another request, if the RPC streams requests. */
   send(request: JsonObject): void {
     this.#requests.push(request);
     this.#waker.wake();

@@ -12,7 +12,7 @@ export class Secrets {
     return text;
   }
 
-  /** The same as bytes in JSON. */
+  /** Returns a unique text in base64, for a bytes field in JSON. */
   nextBase64(): string {
     return Buffer.from(this.next()).toString("base64");
   }

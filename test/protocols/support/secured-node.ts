@@ -56,7 +56,7 @@ export class Credentials {
     this.rsaKey = keys.rsa;
   }
 
-  /** @param folder For its files. It must exist until the node is closed. */
+  /** @param folder Holds the certificate and key files. It must exist until the node is closed. */
   static async create(folder: string): Promise<Credentials> {
     const authority = await TestAuthority.create(folder);
     const keys = { ec: await signingKey("ec"), rsa: await signingKey("rsa", "RS256") };
@@ -76,7 +76,7 @@ export class Credentials {
     return { tls: { ...this.none.tls, cert, key }, headers: {} };
   }
 
-  /** Checks the tokens. */
+  /** Returns a verifier that accepts the tokens from `token()`. */
   verifier(clock: Clock): JwtVerifier {
     const accepted = { issuers: [issuer], audiences: [audience], rolesClaim: "roles", clockToleranceMs: 0 };
     return new JwtVerifier({ keySet: { file: this.keySet }, ...accepted }, { clock, lookup: lookupToConnect });
@@ -107,7 +107,7 @@ export interface SecuredNode extends TestNode {
   readonly openCalls: OpenCalls;
 }
 
-/** Starts a node that trusts `credentials`. Its `clock` decides when they expire. */
+/** Starts a node that trusts the `known` credentials. `clock` decides when they expire. */
 export async function startSecuredNode(
   known: Credentials,
   policy: Policy,

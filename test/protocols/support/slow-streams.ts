@@ -4,7 +4,7 @@ import type { AppendOptions, ReadRequest, Stream, Streams } from "../../../src/s
 import { allCallers, type Caller } from "./callers.ts";
 import { startTestNode, type TestNode } from "./test-node.ts";
 
-/** Delays and errors of appends before they reach the real stream, and delays of its reads. */
+/** Hooks that delay or fail appends before they reach the real stream, and that delay reads. */
 export interface Gate {
   /** Called before each append. If it rejects, the append fails with that error. */
   beforeAppend: (number: number) => Promise<void>;

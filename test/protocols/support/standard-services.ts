@@ -82,7 +82,7 @@ export class StandardClient {
     return Object.fromEntries(Object.entries(statuses).map(([name, { status }]) => [name, statusName(status)]));
   }
 
-  /** The statuses so far. When the call has ended, its code is the last entry. */
+  /** The statuses so far. When the call has ended, the last entry is its status code. */
   watch(service = ""): string[] {
     const answers = createClient(Health, this.transport).watch({ service }, this.#options);
     return collected(answers, ({ status }) => statusName(status));

@@ -25,7 +25,7 @@ export interface CampaignReport {
   readonly runs: number;
   /** How often each event occurred in all runs together. */
   readonly counts: Tally;
-  /** For each seed that failed: why, and the command that repeats it. */
+  /** For each seed that failed: the error message, and the command that repeats it. */
   readonly failed: readonly string[];
   /** Required events that never occurred. */
   readonly missing: readonly string[];

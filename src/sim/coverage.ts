@@ -9,10 +9,11 @@ import { type FrameRecord, recordsOf } from "../log/frame-reader.ts";
 import type { RecoveryReport } from "../log/types.ts";
 import type { Tally } from "./disk.ts";
 
+/** The keys of `RecordKind` in `log/format.ts`, and the two variants that `nameOf` distinguishes. */
 const recordNames = [
   "base",
   "batch",
-  "batch, carried",
+  "batch, relocated",
   "cut",
   "cut into segments",
   "cutDone",
@@ -28,7 +29,7 @@ const recordNames = [
   "vote",
 ] as const;
 
-const ways = ["flip", "cut", "remove"] as const;
+const ways = ["flip", "truncate", "remove"] as const;
 
 /** An event so rare that even 10,000 runs may miss it. The profile `full` must produce it. */
 export const rarest = "removal rejected";
@@ -41,40 +42,40 @@ export const mustHappen: readonly string[] = [
   "frame written: frame",
   "frame written: snapshot",
   "frame written: clean",
-  "journal file used again",
-  "journal file freed",
+  "journal file reused",
+  "journal file reclaimed",
   // Startup.
   "start: clean",
-  "start: by the journal's index",
+  "start: clean, with the journal's index",
   "start: clean, without the journal's index",
-  "journal index: outdated one left",
+  "outdated journal index left behind",
   "start: created",
   "start: recovered",
   "start: bytes above a flushed position kept",
   "start: torn bytes truncated",
   "start: unflushed batches in the journal",
-  "start: segment bytes written again",
-  "start: segment made shorter",
+  "start: segment bytes rewritten",
+  "start: segment truncated",
   "start: segment file removed",
-  "start: other log removed",
+  "start: obsolete log removed",
   "start: folder of a group removed",
   "start: truncation repeated",
   "start: flushed position moved",
   "start: continued in another journal file",
-  "state from the last checkpoint",
+  "state loaded from the last checkpoint",
   // Requests to the log.
   "append",
   "append after space was freed",
   "follower received a checkpoint",
-  "follower rejected a batch: another position",
+  "follower rejected a batch: wrong position",
   "rolled back",
-  "read ahead",
+  "read of unsynced batches",
   "read by terms",
-  "promise saved",
-  "changed: cut",
-  "changed: drop",
+  "hard state saved",
+  "changed: truncate suffix",
+  "changed: truncate prefix",
   "changed: install",
-  "changed: renew",
+  "changed: rebuild",
   "group removed",
   "read by headers",
   "read by index",
@@ -85,29 +86,29 @@ export const mustHappen: readonly string[] = [
   "append rejected",
   "creation rejected",
   rarest,
-  "change rejected: cut",
-  "change rejected: drop",
+  "change rejected: truncate suffix",
+  "change rejected: truncate prefix",
   "change rejected: install",
   "rejected: ENOSPC",
   "rejected: free_space_reserve",
-  "rejected: no room",
+  "rejected: no space",
   "rejected: stream_not_found",
   "rejected: append_queue_max_bytes",
   "rejected: journaled_batch_max_bytes",
   "start rejected: no space",
   // Faults.
-  "process ended at work",
+  "process ended during its workload",
   "process ended in recovery",
   "power cut",
   "power cut that lost sectors",
   "failed sync",
   "volume full",
-  "write without space",
+  "write failed: no space",
   "write-back failed",
   "write-back failed without an open file",
   ...["segment", "index", "journal", "id"].flatMap((file) => ways.map((way) => `corruption planted: ${file}, ${way}`)),
   "corruption: start rejected",
-  "corruption: reported by a start",
+  "corruption: reported at startup",
   "corruption: reported by a read",
   "corruption: found by a self-check",
   "corruption: repaired",
@@ -115,8 +116,8 @@ export const mustHappen: readonly string[] = [
 
 /** Events so rare that a few thousand runs may miss them. */
 export const seldom: readonly string[] = [
-  ...[rarest, "change rejected: cut", "change rejected: drop", "change rejected: install"],
-  ...["rejected: no room", "start rejected: no space"],
+  ...[rarest, "change rejected: truncate suffix", "change rejected: truncate prefix", "change rejected: install"],
+  ...["rejected: no space", "start rejected: no space"],
 ];
 
 /** Counts for one run. */
@@ -146,7 +147,7 @@ export class Coverage {
   started({ kind, isIndexed, keptBytes, truncatedBytes, unflushedBatches }: RecoveryReport): void {
     this.count(`start: ${kind}`);
     if (kind === "clean")
-      this.count(isIndexed ? "start: by the journal's index" : "start: clean, without the journal's index");
+      this.count(isIndexed ? "start: clean, with the journal's index" : "start: clean, without the journal's index");
     if (keptBytes > 0) this.count("start: bytes above a flushed position kept");
     if (truncatedBytes > 0) this.count("start: torn bytes truncated");
     if (unflushedBatches > 0) this.count("start: unflushed batches in the journal");
@@ -155,13 +156,13 @@ export class Coverage {
   /** The log makes a disk call. */
   called(what: string, path: string, phase: "start" | "work"): void {
     if (phase === "work" || !path.startsWith("/data/groups/")) return;
-    const isStore = path.endsWith(".log");
-    if (what === "write" && isStore) this.count("start: segment bytes written again");
-    if (what === "truncate" && isStore) this.count("start: segment made shorter");
+    const isSegment = path.endsWith(".log");
+    if (what === "write" && isSegment) this.count("start: segment bytes rewritten");
+    if (what === "truncate" && isSegment) this.count("start: segment truncated");
     if (what !== "remove") return;
     const depth = path.split("/").length;
-    if (isStore) this.count("start: segment file removed");
-    else if (depth === 5) this.count("start: other log removed");
+    if (isSegment) this.count("start: segment file removed");
+    else if (depth === 5) this.count("start: obsolete log removed");
     else if (depth === 4) this.count("start: folder of a group removed");
   }
 
@@ -180,7 +181,7 @@ export class Coverage {
     const kind = bytes[frameHeader.kindAt];
     this.#frame({ number, crc, freed: getU64(view, frameHeader.freedAt), kind }, bytes.subarray(0, length));
     if (kind === FrameKind.snapshot && at === 0) {
-      if (this.#filesWritten.has(path)) this.count("journal file used again");
+      if (this.#filesWritten.has(path)) this.count("journal file reused");
       this.#filesWritten.add(path);
     }
   }
@@ -192,7 +193,7 @@ export class Coverage {
     const names = [...recordsOf(frame)].map(nameOf);
     this.count(`frame written: ${frameKind}`);
     for (const name of names) this.count(`record written: ${name}`);
-    if (freed > this.#freed) this.count("journal file freed");
+    if (freed > this.#freed) this.count("journal file reclaimed");
     this.#freed = freed;
     if (this.#isFirst) this.#firstOfProcess(number, frameKind, names);
     this.#isFirst = false;
@@ -213,7 +214,7 @@ export class Coverage {
 
 function nameOf({ kind, flags }: FrameRecord): string {
   const [name = "unknown"] = Object.entries(RecordKind).find(([, value]) => value === kind) ?? [];
-  if (kind === RecordKind.batch && (flags & recordHeader.carried) !== 0) return `${name}, carried`;
+  if (kind === RecordKind.batch && (flags & recordHeader.carried) !== 0) return `${name}, relocated`;
   if (kind === RecordKind.cut && (flags & recordHeader.cutsSegments) !== 0) return `${name} into segments`;
   return name;
 }

@@ -1,4 +1,4 @@
-/** The simulated disk keeps the promises of docs/disk.md, and no others. */
+/** The simulated disk gives the guarantees of docs/disk.md, and no others. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
@@ -41,7 +41,7 @@ function contents(machine: Machine, path: string): Promise<Uint8Array | undefine
   });
 }
 
-/** The results of the same steps after a power cut, for many seeds. */
+/** Runs the steps and a power cut with many seeds, and returns the distinct contents of the file. */
 async function outcomes(steps: (process: Disk, machine: Machine) => Promise<void>, path = "/a"): Promise<string[]> {
   const found = new Set<string>();
   for (let seed = 0; seed < 60; seed++) {
@@ -49,7 +49,7 @@ async function outcomes(steps: (process: Disk, machine: Machine) => Promise<void
     await machine.run((process) => steps(process, machine));
     machine.disk.powerCut();
     const bytes = await contents(machine, path);
-    // Each 512 bytes are one letter here.
+    // Represent each 512-byte sector by its first byte.
     found.add(bytes === undefined ? "gone" : [...bytes.filter((_, at) => at % 512 === 0)].join(""));
   }
   return [...found].sort();
@@ -190,7 +190,7 @@ describe("a failed sync", () => {
     assert.ok(lost > 0);
   });
 
-  test("in a background write-back is reported only to handles that were open", async () => {
+  test("during a background write-back is reported only to handles that were open then", async () => {
     const machine = new Machine(3);
     await machine.run(async (process) => {
       const file = await opened(process, "/a");

@@ -108,13 +108,13 @@ export class SimDisk {
     this.#recount();
   }
 
-  /** A copy of the durable contents, for `putBack`. */
+  /** A copy of the durable contents, for `restoreCopy`. */
   image(): FolderNode {
     return this.#root.copyOfDisk();
   }
 
   /** Ends all processes, and restores the disk from an earlier copy. */
-  putBack(image: FolderNode): void {
+  restoreCopy(image: FolderNode): void {
     for (const process of this.#processes) process.kill();
     this.#root = image.copyOfDisk();
     this.#recount();
@@ -219,8 +219,8 @@ export class SimDisk {
     for (const part of parts) length += part.length;
     const free = this.space.freeBytes;
     const needed = blocks(Math.max(file.size, at + length)) - blocks(file.size);
-    const room = this.faults.copyOnWrite ? Math.min(free, free + needed - length) : free - needed;
-    if (room >= 0) {
+    const spareBytes = this.faults.copyOnWrite ? Math.min(free, free + needed - length) : free - needed;
+    if (spareBytes >= 0) {
       file.write(parts, at);
       this.#usedBytes += needed;
       return;
@@ -229,7 +229,7 @@ export class SimDisk {
     const before = blocks(file.size);
     file.write(firstOf(parts, this.faults.copyOnWrite ? this.random.between(0, fit) : fit), at);
     this.#usedBytes += blocks(file.size) - before;
-    this.count("write without space");
+    this.count("write failed: no space");
     throw new NoSpaceError("no space left on the simulated disk", "ENOSPC");
   }
 

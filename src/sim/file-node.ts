@@ -97,16 +97,16 @@ export class FileNode {
     if (at + bytes.length <= this.#disk.length) this.#disk.set(bytes, at);
   }
 
-  /** Truncates the file without a trace, in the cache and on the disk. */
+  /** Simulates corruption by truncating the file, both in the cache and on the disk. */
   corruptEnd(size: number): void {
     this.#cache.fill(0, size);
     this.#disk.fill(0, size);
     this.#size = size;
     this.#diskSize = size;
     // A sync that a kill interrupted must not bring the old length back at the next power cut.
-    const cut = (sizes: readonly number[]) => sizes.map((before) => Math.min(before, size));
-    this.#sizes = cut(this.#sizes);
-    this.#syncs = this.#syncs.map((sync) => ({ ...sync, sizes: cut(sync.sizes), size: Math.min(sync.size, size) }));
+    const clamp = (sizes: readonly number[]) => sizes.map((before) => Math.min(before, size));
+    this.#sizes = clamp(this.#sizes);
+    this.#syncs = this.#syncs.map((sync) => ({ ...sync, sizes: clamp(sync.sizes), size: Math.min(sync.size, size) }));
   }
 
   /** Replaces the content, in the cache and on the disk. */
@@ -200,7 +200,7 @@ export class FileNode {
   powerCut(random: SimRandom, survival?: FileSurvival): Losses {
     const share = random.pick([0, 1, 0.5, random.fraction()]);
     let [unsynced, lost] = [0, 0];
-    const settle = (sector: number, versions: readonly Uint8Array[]) => {
+    const decideSurvival = (sector: number, versions: readonly Uint8Array[]) => {
       unsynced += 1;
       const survives = survival ? survival.sector(sector) : random.chance(share);
       if (!survives) {
@@ -217,13 +217,13 @@ export class FileNode {
     const sizes = [this.#diskSize];
     for (const sync of this.#syncs) {
       for (const sector of sectorsOf(sync)) {
-        settle(sector, [...(sync.older.get(sector) ?? []), contentOf(sync, sector, this.#cache)]);
+        decideSurvival(sector, [...(sync.older.get(sector) ?? []), contentOf(sync, sector, this.#cache)]);
       }
       sizes.push(...sync.sizes, sync.size);
     }
     for (let sector = this.#dirtyFrom; sector < this.#dirtyTo; sector++) {
       if (this.#dirty[sector] !== 1) continue;
-      settle(sector, [...(this.#older.get(sector) ?? []), sectorOf(this.#cache, sector)]);
+      decideSurvival(sector, [...(this.#older.get(sector) ?? []), sectorOf(this.#cache, sector)]);
     }
     sizes.push(...this.#sizes, this.#size);
     const drawn = sizes[random.between(0, sizes.length - 1)] ?? this.#diskSize;

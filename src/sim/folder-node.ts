@@ -23,22 +23,22 @@ export class FolderNode {
     return this.#names;
   }
 
-  /** Sets or removes a name. */
+  /** Sets or removes a directory entry. */
   set(name: string, node: FileNode | FolderNode | undefined): void {
     if (node) this.#names.set(name, node);
     else this.#names.delete(name);
     this.#changes.push({ name, node });
   }
 
-  /** Removes a name and all traces of it, as a corrupt disk does. */
+  /** Simulates corruption by removing an entry from the cache, the disk and the unsynced changes. */
   lose(name: string): void {
     this.#names.delete(name);
     this.#onDisk.delete(name);
     this.#changes = this.#changes.filter((change) => change.name !== name);
   }
 
-  /** Restores a name, in the cache and on the disk. */
-  giveBack(name: string, node: FileNode | FolderNode): void {
+  /** Restores a directory entry, in the cache and on the disk. */
+  restoreName(name: string, node: FileNode | FolderNode): void {
     this.#names.set(name, node);
     this.#onDisk.set(name, node);
   }
@@ -46,7 +46,7 @@ export class FolderNode {
   /** A new folder with copies of all durable contents. */
   copyOfDisk(): FolderNode {
     const copy = new FolderNode();
-    for (const [name, node] of this.#onDisk) copy.giveBack(name, node.copyOfDisk());
+    for (const [name, node] of this.#onDisk) copy.restoreName(name, node.copyOfDisk());
     return copy;
   }
 

@@ -17,7 +17,7 @@ import type { SimRandom } from "./random.ts";
 import { checkpointState, type FoldTracker } from "./state-fold.ts";
 
 /** A batch that the leader has. */
-interface Fed {
+interface LeaderBatch {
   readonly bytes: Uint8Array;
   /** Undefined for a checkpoint, whose content follows from the state at its position. */
   readonly submission: Submission | undefined;
@@ -25,7 +25,7 @@ interface Fed {
 }
 
 /** Awaits an append, and records its outcome. */
-export type Settle = (work: Promise<AppendedBatch>, of: Pick<Fed, "submission" | "promised">) => void;
+export type TrackAppend = (work: Promise<AppendedBatch>, of: Pick<LeaderBatch, "submission" | "promised">) => void;
 
 /** Appends to one log in one process. */
 export class FollowerLoad {
@@ -33,7 +33,7 @@ export class FollowerLoad {
   readonly #log: GroupLog;
   readonly #context: ProcessContext;
   readonly #folds: FoldTracker;
-  readonly #settle: Settle;
+  readonly #track: TrackAppend;
   /** Number of rejections. When a batch is rejected, so are all batches that are queued behind it. */
   #rejections = 0;
   /**
@@ -43,12 +43,16 @@ export class FollowerLoad {
   /** Whether the current batches must be rejected, because pending local appends will take their indexes. */
   #isMisplaced = false;
 
-  constructor(of: { model: GroupModel; log: GroupLog; context: ProcessContext }, folds: FoldTracker, settle: Settle) {
+  constructor(
+    of: { model: GroupModel; log: GroupLog; context: ProcessContext },
+    folds: FoldTracker,
+    track: TrackAppend,
+  ) {
     this.#model = of.model;
     this.#log = of.log;
     this.#context = of.context;
     this.#folds = folds;
-    this.#settle = settle;
+    this.#track = track;
     of.log.onRolledBack(() => {
       this.#rejections += 1;
       this.#context.world.disk.count("rolled back");
@@ -64,24 +68,24 @@ export class FollowerLoad {
    * Appends `count` batches.
    * @param isMisplaced Local appends are pending, and will take the indexes of these batches.
    */
-  feed(random: SimRandom, count: number, isMisplaced: boolean): void {
+  replicate(random: SimRandom, count: number, isMisplaced: boolean): void {
     const { hash, trace } = this.#context.world;
     const { group } = this.#model;
     const after = this.#log.end;
-    const fed: Fed[] = [];
+    const incoming: LeaderBatch[] = [];
     this.#isMisplaced = isMisplaced;
     let end = after;
     let isCheckpoint = true;
-    while (fed.length < count) {
-      const kind = this.#kindOf(random, { mayBegin: fed.length === 0, isCheckpoint });
+    while (incoming.length < count) {
+      const kind = this.#kindOf(random, { mayBegin: incoming.length === 0, isCheckpoint });
       isCheckpoint = kind === BatchKind.checkpoint;
       const next = this.#batchAt(random, kind, end);
       const [verified] = verifyStored(next.bytes, { after: end, group, hash }).batches;
       must(verified !== undefined, `group ${group}: the leader's batch at ${end.index} fails verification`);
       end = verified.end;
-      fed.push(next);
+      incoming.push(next);
     }
-    const run = verifyStored(Buffer.concat(fed.map(({ bytes }) => bytes)), { after, group, hash });
+    const run = verifyStored(Buffer.concat(incoming.map(({ bytes }) => bytes)), { after, group, hash });
     must(
       run.end.index === end.index,
       `group ${group}: batch ${run.end.index} of a run up to ${end.index} fails verification`,
@@ -90,7 +94,7 @@ export class FollowerLoad {
       `replicate to group ${group} from ${after.index} to ${end.index}${isMisplaced ? ", racing local appends" : ""}`,
     );
     for (const [i, batch] of run.batches.entries()) {
-      const of = fed[i];
+      const of = incoming[i];
       if (of) this.#append(batch, of);
     }
   }
@@ -103,7 +107,7 @@ export class FollowerLoad {
     return mayRoll && random.chance(0.1) ? BatchKind.checkpoint : BatchKind.records;
   }
 
-  #batchAt(random: SimRandom, kind: BatchKind, end: LogPosition): Fed {
+  #batchAt(random: SimRandom, kind: BatchKind, end: LogPosition): LeaderBatch {
     const { world, clock } = this.#context;
     const model = this.#model;
     const { group } = model;
@@ -117,8 +121,8 @@ export class FollowerLoad {
     const appendTimeMicros = Math.max(clock.nowMicros() + random.between(-50, 50), end.appendTimeMicros);
     const bytes = new Uint8Array(batchHeader.bytes + payload.length);
     bytes.set(payload, batchHeader.bytes);
-    const stamp = { kind, group, index, baseOffset, recordCount, term, appendTimeMicros };
-    writeBatchHeader(bytes, payload, stamp, end.digest, world.hash);
+    const fields = { kind, group, index, baseOffset, recordCount, term, appendTimeMicros };
+    writeBatchHeader(bytes, payload, fields, end.digest, world.hash);
     const promised = kind === BatchKind.voters ? { note: random.bytes(random.skewed(0, 512)) } : {};
     // Only one change of the hard state may be in flight at a time.
     model.promises.begin(promised);
@@ -152,7 +156,7 @@ export class FollowerLoad {
     return checkpointPayload(term, digest, checkpointState(fold, group, index));
   }
 
-  #append(batch: VerifiedBatch, of: Fed): void {
+  #append(batch: VerifiedBatch, of: LeaderBatch): void {
     const model = this.#model;
     const { disk } = this.#context.world;
     const { index } = batch.batch;
@@ -170,12 +174,12 @@ export class FollowerLoad {
         const isExpected = isMisplaced || changes !== model.changes || rejections !== this.#rejections;
         if (error instanceof BatchRejectedError) {
           must(isExpected, `group ${model.group}: batch ${index} was rejected unexpectedly: ${error.why}`);
-          disk.count("follower rejected a batch: another position");
+          disk.count("follower rejected a batch: wrong position");
         }
         this.#rejections += 1;
         throw error;
       },
     );
-    this.#settle(watched, of);
+    this.#track(watched, of);
   }
 }

@@ -11,19 +11,20 @@ import type { GossipWorld } from "./gossip-world.ts";
 export type Fault = (world: GossipWorld) => number;
 
 export const faults: Readonly<Record<string, Fault>> = {
-  "cut in two": (world) => cut(world, "both ways"),
-  "cut one way": (world) => cut(world, "one way"),
+  "two-way partition": (world) => cut(world, "both ways"),
+  "one-way partition": (world) => cut(world, "one way"),
   "heavy loss": storm,
-  "some paused": pauseSome,
-  "one killed": (world) => killSome(world, 1),
-  "some killed": (world) => killSome(world, world.random.between(1, Math.max(1, world.net.living.length - 2))),
-  "one restarts in place": (world) => restart(world, 1, "same"),
-  "one restarts elsewhere": (world) => restart(world, 1, "new"),
-  "most restart elsewhere": (world) => restart(world, Math.ceil(world.net.living.length * 0.7), "new"),
-  "all restart in place": (world) => restart(world, world.net.living.length, "same"),
-  "all restart elsewhere": (world) => restart(world, world.net.living.length, "new"),
-  "one leaves": leaveOne,
-  "one is new": (world) => {
+  "some nodes are paused": pauseSome,
+  "one node is killed": (world) => killSome(world, 1),
+  "some nodes are killed": (world) =>
+    killSome(world, world.random.between(1, Math.max(1, world.net.living.length - 2))),
+  "one node restarts at its address": (world) => restart(world, 1, "same"),
+  "one node restarts at a new address": (world) => restart(world, 1, "new"),
+  "most nodes restart at new addresses": (world) => restart(world, Math.ceil(world.net.living.length * 0.7), "new"),
+  "all nodes restart at their addresses": (world) => restart(world, world.net.living.length, "same"),
+  "all nodes restart at new addresses": (world) => restart(world, world.net.living.length, "new"),
+  "one node leaves": leaveOne,
+  "one node joins": (world) => {
     world.startNew();
     return 100;
   },

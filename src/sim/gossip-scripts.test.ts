@@ -1,16 +1,16 @@
 /**
- * Scripts of whole clusters, in gossip/testdata/clusters/: commands above `----`, observations below.
- * `REWRITE=1 npx bun test ./src/sim/gossip-scripts.test.ts` rewrites the observations. Review the diff.
+ * Scripts of whole clusters, in gossip/testdata/clusters/: commands are above `----`, expected output is below.
+ * `REWRITE=1 npx bun test ./src/sim/gossip-scripts.test.ts` rewrites the expected output. Review the diff.
  *
  *     cluster COUNT loss=PART       starts n1 to nCOUNT; one seed determines all random choices
  *     agree SECONDS                 all views must converge within this time
  *     restart ID...|all within=S away=S [elsewhere]    kills each node within that time, and restarts it
- *     kill ID [first]               kills all of its processes, or the first
+ *     kill ID [first]               kills all processes of the node, or only the first
  *     start ID, twin ID             starts a process at a new address
  *     cut ID... / heal              partitions these nodes from all others
  *     still ID SECONDS              pauses the node
  *     leave ID
- *     unseed                        from now on names resolve to nothing
+ *     unseed                        from now on, the seeds' host names resolve to no addresses
  *     wait SECONDS
  *     said ID                       counts the events about the node since the last `said`
  *     old ID                        counts the messages sent to its former addresses within 20 s

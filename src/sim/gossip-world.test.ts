@@ -8,7 +8,7 @@ import { Timeline } from "./timeline.ts";
 
 const delayMaxMs = 100;
 
-describe("the process that should have a name", () => {
+describe("the process that should hold a contested node id", () => {
   test("is the current holder, if both started within the delay of a message", () => {
     const { world, older, younger } = twins({ apartMs: delayMaxMs - 1 });
     assert.equal(world.holders().get("n1"), older);
@@ -16,7 +16,7 @@ describe("the process that should have a name", () => {
     assert.equal(world.holders().get("n1"), younger);
   });
 
-  test("is otherwise the older one", () => {
+  test("is otherwise the older process", () => {
     const { world, older, younger } = twins({ apartMs: delayMaxMs + 1 });
     displace(older, younger);
     assert.equal(world.holders().get("n1"), older);
@@ -67,7 +67,7 @@ function displace(process: Process, by: Process): void {
   process.gossip.standing = { kind: "displaced", rival, retryAtMs: Number.POSITIVE_INFINITY };
 }
 
-/** Tells a process that n2 is dead. */
+/** Delivers a rumor that n2 is dead to a process. */
 function hearDeath(world: GossipWorld, process: Process): void {
   const member = process.gossip.view.members.get("n2");
   assert.ok(member);

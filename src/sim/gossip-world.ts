@@ -1,6 +1,6 @@
 /**
- * A simulated gossip cluster with faults: its processes, the membership view that each process should have, and checks
- * such as that no healthy member is declared dead.
+ * A simulated gossip cluster with faults. It tracks the processes and the membership view that each should have, and
+ * checks invariants: for example, that no healthy member is declared dead.
  * @module
  */
 

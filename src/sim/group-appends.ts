@@ -15,7 +15,7 @@ export interface Submission {
   readonly payload: Uint8Array;
   readonly recordCount: number;
   readonly begins: Vote | undefined;
-  outcome: "pending" | "acknowledged" | "refused" | "truncated";
+  outcome: "pending" | "acknowledged" | "rejected" | "truncated";
 }
 
 export class GroupAppends {
@@ -52,7 +52,7 @@ export class GroupAppends {
     const submission = this.#submissionOf(batch);
     must(submission !== undefined, `${name} was never appended`);
     const { id, kind, payload, recordCount, begins, outcome } = submission;
-    must(outcome !== "refused" && outcome !== "truncated", `${name} holds append ${id}, which was ${outcome}`);
+    must(outcome !== "rejected" && outcome !== "truncated", `${name} holds append ${id}, which was ${outcome}`);
     must(sameBytes(batch.payload, payload), `${name} has a different payload than append ${id}`);
     must(batch.kind === kind && batch.recordCount === recordCount, `${name} has the wrong kind or record count`);
     must(begins === undefined || begins.term === batch.term, `${name} has the wrong term, ${batch.term}`);
@@ -75,7 +75,7 @@ export class GroupAppends {
   }
 
   /** Marks the acknowledged batches from `index` on, and those in `read`, as truncated. None may reappear. */
-  cutFrom(index: number, read: readonly StoredBatch[]): void {
+  truncateFrom(index: number, read: readonly StoredBatch[]): void {
     for (const [at, { submission }] of this.#acknowledged) {
       if (at < index) continue;
       submission.outcome = "truncated";

@@ -19,13 +19,13 @@ import { checkpointState, noFold } from "./state-fold.ts";
 
 /**
  * Starts a random change of a log, if the log allows it now. Resolves as soon as the change has started.
- * @param renewed Called when the replica was rebuilt, so that the log of its next generation replaces this log.
+ * @param onRebuilt Called when the replica was rebuilt, so that the log of its next generation replaces this log.
  */
 export async function changeLog(
   load: GroupLoad,
   random: SimRandom,
   context: ProcessContext,
-  renewed: (load: GroupLoad) => void,
+  onRebuilt: (load: GroupLoad) => void,
 ): Promise<void> {
   const { model, log } = load;
   const { world } = context;
@@ -37,7 +37,7 @@ export async function changeLog(
   model.begin(change);
   const { disk, plan } = world;
   disk.faults = { ...plan, syncFails: plan.changeSyncFails ?? plan.syncFails };
-  const what = `${change.kind} ${placeOf(change)} of group ${model.group}`;
+  const what = `${change.kind} at ${indexOf(change)} of group ${model.group}`;
   world.trace?.(what);
   const done = makeChange(log, change, context).then(
     () => {
@@ -45,7 +45,7 @@ export async function changeLog(
       disk.faults = plan;
       disk.count(`changed: ${change.kind}`);
       model.done();
-      if (change.kind === "renew") renewed(load);
+      if (change.kind === "rebuild") onRebuilt(load);
       else load.changed();
     },
     (error: unknown) => {
@@ -55,7 +55,7 @@ export async function changeLog(
       if (outcome === "unknown") return;
       disk.faults = plan;
       disk.count(`change rejected: ${change.kind}`);
-      model.undone();
+      model.aborted();
       load.changed();
     },
   );
@@ -66,7 +66,7 @@ export async function changeLog(
 export async function resolveChange(model: GroupModel, log: GroupLog): Promise<void> {
   const { change, group, isCorrupted } = model;
   if (change && (await isDone(change, model, log))) model.done();
-  else if (change) model.undone();
+  else if (change) model.aborted();
   // `done()` clears this flag if the log was replaced. Keep it: the corruption may have been planted in the new log.
   model.isCorrupted = isCorrupted;
   const { index } = log.base;
@@ -75,13 +75,13 @@ export async function resolveChange(model: GroupModel, log: GroupLog): Promise<v
 
 async function isDone(change: Change, model: GroupModel, log: GroupLog): Promise<boolean> {
   switch (change.kind) {
-    case "drop":
+    case "truncate prefix":
       return log.base.index === change.checkpointIndex;
     case "install":
       return log.base.index === change.checkpoint.index;
-    case "renew":
+    case "rebuild":
       return log.generation === change.generation;
-    case "cut": {
+    case "truncate suffix": {
       if (log.durableEnd.index <= change.index) return true;
       // The batch at this index is either the one that was to be truncated, or a new batch that replaced it.
       const { index } = change;
@@ -96,16 +96,16 @@ async function isDone(change: Change, model: GroupModel, log: GroupLog): Promise
 
 async function makeChange(log: GroupLog, change: Change, { folder }: ProcessContext): Promise<void> {
   switch (change.kind) {
-    case "cut":
+    case "truncate suffix":
       await log.truncateSuffix(change.index);
       return;
-    case "drop":
+    case "truncate prefix":
       await log.truncatePrefix(change.checkpointIndex);
       return;
     case "install":
       await log.install(bytesOf(change.checkpoint));
       return;
-    case "renew":
+    case "rebuild":
       await folder.rebuild(change.group);
   }
 }
@@ -118,14 +118,14 @@ function bytesOf({ header, payload }: StoredBatch): Uint8Array {
 }
 
 /** The index from which a change applies. */
-function placeOf(change: Change): number {
+function indexOf(change: Change): number {
   switch (change.kind) {
-    case "cut":
+    case "truncate suffix":
       return change.index;
-    case "drop":
+    case "truncate prefix":
       return change.checkpointIndex;
     case "install":
-    case "renew":
+    case "rebuild":
       return change.checkpoint.index;
   }
 }
@@ -133,14 +133,14 @@ function placeOf(change: Change): number {
 /** Draws a random change for the log. Undefined if that change is not possible now. */
 async function changeOf(random: SimRandom, load: GroupLoad, context: ProcessContext): Promise<Change | undefined> {
   const { model, log } = load;
-  const kind = random.pick<Change["kind"]>(model.isFollower ? context.world.plan.changeKinds : ["drop"]);
+  const kind = random.pick<Change["kind"]>(model.isFollower ? context.world.plan.changeKinds : ["truncate prefix"]);
   switch (kind) {
-    case "cut":
-      return cutOf(random, model, log);
-    case "drop":
-      return await dropOf(random, load);
+    case "truncate suffix":
+      return suffixTruncationOf(random, model, log);
+    case "truncate prefix":
+      return await prefixTruncationOf(random, load);
     case "install":
-    case "renew": {
+    case "rebuild": {
       await load.quiet();
       if (random.chance(0.3)) return nextGeneration(random, load, context);
       const copied = random.chance(0.3) ? random.pick([undefined, ...model.batches]) : undefined;
@@ -154,19 +154,19 @@ async function changeOf(random: SimRandom, load: GroupLoad, context: ProcessCont
  * Draws a suffix truncation anywhere above the base and the commit index, often of only a few batches. All batches to
  * be truncated must have been read already.
  */
-function cutOf(random: SimRandom, model: GroupModel, log: GroupLog): Change | undefined {
+function suffixTruncationOf(random: SimRandom, model: GroupModel, log: GroupLog): Change | undefined {
   const least = Math.max(log.base.index + 1, model.commit);
   const { index: end } = log.durableEnd;
   if (least >= end || model.end !== end) return undefined;
   const index = random.chance(0.5) ? random.between(least, end - 1) : end - random.skewed(1, end - least);
-  return { kind: "cut", index };
+  return { kind: "truncate suffix", index };
 }
 
 /**
  * Draws a prefix truncation up to a committed checkpoint: either a random checkpoint, or the last checkpoint below an
  * offset.
  */
-async function dropOf(random: SimRandom, { model, log, reads }: GroupLoad): Promise<Change | undefined> {
+async function prefixTruncationOf(random: SimRandom, { model, log, reads }: GroupLoad): Promise<Change | undefined> {
   // After a restart, the log knows only the commit index that it had persisted.
   reads.commit(model.commit);
   const fit = model.batches.filter(
@@ -175,7 +175,7 @@ async function dropOf(random: SimRandom, { model, log, reads }: GroupLoad): Prom
   const [first, ...rest] = fit;
   if (!first) return undefined;
   const picked = random.pick([first, ...rest]);
-  if (random.chance(0.5)) return { kind: "drop", checkpointIndex: picked.index };
+  if (random.chance(0.5)) return { kind: "truncate prefix", checkpointIndex: picked.index };
   const { changes } = model;
   const index = await log.segmentBelow(picked.baseOffset).catch(() => model.base);
   if (changes !== model.changes || index >= model.end) return undefined;
@@ -184,7 +184,7 @@ async function dropOf(random: SimRandom, { model, log, reads }: GroupLoad): Prom
     batch?.kind === BatchKind.checkpoint && batch.baseOffset <= picked.baseOffset,
     `group ${model.group}: no segment below offset ${picked.baseOffset} begins at ${index}`,
   );
-  return index > model.base && index < model.commit ? { kind: "drop", checkpointIndex: index } : undefined;
+  return index > model.base && index < model.commit ? { kind: "truncate prefix", checkpointIndex: index } : undefined;
 }
 
 /** Draws a rebuild of the replica, as if its log had been lost. */
@@ -200,10 +200,10 @@ function nextGeneration(
   const place = { index: 0, baseOffset: startOffset, term: 0, appendTimeMicros };
   const checkpoint = checkpointAt({ group, ...place }, new Uint8Array(digestBytes), state, world.hash);
   const made = { group, checkpointState: state, startOffset, appendTimeMicros, note };
-  return { kind: "renew", group: made, checkpoint, generation: log.generation + 1 };
+  return { kind: "rebuild", group: made, checkpoint, generation: log.generation + 1 };
 }
 
-/** Makes up a checkpoint at or after the end of this log, like one that another replica would send. */
+/** Generates a checkpoint at or after the end of this log, as if another replica had sent it. */
 function newCheckpoint(random: SimRandom, { log }: GroupLoad, { world, clock }: ProcessContext): StoredBatch {
   const { group, durableEnd } = log;
   const term = Math.max(durableEnd.term, log.vote.term);

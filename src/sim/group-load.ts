@@ -33,7 +33,7 @@ export class GroupLoad {
   readonly #own = new Set<Promise<void>>();
   /** Ids of local appends that have no index yet. */
   readonly #withoutIndex = new Set<number>();
-  readonly #feed: FollowerLoad;
+  readonly #follower: FollowerLoad;
 
   constructor(model: GroupModel, log: GroupLog, context: ProcessContext) {
     this.model = model;
@@ -56,7 +56,7 @@ export class GroupLoad {
         return checkpointState(fold, model.group, index);
       },
     });
-    this.#feed = new FollowerLoad({ model, log, context }, this.#folds, (work, of) => void this.#settle(work, of));
+    this.#follower = new FollowerLoad({ model, log, context }, this.#folds, (work, of) => void this.#track(work, of));
   }
 
   /** Resolves when no operation of this log is in flight. */
@@ -105,7 +105,7 @@ export class GroupLoad {
       must(!isOld, `group ${model.group}: lastCheckpoint() returned an outdated checkpoint`);
       model.expectFold(next, fold);
       this.#folds.begin(next, fold);
-      this.#context.world.disk.count("state from the last checkpoint");
+      this.#context.world.disk.count("state loaded from the last checkpoint");
     } catch (error) {
       if (changes !== model.changes || this.hasEnded) return false;
       outcomeOf(error, `reading the state of group ${model.group}`, this.#context, model);
@@ -151,8 +151,8 @@ export class GroupLoad {
   }
 
   /** Appends batches of a leader on another node. */
-  feed(random: SimRandom, count: number): void {
-    this.#feed.feed(random, count, this.#withoutIndex.size > 0);
+  replicate(random: SimRandom, count: number): void {
+    this.#follower.replicate(random, count, this.#withoutIndex.size > 0);
   }
 
   /** Appends the leader-change batch that begins a new term. Resolves when it is acknowledged or rejected. */
@@ -178,13 +178,13 @@ export class GroupLoad {
     void this.#keep(
       log.save(promised).then(
         () => {
-          world.disk.count("promise saved");
+          world.disk.count("hard state saved");
           model.promises.done(promised);
           model.promises.check(log);
         },
         (error: unknown) => {
-          const outcome = outcomeOf(error, `saving promises of group ${model.group}`, this.#context, model);
-          if (outcome === "refused") model.promises.refused();
+          const outcome = outcomeOf(error, `saving the hard state of group ${model.group}`, this.#context, model);
+          if (outcome === "rejected") model.promises.rejected();
         },
       ),
     );
@@ -205,16 +205,16 @@ export class GroupLoad {
       `append ${id}, ${payload.length} bytes${begins ? `, begins term ${begins.term}` : ""}, to group ${model.group}`,
     );
     this.#withoutIndex.add(id);
-    const appending = this.#settle(log.append(batch), { submission, promised });
+    const appending = this.#track(log.append(batch), { submission, promised });
     this.#own.add(appending);
     await appending;
     this.#own.delete(appending);
     this.#withoutIndex.delete(id);
-    if (submission.outcome === "refused") this.#feed.ownRejected();
+    if (submission.outcome === "rejected") this.#follower.ownRejected();
   }
 
   /** Awaits an append, and records its outcome. */
-  #settle(
+  #track(
     work: Promise<AppendedBatch>,
     { submission, promised }: { submission: Submission | undefined; promised: HardState },
   ): Promise<void> {
@@ -237,8 +237,8 @@ export class GroupLoad {
           world.trace?.(`${name}: ${error}`);
           if (outcomeOf(error, name, this.#context, model) === "unknown") return;
           world.disk.count("append rejected");
-          if (promises) model.promises.refused();
-          if (submission) submission.outcome = "refused";
+          if (promises) model.promises.rejected();
+          if (submission) submission.outcome = "rejected";
         },
       ),
     );

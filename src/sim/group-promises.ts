@@ -39,7 +39,7 @@ class Saved<T> {
   }
 
   /** The save was rejected and will have no effect. */
-  refused(): void {
+  rejected(): void {
     this.#coming = [];
   }
 
@@ -88,8 +88,8 @@ export class GroupPromises {
     if (note) this.#note.done(note);
   }
 
-  refused(): void {
-    for (const saved of [this.#vote, this.#floor, this.#note]) saved.refused();
+  rejected(): void {
+    for (const saved of [this.#vote, this.#floor, this.#note]) saved.rejected();
   }
 
   /** Checks the promises that were found at startup. */

@@ -7,7 +7,7 @@ import type { GroupLoad } from "./group-load.ts";
 import { outcomeOf, type ProcessContext } from "./log-world.ts";
 import { must } from "./must.ts";
 
-/** An upper bound for the number of corrupted places in a run. */
+/** An upper bound for the number of corrupt ranges in a run. */
 const placesMax = 20;
 
 /** Verifies the log, and repairs each corrupt batch, unless its file is missing. */
@@ -18,18 +18,18 @@ export async function repairLog(load: GroupLoad, context: ProcessContext): Promi
   const isOver = () => changes !== model.changes || model.change || load.hasEnded || context.hasFailed();
   try {
     for (let places = 0; places < placesMax && !isOver(); places++) {
-      const unfit = await log.selfCheck();
+      const corrupt = await log.selfCheck();
       if (isOver()) return;
-      if (!unfit) {
-        await isWhole(load, isOver);
+      if (!corrupt) {
+        await confirmIntact(load, isOver);
         return;
       }
-      trace?.(`batch ${unfit.index} of group ${group} is corrupt`);
+      trace?.(`batch ${corrupt.index} of group ${group} is corrupt`);
       disk.count("corruption: found by a self-check");
-      const known = model.batches.slice(unfit.index - model.base);
+      const known = model.batches.slice(corrupt.index - model.base);
       const bytes = Buffer.concat(known.flatMap(({ header, payload }) => [header, payload]));
-      const { belowIndex } = await log.repair(unfit.index, bytes);
-      trace?.(`batches ${unfit.index} to ${belowIndex - 1} of group ${group} are repaired`);
+      const { belowIndex } = await log.repair(corrupt.index, bytes);
+      trace?.(`batches ${corrupt.index} to ${belowIndex - 1} of group ${group} are repaired`);
       disk.count("corruption: repaired");
     }
   } catch (error) {
@@ -39,7 +39,7 @@ export async function repairLog(load: GroupLoad, context: ProcessContext): Promi
 }
 
 /** Called when the digest chain is valid. Marks the log as intact again if no batch is missing. */
-async function isWhole({ model, log, reads }: GroupLoad, isOver: () => unknown): Promise<void> {
+async function confirmIntact({ model, log, reads }: GroupLoad, isOver: () => unknown): Promise<void> {
   const { end, group } = model;
   const last = model.batchAt(end - 1);
   if (log.corruption !== undefined || log.durableEnd.index < end || !last) return;

@@ -63,25 +63,25 @@ export class LogLoad {
   }
 
   async #append(load: GroupLoad, random: SimRandom): Promise<void> {
-    const { feeds } = this.#context.world.plan;
-    if (feeds > 0 && random.chance(feeds)) await this.#feed(load, random);
+    const { replicatedAppends } = this.#context.world.plan;
+    if (replicatedAppends > 0 && random.chance(replicatedAppends)) await this.#replicate(load, random);
     else if (await this.#isReady(load)) for (let burst = random.skewed(1, 8); burst > 0; burst--) load.append(random);
     else return;
     if (random.chance(0.2)) this.#context.spawn(load.reads.ahead(random));
   }
 
   /** Appends batches of another leader, usually after the log's own appends have ended. */
-  async #feed(load: GroupLoad, random: SimRandom): Promise<void> {
+  async #replicate(load: GroupLoad, random: SimRandom): Promise<void> {
     const [count, waits] = [random.skewed(1, 8), random.chance(0.7)];
     if (waits) await load.ownAppendsDone();
     if (!(await load.prepare())) return;
     await load.immediateRejections();
     const { model } = load;
-    if (!model.change && !load.hasEnded && model.stage === "made") load.feed(random, count);
+    if (!model.change && !load.hasEnded && model.stage === "made") load.replicate(random, count);
   }
 
   /** Waits for all operations. Then frees space on a full disk, and checks that every log accepts appends again. */
-  async settle(): Promise<void> {
+  async drain(): Promise<void> {
     const { world, random, folder } = this.#context;
     const { disk, plan } = world;
     await this.#quiet();
@@ -90,7 +90,7 @@ export class LogLoad {
       for (const load of this.#loads.values()) if (!load.hasEnded) await this.#appendAgain(load);
       await this.#quiet();
     }
-    for (const load of this.#loads.values()) this.#checkSettled(load);
+    for (const load of this.#loads.values()) this.#checkDrained(load);
     const { ringBytesUsed, ringBytesMax } = folder.metrics;
     must(ringBytesUsed <= ringBytesMax, `the journal uses ${ringBytesUsed} bytes, above its limit of ${ringBytesMax}`);
   }
@@ -101,7 +101,7 @@ export class LogLoad {
     await this.#context.quiet();
   }
 
-  #checkSettled({ model, log, reads, hasEnded }: GroupLoad): void {
+  #checkDrained({ model, log, reads, hasEnded }: GroupLoad): void {
     const { group } = model;
     if (hasEnded || this.#context.hasFailed() || model.isCorrupted) return;
     must(log.corruption === undefined, `group ${group} is reported as corrupt: ${log.corruption}`);
@@ -177,7 +177,7 @@ export class LogLoad {
         trace?.(`creating group ${group}: ${error}`);
         if (outcomeOf(error, `creating group ${group}`, this.#context, model) === "unknown") return;
         world.disk.count("creation rejected");
-        model.stage = "refused";
+        model.stage = "rejected";
       },
     );
     this.#context.spawn(done);

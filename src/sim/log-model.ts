@@ -17,13 +17,18 @@ import { checkpointState, type Fold, foldIn, foldOver, noFold, sameFold } from "
 
 /** A truncation or replacement of a log that is in flight. */
 export type Change =
-  | { readonly kind: "cut"; readonly index: number }
-  | { readonly kind: "drop"; readonly checkpointIndex: number }
+  | { readonly kind: "truncate suffix"; readonly index: number }
+  | { readonly kind: "truncate prefix"; readonly checkpointIndex: number }
   | { readonly kind: "install"; readonly checkpoint: StoredBatch }
-  | { readonly kind: "renew"; readonly group: NewGroup; readonly checkpoint: StoredBatch; readonly generation: number };
+  | {
+      readonly kind: "rebuild";
+      readonly group: NewGroup;
+      readonly checkpoint: StoredBatch;
+      readonly generation: number;
+    };
 
-/** The life cycle of a group. */
-export type Stage = "making" | "made" | "refused" | "removing" | "gone";
+/** The stages of a group, from its creation to its removal. */
+export type Stage = "making" | "made" | "rejected" | "removing" | "gone";
 
 /** A durable batch that was read, and the state of the state machine after that batch. */
 interface KnownBatch {
@@ -158,14 +163,14 @@ export class GroupModel {
   /** A change begins. */
   begin(change: Change): void {
     must(!this.change, `group ${this.group}: two changes at once`);
-    if (change.kind === "renew") this.promises.begin({ note: change.group.note });
+    if (change.kind === "rebuild") this.promises.begin({ note: change.group.note });
     this.change = change;
     this.changes += 1;
   }
 
   /** The change was rejected, or had no effect. */
-  undone(): void {
-    if (this.change?.kind === "renew") this.promises.refused();
+  aborted(): void {
+    if (this.change?.kind === "rebuild") this.promises.rejected();
     this.change = undefined;
     this.changes += 1;
   }
@@ -175,17 +180,17 @@ export class GroupModel {
     const { change } = this;
     must(change !== undefined, `group ${this.group}: a change completed without having begun`);
     switch (change.kind) {
-      case "cut":
-        this.#cutTo(change.index);
+      case "truncate suffix":
+        this.#truncateTo(change.index);
         break;
-      case "drop":
+      case "truncate prefix":
         this.#known = this.#known.slice(change.checkpointIndex - this.#base);
         this.#base = change.checkpointIndex;
         break;
       case "install":
         this.#beginWith(change.checkpoint);
         break;
-      case "renew":
+      case "rebuild":
         this.#beginWith(change.checkpoint);
         this.promises.done({ note: change.group.note });
         this.generation = change.generation;
@@ -207,7 +212,7 @@ export class GroupModel {
 
   /** The expected result of a read, if all batches below `belowIndex` are known. */
   expectedRead({ from, belowIndex, maxBytes }: LogReadRequest): StoredBatch[] {
-    const isWanted = (batch: StoredBatch) =>
+    const isRequested = (batch: StoredBatch) =>
       "index" in from
         ? batch.index >= from.index
         : batch.baseOffset >= from.offset || batch.baseOffset + batch.recordCount > from.offset;
@@ -215,7 +220,7 @@ export class GroupModel {
     let bytes = 0;
     for (const { batch } of this.#known) {
       if (batch.index >= belowIndex) break;
-      if (!isWanted(batch)) continue;
+      if (!isRequested(batch)) continue;
       if (expected.length > 0 && bytes + storedBytes(batch) > maxBytes) break;
       expected.push(batch);
       bytes += storedBytes(batch);
@@ -237,11 +242,11 @@ export class GroupModel {
   }
 
   /** Truncated batches must never come back. */
-  #cutTo(end: number): void {
-    const cutOff = this.#known.splice(Math.max(end - this.#base, 0));
-    this.appends.cutFrom(
+  #truncateTo(end: number): void {
+    const removed = this.#known.splice(Math.max(end - this.#base, 0));
+    this.appends.truncateFrom(
       end,
-      cutOff.map(({ batch }) => batch),
+      removed.map(({ batch }) => batch),
     );
     this.#expectedFolds.clear();
     this.#leastEnd = Math.min(this.#leastEnd, end);
@@ -249,7 +254,7 @@ export class GroupModel {
   }
 
   #beginWith(checkpoint: StoredBatch): void {
-    this.#cutTo(0);
+    this.#truncateTo(0);
     this.#base = checkpoint.index;
     this.termSeen = Math.max(this.termSeen, checkpoint.term);
     this.#known = [{ batch: checkpoint, after: foldIn(checkpoint.payload) }];

@@ -9,7 +9,7 @@ import { type Profile, profiles } from "./log-profiles.ts";
 import type { SimRandom } from "./random.ts";
 
 /** The kind of faults in a run, besides kills and power cuts. */
-export type FaultKind = "none" | "sync" | "room" | "corruption";
+export type FaultKind = "none" | "sync" | "space" | "corruption";
 
 /** The plan of a run. Numbers without a unit are probabilities. */
 export interface LogPlan {
@@ -47,7 +47,7 @@ export interface LogPlan {
   readonly pauseMaxMs: number;
   readonly endings: EndingPlan;
   /** Per append: the batches come from a leader on another node. */
-  readonly feeds: number;
+  readonly replicatedAppends: number;
 }
 
 /** How processes end. Most are stopped by a kill or a power cut after a random number of disk calls. */
@@ -75,10 +75,10 @@ export interface EndingPlan {
 }
 
 /**
- * The disk calls that count toward the end of a process: all calls, calls on segments and their folders, or `turns`:
- * the writes with which the journal switches to another file.
+ * The disk calls that count toward the end of a process: all calls, calls on segments and their folders, or
+ * `rotations`: the writes with which the journal switches to another file.
  */
-export type Counted = "all" | "segments" | "turns";
+export type Counted = "all" | "segments" | "rotations";
 
 /** How a process ends. */
 export interface Ending {
@@ -111,18 +111,18 @@ export function planOf(random: SimRandom, { faultKind, profile }: PlanChoice = {
 }
 
 function drawnPlan(random: SimRandom, given?: FaultKind): LogPlan {
-  const drawn = random.pick<FaultKind>(["none", "none", "none", "sync", "sync", "room", "room", "corruption"]);
+  const drawn = random.pick<FaultKind>(["none", "none", "none", "sync", "sync", "space", "space", "corruption"]);
   const faultKind = given ?? drawn;
-  const room = faultKind === "room";
+  const fillsDisk = faultKind === "space";
   // A full journal keeps a sixteenth of a file free for startups and shutdowns, which write 4 KiB each. So runs that
   // fill the disk need larger journal files.
-  const journalUnitBytes = (room ? 512 : 64) * kibibyte;
-  const journalFileBytes = random.pick(room ? [1, 1, 1, 2] : [1, 1, 1, 1, 1, 1, 2, 4]) * journalUnitBytes;
+  const journalUnitBytes = (fillsDisk ? 512 : 64) * kibibyte;
+  const journalFileBytes = random.pick(fillsDisk ? [1, 1, 1, 2] : [1, 1, 1, 1, 1, 1, 2, 4]) * journalUnitBytes;
   const journalFiles = random.between(2, 4);
   const ringBytes = journalFileBytes * journalFiles;
   return {
     faultKind,
-    processes: random.between(2, room ? 4 : 6),
+    processes: random.between(2, fillsDisk ? 4 : 6),
     stepsMin: 1,
     stepsMax: random.pick([15, 15, 30, 30, 30, 60, 60, 120]),
     settings: {
@@ -138,7 +138,9 @@ function drawnPlan(random: SimRandom, given?: FaultKind): LogPlan {
       freeSpaceReserve: random.pick([0, 0, 0.01]),
     },
     // Either the journal takes a sixteenth of the volume, or the volume is so small that it fills up.
-    volumeBytes: room ? Math.floor(ringBytes * (random.chance(0.7) ? 16 : 1 + 4 * random.fraction())) : 1024 * mebibyte,
+    volumeBytes: fillsDisk
+      ? Math.floor(ringBytes * (random.chance(0.7) ? 16 : 1 + 4 * random.fraction()))
+      : 1024 * mebibyte,
     rolling: {
       maxBytes: random.pick([600, 3 * kibibyte, 10 * kibibyte, 100 * kibibyte, 64 * mebibyte]),
       maxAgeMicros: random.pick([20_000, 2_000_000, 1e12]),
@@ -147,15 +149,15 @@ function drawnPlan(random: SimRandom, given?: FaultKind): LogPlan {
     syncFails: faultKind === "sync" ? random.pick([0.005, 0.03]) : 0,
     writeBackFails: faultKind === "sync" ? random.pick([0, 0.003]) : 0,
     changeSyncFails: undefined,
-    copyOnWrite: room && random.chance(0.2),
-    fills: room ? random.pick([0, 0.01, 0.03]) : 0,
-    payloadMaxBytes: random.pick([300, 2 * kibibyte, Math.floor(journalFileBytes / (room ? 68 : 17))]),
+    copyOnWrite: fillsDisk && random.chance(0.2),
+    fills: fillsDisk ? random.pick([0, 0.01, 0.03]) : 0,
+    payloadMaxBytes: random.pick([300, 2 * kibibyte, Math.floor(journalFileBytes / (fillsDisk ? 68 : 17))]),
     large: random.pick([0, 0.03, 0.2, 0.6]),
     // Usually several large batches fit into one flush. Rarely, a batch is as large as a journal file.
-    largeMaxBytes: Math.floor(journalFileBytes / random.pick([1, 4, 8, 8, 8, 8, 8, 8]) / (room ? 4 : 1)),
+    largeMaxBytes: Math.floor(journalFileBytes / random.pick([1, 4, 8, 8, 8, 8, 8, 8]) / (fillsDisk ? 4 : 1)),
     pauseMaxMs: random.pick([0, 5, 150]),
     changes: random.pick([0, 0.1, 0.3]),
-    changeKinds: ["cut", "cut", "cut", "drop", "install"],
+    changeKinds: ["truncate suffix", "truncate suffix", "truncate suffix", "truncate prefix", "install"],
     followers: 0.6,
     creations: 0.1,
     endings: {
@@ -171,7 +173,7 @@ function drawnPlan(random: SimRandom, given?: FaultKind): LogPlan {
       idle: 0,
       afterWork: 0,
     },
-    feeds: random.pick([0, 0, 0.3, 0.9]),
+    replicatedAppends: random.pick([0, 0, 0.3, 0.9]),
   };
 }
 

@@ -72,7 +72,7 @@ export class LogProcess {
     if (!this.#process.isAlive) return;
     const { disk, trace } = this.#world;
     trace?.(withPower ? "--- power cut" : "--- kill");
-    disk.count(this.#folder ? "process ended at work" : "process ended in recovery");
+    disk.count(this.#folder ? "process ended during its workload" : "process ended in recovery");
     if (withPower) disk.powerCut();
     else this.#process.kill();
     this.#end(end);
@@ -99,7 +99,7 @@ export class LogProcess {
     this.#folder = folder;
     const load = new LogLoad(context);
     await load.run(this.#script.number, this.#script.steps);
-    await load.settle();
+    await load.drain();
     if (!this.#process.isAlive) return "dead";
     const { kind: ending, atCall } = this.#script;
     if (ending !== "close" && !Number.isFinite(atCall)) {
@@ -206,7 +206,7 @@ export class LogProcess {
       const { group, stage } = model;
       must(stage !== "made" || log !== undefined, `group ${group} is gone`);
       must(
-        (stage !== "gone" && stage !== "refused") || log === undefined,
+        (stage !== "gone" && stage !== "rejected") || log === undefined,
         `group ${group} reappeared after it was ${stage}`,
       );
       if (stage === "making" || stage === "removing") model.stage = log ? "made" : "gone";
@@ -224,7 +224,7 @@ export class LogProcess {
     model.promises.found(log);
     if (log.corruption !== undefined) {
       must(model.isCorrupted, `group ${group} is reported as corrupt: ${log.corruption}`);
-      this.#world.disk.count("corruption: reported by a start");
+      this.#world.disk.count("corruption: reported at startup");
       return;
     }
     try {
@@ -244,7 +244,7 @@ function counterOf(counted: Counted): (what: string, path: string) => boolean {
       return () => true;
     case "segments":
       return (_, path) => path.startsWith(`${folderPath}/groups/`);
-    case "turns": {
+    case "rotations": {
       let last: string | undefined;
       return (what, path) => {
         if (what !== "write" || !path.startsWith(`${folderPath}/journal/`)) return false;

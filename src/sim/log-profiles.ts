@@ -21,7 +21,7 @@ export const profiles: Readonly<Record<Profile, Steering>> = {
   cuts: { faultKind: "sync", steer: cuts },
   ring: { faultKind: "none", steer: ring },
   kept: { faultKind: "sync", steer: kept },
-  full: { faultKind: "room", steer: full },
+  full: { faultKind: "space", steer: full },
 };
 
 export const profileNames: readonly Profile[] = ["cuts", "ring", "kept", "full"];
@@ -43,7 +43,7 @@ function cuts(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPla
     large: random.pick([0.1, 0.5]),
     largeMaxBytes: 8 * kibibyte,
     changes: random.pick([0.3, 0.5]),
-    changeKinds: ["cut"],
+    changeKinds: ["truncate suffix"],
     followers: 1,
     pauseMaxMs: random.pick([5, 40]),
     endings: {
@@ -64,7 +64,7 @@ function cuts(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPla
 
 /**
  * A tiny journal that wraps around many times, and whose reclamation barely keeps up. Processes end while they write to
- * it.
+ * the journal.
  */
 function ring(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPlan> {
   return {
@@ -91,7 +91,7 @@ function ring(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPla
     endings: {
       ...endings,
       kinds: ["kill", "power cut", "power cut", "power cut", "power cut"],
-      countedOnly: "turns",
+      countedOnly: "rotations",
       countsSome: 0.9,
       soonFrom: 1,
       soonMax: 6,
@@ -143,7 +143,7 @@ function full(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPla
     large: random.pick([0.3, 0.8]),
     largeMaxBytes: 8 * kibibyte,
     changes: random.pick([0.2, 0.5]),
-    changeKinds: ["cut"],
+    changeKinds: ["truncate suffix"],
     followers: 1,
     pauseMaxMs: random.pick([0, 5]),
     endings: {

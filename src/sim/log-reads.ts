@@ -79,7 +79,7 @@ export class LogReads {
     this.#context.spawn(this.#read());
   }
 
-  /** Tells the log what is committed. */
+  /** Advances the log's commit index. */
   commit(index: number): void {
     const [model, log] = [this.#model, this.#log];
     model.commit = Math.max(model.commit, index);
@@ -99,7 +99,7 @@ export class LogReads {
     try {
       while (this.#isReadable && this.#next < this.#log.durableEnd.index) await this.#readSome();
     } catch (error) {
-      this.#isBlocked = this.#checkError(error) === "damaged";
+      this.#isBlocked = this.#checkError(error) === "corrupt";
     } finally {
       this.#isReading = false;
     }
@@ -131,7 +131,7 @@ export class LogReads {
       if (what < 0.1) await this.#byTerms(random);
       else if (what < 0.2) await this.#byTime(random);
       else if (what < 0.4) await this.#byHeaders(random);
-      else await this.#byPlace(random);
+      else await this.#byPosition(random);
     } catch (error) {
       this.#checkError(error);
     }
@@ -145,13 +145,13 @@ export class LogReads {
     const [model, log] = [this.#model, this.#log];
     if (model.change || this.#isOver || model.stage !== "made") return;
     const { changes } = model;
-    const taken = this.#rollbacks;
+    const rollbacksBefore = this.#rollbacks;
     const from = { index: random.between(Math.min(model.end, log.end.index), log.end.index) };
     const request = { from, belowIndex: log.end.index, maxBytes: random.skewed(1, 100_000), unsynced: true };
     try {
       const read = await log.read(request);
       // After a disk failure, the unsynced batches are unknown.
-      if (changes !== model.changes || taken !== this.#rollbacks || this.#context.hasFailed()) return;
+      if (changes !== model.changes || rollbacksBefore !== this.#rollbacks || this.#context.hasFailed()) return;
       must(
         from.index === request.belowIndex || read.length > 0,
         `group ${model.group}: an unsynced read from ${from.index} returned nothing`,
@@ -168,7 +168,7 @@ export class LogReads {
         this.#ahead.set(next, batch.digest.slice());
         next += 1;
       }
-      this.#context.world.disk.count("read ahead");
+      this.#context.world.disk.count("read of unsynced batches");
       await this.#factsAhead(request.belowIndex - 1);
     } catch (error) {
       this.#checkError(error);
@@ -180,10 +180,10 @@ export class LogReads {
     const [model, log] = [this.#model, this.#log];
     const digest = this.#ahead.get(index);
     const { changes } = model;
-    const taken = this.#rollbacks;
-    const said = await log.digestAt(index);
-    if (!digest || changes !== model.changes || taken !== this.#rollbacks) return;
-    must(said !== undefined && sameBytes(said, digest), `group ${model.group}: digestAt(${index}) is wrong`);
+    const rollbacksBefore = this.#rollbacks;
+    const reported = await log.digestAt(index);
+    if (!digest || changes !== model.changes || rollbacksBefore !== this.#rollbacks) return;
+    must(reported !== undefined && sameBytes(reported, digest), `group ${model.group}: digestAt(${index}) is wrong`);
   }
 
   /** Batches that were read before their sync must be the same once they are durable. */
@@ -216,8 +216,8 @@ export class LogReads {
     const expected = batches.filter((batch, at) => at === 0 || batch.term !== batches[at - 1]?.term);
     const text = (all: readonly { term: number; index: number }[]) =>
       all.map((start) => `${start.term} from ${start.index}`).join(", ");
-    const [said, due] = [text(starts.filter((start) => start.index < end)), text(expected)];
-    must(said === due, `group ${model.group}: the log reports the terms ${said}, expected ${due}`);
+    const [reported, due] = [text(starts.filter((start) => start.index < end)), text(expected)];
+    must(reported === due, `group ${model.group}: the log reports the terms ${reported}, expected ${due}`);
     this.#context.world.disk.count("read by terms");
   }
 
@@ -256,7 +256,7 @@ export class LogReads {
     this.#context.world.disk.count("read by headers");
   }
 
-  async #byPlace(random: SimRandom): Promise<void> {
+  async #byPosition(random: SimRandom): Promise<void> {
     const model = this.#model;
     const { end: belowIndex, changes } = model;
     const picked = model.batchAt(random.between(model.base, belowIndex - 1));
@@ -285,13 +285,13 @@ export class LogReads {
     this.#context.world.disk.count("index" in from ? "read by index" : "read by offset");
   }
 
-  #checkError(error: unknown): "damaged" | "over" {
+  #checkError(error: unknown): "corrupt" | "over" {
     const model = this.#model;
     const wasRemoved = error instanceof TailraceError && error.reason === "stream_not_found";
     if (wasRemoved && (model.wasRemoved || model.stage === "gone")) return "over";
     // The read may have failed because of a concurrent change or a disk failure.
     const outcome = outcomeOf(error, `reading group ${model.group}`, this.#context, model);
-    if (outcome === "damaged") this.#context.world.disk.count("corruption: reported by a read");
-    return outcome === "damaged" ? "damaged" : "over";
+    if (outcome === "corrupt") this.#context.world.disk.count("corruption: reported by a read");
+    return outcome === "corrupt" ? "corrupt" : "over";
   }
 }

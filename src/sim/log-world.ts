@@ -24,7 +24,7 @@ export interface LogWorld {
   readonly trace: ((line: string) => void) | undefined;
   lastGroup: number;
   lastAppend: number;
-  /** Corruption that the next start will encounter. */
+  /** Corruption that the next startup will encounter. */
   planted: PlantedCorruption | undefined;
   /** The data folder was opened successfully before. */
   isMade: boolean;
@@ -60,18 +60,18 @@ export function outcomeOf(
   what: string,
   { world, hasFailed }: Pick<ProcessContext, "world" | "hasFailed">,
   model: GroupModel,
-): "refused" | "unknown" | "damaged" {
+): "rejected" | "unknown" | "corrupt" {
   if (error instanceof DiskError && hasFailed()) return "unknown";
-  if (error instanceof BatchRejectedError) return "refused";
+  if (error instanceof BatchRejectedError) return "rejected";
   if (error instanceof NoSpaceError) {
-    world.disk.count(`rejected: ${error.code ?? "no room"}`);
-    return "refused";
+    world.disk.count(`rejected: ${error.code ?? "no space"}`);
+    return "rejected";
   }
   if (error instanceof TailraceError && error.reason === "damaged") {
-    if (model.isCorrupted) return "damaged";
+    if (model.isCorrupted) return "corrupt";
   } else if (error instanceof TailraceError) {
     world.disk.count(`rejected: ${error.facts.limit?.name ?? error.reason}`);
-    return "refused";
+    return "rejected";
   }
   throw error instanceof Broken ? error : new Broken(`${what}: ${error instanceof Error ? error.stack : error}`);
 }

@@ -43,8 +43,8 @@ export async function plantCorruption(world: LogWorld, random: SimRandom): Promi
 }
 
 /**
- * Removes the journal's index, if there is one. The returned function restores it unless a newer one exists. This
- * imitates an older version of tailrace, which ignores the index and leaves it outdated.
+ * Removes the journal's index, if there is one. The returned function restores the index unless a newer index exists.
+ * This imitates an older version of tailrace, which ignores the index and leaves it outdated.
  */
 export function takeJournalIndex({ disk }: LogWorld): (() => void) | undefined {
   const path = `/data/journal/${journalIndexFile.name}`;
@@ -54,8 +54,8 @@ export function takeJournalIndex({ disk }: LogWorld): (() => void) | undefined {
   folder.lose(name);
   return () => {
     if (disk.find(path)) return;
-    folder.giveBack(name, node);
-    disk.count("journal index: outdated one left");
+    folder.restoreName(name, node);
+    disk.count("outdated journal index left behind");
   };
 }
 
@@ -67,7 +67,7 @@ const plantIn: Record<"segment" | "index" | "journal" | "id", Planter> = {
   journal: plantInJournal,
   id: async (world, random) => {
     // Don't remove the id file of a data folder that has no writes yet: such a folder would simply be created again.
-    const ways: readonly Way[] = isUsed(world) ? ["flip", "cut", "remove"] : ["flip", "cut"];
+    const ways: readonly Way[] = isUsed(world) ? ["flip", "truncate", "remove"] : ["flip", "truncate"];
     return corrupt(world, random, { path: "/data/id", from: 0, to: idFile.bytes, failsStart: true, ways });
   },
 };
@@ -87,10 +87,10 @@ async function plantInSegment(world: LogWorld, random: SimRandom): Promise<Plant
   const [first, ...rest] = flushed;
   if (!first) return undefined;
   const [group, known] = random.pick([first, ...rest]);
-  const stores = storesOf(world, group, known);
-  const [store, ...others] = stores;
-  if (!store) return undefined;
-  const picked = random.pick([store, ...others]);
+  const segments = segmentsOf(world, group, known);
+  const [segment, ...others] = segments;
+  if (!segment) return undefined;
+  const picked = random.pick([segment, ...others]);
   const model = world.groups.get(group);
   must(model !== undefined, `group ${group} is in the journal, but was never created`);
   const planted = corrupt(world, random, { path: picked.path, from: 0, to: picked.syncedBytes, failsStart: false });
@@ -99,7 +99,7 @@ async function plantInSegment(world: LogWorld, random: SimRandom): Promise<Plant
 }
 
 /** Lists the segments of a log, and how many bytes of each lie below the flushed position. */
-function storesOf(world: LogWorld, group: number, { state, logNumber }: ReplayedGroup) {
+function segmentsOf(world: LogWorld, group: number, { state, logNumber }: ReplayedGroup) {
   const folder = `/data/groups/${group}/${logNumber}`;
   const node = world.disk.find(folder);
   const names = node instanceof FolderNode ? [...node.names.keys()] : [];
@@ -141,7 +141,7 @@ async function plantInJournal(world: LogWorld, random: SimRandom): Promise<Plant
   if (!first) return undefined;
   const { path, position, length, isLast } = random.pick([first, ...rest]);
   // A truncation of the newest file would remove its newest frames, which would look like a torn write.
-  const ways: readonly Way[] = isLast ? ["flip", "remove"] : ["flip", "cut", "remove"];
+  const ways: readonly Way[] = isLast ? ["flip", "remove"] : ["flip", "truncate", "remove"];
   return corrupt(world, random, { path, from: position, to: position + length, failsStart: true, ways });
 }
 
@@ -176,7 +176,7 @@ async function replayed(world: LogWorld): Promise<JournalReplay> {
   return found;
 }
 
-type Way = "flip" | "cut" | "remove";
+type Way = "flip" | "truncate" | "remove";
 
 function corrupt(
   world: LogWorld,
@@ -186,7 +186,7 @@ function corrupt(
   const { path, from, to, failsStart } = of;
   const node = world.disk.find(path);
   if (!(node instanceof FileNode) || to <= from) return undefined;
-  const [first = "flip", ...rest] = of.ways ?? ["flip", "cut", "remove"];
+  const [first = "flip", ...rest] = of.ways ?? ["flip", "truncate", "remove"];
   const what = random.pick([first, ...rest]);
   const at = random.between(from, to - 1);
   const content = node.content();
@@ -200,13 +200,13 @@ function corrupt(
       );
       return { ...done, undo: () => node.corrupt(at, before) };
     }
-    case "cut":
+    case "truncate":
       node.corruptEnd(at);
       return { ...done, undo: () => node.restore(content) };
     case "remove": {
       const { folder, name } = world.disk.above(path);
       folder.lose(name);
-      return { ...done, undo: () => folder.giveBack(name, node) };
+      return { ...done, undo: () => folder.restoreName(name, node) };
     }
   }
 }

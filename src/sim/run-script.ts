@@ -53,7 +53,7 @@ function* shorterProcesses(process: ProcessScript): Generator<ProcessScript> {
 
 const letters = { close: "c", kill: "k", "power cut": "p" } as const;
 const kinds = { c: "close", k: "kill", p: "power cut" } as const;
-const countedLetters = { all: "", segments: "s", turns: "t" } as const satisfies Record<Counted, string>;
+const countedLetters = { all: "", segments: "s", rotations: "t" } as const satisfies Record<Counted, string>;
 
 /**
  * Formats a script as one word, such as `0k35+:0-4,7/1c:0,1`. For each process, it gives the process's number, how it
@@ -80,7 +80,7 @@ export function readScript(text: string): RunScript {
       number: Number(number),
       kind: kinds[letter],
       atCall: call ? Number(call) : Number.POSITIVE_INFINITY,
-      counts: counts === "s" ? "segments" : counts === "t" ? "turns" : "all",
+      counts: counts === "s" ? "segments" : counts === "t" ? "rotations" : "all",
       powerCutAfter: plus === "+",
       steps: numbersIn(steps),
     };

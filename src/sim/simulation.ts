@@ -31,7 +31,7 @@ export type SimulationName = (typeof simulationNames)[number];
 export interface SimulationOptions<Script, Profile extends string = string> {
   readonly nodes?: number | undefined;
   readonly profile?: Profile | undefined;
-  /** The script to run: what remains of a failed run after shrinking. */
+  /** The script to run, usually the result of shrinking a failed run. */
   readonly script?: Script | undefined;
   /** Receives every event as a line. */
   readonly trace?: ((line: string) => void) | undefined;

@@ -1,4 +1,4 @@
-/** Tests the cluster simulator itself: the exceptions in its checks must not hide these faults. */
+/** Tests the cluster simulator itself: the cases that its checks exempt must not hide real violations. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { mayWipe } from "../../src/sim/cluster/old-disks.ts";
@@ -49,7 +49,7 @@ describe("a simulated cluster fails", () => {
 });
 
 describe("a simulated cluster passes", () => {
-  test("if a leader commits what a voter acknowledged before its disk was lost", async () => {
+  test("if a leader commits batches that a voter acknowledged before its disk was lost", async () => {
     const failures = await failuresOf("starting voter", async (stage) => {
       const { leader, follower } = await acknowledgedAndStarting(stage, (node) => node.wipe());
       const director = new Director(stage);
@@ -65,8 +65,8 @@ describe("a simulated cluster passes", () => {
   });
 });
 
-describe("a simulated cluster loses no disk", () => {
-  test("while its leader is changing the voters", async () => {
+describe("the simulator does not wipe a disk", () => {
+  test("while the leader is changing the voters", async () => {
     const failures = await failuresOf("cut-off leader", async (stage) => {
       const director = new Director(stage);
       const [leader, follower, other] = await director.leader();

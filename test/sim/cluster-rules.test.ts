@@ -1,6 +1,6 @@
 /**
- * Breaks each rule of replication in turn: its script must fail, or a simulated run if no script shows it. In
- * `npm run test:long` both must fail.
+ * Runs each mutant of replication. The mutant's Raft script must fail or, if it has none, a simulated run must fail. In
+ * `npm run test:long`, both must fail.
  */
 import { cluster } from "./mutants/cluster.ts";
 import { testEach } from "./mutants/each.ts";

@@ -1,4 +1,4 @@
-/** The control test for mutants: without faults, it passes whichever single rule of the log is broken. */
+/** The control test for mutants: it injects no faults, so it must pass with every mutant of the log. */
 import assert from "node:assert/strict";
 import { append, appendAll, execution, labels, large } from "./support/machine.ts";
 

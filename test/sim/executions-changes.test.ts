@@ -16,7 +16,7 @@ import {
   type Machine,
   nothingSurvives,
   readAll,
-  store,
+  segmentPath,
   watch,
 } from "./support/machine.ts";
 import { storedBytes } from "./support/planted.ts";
@@ -25,12 +25,12 @@ import { calls } from "./support/scripted-disk.ts";
 /** Only synced file contents survive, but all directory changes do. */
 const namesSurvive = { ...nothingSurvives, name: () => true };
 
-/** Checkpoints of a log, after the first. */
+/** All checkpoints of a log except the first. */
 async function checkpoints(log: GroupLog): Promise<StoredBatch[]> {
   return (await readAll(log)).filter(({ kind, index }) => kind === BatchKind.checkpoint && index > 0);
 }
 
-/** A checkpoint of group 1 from another replica that is ahead of this one. */
+/** A checkpoint of group 1 from another replica, whose log is longer. */
 async function theirCheckpoint(machine: Machine): Promise<StoredBatch> {
   machine.segmentMaxBytes = 8000;
   const { folder, log } = await machine.open();
@@ -59,19 +59,19 @@ describe("trimmed files", () => {
     const again = await machine.open();
     again.log.setCommit(again.log.durableEnd.index);
     // The read searches for an offset in the first segment, but first checks where the middle segments start.
-    const reading = again.disk.hold(calls("read", store(third)));
-    const removing = again.disk.hold(calls("remove", store(first)));
+    const reading = again.disk.hold(calls("read", segmentPath(third)));
+    const removing = again.disk.hold(calls("remove", segmentPath(first)));
     const read = again.log.read({ from: { offset: 0 }, belowIndex: again.log.durableEnd.index, maxBytes: 1 });
     await machine.until("it is about to read", () => reading.held.length > 0);
     const dropped = again.log.truncatePrefix(second ?? 0);
     await machine.until("the file is about to be removed", () => removing.held.length > 0);
     reading.release();
-    await machine.until("it reads", () => machine.openFiles.includes(store(first)));
+    await machine.until("it reads", () => machine.openFiles.includes(segmentPath(first)));
     await machine.pass(5);
     removing.release();
     await dropped;
     assert.equal((await read)[0]?.index, second);
-    assert.ok(!machine.openFiles.includes(store(first)));
+    assert.ok(!machine.openFiles.includes(segmentPath(first)));
   });
 });
 
@@ -97,7 +97,7 @@ describe("a log that is replaced by a checkpoint", () => {
       const checkpoint = await theirCheckpoint(machine);
       const { disk, log } = await machine.open();
       await append(log, "a", large);
-      const allow = disk.refuse(calls("write", path));
+      const allow = disk.reject(calls("write", path));
       await assert.rejects(log.install(storedBytes(checkpoint)), NoSpaceError);
       allow();
       assert.deepEqual(await names(machine, `${dataFolder}/groups/1`), ["1"]);
@@ -111,7 +111,7 @@ describe("a log that is replaced by a checkpoint", () => {
     await append(log, "b", large);
     const hold = disk.hold(calls("write", journal(0)));
     watch(log.install(storedBytes(checkpoint)));
-    await machine.until("its files are there", () => hold.held.length > 0);
+    await machine.until("the new files exist", () => hold.held.length > 0);
     machine.powerCut(allSurvives);
     const again = await machine.open();
     assert.deepEqual(await labels(again.log), ["a", "b"]);
@@ -127,9 +127,9 @@ describe("a log that is replaced by a checkpoint", () => {
       let { disk, folder, log } = await machine.open();
       await append(log, "a");
       const write = end ? disk.hold(calls("write", journal(0))) : undefined;
-      const allow = end ? undefined : disk.refuse(calls("write", journal(0)));
+      const allow = end ? undefined : disk.reject(calls("write", journal(0)));
       const installing = watch(log.install(storedBytes(checkpoint)));
-      await machine.until("its files are there", () => (write?.held.length ?? 0) > 0 || installing.outcome !== "waits");
+      await machine.until("the new files exist", () => (write?.held.length ?? 0) > 0 || installing.outcome !== "waits");
       if (end) {
         end(machine);
         ({ folder, log } = await machine.open());
@@ -151,7 +151,7 @@ describe("a log that is replaced by a checkpoint", () => {
     await appendAll(log, ["b", "c"]);
     const hold = disk.hold(calls("remove", `${dataFolder}/groups/1/1`));
     watch(log.install(storedBytes(checkpoint)));
-    await machine.until("the old files are to be removed", () => hold.held.length > 0);
+    await machine.until("the old files are about to be removed", () => hold.held.length > 0);
     machine.powerCut(allSurvives);
     const again = await machine.open();
     assert.equal(again.log.durableEnd.index, checkpoint.index + 1);
@@ -195,14 +195,14 @@ describe("a log whose prefix is truncated", () => {
     "may lose its files in any order",
     async (machine, stays) => {
       const { log, base } = await trimmed(machine);
-      const dropped = (await machine.stores()).filter((name) => Number.parseInt(name, 10) < base.index);
+      const dropped = (await machine.segmentNames()).filter((name) => Number.parseInt(name, 10) < base.index);
       await log.truncatePrefix(base.index);
       machine.powerCut({ ...nothingSurvives, name: (path) => !path.endsWith(dropped[stays] ?? "none") });
       const again = await machine.open();
       assert.equal(again.log.corruption, undefined);
       assert.equal(again.log.base.index, base.index);
       assert.deepEqual(await labels(again.log), ["d", "e", "f"]);
-      assert.ok((await machine.stores()).every((name) => Number.parseInt(name, 10) >= base.index));
+      assert.ok((await machine.segmentNames()).every((name) => Number.parseInt(name, 10) >= base.index));
     },
     { variants: [0, 1, 2] },
   );
@@ -215,7 +215,7 @@ describe("a group that is deleted", () => {
     await append(log, "b");
     const hold = disk.hold(calls("write", journal(0)));
     watch(folder.remove(1));
-    await machine.until("its end is written", () => hold.held.length > 0);
+    await machine.until("the deletion record is being written", () => hold.held.length > 0);
     machine.powerCut(namesSurvive);
     const again = await machine.open();
     assert.equal(again.log.corruption, undefined);
@@ -228,7 +228,7 @@ describe("a group that is deleted", () => {
     await append(log, "b");
     const hold = disk.hold(calls("rename", `${dataFolder}/groups/1`));
     watch(folder.remove(1));
-    await machine.until("its files are to be removed", () => hold.held.length > 0);
+    await machine.until("its files are about to be removed", () => hold.held.length > 0);
     machine.powerCut(allSurvives);
     const { log: another } = await machine.open();
     assert.deepEqual(await names(machine, `${dataFolder}/groups`), []);
@@ -240,7 +240,7 @@ describe("a group that is deleted", () => {
     await append(log, "a", large);
     const hold = disk.hold(calls("rename", `${dataFolder}/groups/1`));
     watch(folder.remove(1));
-    await machine.until("its files are to be removed", () => hold.held.length > 0);
+    await machine.until("its files are about to be removed", () => hold.held.length > 0);
     const other = machine.logOf(folder, 2);
     for (let i = 0; i < 60; i++) await append(other, `${i}`, 3000);
     machine.powerCut(nothingSurvives);

@@ -1,6 +1,6 @@
 /**
- * Logs that a start finds corrupt. Later starts must find the same, and the files must stay unchanged, however the
- * process in between ended.
+ * Logs that are found to be corrupt at startup. Every later startup must report the same corruption, and the files must
+ * stay unchanged, no matter how the previous process ended.
  */
 import assert from "node:assert/strict";
 import {
@@ -14,12 +14,12 @@ import {
   mebibyte,
   nothingSurvives,
   type OpenProcess,
-  store,
+  segmentPath,
 } from "./support/machine.ts";
 import { flip } from "./support/planted.ts";
 import { sizeOf } from "./support/segment-file.ts";
 
-/** Three batches of this size exceed two torn flushes. */
+/** Three batches of this size are more than two torn flushes could have written. */
 const largeBytes = 7 * mebibyte;
 
 /** How a process ends. */
@@ -60,10 +60,10 @@ for (const [ending, end] of Object.entries(endings)) {
   execution(`a log that is corrupt beyond its flushed position stays corrupt after ${ending}`, async (machine) => {
     const { log } = await machine.open();
     await append(log, "a", largeBytes);
-    const position = sizeOf(machine, store());
+    const position = sizeOf(machine, segmentPath());
     await appendAll(log, ["b", "c", "d", "e"], largeBytes);
     machine.kill();
-    await flip(machine, store(), position + 20);
+    await flip(machine, segmentPath(), position + 20);
     await staysCorrupt(machine, end, []);
   });
 
@@ -71,9 +71,9 @@ for (const [ending, end] of Object.entries(endings)) {
     machine.segmentMaxBytes = 4 * largeBytes;
     const { log } = await machine.open();
     await appendAll(log, ["a", "b", "c", "d", "e", "f", "g", "h"], largeBytes);
-    const [, second] = await machine.stores();
+    const [, second] = await machine.segmentNames();
     machine.kill();
-    await flip(machine, store(Number.parseInt(second ?? "", 10)), 1000);
+    await flip(machine, segmentPath(Number.parseInt(second ?? "", 10)), 1000);
     await staysCorrupt(machine, end, ["a", "b", "c", "d"]);
   });
 }

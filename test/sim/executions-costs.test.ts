@@ -9,6 +9,7 @@ import { NoSpaceError } from "../../src/base/disk-errors.ts";
 import type { GroupLog } from "../../src/log/types.ts";
 import { UnflushedBatches } from "../../src/log/unflushed.ts";
 import {
+  ampleBytes,
   append,
   appendAll,
   dataFolder,
@@ -19,8 +20,7 @@ import {
   large,
   mebibyte,
   type OpenProcess,
-  roomy,
-  store,
+  segmentPath,
   watch,
 } from "./support/machine.ts";
 import { calls, type DiskCall } from "./support/scripted-disk.ts";
@@ -32,9 +32,9 @@ function groupOf({ path }: DiskCall): number {
   return Number(path.slice(ofSegments.length).split("/")[0]);
 }
 
-/** Fills the journal with frames that hold no unflushed batches, while `isWanted` returns true. */
-async function fillRing(log: GroupLog, isWanted: () => boolean): Promise<void> {
-  for (let term = log.vote.term + 1; isWanted(); term++) await log.save({ vote: { term } });
+/** Fills the journal with frames that hold no unflushed batches, while `shouldContinue` returns true. */
+async function fillRing(log: GroupLog, shouldContinue: () => boolean): Promise<void> {
+  for (let term = log.vote.term + 1; shouldContinue(); term++) await log.save({ vote: { term } });
 }
 
 describe("journal reclamation", () => {
@@ -44,7 +44,7 @@ describe("journal reclamation", () => {
    * Puts unflushed batches into the first journal file: n batches for group n from 1 to 6, and one for each other
    * group.
    */
-  async function tails(
+  async function appendUnflushed(
     machine: { logOf(folder: OpenProcess["folder"], group: number): GroupLog },
     { folder }: OpenProcess,
   ) {
@@ -59,7 +59,7 @@ describe("journal reclamation", () => {
     "reclamation flushes the largest logs first, and relocates small ones",
     async (machine) => {
       const opened = await machine.open();
-      await tails(machine, opened);
+      await appendUnflushed(machine, opened);
       const { folder, disk } = opened;
       const usedAgain = (call: DiskCall) =>
         calls("write", journal(0))(call) && call.at === 0 && call.bytes < 64 * kibibyte;
@@ -76,7 +76,7 @@ describe("journal reclamation", () => {
     "at most two flushes sync at once, however many are waiting",
     async (machine) => {
       const opened = await machine.open();
-      await tails(machine, opened);
+      await appendUnflushed(machine, opened);
       const { folder, disk } = opened;
       const hold = disk.hold(calls("sync", ofSegments));
       watch(fillRing(machine.logOf(folder, 10), () => true));
@@ -113,7 +113,7 @@ describe("disk space", () => {
         assert.equal(machine.disk.space.freeBytes, 0);
         assert.deepEqual(await labels((await machine.open()).log), acknowledged);
       }
-      machine.disk.totalBytes = roomy;
+      machine.disk.totalBytes = ampleBytes;
       machine.kill();
       await append((await machine.open()).log, "again");
     },
@@ -173,9 +173,10 @@ describe("the cost of starts, appends and streams", () => {
       machine.segmentMaxBytes = 40 * large;
       const { folder, disk, log } = await machine.open();
       const other = machine.logOf(folder, 2);
-      // With so little memory, each flush writes the index, and the next one of the other log drops it.
+      // With so little memory, each flush writes the index, and the other log's next flush evicts that index from
+      // memory.
       for (let at = 0; at < 50; at++) for (const each of [log, other]) await append(each, `${at}`, large);
-      assert.equal((await machine.stores()).length, 2);
+      assert.equal((await machine.segmentNames()).length, 2);
       assert.deepEqual(disk.calls.filter(calls("read", ofSegments)), []);
       assert.equal((await labels(log)).length, 50);
     },
@@ -200,9 +201,9 @@ describe("the cost of starts, appends and streams", () => {
     const opened = disk.calls.filter(calls("open", ofSegments));
     console.log(`bytes read: ${read(ofSegments)} from 20 logs of 100 KiB, ${read(ofJournal)} from the journal`);
     assert.ok(read(ofSegments) <= groups.length * 4 * kibibyte);
-    // The segment with the flushed position, and the next one, which may exist.
+    // Each log opens the segment that holds its flushed position, and tries to open the next segment.
     assert.ok(opened.length <= 2 * groups.length);
-    // Once to find its end, once to scan beyond that, and once to replay it.
+    // The journal is read three times: to find its end, to scan beyond the end, and to replay it.
     assert.ok(read(ofJournal) <= 4 * 3 * 64 * kibibyte);
   });
 
@@ -215,7 +216,7 @@ describe("the cost of starts, appends and streams", () => {
     const opened = disk.calls.filter((call) => calls("open", ofSegments)(call) || calls("read", ofSegments)(call));
     assert.deepEqual(
       opened.map(({ name, path, bytes }) => `${name} ${path} ${bytes}`),
-      [`open ${store()} 0`, `read ${store()} ${batchHeaderBytes}`],
+      [`open ${segmentPath()} 0`, `read ${segmentPath()} ${batchHeaderBytes}`],
     );
   });
 
@@ -244,14 +245,14 @@ describe("the cost of starts, appends and streams", () => {
     });
     const count = 1 << 16;
     try {
-      const tail = new UnflushedBatches(0);
+      const unflushed = new UnflushedBatches(0);
       for (let i = 0; i < count; i++) {
-        tail.push({ ringPosition: i, bytes: 260, baseOffset: i, appendTimeMicros: i, kind: BatchKind.records });
+        unflushed.push({ ringPosition: i, bytes: 260, baseOffset: i, appendTimeMicros: i, kind: BatchKind.records });
       }
     } finally {
       globalThis.Uint32Array = real;
     }
-    // The capacity doubles, so it may be up to twice the need. At a power of two it is exact.
+    // The capacity doubles, so it may be up to twice the needed size. It is exact if the count is a power of two.
     assert.equal(Math.max(...allocated), 16 * count);
   });
 

@@ -1,4 +1,4 @@
-/** Flushes that fail or are not synced, and flushed positions that claim too much. */
+/** Flushes that fail or are not synced, and flushed positions that must not cover unsynced bytes. */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
 import type { DataFolder, GroupLog } from "../../src/log/types.ts";
@@ -12,16 +12,19 @@ import {
   large,
   type Machine,
   nothingSurvives,
-  store,
+  segmentPath,
   watch,
 } from "./support/machine.ts";
 import { calls } from "./support/scripted-disk.ts";
 import { holdFlush } from "./support/segment-file.ts";
 
-/** Fails the next sync of the first segment, and only that one. Then lets flushed positions be written. */
+/**
+ * Fails the next sync of the first segment, and only that one. Then waits long enough for flushed positions to be
+ * journaled.
+ */
 async function failFirstSync(machine: Machine, folder: DataFolder, act: () => unknown): Promise<void> {
   let syncs = 0;
-  const syncFails = (path: string) => path === store() && ++syncs === 1;
+  const syncFails = (path: string) => path === segmentPath() && ++syncs === 1;
   machine.disk.script = { syncFails, survives: nothingSurvives };
   act();
   await folder.failed;
@@ -44,7 +47,7 @@ describe("syncs of segments", () => {
     const { folder, log } = await machine.open();
     await append(log, "z", large);
     await appendAll(log, ["a", "b"]);
-    machine.disk.script = { syncFails: (path) => path === store(), survives: nothingSurvives };
+    machine.disk.script = { syncFails: (path) => path === segmentPath(), survives: nothingSurvives };
     watch(append(log, "c", large));
     await folder.failed;
     // The pages are now clean, but not on the disk.
@@ -72,9 +75,9 @@ describe("syncs of segments", () => {
   execution("a sync reports a failed write-back", async (machine) => {
     const { folder, disk, log } = await machine.open();
     await append(log, "z", large);
-    disk.behind(calls("write", store()), () => machine.disk.failWriteBack(store()));
+    disk.after(calls("write", segmentPath()), () => machine.disk.failWriteBack(segmentPath()));
     const [failed, appended] = [watch(folder.failed), watch(append(log, "a", large))];
-    await machine.until("it is over", () => failed.outcome !== "waits" || appended.outcome !== "waits");
+    await machine.until("the operation has ended", () => failed.outcome !== "waits" || appended.outcome !== "waits");
     machine.powerCut(nothingSurvives);
     const acknowledged = appended.outcome === "done" ? ["z", "a"] : ["z"];
     assert.deepEqual(await labels((await machine.open()).log), acknowledged);
@@ -133,7 +136,7 @@ describe("syncs of segments", () => {
     const { log } = await machine.open();
     for (const [i, label] of ["a", "b", "c"].entries()) {
       await append(log, label, large);
-      assert.equal((await machine.stores()).length, i + 1);
+      assert.equal((await machine.segmentNames()).length, i + 1);
     }
     machine.powerCut(nothingSurvives);
     assert.deepEqual(await labels((await machine.open()).log), ["a", "b", "c"]);
@@ -186,7 +189,7 @@ describe("flushed positions", () => {
       watch(append(opened.log, "a", large));
       await holdFlush(machine, opened);
       await append(other, "x", large);
-      // Its flushed position is now in a frame, while the first log has nothing in a segment.
+      // Wait until the second log's flushed position is journaled. The first log has no synced segment bytes yet.
       await machine.pass(50);
       await append(other, "y");
       machine.powerCut(nothingSurvives);

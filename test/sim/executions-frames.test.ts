@@ -65,16 +65,18 @@ describe("torn frames", () => {
 
   execution(
     "no part of a torn frame is accepted, whatever is written over it",
-    async (machine, turn) => {
+    async (machine, pattern) => {
       let { disk, log } = await machine.open();
       await append(log, "a");
-      // Some sectors of the first frame survive, and the other sectors of the second one, at the same position.
+      // Two frames are written at the same position. Half the sectors of the first survive, and the other half of the
+      // second.
       for (const label of ["x", "y"]) {
         const hold = disk.hold(calls("sync", journal(0)));
         watch(append(log, label, 7000));
         await machine.until("it is written", () => hold.held.length > 0);
         const odd = label === "y" ? 1 : 0;
-        const survives = (sector: number) => (turn < 2 ? sector % 2 : Math.floor(sector / 8) % 2) === (turn + odd) % 2;
+        const survives = (sector: number) =>
+          (pattern < 2 ? sector % 2 : Math.floor(sector / 8) % 2) === (pattern + odd) % 2;
         machine.powerCut({ ...nothingSurvives, sector: (path, sector) => path === journal(0) && survives(sector) });
         ({ disk, log } = await machine.open());
         assert.deepEqual(await labels(log), ["a"]);
@@ -88,10 +90,11 @@ describe("torn frames", () => {
     async (machine) => {
       const { folder, disk, log } = await machine.open();
       await append(log, "a");
-      // A client that knows the format and the disk id, but not the key, hides a frame at a future frame boundary.
-      const stamp = { kind: FrameKind.frame, files: 1, number: 1000, incarnation: 1, freed: 0 };
+      // A client that knows the format and the disk id, but not the checksum key, hides a frame at a future frame
+      // boundary.
+      const fields = { kind: FrameKind.frame, files: 1, number: 1000, incarnation: 1, freed: 0 };
       const forged = new FrameBuilder(new Uint8Array(frameHeader.border));
-      const frame = forged.finish({ ...stamp, diskId: folder.diskId, crcKey: 0 }, systemHash);
+      const frame = forged.finish({ ...fields, diskId: folder.diskId, crcKey: 0 }, systemHash);
       const payload = new Uint8Array(7500);
       const beforePayload = 208;
       payload.set(frame.subarray(0, 512), frameHeader.border - beforePayload);
@@ -111,7 +114,7 @@ describe("torn frames", () => {
 });
 
 describe("corruption of the journal", () => {
-  const refused = (words: RegExp) => (error: unknown) => {
+  const isStartupError = (words: RegExp) => (error: unknown) => {
     assert.ok(error instanceof DataFolderError, String(error));
     assert.match(error.message, words);
     assert.match(error.todo, /repair|Restore|backup/);
@@ -124,7 +127,10 @@ describe("corruption of the journal", () => {
     const [, second] = disk.calls.filter(calls("write", journal(0))).slice(-3);
     machine.kill();
     await flip(machine, journal(0), (second?.at ?? 0) + 100);
-    await assert.rejects(machine.open(), refused(/^The journal is corrupt: .*journal\/0, from byte \d+: .* is valid$/));
+    await assert.rejects(
+      machine.open(),
+      isStartupError(/^The journal is corrupt: .*journal\/0, from byte \d+: .* is valid$/),
+    );
   });
 
   execution("an emptied journal is not mistaken for a new node", async (machine) => {
@@ -133,7 +139,7 @@ describe("corruption of the journal", () => {
     await folder.close();
     const process = machine.disk.attach();
     await process.remove(journal(0));
-    await assert.rejects(machine.open(), refused(/^The journal is corrupt: .*it holds no valid frame/));
+    await assert.rejects(machine.open(), isStartupError(/^The journal is corrupt: .*it holds no valid frame/));
   });
 
   execution("a missing journal file fails the start", async (machine) => {
@@ -142,9 +148,9 @@ describe("corruption of the journal", () => {
     await folder.close();
     for (const slot of [0, 1, 2]) {
       const process = machine.disk.attach();
-      await process.rename(journal(slot), "/aside");
-      await assert.rejects(machine.open(), refused(/^The journal is corrupt/));
-      await process.rename("/aside", journal(slot));
+      await process.rename(journal(slot), "/moved");
+      await assert.rejects(machine.open(), isStartupError(/^The journal is corrupt/));
+      await process.rename("/moved", journal(slot));
       process.kill();
     }
     await machine.open();
@@ -158,7 +164,7 @@ describe("corruption of the journal", () => {
     machine.kill();
     for (const slot of [0, 1, 2]) {
       await flip(machine, journal(slot), frameHeader.numberAt);
-      await assert.rejects(machine.open(), refused(/^The journal is corrupt: .* (missing|valid)$/));
+      await assert.rejects(machine.open(), isStartupError(/^The journal is corrupt: .* (missing|valid)$/));
       await flip(machine, journal(slot), frameHeader.numberAt);
     }
     await machine.open();
@@ -176,7 +182,7 @@ describe("corruption of the journal", () => {
       const file = await process.open(journal(slot), { create: false });
       await file?.write([new Uint8Array(64 * kibibyte)], 0);
       process.kill();
-      await assert.rejects(machine.open(), refused(/^The journal is corrupt: .* (missing|valid)$/));
+      await assert.rejects(machine.open(), isStartupError(/^The journal is corrupt: .* (missing|valid)$/));
     },
     // The newest file is exempt: nothing shows that it ever held data.
     { variants: [0, 1] },
@@ -191,6 +197,6 @@ describe("corruption of the journal", () => {
     const file = await process.open(`${dataFolder}/id`, { create: false });
     await file?.write([writeId({ ...id, diskId: new Uint8Array(16).fill(3) }, systemHash)], 0);
     process.kill();
-    await assert.rejects(machine.open(), refused(/^The journal is corrupt: .*it holds no valid frame/));
+    await assert.rejects(machine.open(), isStartupError(/^The journal is corrupt: .*it holds no valid frame/));
   });
 });

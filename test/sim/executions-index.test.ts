@@ -1,4 +1,7 @@
-/** The journal's index: a start after a clean stop replays nothing, and what it doesn't check is checked later. */
+/**
+ * The journal's index: after a clean stop, startup skips the replay. Batches are then verified when they are read or
+ * flushed.
+ */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { DiskError } from "../../src/base/disk-errors.ts";
@@ -24,7 +27,7 @@ import { calls } from "./support/scripted-disk.ts";
 
 const indexPath = `${dataFolder}/journal/${journalIndexFile.name}`;
 
-/** Stops a folder whose group 1 has the batches a, b and c, all only in the journal. */
+/** Appends the batches a, b and c to group 1, and closes the folder. The batches are only in the journal. */
 async function stopped(machine: Machine): Promise<void> {
   const { folder, log } = await machine.open();
   await appendAll(log, ["a", "b", "c"]);
@@ -69,7 +72,7 @@ describe("after a clean stop", () => {
       assert.deepEqual([folder.report.kind, folder.report.isIndexed], ["clean", true]);
       assert.deepEqual(await labels(log), ["a", "b", "c"]);
       assert.deepEqual(await labels(groupLog(folder, 2)), acknowledged);
-      // The journal does another lap, relying on the index's description of its files.
+      // The journal wraps around again, relying on the index's description of its files.
       const more = busy(machine.logOf(folder, 3), 250);
       await more.done;
       machine.powerCut(nothingSurvives);
@@ -81,7 +84,7 @@ describe("after a clean stop", () => {
     { settings: { journalUnitBytes: 256 * kibibyte, journalFileBytes: 256 * kibibyte } },
   );
 
-  execution("any flipped bit of the index costs a replay, and nothing else", async (machine) => {
+  execution("a flipped bit anywhere in the index causes a replay, but no data loss", async (machine) => {
     await stopped(machine);
     for (let at = 0; at < contentOf(machine, indexPath).length; at += 5) {
       await flip(machine, indexPath, at);
@@ -144,7 +147,7 @@ describe("after a clean stop", () => {
       await overwrite(machine, indexPath, index);
       assert.deepEqual(await labels((await machine.open()).log), [...early.acknowledged, "later"]);
     },
-    // The next frame follows the clean one, or in another file.
+    // The next frame either follows the clean-stop frame, or goes into another file.
     { variants: Array.from({ length: 16 }, (_, frames) => frames + 1) },
   );
 
@@ -156,7 +159,7 @@ describe("after a clean stop", () => {
       await machine.disk.attach().syncFolder(`${dataFolder}/journal`);
       const before = contentOf(machine, journal(0));
       const { disk, log } = await machine.open();
-      // The first write is the clean frame again.
+      // Skip the first write, which only rewrites the clean-stop frame.
       const at = disk.calls.filter(calls("write", journal(0)))[1]?.at ?? 0;
       await busy(log, 30).done;
       machine.powerCut(nothingSurvives);
@@ -184,7 +187,7 @@ describe("a flipped bit in an unflushed batch, after a clean stop", () => {
     { variants: [0, batchHeader.payloadBytesAt, batchHeader.appendTimeAt, batchHeader.digestAt, 130, 327] },
   );
 
-  execution("a flush takes nothing from a corrupt header", async (machine) => {
+  execution("a flush fails on a corrupt header, and writes nothing", async (machine) => {
     await stopped(machine);
     await flip(machine, journal(0), headerOfB(machine) + batchHeader.appendTimeAt);
     const { disk, log } = await machine.open();

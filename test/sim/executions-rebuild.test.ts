@@ -1,6 +1,6 @@
 /**
- * Rebuilding a replica whose log was lost. It either starts the next generation or stays unchanged, and nothing of the
- * old log leaks into the new one.
+ * Rebuilding a replica whose log was lost. The replica either starts its next generation or stays unchanged, and
+ * nothing of the old log leaks into the new one.
  */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
@@ -18,7 +18,7 @@ import {
   type Machine,
   nothingSurvives,
   type OpenProcess,
-  store,
+  segmentPath,
   watch,
 } from "./support/machine.ts";
 import { flip } from "./support/planted.ts";
@@ -33,13 +33,13 @@ const floor = { term: 4, index: 77 };
 const deathsMax = 24;
 
 /** A log with unflushed batches and a segment with a flipped bit. The corruption has been reported. */
-async function damaged(machine: Machine): Promise<OpenProcess> {
+async function corruptedLog(machine: Machine): Promise<OpenProcess> {
   const first = await machine.open();
   await first.log.save({ vote, floor });
   await append(first.log, "a", large);
   await appendAll(first.log, ["b", "c"]);
   await first.folder.close();
-  await flip(machine, store(0), 600);
+  await flip(machine, segmentPath(0), 600);
   const opened = await machine.open();
   await assert.rejects(readFirst(opened.log), (error) => error instanceof TailraceError && error.reason === "damaged");
   return opened;
@@ -56,22 +56,22 @@ async function names(machine: Machine, path: string): Promise<string[]> {
 
 describe("a rebuilt log", () => {
   execution("starts a new generation, and keeps its replica's hard state", async (machine) => {
-    const { folder, log } = await damaged(machine);
-    const renewed = await folder.rebuild(batch0);
-    assert.equal(folder.log(1), renewed);
-    const check = (now: typeof renewed) => {
+    const { folder, log } = await corruptedLog(machine);
+    const rebuilt = await folder.rebuild(batch0);
+    assert.equal(folder.log(1), rebuilt);
+    const check = (now: typeof rebuilt) => {
       assert.deepEqual([now.generation, now.corruption, now.note], [1, undefined, batch0.note]);
       assert.deepEqual([now.vote, now.floor, now.base], [vote, floor, { index: 0, offset: 0 }]);
     };
-    check(renewed);
-    assert.equal(renewed.durableEnd.index, 1);
+    check(rebuilt);
+    assert.equal(rebuilt.durableEnd.index, 1);
     assert.deepEqual(await names(machine, "groups/1"), []);
     assert.deepEqual(await names(machine, "leftover"), []);
     // The old log handle is rejected.
     await assert.rejects(readFirst(log), /is being rebuilt/);
     await assert.rejects(append(log, "x"), /is being rebuilt/);
-    await appendAll(renewed, ["d", "e"]);
-    await append(renewed, "f", large);
+    await appendAll(rebuilt, ["d", "e"]);
+    await append(rebuilt, "f", large);
     machine.powerCut(nothingSurvives);
     const again = await machine.open();
     check(again.log);
@@ -85,7 +85,7 @@ describe("a rebuilt log", () => {
   });
 
   execution("is unchanged until its record is synced", async (machine) => {
-    const { folder, disk } = await damaged(machine);
+    const { folder, disk } = await corruptedLog(machine);
     const sync = disk.hold(calls("sync", journal(0)));
     watch(folder.rebuild(batch0));
     await machine.until("its record is about to be synced", () => sync.held.length > 0);
@@ -97,13 +97,13 @@ describe("a rebuilt log", () => {
   });
 
   execution("is the new one even if the old files were not removed yet", async (machine) => {
-    const { folder, disk } = await damaged(machine);
+    const { folder, disk } = await corruptedLog(machine);
     const rename = disk.hold(calls("rename", `${dataFolder}/groups/1/1`));
     watch(folder.rebuild(batch0));
     await machine.until("the old files are about to be removed", () => rename.held.length > 0);
-    const renewed = folder.log(1);
-    assert.ok(renewed);
-    await append(renewed, "d");
+    const rebuilt = folder.log(1);
+    assert.ok(rebuilt);
+    await append(rebuilt, "d");
     machine.powerCut(allSurvives);
     const again = await machine.open();
     assert.deepEqual([again.log.generation, await labels(again.log)], [1, ["d"]]);
@@ -118,8 +118,8 @@ describe("a rebuilt log", () => {
     await machine.disk.attach().remove(`${dataFolder}/groups/1`);
     const { folder, log } = await machine.open();
     await assert.rejects(readFirst(log), TailraceError);
-    const renewed = await folder.rebuild(batch0);
-    await append(renewed, "c");
+    const rebuilt = await folder.rebuild(batch0);
+    await append(rebuilt, "c");
     machine.powerCut(nothingSurvives);
     const again = await machine.open();
     assert.deepEqual([again.log.generation, await labels(again.log)], [1, ["c"]]);
@@ -130,11 +130,11 @@ describe("a rebuilt log", () => {
     await append(log, "a", large);
     // The old log's flushed position is journaled in the same frame as the new generation.
     await folder.rebuild(batch0);
-    const renewed = folder.log(1);
-    assert.ok(renewed);
-    await append(renewed, "b");
+    const rebuilt = folder.log(1);
+    assert.ok(rebuilt);
+    await append(rebuilt, "b");
     await folder.close();
-    // Otherwise the snapshot would claim that the new log has files, and none would be created.
+    // Otherwise the snapshot would claim that the new log has files, and the files would never be created.
     const again = await machine.open();
     assert.deepEqual([again.log.generation, again.log.corruption, await labels(again.log)], [1, undefined, ["b"]]);
     await append(again.log, "c", large);
@@ -144,14 +144,14 @@ describe("a rebuilt log", () => {
   });
 
   execution("is unchanged if there is no space for the new one, and is rebuilt later", async (machine) => {
-    const { folder, disk, log } = await damaged(machine);
-    const roomAgain = disk.refuse(calls("write", journal(0)));
+    const { folder, disk, log } = await corruptedLog(machine);
+    const freeSpace = disk.reject(calls("write", journal(0)));
     await assert.rejects(folder.rebuild(batch0), /no space left/);
     assert.equal(folder.log(1), log);
     assert.equal(log.generation, 0);
-    roomAgain();
-    const renewed = await folder.rebuild(batch0);
-    await append(renewed, "d");
+    freeSpace();
+    const rebuilt = await folder.rebuild(batch0);
+    await append(rebuilt, "d");
     machine.powerCut(nothingSurvives);
     const again = await machine.open();
     assert.deepEqual([again.log.generation, await labels(again.log)], [1, ["d"]]);
@@ -169,21 +169,21 @@ describe("a rebuilt log", () => {
         await append(log, "b");
         let calls = 0;
         let isDead = false;
-        disk.behind(
+        disk.after(
           () => calls++ === call,
           () => {
             isDead = true;
             machine.powerCut(survives);
           },
         );
-        const renewing = watch(folder.rebuild(batch0, "it is wanted no more"));
-        await machine.until("it is over", () => isDead || renewing.outcome !== "waits");
+        const rebuilding = watch(folder.rebuild(batch0, "it was moved away"));
+        await machine.until("the operation has ended", () => isDead || rebuilding.outcome !== "waits");
         if (!isDead) machine.powerCut(survives);
         const again = await machine.open();
         const found = [again.log.generation, await labels(again.log), await names(machine, "groups/1")];
         assert.deepEqual(found, again.log.generation === 0 ? [0, ["a", "b"], ["1"]] : [1, [], []]);
         assert.ok(isDead || again.log.generation === 1, "a completed rebuild is durable");
-        assert.ok(call < deathsMax - 1 || !isDead, "there are more calls");
+        assert.ok(call < deathsMax - 1 || !isDead, "a rebuild makes more disk calls than deathsMax");
         assert.deepEqual(await names(machine, "leftover"), []);
       },
       { variants: Array.from({ length: deathsMax }, (_, call) => call) },

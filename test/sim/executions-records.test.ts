@@ -14,7 +14,7 @@ describe("a vote", () => {
       const { folder, log } = await machine.open();
       const others = Array.from({ length: 5 }, (_, i) => machine.logOf(folder, 2 + i));
       for (const other of others) await append(other, "o");
-      // Its flushed position waits for the next frame, too.
+      // This log's flushed position waits for the next frame, too.
       await append(log, "a", large);
       others.forEach((other, i) => void append(other, "o", i === 0 ? bytes : 3_700).catch(() => {}));
       await log.save(vote(5));
@@ -40,7 +40,7 @@ describe("a vote", () => {
       }
       // The journal is full, and waits for flushes.
       await log.save(vote(++term));
-      disk.refuse(calls("write", `${dataFolder}/groups/`));
+      disk.reject(calls("write", `${dataFolder}/groups/`));
       flushes.release();
       await machine.until("the append is rejected", () => appended.outcome !== "waits");
       await machine.pass(10);

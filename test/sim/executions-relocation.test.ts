@@ -4,24 +4,24 @@
  */
 import assert from "node:assert/strict";
 import { FileNode } from "../../src/sim/file-node.ts";
-import { append, appendAll, execution, journal, kibibyte, store, watch } from "./support/machine.ts";
+import { append, appendAll, execution, journal, kibibyte, segmentPath, watch } from "./support/machine.ts";
 import { flip } from "./support/planted.ts";
 
 /** Twelve batches, which need more than two frames. */
-const tailLabels = Array.from({ length: 12 }, (_, batch) => `tail ${batch}`);
-const tailBytes = 2500;
+const unflushedLabels = Array.from({ length: 12 }, (_, batch) => `item ${batch}`);
+const batchBytes = 2500;
 
 execution(
   "the relocated batches of a corrupt log may span two journal files, with a snapshot between them",
   async (machine, others) => {
     const first = await machine.open();
     await append(first.log, "flushed", 9000);
-    await appendAll(first.log, tailLabels, tailBytes);
-    assert.equal(first.folder.metrics.unflushedBytes, tailLabels.length * (128 + tailBytes));
+    await appendAll(first.log, unflushedLabels, batchBytes);
+    assert.equal(first.folder.metrics.unflushedBytes, unflushedLabels.length * (128 + batchBytes));
     const end = first.log.durableEnd.index;
     await first.folder.close();
     const disk = machine.disk.attach();
-    await disk.remove(store());
+    await disk.remove(segmentPath());
     disk.kill();
 
     for (let start = 0; start < 4; start++) {
@@ -32,9 +32,9 @@ execution(
       for (let group = 3; group < 3 + others; group++) await append(machine.logOf(folder, group), "pins", 4500);
       const busy = machine.logOf(folder, 2);
       while (folder.metrics.frameBytes < 200 * kibibyte + others * 5000) await append(busy, "more", 3500);
-      const tail = await log.read({ from: { index: 2 }, belowIndex: end, maxBytes: 1 << 20 });
-      const texts = tail.map(({ payload }) => new TextDecoder().decode(payload.subarray(0, 10)).split(".")[0]);
-      assert.deepEqual(texts, tailLabels);
+      const unflushed = await log.read({ from: { index: 2 }, belowIndex: end, maxBytes: 1 << 20 });
+      const texts = unflushed.map(({ payload }) => new TextDecoder().decode(payload.subarray(0, 10)).split(".")[0]);
+      assert.deepEqual(texts, unflushedLabels);
       machine.kill();
     }
   },
@@ -76,14 +76,14 @@ execution(
   async (machine) => {
     const first = await machine.open();
     await append(first.log, "flushed", 9000);
-    await appendAll(first.log, tailLabels, tailBytes);
+    await appendAll(first.log, unflushedLabels, batchBytes);
     const end = first.log.durableEnd.index;
     await first.folder.close();
     const disk = machine.disk.attach();
-    await disk.remove(store());
+    await disk.remove(segmentPath());
     disk.kill();
 
-    // Each start writes a little, and ends before anything else is done.
+    // Each process writes a little during startup, and is killed before it can do anything else.
     for (let start = 0; start < 250; start++) {
       const { log } = await machine.open();
       assert.equal(log.durableEnd.index, end);
@@ -92,7 +92,7 @@ execution(
     const { log } = await machine.open();
     assert.equal(
       (await log.read({ from: { index: 2 }, belowIndex: end, maxBytes: 1 << 20 })).length,
-      tailLabels.length,
+      unflushedLabels.length,
     );
     machine.kill();
   },

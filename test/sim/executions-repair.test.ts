@@ -1,6 +1,6 @@
 /**
- * Repair of corrupt bytes. The log reports their position, and is repaired in place with another replica's bytes if
- * those fit its own chain of digests.
+ * Repair of corrupt bytes. The log reports where the corruption is. It is repaired in place with another replica's
+ * batches, if they fit the log's own digest chain.
  */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
@@ -17,7 +17,7 @@ import {
   type Machine,
   nothingSurvives,
   readAll,
-  store,
+  segmentPath,
   watch,
 } from "./support/machine.ts";
 import { flip, storedBytes } from "./support/planted.ts";
@@ -44,7 +44,7 @@ async function stopped(machine: Machine): Promise<Stopped> {
   const places = new Map<number, { path: string; at: number }>();
   let [path, at] = ["", 0];
   for (const batch of batches.slice(0, -unflushedBatches)) {
-    if (batch.kind === BatchKind.checkpoint) [path, at] = [store(batch.index), 0];
+    if (batch.kind === BatchKind.checkpoint) [path, at] = [segmentPath(batch.index), 0];
     places.set(batch.index, { path, at });
     at += storedBytes(batch).length;
   }
@@ -72,7 +72,7 @@ describe("a log with corrupt bytes", () => {
     const known = await stopped(machine);
     assert.ok([...known.places.values()].filter(({ at }) => at === 0).length >= 3);
     for (const [index] of known.places) {
-      // Its magic, its index, its digest and its payload.
+      // Positions in the batch's magic number, index, digest and payload.
       for (const at of [5, 24, 100, 140]) {
         await corrupt(machine, known, index, at);
         const { folder, log } = await machine.open();
@@ -201,11 +201,11 @@ describe("a log with corrupt bytes", () => {
   execution("is repaired if a sealed segment has lost its end", async (machine) => {
     const known = await stopped(machine);
     const second = [...known.places].findLast(([, { at }]) => at === 0)?.[0] ?? 0;
-    const cut = known.places.get(second - 1);
-    assert.ok(cut && cut.at > 0);
+    const lastBatch = known.places.get(second - 1);
+    assert.ok(lastBatch && lastBatch.at > 0);
     const process = machine.disk.attach();
-    const file = await process.open(cut.path, { create: false });
-    await file?.truncate(cut.at + 77);
+    const file = await process.open(lastBatch.path, { create: false });
+    await file?.truncate(lastBatch.at + 77);
     await file?.sync();
     process.kill();
     const { log } = await machine.open();

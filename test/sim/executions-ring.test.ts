@@ -10,7 +10,7 @@ import {
   labels,
   large,
   nothingSurvives,
-  store,
+  segmentPath,
   watch,
 } from "./support/machine.ts";
 import { busy, fill, groupLog, oneBorder, watchJournal } from "./support/ring-load.ts";
@@ -50,7 +50,7 @@ describe("when a journal file is reused", () => {
       const { acknowledged, done } = busy(machine.logOf(folder, 2), 120);
       watch(done);
       let torn = false;
-      disk.behind(
+      disk.after(
         (call) => calls("write", journal(0))(call) && call.at === 0 && acknowledged.length > 0,
         () => {
           // Only the first sector of the new snapshot survives, and destroys the frame that was there.
@@ -74,7 +74,7 @@ describe("when a journal file is reused", () => {
       const { folder, log } = await machine.open();
       const other = machine.logOf(folder, 2);
       await append(log, "a");
-      // The second file has been started, and both hold unflushed batches.
+      // Advance into the second journal file, so that both files hold unflushed batches.
       await busy(other, 16).done;
       await append(log, "b");
       await busy(other, frames).done;
@@ -88,13 +88,13 @@ describe("when a journal file is reused", () => {
   execution("batches that are being flushed when they are due for relocation keep their file", async (machine) => {
     const { folder, disk, log } = await machine.open();
     await append(log, "s");
-    const hold = disk.hold(calls("sync", store()));
+    const hold = disk.hold(calls("sync", segmentPath()));
     watch(append(log, "never synced", large));
     await machine.until("it is written", () => hold.held.length > 0);
     const other = machine.logOf(folder, 2);
     const filled = watch(fill(other, 100));
     await machine.until(
-      "the journal is full, or went on",
+      "the journal is full, or all frames are written",
       () => folder.metrics.ringWaits > 0 || filled.outcome === "done",
     );
     machine.powerCut(nothingSurvives);
@@ -106,7 +106,7 @@ describe("when a journal file is reused", () => {
     async (machine) => {
       machine.segmentMaxBytes = 3000;
       const { folder, disk, log } = await machine.open();
-      const flush = disk.hold(calls("sync", store()));
+      const flush = disk.hold(calls("sync", segmentPath()));
       await append(log, "x", oneBorder);
       await append(log, "s");
       await machine.until("all but the newest is flushed", () => flush.held.length > 0);

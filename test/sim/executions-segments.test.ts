@@ -19,7 +19,7 @@ import {
   nothingSurvives,
   readAll,
   type Survival,
-  store,
+  segmentPath,
   watch,
 } from "./support/machine.ts";
 import { flip, stillClock, storedBytes } from "./support/planted.ts";
@@ -36,19 +36,19 @@ function allBut(path: string, lost: number): Survival {
 
 describe("torn writes and corruption", () => {
   /** Three batches in one write: the first begins at `position`. */
-  async function tornRound(machine: Machine): Promise<{ position: number }> {
+  async function tornWrite(machine: Machine): Promise<{ position: number }> {
     const opened = await machine.open();
     stillClock(opened);
     await append(opened.log, "z", large);
-    const position = sizeOf(machine, store());
+    const position = sizeOf(machine, segmentPath());
     for (const label of ["x", "y", "w"]) watch(append(opened.log, label, 3000));
     await holdFlush(machine, opened);
     return { position };
   }
 
   execution("a write that is torn in the middle is not corruption", async (machine) => {
-    const { position } = await tornRound(machine);
-    machine.powerCut(allBut(store(), Math.ceil(position / sectorBytes)));
+    const { position } = await tornWrite(machine);
+    machine.powerCut(allBut(segmentPath(), Math.ceil(position / sectorBytes)));
     const again = await machine.open();
     assert.equal(again.log.corruption, undefined);
     assert.deepEqual(await labels(again.log), ["z"]);
@@ -57,12 +57,13 @@ describe("torn writes and corruption", () => {
   execution(
     "batches that recovery truncated do not reappear when the same bytes are written again",
     async (machine) => {
-      const { position } = await tornRound(machine);
-      machine.powerCut(allBut(store(), Math.ceil(position / sectorBytes)));
+      const { position } = await tornWrite(machine);
+      machine.powerCut(allBut(segmentPath(), Math.ceil(position / sectorBytes)));
       machine.settings = { ...machine.settings, unflushedMaxBytes: 1 };
       const again = await machine.open();
       stillClock(again);
-      // The bytes are identical, as when a follower fetches them again. So the batches that followed them would fit.
+      // The bytes are identical, as when a follower fetches the batch again. So the truncated batches after it would
+      // fit the digest chain.
       await append(again.log, "x", 3000);
       await machine.until("it is in the segment", () => again.folder.metrics.unflushedBytes === 0);
       machine.powerCut(nothingSurvives);
@@ -75,10 +76,10 @@ describe("torn writes and corruption", () => {
     const positions: number[] = [];
     for (const label of ["a", "b", "c", "d", "e"]) {
       await append(log, label, 7 * mebibyte);
-      positions.push(sizeOf(machine, store()));
+      positions.push(sizeOf(machine, segmentPath()));
     }
     machine.kill();
-    await flip(machine, store(), (positions[0] ?? 0) + 20);
+    await flip(machine, segmentPath(), (positions[0] ?? 0) + 20);
     const again = await machine.open();
     assert.match(again.log.corruption ?? "", /is corrupt at byte \d+, and a valid batch follows at byte \d+$/);
     await assert.rejects(
@@ -92,25 +93,25 @@ describe("torn writes and corruption", () => {
     const opened = await machine.open();
     stillClock(opened);
     for (const label of ["a", "b", "c", "d", "e"]) await append(opened.log, label, large);
-    const stores = await machine.stores();
-    assert.ok(stores.length >= 2);
+    const segmentNames = await machine.segmentNames();
+    assert.ok(segmentNames.length >= 2);
     machine.kill();
-    await flip(machine, store(), sizeOf(machine, store()) - 20);
+    await flip(machine, segmentPath(), sizeOf(machine, segmentPath()) - 20);
     const again = await machine.open();
     assert.match(
       again.log.corruption ?? "",
       /is corrupt at byte \d+, and the next segment begins with batch \d+, not \d+$/,
     );
-    assert.deepEqual(await machine.stores(), stores);
+    assert.deepEqual(await machine.segmentNames(), segmentNames);
   });
 
   execution("a log that ends below its flushed position is corrupt", async (machine) => {
     const { log, folder } = await machine.open();
     await append(log, "a", large);
-    await append(machine.logOf(folder, 2), "its mark goes along");
+    await append(machine.logOf(folder, 2), "journals the position");
     machine.kill();
     const process = machine.disk.attach();
-    const file = await process.open(store(), { create: false });
+    const file = await process.open(segmentPath(), { create: false });
     await file?.truncate(3000);
     await file?.sync();
     process.kill();
@@ -120,10 +121,10 @@ describe("torn writes and corruption", () => {
   execution("acknowledged bytes survive when their sector is rewritten", async (machine) => {
     const opened = await machine.open();
     await append(opened.log, "z", large);
-    const shared = Math.floor(sizeOf(machine, store()) / sectorBytes);
+    const shared = Math.floor(sizeOf(machine, segmentPath()) / sectorBytes);
     watch(append(opened.log, "a", large));
     await holdFlush(machine, opened);
-    machine.powerCut({ ...nothingSurvives, sector: (path, sector) => path === store() && sector === shared });
+    machine.powerCut({ ...nothingSurvives, sector: (path, sector) => path === segmentPath() && sector === shared });
     assert.deepEqual(await labels((await machine.open()).log), ["z"]);
   });
 
@@ -137,14 +138,14 @@ describe("torn writes and corruption", () => {
 
     const opened = await machine.open();
     await append(opened.log, "z", large);
-    const position = sizeOf(machine, store());
+    const position = sizeOf(machine, segmentPath());
     watch(append(opened.log, "a", almostLargest));
     await holdFlush(machine, opened);
     const payload = new Uint8Array(almostLargest);
     for (const [i, batch] of whole.entries()) payload.set(storedBytes(batch), 7 * mebibyte + 600 * i);
     watch(opened.log.append({ kind: 0, payload, recordCount: 1 }));
-    await machine.until("both are written", () => sizeOf(machine, store()) > 15 * mebibyte);
-    machine.powerCut(allBut(store(), Math.ceil(position / sectorBytes)));
+    await machine.until("both are written", () => sizeOf(machine, segmentPath()) > 15 * mebibyte);
+    machine.powerCut(allBut(segmentPath(), Math.ceil(position / sectorBytes)));
     const again = await machine.open();
     assert.equal(again.log.corruption, undefined);
     assert.deepEqual(await labels(again.log), ["z"]);
@@ -161,16 +162,16 @@ describe("sealing", () => {
     const hold = await holdFlush(machine, opened);
     appended.push(watch(append(log, "c", large)));
     await machine.pass(50);
-    assert.deepEqual(await machine.stores(), [store().split("/").at(-1)]);
+    assert.deepEqual(await machine.segmentNames(), [segmentPath().split("/").at(-1)]);
     hold.release();
-    await machine.until("all are there", () => appended.every(({ outcome }) => outcome === "done"));
-    const ofFirst = disk.calls.filter(({ path }) => path === store()).map(({ name }) => name);
+    await machine.until("all appends are acknowledged", () => appended.every(({ outcome }) => outcome === "done"));
+    const ofFirst = disk.calls.filter(({ path }) => path === segmentPath()).map(({ name }) => name);
     const sealed = ofFirst.slice(ofFirst.indexOf("truncate"));
     assert.deepEqual(sealed.slice(0, 2), ["truncate", "sync"]);
-    const [truncated, begun] = [calls("truncate", store()), calls("write", store(3))].map((match) =>
+    const [truncated, begun] = [calls("truncate", segmentPath()), calls("write", segmentPath(3))].map((match) =>
       disk.calls.findIndex(match),
     );
-    const synced = disk.calls.findIndex((call, i) => i > (truncated ?? 0) && calls("sync", store())(call));
+    const synced = disk.calls.findIndex((call, i) => i > (truncated ?? 0) && calls("sync", segmentPath())(call));
     assert.ok(
       synced > 0 && synced < (begun ?? 0),
       "the segment is truncated and synced before the next one is written",
@@ -190,27 +191,27 @@ describe("sealing", () => {
     const again = await machine.open();
     assert.deepEqual(await labels(again.log), ["a", "b", "c", "d", "e", "f", "g"]);
     assert.deepEqual(
-      (await machine.stores()).map((name) => Number.parseInt(name, 10)),
+      (await machine.segmentNames()).map((name) => Number.parseInt(name, 10)),
       begins,
     );
   });
 
   execution(
     "a segment that reaches its maximum age between two clock reads is not sealed during a flush",
-    async (machine, looks) => {
+    async (machine, maxAgeMicros) => {
       const opened = await machine.open();
       const { log, clock } = opened;
       stillClock(opened);
       await append(log, "a", large);
-      let looked = 0;
-      clock.nowMicros = () => ++looked;
-      endSegments(log, { maxBytes: 1 << 30, maxAgeMicros: looks }, () => new Uint8Array(100));
+      let clockReads = 0;
+      clock.nowMicros = () => ++clockReads;
+      endSegments(log, { maxBytes: 1 << 30, maxAgeMicros }, () => new Uint8Array(100));
       const appended = [watch(append(log, "b", large))];
       const hold = await holdFlush(machine, opened);
       appended.push(watch(append(log, "c", large)));
       await machine.pass(10);
       hold.release();
-      await machine.until("both are there", () => appended.every(({ outcome }) => outcome === "done"));
+      await machine.until("both appends are acknowledged", () => appended.every(({ outcome }) => outcome === "done"));
       assert.deepEqual(await labels(log), ["a", "b", "c"]);
       machine.kill();
       assert.deepEqual(await labels((await machine.open()).log), ["a", "b", "c"]);
@@ -223,13 +224,13 @@ describe("sealing", () => {
     const { log } = await machine.open();
     await appendAll(log, ["a", "b", "c", "d", "e"], large);
     const batches = await readAll(log);
-    const stores = await machine.stores();
-    assert.ok(stores.length >= 3);
-    for (const [i, name] of stores.entries()) {
-      const [first, next] = [name, stores[i + 1] ?? "9"].map((text) => Number.parseInt(text, 10));
+    const segmentNames = await machine.segmentNames();
+    assert.ok(segmentNames.length >= 3);
+    for (const [i, name] of segmentNames.entries()) {
+      const [first, next] = [name, segmentNames[i + 1] ?? "9"].map((text) => Number.parseInt(text, 10));
       const own = batches.filter(({ index }) => index >= (first ?? 0) && (next === 9 || index < (next ?? 0)));
       const bytes = own.reduce((sum, batch) => sum + storedBytes(batch).length, 0);
-      assert.equal(sizeOf(machine, store(first)), bytes);
+      assert.equal(sizeOf(machine, segmentPath(first)), bytes);
     }
   });
 });

@@ -1,5 +1,5 @@
 /**
- * Writes that were rejected for lack of space, and files that a start or a truncation removed, must not reappear after
+ * Writes that were rejected for lack of space, and files that recovery or a truncation removed, must not reappear after
  * a power cut.
  */
 import assert from "node:assert/strict";
@@ -21,7 +21,7 @@ import {
   nothingSurvives,
   readAll,
   type Survival,
-  store,
+  segmentPath,
   watch,
 } from "./support/machine.ts";
 import { storedBytes } from "./support/planted.ts";
@@ -37,7 +37,7 @@ describe("rejected writes", () => {
     execution(`a frame that found no space does not reappear if ${how}`, async (machine) => {
       const { disk, log } = await machine.open();
       await append(log, "a");
-      const allow = disk.refuse((call) => calls("write", journal(0))(call) && call.bytes > 64, "behind");
+      const allow = disk.reject((call) => calls("write", journal(0))(call) && call.bytes > 64, "after");
       await assert.rejects(append(log, "b"), NoSpaceError);
       allow();
       machine.powerCut(survives);
@@ -47,7 +47,7 @@ describe("rejected writes", () => {
     execution(`a flush that found no space does not reappear if ${how}`, async (machine) => {
       const { disk, log } = await machine.open();
       await append(log, "a", large);
-      const allow = disk.refuse(calls("write", store()), "behind");
+      const allow = disk.reject(calls("write", segmentPath()), "after");
       await assert.rejects(append(log, "b", large), NoSpaceError);
       allow();
       machine.powerCut(survives);
@@ -58,8 +58,8 @@ describe("rejected writes", () => {
       machine.segmentMaxBytes = 3000;
       const { disk, log } = await machine.open();
       await append(log, "a", large);
-      // A checkpoint, and a batch after it.
-      const allow = disk.refuse(calls("write", store(2)), "behind");
+      // The new segment would hold a checkpoint and then the batch.
+      const allow = disk.reject(calls("write", segmentPath(2)), "after");
       await assert.rejects(append(log, "b", large), NoSpaceError);
       allow();
       machine.powerCut(survives);
@@ -81,7 +81,7 @@ describe("a volume that is nearly full", () => {
       const leave = async (bytes: number) => {
         machine.fill(bytes);
         await machine.pass(600);
-        // Begins a check of the volume.
+        // Reading this property starts a check of the free space.
         void folder.noSpace;
         await machine.pass(10);
       };
@@ -100,17 +100,17 @@ describe("a volume that is nearly full", () => {
 
 describe("too many open files", () => {
   for (const segmentMaxBytes of [3000, 1 << 30]) {
-    const where = segmentMaxBytes === 3000 ? "a segment that begins" : "a new segment";
+    const where = segmentMaxBytes === 3000 ? "to start the next segment" : "to reopen a segment";
     execution(`reject only the appends that need ${where}, until files can be opened again`, async (machine) => {
       machine.segmentMaxBytes = segmentMaxBytes;
       const first = await machine.open();
       await append(first.log, "a", large);
       await first.folder.close();
       const { folder, disk, log } = await machine.open();
-      const allow = disk.refuse(calls("open", `${dataFolder}/groups/`));
+      const allow = disk.reject(calls("open", `${dataFolder}/groups/`));
       await assert.rejects(append(log, "b", large), NoSpaceError);
       const small = watch(append(machine.logOf(folder, 2), "s"));
-      await machine.until("another log goes on", () => small.outcome === "done");
+      await machine.until("an append to another log succeeds", () => small.outcome === "done");
       allow();
       await append(log, "c", large);
       assert.deepEqual(await labels(log), ["a", "c"]);
@@ -119,16 +119,16 @@ describe("too many open files", () => {
   }
 
   for (const [when, survives] of [
-    ["before it has journaled that", nothingSurvives],
-    ["later", undefined],
+    ["after a power cut", nothingSurvives],
+    ["after a clean stop", undefined],
   ] as const) {
     execution(
-      `reject a segment whose folder can't be synced, and the next one is found by a start ${when}`,
+      `reject a segment whose folder can't be synced, and the next segment is found ${when}`,
       async (machine) => {
         machine.segmentMaxBytes = 3000;
         const { folder, disk, log } = await machine.open();
         await append(log, "a", large);
-        const allow = disk.refuse(calls("sync folder", `${dataFolder}/groups/`));
+        const allow = disk.reject(calls("sync folder", `${dataFolder}/groups/`));
         const rejected = watch(append(log, "b", large));
         await machine.pass(100);
         allow();
@@ -147,14 +147,14 @@ describe("too many open files", () => {
     machine.segmentMaxBytes = 3000;
     const { folder, disk, log } = await machine.open();
     await append(log, "a", large);
-    const makeRoom = disk.refuse(calls("write", store(2)), "behind");
-    const allow = disk.refuse(calls("sync folder", `${dataFolder}/groups/`));
-    const refused = watch(append(log, "b", large));
+    const freeSpace = disk.reject(calls("write", segmentPath(2)), "after");
+    const allow = disk.reject(calls("sync folder", `${dataFolder}/groups/`));
+    const appending = watch(append(log, "b", large));
     await machine.pass(300);
-    assert.equal(refused.outcome, "waits");
-    makeRoom();
+    assert.equal(appending.outcome, "waits");
+    freeSpace();
     allow();
-    await machine.until("it is rolled back", () => refused.outcome instanceof NoSpaceError);
+    await machine.until("it is rolled back", () => appending.outcome instanceof NoSpaceError);
     await append(log, "c", large);
     machine.powerCut(allSurvives);
     assert.deepEqual(await labels((await machine.open()).log), ["a", "c"]);
@@ -167,7 +167,7 @@ describe("a truncation to the end of a segment", () => {
     machine.segmentMaxBytes = 3000;
     const { folder, disk, log } = await machine.open();
     await appendAll(log, ["a", "b", "c"], large);
-    const allow = disk.refuse((call) => call.name === "other" && call.path === `${dataFolder}/groups/1/1`);
+    const allow = disk.reject((call) => call.name === "other" && call.path === `${dataFolder}/groups/1/1`);
     await log.truncateSuffix(2);
     allow();
     await folder.close();
@@ -201,9 +201,9 @@ describe("a truncation to the end of a segment", () => {
   execution("stays pending until its files are truncated, whichever journal file holds its record", async (machine) => {
     const { folder, disk, log } = await machine.open();
     await appendAll(log, ["a", "b", "c"], large);
-    const hold = disk.hold(calls("truncate", store()));
+    const hold = disk.hold(calls("truncate", segmentPath()));
     watch(log.truncateSuffix(2));
-    await machine.until("its files are to be truncated", () => hold.held.length > 0);
+    await machine.until("its files are about to be truncated", () => hold.held.length > 0);
     const other = machine.logOf(folder, 2);
     const isUsedAgain = () => disk.calls.filter((call) => calls("write", journal(0))(call) && call.at === 0).length > 1;
     for (let term = 1; !isUsedAgain() || term < 90; term++) await other.save({ vote: { term } });
@@ -218,7 +218,7 @@ describe("a first start", () => {
     const { disk, opened } = machine.begin();
     watch(opened);
     let isOver = false;
-    disk.behind(calls("rename", `${dataFolder}/id.new`), () => {
+    disk.after(calls("rename", `${dataFolder}/id.new`), () => {
       die();
       isOver = true;
     });

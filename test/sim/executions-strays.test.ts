@@ -63,7 +63,7 @@ describe("stray batches", () => {
     await log.truncateSuffix(2);
     await append(log, "B");
     machine.kill();
-    // It follows the last flushed batch just as the acknowledged one does.
+    // Both the old batch and the acknowledged batch "B" are valid successors of the last flushed batch.
     await plantInSegment(machine, old);
     assert.deepEqual(await labels((await machine.open()).log), ["z", "B"]);
   });

@@ -22,7 +22,7 @@ import {
   type Machine,
   nothingSurvives,
   readAll,
-  store,
+  segmentPath,
   watch,
 } from "./support/machine.ts";
 import { storedBytes } from "./support/planted.ts";
@@ -58,14 +58,14 @@ describe("a truncation into segments", () => {
     await threeInSegment(log);
     // The files are truncated, but there is no space for the frame that records it.
     let allow = () => {};
-    disk.behind(calls("sync", store()), () => {
-      allow = disk.refuse(calls("write", journal(0)));
+    disk.after(calls("sync", segmentPath()), () => {
+      allow = disk.reject(calls("write", journal(0)));
     });
     await log.truncateSuffix(2);
-    const refused = watch(append(log, "B", large));
-    await machine.until("it is rejected, or accepted", () => refused.outcome !== "waits");
+    const appending = watch(append(log, "B", large));
+    await machine.until("it is rejected, or accepted", () => appending.outcome !== "waits");
     allow();
-    const taken = refused.outcome === "done" ? ["B"] : [];
+    const taken = appending.outcome === "done" ? ["B"] : [];
     await append(log, "D", large);
     machine.powerCut(nothingSurvives);
     const again = await machine.open();
@@ -92,7 +92,7 @@ describe("a truncation into segments", () => {
     const recovery = machine.begin();
     watch(recovery.opened);
     let isOver = false;
-    recovery.disk.behind(calls("sync", store()), () => {
+    recovery.disk.after(calls("sync", segmentPath()), () => {
       machine.powerCut(nothingSurvives);
       isOver = true;
     });
@@ -105,7 +105,7 @@ describe("a truncation into segments", () => {
   execution("is repeated by shortening the file, which the page cache can't hide", async (machine) => {
     const { folder, log } = await machine.open();
     await threeInSegment(log);
-    machine.disk.script = { syncFails: (path) => path === store(), survives: nothingSurvives };
+    machine.disk.script = { syncFails: (path) => path === segmentPath(), survives: nothingSurvives };
     watch(log.truncateSuffix(2));
     await folder.failed;
     machine.kill();
@@ -118,9 +118,9 @@ describe("a truncation into segments", () => {
   execution("is repeated if its record was synced, and the truncated batches stay gone", async (machine) => {
     const { disk, log } = await machine.open();
     await threeInSegment(log);
-    const hold = disk.hold(calls("truncate", store()));
+    const hold = disk.hold(calls("truncate", segmentPath()));
     watch(log.truncateSuffix(2));
-    await machine.until("the files are to be truncated", () => hold.held.length > 0);
+    await machine.until("the files are about to be truncated", () => hold.held.length > 0);
     machine.powerCut(nothingSurvives);
     const again = await machine.open();
     assert.deepEqual(await labels(again.log), ["a"]);
@@ -131,9 +131,9 @@ describe("a truncation into segments", () => {
   execution("keeps appends made after its repetition through the next recovery", async (machine) => {
     const { disk, log } = await machine.open();
     await threeInSegment(log);
-    const hold = disk.hold(calls("truncate", store()));
+    const hold = disk.hold(calls("truncate", segmentPath()));
     watch(log.truncateSuffix(2));
-    await machine.until("the files are to be truncated", () => hold.held.length > 0);
+    await machine.until("the files are about to be truncated", () => hold.held.length > 0);
     machine.powerCut(nothingSurvives);
     await append((await machine.open()).log, "B", large);
     machine.powerCut(nothingSurvives);
@@ -143,13 +143,16 @@ describe("a truncation into segments", () => {
   execution("voids the part of a flush in flight that lies beyond it", async (machine) => {
     const { disk, log } = await machine.open();
     await threeInSegment(log);
-    const hold = disk.hold(calls("sync", store()));
+    const hold = disk.hold(calls("sync", segmentPath()));
     const flushed = watch(append(log, "d", large));
     await machine.until("it is written", () => hold.held.length > 0);
-    const cut = watch(log.truncateSuffix(2));
+    const truncation = watch(log.truncateSuffix(2));
     await machine.pass(50);
     hold.release();
-    await machine.until("both are over", () => cut.outcome === "done" && flushed.outcome !== "waits");
+    await machine.until(
+      "the truncation and the append have ended",
+      () => truncation.outcome === "done" && flushed.outcome !== "waits",
+    );
     assert.equal(log.durableEnd.index, 2);
     await append(log, "B");
     assert.deepEqual(await labels(log), ["a", "B"]);
@@ -165,22 +168,22 @@ describe("a truncation that removes segments", () => {
     for (const label of ["a", "b", "c", "d"]) await append(before.log, label, large);
     machine.kill();
     const { disk, log } = await machine.open();
-    const names = await machine.stores();
+    const names = await machine.segmentNames();
     const [read, opened] = names.slice(-2).map((name) => `${dataFolder}/groups/1/1/${name}`);
     assert.ok(names.length >= 4 && read && opened, "there are segments to remove");
     const reads = disk.hold(calls("read", read));
     const removals = disk.hold(calls("remove", opened));
     watch(log.controlBatches(0)[Symbol.asyncIterator]().next());
-    await machine.until("the last segment but one is read", () => reads.held.length > 0);
-    const cut = watch(log.truncateSuffix(2));
+    await machine.until("the second-to-last segment is read", () => reads.held.length > 0);
+    const truncation = watch(log.truncateSuffix(2));
     await machine.pass(50);
     reads.release();
-    await machine.until("the last segment is to be removed", () => removals.held.length > 0);
+    await machine.until("the last segment is about to be removed", () => removals.held.length > 0);
     await machine.until("it is read, too", () => disk.calls.some(calls("read", opened)));
     removals.release();
-    await machine.until("the truncation is done", () => cut.outcome === "done");
+    await machine.until("the truncation is done", () => truncation.outcome === "done");
     for (const label of ["B", "C", "D", "E"]) await append(log, label, large);
-    assert.ok((await machine.stores()).includes(names.at(-1) ?? ""), "a segment has the same name again");
+    assert.ok((await machine.segmentNames()).includes(names.at(-1) ?? ""), "a segment has the same name again");
     machine.kill();
     assert.deepEqual(await labels((await machine.open()).log), ["a", "B", "C", "D", "E"]);
   });
@@ -247,14 +250,14 @@ describe("a truncation of unflushed batches", () => {
     machine.segmentMaxBytes = 1 << 30;
     const others = [2, 3, 4, 5].map((group) => machine.logOf(folder, group));
     await Promise.all(others.map((other) => append(other, "first")));
-    // About 200 bytes of the frame are left at this log's turn, so its due checkpoint waits for the next frame.
+    // The other logs leave only about 200 bytes of the frame, so this log's checkpoint must wait for the next frame.
     const hold = disk.hold(calls("sync", journal(0)));
     for (const other of others) for (const label of ["p", "q", "r"]) watch(append(other, label, 1200));
     const appended = append(log, "d");
     await machine.until("a frame is written", () => hold.held.length > 0);
-    const cut = log.truncateSuffix(2);
+    const truncation = log.truncateSuffix(2);
     hold.release();
-    await Promise.all([cut, appended]);
+    await Promise.all([truncation, appended]);
     await appendAll(log, ["e", "f", "g"]);
     assert.deepEqual(await labels(log), ["a", "d", "e", "f", "g"]);
     const batches = await readAll(log);

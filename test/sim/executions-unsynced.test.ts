@@ -21,13 +21,15 @@ import {
   nothingSurvives,
   type OpenProcess,
   readAll,
-  store,
+  segmentPath,
   watch,
 } from "./support/machine.ts";
 import { storedBytes } from "./support/planted.ts";
 import { calls } from "./support/scripted-disk.ts";
 
-/** The indexes that a read from `index` to the end of the log returns, with each batch as it will be stored. */
+/**
+ * Reads from `index` to the end of the log, verifies the unsynced batches, and returns the indexes of all batches read.
+ */
 async function readOn(log: GroupLog, index: number, unsynced = true): Promise<number[]> {
   const batches = await log.read({ from: { index }, belowIndex: log.end.index, maxBytes: 1 << 20, unsynced });
   const after = log.durableEnd;
@@ -104,7 +106,7 @@ describe("an unsynced batch", () => {
   execution("can be read while it is written to its segment", async (machine) => {
     const { log, disk } = await opened(machine);
     await append(log, "a", large);
-    const sync = disk.hold(calls("sync", store(0)));
+    const sync = disk.hold(calls("sync", segmentPath(0)));
     const appends = [append(log, "b", large), append(log, "c", large)];
     await machine.until("it is about to be synced", () => sync.held.length > 0);
     assert.deepEqual([log.durableEnd.index, log.end.index], [2, 4]);
@@ -120,9 +122,9 @@ describe("an unsynced batch", () => {
     const sync = disk.hold(calls("sync", journal(0)));
     const b = append(log, "b");
     await machine.until("it is about to be synced", () => sync.held.length > 0);
-    const reading = disk.hold(calls("read", store(0)));
+    const reading = disk.hold(calls("read", segmentPath(0)));
     const read = log.read({ from: { index: 0 }, belowIndex: 3, maxBytes: 1 << 20, unsynced: true });
-    await machine.until("it reads what is durable", () => reading.held.length > 0);
+    await machine.until("the durable batches are being read", () => reading.held.length > 0);
     sync.release();
     await b;
     const c = append(log, "c");
@@ -139,17 +141,17 @@ describe("an unsynced batch", () => {
     async (machine, bytes) => {
       const { log, ends, disk } = await opened(machine);
       await append(log, "a", large);
-      const hold = disk.hold(calls("write", bytes === large ? store(0) : journal(0)));
+      const hold = disk.hold(calls("write", bytes === large ? segmentPath(0) : journal(0)));
       const b = watch(append(log, "b", bytes));
       await machine.until("it is about to be written", () => hold.held.length > 0);
       assert.deepEqual(await readOn(log, 2), [2]);
-      const roomAgain = disk.refuse(calls("write", bytes === large ? store(0) : journal(0)));
+      const freeSpace = disk.reject(calls("write", bytes === large ? segmentPath(0) : journal(0)));
       hold.release();
       await machine.until("it is rejected", () => b.outcome instanceof NoSpaceError);
       assert.deepEqual(ends, [2]);
       assert.deepEqual(log.end, log.durableEnd);
       assert.deepEqual(await readOn(log, 1), [1]);
-      roomAgain();
+      freeSpace();
       await append(log, "c", bytes);
       assert.deepEqual(await labels(log), ["a", "c"]);
     },
@@ -181,11 +183,11 @@ describe("a replicated batch", () => {
     assert.deepEqual(await readOn(log, 1), [1, 2, 3, 4]);
     assert.deepEqual(answered, []);
     sync.release();
-    const syncFolder = disk.hold(calls("sync", store(0)));
-    await machine.until("the large one is about to be synced", () => syncFolder.held.length > 0);
+    const segmentSync = disk.hold(calls("sync", segmentPath(0)));
+    await machine.until("the large one is about to be synced", () => segmentSync.held.length > 0);
     assert.deepEqual(answered, ["a"]);
-    syncFolder.release();
-    await machine.until("all are there", () => answered.length === 4);
+    segmentSync.release();
+    await machine.until("all appends are acknowledged", () => answered.length === 4);
     machine.powerCut(nothingSurvives);
     const again = await machine.open();
     assert.deepEqual(again.log.durableEnd, d.end);
@@ -200,7 +202,7 @@ describe("a replicated batch", () => {
       const [a, b, ...rest] = verified(log.end);
       assert.ok(a && b);
       await log.appendStored(a);
-      const sync = disk.hold(calls("sync", store(0)));
+      const sync = disk.hold(calls("sync", segmentPath(0)));
       watch(log.appendStored(b));
       await machine.until("the large one is about to be synced", () => sync.held.length > 0);
       for (const batch of rest) watch(log.appendStored(batch));
@@ -223,9 +225,9 @@ describe("a replicated batch", () => {
       machine.segmentMaxBytes = 3000;
       const { log } = await opened(machine);
       for (const batch of verified(log.end)) await log.appendStored(batch);
-      assert.deepEqual((await machine.stores()).length, 1);
+      assert.deepEqual((await machine.segmentNames()).length, 1);
       assert.deepEqual(await labels(log), ["a", "b", "c"]);
-      // Replicated batches count towards the limits of its own appends.
+      // Replicated batches count toward the segment limit when the log appends its own batches.
       await append(log, "d");
       assert.deepEqual(
         (await readAll(log)).map(({ kind }) => kind),
@@ -252,12 +254,12 @@ describe("a replicated batch", () => {
     const waiting = [log.appendStored(b), log.appendStored(c), append(log, "n")].map(watch);
     assert.deepEqual(log.end, c.end);
     assert.deepEqual(await readOn(log, 1), [1, 2, 3]);
-    const roomAgain = disk.refuse(calls("write", journal(0)));
+    const freeSpace = disk.reject(calls("write", journal(0)));
     sync.release();
     await machine.until("they are rejected", () => waiting.every(({ outcome }) => outcome instanceof NoSpaceError));
     assert.deepEqual(ends, [2]);
     assert.deepEqual(log.end, a.end);
-    roomAgain();
+    freeSpace();
     await append(log, "o");
     assert.deepEqual(await labels(log), ["a", "o"]);
   });
@@ -269,20 +271,20 @@ describe("a replicated batch", () => {
     const { log, disk, ends } = await opened(machine);
     const [a, checkpoint, b] = verified(log.end);
     assert.ok(a && checkpoint && b);
-    const sync = disk.hold(calls("sync", store(0)));
+    const sync = disk.hold(calls("sync", segmentPath(0)));
     watch(append(log, "x", large));
     await machine.until("it is about to be synced", () => sync.held.length > 0);
     // The index of the local append is not known yet.
     const own = append(log, "n", large);
     const endsThen: LogPosition[] = [];
-    const refused = [a, checkpoint, b].map((batch) =>
+    const rejections = [a, checkpoint, b].map((batch) =>
       log.appendStored(batch).catch((error: unknown) => {
         endsThen.push(log.end);
         return error;
       }),
     );
     sync.release();
-    const errors = await Promise.all(refused);
+    const errors = await Promise.all(rejections);
     assert.deepEqual(
       errors.map((error) => error instanceof BatchRejectedError && error.index),
       [1, 2, 3],
@@ -305,14 +307,14 @@ describe("a replicated batch", () => {
       assert.ok(a && b && c);
       await log.appendStored(a);
       const writes = calls("write", first === large ? "/where/data/groups/" : journal(0));
-      const roomAgain = disk.refuse(writes);
+      const freeSpace = disk.reject(writes);
       const appends = [b, c].map((batch) => watch(log.appendStored(batch)));
       await machine.until("both are rejected", () => appends.every(({ outcome }) => outcome instanceof NoSpaceError));
       assert.deepEqual(ends, [2]);
       assert.deepEqual(log.end, a.end);
       const [early] = [watch(log.appendStored(c))];
       await machine.until("the early batch is rejected", () => early?.outcome instanceof BatchRejectedError);
-      roomAgain();
+      freeSpace();
       await Promise.all([b, c].map((batch) => log.appendStored(batch)));
       assert.deepEqual(await labels(log), ["a", "b", "c"]);
       await appendAll(log, ["own"]);

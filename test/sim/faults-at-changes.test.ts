@@ -7,6 +7,7 @@ import { TailraceError } from "../../src/base/errors.ts";
 import { segmentName } from "../../src/log/format.ts";
 import { FolderNode } from "../../src/sim/folder-node.ts";
 import {
+  ampleBytes,
   append,
   appendAll,
   dataFolder,
@@ -18,8 +19,7 @@ import {
   type Machine,
   nothingSurvives,
   readAll,
-  roomy,
-  store,
+  segmentPath,
   watch,
 } from "./support/machine.ts";
 import { storedBytes } from "./support/planted.ts";
@@ -38,24 +38,24 @@ describe("after a failed sync", () => {
     machine.kill();
     machine.disk.script = {};
     const found = await labels((await machine.open()).log);
-    // Appends that failed like this may be stored or not. Acknowledged ones are.
+    // The failed append may or may not be stored. The acknowledged appends must be.
     assert.deepEqual(found.slice(0, 2), ["a", "b"]);
   });
 });
 
 describe("a stop", () => {
   execution(
-    "ends if the disk fails under a pending deletion, while that log's journal space is being reclaimed",
+    "completes if the disk fails during a pending deletion, while that log's journal space is being reclaimed",
     async (machine) => {
       const { log, folder, disk } = await machine.open();
       await append(log, "a");
-      const hold = disk.hold(calls("sync", store()));
+      const hold = disk.hold(calls("sync", segmentPath()));
       const flushed = watch(append(log, "b", large));
       await machine.until("b is in flight", () => hold.held.length > 0);
       const removed = watch(folder.remove(1));
       const other = machine.logOf(folder, 2);
       for (let term = 1; folder.metrics.ringBytesUsed < 110 * kibibyte; term++) await other.save({ vote: { term } });
-      machine.disk.script = { syncFails: (path) => path === store() };
+      machine.disk.script = { syncFails: (path) => path === segmentPath() };
       hold.release();
       await folder.failed;
       await folder.close();
@@ -74,9 +74,9 @@ describe("a stop", () => {
     const d = append(log, "d");
     const closed = folder.close();
     await machine.pass(1);
-    const cut = log.truncateSuffix(2);
+    const truncation = log.truncateSuffix(2);
     hold.release();
-    await Promise.all([c, d, cut, closed]);
+    await Promise.all([c, d, truncation, closed]);
     assert.deepEqual(await labels((await machine.open()).log), ["a", "d"]);
   });
 });
@@ -93,7 +93,7 @@ describe("if a frame finds no space", () => {
     for (const { status } of await Promise.allSettled(appended)) assert.equal(status, "rejected");
     await saved;
     machine.powerCut();
-    machine.disk.totalBytes = roomy;
+    machine.disk.totalBytes = ampleBytes;
     const again = (await machine.open()).log;
     assert.deepEqual(again.floor, { term: 3, index: 2 });
     assert.deepEqual(await labels(again), ["a"]);
@@ -108,7 +108,7 @@ describe("if a frame finds no space", () => {
     machine.fill(8193);
     await assert.rejects(log.install(storedBytes(checkpoint)), NoSpaceError);
     assert.deepEqual(await labels(log), ["a"]);
-    machine.disk.totalBytes = roomy;
+    machine.disk.totalBytes = ampleBytes;
     await folder.close();
     assert.deepEqual(machine.openFiles, []);
   });
@@ -154,7 +154,7 @@ describe("in a corrupt log", () => {
     const batches = await segmentsOfSome(machine);
     const [, second = 0, third = 0] = batches.filter(isCheckpoint).map(({ index }) => index);
     assert.ok(second > 0 && third > second, "there are three segments");
-    await lose(machine, store(second));
+    await lose(machine, segmentPath(second));
     const { log } = await machine.open();
     await assert.rejects(log.read({ from: { index: third - 1 }, belowIndex: third, maxBytes: 1 }), isCorrupt);
   });
@@ -168,12 +168,12 @@ describe("in a corrupt log", () => {
       await append(machine.logOf(folder, 2), "other");
       await machine.pass(50);
       // The truncation's record is durable, but the files are not truncated yet.
-      const hold = disk.hold(calls("truncate", store()));
-      const cut = watch(log.truncateSuffix(2));
+      const hold = disk.hold(calls("truncate", segmentPath()));
+      const truncation = watch(log.truncateSuffix(2));
       await machine.until("the file is about to be truncated", () => hold.held.length > 0);
       machine.kill();
-      assert.equal(cut.outcome, "waits");
-      await lose(machine, store());
+      assert.equal(truncation.outcome, "waits");
+      await lose(machine, segmentPath());
       const again = await machine.open();
       assert.match(again.log.corruption ?? "", /missing/);
       assert.deepEqual(await labels(machine.logOf(again.folder, 2)), ["other"]);
@@ -189,7 +189,7 @@ describe("in a corrupt log", () => {
     const checkpoint = (await readAll(log)).findLast(isCheckpoint);
     assert.ok(checkpoint && checkpoint.index > 0);
     await folder.close();
-    await lose(machine, store());
+    await lose(machine, segmentPath());
     const again = await machine.open();
     again.log.setCommit(again.log.durableEnd.index);
     await assert.rejects(again.log.truncatePrefix(checkpoint.index), isCorrupt);
@@ -199,7 +199,7 @@ describe("in a corrupt log", () => {
   execution("a checkpoint installation gives an intact log that accepts appends", async (machine) => {
     const checkpoint = (await segmentsOfSome(machine)).findLast(isCheckpoint);
     assert.ok(checkpoint);
-    await lose(machine, store());
+    await lose(machine, segmentPath());
     const { log } = await machine.open();
     await assert.rejects(append(log, "x"), isCorrupt);
     await log.install(storedBytes(checkpoint));
@@ -227,7 +227,7 @@ async function segmentsOfSome(machine: Machine): Promise<StoredBatch[]> {
   return batches;
 }
 
-/** Names in a folder of the data folder. */
+/** Lists a subfolder of the data folder. */
 function namesIn(machine: Machine, path: string): string[] {
   const folder = machine.disk.find(`${dataFolder}/${path}`);
   assert.ok(folder instanceof FolderNode);

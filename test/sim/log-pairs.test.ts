@@ -55,11 +55,11 @@ async function run(seed: number, timeline: Timeline): Promise<void> {
       random.pick([leader, follower]).fill(random.chance(0.5) ? random.skewed(0, 20_000) : undefined);
     }
   }
-  await endAsOne(leader, follower, newTerm);
+  await converge(leader, follower, newTerm);
 }
 
 /** Without further faults, the follower catches up, and both replicas make all their batches durable. */
-async function endAsOne(leader: Side, follower: Side, newTerm: () => number): Promise<void> {
+async function converge(leader: Side, follower: Side, newTerm: () => number): Promise<void> {
   for (const side of [leader, follower]) {
     side.disk.faults = { syncFails: 0, writeBackFails: 0, copyOnWrite: false };
     side.fill(undefined);
@@ -103,7 +103,7 @@ test(`a follower's log equals the leader's, for seeds ${from} to ${from + seeds 
     });
   }
   for (const [what, times] of [...counts].sort()) console.log(`${String(times).padStart(7)}  ${what}`);
-  const mustHappen = ["cut", "failed", "fed", "filled up", "kill", "power cut", "roles changed"];
+  const mustHappen = ["truncated", "failed", "replicated", "filled up", "kill", "power cut", "roles changed"];
   assert.deepEqual(
     mustHappen.filter((what) => !counts.has(what)),
     [],

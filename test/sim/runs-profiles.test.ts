@@ -8,7 +8,7 @@ const profiles: Record<Profile, { readonly seeds: number; readonly mustCover: re
   cuts: { seeds: 100, mustCover: ["record replayed: cut into segments", "start: truncation repeated", "failed sync"] },
   ring: {
     seeds: 50,
-    mustCover: ["journal file used again", "start: continued in another journal file", "process ended at work"],
+    mustCover: ["journal file reused", "start: continued in another journal file", "process ended during its workload"],
   },
   kept: {
     seeds: 160,
@@ -17,10 +17,10 @@ const profiles: Record<Profile, { readonly seeds: number; readonly mustCover: re
   full: {
     seeds: 110,
     mustCover: [
-      "changed: cut",
-      "change rejected: cut",
+      "changed: truncate suffix",
+      "change rejected: truncate suffix",
       "removal rejected",
-      "write without space",
+      "write failed: no space",
       "append after space was freed",
       "start: truncation repeated",
     ],

@@ -7,12 +7,12 @@ import { allRuns } from "./steered-runs/runs.ts";
 const seeds = 5;
 
 /**
- * Executions of the stream layer, which no script of the core can show. The numbers continue those of
- * `src/raft/testdata/why/`.
+ * Test names for scenarios of the stream layer, which scripts of the Raft core can't express. They share their
+ * numbering with the scripts in `src/raft/testdata/why/`.
  */
 const executions: Readonly<Record<string, string>> = {
   "uncommitted duplicate": "9. a retry is answered when its first copy is committed",
-  "rejected by an old leader": "13. a rejection that reports state is a read",
+  "rejected by an old leader": "13. a rejection that reports state is as fresh as a linearizable read",
 };
 
 describe("nothing fails in a steered run", () => {

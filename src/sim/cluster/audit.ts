@@ -91,7 +91,7 @@ function checkMajority(
 async function copyOf({ timeline, hash, plan, seed }: World, node: SimNode): Promise<DataFolder> {
   const random = SimRandom.of(seed, 8);
   const copy = new SimDisk({ timeline, random, totalBytes: volumeBytes, tally: new Map() });
-  copy.putBack(node.image().disk);
+  copy.restoreCopy(node.image().disk);
   const disk = instantDisk(copy);
   return await openDataFolder({ path: folderPath, disk, clock: stillClock, hash, settings: plan.log, random });
 }

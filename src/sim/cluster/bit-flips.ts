@@ -2,7 +2,7 @@
  * Flips bits in sealed segments, where corruption can't be mistaken for an interrupted write. Only one replica of a
  * group is affected at a time, and only while the other replicas hold the committed batches, so that the corrupt
  * replica can be repaired from them or rebuilt. Batches that other replicas have trimmed are spared, because they
- * couldn't be repaired. The replica is told to verify its log right after each flip.
+ * couldn't be repaired. The replica verifies its log right after each flip.
  * @module
  */
 import { parseSegmentName } from "../../log/format.ts";
@@ -20,7 +20,7 @@ interface Sealed {
   readonly file: FileNode;
 }
 
-/** Flips a bit in a sealed segment, if there is one whose batches all other replicas have. */
+/** Flips a bit in a sealed segment, if the other replicas can supply that segment's batches. */
 export function flipBit(world: World, nodes: readonly SimNode[], random: SimRandom): void {
   if (world.corrupted.size > 0) return;
   const files = nodes.flatMap((node) => {

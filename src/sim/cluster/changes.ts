@@ -104,7 +104,7 @@ export class Changes {
     if (random.chance(0.5)) this.#nodes.find(({ id }) => id === nodeOf(gone))?.leave(record, random);
   }
 
-  /** Transfers the leadership of each group, to a random voter or to the leader's choice. */
+  /** Transfers the leadership of each group, either to a random voter or to a voter that the leader chooses. */
   async transfer(random: SimRandom): Promise<void> {
     for (const group of this.#world.groups.keys()) {
       const driver = this.leaderOf(group)?.process?.driver;

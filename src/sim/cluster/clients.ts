@@ -40,8 +40,8 @@ export class Histories {
 /** The outcome of one attempt. */
 type Try<T> =
   | { readonly kind: "answer"; readonly answer: T }
-  | { readonly kind: "not there"; readonly leader: NodeId | null }
-  | { readonly kind: "refused" }
+  | { readonly kind: "unavailable"; readonly leader: NodeId | null }
+  | { readonly kind: "rejected" }
   | { readonly kind: "unknown" };
 
 export class SimClient {
@@ -118,7 +118,7 @@ export class SimClient {
       if (this.#world.groups.get(group)?.isDeleting) return;
       if (outcome.kind === "refused")
         throw new Error(`batch ${producer.sequence} of producer ${this.#client} was rejected`);
-      // Some producers give up: a new epoch excludes the appends that may still be in flight.
+      // Some producers give up: a new epoch fences off the appends that may still be in flight.
       if (isOver()) return;
       if (this.#random.chance(0.1)) {
         producer.epoch += 1;
@@ -208,19 +208,19 @@ export class SimClient {
     await this.#try(group, 2, (node) => node.process?.streams.get(group)?.trim());
   }
 
-  /** Asks nodes until one answers. A request that may have been applied is not repeated. */
+  /** Tries nodes until one responds. A request that may have been applied is not repeated. */
   async #try<T>(
     group: number,
     tries: number,
     ask: (node: SimNode) => Promise<T> | undefined,
     { isLocal = false } = {},
   ): Promise<Try<T>> {
-    let last: Try<T> = { kind: "refused" };
+    let last: Try<T> = { kind: "rejected" };
     for (let time = 0; time < tries; time++) {
       const node = this.#nodeFor(group, isLocal || this.#random.chance(this.#world.plan.strayAsks));
       last = await this.#ask(node, ask);
       if (last.kind === "answer" || last.kind === "unknown") return last;
-      if (last.kind === "not there" && last.leader !== null) this.#leaders.set(group, last.leader);
+      if (last.kind === "unavailable" && last.leader !== null) this.#leaders.set(group, last.leader);
       else this.#leaders.delete(group);
       await sleep(this.#world, this.#random.between(5, 100));
     }
@@ -240,11 +240,11 @@ export class SimClient {
   async #ask<T>(node: SimNode, ask: (node: SimNode) => Promise<T> | undefined): Promise<Try<T>> {
     await sleep(this.#world, this.#random.fraction() * 2);
     const { process } = node;
-    if (!process?.isAlive) return { kind: "not there", leader: null };
+    if (!process?.isAlive) return { kind: "unavailable", leader: null };
     const asked = new Promise<Try<T>>((resolve) => {
       process.run(() => {
         const work = ask(node);
-        if (!work) return resolve({ kind: "not there", leader: null });
+        if (!work) return resolve({ kind: "unavailable", leader: null });
         work.then(
           (answer) => resolve({ kind: "answer", answer }),
           (error: unknown) => resolve(this.#failure(error)),
@@ -259,11 +259,11 @@ export class SimClient {
   }
 
   #failure<T>(error: unknown): Try<T> {
-    if (error instanceof NotLeaderError) return { kind: "not there", leader: error.leaderNode ?? null };
-    if (error instanceof RejectedError) return { kind: "refused" };
+    if (error instanceof NotLeaderError) return { kind: "unavailable", leader: error.leaderNode ?? null };
+    if (error instanceof RejectedError) return { kind: "rejected" };
     const name = error instanceof Error ? error.name : "";
     if (name === "OutcomeUnknownError" || name === "DiskError") return { kind: "unknown" };
-    if (name === "NoSpaceError" || name === "TailraceError") return { kind: "refused" };
+    if (name === "NoSpaceError" || name === "TailraceError") return { kind: "rejected" };
     this.#world.fail(error);
     return { kind: "unknown" };
   }

@@ -15,9 +15,9 @@ const leftToScripts: Partial<Readonly<Record<RaftEvent, string>>> = {
   "rejected a vote: below the floor":
     "rules/floor: a replica seldom gets such a vote request between installing a checkpoint and catching up",
   "stepped down: cannot write":
-    "rules/cannot-write: only one run in 5,000 has a disk with space for a start, but not for a leader's frame",
+    "rules/cannot-write: only one run in 5,000 has enough disk space to start up, but not to write a leader's frame",
   "left corruption to a trim":
-    "src/replica/raft-driver.test.ts: the others would have to trim just as the corruption occurs",
+    "src/replica/raft-driver.test.ts: the other replicas would have to trim just as the corruption occurs",
   "stopped: the leader lost data": "why/10-leads-on-in-its-term: needs a broken disk or core, and the run would fail",
   "stopped: two valid logs conflict": "rules/corruption-both-valid: needs a broken core",
   "stopped: two leaders of a term": "impossible while votes are durable, and the run would fail",
@@ -32,7 +32,7 @@ const messagesLeft: readonly string[] = [
   "message: disagree",
 ];
 
-/** Events so rare that a few thousand runs cover only some of them. Each test names the ones that it expects. */
+/** Events so rare that a few thousand runs cover only some of them. Each test lists which of them it expects. */
 export const seldom = {
   leader: "stepped down: corrupt log",
   voter: "a voter came back with another disk",
@@ -54,9 +54,9 @@ export const mustHappen: readonly string[] = [
   ...raftEvents.filter((event) => !(event in leftToScripts) && event !== seldom.leader),
   ...Object.values(messageNames).filter((name) => !messagesLeft.includes(name) && name !== seldom.gone),
   ...faultKinds.map((kind) => `fault: ${kind}`),
-  "fault of a leader",
-  "process ended in a start",
-  "message of an ended session",
+  "fault injected into a leader",
+  "process ended during startup",
+  "message arrived after its session ended",
   "a disk failed",
   "a disk was lost",
   "an old disk was restored",
@@ -80,7 +80,7 @@ export const mustHappen: readonly string[] = [
   ...["ok", "duplicate", "offset", "closed"].map((answer) => `client: append ${answer}`),
   ...["linearizable", "local", "atLeast"].flatMap((read) => [
     `client: ${read} read answer`,
-    `client: ${read} read not there`,
+    `client: ${read} read unavailable`,
   ]),
   "client: linearizable read unknown",
   "client: atLeast read unknown",

@@ -1,13 +1,13 @@
 /**
- * Injects the planned faults of processes, links and disks, and ends each after a while. See `changes.ts` for changes
- * of voters and groups, and `old-disks.ts` for restored disks.
+ * Injects the planned faults of processes, links and disks, and ends each fault after a while. See `changes.ts` for
+ * changes of voters and groups, and `old-disks.ts` for restored disks.
  * @module
  */
 import { SimRandom } from "../random.ts";
 import { flipBit } from "./bit-flips.ts";
 import type { Changes } from "./changes.ts";
 import { type SimNode, volumeBytes } from "./node.ts";
-import { mayWipe, putBackLater } from "./old-disks.ts";
+import { mayWipe, restoreCopyLater } from "./old-disks.ts";
 import type { Fault } from "./plan.ts";
 import { count, type World } from "./world.ts";
 
@@ -51,7 +51,7 @@ export class Faults {
     const node = leader ?? this.#pick(random);
     const other = this.#pick(random, node);
     count(this.#world, `fault: ${fault.kind}`);
-    if (leader) count(this.#world, "fault of a leader");
+    if (leader) count(this.#world, "fault injected into a leader");
     this.#world.trace?.(`--- fault ${fault.number}, ${fault.kind}: ${node.id}`);
     const forMs = random.skewed(20, lastsMaxMs);
     switch (fault.kind) {
@@ -113,8 +113,8 @@ export class Faults {
         node.wipe();
         this.#later(forMs, () => node.start());
         return;
-      case "put back":
-        putBackLater(this.#world, this.#nodes, node, {
+      case "restore old disk":
+        restoreCopyLater(this.#world, this.#nodes, node, {
           after: (ms, work) => this.#after(random.skewed(1, ms), work),
           heal: (ms, work) => this.#later(ms, work),
         });
@@ -155,7 +155,7 @@ export class Faults {
 
   /** Kills a node repeatedly, including while it is starting up again. */
   #crash(node: SimNode, random: SimRandom, times: number): void {
-    if (node.isUp && !node.process) count(this.#world, "process ended in a start");
+    if (node.isUp && !node.process) count(this.#world, "process ended during startup");
     if (random.chance(0.5)) node.kill();
     else node.powerCut();
     this.#later(random.skewed(5, 300), () => {

@@ -150,7 +150,7 @@ export class Invariants {
    * Called when an old copy of a node's disk is restored. The node has forgotten the promises that it made after the
    * copy was taken, and leaders must notice that.
    */
-  putBack(node: NodeId, counted: readonly Counted[]): void {
+  restoreCopy(node: NodeId, counted: readonly Counted[]): void {
     this.restored.add(node);
     for (const { promises } of this.#groups.values()) promises.forget(node);
     for (const one of counted) this.#factsOf(one.group).forgot.set(one.replica, one);
@@ -265,7 +265,7 @@ export class Invariants {
           index >= watched.commit,
           `invariant 15: ${node} truncates group ${g.group} to ${index}, below its commit index ${watched.commit}`,
         );
-        // The replica never had batches that the disk rejected.
+        // Check only durable batches: the disk may have rejected the later ones.
         const held = watched.digests.slice(0, watched.durable);
         const lost = held.findIndex(
           (digest, at) => at >= index && digest !== undefined && digest === chain.committedAt(at),
@@ -337,8 +337,8 @@ export class Invariants {
     const other = leaders.get(term) ?? g.self;
     must(other === g.self, `invariant 1: ${g.self} and ${other} lead term ${term} of group ${g.group}`);
     leaders.set(term, g.self);
-    // A paused candidate may win an old term while later leaders commit. It must have the batches that earlier terms
-    // committed.
+    // A paused candidate may win an old term while later leaders commit. It needs only the batches that were committed
+    // in earlier terms.
     const committedEnd = chain.committedEndBefore(term);
     must(
       g.log.end >= committedEnd,
@@ -394,7 +394,7 @@ export class Invariants {
     }
     if (role.kind !== "leader") return;
     must(role.reads.length <= readsMax, `invariant 11: ${name} has ${role.reads.length} pending reads`);
-    must(role.progress.size <= replicasMax, `invariant 11: ${name} counts ${role.progress.size} replicas`);
+    must(role.progress.size <= replicasMax, `invariant 11: ${name} tracks ${role.progress.size} replicas`);
   }
 
   /**
@@ -407,9 +407,9 @@ export class Invariants {
     const without = log.voters.filter((voter) => {
       const key = `${nodeOf(voter)}/${group}/${voter}`;
       const watched = this.#watched.get(key);
-      // A replica that is not open is assumed to hold what it acknowledged. `opened` checks that all of that is there
-      // after a restart. If the disk was lost instead, the new disk holds a different replica, and the loss is no worse
-      // than losing the disk just after the commit.
+      // A replica that is not open is assumed to hold the batches that it acknowledged. `opened` verifies that
+      // assumption after a restart. If the disk was lost instead, the new disk holds a different replica, and the loss
+      // is no worse than losing the disk just after the commit.
       const durable = watched ? watched.durable : promises.durableEnd(voter);
       const held = watched ? watched.digests : this.#closed.get(key);
       return durable <= last || held?.[last] !== digests[last] || forgot.get(voter)?.term === term;

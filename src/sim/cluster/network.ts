@@ -35,8 +35,8 @@ export interface NetworkPlan {
 }
 
 /**
- * An ordered channel of a session. Follower to leader is one lane. Leader to follower has two: one for batches, and one
- * for small messages.
+ * An ordered channel of a session. There is one lane from follower to leader, and there are two from leader to
+ * follower: one for batches, and one for small messages.
  */
 class Lane {
   lastMs = 0;
@@ -116,7 +116,7 @@ export class SimNetwork {
     this.#count = options.count;
   }
 
-  /** Fails the link from one node to another. The opposite direction still works. */
+  /** Cuts the link from one node to another. The opposite direction still works. */
   cut(from: NodeId, to: NodeId): void {
     this.#cut.add(linkOf(from, to));
   }
@@ -179,7 +179,7 @@ export class SimNetwork {
     for (const session of this.#sessions.filter(isMeant)) this.#break(session);
   }
 
-  /** Called when a process has ended. The other processes learn of it over the links that work. */
+  /** Called when a process has ended. Breaks all its sessions. */
   ended(peer: Peer): void {
     if (this.peers.get(peer.node) === peer) this.peers.delete(peer.node);
     for (const session of this.#sessions) {
@@ -187,7 +187,7 @@ export class SimNetwork {
     }
   }
 
-  /** The network as one process uses it. */
+  /** Returns the network interface of one process. */
   netOf(peer: () => Peer): PeerNet {
     return {
       open: (to, hello) => this.#open(peer(), to, hello),
@@ -361,7 +361,7 @@ export class SimNetwork {
     }
     lane.inFlight.shift();
     lane.arrived += 1;
-    if (session.isOver) this.#count("message of an ended session");
+    if (session.isOver) this.#count("message arrived after its session ended");
     this.#deliver(to, next.arrive);
     if (lane === session.down) this.#release(session, session.data);
   }

@@ -1,5 +1,5 @@
 /**
- * The groups of a simulated node: opens, rebuilds and removes them as the catalogue of a real cluster would require.
+ * The groups of a simulated node: opens, rebuilds and removes them, as a real node does when the catalogue changes.
  * @module
  */
 import { NoSpaceError } from "../../base/disk-errors.ts";
@@ -192,7 +192,9 @@ export class NodeGroups {
     void archive();
   }
 
-  /** Before files are dropped, the committed batches in them are archived. Both the driver and retention drop files. */
+  /**
+   * Archives committed batches before their files are deleted, whether the driver or retention truncates the prefix.
+   */
   #archiveBeforeDrop(process: Process, log: GroupLog): void {
     const { archive } = this.#world;
     const truncatePrefix = log.truncatePrefix.bind(log);

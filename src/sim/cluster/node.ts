@@ -185,12 +185,12 @@ export class SimNode {
    * Restores an old copy of the disk.
    * @param counted The positions that leaders had recorded as acknowledged by this node.
    */
-  putBack({ disk, made }: NodeImage, counted: readonly Counted[]): void {
+  restoreCopy({ disk, made }: NodeImage, counted: readonly Counted[]): void {
     this.#world.trace?.(`--- an old copy of the disk of ${this.id} is restored`);
     this.#kill();
-    this.#disk.putBack(disk);
+    this.#disk.restoreCopy(disk);
     this.#groups = new NodeGroups(this.#world, this.id, made);
-    this.#world.invariants.putBack(this.id, counted);
+    this.#world.invariants.restoreCopy(this.id, counted);
   }
 
   /** Replaces the disk by an empty one. */
@@ -335,7 +335,10 @@ export class SimNode {
     return process;
   }
 
-  /** Periodically tells replicas which node to ask for the leader, if their own logs name no voter that can help. */
+  /**
+   * Periodically gives each replica a hint about where to look for its leader, if none of the voters in its log can
+   * help.
+   */
   #hint(process: Process, hints: LeaderHints): void {
     const { driver, clock, known } = process;
     clock.after(hintIntervalMs, () => {

@@ -1,6 +1,6 @@
 /**
  * Lost disks, and disks that are restored from an old copy. Both faults are injected only while the other voters have
- * everything that the affected node may have promised. Otherwise the cluster would inevitably lose data.
+ * all batches that the affected node may have acknowledged. Otherwise the cluster would inevitably lose data.
  * @module
  */
 import type { Group } from "../../raft/group.ts";
@@ -63,7 +63,7 @@ export function othersHaveMajority(
  * - So the copy is restored only in the term in which it was taken, while the leader is unchanged and all other voters
  *   have every batch that the node has ever acknowledged. Then the leader must notice the loss.
  */
-export function putBackLater(world: World, nodes: readonly SimNode[], node: SimNode, times: Times): void {
+export function restoreCopyLater(world: World, nodes: readonly SimNode[], node: SimNode, times: Times): void {
   if (!node.process) return;
   const promised = promisesOf(world, node);
   if (!promised) return;
@@ -71,11 +71,11 @@ export function putBackLater(world: World, nodes: readonly SimNode[], node: SimN
   times.after(2000, () => {
     if (!node.process || !isUnchanged(world, node, promised)) return;
     node.kill();
-    times.heal(2000, () => putBack(world, nodes, node, { image, promised }));
+    times.heal(2000, () => restoreCopy(world, nodes, node, { image, promised }));
   });
 }
 
-function putBack(
+function restoreCopy(
   world: World,
   nodes: readonly SimNode[],
   node: SimNode,
@@ -83,7 +83,7 @@ function putBack(
 ): void {
   if (!node.isUp && othersHold(world, nodes, node, old.promised)) {
     count(world, "an old disk was restored");
-    node.putBack(old.image, countedOf(world, nodes, node));
+    node.restoreCopy(old.image, countedOf(world, nodes, node));
   }
   node.start();
 }
@@ -134,7 +134,7 @@ function othersHold(
   });
 }
 
-/** The acknowledgements that leaders count for a node. */
+/** For each group, the position that the leader has recorded as acknowledged by this node. */
 function countedOf({ groups }: World, nodes: readonly SimNode[], node: SimNode): Counted[] {
   return [...groups.keys()].flatMap((group) => {
     const leader = leaderOf(nodes, group);

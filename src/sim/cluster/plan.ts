@@ -26,7 +26,7 @@ const usualWeights = {
   "break sessions": 4,
   wipe: 1,
   /** An old copy of the disk is restored. */
-  "put back": 1,
+  "restore old disk": 1,
   "slow disk": 1,
   "full disk": 1,
   "bit flip": 1,
@@ -64,7 +64,7 @@ export interface ClusterPlan {
   readonly network: NetworkPlan;
   readonly raft: RaftSettings;
   readonly log: LogOptions;
-  /** Size at which a segment ends. */
+  /** Size at which a segment is sealed. */
   readonly segmentBytes: number;
   /** Rates of the slowest and the fastest clock. */
   readonly clockRates: readonly [number, number];
@@ -76,12 +76,12 @@ export interface ClusterPlan {
   readonly strayAsks: number;
   /** Probability that a sync fails. */
   readonly syncFails: number;
-  /** Retention of the streams. Undefined: only clients trim. */
+  /** Retention of the streams. If undefined, only clients trim the streams. */
   readonly retention?: RetentionPlan | undefined;
   readonly faults: readonly Fault[];
 }
 
-/** Retention settings of all streams, and how often each node applies them. 0: no limit. */
+/** Retention settings of all streams, and how often each node applies them. A limit of 0 means no limit. */
 export interface RetentionPlan {
   readonly bytes: number;
   readonly ageS: number;
@@ -106,9 +106,9 @@ function crowded(creditBytes: number, campaigningMaxGroups: number): ClusterPlan
 }
 
 /** Draws the plan of a run. */
-export function planOf(seed: number, { nodes: wanted, profile }: PlanOptions = {}): ClusterPlan {
+export function planOf(seed: number, { nodes: requested, profile }: PlanOptions = {}): ClusterPlan {
   const random = SimRandom.of(seed, 1);
-  const nodes = wanted ?? random.pick([3, 3, 3, 4, 5]);
+  const nodes = requested ?? random.pick([3, 3, 3, 4, 5]);
   const isSlow = random.chance(0.2);
   const drawn: Omit<ClusterPlan, "faults"> = {
     nodes,

@@ -59,7 +59,7 @@ export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
       "full disk": 8,
       "slow disk": 6,
       wipe: 4,
-      "put back": 6,
+      "restore old disk": 6,
       "crash loop": 3,
       kill: 2,
       "bit flip": 16,
@@ -113,7 +113,7 @@ export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
   // Restores old copies of a node's data folder. A copy is restored only while the leader is unchanged, so this profile
   // keeps other faults rare.
   copies: {
-    weights: { "put back": 8, "change voters": 1, "slow disk": 1 },
+    weights: { "restore old disk": 8, "change voters": 1, "slow disk": 1 },
     faultGapMs: 700,
     steer: (random, { nodes, network }) => ({
       groups: random.between(1, 2),
@@ -125,7 +125,7 @@ export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
   },
   // Streams are created and deleted while retention drops records and leaders change.
   streams: {
-    weights: { create: 10, delete: 10, transfer: 4, "cut off": 3, kill: 3, "power cut": 2, "put back": 2 },
+    weights: { create: 10, delete: 10, transfer: 4, "cut off": 3, kill: 3, "power cut": 2, "restore old disk": 2 },
     faultGapMs: 250,
     steer: (random) => ({
       groups: 3,

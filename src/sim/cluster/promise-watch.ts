@@ -65,7 +65,7 @@ export class PromiseWatch {
 
   /**
    * A checkpoint replaced the replica's log, so the replica need not hold the batches that it acknowledged earlier. Its
-   * floor protects those batches instead: the replica never votes for a log that is behind the one it discarded.
+   * vote floor protects those batches instead: the replica never votes for a log that is behind the one it discarded.
    */
   restarted(replica: ReplicaId): void {
     this.#of(replica).durable = undefined;

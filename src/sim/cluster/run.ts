@@ -48,10 +48,11 @@ export interface ClusterRunOptions extends SimulationOptions<RunScript, ClusterP
   /** Replaces the plan that the seed gives. */
   readonly plan?: ClusterPlan;
   /**
-   * Steers the cluster through an execution that is too rare in random runs. Called when the groups exist, and awaited.
+   * Steers the cluster through an execution that is too rare in random runs. The run calls this function once the
+   * groups exist, and waits for it.
    */
   readonly direct?: ((stage: Stage) => Promise<void>) | undefined;
-  /** Makes a node's disk break promises that real disks keep. */
+  /** Makes a node's disk violate the guarantees of real disks. */
   readonly breakDisk?: (disk: SimDisk) => void;
 }
 

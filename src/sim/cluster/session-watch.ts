@@ -29,7 +29,7 @@ export class SessionWatch {
           must(ended.includes(hello), `invariant 16: ${this.#node} accepts an outdated session of ${hello.from}`);
           return;
         }
-        if (known) must(ended.includes(known), `invariant 16: ${this.#node} counts two sessions of ${hello.from}`);
+        if (known) must(ended.includes(known), `invariant 16: ${this.#node} has two active sessions of ${hello.from}`);
         this.#counted.set(hello.from, hello);
         return;
       }

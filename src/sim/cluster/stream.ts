@@ -175,7 +175,7 @@ export class SimStream implements RetainedStream {
     if (this.#stream.logStart > logStart) count(this.#world, "retention dropped records");
   }
 
-  /** Ends the stream, and resolves when the end is committed. */
+  /** Closes the stream for deletion, and resolves when that is committed. */
   async close(): Promise<void> {
     await this.#replica.end();
   }
@@ -215,7 +215,7 @@ function answerOf(answer: StreamAnswer): AppendAnswer {
   return { kind: "ok", appended: { index, baseOffset, nextOffset, digest } };
 }
 
-/** Logs are opened by the simulated node itself. */
+/** A stub, because the simulated node opens its logs itself. */
 const noLogs: Replicas = {
   isStandalone: false,
   groups: () => [],

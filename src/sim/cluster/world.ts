@@ -11,7 +11,7 @@ import type { Invariants } from "./invariants.ts";
 import type { SimNetwork } from "./network.ts";
 import type { ClusterPlan } from "./plan.ts";
 
-/** A group, as the catalogue of a real cluster would have it. */
+/** A group's entry in the simulated catalogue. */
 export interface GroupRecord {
   readonly group: number;
   readonly voters: readonly ReplicaId[];

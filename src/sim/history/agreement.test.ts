@@ -1,4 +1,4 @@
-/** Both checkers must agree on random histories, valid ones and those with false answers. */
+/** Both checkers must agree on random histories, whether they are valid or were mutated. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "../../../test/support/properties.ts";
@@ -14,14 +14,14 @@ function violations({ history, log }: Story): string[] {
   return checkHistory(history, new Map([["s", log]])).map(({ sentence }) => sentence);
 }
 
-const told = fc.array(fc.tuple(fc.constantFrom(...Object.values(lies)), fc.nat(11), fc.nat(23)), {
+const mutations = fc.array(fc.tuple(fc.constantFrom(...Object.values(lies)), fc.nat(11), fc.nat(23)), {
   minLength: 1,
   maxLength: 2,
 });
 
 const lied = (controls: boolean) =>
   fc
-    .tuple(stories({ controls }), told)
+    .tuple(stories({ controls }), mutations)
     .map(([story, all]) => all.reduce((changed, [lie, which, how]) => lie(changed, which, how), story));
 
 describe("the two checkers", () => {
@@ -36,7 +36,7 @@ describe("the two checkers", () => {
     );
   });
 
-  test("agree on histories with false answers", { timeout }, () => {
+  test("agree on mutated histories", { timeout }, () => {
     const seed = chooseSeed("histories with lies");
     const found = { right: 0, wrong: 0 };
     fc.assert(
@@ -48,7 +48,7 @@ describe("the two checkers", () => {
       }),
       { seed, numRuns: 4000 },
     );
-    assert.ok(found.right > 400 && found.wrong > 400, `${found.right} were right, ${found.wrong} wrong`);
+    assert.ok(found.right > 400 && found.wrong > 400, `${found.right} were valid, ${found.wrong} invalid`);
   });
 
   test("agree without the final log, except on violations that only the log shows", { timeout }, () => {

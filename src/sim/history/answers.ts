@@ -109,8 +109,11 @@ function duplicateShows(
     return undefined;
   }
   if (first && (first.index !== batch.index || first.baseOffset !== batch.baseOffset)) {
-    const told = `index ${first.index} and offset ${first.baseOffset}`;
-    report("invariant 9", `${nameOf(append)} was told that the original has ${told}, but it is ${described(batch)}`);
+    const reported = `index ${first.index} and offset ${first.baseOffset}`;
+    report(
+      "invariant 9",
+      `${nameOf(append)} was told that the original has ${reported}, but it is ${described(batch)}`,
+    );
     return undefined;
   }
   return { kind: "shown", states, says: `was reported as a duplicate of batch ${batch.index}` };
@@ -124,31 +127,31 @@ function rejectionShows(log: FinalLog, append: AppendOperation, shown: Shown, re
   const { producer, fence = "", expectedOffset } = append;
   const says = `was told that ${wordsOf(shown)}`;
   const isTaken = producer ? log.taking(producer) : log.states;
-  const refused = (states: States | undefined, inForce?: string): Effect | undefined => {
+  const rejectedIn = (states: States | undefined, inForce?: string): Effect | undefined => {
     const isSomeFenced = states && (inForce === undefined || log.firstFenced(states, inForce) !== undefined);
     if (isSomeFenced) return { kind: "shown", states, says, ...(inForce !== undefined && { fence: inForce }) };
     report("invariant 8", `${nameOf(append)} ${says}, which was never true`);
     return undefined;
   };
-  const pointless = (why: string): undefined => {
+  const unjustified = (why: string): undefined => {
     report("condition", `${nameOf(append)} ${says}, but ${why}`);
   };
   switch (shown.kind) {
     case "producer": {
       const { epoch, sequence } = shown;
-      if (!producer) return pointless("it has no producer");
+      if (!producer) return unjustified("it has no producer");
       const isStale = epoch > producer.epoch && sequence > 0;
       const isGap = epoch === producer.epoch && sequence < producer.sequence;
-      if (!isStale && !isGap) return pointless("that is no reason to reject it");
-      return refused(log.taking({ id: producer.id, epoch, sequence }));
+      if (!isStale && !isGap) return unjustified("that is no reason to reject it");
+      return rejectedIn(log.taking({ id: producer.id, epoch, sequence }));
     }
     case "fence":
-      return shown.token === fence ? pointless("it carries that very token") : refused(isTaken, shown.token);
+      return shown.token === fence ? unjustified("the append has that token") : rejectedIn(isTaken, shown.token);
     case "offset": {
       const { nextOffset } = shown;
       if (expectedOffset === undefined || expectedOffset === nextOffset)
-        return pointless("that does not violate its condition");
-      return refused(inBoth(log.ending(nextOffset), isTaken), fence);
+        return unjustified("that does not violate its condition");
+      return rejectedIn(inBoth(log.ending(nextOffset), isTaken), fence);
     }
   }
 }

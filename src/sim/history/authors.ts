@@ -112,7 +112,7 @@ function authorOf(log: FinalLog, batch: LogBatch, tries: readonly Write[], repor
     .sort((a, b) => a.invoked.order - b.invoked.order);
   if (possible[0]) return possible[0];
   const [last] = tries.slice(-1);
-  const why = last ? `${nameOf(last)} was told that nothing was written` : "no client appended it";
+  const why = last ? `${nameOf(last)} was reported as not written` : "no client appended it";
   report("outcome", `${log.nameOf(batch)} is in the log, but ${why}`);
   return undefined;
 }
@@ -151,23 +151,23 @@ function checkAcknowledged(
 ): void {
   const { outcome } = write;
   if (outcome.kind !== "ok") return;
-  const told = "index" in outcome ? `at index ${outcome.index}` : `at offset ${outcome.nextOffset}`;
-  const name = () => `${nameOf(write)} was acknowledged ${told}`;
+  const reported = "index" in outcome ? `at index ${outcome.index}` : `at offset ${outcome.nextOffset}`;
+  const name = () => `${nameOf(write)} was acknowledged ${reported}`;
   const batch = place === undefined ? undefined : log.batches[place];
   if (!batch) {
-    // Another call got the same answer. That has been reported already.
+    // Another call got the same acknowledgement, and `authorOf` has already reported that violation.
     if (found && isAcknowledgedAt(write, found)) return;
     report("invariant 6", `${name()}, but is ${found ? at(found) : "not in the log"}`);
     return;
   }
   const nextOffset = batch.baseOffset + batch.count;
-  const isAsTold =
+  const isAsReported =
     outcome.nextOffset === nextOffset &&
     (!("index" in outcome) || (outcome.baseOffset === batch.baseOffset && outcome.digest === batch.digest));
-  if (isAsTold) return;
+  if (isAsReported) return;
   const has = `offsets ${batch.baseOffset} to ${nextOffset} and digest ${batch.digest}`;
-  const says = "index" in outcome ? `${outcome.baseOffset} to ${outcome.nextOffset} and ${outcome.digest}` : told;
-  report("invariant 6", `${name()}, where it has ${has}, but the client was told ${says}`);
+  const says = "index" in outcome ? `${outcome.baseOffset} to ${outcome.nextOffset} and ${outcome.digest}` : reported;
+  report("invariant 6", `${name()}, where it has ${has}, but the acknowledgement has ${says}`);
 }
 
 function at({ index }: LogBatch): string {

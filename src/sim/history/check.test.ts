@@ -1,4 +1,4 @@
-/** Violations in small histories, their messages, and the time for a large history. */
+/** Tests the violations found in small histories, their messages, and the running time for a large history. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { AssertionError } from "../../base/assert.ts";
@@ -136,7 +136,7 @@ function leastMs(batches: number): number {
   ]);
   const logs = new Map([["s", log]]);
   const tookMs = Array.from({ length: 20 }, () => {
-    // CPU time: on a busy machine, only the short checks get through without a pause.
+    // Measure CPU time, because a busy machine would preempt the long checks more often than the short ones.
     const begin = process.cpuUsage();
     assert.deepEqual(checkHistory(history, logs), []);
     const { user, system } = process.cpuUsage(begin);

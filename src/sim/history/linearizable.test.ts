@@ -1,4 +1,4 @@
-/** The small histories again, with and without the final log. */
+/** Runs the exhaustive checker on the small histories of `testdata/cases.ts`, with and without the final log. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { linearizable } from "./linearizable.ts";
@@ -11,7 +11,7 @@ describe("linearizable()", () => {
       assert.equal(linearizable(history, log), expected);
     });
 
-    // Without the log, the position of control batches without a client's request is unknown.
+    // Only the final log shows the position of control batches that no client requested.
     if (log.some(({ value, count }) => value === undefined && count === 0)) continue;
     const expectedWithoutLog = finds.length === 0 || isExplainedWithoutLog === true;
     test(`${name}, and the log is not known: ${expectedWithoutLog ? "there is an order" : "no order explains it"}`, () => {

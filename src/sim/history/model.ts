@@ -97,8 +97,8 @@ function stepAppend(state: State, append: AppendOperation): State | undefined {
     case "duplicate": {
       if (verdict.kind === "refused" || !append.producer) return undefined;
       const first = verdict.kind === "duplicate" ? verdict.first : { index, baseOffset };
-      const told = outcome.first ?? first;
-      if (told.index !== first.index || told.baseOffset !== first.baseOffset) return undefined;
+      const reported = outcome.first ?? first;
+      if (reported.index !== first.index || reported.baseOffset !== first.baseOffset) return undefined;
       return verdict.kind === "duplicate" ? state : written(state, append);
     }
     case "refused":

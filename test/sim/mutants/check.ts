@@ -1,5 +1,5 @@
 /**
- * Part of `npm run check`: compares the mutants with the markers in the source, and prints what is wrong.
+ * Part of `npm run check`: compares the mutants with the markers in the source, and prints any mismatches.
  * @module
  */
 import { join, relative } from "node:path";
@@ -17,8 +17,8 @@ for (const rule of new Set(changes.map((change) => change.rule))) {
   const places = markers.filter((marker) => marker.rule === rule).map(placeOf);
   if (places.length === 0) {
     problems.push(
-      `No marker names the rule "${rule}" of test/sim/mutants/. Write "// rule ${rule}" above the statement that keeps it ` +
-        "now. If nothing has to keep it any more, remove its mutants and say why in the commit.",
+      `No marker names the rule "${rule}" of test/sim/mutants/. Write "// rule ${rule}" above the statement that enforces ` +
+        "it now. If the rule is no longer needed, remove its mutants and say why in the commit.",
     );
   }
   if (places.length > 1)

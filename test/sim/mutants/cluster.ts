@@ -1,13 +1,13 @@
 import type { Mutants } from "./runner.ts";
 
-/** The rules of replication, each broken. */
+/** Mutants of replication. Each breaks one rule. */
 export const cluster: Mutants = {
   simulator: "cluster",
   calm: "src/raft/scripts.test.ts > only-voter",
   mutants: [
     // Commits.
     {
-      broken: "a leader commits batches of earlier terms by counting",
+      broken: "a leader commits batches of earlier terms by counting replicas",
       rule: "commit-own-term",
       instead: "if (end <= log.commit) return;",
       fails: "src/raft/scripts.test.ts > commit-own-term",
@@ -22,7 +22,7 @@ export const cluster: Mutants = {
       runs: { seeds: 30, profile: "four voters", says: /invariant 6: / },
     },
     {
-      broken: "the voters before a change are counted, not the newest ones",
+      broken: "the majority is computed from the old voters, not the newest ones",
       rule: "majority-of-newest-voters",
       instead: "majorityValue(log.committedVoters, (voter) => durableEndOf(g, role, voter)),",
       fails: "src/raft/scripts.test.ts > 19-observer-votes",
@@ -134,7 +134,7 @@ export const cluster: Mutants = {
       runs: { seeds: 30, profile: "elections", says: /grants a pre-vote/ },
     },
     {
-      broken: "a replica votes for a candidate that lacks batches which it discarded itself",
+      broken: "a replica that discarded batches votes for a candidate that lacks them",
       rule: "discarded-batches-bound-votes",
       instead: "return true;",
       fails: "src/raft/scripts.test.ts > floor: A replica that discarded part of its log",
@@ -148,13 +148,13 @@ export const cluster: Mutants = {
       runs: { seeds: 10, profile: "wiped voter", says: /invariant (3|14): / },
     },
     {
-      broken: "a voter with a new disk has the name of the old replica",
+      broken: "a voter with a new disk reuses the old replica id",
       rule: "new-disk-new-replica",
       instead: 'const diskId = "00".repeat(16);',
       runs: { seeds: 10, profile: "wiped voter", says: /invariant (5|13): / },
     },
     {
-      broken: "a rebuilt replica has the name of the lost one",
+      broken: "a rebuilt replica reuses the id of the lost replica",
       rule: "new-replica-generation",
       instead: "const generation = old.generation;",
       fails: "test/sim/executions-rebuild.test.ts > starts a new generation, and keeps its replica's hard state",
@@ -222,13 +222,13 @@ export const cluster: Mutants = {
 
     // Leaders.
     {
-      broken: "a new leader does not call its voters",
+      broken: "a new leader does not announce itself to the voters",
       rule: "call-voters",
       instead: "",
       fails: "src/raft/scripts.test.ts > 16-winner-announces-itself",
     },
     {
-      broken: "a new leader calls its voters only once",
+      broken: "a new leader announces itself only once",
       rule: "call-voters-again",
       instead: "role.announceAtMs = Number.POSITIVE_INFINITY;",
       also: [{ rule: "call-lost-voters", instead: "" }],
@@ -241,38 +241,38 @@ export const cluster: Mutants = {
       fails: "src/raft/scripts.test.ts > leader-change-lazy",
     },
     {
-      broken: "a leader that steps down does not tell its followers",
+      broken: "a leader that steps down does not notify its followers",
       rule: "tell-followers",
       instead: "",
       fails: "src/raft/scripts.test.ts > 17-heartbeats-of-a-node",
-      runs: { seeds: 10, profile: "a leader without room", says: /invariant 12: / },
+      runs: { seeds: 10, profile: "leader with a full disk", says: /invariant 12: / },
     },
     {
-      broken: "a leader stays after a majority has left it",
+      broken: "a leader does not step down after a majority has stopped following it",
       rule: "step-down-if-left",
       instead: "checkQuorum(g, role, context);",
       fails: "src/raft/scripts.test.ts > majority-left",
     },
     {
-      broken: "a leader stays without a majority of followers",
+      broken: "a leader does not step down when it has lost its quorum",
       rule: "check-quorum",
       instead: "role.quorumLostAtMs = nowMs;",
       fails: "src/raft/scripts.test.ts > check-quorum",
     },
     {
-      broken: "a leader with a full disk stays",
+      broken: "a leader with a full disk does not step down",
       rule: "full-disk-ends-leadership",
       instead: "",
       fails: "src/raft/scripts.test.ts > cannot-write",
     },
     {
-      broken: "a leader takes appends while it transfers leadership",
+      broken: "a leader accepts appends while it transfers leadership",
       rule: "no-appends-during-transfer",
       instead: 'return role.kind === "leader";',
       fails: "src/raft/scripts.test.ts > C071-transfer-under-load",
     },
     {
-      broken: "a leader replaces a batch that it already sent by another one of its term",
+      broken: "a leader replaces a batch that it has sent with another batch of the same term",
       rule: "sent-batch-is-final",
       instead: "if (role.sentEnd > end) sendBatchesToAll(g, context);",
       fails: "src/raft/scripts.test.ts > disk-full-leader",
@@ -296,7 +296,7 @@ export const cluster: Mutants = {
       fails: "src/raft/scripts.test.ts > 14-old-copy-and-a-dead-node",
     },
     {
-      broken: "a node does not say that a group was deleted",
+      broken: "a node does not report that a group was deleted",
       rule: "tell-of-deletion",
       instead: 'this.#queue(session, { kind: "notYet", group });',
       fails: "src/raft/scripts.test.ts > not-yet",
@@ -311,7 +311,7 @@ export const cluster: Mutants = {
       runs: { seeds: 10, profile: "lacking term", says: /by itself/ },
     },
     {
-      broken: "a follower that is behind tells others to truncate",
+      broken: "a lagging follower makes other replicas truncate their logs",
       rule: "only-leader-finds-divergence",
       before:
         'if (next > log.end) {\n  sendToFollower(g, context, node, { kind: "diverged", group: g.group, term: g.term, id, atTerm: before.term, end: log.end });\n  return;\n}',
@@ -338,7 +338,7 @@ export const cluster: Mutants = {
       fails: "src/raft/scripts.test.ts > old-answers",
     },
     {
-      broken: "a batch with another digest in the same place is truncated, not checked",
+      broken: "a digest mismatch at the same index and term causes a truncation, not a check for corruption",
       rule: "find-contradictions",
       instead: "",
       fails: "src/raft/scripts.test.ts > corruption-follower",
@@ -350,13 +350,13 @@ export const cluster: Mutants = {
       runs: { seeds: 10, profile: "elections", says: /invariant 12: / },
     },
     {
-      broken: "the batches in flight to a node have no common limit",
+      broken: "the batches in flight to a node have no shared flow-control window",
       rule: "limit-session-bytes",
       instead: "return true;",
       fails: "src/raft/scripts.test.ts > flow-control",
     },
     {
-      broken: "a group that waited for the common limit is forgotten",
+      broken: "a group that waited for the flow-control window is never resumed",
       rule: "resume-when-window-opens",
       instead: "",
       fails: "src/raft/scripts.test.ts > flow-control",
@@ -370,7 +370,7 @@ export const cluster: Mutants = {
 
     // Voters.
     {
-      broken: "voters stay after the batch that named them is truncated",
+      broken: "a change of voters stays in force after its batch is truncated",
       rule: "truncation-restores-voters",
       instead: "",
       fails: "src/raft/scripts.test.ts > voters-rolled-back",
@@ -408,7 +408,7 @@ export const cluster: Mutants = {
       fails: "src/raft/scripts.test.ts > voters-remove-leader",
     },
     {
-      broken: "the voters change although a majority of the new ones is behind",
+      broken: "the voters change although a majority of the new voters is behind",
       rule: "new-majority-is-ready",
       instead: "return undefined;",
       fails: "src/raft/scripts.test.ts > 22-change-keeps-a-majority",
@@ -481,7 +481,7 @@ export const cluster: Mutants = {
       runs: { seeds: 30, profile: "new leader", says: /invariant 8: / },
     },
     {
-      broken: "an append is rejected because of state that may be old",
+      broken: "an append is rejected because of state that may be stale",
       rule: "rejection-is-a-read",
       instead: "",
       runs: { seeds: 10, profile: "rejected by an old leader", says: /invariant 8: / },

@@ -1,5 +1,5 @@
 /**
- * Tests that each mutant of a list is noticed.
+ * Checks that a test detects each mutant of a list.
  * @module
  */
 import assert from "node:assert/strict";
@@ -8,11 +8,11 @@ import { Semaphore } from "../../../src/base/semaphore.ts";
 import { isLong } from "../../support/long.ts";
 import { type Mutant, type Mutants, type Outcome, tryMutant } from "./runner.ts";
 
-/** Processes that run at the same time. */
+/** Number of mutants that run concurrently. */
 const atOnce = 2;
 const timeoutMs = 600_000;
 
-/** One test for each mutant. The first one begins to run them all. */
+/** Defines one test for each mutant. The first test starts all mutants, and each test awaits its own result. */
 export function testEach(list: Mutants): void {
   let outcomes: Map<Mutant, Promise<Outcome>> | undefined;
   describe("a test notices that", () => {
@@ -39,7 +39,7 @@ function runAll(list: Mutants): Map<Mutant, Promise<Outcome>> {
   return new Map(
     list.mutants.map((mutant) => {
       const outcome = run(mutant);
-      // Its test reports it, later.
+      // The mutant's own test reports the error later.
       outcome.catch(() => {});
       return [mutant, outcome];
     }),

@@ -1,6 +1,6 @@
 /**
- * `bun test/sim/mutants/first-failing-seed.ts SIMULATOR SEEDS SAYS [PROFILE]`: simulates the seeds from 1 on until a run fails
- * with a message that matches `SAYS`.
+ * `bun test/sim/mutants/first-failing-seed.ts SIMULATOR SEEDS SAYS [PROFILE]`: simulates the seeds from 1 on until a
+ * run fails with a message that matches `SAYS`.
  * @module
  */
 import type { SimulationName } from "../../../src/sim/simulation.ts";
@@ -12,6 +12,6 @@ for (let seed = 1; seed <= Number(seeds); seed++) {
   const failure = await failureOf(simulator as SimulationName, seed, profile);
   if (!failure) continue;
   const isExpected = new RegExp(says).test(failure.message);
-  console.log(`seed ${seed} ${isExpected ? "fails" : "fails otherwise"}: ${failure.message}`);
+  console.log(`seed ${seed} ${isExpected ? "fails" : "fails for another reason"}: ${failure.message}`);
   if (isExpected) break;
 }

@@ -1,6 +1,6 @@
 import type { Mutants } from "./runner.ts";
 
-/** The rules of gossip, each broken. */
+/** Mutants of gossip. Each breaks one rule. */
 export const gossip: Mutants = {
   simulator: "gossip",
   calm: "src/gossip/scripts.test.ts > a member that answers is probed once in each period",
@@ -72,7 +72,7 @@ export const gossip: Mutants = {
         "src/gossip/scripts.test.ts > a silent member is probed through three others, then suspected, then declared",
     },
     {
-      broken: "a member in bad health probes like a healthy one",
+      broken: "a member with poor local health does not extend its probe timeouts",
       rule: "patience-in-bad-health",
       instead: "return ms;",
       fails: "src/gossip/scripts.test.ts > a member in bad health waits longer and probes less often",
@@ -103,7 +103,7 @@ export const gossip: Mutants = {
       fails: "src/gossip/scripts.test.ts > a silent rival that answers with a higher incarnation is alive, so the name",
     },
     {
-      broken: "of two processes with one name the younger one keeps it",
+      broken: "the younger of two processes with the same name keeps the name",
       rule: "elder-keeps-name",
       instead: "const isOlder = upMs < ack.upMs;",
       fails: "src/gossip/scripts.test.ts > name conflict: this process is older, so it keeps the name and reports",
@@ -123,7 +123,7 @@ export const gossip: Mutants = {
       fails: "src/gossip/scripts.test.ts > a displaced process confirms to its rival that the rival holds the name",
     },
     {
-      broken: "a displaced process that is told that it has the name does not take it",
+      broken: "a displaced process does not take the name when its rival yields it",
       rule: "take-yielded-names",
       instead: "const isHolder = isOlder;",
       fails: "src/gossip/scripts.test.ts > one of two processes that displaced each other takes the name",
@@ -135,7 +135,7 @@ export const gossip: Mutants = {
       fails: "src/gossip/scripts.test.ts > a displaced process does not claim its name in syncs: a member that knows",
     },
     {
-      broken: "a displaced process does not ask a third one whether it is running",
+      broken: "a displaced process does not check whether a third rival is running",
       rule: "ask-each-rival",
       instead: "g.standing = { ...standing, rival };",
       fails: "src/gossip/scripts.test.ts > a displaced process pings a third rival at once, and takes over the name",
@@ -155,7 +155,7 @@ export const gossip: Mutants = {
       runs: { seeds: 20 },
     },
     {
-      broken: "a member answers pings for another one that had its address before",
+      broken: "a member answers pings that are meant for the previous owner of its address",
       rule: "pings-name-their-target",
       instead: "",
       fails: "src/gossip/scripts.test.ts > a ping for another id at this address is not answered",
@@ -179,14 +179,14 @@ export const gossip: Mutants = {
       fails: "src/gossip/scripts.test.ts > a member asks an unknown sender of a ping for its info",
     },
     {
-      broken: "a member that is dead in another view is dead at once in this one",
+      broken: "a member that another view lists as dead is declared dead without a chance to refute",
       rule: "dead-may-refute",
       instead: 'applyTombstone(g, { info, incarnation, how: "dead", ageMs }, { by: from, shouldBroadcast });',
       fails:
         "src/gossip/scripts.test.ts > a live member that is dead in another view is suspected, so that it can refute",
     },
     {
-      broken: "a search for a lost member replaces the next comparison with a living one",
+      broken: "contacting a lost member replaces the next sync with a live member",
       rule: "searches-delay-syncs",
       instead: "syncAfter(g, g.settings.syncIntervalMs);",
       fails:

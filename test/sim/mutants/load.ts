@@ -1,19 +1,19 @@
 /**
- * Preloaded by Bun: it loads the source with the statements that `TAILRACE_MUTANT` names replaced. Files on the disk stay as
- * they are.
+ * A Bun preload script. It applies the edits in `TAILRACE_MUTANT` to source files as they are loaded. The files on disk
+ * are not changed.
  * @module
  */
 import { readFileSync } from "node:fs";
 import { escaped } from "../../support/escaped.ts";
 
-/** Lines of a file, and what replaces them. */
+/** A range of lines in a file, and its replacement. */
 export interface Edit {
   readonly begin: number;
   readonly end: number;
   readonly text: string;
 }
 
-/** The edits of each file, from its end to its beginning. */
+/** The edits of each file, ordered from the last line to the first. */
 export type Edits = Readonly<Record<string, readonly Edit[]>>;
 
 declare const Bun: {

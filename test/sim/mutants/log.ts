@@ -1,26 +1,26 @@
 import type { Mutants } from "./runner.ts";
 
-/** The rules of the log, each broken. */
+/** Mutants of the log. Each breaks one rule. */
 export const log: Mutants = {
   simulator: "log",
   calm: "test/sim/executions-calm.test.ts > without faults, no rule is needed",
   mutants: [
     // The journal's index.
     {
-      broken: "a start replays the journal after a clean stop",
+      broken: "startup replays the journal after a clean stop",
       rule: "index-saves-replay",
       instead: "const indexed = undefined;",
       fails: "test/sim/executions-index.test.ts > a start reads one frame, and finds every batch",
     },
     {
-      broken: "an index counts although the journal has continued",
+      broken: "an index is trusted although the journal has newer frames",
       rule: "index-matches-journal",
       instead: "",
       fails: "test/sim/executions-index.test.ts > an index left behind by another version is ignored",
       runs: { seeds: 1000 },
     },
     {
-      broken: "the index stays while the journal continues",
+      broken: "the index is not removed before new frames are written",
       rule: "remove-index-before-writing",
       instead: "",
       fails: "test/sim/executions-index.test.ts > the index can't hide frames after lost ones",
@@ -41,11 +41,11 @@ export const log: Mutants = {
       broken: "a flush trusts the headers in the journal",
       rule: "check-flushed-headers",
       instead: "",
-      fails: "test/sim/executions-index.test.ts > a flush takes nothing from a corrupt header",
+      fails: "test/sim/executions-index.test.ts > a flush fails on a corrupt header, and writes nothing",
     },
     // Truncation.
     {
-      broken: "a truncation is repeated at the next start although it was done",
+      broken: "a completed truncation is repeated at the next startup",
       rule: "truncate-once",
       instead: "",
       fails: "test/sim/executions-truncation.test.ts > destroys no later batches when recovery repeats it",
@@ -59,7 +59,7 @@ export const log: Mutants = {
       runs: { seeds: 1000, profile: "full" },
     },
     {
-      broken: "a start does not finish a truncation that a crash interrupted",
+      broken: "startup does not finish a truncation that a crash interrupted",
       rule: "finish-truncation",
       instead: "",
       fails:
@@ -67,7 +67,7 @@ export const log: Mutants = {
       runs: { seeds: 1000, profile: "cuts" },
     },
     {
-      broken: "a start acts on the journal's last frame before that is on the disk",
+      broken: "startup acts on the journal's last frame before that frame is durable",
       rule: "rewrite-last-frame",
       instead: "",
       fails: "test/sim/executions-truncation.test.ts > is made durable by recovery before the files are truncated",
@@ -90,7 +90,7 @@ export const log: Mutants = {
       runs: { seeds: 1000, profile: "cuts" },
     },
     {
-      broken: "after recovery the journal does not say where logs end and which truncations are done",
+      broken: "recovery does not journal the ends of logs and the completed truncations",
       rule: "record-recovered-position",
       instead: "",
       also: [{ rule: "record-truncation-done", instead: "" }],
@@ -99,7 +99,7 @@ export const log: Mutants = {
       runs: { seeds: 1000 },
     },
     {
-      broken: "a truncation does not wait for flushes that are under way",
+      broken: "a truncation does not wait for flushes that are in progress",
       rule: "change-idle-log",
       instead: "",
       also: [{ rule: "no-flush-during-change", instead: "" }],
@@ -107,20 +107,20 @@ export const log: Mutants = {
       runs: { seeds: 1000 },
     },
     {
-      broken: "a checkpoint that was prepared for the end of the log is written at another end",
+      broken: "a checkpoint that was prepared for the end of the log is still written after the end has moved",
       rule: "drop-prepared-checkpoint",
       instead: "",
       fails: "test/sim/executions-truncation.test.ts > discards a pending checkpoint that was prepared for the old end",
       runs: { seeds: 1000 },
     },
     {
-      broken: "a truncation leaves the segments beyond it",
+      broken: "a truncation does not remove the later segments",
       rule: "remove-truncated-segments",
       instead: "",
       fails: "test/sim/executions-space.test.ts > removes the next segment durably",
     },
     {
-      broken: "files that a read opened just before a truncation removed them stay open for writes",
+      broken: "a segment that a read opened just before a truncation removed it is still used for writes",
       rule: "close-truncated-segments",
       instead: "",
       fails:
@@ -133,7 +133,7 @@ export const log: Mutants = {
       fails: "test/sim/executions-space.test.ts > removes the next segment durably",
     },
     {
-      broken: "a truncated segment may be long again after a power cut",
+      broken: "a truncated segment may regain its old length after a power cut",
       rule: "sync-truncated-segment",
       instead: "",
       fails: "test/sim/executions-truncation.test.ts > is durable in the files once it completes",
@@ -145,7 +145,7 @@ export const log: Mutants = {
       fails: "test/sim/executions-space.test.ts > blocks appends until it is durable",
     },
     {
-      broken: "a snapshot does not name truncations that are under way",
+      broken: "a snapshot omits truncations that are in progress",
       rule: "snapshot-has-open-truncation",
       instead: "openTruncation: undefined,",
       fails: "test/sim/executions-space.test.ts > stays pending until its files are truncated, whichever journal file",
@@ -167,7 +167,7 @@ export const log: Mutants = {
       runs: { seeds: 1000 },
     },
     {
-      broken: "a journal file is used again before the journal says that it is free",
+      broken: "a journal file is reused before the journal has recorded it as free",
       rule: "record-freed-file-before-reuse",
       instead: "this.#ring.release(this.#freed);",
       fails: "test/sim/executions-ring.test.ts > a torn write to it is not mistaken for corruption",
@@ -187,51 +187,51 @@ export const log: Mutants = {
       runs: { seeds: 1000 },
     },
     {
-      broken: "the checksum of frames has a key that everybody knows",
+      broken: "the checksum of frames uses a predictable key",
       rule: "secret-crc-key",
       instead: "return { nodeId, diskId: random.bytes(16), crcKey: 0 };",
       fails: "test/sim/executions-frames.test.ts > a payload is never mistaken for a frame",
     },
     {
-      broken: "a corrupt frame in the middle of the journal passes for its end",
+      broken: "a corrupt frame in the middle of the journal is mistaken for its end",
       rule: "find-corrupt-frames",
       instead: "continue;",
       fails: "test/sim/executions-frames.test.ts > a corrupt synced frame fails the start with an explanation",
       runs: { seeds: 1000 },
     },
     {
-      broken: "a start does not miss a lost journal file",
+      broken: "startup does not detect a lost journal file",
       rule: "find-missing-journal-files",
       instead: "return [];",
       fails: "test/sim/executions-frames.test.ts > a missing journal file fails the start",
     },
     {
-      broken: "a start does not miss lost frames",
+      broken: "startup does not detect lost frames",
       rule: "find-missing-frames",
       instead: "",
       fails: "test/sim/executions-frames.test.ts > a journal file that has lost all its content fails the start",
     },
     {
-      broken: "a start takes the remains of an older start's frame for a whole one",
+      broken: "startup mistakes the remains of an earlier process's frame for a valid frame",
       rule: "ignore-superseded-frames",
       instead: "return false;",
       fails: "src/log/ring-scan.test.ts > is before the remains of an older start's frame, whose number was used again",
     },
     {
-      broken: "a start accepts the journal of another disk",
+      broken: "startup accepts the journal of another disk",
       rule: "frames-name-their-disk",
       instead: "",
       fails: "test/sim/executions-frames.test.ts > a journal with another disk's id fails the start",
     },
     {
-      broken: "after a clean stop a start writes no frame of its own",
+      broken: "after a clean stop, startup writes no frame of its own",
       rule: "start-with-a-frame",
       before: 'if (kind !== "clean")',
       fails: "test/sim/executions-ring.test.ts > appends after a clean stop and a restart survive a crash",
       runs: { seeds: 1000 },
     },
     {
-      broken: "others write to the journal before a start has written its first frame",
+      broken: "the journal accepts other writes before startup has written its first frame",
       rule: "start-writes-alone",
       instead: "",
       fails: "test/sim/executions-ring.test.ts > a start writes one frame at a time, even while it reclaims space",
@@ -268,7 +268,7 @@ export const log: Mutants = {
       fails: "test/sim/executions-space.test.ts > a frame that found no space does not reappear if nothing is lost",
     },
     {
-      broken: "a frame that was rolled back may be there again after a power cut",
+      broken: "a frame that was rolled back may reappear after a power cut",
       rule: "sync-rolled-back-frame",
       instead: "",
       fails:
@@ -277,7 +277,7 @@ export const log: Mutants = {
 
     // Journal reclamation.
     {
-      broken: "of the unflushed batches of a log only those in the oldest journal file are relocated",
+      broken: "a log's unflushed batches are relocated only if they are in the oldest journal file",
       rule: "relocate-whole-tail",
       before: "if (this.#context.journal.slotOf(entry.ringPosition) !== this.#slot) break;",
       fails:
@@ -318,7 +318,7 @@ export const log: Mutants = {
 
     // Flushes and segments.
     {
-      broken: "a segment is synced through another handle than it was written through",
+      broken: "a segment is written through one file handle, but synced through another",
       rule: "acknowledge-after-flush-sync",
       instead:
         "const other = await this.#context.disk.open(path, { create: false });\nawait other?.sync();\nawait other?.close();",
@@ -368,7 +368,7 @@ export const log: Mutants = {
       runs: { seeds: 1000 },
     },
     {
-      broken: "the flushed position advances early, and another log's record takes it along",
+      broken: "the flushed position advances early, and is journaled together with another log's record",
       rule: "flushed-position-after-sync",
       before: "this.#log.flushed = taken.flushed;\nthis.#context.flushedPositionMoved(this.#log.group);",
       fails: "test/sim/executions-flushes.test.ts > a flushed position applies only to its own log",
@@ -408,7 +408,7 @@ export const log: Mutants = {
       runs: { seeds: 1000 },
     },
     {
-      broken: "a sealed segment keeps bytes behind its last batch",
+      broken: "a sealed segment keeps bytes after its last batch",
       rule: "sealed-segment-size",
       instead: "await existing(file, sealed.path).truncate(sealed.sizeBytes + 512);",
       fails: "test/sim/executions-segments.test.ts > a sealed segment ends exactly with its last batch",
@@ -426,7 +426,7 @@ export const log: Mutants = {
       fails: "test/sim/executions-costs.test.ts > an unflushed batch takes 16 bytes of memory",
     },
     {
-      broken: "creating a stream makes its folder at once",
+      broken: "a stream's folder is created immediately, not at its first flush",
       rule: "folder-comes-with-flush",
       before: "void this.#options.disk.makeFolder(log.segments.folder);",
       fails: "test/sim/executions-costs.test.ts > creating a stream costs one sync, of the journal",
@@ -438,20 +438,20 @@ export const log: Mutants = {
       fails: "test/sim/executions-space.test.ts > a flush that found no space does not reappear if nothing is lost",
     },
     {
-      broken: "a flush that was rolled back may be there again after a power cut",
+      broken: "a flush that was rolled back may reappear after a power cut",
       rule: "sync-rolled-back-flush",
       instead: "",
       fails:
         "test/sim/executions-space.test.ts > a flush that found no space does not reappear if its rollback is lost",
     },
     {
-      broken: "a new segment that did not fit on the disk stays",
+      broken: "a new segment that did not fit on the disk is not removed",
       rule: "remove-rejected-segment",
       instead: "",
       fails: "test/sim/executions-space.test.ts > a segment that found no space does not reappear if nothing is lost",
     },
     {
-      broken: "a new segment that did not fit on the disk may be there again after a power cut",
+      broken: "a new segment that did not fit on the disk may reappear after a power cut",
       rule: "sync-removed-segment",
       instead: "",
       fails:
@@ -475,40 +475,40 @@ export const log: Mutants = {
       runs: { seeds: 1000 },
     },
     {
-      broken: "a torn flush is taken for corruption",
+      broken: "a torn flush is mistaken for corruption",
       rule: "torn-flushes-limit",
       instead: "const tornMaxBytes = 0;",
       fails: "test/sim/executions-segments.test.ts > a write that is torn in the middle is not corruption",
     },
     {
-      broken: "two torn flushes are taken for corruption",
+      broken: "two torn flushes are mistaken for corruption",
       rule: "torn-flushes-limit",
       instead: "const tornMaxBytes = batchMaxBytes;",
       fails:
         "test/sim/executions-segments.test.ts > a payload that contains stored batches is never mistaken for batches",
     },
     {
-      broken: "corruption in the middle of a log passes for its end",
+      broken: "corruption in the middle of a log is mistaken for its end",
       rule: "find-corrupt-batches",
       instead: "",
       fails:
         "test/sim/executions-segments.test.ts > a valid batch more than two flushes after a bad one means corruption",
     },
     {
-      broken: "corruption in a sealed segment passes for the end of the log",
+      broken: "corruption in a sealed segment is mistaken for the end of the log",
       rule: "sealed-segments-are-whole",
       instead: "return undefined;",
       fails: "test/sim/executions-segments.test.ts > a bad batch in a sealed segment means corruption",
     },
     {
-      broken: "a start removes the files of a corrupt log that was never recorded as flushed",
+      broken: "startup removes the files of a corrupt log that was never recorded as flushed",
       rule: "keep-corrupt-logs",
       instead: "return log !== undefined && isFlushed(log.state);",
       fails:
         "test/sim/executions-corruption.test.ts > a log that is corrupt beyond its flushed position stays corrupt after a kill",
     },
     {
-      broken: "after a clean stop a corrupt log passes for a shorter one",
+      broken: "after a clean stop, a corrupt log is mistaken for a shorter, intact log",
       rule: "corruption-is-no-clean-stop",
       instead: "const isClean = true;",
       fails:
@@ -521,14 +521,14 @@ export const log: Mutants = {
       fails: "test/sim/executions-segments.test.ts > a log that ends below its flushed position is corrupt",
     },
     {
-      broken: "recovery leaves bytes behind the end of a log",
+      broken: "recovery leaves bytes after the end of a log",
       rule: "shorten-recovered-segment",
       instead: "",
       fails:
         "test/sim/executions-segments.test.ts > batches that recovery truncated do not reappear when the same bytes",
     },
     {
-      broken: "after recovery the journal does not say where the flushed batches end",
+      broken: "recovery does not journal the flushed position",
       rule: "record-recovered-position",
       instead: "",
       fails: "test/sim/executions-flushes.test.ts > batches journaled after a start follow those that recovery kept",
@@ -542,7 +542,7 @@ export const log: Mutants = {
       runs: { seeds: 1000 },
     },
     {
-      broken: "files below the start of a log stay",
+      broken: "files below the start of a log are not removed",
       rule: "remove-leftovers",
       instead: "",
       fails: "test/sim/executions-changes.test.ts > may lose its files in any order",
@@ -567,13 +567,13 @@ export const log: Mutants = {
       fails: "test/sim/executions-strays.test.ts > a checkpoint in the middle of a segment is not accepted",
     },
     {
-      broken: "a start reads all of the last segment",
+      broken: "startup reads all of the last segment",
       rule: "read-from-flushed-position",
       before: "await file.read(new Uint8Array(sizeBytes), 0);",
       fails: "test/sim/executions-costs.test.ts > a start reads only the journal, and each log beyond its flushed",
     },
     {
-      broken: "a start reads segments after a clean stop, too",
+      broken: "startup reads segments after a clean stop, too",
       rule: "clean-stop-saves-reading",
       instead: "const isKnown = !(hasFolder || state.hasFiles || hasSegments);",
       fails: "test/sim/executions-costs.test.ts > after a clean stop, a start reads only the size and the first header",
@@ -593,7 +593,7 @@ export const log: Mutants = {
         "test/sim/executions-strays.test.ts > a journaled batch of another history is dropped, though its index fits",
     },
     {
-      broken: "the journal does not say which batches recovery dropped",
+      broken: "recovery does not journal which batches it dropped",
       rule: "record-dropped-batches",
       instead: "",
       fails: "test/sim/executions-strays.test.ts > a journaled batch after a gap is dropped and reported",
@@ -601,20 +601,20 @@ export const log: Mutants = {
 
     // Logs that are replaced, trimmed or deleted.
     {
-      broken: "the journal names a new log before its file is synced",
+      broken: "the journal refers to a new log before its file is synced",
       rule: "sync-new-log-file",
       instead: "",
       fails: "test/sim/executions-changes.test.ts > exists once its journal record is durable",
     },
     {
-      broken: "the journal names a new log before its name is synced",
+      broken: "the journal refers to a new log before its directory entry is synced",
       rule: "sync-new-log-name",
       instead: "",
       fails: "test/sim/executions-changes.test.ts > exists once its journal record is durable",
       runs: { seeds: 1000 },
     },
     {
-      broken: "the files of a replaced log stay",
+      broken: "the files of a replaced log are not removed",
       rule: "remove-replaced-logs",
       instead: "",
       fails: "test/sim/executions-changes.test.ts > leaves the old log in force if its record is lost, and its files",
@@ -628,13 +628,13 @@ export const log: Mutants = {
       runs: { seeds: 1000 },
     },
     {
-      broken: "files are removed before the journal has the new start of the log",
+      broken: "files are removed before the new start of the log is journaled",
       rule: "record-base-before-removal",
       before: "await segments.removeBefore(checkpointIndex);",
       fails: "test/sim/executions-changes.test.ts > syncs its record before it removes files",
     },
     {
-      broken: "files are moved before the journal has the deletion",
+      broken: "a group's files are moved away before its deletion is journaled",
       rule: "record-deletion-before-removal",
       before: "await removeGroup(this.#options.disk, this.#options.path, group);",
       fails: "test/sim/executions-changes.test.ts > syncs its record before it touches its files",
@@ -648,7 +648,7 @@ export const log: Mutants = {
       runs: { seeds: 1000 },
     },
     {
-      broken: "a snapshot names a group whose deletion is durable",
+      broken: "a snapshot lists a group whose deletion is durable",
       rule: "drop-group-at-once",
       instead: "void removeGroup(this.#options.disk, this.#options.path, log.group).then(() => this.#drop(log));",
       fails: "test/sim/executions-changes.test.ts > is not listed by a snapshot that follows its record",
@@ -668,7 +668,7 @@ export const log: Mutants = {
         "test/sim/executions-records.test.ts > is not written again after a later one, if the full journal rejects",
     },
     {
-      broken: "a record counts as written when its frame has its log's flushed position",
+      broken: "a record counts as written although the frame holds only its log's flushed position",
       rule: "position-is-not-the-record",
       instead: "",
       fails: "test/sim/executions-records.test.ts > is durable when it is saved, however full its frame is",
@@ -686,7 +686,7 @@ export const log: Mutants = {
       fails: "test/sim/executions-truncation.test.ts > also rejects the appends that wait behind a large write",
     },
     {
-      broken: "followers reject what their leader has accepted when their disks fill up together",
+      broken: "when all disks fill up together, followers reject batches that their leader has accepted",
       rule: "followers-use-reserve",
       instead: "const reserveUsable = batch.freesSpace ? 1 : 0;",
       fails: "test/sim/executions-space.test.ts > lets replicated batches use half of its reserve, and operations",
@@ -737,7 +737,7 @@ export const log: Mutants = {
       fails: "test/sim/executions-space.test.ts > leaves a complete folder or none after a power cut",
     },
     {
-      broken: "a start relies on names that may be in the page cache only",
+      broken: "startup relies on names that may be in the page cache only",
       rule: "sync-found-names",
       instead: "",
       fails: "test/sim/executions-space.test.ts > leaves a folder that the next start can rely on after a kill",
@@ -752,7 +752,7 @@ export const log: Mutants = {
 
     // Logs that follow a leader, and repair.
     {
-      broken: "a batch from the leader is stored behind another one than it follows",
+      broken: "a batch from the leader is stored after the wrong predecessor",
       rule: "stored-batch-fits-end",
       instead: "return undefined;",
       fails: "test/sim/executions-unsynced.test.ts > is rejected with all later batches if another one takes",
@@ -766,7 +766,7 @@ export const log: Mutants = {
       runs: { seeds: 1000 },
     },
     {
-      broken: "of the stored batches that wait only the first is rejected",
+      broken: "only the first of the leader's queued batches is rejected",
       rule: "reject-later-stored-batches",
       instead: "this.#reject([this.#queued.takeFirst(next)], rejection);",
       fails: "test/sim/executions-unsynced.test.ts > is rejected with all later batches if another one takes",
@@ -778,13 +778,13 @@ export const log: Mutants = {
       fails: "test/sim/executions-unsynced.test.ts > is found if it becomes durable during the read",
     },
     {
-      broken: "a leader is not told that batches which it sent were rolled back",
+      broken: "a leader is not notified when batches that it has sent are rolled back",
       rule: "report-rolled-back-batches",
       instead: "",
       fails: "test/sim/executions-unsynced.test.ts > is rolled back if there is no space, and listeners are notified",
     },
     {
-      broken: "repair accepts bytes that the next batch does not continue",
+      broken: "repair accepts bytes that break the digest chain to the next batch",
       rule: "repair-fits-chain",
       instead: "const isProven = true;",
       fails: "test/sim/executions-repair.test.ts > rejects a repair with any other bytes",

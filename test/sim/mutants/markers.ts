@@ -1,11 +1,11 @@
 /**
- * Markers name the rule that a statement of the source keeps:
+ * A marker is a comment that names the rule which the statement below it enforces:
  *
  *     // rule commit-own-term: a later leader may still replace entries of earlier terms
  *     if (end <= log.commit || log.termAt(end - 1) !== g.term) return;
  *
- * The statement begins at the first line below the comment, and ends at that line or at the one that closes it at the same
- * indentation. Mutants replace it.
+ * The statement begins at the first line below the comment, and includes the more deeply indented lines after it, and
+ * their closing brackets. Mutants replace that statement.
  * @module
  */
 import { readdir, readFile } from "node:fs/promises";
@@ -19,7 +19,7 @@ export interface Marker {
   readonly line: number;
   /** Index of the statement's first line. */
   readonly begin: number;
-  /** Index of the line after its last one. */
+  /** Index of the first line after the statement. */
   readonly end: number;
 }
 

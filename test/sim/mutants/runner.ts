@@ -1,5 +1,5 @@
 /**
- * Runs mutants: the source with one rule broken. A test must fail.
+ * Runs mutants. A mutant is the source with one rule broken on purpose, and a test must fail because of it.
  * @module
  */
 import { spawn } from "node:child_process";
@@ -22,26 +22,28 @@ export type Change = {
       readonly instead: string;
     }
   | {
-      /** Stands above the statement, which stays. It may be a condition: `if (…)`. */
+      /** Is inserted above the statement, which is kept. It may be a guard such as `if (…)`. */
       readonly before: string;
     }
 );
 
-/** A broken rule, and what must notice it. */
+/** A broken rule, and the test or simulated runs that must detect it. */
 export type Mutant = Change & {
   /** What is wrong in this mutant, in a sentence. */
   readonly broken: string;
-  /** Other statements that would still keep the rule, or hide that it is broken. */
+  /** Changes to other statements that would otherwise still enforce the rule, or hide the violation. */
   readonly also?: readonly Change[];
-  /** The test that must fail, as `FILE > NAME`. The first words of the name are enough if they fit no other test. */
+  /** The test that must fail, as `FILE > NAME`. The first words of the name are enough if they match no other test. */
   readonly fails?: string;
   /** Simulated runs, one of which must fail. If `fails` is given, only `npm run test:long` tries them. */
   readonly runs?: {
-    /** The seeds from 1 to this one. */
+    /** Number of seeds to try, starting at 1. */
     readonly seeds: number;
-    /** How the runs are steered. By default they are not. */
+    /** The profile or steered run to use. By default, the runs are purely random. */
     readonly profile?: Profile | RunName;
-    /** What the failure says: the invariant by its number, or the words of the history checker. */
+    /**
+     * A pattern that the failure message must match, such as an invariant's number or a message of the history checker.
+     */
     readonly says?: RegExp;
   };
 };
@@ -49,16 +51,19 @@ export type Mutant = Change & {
 /** The mutants of one part of the source. */
 export interface Mutants {
   readonly simulator: SimulationName;
-  /** A test that passes with any single rule broken, as `FILE > NAME`. If it fails, the mutant is broken, not its rule. */
+  /**
+   * A control test that must pass with every mutant, as `FILE > NAME`. If it fails, the mutant breaks more than its
+   * rule.
+   */
   readonly calm: string;
   readonly mutants: readonly Mutant[];
 }
 
-/** What became of a mutant. */
+/** The result of running a mutant. */
 export interface Outcome {
   /** Tests that failed, as they must. */
   readonly failed: readonly string[];
-  /** Tests that passed, but must fail. */
+  /** Tests that passed, but should have failed. */
   readonly passed: readonly string[];
   readonly output: string;
 }
@@ -66,14 +71,14 @@ export interface Outcome {
 const root = join(import.meta.dirname, "..", "..", "..");
 const markers = await findMarkers(join(root, "src"));
 
-/** A process that prints nothing for so long hangs, even on a slow machine. */
+/** A process that prints nothing for this long is considered hung, even on a slow machine. */
 const silenceMaxMs = 60_000;
 const testMaxMs = 30_000;
 
 /**
- * Runs what must notice a mutant.
- * @param options.withRuns Also simulates runs if a test notices the mutant. This takes much longer.
- * @throws {Error} if the mutant proves nothing: a marker or the test doesn't exist, or the calm test fails, too.
+ * Runs the test or the simulated runs that must detect a mutant.
+ * @param options.withRuns Also simulates runs if the mutant has a test of its own. This takes much longer.
+ * @throws {Error} if the mutant proves nothing: a marker or the test doesn't exist, or the control test fails, too.
  */
 export async function tryMutant(of: Mutants, mutant: Mutant, { withRuns }: { withRuns: boolean }): Promise<Outcome> {
   const { fails, runs } = mutant;
@@ -93,7 +98,7 @@ function editsOf(mutant: Mutant): Edits {
   for (const change of [mutant, ...(mutant.also ?? [])]) {
     const [marker, ...others] = markers.filter(({ rule }) => rule === change.rule);
     if (!marker || others.length > 0)
-      throw new Error(`One marker must name the rule "${change.rule}": see npm run check`);
+      throw new Error(`Exactly one marker must name the rule "${change.rule}": see npm run check`);
     const { path, begin, end } = marker;
     const edit = "before" in change ? { begin, end: begin, text: change.before } : { begin, end, text: change.instead };
     edits[path] = [...(edits[path] ?? []), edit].sort((a, b) => b.begin - a.begin);
@@ -101,7 +106,7 @@ function editsOf(mutant: Mutant): Edits {
   return edits;
 }
 
-/** Runs the test and the calm one in one process. */
+/** Runs the mutant's test and the control test in one process. */
 async function runTest(edits: Edits, test: string, calm: string): Promise<Outcome> {
   const expected = locate(test);
   const other = locate(calm);
@@ -119,7 +124,7 @@ async function runTest(edits: Edits, test: string, calm: string): Promise<Outcom
   return failures.length > 0 ? { failed: [test], passed: [], output } : { failed: [], passed: [test], output };
 }
 
-/** Whether a replaced statement uses names that the source lacks: then it fails for the wrong reason. */
+/** Whether a replaced statement uses names that the source lacks. If so, the test fails for the wrong reason. */
 function usesUnknownName(output: string): boolean {
   return /^SyntaxError: | is not (?:defined|a function)\b/m.test(output);
 }
@@ -159,7 +164,7 @@ function runBun(edits: Edits, [command, ...args]: [string, ...string[]]): Promis
     let hangs = false;
     const kill = () => {
       hangs = true;
-      // A microtask that never ends keeps the process from handling any other signal.
+      // Use SIGKILL, because a process that is stuck in a microtask can't handle other signals.
       child.kill("SIGKILL");
     };
     let silence = setTimeout(kill, silenceMaxMs);

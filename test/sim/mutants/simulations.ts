@@ -6,7 +6,8 @@ import { loadSimulation, profileNamed, type SimulationName } from "../../../src/
 
 /**
  * Runs a seed. Loads only the simulator that it needs.
- * @param profile How the run is steered: a profile of the log, or a steered run of a cluster. By default it is not.
+ * @param profile A profile of the log simulator, or the name of a steered cluster run. By default, the run is purely
+ *   random.
  * @returns why the run failed, or `undefined` if it passed.
  */
 export async function failureOf(name: SimulationName, seed: number, profile?: string): Promise<Error | undefined> {

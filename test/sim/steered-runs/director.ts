@@ -34,7 +34,7 @@ export class Director {
     });
   }
 
-  /** Waits for a condition. Returns whether it was met in time: a rule may forbid it. */
+  /** Waits for a condition. Returns whether it was met in time. Some conditions can be met only in a mutant. */
   async until(holds: () => boolean, withinMs = 2000): Promise<boolean> {
     const { timeline } = this.#stage.world;
     const untilMs = timeline.nowMs + withinMs;
@@ -42,7 +42,7 @@ export class Director {
     return holds();
   }
 
-  /** The group on a node, while a process runs there. */
+  /** The group's Raft state on a node. Undefined if no process runs there. */
   core(node: SimNode): Group | undefined {
     return node.process?.driver.core.group(group);
   }
@@ -63,7 +63,7 @@ export class Director {
   }
 
   /** Cuts all links between two sides, both ways. */
-  part(some: readonly SimNode[], others: readonly SimNode[]): void {
+  partition(some: readonly SimNode[], others: readonly SimNode[]): void {
     for (const one of some) {
       for (const other of others) {
         this.network.cut(one.id, other.id);
@@ -73,7 +73,7 @@ export class Director {
   }
 
   /** Restores the links between two sides. */
-  join(some: readonly SimNode[], others: readonly SimNode[]): void {
+  heal(some: readonly SimNode[], others: readonly SimNode[]): void {
     for (const one of some) {
       for (const other of others) {
         this.network.heal(one.id, other.id);
@@ -124,7 +124,10 @@ export class Director {
     await this.#client(nodes).produce(group, () => timeline.nowMs >= untilMs);
   }
 
-  /** Asks a leader to trim its log. Waits only briefly, because a trim that a rule forbids never completes. */
+  /**
+   * Asks a leader to trim its log. Waits only briefly, because an unsafe trim never completes unless a mutant allows
+   * it.
+   */
   async trim(node: SimNode): Promise<void> {
     const trimmed = node.process?.streams.get(group)?.trim();
     await Promise.race([trimmed?.catch(() => {}), this.sleep(300)]);

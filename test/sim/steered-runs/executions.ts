@@ -12,13 +12,13 @@ import { Director } from "./director.ts";
 export async function wipedVoter(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const [a, b, c] = await three(director);
-  director.part([c], [a, b]);
+  director.partition([c], [a, b]);
   await director.committed(a, 5);
-  director.part([a], [b]);
+  director.partition([a], [b]);
   b.wipe();
   b.start();
   await director.until(() => director.core(b) !== undefined);
-  director.join([b], [c]);
+  director.heal([b], [c]);
   await director.sleep(1000);
 }
 
@@ -30,7 +30,7 @@ export async function removedVoter(stage: Stage): Promise<void> {
   await director.committed(a, 2);
   director.change(a, [a, b, c]);
   await director.until(() => [a, b, c, d].every((node) => director.core(node)?.log.committedVoters.length === 3));
-  director.part([a, b], [c, d]);
+  director.partition([a, b], [c, d]);
   await director.sleep(1200);
 }
 
@@ -46,24 +46,24 @@ export async function leavingReplica(stage: Stage): Promise<void> {
   b.leave(record, SimRandom.of(stage.world.seed, 11));
   await director.until(() => {
     const core = director.core(b);
-    const source = core && upstreamOf(core);
-    return source?.isLeaving === true && source.isAccepted;
+    const upstream = core && upstreamOf(core);
+    return upstream?.isLeaving === true && upstream.isAccepted;
   });
   director.network.cut(a.id, b.id);
   director.change(a, [a, b]);
   await director.until(() => director.core(b)?.self !== replica, 500);
-  director.join([a], [b]);
+  director.heal([a], [b]);
   await director.sleep(500);
 }
 
-/** A leader that is cut off from the old voters adds two new ones. Together they are not a majority of the old set. */
+/** A leader that is cut off from the old voters adds two new ones. The three of them must not form a majority. */
 export async function twoChanges(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const [a, b, c] = await three(director);
   const [d, e] = stage.nodes.slice(3);
   if (!d || !e) throw new Error("this run needs five nodes");
   await director.until(() => director.core(a)?.pendingFetches.size === 4);
-  director.part([a, d, e], [b, c]);
+  director.partition([a, d, e], [b, c]);
   director.change(a, [a, b, c, d]);
   await director.until(() => director.core(a)?.log.voters.length === 4, 50);
   director.change(a, [a, b, c, d, e]);
@@ -71,9 +71,9 @@ export async function twoChanges(stage: Stage): Promise<void> {
 }
 
 /**
- * The leader of four voters adds a fifth, and only the fifth learns of it. The next leader removes the old leader
- * before it has committed a batch of its own term. The set of three and the set of five then have disjoint majorities
- * (Ongaro's correction, 2015).
+ * The leader of four voters adds a fifth, and only the fifth learns of the change. The next leader, before it has
+ * committed a batch of its own term, removes the old leader. The set of three and the set of five then have disjoint
+ * majorities (Ongaro's correction, 2015).
  */
 export async function changeBeforeCommit(stage: Stage): Promise<void> {
   const director = new Director(stage);
@@ -84,16 +84,16 @@ export async function changeBeforeCommit(stage: Stage): Promise<void> {
   if (!e) throw new Error("this run needs five nodes");
   director.ask(a, { kind: "leaderNeeded" });
   await director.until(() => nodes.every((node) => director.core(node)?.log.commit === 2));
-  director.part([a, e], others);
+  director.partition([a, e], others);
   director.change(a, [...four, e]);
   await director.until(() => director.core(e)?.log.voters.length === 5, 200);
   const [b, c, d] = await director.leader(others);
   if (!c || !d) throw new Error("this run needs five nodes");
   await director.until(() => director.core(b)?.pendingFetches.size === 2);
-  director.part([d], [b, c]);
+  director.partition([d], [b, c]);
   director.change(b, others);
   await director.committed(b, 2);
-  director.join([d], [a, e]);
+  director.heal([d], [a, e]);
   await director.sleep(1500);
 }
 
@@ -105,18 +105,18 @@ export async function olderTerms(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const [a, b, c] = await three(director);
   await director.committed(a, 2);
-  director.part([a], [b, c]);
+  director.partition([a], [b, c]);
   await director.until(() => (director.core(a)?.log.durable ?? 0) > (director.core(a)?.log.commit ?? 0));
   a.kill();
   const [second, third] = await director.leader([b, c]);
   if (!third) throw new Error("this run needs three nodes");
-  director.part([second], [third]);
+  director.partition([second], [third]);
   director.ask(second, { kind: "leaderNeeded" });
   await director.until(() => director.core(second)?.log.last.term === director.core(second)?.term);
   await director.until(() => director.core(second)?.log.durable === director.core(second)?.log.end);
   second.kill();
-  director.join([a], [b, c]);
-  director.join([second], [third]);
+  director.heal([a], [b, c]);
+  director.heal([second], [third]);
   const old = director.core(third)?.log.end ?? 0;
   a.start();
   await director.until(() => director.core(a)?.role.kind === "leader");
@@ -128,10 +128,10 @@ export async function olderTerms(stage: Stage): Promise<void> {
 }
 
 /**
- * A node has no space for one group's batch, but still leads another group. Its heartbeats must not prevent an election
- * in the first.
+ * A node has no space for one group's batch, but still leads another group. The node's heartbeats must not prevent an
+ * election in the first group.
  */
-export async function leaderWithoutRoom(stage: Stage): Promise<void> {
+export async function leaderWithFullDisk(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const [a] = await three(director);
   await director.committed(a, 2);
@@ -140,8 +140,8 @@ export async function leaderWithoutRoom(stage: Stage): Promise<void> {
 }
 
 /**
- * Two candidates campaign in one term after leadership transfers, and the voter between them forgets a vote that isn't
- * durable yet.
+ * Two candidates campaign in one term after leadership transfers, and the third voter loses power before its vote is
+ * durable.
  */
 export async function twoCandidates(stage: Stage): Promise<void> {
   const director = new Director(stage);
@@ -189,8 +189,8 @@ export async function unsavedTerm(stage: Stage): Promise<void> {
 }
 
 /**
- * A follower acknowledges batches that the leader has not synced yet, loses power, and is still starting when the leader
- * commits them.
+ * A follower acknowledges batches that the leader has not synced yet, loses power, and is still starting when the
+ * leader commits them.
  */
 export async function startingVoter(stage: Stage): Promise<void> {
   const { leader, follower } = await acknowledgedAndStarting(stage);
@@ -201,7 +201,8 @@ export async function startingVoter(stage: Stage): Promise<void> {
 }
 
 /**
- * Brings a cluster of three to this moment: a follower is starting, and only it has acknowledged what the leader is about to sync.
+ * Sets up a cluster of three in which a restarting follower is the only replica to have acknowledged batches that the
+ * leader has yet to sync.
  * @param end Ends the follower's last process.
  */
 export async function acknowledgedAndStarting(
@@ -211,15 +212,14 @@ export async function acknowledgedAndStarting(
   const director = new Director(stage);
   const [leader, follower, other] = await three(director);
   await director.committed(leader, 2);
-  director.part([other], [leader, follower]);
+  director.partition([other], [leader, follower]);
   leader.disk.slowness = 100;
   const held = () => {
     const { role, log } = director.core(leader) ?? {};
     const progress = role?.kind === "leader" ? role.progress.get(director.replicaOn(follower)) : undefined;
     return (progress?.durable ?? 0) > (log?.durable ?? 0);
   };
-  if (!(await director.until(held)))
-    throw new Error("the follower acknowledges nothing that the leader has not synced");
+  if (!(await director.until(held))) throw new Error("the follower never got ahead of the leader's disk");
   end(follower);
   follower.disk.slowness = 100;
   follower.start();
@@ -228,8 +228,8 @@ export async function acknowledgedAndStarting(
 }
 
 /**
- * The leader transfers leadership, but the calls of its successor don't reach it. It can learn of the new term only
- * through sessions.
+ * The leader transfers leadership, but its successor's vote requests and announcements don't reach it. The old leader
+ * can learn of the new term only through sessions.
  */
 export async function staleLeader(stage: Stage): Promise<void> {
   const director = new Director(stage);
@@ -258,7 +258,7 @@ export async function cutOffLeader(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const [a, b, c] = await three(director);
   await director.committed(a, 3);
-  director.part([a], [b, c]);
+  director.partition([a], [b, c]);
   const [next] = await director.leader([b, c]);
   await readBoth(director, [a, next]);
 }
@@ -268,7 +268,7 @@ export async function rejectedByOldLeader(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const [a, b, c] = await three(director);
   await director.append([a], 2);
-  director.part([a], [b, c]);
+  director.partition([a], [b, c]);
   const [next] = await director.leader([b, c]);
   await director.append([next], 2);
   await director.appendAt(a, 0);
@@ -290,7 +290,7 @@ export async function newLeader(stage: Stage): Promise<void> {
   a.start();
 }
 
-/** A leader loses unsynced batches that its followers have, and restarts before they have elected another. */
+/** A leader loses unsynced batches that its followers have, and restarts before they have elected another leader. */
 export async function restartedLeader(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const { network } = director;
@@ -315,29 +315,29 @@ export async function restartedLeader(stage: Stage): Promise<void> {
 }
 
 /**
- * A producer's batch reaches one follower, which becomes the leader and gets the retry. Its copy is not committed, and
- * is lost with it.
+ * A producer's batch reaches one follower, which becomes the leader and gets the retry. That copy of the batch is not
+ * committed, and is lost when the new leader dies.
  */
 export async function uncommittedDuplicate(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const [a, b, c] = await three(director);
   await director.append([a], 2);
-  director.part([c], [a, b]);
+  director.partition([c], [a, b]);
   a.disk.slowness = 200;
   const end = director.core(b)?.log.end ?? 0;
   const produced = director.produce([a, b], 6000);
   await director.until(() => (director.core(b)?.log.end ?? 0) > end);
   a.powerCut();
-  // The timeout of a client's request.
+  // Wait until the client's request times out.
   await director.sleep(3000);
-  director.join([b], [c]);
+  director.heal([b], [c]);
   await director.until(() => director.core(b)?.role.kind === "leader");
   c.disk.slowness = 1000;
   await Promise.race([produced, director.sleep(700)]);
   b.kill();
   c.powerCut();
   for (const node of [a, c]) node.disk.slowness = 1;
-  director.join([a], [c]);
+  director.heal([a], [c]);
   a.start();
   c.start();
   await director.append([a, c], 2);
@@ -345,19 +345,22 @@ export async function uncommittedDuplicate(stage: Stage): Promise<void> {
   await produced;
 }
 
-/** A leader that is cut off starts new segments, and is asked to trim those before the last one. */
+/** A leader that is cut off starts new segments, and is asked to trim all but the last segment. */
 export async function uncommittedBase(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const [a, b, c] = await three(director);
   await director.append([a], 3);
-  director.part([a], [b, c]);
+  director.partition([a], [b, c]);
   const appended = Array.from({ length: 20 }, () => director.append([a], 1, 100));
   await director.sleep(150);
   await director.trim(a);
   await Promise.all(appended);
 }
 
-/** A follower returns with a batch of a term that the leader's log lacks, and lacks the leader's term at that index. */
+/**
+ * A follower returns with a batch from a term that is not in the leader's log. The leader's term at that index is not
+ * in the follower's log either.
+ */
 export async function lackingTerm(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const [a, b, c] = await three(director);
@@ -383,14 +386,14 @@ export async function lackingTerm(stage: Stage): Promise<void> {
 /** One of two nodes is elected, writes the first batch of its term without replicating it, and dies. */
 async function electAndKillBeforeReplication(director: Director, two: readonly Node[]): Promise<Node> {
   const [leader, ...others] = await director.leader(two);
-  director.part([leader], others);
+  director.partition([leader], others);
   director.ask(leader, { kind: "leaderNeeded" });
   await director.until(() => {
     const core = director.core(leader);
     return core !== undefined && core.log.last.term === core.term && core.log.durable === core.log.end;
   });
   leader.kill();
-  director.join([leader], others);
+  director.heal([leader], others);
   return leader;
 }
 

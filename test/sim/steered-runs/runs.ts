@@ -1,5 +1,5 @@
 /**
- * Steered cluster runs. Some make rare faults frequent, and others have a director that plays an execution step by
+ * Steered cluster runs. Some make rare faults frequent, and others have a `Director` that drives a scenario step by
  * step. Elections are ten times as fast as in a real cluster, so that many fit into a short run.
  * @module
  */
@@ -11,7 +11,7 @@ import {
   changeBeforeCommit,
   cutOffLeader,
   lackingTerm,
-  leaderWithoutRoom,
+  leaderWithFullDisk,
   leavingReplica,
   newLeader,
   olderTerms,
@@ -45,7 +45,7 @@ interface Steering
   readonly faultEveryMs?: number;
   readonly faults: readonly FaultKind[];
   readonly creditBytes?: number;
-  /** A full disk is retried at each heartbeat, which is too often if heartbeats are fast. */
+  /** A write to a full disk is retried at each heartbeat, which is too often if heartbeats are fast. */
   readonly heartbeatMs?: number;
   readonly thinkMaxMs?: number;
 }
@@ -124,7 +124,7 @@ const runs = {
   },
   "wiped voter": { why: "why/01-forgetful-voter", plan: quiet, direct: wipedVoter },
   "removed voter": {
-    why: "an observer counts toward no majority",
+    why: "an observer doesn't count toward a majority",
     plan: (seed) => quiet(seed, { nodes: 4 }),
     direct: removedVoter,
   },
@@ -134,7 +134,7 @@ const runs = {
     direct: leavingReplica,
   },
   "two changes": {
-    why: "two sets of voters that differ by more than one",
+    why: "two sets of voters that differ by more than one member",
     plan: (seed) => quiet(seed, { nodes: 5, voters: 3 }),
     direct: twoChanges,
   },
@@ -146,7 +146,7 @@ const runs = {
   "older terms": { why: "Raft, figure 8", plan: (seed) => quiet(seed, { creditBytes: 1 }), direct: olderTerms },
   "two candidates": { why: "one vote per term", plan: quiet, direct: twoCandidates },
   "unsaved term": {
-    why: "state that was only in memory is no promise",
+    why: "a term that was never durable may be reused",
     plan: (seed) => quiet(seed, { voters: 1 }),
     direct: unsavedTerm,
   },
@@ -161,14 +161,14 @@ const runs = {
     plan: (seed) => quiet(seed, { groups: 2 }),
     direct: brokenSessions,
   },
-  "cut-off leader": { why: "two lead at once for a while, in two terms", plan: quiet, direct: cutOffLeader },
-  "a leader without room": {
+  "cut-off leader": { why: "for a while there are two leaders, in different terms", plan: quiet, direct: cutOffLeader },
+  "leader with a full disk": {
     why: "why/17-heartbeats-of-a-node",
     plan: (seed) => quiet(seed, { groups: 2, busyMs: 1500 }),
-    direct: leaderWithoutRoom,
+    direct: leaderWithFullDisk,
   },
   "rejected by an old leader": {
-    why: "a rejection that reports state is a read",
+    why: "a rejection that reports state must be as fresh as a linearizable read",
     plan: (seed) => quiet(seed, { clients: 0 }),
     direct: rejectedByOldLeader,
   },

@@ -21,7 +21,7 @@ import { SimClock, type Timeline } from "../../../src/sim/timeline.ts";
 import { endSegments } from "../../support/end-segments.ts";
 
 const group = 1;
-const roomy = 1 << 30;
+const ampleBytes = 1 << 30;
 const folderPath = "/data";
 const settings = {
   ...{ journalUnitBytes: 1 << 16, journalFileBytes: 1 << 16, journalFiles: 3, freeSpaceReserve: 0 },
@@ -45,7 +45,7 @@ export class Side {
     this.name = name;
     this.#random = random;
     this.#segmentMaxBytes = segmentMaxBytes;
-    this.disk = new SimDisk({ timeline, random, totalBytes: roomy, tally: new Map() });
+    this.disk = new SimDisk({ timeline, random, totalBytes: ampleBytes, tally: new Map() });
     this.#process = this.disk.attach();
   }
 
@@ -71,7 +71,7 @@ export class Side {
       } catch (error) {
         if (!(error instanceof DiskError) && !(error instanceof NoSpaceError)) throw error;
         process.kill();
-        this.disk.totalBytes = roomy;
+        this.disk.totalBytes = ampleBytes;
       }
     }
   }
@@ -99,10 +99,10 @@ export class Side {
     await this.open();
   }
 
-  /** Fills the volume except for `leaveBytes`. Undefined frees it again. */
+  /** Fills the volume except for `leaveBytes`. If that is undefined, frees the space again. */
   fill(leaveBytes: number | undefined): void {
     const { totalBytes, freeBytes } = this.disk.space;
-    this.disk.totalBytes = leaveBytes === undefined ? roomy : totalBytes - freeBytes + leaveBytes;
+    this.disk.totalBytes = leaveBytes === undefined ? ampleBytes : totalBytes - freeBytes + leaveBytes;
   }
 
   /** Appends batches, after starting a new term if necessary. Resolves when they are in flight. */
@@ -111,17 +111,17 @@ export class Side {
       const begins = { term: newTerm(), votedFor: { diskId: new Uint8Array(16).fill(1), generation: 0 } };
       const change = { kind: BatchKind.leaderChange, payload: new Uint8Array(4), recordCount: 0, begins };
       this.mustBeginTerm = false;
-      if (!(await this.settled(this.log.append(change)))) this.mustBeginTerm = true;
+      if (!(await this.succeeds(this.log.append(change)))) this.mustBeginTerm = true;
     }
     if (this.mustBeginTerm || this.hasFailed) return;
     for (const bytes of sizes) {
       const payload = new Uint8Array(bytes).fill(this.#random.between(0, 255));
-      void this.settled(this.log.append({ kind: BatchKind.records, payload, recordCount: 2 }));
+      void this.succeeds(this.log.append({ kind: BatchKind.records, payload, recordCount: 2 }));
     }
   }
 
   /** Returns true if the work succeeded, and false if it failed with an expected error. */
-  async settled(work: Promise<unknown>): Promise<boolean> {
+  async succeeds(work: Promise<unknown>): Promise<boolean> {
     const process = this.#process;
     try {
       await work;
@@ -153,8 +153,8 @@ export class Side {
   }
 }
 
-/** The result of following. */
-type Followed = "fed" | "cut" | "nothing";
+/** The result of one step of a follower. */
+type Followed = "replicated" | "truncated" | "nothing";
 
 /**
  * One step of a follower: compares its end with the leader's log, then truncates if they diverge, or else appends the
@@ -181,7 +181,7 @@ async function followOnce(
 ): Promise<Followed> {
   const { end } = follower.log;
   const digest = await leader.log.digestAt(end.index - 1);
-  if (!digest || !sameBytes(digest, end.digest)) return await cutToCommon(follower, leader);
+  if (!digest || !sameBytes(digest, end.digest)) return await truncateToCommon(follower, leader);
   const { log } = leader;
   const belowIndex = how.unsynced ? log.end.index : log.durableEnd.index;
   const request = { from: { index: end.index }, belowIndex, maxBytes: how.maxBytes, unsynced: how.unsynced };
@@ -189,18 +189,18 @@ async function followOnce(
   const bytes = Buffer.concat(batches.flatMap(({ header, payload }: StoredBatch) => [header, payload]));
   const run = verifyStored(bytes, { after: end, group, hash: systemHash });
   assert.equal(run.rejected, undefined, "the follower rejected batches that continue its log");
-  // The follower may have rolled back batches meanwhile. Then these come too early.
-  const appends = run.batches.map((batch) => follower.settled(follower.log.appendStored(batch)));
+  // The follower may have rolled back batches meanwhile. If so, these batches leave a gap, and are rejected.
+  const appends = run.batches.map((batch) => follower.succeeds(follower.log.appendStored(batch)));
   if (how.waits) await Promise.all(appends);
-  return batches.length > 0 ? "fed" : "nothing";
+  return batches.length > 0 ? "replicated" : "nothing";
 }
 
 /** Truncates the batches that the leader doesn't have. */
-async function cutToCommon(follower: Side, leader: Side): Promise<Followed> {
+async function truncateToCommon(follower: Side, leader: Side): Promise<Followed> {
   let index = Math.min(follower.log.end.index, leader.log.end.index);
   for (; index > 1; index--) {
     const [ours, theirs] = [await follower.log.digestAt(index - 1), await leader.log.digestAt(index - 1)];
     if (ours && theirs && sameBytes(ours, theirs)) break;
   }
-  return (await follower.settled(follower.log.truncateSuffix(index))) ? "cut" : "nothing";
+  return (await follower.succeeds(follower.log.truncateSuffix(index))) ? "truncated" : "nothing";
 }

@@ -21,12 +21,12 @@ import { ScriptedDisk } from "./scripted-disk.ts";
 export const kibibyte = 1 << 10;
 export const mebibyte = 1 << 20;
 /** Size of a volume that never fills up. */
-export const roomy = 1 << 30;
+export const ampleBytes = 1 << 30;
 export const dataFolder = "/where/data";
 /** With the settings below, an append of this size goes directly to its segment. */
 export const large = 5000;
 
-/** Three journal files. Unflushed batches stay in them, and no timer writes flushed positions. */
+/** Three journal files. Small batches stay unflushed, and no timer writes flushed positions. */
 const ringSettings: LogOptions = {
   journalUnitBytes: 64 * kibibyte,
   journalFileBytes: 64 * kibibyte,
@@ -61,7 +61,7 @@ export class Machine {
   constructor(seed = 1, settings: LogOptions = {}) {
     const random = new SimRandom(seed);
     this.settings = { ...ringSettings, ...settings };
-    this.disk = new SimDisk({ timeline: this.timeline, random, totalBytes: roomy, tally: new Map() });
+    this.disk = new SimDisk({ timeline: this.timeline, random, totalBytes: ampleBytes, tally: new Map() });
     this.#process = this.disk.attach();
   }
 
@@ -130,7 +130,7 @@ export class Machine {
   }
 
   /** Names of the segments of group 1. */
-  async stores(): Promise<string[]> {
+  async segmentNames(): Promise<string[]> {
     const names = (await this.#process.list(`${dataFolder}/groups/1/1`)) ?? [];
     return names.filter((name) => name.endsWith(".log")).sort();
   }
@@ -172,7 +172,7 @@ function labelOf({ payload }: StoredBatch): string {
   return text.slice(0, text.indexOf("."));
 }
 
-/** Keeps the outcome of a promise, and handles its rejection. */
+/** Records the outcome of a promise, and handles its rejection. */
 export function watch(promise: Promise<unknown>): { readonly outcome: "waits" | "done" | Error } {
   const watched: { outcome: "waits" | "done" | Error } = { outcome: "waits" };
   promise.then(
@@ -203,7 +203,7 @@ export function execution<V = undefined>(
 }
 
 /** Path of a segment of a group. */
-export function store(firstIndex = 0, { group = 1, logNumber = 1 } = {}): string {
+export function segmentPath(firstIndex = 0, { group = 1, logNumber = 1 } = {}): string {
   return `${dataFolder}/groups/${group}/${logNumber}/${segmentName(firstIndex)}`;
 }
 

@@ -9,7 +9,7 @@ import { readId } from "../../../src/log/folder-id.ts";
 import { FrameKind, frameHeader, RecordKind } from "../../../src/log/format.ts";
 import { FrameReader } from "../../../src/log/frame-reader.ts";
 import { FrameBuilder } from "../../../src/log/frame-writer.ts";
-import { dataFolder, journal, type Machine, type OpenProcess, store } from "./machine.ts";
+import { dataFolder, journal, type Machine, type OpenProcess, segmentPath } from "./machine.ts";
 
 /** Flips a bit of a file on the disk. A second call restores it. */
 export async function flip(machine: Machine, path: string, at: number): Promise<void> {
@@ -42,8 +42,8 @@ export async function plantBatch(machine: Machine, group: number, batch: StoredB
   const frame = new FrameBuilder(new Uint8Array(4 * frameHeader.border));
   const bytes = storedBytes(batch);
   frame.bytes.set(bytes, frame.add(RecordKind.batch, group, 1, bytes.length));
-  const stamp = { kind: FrameKind.frame, files, number: number + 1, incarnation, freed };
-  await file.write([frame.finish({ ...stamp, ...id }, systemHash)], end);
+  const fields = { kind: FrameKind.frame, files, number: number + 1, incarnation, freed };
+  await file.write([frame.finish({ ...fields, ...id }, systemHash)], end);
   await file.sync();
   process.kill();
 }
@@ -51,7 +51,7 @@ export async function plantBatch(machine: Machine, group: number, batch: StoredB
 /** Appends an intact batch to the first segment of group 1. */
 export async function plantInSegment(machine: Machine, batch: StoredBatch | undefined): Promise<void> {
   const process = machine.disk.attach();
-  const file = await process.open(store(), { create: false });
+  const file = await process.open(segmentPath(), { create: false });
   assert.ok(file && batch);
   await file.write([storedBytes(batch)], await file.size());
   await file.sync();

@@ -10,9 +10,9 @@ export interface RandomRuns<Profile extends string> {
   readonly from: number;
   readonly seeds: number;
   readonly profile?: Profile;
-  /** Events that must occur, or the runs show nothing. */
+  /** Events that must occur, or else the runs don't test what they should. */
   readonly mustCover: readonly string[];
-  /** `npm run test:long` runs this many times as many seeds, starting from a new one. */
+  /** `npm run test:long` multiplies the number of seeds by this factor, and starts from a fresh seed. */
   readonly longFactor: number;
 }
 

@@ -20,7 +20,7 @@ export interface DiskCall {
     | "sync folder"
     | "other";
   readonly path: string;
-  /** Where a read or write begins, and how long it is; a truncation's size. */
+  /** The position of a read or write, or the new size for a truncation. */
   readonly at: number;
   readonly bytes: number;
   state: "waiting" | "held" | "under way" | "done" | "failed";
@@ -41,8 +41,8 @@ export class ScriptedDisk implements Disk {
   readonly calls: DiskCall[] = [];
   readonly #inner: Disk;
   readonly #holds = new Map<Hold, { match: Match; held: DiskCall[]; released: Promise<void> }>();
-  readonly #refused = new Map<Match, "before" | "behind">();
-  readonly #behind = new Map<Match, () => void>();
+  readonly #rejections = new Map<Match, "before" | "after">();
+  readonly #after = new Map<Match, () => void>();
 
   constructor(inner: Disk) {
     this.#inner = inner;
@@ -66,15 +66,15 @@ export class ScriptedDisk implements Disk {
     return hold;
   }
 
-  /** Fails matching calls with ENOSPC until the returned function is called. With "behind", they take effect first. */
-  refuse(match: Match, when: "before" | "behind" = "before"): () => void {
-    this.#refused.set(match, when);
-    return () => this.#refused.delete(match);
+  /** Fails matching calls with ENOSPC until the returned function is called. With "after", they take effect first. */
+  reject(match: Match, when: "before" | "after" = "before"): () => void {
+    this.#rejections.set(match, when);
+    return () => this.#rejections.delete(match);
   }
 
-  /** Acts once, after a matching call has taken effect and before it returns. */
-  behind(match: Match, act: () => void): void {
-    this.#behind.set(match, act);
+  /** Calls `act` once, after a matching call has taken effect and before it returns. */
+  after(match: Match, act: () => void): void {
+    this.#after.set(match, act);
   }
 
   /** Calls in progress. */
@@ -145,13 +145,13 @@ export class ScriptedDisk implements Disk {
     }
     call.state = "under way";
     try {
-      this.#checkRoom(call, "before");
+      this.#checkSpace(call, "before");
       const answer = await make();
-      this.#checkRoom(call, "behind");
+      this.#checkSpace(call, "after");
       call.state = "done";
-      for (const [match, act] of this.#behind) {
+      for (const [match, act] of this.#after) {
         if (!match(call)) continue;
-        this.#behind.delete(match);
+        this.#after.delete(match);
         act();
       }
       return answer;
@@ -161,8 +161,8 @@ export class ScriptedDisk implements Disk {
     }
   }
 
-  #checkRoom(call: DiskCall, now: "before" | "behind"): void {
-    for (const [match, when] of this.#refused) {
+  #checkSpace(call: DiskCall, now: "before" | "after"): void {
+    for (const [match, when] of this.#rejections) {
       if (when === now && match(call)) throw new NoSpaceError("injected failure: no space left", "ENOSPC");
     }
   }

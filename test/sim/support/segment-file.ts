@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { FileNode } from "../../../src/sim/file-node.ts";
-import { type Machine, type OpenProcess, store } from "./machine.ts";
+import { type Machine, type OpenProcess, segmentPath } from "./machine.ts";
 import { calls } from "./scripted-disk.ts";
 
 /** Size of a file as processes see it. */
@@ -16,7 +16,7 @@ export function sizeOf(machine: Machine, path: string): number {
 
 /** Holds the syncs of the first segment, and waits until one is called. */
 export async function holdFlush(machine: Machine, { disk }: OpenProcess) {
-  const hold = disk.hold(calls("sync", store()));
+  const hold = disk.hold(calls("sync", segmentPath()));
   await machine.until("a flush is written", () => hold.held.length > 0);
   return hold;
 }

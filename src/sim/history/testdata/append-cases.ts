@@ -19,7 +19,7 @@ export const appendCases: readonly Case[] = [
     finds: [],
   },
   {
-    name: "an append is stored before one that was acknowledged before it began",
+    name: "a later append is stored before an append that was already acknowledged",
     log: ab,
     history: [append("b", [1, 2], at(ab, 1)), append("a", [3, 4], at(ab, 0))],
     finds: ["real time"],
@@ -125,7 +125,7 @@ export const appendCases: readonly Case[] = [
     isExplainedWithoutLog: true,
   },
   {
-    name: "control batches lie between those of clients",
+    name: "control batches are interleaved with the clients' batches",
     log: logOf(control, "a", control, control),
     history: [append("a", [1, 2], at(logOf(control, "a"), 1)), read([3, 4], sees(logOf(control, "a"), 1))],
     finds: [],
@@ -155,20 +155,20 @@ export const conditionCases: readonly Case[] = [
     finds: [],
   },
   {
-    name: "a conditional append was accepted at another offset",
+    name: "a conditional append was accepted at the wrong offset",
     log: ab,
     history: [a, append("b", [3, 4], at(ab, 1), { expectedOffset: 0 })],
     finds: ["condition"],
   },
   {
-    name: "a conditional append of unknown outcome was accepted at another offset",
+    name: "a conditional append of unknown outcome was accepted at the wrong offset",
     log: ab,
     history: [a, append("b", [3, 4], unknown, { expectedOffset: 2 })],
     finds: ["condition"],
     isExplainedWithoutLog: true,
   },
   {
-    name: "a conditional append is rejected because of one in flight",
+    name: "a conditional append is rejected because of a concurrent append",
     log: logOf("a"),
     history: [
       append("a", [1, 4], at(ab, 0)),
@@ -177,7 +177,7 @@ export const conditionCases: readonly Case[] = [
     finds: [],
   },
   {
-    name: "a conditional append is rejected because of one that began later",
+    name: "a conditional append is rejected because of an append that began later",
     log: logOf("a"),
     history: [
       append("b", [1, 2], refused({ kind: "offset", nextOffset: 1 }), { expectedOffset: 0 }),
@@ -198,7 +198,7 @@ export const conditionCases: readonly Case[] = [
     finds: ["invariant 8"],
   },
   {
-    name: "a conditional append is rejected with the very offset that it expects",
+    name: "a conditional append is rejected although the reported offset is the expected one",
     log: logOf("a"),
     history: [a, append("b", [3, 4], refused({ kind: "offset", nextOffset: 1 }), { expectedOffset: 1 })],
     finds: ["condition"],

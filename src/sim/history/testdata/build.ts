@@ -20,9 +20,9 @@ import type {
 export type Times = readonly [invoked: number, returned: number];
 
 /** Returns the outcome of an operation that was answered at this time. */
-type Told<Outcome> = (returned: Moment) => Outcome;
+type OutcomeAt<Outcome> = (returned: Moment) => Outcome;
 
-/** A batch is given as its value, if it has one record and nothing else. */
+/** Describes a batch. A plain string stands for a batch of one record with that value. */
 type Entry = string | (Pick<LogBatch, "value" | "producer" | "fence"> & { readonly count?: number });
 
 /** A control batch that no client asked for. */
@@ -44,7 +44,7 @@ export function moment(order: number): Moment {
   return { order, ms: order * 100 };
 }
 
-/** `epoch/sequence` of a producer. */
+/** Identifies a producer's batch by epoch and sequence. */
 export function stamp(id: string, epoch: number, sequence: number): Stamp {
   return { id, epoch, sequence };
 }
@@ -52,44 +52,44 @@ export function stamp(id: string, epoch: number, sequence: number): Stamp {
 export function append(
   value: string,
   [invoked, returned]: Times,
-  told: Told<AppendOperation["outcome"]>,
+  outcomeAt: OutcomeAt<AppendOperation["outcome"]>,
   request: Partial<Pick<AppendOperation, "count" | "producer" | "expectedOffset" | "fence" | "client" | "stream">> = {},
 ): AppendOperation {
   const called = { stream: "s", client: 1, invoked: moment(invoked) };
-  return { kind: "append", ...called, value, count: 1, ...request, outcome: told(moment(returned)) };
+  return { kind: "append", ...called, value, count: 1, ...request, outcome: outcomeAt(moment(returned)) };
 }
 
 export function fence(
   token: string,
   [invoked, returned]: Times,
-  told: Told<FenceOperation["outcome"]>,
+  outcomeAt: OutcomeAt<FenceOperation["outcome"]>,
 ): FenceOperation {
   const called = { stream: "s", client: 2, invoked: moment(invoked) };
-  return { kind: "fence", ...called, value: `fence ${token}`, token, outcome: told(moment(returned)) };
+  return { kind: "fence", ...called, value: `fence ${token}`, token, outcome: outcomeAt(moment(returned)) };
 }
 
 export function read(
   [invoked, returned]: Times,
-  told: Told<ReadOperation["outcome"]>,
+  outcomeAt: OutcomeAt<ReadOperation["outcome"]>,
   request: Partial<Pick<ReadOperation, "from" | "consistency" | "stream">> = {},
 ): ReadOperation {
   const consistency: Consistency = { kind: "linearizable" };
   const called = { stream: "s", client: 3, invoked: moment(invoked) };
-  return { kind: "read", ...called, from: 0, consistency, ...request, outcome: told(moment(returned)) };
+  return { kind: "read", ...called, from: 0, consistency, ...request, outcome: outcomeAt(moment(returned)) };
 }
 
 export const failed = (returned: Moment) => ({ kind: "failed", returned }) as const;
 
 export const unknown = (returned: Moment) => ({ kind: "unknown", returned }) as const;
 
-/** Acknowledged as the batch of this log at `index`. */
+/** The acknowledgement of the batch at `index` in this log. */
 export function at(log: readonly LogBatch[], index: number) {
   const { baseOffset, count, digest } = batchAt(log, index);
   return (returned: Moment) =>
     ({ kind: "ok", returned, index, baseOffset, nextOffset: baseOffset + count, digest }) as const;
 }
 
-/** A fence that was set, with the next offset as of then. */
+/** The acknowledgement of a fence, with the log's next offset at that time. */
 export function set(nextOffset: number) {
   return (returned: Moment) => ({ kind: "ok", returned, nextOffset }) as const;
 }

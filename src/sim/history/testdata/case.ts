@@ -10,7 +10,7 @@ export interface Case {
   readonly name: string;
   readonly log: readonly LogBatch[];
   readonly history: readonly Operation[];
-  /** Rules that are broken, in the order in which that is found. */
+  /** The violated rules, in the order in which the checker reports them. */
   readonly finds: readonly Rule[];
   /** Only a digest is wrong, which the sequential log can't detect. */
   readonly onlyDigest?: true;

@@ -6,7 +6,10 @@ import type { AppendOperation, AppendOutcome, LogBatch, Moment, Operation, ReadO
 import { failed, moment, seen, sees, unknown } from "./build.ts";
 import type { Story } from "./random-history.ts";
 
-/** Mutates one detail of a story. Both numbers are small and non-negative. */
+/**
+ * Mutates one detail of a history or its log. `which` selects the item and `how` the change; both are small
+ * non-negative integers.
+ */
 type Lie = (story: Story, which: number, how: number) => Story;
 
 /** All mutations by name. */
@@ -43,7 +46,7 @@ export const lies: Readonly<Record<string, Lie>> = {
     const highWatermark = last ? last.baseOffset + last.count : 0;
     return { ...read, outcome: sees(log, highWatermark, read.from)(returnOf(read)) };
   }),
-  "a read left one out": aboutReads((read, _log, how) => {
+  "a read omitted a batch": aboutReads((read, _log, how) => {
     const { outcome } = read;
     if (outcome.kind !== "ok") return read;
     return { ...read, outcome: { ...outcome, batches: outcome.batches.toSpliced(how % 3, 1) } };
@@ -56,7 +59,7 @@ export const lies: Readonly<Record<string, Lie>> = {
     const changed = [{ index }, { baseOffset }, { count }, { value }, seen(other)][how % 5];
     return { ...read, outcome: { ...outcome, batches: outcome.batches.map((batch) => ({ ...batch, ...changed })) } };
   }),
-  "a read was another kind of read": aboutReads((read, _log, how) => ({
+  "a read had a different consistency": aboutReads((read, _log, how) => ({
     ...read,
     consistency: how % 3 === 0 ? { kind: "atLeast", offset: how } : { kind: "linearizable" },
   })),
@@ -76,7 +79,7 @@ export const lies: Readonly<Record<string, Lie>> = {
     ...append,
     outcome: { kind: "refused", returned: returnOf(append), shown: shownBy(how) },
   })),
-  "an append asked for something else": aboutAppends((append, _log, how) => {
+  "an append had different conditions": aboutAppends((append, _log, how) => {
     const { expectedOffset, fence, ...rest } = append;
     if (append.producer) return append;
     const condition = [{}, { fence: "x" }, { fence: "y" }, { expectedOffset: 0 }, { expectedOffset: how }];
@@ -121,7 +124,7 @@ function aboutAppends(lie: (append: AppendOperation, log: readonly LogBatch[], h
   };
 }
 
-/** The return time of an operation. Makes one up if it never returned. */
+/** The return time of an operation. Invents a time if the operation never returned. */
 function returnOf({ invoked, outcome }: Operation): Moment {
   return outcome.returned ?? moment(invoked.order + 0.3);
 }

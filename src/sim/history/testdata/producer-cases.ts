@@ -42,7 +42,7 @@ export const producerCases: readonly Case[] = [
     isExplainedWithoutLog: true,
   },
   {
-    name: "a producer's epoch goes back",
+    name: "a producer's epoch decreases",
     log: logOf({ value: "a", producer: stamp("p", 1, 0) }, { value: "b", producer: p0 }),
     history: [
       append("a", [1, 2], at(ab, 0), { producer: stamp("p", 1, 0) }),
@@ -104,7 +104,7 @@ export const producerCases: readonly Case[] = [
     finds: [],
   },
   {
-    name: "an append without a producer is told that it is a duplicate",
+    name: "an append without a producer is reported as a duplicate",
     log: logOf("a"),
     history: [append("a", [1, 2], duplicateOf(ab, 0))],
     finds: ["invariant 9"],
@@ -126,7 +126,7 @@ export const producerCases: readonly Case[] = [
     finds: ["invariant 9"],
   },
   {
-    name: "an early batch is rejected with the expected sequence",
+    name: "an out-of-order batch is rejected with the expected sequence",
     log: produced.slice(0, 1),
     history: [
       append("a", [1, 2], at(produced, 0), { producer: p0 }),
@@ -135,7 +135,7 @@ export const producerCases: readonly Case[] = [
     finds: [],
   },
   {
-    name: "an early batch is rejected with a sequence that was already used",
+    name: "an out-of-order batch is rejected with a sequence that was already used",
     log: produced,
     history: [
       append("a", [1, 2], at(produced, 0), { producer: p0 }),
@@ -160,7 +160,7 @@ export const producerCases: readonly Case[] = [
     finds: [],
   },
   {
-    name: "a retry is reported as a duplicate where a newer epoch is known",
+    name: "a retry is reported as a duplicate although a newer epoch is known",
     log: logOf({ value: "a", producer: p0 }, { value: "b", producer: stamp("p", 1, 0) }),
     history: [
       append("a", [1, 2], at(ab, 0), { producer: p0 }),
@@ -187,7 +187,7 @@ export const producerCases: readonly Case[] = [
   },
 ];
 
-/** Appends that name a fence, or none. */
+/** Appends with and without a fence token. */
 export const fenceCases: readonly Case[] = [
   {
     name: "an append names the fence in force",
@@ -221,7 +221,7 @@ export const fenceCases: readonly Case[] = [
     isExplainedWithoutLog: true,
   },
   {
-    name: "a fence was set with another next offset",
+    name: "a fence was acknowledged with the wrong next offset",
     log: fenced.slice(0, 2),
     history: [a, fence("x", [3, 4], set(2))],
     finds: ["invariant 6"],

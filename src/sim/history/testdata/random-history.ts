@@ -32,7 +32,7 @@ const kinds: readonly (readonly [Kind, number])[] = [
   ["control", 1],
 ];
 
-/** Maximum number of calls in a story. It is small because all their orders are tried. */
+/** Maximum number of calls in a history. It is small because all their orders are tried. */
 const callsMax = 12;
 
 const digest = "-";
@@ -43,14 +43,14 @@ const happenings = fc.record({
   choice: choices,
 });
 
-/** Stories of one stream. `controls`: with control batches that no client asked for. */
+/** Generates histories of one stream. With `controls`, the log also has control batches that no client requested. */
 export function stories({ controls }: { controls: boolean }): fc.Arbitrary<Story> {
   return fc.array(happenings, { minLength: 15, maxLength: 80, size: "max" }).map((all) => {
-    const teller = new StoryBuilder();
+    const builder = new StoryBuilder();
     for (const { kind, client, choice } of all) {
-      if (controls || kind !== "control") teller.tell(kind, client, choice);
+      if (controls || kind !== "control") builder.apply(kind, client, choice);
     }
-    return teller.end();
+    return builder.end();
   });
 }
 
@@ -74,7 +74,7 @@ class StoryBuilder {
   /** The first attempt of each producer's batch. Retries repeat its request. */
   readonly #firstTries = new Map<string, AppendOperation>();
 
-  tell(kind: Kind, client: number, choice: Choice): void {
+  apply(kind: Kind, client: number, choice: Choice): void {
     const pending = this.#pending.get(client);
     switch (kind) {
       case "append":
@@ -107,7 +107,7 @@ class StoryBuilder {
     }
   }
 
-  /** Clients that still wait have no outcome. */
+  /** Ends the history. Calls that are still pending keep their unknown outcome. */
   end(): Story {
     for (const { called } of this.#pending.values()) this.#history.push(called);
     return { history: this.#history, log: this.#state.map((batch) => ({ ...batch, digest })) };

@@ -11,9 +11,9 @@ const local = { consistency: { kind: "local" } } as const;
 
 /** Reads of each consistency. */
 export const readCases: readonly Case[] = [
-  { name: "a read returns all that was acknowledged", log: ab, history: [a, b, read([5, 6], sees(ab, 2))], finds: [] },
+  { name: "a read returns all acknowledged batches", log: ab, history: [a, b, read([5, 6], sees(ab, 2))], finds: [] },
   {
-    name: "a read misses what was acknowledged before it began",
+    name: "a read misses a batch that was acknowledged before the read began",
     log: ab,
     history: [a, b, read([5, 6], sees(ab, 1))],
     finds: ["invariant 8"],
@@ -25,25 +25,25 @@ export const readCases: readonly Case[] = [
     finds: [],
   },
   {
-    name: "a read returns what is not acknowledged yet",
+    name: "a read returns a batch that is not acknowledged yet",
     log: ab,
     history: [a, append("b", [3, 6], at(ab, 1)), read([4, 5], sees(ab, 2))],
     finds: [],
   },
   {
-    name: "a read returns what is appended after it ended",
+    name: "a read returns a batch that was appended after the read ended",
     log: ab,
     history: [a, read([3, 4], sees(ab, 2)), append("b", [5, 6], at(ab, 1))],
     finds: ["real time"],
   },
   {
-    name: "a read returns less than one before it",
+    name: "a read returns less than an earlier read",
     log: ab,
     history: [a, append("b", [3, 8], at(ab, 1)), read([4, 5], sees(ab, 2)), read([6, 7], sees(ab, 1))],
     finds: ["invariant 7"],
   },
   {
-    name: "two reads at once differ in how much they give",
+    name: "two concurrent reads return different numbers of batches",
     log: ab,
     history: [a, append("b", [3, 8], at(ab, 1)), read([4, 6], sees(ab, 2)), read([5, 7], sees(ab, 1))],
     finds: [],
@@ -56,13 +56,13 @@ export const readCases: readonly Case[] = [
     isExplainedWithoutLog: true,
   },
   {
-    name: "a read returns another batch than the log has",
+    name: "a read returns a batch that differs from the log's",
     log: ab,
     history: [a, b, read([5, 6], sees(logOf("a", "c"), 2))],
     finds: ["invariant 7"],
   },
   {
-    name: "a read returns a batch with another digest",
+    name: "a read returns a batch with the wrong digest",
     log: ab,
     history: [
       a,
@@ -137,7 +137,7 @@ export const readCases: readonly Case[] = [
     history: [a, b, read([5, 6], sees([], 1), { from: 3 })],
     finds: ["invariant 8"],
   },
-  { name: "a read that failed shows nothing", log: ab, history: [a, b, read([5, 6], failed)], finds: [] },
+  { name: "a failed read proves nothing", log: ab, history: [a, b, read([5, 6], failed)], finds: [] },
   { name: "a local read lags", log: ab, history: [a, b, read([5, 6], sees(ab, 1), local)], finds: [] },
   {
     name: "a local read returns a batch that is not in the log",
@@ -147,7 +147,7 @@ export const readCases: readonly Case[] = [
     isExplainedWithoutLog: true,
   },
   {
-    name: "a local read returns what is appended after it ended",
+    name: "a local read returns a batch that was appended after the read ended",
     log: ab,
     history: [a, read([3, 4], sees(ab, 2), local), append("b", [5, 6], at(ab, 1))],
     finds: ["real time"],

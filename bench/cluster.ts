@@ -1,6 +1,6 @@
 /**
- * `npm run bench -- --cluster`: three nodes on this machine, compared with a standalone one. The nodes and the client share its
- * cores and its disk, so compare ratios, not absolute figures.
+ * `npm run bench -- --cluster`: three nodes on this machine, compared with a standalone node. The nodes and the client
+ * share the machine's cores and disk, so compare ratios, not absolute figures.
  * @module
  */
 import * as fs from "node:fs";
@@ -15,7 +15,7 @@ import { measureFailover, measureRestart } from "./cluster/failover.ts";
 import { grpcMethod } from "./cluster/grpc-method.ts";
 import { measureIdle } from "./cluster/idle.ts";
 import { measureLag } from "./cluster/lag.ts";
-import { type Figures, measure, told } from "./cluster/load.ts";
+import { type Figures, formatFigures, measure } from "./cluster/load.ts";
 import { type BenchNode, startObserver, startStandalone, startThree } from "./cluster/node.ts";
 import { peerBytes } from "./cluster/peer-bytes.ts";
 
@@ -26,7 +26,7 @@ const unaryInFlight = 64;
 /** The amount of data that an empty follower has to catch up on. */
 const catchUpBytes = 512 << 20;
 const streams = 5_000;
-/** No stream has so many records: the leader rejects an append that expects this offset. */
+/** No stream has this many records, so the leader rejects an append that expects this offset. */
 const beyondAll = 2n ** 50n;
 
 /** Prints a line for each figure. */
@@ -50,8 +50,8 @@ async function ofOne(folder: string): Promise<OfOne> {
   fs.mkdirSync(folder);
   const node = await startStandalone(folder);
   const figures = await throughput(node, "one");
-  say("standalone, appends of 1,000 records", told(figures.batches, megabytes));
-  say("standalone, appends of one record", told(figures.unary, appends));
+  say("standalone, appends of 1,000 records", formatFigures(figures.batches, megabytes));
+  say("standalone, appends of one record", formatFigures(figures.unary, appends));
   await node.end("SIGTERM");
   return figures;
 }
@@ -61,10 +61,10 @@ async function ofThree(folder: string, one: OfOne): Promise<void> {
   const nodes = await startThree(folder);
   const leader = await leaderOf(nodes, "three");
   const figures = await throughput(leader, "three");
-  say("three nodes, appends of 1,000 records", told(figures.batches, megabytes, one.batches));
-  say("three nodes, appends of one record", told(figures.unary, appends, one.unary));
+  say("three nodes, appends of 1,000 records", formatFigures(figures.batches, megabytes, one.batches));
+  say("three nodes, appends of one record", formatFigures(figures.unary, appends, one.unary));
   const follower = nodes.find((node) => node !== leader) ?? leader;
-  say("the same through a follower", told(await unary(follower, "three"), appends, one.unary));
+  say("the same through a follower", formatFigures(await unary(follower, "three"), appends, one.unary));
   say("time until readable at a follower", await measureLag(leader, follower, "three"));
   const before = await peerBytes(nodes);
   await fill(leader, "three");
@@ -115,17 +115,17 @@ async function fill(node: BenchNode, stream: string): Promise<void> {
 
 /** Starts an observer with an empty disk, and times it until its segments are about as large as the leader's. */
 async function catchUp(folder: string, nodes: readonly BenchNode[], leader: BenchNode): Promise<void> {
-  const wantedBytes = 0.98 * leader.segmentBytes();
+  const targetBytes = 0.98 * leader.segmentBytes();
   const observer = await startObserver(folder, nodes);
   let beginMs = Number.NaN;
-  for (let bytes = 0; bytes < wantedBytes; bytes = observer.segmentBytes()) {
+  for (let bytes = 0; bytes < targetBytes; bytes = observer.segmentBytes()) {
     if (Number.isNaN(beginMs) && bytes > 0) beginMs = performance.now();
     await new Promise((resolve) => setTimeout(resolve, 20));
   }
   const seconds = (performance.now() - beginMs) / 1000;
   say(
     "an empty node catches up",
-    `${megabytesOf(wantedBytes / seconds)} MB/s, ${megabytesOf(wantedBytes)} MB in total`,
+    `${megabytesOf(targetBytes / seconds)} MB/s, ${megabytesOf(targetBytes)} MB in total`,
   );
   await observer.end("SIGTERM");
 }

@@ -1,6 +1,6 @@
 /**
- * Compares the latency of appends during journal reclamation and outside it, under the same load. The ring has 64 KiB
- * for each stream. An append counts as during reclamation if a flush ran while it was in flight.
+ * Compares the latency of appends during journal reclamation and outside it, under the same load. The journal has 64
+ * KiB for each stream. An append is attributed to reclamation if a flush ran while it was in flight.
  * @module
  */
 import fs from "node:fs";
@@ -17,7 +17,10 @@ import type { DataFolder, GroupLog } from "../src/log/types.ts";
 const streams = 500;
 const ring = { journalFiles: 4, journalFileBytes: 8 << 20 };
 const payloadBytes = 500;
-/** The first lap creates the streams' folders and files. That happens once per stream, so it is reported separately. */
+/**
+ * Number of passes over the journal. The first pass creates the streams' folders and files. That happens once per
+ * stream, so it is reported separately.
+ */
 const laps = 4;
 
 interface Case {
@@ -67,7 +70,7 @@ class Flushes {
 }
 
 /** Prints a line for each case, and for its first lap. */
-export async function benchFreeing(parent: string): Promise<void> {
+export async function benchReclamation(parent: string): Promise<void> {
   for (const one of cases) await run(one, parent);
 }
 
@@ -84,17 +87,23 @@ async function run({ name, inFlight, perSecond }: Case, parent: string): Promise
     // The laps after the first are one measurement.
     const until = (lap === 1 ? 1 : laps) * lapBytes;
     const waitsBefore = data.metrics.ringWaits;
-    const { rest, freeing } = await measure({ logs, inFlight, perSecond, flushes, isOver: () => isOver(data, until) });
+    const { rest, reclaiming } = await measure({
+      logs,
+      inFlight,
+      perSecond,
+      flushes,
+      isOver: () => isOver(data, until),
+    });
     const waits = data.metrics.ringWaits - waitsBefore;
-    const ratio = percentile(freeing, 0.99) / percentile(rest, 0.99);
+    const ratio = percentile(reclaiming, 0.99) / percentile(rest, 0.99);
     const part = lap === 1 ? "first pass over the journal" : `${laps - 1} more passes`;
     console.log(
       [
         `journal reclamation, ${name}, ${part}`.padEnd(68),
         `p50 and p99 without it ${shown(rest)}`.padEnd(42),
-        `during it ${shown(freeing)}`.padEnd(30),
+        `during it ${shown(reclaiming)}`.padEnd(30),
         `p99 ${ratio.toFixed(2)} times as long`.padEnd(26),
-        `longest ${Math.max(rest.at(-1) ?? 0, freeing.at(-1) ?? 0).toFixed(0)} ms`.padEnd(18),
+        `longest ${Math.max(rest.at(-1) ?? 0, reclaiming.at(-1) ?? 0).toFixed(0)} ms`.padEnd(18),
         `${waits} appends waited for journal space`,
       ].join(""),
     );
@@ -118,7 +127,7 @@ interface Load {
 
 /** Milliseconds that appends took, in ascending order. */
 async function measure({ logs, inFlight, perSecond, flushes, isOver }: Load) {
-  const [rest, freeing]: [number[], number[]] = [[], []];
+  const [rest, reclaiming]: [number[], number[]] = [[], []];
   const payload = new Uint8Array(payloadBytes).fill(7);
   const start = performance.now();
   let next = 0;
@@ -133,12 +142,12 @@ async function measure({ logs, inFlight, perSecond, flushes, isOver }: Load) {
       const [underWay, changes] = [flushes.underWay, flushes.changes];
       await logs[(number * 7919) % logs.length]?.append({ kind: BatchKind.records, payload, recordCount: 1 });
       const met = underWay > 0 || flushes.changes !== changes;
-      (met ? freeing : rest).push(performance.now() - begin);
+      (met ? reclaiming : rest).push(performance.now() - begin);
     }
   };
   await Promise.all(Array.from({ length: inFlight }, appendOn));
-  for (const times of [rest, freeing]) times.sort((a, b) => a - b);
-  return { rest, freeing };
+  for (const times of [rest, reclaiming]) times.sort((a, b) => a - b);
+  return { rest, reclaiming };
 }
 
 function percentile(sorted: readonly number[], part: number): number {

@@ -1,6 +1,6 @@
 /**
- * Gossip in virtual time, in clusters of 3 to 1,000 members: times, load, and healthy members that are declared dead. It prints
- * the tables of docs/gossip.md.
+ * Measures gossip in virtual time, in clusters of 3 to 1,000 members: convergence times, traffic and false positives.
+ * Prints the tables of docs/gossip.md.
  * @module
  */
 import { type GossipSettings, gossipSettings } from "../src/gossip/settings.ts";

@@ -1,5 +1,5 @@
 /**
- * The log alone, no network. Prints each case as a ratio to the disk's own speed, measured in the same run.
+ * Measures the log without any network. Prints each case as a ratio to the disk's own speed, measured in the same run.
  * @module
  */
 import fs from "node:fs";

@@ -1,15 +1,15 @@
 /**
- * `npm run bench -- [PART...] [--folder FOLDER]`: runs the named benchmarks, or all that `onRequest` doesn't list. Their
- * files go to a new folder in FOLDER, which is removed afterwards. `--cluster` is the same as `cluster`, and `--peers` as
- * `peers`. `peers` and `bulk` take `--install` and `--json FILE`; they, `client` and `tracing` take `--rounds N` and
- * `--seconds N`.
+ * `npm run bench -- [PART...] [--folder FOLDER]`: runs the named benchmarks, or all that `onRequest` doesn't list.
+ * Their files go to a new folder in FOLDER, which is removed afterwards. `--cluster` and `--peers` are aliases for
+ * `cluster` and `peers`. `peers` and `bulk` accept `--install` and `--json FILE`. `peers`, `bulk`, `client` and
+ * `tracing` accept `--rounds N` and `--seconds N`.
  * @module
  */
 import os from "node:os";
 import { parseArgs } from "node:util";
 import { benchClient } from "./client.ts";
 import { benchCluster } from "./cluster.ts";
-import { benchFreeing } from "./freeing.ts";
+import { benchReclamation } from "./freeing.ts";
 import { benchGossip } from "./gossip.ts";
 import { benchLog } from "./log.ts";
 import { benchPeers } from "./peers.ts";
@@ -37,7 +37,7 @@ const peersOptions = { ...rounds, install: values.install, json: values.json };
 
 const parts = new Map<string, (folder: string) => Promise<void> | void>([
   ["log", benchLog],
-  ["freeing", benchFreeing],
+  ["freeing", benchReclamation],
   ["start", benchStart],
   ["secured", benchSecured],
   ["tracing", (folder) => benchTracing(folder, rounds)],
@@ -54,7 +54,7 @@ const parts = new Map<string, (folder: string) => Promise<void> | void>([
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1));
 
 const named = [...positionals, ...(["cluster", "peers"] as const).filter((name) => values[name])];
-// These take minutes and the whole machine: they run only on request.
+// These benchmarks occupy the whole machine for minutes, so they run only on request.
 const onRequest = ["client", "cluster", "released", "peers", "bulk"];
 const usual = [...parts.keys()].filter((name) => !onRequest.includes(name));
 for (const name of named.length > 0 ? named : usual) {

@@ -1,6 +1,7 @@
 /**
- * `npm run bench -- --peers`: tailrace beside other systems, on this machine and this disk. Each acknowledges a write when it is
- * durable. All servers share the machine's cores with the client, so compare ratios, not absolute figures.
+ * `npm run bench -- --peers`: compares tailrace with other systems, on this machine and this disk. Each system
+ * acknowledges a write only when it is durable. All servers share the machine's cores with the client, so compare
+ * ratios, not absolute figures.
  * @module
  */
 import { spawnSync } from "node:child_process";

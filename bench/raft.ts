@@ -1,5 +1,5 @@
 /**
- * The replication core alone: three nodes in one thread, with disks and links that take no time.
+ * Measures the replication core by itself: three nodes in one thread, with disks and links that take no time.
  * @module
  */
 import { QuickCluster } from "../src/raft/testdata/quick-cluster.ts";

@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- released`: compares a standalone node with one of the released version, alternating on the same
+ * `npm run bench -- released`: compares this checkout with the released version. It alternates between them on the same
  * machine, and takes the median of several rounds. The ratios show whether this version is slower.
  * @module
  */
@@ -114,7 +114,7 @@ type Figures = Readonly<Record<string, number>>;
 async function compare(what: string, pair: Pair, measured: (node: BenchNode) => Promise<Figures>): Promise<void> {
   const [now, then]: readonly [Figures[], Figures[]] = [[], []];
   for (let round = 0; round < rounds; round++) {
-    // The first node of a round may run while the disk is still writing for the other.
+    // Alternate the order, because a node may be slowed down by the other node's pending disk writes.
     const isNewFirst = round % 2 === 0;
     if (isNewFirst) now.push(await measured(pair[0]));
     then.push(await measured(pair[1]));
@@ -147,7 +147,7 @@ async function unary(node: BenchNode, streams: number): Promise<Figures> {
   return figures;
 }
 
-/** One call with 64 requests in flight, or a call for each stream with one. */
+/** Opens one call per stream. A single stream has 64 requests in flight; with many streams, each has one. */
 async function streaming(node: BenchNode, streams: number): Promise<Figures> {
   const connection = grpcStreams(node.url, "/tailrace.v1.LogService/AppendStream");
   const calls = Array.from({ length: streams }, () => connection.open());
@@ -180,7 +180,7 @@ async function appends(
   return { "a second": perS, "µs of CPU each": (1e6 * (node.cpuS() - beginS)) / count };
 }
 
-/** Streams of one record each. */
+/** Creates streams with one record each. */
 async function makeStreams(node: BenchNode): Promise<void> {
   const method = grpcMethod(node.url, "/tailrace.v1.LogService/Append");
   let next = 0;

@@ -50,7 +50,7 @@ export async function benchSecured(parent: string): Promise<void> {
     for (const { name, records, inFlight } of works) {
       const ratios: number[] = [];
       for (let round = 0; round < rounds; round++) {
-        // Each round starts with a different node: the first may run while the disk is still writing for the other.
+        // Alternate the order, because a node may be slowed down by the other node's pending disk writes.
         const rates = new Map<BenchNode, number>();
         const order = [plain, secured.node];
         for (const node of round % 2 === 0 ? order : order.reverse()) {

@@ -1,6 +1,6 @@
 /**
- * What a start costs: with 5 GB after a clean stop, with 10,000 streams in memory, and with a full ring (4 files of 64 MiB) after
- * kill -9. Memory is read from /proc.
+ * Measures the cost of startup: with 5 GB after a clean stop, with 10,000 streams in memory, and with a full journal (4
+ * files of 64 MiB) after kill -9. Memory is read from /proc.
  * @module
  */
 import fs from "node:fs";
@@ -64,7 +64,7 @@ async function afterCleanStop(folder: string): Promise<void> {
   );
 }
 
-/** Memory with streams of three records of 100 B, each appended by a call of its own. */
+/** Measures memory with many streams. Each stream has three records of 100 B, appended by separate calls. */
 async function withManyStreams(folder: string): Promise<void> {
   const data = path.join(folder, "data");
   const batch = batchOf(1);
@@ -77,7 +77,7 @@ async function withManyStreams(folder: string): Promise<void> {
   await restarted.end("SIGTERM");
 }
 
-/** Prints a line for each start. Each start gets the folder as the kill left it. */
+/** Prints a line for each startup. Each startup uses a fresh copy of the killed node's data folder. */
 async function afterKill(folder: string): Promise<void> {
   const data = path.join(folder, "data");
   const { batches, ringBytesUsed } = await fillAndKill(data, streams);

@@ -17,7 +17,9 @@ import { http2Load } from "./peers/http2-load.ts";
 
 const ratioMin = 0.95;
 const inFlight = 64;
-/** The nodes take turns this often. The speed of a shared machine changes by far more than 5 % from second to second. */
+/**
+ * The nodes take turns this often. The speed of a shared machine changes by far more than 5 % from second to second.
+ */
 const turnMs = 50;
 
 interface Round {
@@ -25,7 +27,9 @@ interface Round {
   readonly cpuMicros: number;
 }
 
-/** Prints the medians of the rounds. @throws {Error} The traced node keeps less than 95 % of the throughput. */
+/**
+ * Prints the medians of the rounds. Throws if the traced node reaches less than 95 % of the other node's throughput.
+ */
 export async function benchTracing(
   parent: string,
   { rounds, seconds }: { rounds: number; seconds: number },
@@ -74,7 +78,10 @@ interface Appender {
   close(): void;
 }
 
-/** Each node appends for `seconds`, in short turns. The traced one is scraped once, which is far more often than usual. */
+/**
+ * Each node appends for `seconds`, in short turns. The traced node is scraped once per round, which is far more often
+ * than usual.
+ */
 async function runRound(pair: Record<"plain" | "traced", Appender>, seconds: number) {
   const totalsOf = (appender: Appender) => ({ appender, calls: 0, ms: 0, beginCpuS: appender.node.cpuS() });
   const [plain, traced] = [totalsOf(pair.plain), totalsOf(pair.traced)];

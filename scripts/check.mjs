@@ -1,5 +1,5 @@
 /**
- * `npm run check`: the static checks and the unit tests. Stops at the first that fails, and prints why. At the end it
+ * `npm run check`: the static checks and the unit tests. Stops at the first failure, and prints it. At the end it
  * says whether uncommitted changes need `npm run test:long`.
  */
 import { staticChecks } from "./checks.mjs";

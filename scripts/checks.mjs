@@ -1,5 +1,5 @@
 /**
- * The static checks: types, lint, format, generated code, and that each mutant fits the source.
+ * The static checks: types, lint, format, generated code, and the markers that mutants refer to.
  */
 import { mkdtemp, readdir, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

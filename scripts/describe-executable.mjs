@@ -1,5 +1,5 @@
 /**
- * `node scripts/describe-executable.mjs`: prints what the executable contains, as an SBOM in the format CycloneDX. It
+ * `node scripts/describe-executable.mjs`: prints the executable's contents as a CycloneDX SBOM. It
  * lists the packages that the bundler reads, and Bun. `npm sbom` would miss Bun, and list packages that are never
  * imported.
  */

@@ -1,7 +1,7 @@
 /**
- * `node scripts/descriptors.mjs FOLDER` shrinks the client's browser bundle. Generated code has the descriptors of
- * messages in base64, and parses them with the schema of descriptors, which takes 5 KB. As literals they need no
- * schema, and gzip finds repeated words. Rewrites the generated files in the folder, `.js` or `.ts`.
+ * `node scripts/descriptors.mjs FOLDER` shrinks the client's browser bundle. Generated code embeds message descriptors
+ * in base64, and parsing them needs the descriptor schema, which takes 5 KB. This script replaces the base64 with
+ * object literals, which need no schema and compress better. It rewrites the generated `.js` or `.ts` files in FOLDER.
  */
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { extname, join, sep } from "node:path";
@@ -13,7 +13,7 @@ const lists = new Set(["messageType", "nestedType", "enumType", "field", "oneofD
 
 const optionalLabel = 1;
 
-/** protoc adds one for each optional field. */
+/** Whether this is a synthetic oneof, which protoc adds for each optional field. */
 function isOneofOfOptional({ $typeName, name }) {
   return $typeName === "google.protobuf.OneofDescriptorProto" && name.startsWith("_");
 }
@@ -25,7 +25,7 @@ function plain(part) {
   const isMethod = part.$typeName === "google.protobuf.MethodDescriptorProto";
   const fields = Object.entries(part).filter(([name, value]) => {
     if (name === "$typeName" || name === "$unknown" || name === "dependency" || value === undefined) return false;
-    // `complete` puts these back.
+    // The generated function `complete` restores these fields at runtime.
     if ((name === "label" && value === optionalLabel) || (name === "oneofIndex" && part.proto3Optional)) return false;
     if (name === "options") return isMethod || value.mapEntry === true;
     return !Array.isArray(value) || value.length > 0 || lists.has(name);

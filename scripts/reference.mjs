@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { root, run } from "./run.mjs";
 
-/** Modules in the order of the page. Others follow. */
+/** The order of modules on the page. Unlisted modules come last. */
 const order = ["connect", "stream", "new-record", "http2", "codec", "errors", "token", "resolver", "picker", "client"];
 
 const [output = root] = process.argv.slice(2);
@@ -36,7 +36,7 @@ try {
   await rm(folder, { recursive: true });
 }
 
-/** The modules that `index.ts` exports from, each with the names. */
+/** The modules that `index.ts` exports from, each with its exported names. */
 function exportsOf(index) {
   return [...index.matchAll(/export (?:type )?\{([^}]*)\} from "\.\/([\w-]+)\.ts";/g)].map(([, names, module]) => ({
     module,
@@ -98,7 +98,7 @@ function sectionOf(name, declarations) {
   return [`## ${name}`, ...comments, `\`\`\`ts\n${shown}\n\`\`\``].join("\n\n");
 }
 
-/** Leaves out private members, and constructors that are not described: applications don't call them. */
+/** Leaves out private members, and undocumented constructors: applications don't call them. */
 function withoutInternals(code) {
   return code.filter((line, i) => {
     const isDescribed = /\*\/\s*$/.test(code[i - 1] ?? "");

@@ -1,6 +1,7 @@
 /**
  * How `npm test` and `npm run test:long` treat the test files. An entry is a file, or a path prefix.
- * A file that no list names belongs to `npm test`, runs beside other files, and runs again if it fails.
+ * A file that is in none of these lists belongs to `npm test`, runs in parallel with other files, and is rerun if it
+ * fails.
  * @module
  */
 
@@ -90,7 +91,10 @@ export const heavy = [
   ...names("test/sim/", ["rules", "cluster-rules", "gossip-rules"]),
 ];
 
-/** Files that never run beside heavy ones. Chromium ends its requests when another test adds or removes a host. */
+/**
+ * Files that never run at the same time as heavy files. Chromium aborts its requests when another test adds or removes
+ * a simulated host's network interface.
+ */
 export const apart = ["test/browser/"];
 
 /**

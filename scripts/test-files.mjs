@@ -47,7 +47,7 @@ export async function runTestFiles(files, { isHeavy, isApart, isRepeatable, isLo
   return results;
 }
 
-/** Runs one file. The counts come from the report that `bun test` writes, never from what tests print. */
+/** Runs one file. The counts come from the report that `bun test` writes, never from the tests' output. */
 async function runFile(file, reports, timeoutMs) {
   const junit = join(reports, `${file.replaceAll("/", "_")}.xml`);
   await rm(junit, { force: true });

@@ -30,7 +30,8 @@ process.exitCode = printSummary(results) ? 0 : 1;
 
 /** Tests run the executable instead of the sources: see test/support/node-process.ts. */
 async function withExecutable(runTests) {
-  // The long tests run the sources, so that both are tested. A test of this runner has the executable already.
+  // The long tests run the sources, so that both are tested. When a test starts this runner, the executable already
+  // exists.
   if (isLong || process.env.TAILRACE_TEST_EXECUTABLE !== undefined) return await runTests();
   const folder = await mkdtemp(join(tmpdir(), "tailrace-executable-"));
   try {
@@ -70,7 +71,7 @@ async function suiteFiles(isLong) {
   return files.filter((file) => (isLong ? isIn([...long, ...longer])(file) : !isIn(long)(file)));
 }
 
-/** Test files at paths of the checkout or elsewhere, relative to the checkout. */
+/** Finds the test files at these paths, which may be outside the checkout. Returns paths relative to the checkout. */
 async function filesAt(paths) {
   const found = [];
   for (const path of paths) {

@@ -7,16 +7,16 @@ import { existsSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
 
-/** Commands and the Debian packages that have them. */
+/** Commands, and the Debian packages that provide them. */
 const packages = {
   strace: "strace", // counts system calls and makes them fail
   ip: "iproute2", // creates the hosts of a cluster
-  dnsmasq: "dnsmasq-base", // their name server
+  dnsmasq: "dnsmasq-base", // the name server for those hosts
   tmux: "tmux", // a terminal whose screen can be read
   busybox: "busybox", // the commands of Alpine Linux
   chromium: "chromium", // opens web pages that use the client
   "mkfs.ext4": "e2fsprogs", // makes small volumes
-  "update-ca-certificates": "ca-certificates", // the authorities of the image
+  "update-ca-certificates": "ca-certificates", // the root certificates of the container image
   zsh: "zsh", // runs its completion script
   fish: "fish", // runs its completion script
   curl: "curl", // runs the examples of docs/ingest.md
@@ -28,7 +28,7 @@ const services = existsSync("/usr/sbin/policy-rc.d")
   ? { nginx: "nginx", "syslog-ng": "syslog-ng-mod-http", "systemd-analyze": "systemd" }
   : {};
 
-/** Commands that Debian lacks or has too old, and their packages of conda-forge. */
+/** Commands that are missing or outdated in Debian, and their conda-forge packages. */
 const condaPackages = {
   helm: "kubernetes-helm", // renders deploy/helm/
   rclone: "rclone", // a server with the API of S3, for backups
@@ -36,7 +36,7 @@ const condaPackages = {
   actionlint: "actionlint", // checks .github/workflows/
 };
 
-/** Installs the tools that are missing: Debian's as root, and the others with micromamba, if it is installed. */
+/** Installs missing tools: Debian packages if this process runs as root, and the others if micromamba is installed. */
 export function installTools() {
   installFromDebian();
   installFromConda();
@@ -56,10 +56,10 @@ function installFromConda() {
 }
 
 function installFromDebian() {
-  const wanted = { ...packages, ...services };
-  const missing = Object.keys(wanted).filter((command) => !has(command));
+  const needed = { ...packages, ...services };
+  const missing = Object.keys(needed).filter((command) => !has(command));
   if (process.platform !== "linux" || missing.length === 0 || process.getuid() !== 0 || !has("apt-get")) return;
-  const names = missing.map((command) => wanted[command]);
+  const names = missing.map((command) => needed[command]);
   console.log(`Installing tools for some tests: ${names.join(", ")}`);
   // Packages must not start their services.
   const env = { ...process.env, DEBIAN_FRONTEND: "noninteractive", SYSTEMD_OFFLINE: "1" };

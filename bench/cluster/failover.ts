@@ -1,6 +1,6 @@
 /**
  * Measures the time until all streams have a leader again: after a node that led a third of them is killed, and after
- * all nodes are.
+ * all nodes are killed and restarted.
  * @module
  */
 import { type Connection, connectTo } from "../../src/cli/connection.ts";
@@ -19,7 +19,7 @@ export async function measureFailover(
   const killed = nodes.at(-1);
   const others = nodes.slice(0, -1).map(({ url }) => connectTo(url));
   if (killed === undefined) return;
-  const led = await settledLead(connectTo(killed.url), killed.name);
+  const led = await stableLeadCount(connectTo(killed.url), killed.name);
   await killed.end("SIGKILL");
   const beginMs = performance.now();
   // Wait until the survivors notice the failure. Until then, all streams seem to have a leader.
@@ -51,7 +51,7 @@ export async function measureRestart(
 }
 
 /** The number of streams that a node leads, once that number is stable. */
-async function settledLead({ client, close }: Connection, name: string): Promise<number> {
+async function stableLeadCount({ client, close }: Connection, name: string): Promise<number> {
   let before = -1;
   for (const sinceMs = performance.now(); performance.now() - sinceMs < settleMaxMs; ) {
     const { servers } = await client.cluster.getServers({});

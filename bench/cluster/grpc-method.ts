@@ -25,12 +25,12 @@ export function grpcMethod(url: string, path: string): GrpcMethod {
         const stream = session.request(headers);
         let status: string | string[] | undefined;
         let why: string | string[] | undefined;
-        const look = (found: http2.IncomingHttpHeaders) => {
+        const readStatus = (found: http2.IncomingHttpHeaders) => {
           status = found["grpc-status"] ?? status;
           why = found["grpc-message"] ?? why;
         };
-        stream.on("response", look);
-        stream.on("trailers", look);
+        stream.on("response", readStatus);
+        stream.on("trailers", readStatus);
         stream.on("error", reject);
         stream.on("close", () => {
           if (status === "0") resolve();
@@ -50,7 +50,7 @@ export interface GrpcStream {
   close(): void;
 }
 
-/** For a secured node. */
+/** Credentials for a node that requires TLS and a token. */
 export interface Credentials {
   /** Authorities to trust, in PEM. */
   readonly ca: string;

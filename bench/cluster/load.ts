@@ -52,7 +52,7 @@ export async function measureAtRate(
     const due = Math.min(total, Math.floor(((nowMs - beginMs) * perS) / 1000));
     while (calls.length < due) {
       const made = timed(nowMs);
-      // The last line reports it.
+      // `Promise.all` below reports the error.
       made.catch(() => {});
       calls.push(made);
     }
@@ -68,8 +68,12 @@ export function percentiles(times: readonly number[]): { p50Ms: number; p99Ms: n
   return { p50Ms: at(0.5), p99Ms: at(0.99) };
 }
 
-/** A rate with its latencies, and its ratio to another one. */
-export function told({ perS, p50Ms, p99Ms }: Figures, unit: (perS: number) => string, beside?: Figures): string {
+/** Formats a rate with its latencies and, if `beside` is given, its ratio to the standalone rate. */
+export function formatFigures(
+  { perS, p50Ms, p99Ms }: Figures,
+  unit: (perS: number) => string,
+  beside?: Figures,
+): string {
   const ratio = beside === undefined ? "" : `   ${(perS / beside.perS).toFixed(2)} of the standalone rate`;
   return `${unit(perS).padStart(16)}   p50 ${p50Ms.toFixed(1)} ms, p99 ${p99Ms.toFixed(1)} ms${ratio}`;
 }

@@ -10,7 +10,7 @@ const inFlight = 64;
 
 /** @param messages Sent in rotation. Each is sent once before this function returns. */
 export async function grpcCalls(url: string, path: string, messages: readonly Uint8Array[]): Promise<Call> {
-  // Only this client says why a call fails.
+  // Send the first message with `grpcMethod`, because `http2Load` can't report why a call failed.
   const method = grpcMethod(url, path);
   for (const message of messages.slice(0, 1)) await method.call(message);
   method.close();

@@ -9,10 +9,10 @@ import type { FoundPrograms } from "./programs.ts";
 import type { Measurement } from "./report.ts";
 
 const main = fileURLToPath(new URL("../../src/cli/main.ts", import.meta.url));
-/** For each second of a round. */
+/** Lines in the input file, per second of a round's duration. */
 const linesPerS = 2_500_000;
 
-/** `tailrace append` and `tailrace read` of a file of lines, beside a program that compresses the file. */
+/** Compares `tailrace append` and `tailrace read` of a text file with compressing that file with `zstd`. */
 export async function compareCommandLine(folder: string, _: FoundPrograms, rounds: Rounds): Promise<Measurement[]> {
   const node = await startStandalone(folder);
   const file = path.join(folder, "lines");
@@ -42,7 +42,7 @@ export async function compareCommandLine(folder: string, _: FoundPrograms, round
   return measurements;
 }
 
-/** Lines of a web server's log. Equal lines would be several times easier to compress. */
+/** Lines of a web server's log. Identical lines would be several times easier to compress. */
 function writeLogLines(file: string, count: number): void {
   const areas = ["orders", "users", "carts", "items", "search", "login"];
   for (let first = 0; first < count; first += 10_000) {

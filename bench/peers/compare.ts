@@ -22,8 +22,8 @@ export async function compare(
   console.error(`measuring: ${work}`);
   const sides = subjects.map((subject) => ({ subject, figures: [] as number[] }));
   for (let round = 0; round < rounds; round++) {
-    // Each round starts with a different subject: the first may run while the disk is still writing for the previous
-    // one.
+    // Each round starts with a different subject: a subject may be slowed down by the previous subject's pending disk
+    // writes.
     const first = round % sides.length;
     for (const { subject, figures } of [...sides.slice(first), ...sides.slice(0, first)]) {
       figures.push(await subject.run(seconds));

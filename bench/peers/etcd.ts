@@ -43,25 +43,25 @@ export async function startEtcd(program: FoundProgram, folder: string, size: num
     });
   });
   const [first] = processes;
-  if (!first) throw new Error("A cluster of etcd needs a member");
+  if (!first) throw new Error("An etcd cluster needs at least one member");
   const system: EtcdCluster = {
     name: etcd.name,
     process: first,
     processes,
-    ready: () => first.takes(() => leaderOf(urls)),
+    ready: () => first.waitUntilReady(() => leaderOf(urls)),
     smallAppends: async () => grpcCalls(await leaderOf(urls), "/etcdserverpb.KV/Put", [putRequest("key", smallValue)]),
   };
   await system.ready();
   return system;
 }
 
-/** The member whose metrics say that it leads. */
+/** The URL of the leader, according to the members' metrics. */
 async function leaderOf(urls: readonly string[]): Promise<string> {
   for (const url of urls) {
     const answer = await fetch(`${url}/metrics`);
     if (/^etcd_server_is_leader 1$/m.test(await answer.text())) return url;
   }
-  throw new Error("no member leads");
+  throw new Error("no member is the leader");
 }
 
 /** Bytes of a `PutRequest`. */

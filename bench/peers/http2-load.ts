@@ -1,8 +1,8 @@
 /**
- * One HTTP/2 connection that sends the same kind of request as fast as it can. It does the framing itself, because `node:http2`
- * takes more CPU for a request than the servers that it would measure, and shares their cores.
- * - A call succeeds if the response has status 200 and a body. A failed gRPC call has none.
- * - It can't tell why a call failed: `grpcMethod()` can.
+ * One HTTP/2 connection that sends the same kind of request as fast as it can. It does the framing itself, because
+ * `node:http2` takes more CPU for a request than the servers that it would measure, and shares their cores.
+ * - A call succeeds if the response has status 200 and a body. A failed gRPC call has no body.
+ * - This client can't report why a call failed. Use `grpcMethod()` for that.
  * @module
  */
 import * as net from "node:net";
@@ -132,7 +132,9 @@ class Connection implements Http2Load {
     this.#unsent.push(bytes);
   }
 
-  /** The payloads of DATA frames are only counted: copying them would take more CPU than the server needs to send them. */
+  /**
+   * The payloads of DATA frames are only counted: copying them would take more CPU than the server needs to send them.
+   */
   #receive(chunk: Buffer): void {
     let at = 0;
     while (at < chunk.length) {
@@ -141,8 +143,8 @@ class Connection implements Http2Load {
         this.#skippedBytes -= count;
         at += count;
       } else {
-        const wantedBytes = this.#frameBytes < headerBytes ? headerBytes : headerBytes + this.#frame.readUIntBE(0, 3);
-        const count = chunk.copy(this.#frame, this.#frameBytes, at, at + wantedBytes - this.#frameBytes);
+        const neededBytes = this.#frameBytes < headerBytes ? headerBytes : headerBytes + this.#frame.readUIntBE(0, 3);
+        const count = chunk.copy(this.#frame, this.#frameBytes, at, at + neededBytes - this.#frameBytes);
         this.#frameBytes += count;
         at += count;
         if (this.#frameBytes < headerBytes) return;
@@ -203,7 +205,7 @@ class Connection implements Http2Load {
     this.#opened();
   }
 
-  /** Lets the server send more when it has used half of the connection's window. */
+  /** Extends the flow-control window once the server has used half of it. */
   #grant(bytes: number): void {
     this.#receivedBytes += bytes;
     if (this.#receivedBytes < windowMaxBytes / 2) return;
@@ -235,7 +237,7 @@ function windowUpdate(bytes: number): Uint8Array {
   return frame(frameTypes.windowUpdate, 0, 0, payload);
 }
 
-/** HPACK: each header in full, and the server puts it in its table. */
+/** Encodes headers as HPACK literals, which the server adds to its dynamic table. */
 function literals(headers: Readonly<Record<string, string>>): Uint8Array {
   return Buffer.concat(
     Object.entries(headers).flatMap(([name, value]) => [Buffer.from([0x40]), short(name), short(value)]),
@@ -247,7 +249,10 @@ function short(text: string): Uint8Array {
   return Buffer.from([text.length, ...Buffer.from(text, "latin1")]);
 }
 
-/** HPACK: the same headers by their indexes in the server's table, where the last is the first after the 61 of the standard. */
+/**
+ * Encodes the same headers as HPACK indexes. The dynamic table follows the 61 static entries, with the newest header
+ * first.
+ */
 function indexes(count: number): Uint8Array {
   return Uint8Array.from({ length: count }, (_, i) => 0x80 | (61 + count - i));
 }

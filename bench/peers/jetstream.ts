@@ -25,7 +25,7 @@ export async function startJetStream(program: FoundProgram, folder: string): Pro
   const system: BulkSystem = {
     name: jetStream.name,
     process,
-    ready: () => process.takes(() => callOnce(port, protocol, ["small", "large"].map(createStream))),
+    ready: () => process.waitUntilReady(() => callOnce(port, protocol, ["small", "large"].map(createStream))),
     smallAppends: () => {
       const append = request("small", smallValue);
       return calls(() => append);
@@ -45,7 +45,7 @@ export async function startJetStream(program: FoundProgram, folder: string): Pro
 
 /** https://docs.nats.io/reference/reference-protocols/nats-protocol */
 const protocol: Protocol = {
-  greeting: 'CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\nSUB answers 1\r\n',
+  handshake: 'CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\nSUB answers 1\r\n',
   messageAt,
 };
 

@@ -8,7 +8,10 @@ import { measureDisk } from "../limits.ts";
 /** `f_type` of a tmpfs, from statfs(2). */
 const tmpfs = 0x01021994;
 
-/** The machine, and its own limits at this moment. @throws {Error} if the folder is in memory: nothing there is durable. */
+/**
+ * Describes the machine, and measures its disk and loopback speed. Throws if the folder is on a tmpfs, where nothing is
+ * durable.
+ */
 export async function machineFacts(folder: string, seconds: number): Promise<Record<string, string | number>> {
   if (fs.statfsSync(folder).type === tmpfs) {
     throw new Error(`${folder} is in memory, so nothing there is durable. Name a folder on a disk with --folder.`);
@@ -32,7 +35,7 @@ function hasShaInstructions(): boolean {
   return fs.existsSync(file) && /\bsha_ni\b|^Features.*\bsha2\b/m.test(fs.readFileSync(file, "utf8"));
 }
 
-/** MB/s from another thread to this one. */
+/** Measures the throughput of a loopback TCP connection from another thread, in MB/s. */
 export async function copyOverLoopback(seconds: number): Promise<number> {
   const server = net.createServer();
   await new Promise<void>((resolve) => server.listen(0, host, resolve));

@@ -7,7 +7,7 @@ const readyMaxMs = 60_000;
 /** How much of a server's log an error quotes. */
 const quotedCharacters = 2_000;
 
-/** A server of another project, as a process that ends with the benchmark. */
+/** The server process of another system. It is killed when the benchmark exits. */
 export class PeerProcess implements ServerProcess {
   readonly #program: string;
   readonly #args: readonly string[];
@@ -37,9 +37,9 @@ export class PeerProcess implements ServerProcess {
 
   /**
    * Resolves when `attempt` succeeds, which shows that the server accepts requests.
-   * @throws {Error} with the reason if it doesn't.
+   * @throws {Error} if the server exits or isn't ready in time.
    */
-  async takes(attempt: () => Promise<unknown>): Promise<void> {
+  async waitUntilReady(attempt: () => Promise<unknown>): Promise<void> {
     const beginMs = performance.now();
     for (;;) {
       try {
@@ -49,7 +49,7 @@ export class PeerProcess implements ServerProcess {
         const hasEnded = this.#child.exitCode !== null || this.#child.signalCode !== null;
         if (hasEnded || performance.now() - beginMs > readyMaxMs) {
           const log = fs.readFileSync(this.#logFile, "utf8").slice(-quotedCharacters);
-          throw new Error(`${this.#program} does not take requests: ${error}. Its log ends with:\n${log}`);
+          throw new Error(`${this.#program} does not accept requests: ${error}. Its log ends with:\n${log}`);
         }
       }
       await new Promise((resolve) => setTimeout(resolve, 10));

@@ -11,7 +11,7 @@ import * as path from "node:path";
 export interface Program {
   readonly name: string;
   readonly command: string;
-  /** Finds the version in what `--version` prints. */
+  /** Extracts the version from the output of `--version`. */
   readonly versionIn: RegExp;
   /** The parts of its configuration that affect the results. */
   readonly settings: string;
@@ -61,7 +61,8 @@ export function install(program: Program): void {
     fs.symlinkSync(source.file, link);
     return;
   }
-  // `go install` rejects modules that replace others, as etcd's does. A module that needs them can build them.
+  // `go install` rejects modules with `replace` directives, such as etcd's. So build the program as a dependency of a
+  // temporary module.
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-go-"));
   try {
     run("go", ["mod", "init", "peers"], folder);

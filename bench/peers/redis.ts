@@ -28,7 +28,7 @@ export async function startRedis(program: FoundProgram, folder: string): Promise
     name: redis.name,
     process,
     // Redis answers with an error while it loads its data.
-    ready: () => process.takes(() => callOnce(port, protocol, [request("XLEN", "small")])),
+    ready: () => process.waitUntilReady(() => callOnce(port, protocol, [request("XLEN", "small")])),
     smallAppends: () => {
       const append = request("XADD", "small", "*", "v", smallValue);
       return calls(() => append);
@@ -47,7 +47,7 @@ export async function startRedis(program: FoundProgram, folder: string): Promise
 }
 
 /** https://redis.io/docs/latest/develop/reference/protocol-spec/ */
-const protocol: Protocol = { greeting: "", messageAt: replyAt };
+const protocol: Protocol = { handshake: "", messageAt: replyAt };
 
 function request(...words: readonly (string | Uint8Array)[]): Uint8Array {
   const parts = words.flatMap((word) => [Buffer.from(`$${word.length}\r\n`), Buffer.from(word), Buffer.from("\r\n")]);

@@ -21,7 +21,7 @@ export interface Side {
 
 export interface Report {
   readonly command: string;
-  /** Such as the processor and the disk's syncs a second. */
+  /** Facts about the machine, such as its processor and its disk's syncs per second. */
   readonly machine: Readonly<Record<string, string | number>>;
   readonly systems: readonly { readonly name: string; readonly version: string; readonly settings: string }[];
   readonly measurements: readonly Measurement[];
@@ -59,20 +59,20 @@ export function compared(measurements: readonly Measurement[]): string {
   return table(["work", "tailrace", "compared with", "", "ratio"], measurements.flatMap(comparisonsOf)).join("\n");
 }
 
-/** A line of the table for each other side. */
+/** Returns one table row for each system that tailrace is compared with. */
 function comparisonsOf({ work, unit, sides }: Measurement): string[][] {
   const [ours, ...others] = sides;
-  if (others.length === 0) return [[work, told(ours, unit), "", "", ""]];
+  if (others.length === 0) return [[work, formatMedian(ours, unit), "", "", ""]];
   return others.map((other) => [
     work,
-    told(ours, unit),
+    formatMedian(ours, unit),
     other.name,
-    told(other, unit),
+    formatMedian(other, unit),
     ratioOf(ours, other).toFixed(2),
   ]);
 }
 
-/** With columns of even width, for readers in a terminal. */
+/** Formats a Markdown table with aligned columns, so that it is readable in a terminal. */
 function table(heads: readonly string[], rows: readonly (readonly string[])[]): string[] {
   const widths = heads.map((head, column) => Math.max(3, head.length, ...rows.map((row) => row[column]?.length ?? 0)));
   const line = (cells: readonly string[]) => `| ${cells.map((cell, i) => cell.padEnd(widths[i] ?? 0)).join(" | ")} |`;
@@ -94,14 +94,14 @@ export function jsonOf(report: Report): string {
   return `${JSON.stringify({ ...report, measurements }, undefined, 2)}\n`;
 }
 
-function told(side: Side | undefined, unit: Unit): string {
+function formatMedian(side: Side | undefined, unit: Unit): string {
   const value = median(side?.figures ?? []);
   const digits = value < 10 ? 2 : 0;
   const figure = value.toLocaleString("en", { minimumFractionDigits: digits, maximumFractionDigits: digits });
   return unit === "/s" ? `${figure}/s` : `${figure} ${unit}`;
 }
 
-/** The rounds' ratios, so that a change of the machine's speed between rounds affects both sides. */
+/** The median of the per-round ratios, so that a change of the machine's speed between rounds affects both sides. */
 function ratioOf(ours: Side | undefined, other: Side): number {
   return median(other.figures.map((figure, round) => (ours?.figures[round] ?? Number.NaN) / figure));
 }

@@ -1,5 +1,5 @@
 /**
- * One process of each system, on one disk.
+ * Compares single-node setups: one process of each system, all on the same disk.
  * @module
  */
 import { compare, type Rounds } from "./compare.ts";
@@ -14,7 +14,7 @@ import { type BulkSystem, type Call, largeBytes } from "./system.ts";
 import { longReadBytes, startTailrace } from "./tailrace.ts";
 
 const streams = 1_000;
-/** Values that are preloaded before reads and starts are measured, for each second of a round. */
+/** Number of values to preload before reads and startups are measured, per second of a round's duration. */
 const filledPerS = 500;
 const filledMin = 20;
 const fillsInFlight = 16;
@@ -95,7 +95,7 @@ export async function compareLarge(folder: string, programs: FoundPrograms, roun
   return [appends, ...reads, ...starts];
 }
 
-/** The systems that store large values, too. */
+/** Starts the other systems that are designed for large values. */
 async function startOthers(folder: string, { redis, jetStream }: FoundPrograms): Promise<BulkSystem[]> {
   return [
     ...(redis ? [await startRedis(redis, folder)] : []),

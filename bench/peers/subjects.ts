@@ -17,7 +17,7 @@ export function clientsOf<T extends System>(systems: readonly T[], open: (system
   return Promise.all(systems.map(async (system): Promise<Client> => ({ name: system.name, call: await open(system) })));
 }
 
-/** Calls a second. */
+/** Measures calls per second. */
 export function rate({ name, call }: Client): Subject {
   return { name, run: async (seconds) => (await measure(smallInFlight, call, durations(seconds))).perS };
 }
@@ -27,7 +27,7 @@ export function latency({ name, call }: Client): Subject {
   return { name, run: async (seconds) => (await measureAtRate(latencyCallsPerS, call, durations(seconds))).p99Ms };
 }
 
-/** MB/s, with calls that carry so many bytes. */
+/** Measures MB/s with concurrent calls that each transfer `bytes` bytes. */
 export function throughput({ name, call }: Client, bytes: number): Subject {
   return {
     name,
@@ -35,7 +35,7 @@ export function throughput({ name, call }: Client, bytes: number): Subject {
   };
 }
 
-/** MB/s, with one long call after the other. */
+/** Measures MB/s with sequential calls that each transfer `bytes` bytes. */
 export function oneAtATime({ name, call }: Client, bytes: number): Subject {
   return {
     name,
@@ -48,7 +48,7 @@ export function oneAtATime({ name, call }: Client, bytes: number): Subject {
   };
 }
 
-/** Time from the start after a kill until the system accepts requests, in ms. */
+/** Kills and restarts the system, and measures the time until it accepts requests, in ms. */
 export function restart({ name, process, ready }: System): Subject {
   return {
     name,

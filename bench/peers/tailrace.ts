@@ -16,7 +16,7 @@ import { type BulkSystem, type Call, largeBytes, smallValue } from "./system.ts"
 export const smallStream = "small";
 const recordsPerBatch = 1_000;
 const batchesPerLongRead = 10;
-/** What a call of longReads() returns. */
+/** Number of bytes that each call of longReads() returns. */
 export const longReadBytes = batchesPerLongRead * largeBytes;
 
 /** tailrace appends 100 KB as a batch of 1,000 records. */
@@ -26,7 +26,7 @@ export interface Tailrace extends BulkSystem {
   restAppends(): Promise<Call>;
   /** Like largeReads(), but with the server's usual responses of 1 MB. */
   longReads(count: number): Promise<Call>;
-  /** Each call follows the stream from its start to the end of so many batches. */
+  /** Each call follows the stream from its start until it has received `count` batches. */
   tails(count: number): Promise<Call>;
 }
 

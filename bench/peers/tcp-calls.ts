@@ -4,8 +4,8 @@ import type { Call } from "./system.ts";
 
 /** A protocol in which the server responds to requests in order. */
 export interface Protocol {
-  /** Sent first. */
-  readonly greeting: string;
+  /** Sent when the connection opens. */
+  readonly handshake: string;
   /** Finds the end of the message that begins at `start`; undefined if its end has yet to arrive. */
   messageAt(bytes: Buffer, start: number): Message | undefined;
 }
@@ -13,7 +13,7 @@ export interface Protocol {
 export interface Message {
   readonly end: number;
   readonly kind: "answer" | "failure" | "other";
-  /** What the client sends back. */
+  /** The reply that the client must send, if any. */
   readonly response?: string;
 }
 
@@ -56,7 +56,7 @@ export async function tcpCalls(port: number, protocol: Protocol): Promise<TcpCal
     socket.once("connect", resolve);
     socket.once("error", reject);
   });
-  socket.write(protocol.greeting);
+  socket.write(protocol.handshake);
   const call = (request: Uint8Array) =>
     new Promise<number>((resolve, reject) => {
       if (closed) {

@@ -7,7 +7,7 @@ import type { Measurement } from "./report.ts";
 import { clientsOf, rate } from "./subjects.ts";
 import { smallStream, tailraceAt } from "./tailrace.ts";
 
-/** Three nodes on this machine, beside three members of etcd. */
+/** Compares three tailrace nodes with three etcd members, all on this machine. */
 export async function compareThreeNodes(
   folder: string,
   programs: FoundPrograms,

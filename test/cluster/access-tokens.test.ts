@@ -64,7 +64,7 @@ test("an access token works at once on every node, and is rejected by all nodes 
     const { credential } = await create(node);
     for (const other of nodes) {
       assert.equal(await read(other, credential), 200, other.output());
-      // Only one node has the stream, and the other nodes forward the caller's identity to that node.
+      // Only one node holds the stream. The others forward the append to it, with the caller's identity.
       const append = { method: "POST", path: "/v1/streams/mine/records", body: "a" };
       assert.equal((await ask(other.url, append, credential)).status, 200, other.output());
     }
@@ -83,9 +83,9 @@ test("an access token works at once on every node, and is rejected by all nodes 
 
   // An isolated node can't learn of a revocation.
   const { credential: left } = await create(first);
-  const alone = await tail(first, left);
+  const isolatedTail = await tail(first, left);
   for (const node of [second, third]) node.pause();
-  assert.equal((await alone.ended)?.reason, Reason.NOT_READY);
+  assert.equal((await isolatedTail.ended)?.reason, Reason.NOT_READY);
   assert.equal(await read(first, left), 503);
   const tokenFile = path.join(folder, "token");
   writeFileSync(tokenFile, left.headers["authorization"]?.replace("Bearer ", "") ?? "");

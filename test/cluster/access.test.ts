@@ -99,14 +99,14 @@ test("a tail continues through every node when its client presents a newer token
   const admin = await known.certificate("admin", { roles: ["admin"] });
   const [first, ...others] = nodes.map(({ url }) => new RpcCaller(url, "gRPC", admin));
   assert.ok(first);
-  // Only one node has the stream, and the others read it from there.
+  // Only one node has the stream, and the other nodes read it from that node.
   const created = await first.call(StreamService.method.createStream, {
     name: "mine/1",
     settings: { replicationFactor: 1 },
   });
   assert.equal(created.error, undefined, created.error?.message);
 
-  // Nodes accept tokens for a minute longer, because clocks differ.
+  // Nodes accept a token for a minute after its expiry, to allow for clock skew.
   const exp = Math.floor(Date.now() / 1_000 - clockToleranceMicros / 1e6) + 25;
   const open = async (sub: string) => {
     const token = await known.token(sub, { exp });
@@ -125,7 +125,7 @@ test("a tail continues through every node when its client presents a newer token
   await Promise.all(nodes.map((node) => node.end("SIGTERM")));
 });
 
-test("no node reveals secrets from forwarded requests, or from requests of outsiders to its peer port", {
+test("no node leaks secrets from forwarded requests, or from outsiders' requests to its peer port", {
   timeout: 180_000,
 }, async () => {
   const folder = temporaryFolder();
@@ -161,7 +161,7 @@ test("no node reveals secrets from forwarded requests, or from requests of outsi
   for (const { url } of nodes) await callAll(url, token);
   for (const { peerAddress } of servers) {
     const url = `https://${peerAddress}`;
-    // A token was pasted where a name belongs.
+    // Simulates a token that was pasted into a URL path by mistake.
     const { text } = createAccessToken();
     secrets.add(text.slice(-20));
     const read = { method: "GET", path: `/${text}` };
@@ -183,7 +183,7 @@ test("no node reveals secrets from forwarded requests, or from requests of outsi
   });
 });
 
-test("a policy blocks the certificate of a node, which the status names, but not those of a majority", {
+test("a policy can block one node's certificate, which the status reports, but not the certificates of a majority", {
   timeout: 120_000,
 }, async () => {
   const folder = temporaryFolder();

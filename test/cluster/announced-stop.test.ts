@@ -1,4 +1,4 @@
-/** SIGUSR2, which the preStop hook of the Helm chart sends. */
+/** SIGUSR2 tells a node that it is about to be stopped. The preStop hook of the Helm chart sends it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -16,7 +16,7 @@ const data = temporaryFolder();
 const isReady = async (url: string) => (await fetch(`${url}/readyz`)).ok;
 
 const untilLeadsNothing = (node: ClusterNode) =>
-  untilReported(node, "it leads nothing", ({ servers }) =>
+  untilReported(node, "the node leads nothing", ({ servers }) =>
     servers.some(({ isSelf, isLeader, leads }) => isSelf && !isLeader && leads === 0n),
   );
 
@@ -31,20 +31,20 @@ test("nodes that are about to stop keep transferring their leadership away, and 
     await untilLeadsNothing(a);
     assert.deepEqual([await isReady(a.url), await isReady(b.url)], [false, true]);
 
-    // Each node is the first leader of one of three streams.
+    // Each of the three nodes is the initial leader of one of these streams.
     for (const name of ["second", "third", "fourth"]) await append(name);
     b.announceStop();
-    await untilReported(c, "it leads everything", ({ servers }) =>
+    await untilReported(c, "the node leads everything", ({ servers }) =>
       servers.some(({ isSelf, isLeader, leads }) => isSelf && isLeader && leads === 4n),
     );
 
-    // Neither the preferred leaders nor a last node without a successor start transfers.
+    // When every node is about to stop, transfers must cease: no node is left to take over, preferred leader or not.
     c.announceStop();
     await until(async () => !(await isReady(c.url)));
     const termAt = async () => (await serversAt(c))?.cluster?.term ?? 0n;
     const before = await termAt();
     await sleep(stableMs);
-    // An overloaded machine may cause an election, but not one in each check.
+    // An overloaded machine may cause an occasional election, but not one per leadership check.
     assert.ok((await termAt()) - before < 4n);
     assert.equal((await append("first")).startOffset, 1n);
     assert.equal(await a.end("SIGTERM"), 0);

@@ -1,4 +1,4 @@
-/** The audit of a cluster: all nodes write to one stream, whichever of them leads it. */
+/** The audit log of a cluster: all nodes write to one stream, regardless of which node leads it. */
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { test } from "node:test";
@@ -20,7 +20,7 @@ test("a cluster of three has one _audit, which records each node's requests once
   const callEach = async (round: string) => {
     for (const [at, { url }] of nodes.entries()) {
       const client = new RpcCaller(url, "gRPC", admin);
-      // All but one of the nodes forward this.
+      // All but one of the nodes forward this request.
       const name = `${round}/${at}`;
       // Leaders may change meanwhile.
       await until(async () => {

@@ -1,4 +1,4 @@
-/** A backup waits a minute for a leader, so this test is one of the long ones. */
+/** A backup waits a minute for a leader, so this test belongs to the long suite. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runCli } from "../support/cli.ts";

@@ -1,6 +1,4 @@
-/**
- * Links that are slow, and lose packets.
- */
+/** A cluster whose network links are slow and lose packets. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { unless } from "../support/skip.ts";

@@ -1,6 +1,4 @@
-/**
- * `tailrace cluster` and ClusterService on whole nodes, in one process, with real ports and disks.
- */
+/** `tailrace cluster` and ClusterService on complete nodes that run in one process, with real ports and disks. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as os from "node:os";
@@ -19,7 +17,7 @@ const timeout = 120_000;
 const founders = ["n1", "n2", "n3"];
 const streams = Array.from({ length: 9 }, (_, at) => `s${at}`);
 
-describe("a cluster of three nodes, an observer, and one more", () => {
+describe("a cluster of three voters, an observer, and a node that joins later", () => {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-service-"));
   const nodes = new Map<string, TailraceNode>();
   const connections = new Map<string, Connection>();
@@ -43,7 +41,7 @@ describe("a cluster of three nodes, an observer, and one more", () => {
   }
 
   const client = (id: string) => present(connections.get(id), `there is ${id}`).client;
-  const told = (id: string): Promise<GetServersResponse> => client(id).cluster.getServers({ namesMax: 100 });
+  const viewAt = (id: string): Promise<GetServersResponse> => client(id).cluster.getServers({ namesMax: 100 });
   const row = ({ servers }: Pick<GetServersResponse, "servers">, id: string): Server | undefined =>
     servers.find((found) => found.id === id);
   const url = (id: string) => present(nodes.get(id), `there is ${id}`).url;
@@ -65,13 +63,13 @@ describe("a cluster of three nodes, an observer, and one more", () => {
   test("every node reports all members, and nothing is wrong", { timeout }, async () => {
     for (const asked of [...founders, "o1"]) {
       await until(async () => {
-        const { cluster, servers } = await told(asked);
+        const { cluster, servers } = await viewAt(asked);
         // An observer may follow another follower without knowing the leader.
         const knowsLeader = cluster?.leader !== "" || asked === "o1";
         const areWell = servers.every(({ health }) => health === ServerHealth.SERVING);
         return servers.length === 4 && areWell && knowsLeader && cluster?.leaderless === 0n && cluster.streams === 9n;
       });
-      const { cluster, servers } = await told(asked);
+      const { cluster, servers } = await viewAt(asked);
       assert.deepEqual(cluster?.voters, founders);
       assert.match(cluster?.id ?? "", /^[0-9a-f]{32}$/);
       for (const server of servers) {
@@ -90,12 +88,12 @@ describe("a cluster of three nodes, an observer, and one more", () => {
         cluster?.leader === "" ? [] : [cluster?.leader],
       );
     }
-    let said = await status("n2");
+    let latest = await status("n2");
     await until(async () => {
-      said = await status("n2");
-      return said.lines[1] === "nothing is wrong";
+      latest = await status("n2");
+      return latest.lines[1] === "nothing is wrong";
     });
-    const { code, lines } = said;
+    const { code, lines } = latest;
     assert.equal(code, 0);
     assert.match(lines[0] ?? "", /^cluster [0-9a-f]{32}, 4 nodes, 3 voters, leader n[123], 9 streams$/);
     assert.deepEqual(
@@ -105,9 +103,9 @@ describe("a cluster of three nodes, an observer, and one more", () => {
     assert.deepEqual(lines.slice(-2), ["", "downgrade to 0.1.0: possible"]);
   });
 
-  test("leaders are spread over the nodes that hold them", { timeout }, async () => {
+  test("leadership is spread evenly over the nodes that hold the streams", { timeout }, async () => {
     await until(async () => {
-      const { servers } = await told("n1");
+      const { servers } = await viewAt("n1");
       return founders.every((id) => servers.find((server) => server.id === id)?.leads === 3n);
     });
   });
@@ -117,7 +115,7 @@ describe("a cluster of three nodes, an observer, and one more", () => {
       const asked = [...founders, "o1"][at] ?? "";
       const { code, stdout, stderr } = await runCli(url(asked), ["cluster", "transfer", "s4", "--to", to]);
       assert.deepEqual([code, stdout.toString(), stderr], [0, "1 stream has a new leader\n", ""]);
-      await until(async () => row(await told(to), to)?.leadsStreams.includes("s4") === true);
+      await until(async () => row(await viewAt(to), to)?.leadsStreams.includes("s4") === true);
       await client(asked).log.append({ stream: "s4", records: [{ value: new Uint8Array(1) }] });
     }
   });
@@ -125,20 +123,20 @@ describe("a cluster of three nodes, an observer, and one more", () => {
   test("all of a node's leadership moves to others, and is spread again on request", { timeout }, async () => {
     const gone = await runCli(url("n2"), ["cluster", "transfer", "--from", "n1", "--json"]);
     assert.deepEqual([gone.code, gone.stderr], [0, ""]);
-    await until(async () => row(await told("n1"), "n1")?.leads === 0n);
-    await until(async () => (await told("n2")).cluster?.leader !== "n1");
+    await until(async () => row(await viewAt("n1"), "n1")?.leads === 0n);
+    await until(async () => (await viewAt("n2")).cluster?.leader !== "n1");
     const spread = await runCli(url("n3"), ["cluster", "transfer", "--spread", "--json"]);
     assert.deepEqual([spread.code, spread.stderr], [0, ""]);
     await until(async () => {
-      const leads = await Promise.all(founders.map(async (id) => row(await told(id), id)?.leads));
+      const leads = await Promise.all(founders.map(async (id) => row(await viewAt(id), id)?.leads));
       return leads.every((count) => count === 3n);
     });
   });
 
   test("a node joins and becomes a voter, another is removed, and streams move", { timeout }, async () => {
     await start("n4", {});
-    await until(async () => row(await told("n1"), "n4")?.state === ServerState.ALIVE);
-    assert.equal(row(await told("n1"), "n4")?.isVoter, false);
+    await until(async () => row(await viewAt("n1"), "n4")?.state === ServerState.ALIVE);
+    assert.equal(row(await viewAt("n1"), "n4")?.isVoter, false);
     const added = await runCli(url("n4"), ["cluster", "add", "n4"]);
     assert.deepEqual(
       [added.code, added.stdout.toString(), added.stderr],
@@ -150,12 +148,14 @@ describe("a cluster of three nodes, an observer, and one more", () => {
       [0, "node n1 is not a voter any more; the voters are n2, n3, n4\n", ""],
     );
     await until(async () => {
-      const n1 = row(await told("n2"), "n1");
-      return n1?.holds === 0n && row(await told("n2"), "n4")?.holds === 9n && row(await told("n1"), "n1")?.leads === 0n;
+      const n1 = row(await viewAt("n2"), "n1");
+      return (
+        n1?.holds === 0n && row(await viewAt("n2"), "n4")?.holds === 9n && row(await viewAt("n1"), "n1")?.leads === 0n
+      );
     });
     for (const stream of streams) await client("n1").log.append({ stream, records: [{ value: new Uint8Array(1) }] });
     // The cluster has the three voters that it needs, so the removed node doesn't become a voter again.
-    assert.deepEqual((await told("n3")).cluster?.voters, ["n2", "n3", "n4"]);
+    assert.deepEqual((await viewAt("n3")).cluster?.voters, ["n2", "n3", "n4"]);
   });
 
   test("a watch at any node sees the streams that another node creates and deletes", { timeout }, async () => {
@@ -195,16 +195,16 @@ describe("a cluster of three nodes, an observer, and one more", () => {
     await until(() => seen > 0);
     watch.abort();
     await watched;
-    // Streams that it led may have no leader for a moment.
-    let said = await status("n4");
+    // Streams that the stopped node led may have no leader for a moment.
+    let latest = await status("n4");
     await until(
       async () => {
-        said = await status("n4");
-        return said.code === 0;
+        latest = await status("n4");
+        return latest.code === 0;
       },
-      () => said.lines.join("\n"),
+      () => latest.lines.join("\n"),
     );
-    const { lines } = said;
+    const { lines } = latest;
     assert.match(
       lines.join("\n"),
       /^warning: Voter n2 is down: (?:left|dead) for \S+ s\. Start it again\. If its disk is lost, start it with an empty/m,
@@ -240,7 +240,7 @@ test("a node reports that it has no space for appends", { timeout }, async () =>
       ...{ dataFolder: folder, logger: pino({ level: "silent" }), log: { freeSpaceReserve } },
       listen: { host: "127.0.0.1", port: 0 },
     });
-  // Its first start uses some space.
+  // The first start needs disk space, so it runs without a reserve.
   await (await start(0)).close();
   const node = await start(0.9999);
   const { code, stdout } = await runCli(node.url, ["cluster", "status"]);

@@ -33,11 +33,11 @@ describe("a copy of a node's data folder", () => {
       await b.ready();
 
       copy.start({ id: "b" });
-      // The settings were copied, too: they name the address of the original.
+      // This copy also uses the original's settings, so it advertises the original's address.
       disguised.start({ id: "b", args: ["--advertise-peer", b.peerAddress] });
       for (const one of [copy, disguised]) {
         await until(async () => {
-          // On a slow machine the copy may get in first. It exits as soon as it finds its original.
+          // On a slow machine the copy may be admitted first. It exits as soon as it discovers the original.
           if (!one.isUp) one.start();
           const answer = await readiness(one);
           return (
@@ -74,7 +74,7 @@ describe("a copy of a node's data folder", () => {
       }
 
       if (!isLong) return;
-      // The two remedies that the error names: becoming another node, and replacing the original.
+      // Try both remedies that the error suggests: the copy becomes a new node, or it replaces the original.
       assert.equal(await copy.end("SIGTERM"), 0);
       assert.equal(await disguised.end("SIGTERM"), 0);
       assert.equal(repair(disguised, "--new-disk-id").status, 0);
@@ -112,13 +112,13 @@ test("a node that had an access policy reveals nothing to anonymous callers whil
   const copy = new ServerProcess([...cliCommand, "serve", "--data", copiedData, "--listen", "127.0.0.1:0", ...peer]);
   await copy.until("it stayed out", () => /this node stays out/.test(copy.output()) || undefined);
   const [, url] = /Listening at (http:[^,"\s]+)/.exec(copy.output()) ?? [];
-  const told = async (path: string) => {
+  const getPage = async (path: string) => {
     const answer = await fetch(`${url}${path}`);
     return [answer.status, await answer.text()] as const;
   };
-  assert.deepEqual(await told("/readyz"), [503, '{"ready":false}']);
+  assert.deepEqual(await getPage("/readyz"), [503, '{"ready":false}']);
   for (const page of ["/", "/version", "/metrics", "/v1/cluster", "/v1/streams"]) {
-    const [status, text] = await told(page);
+    const [status, text] = await getPage(page);
     assert.equal(status, 503, page);
     assert.match(text, /may not know the access policy yet|the node cannot join its cluster/);
   }

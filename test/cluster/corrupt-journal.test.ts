@@ -15,18 +15,18 @@ import { backMaxMs, underLoad } from "./support/under-load.ts";
 test("a node with a flipped byte in its journal says what to do, and recovers everything with an empty folder", {
   timeout: 120_000,
 }, async () => {
-  await underLoad("journal damaged", { nodes: 3 }, async ({ cluster, load, stream }) => {
+  await underLoad("corrupt journal", { nodes: 3 }, async ({ cluster, load, stream }) => {
     const node = cluster.node("c");
     await node.end("SIGKILL");
-    // In the second of many frames. Frames begin at multiples of 4 KiB.
+    // Corrupt the second of many frames. Frames begin at multiples of 4 KiB.
     flipByte(path.join(node.data, "journal", "0"), 4096 + 20);
     node.start();
     await until(() => !node.isUp);
     assert.match(node.output, /\[ended: 1\]\n$/);
-    const [said = ""] = node.output.match(/^tailrace: .*$/m) ?? [];
-    assert.match(said, /The journal is corrupt: \S+journal.0, from byte 4096: .* is valid\. /);
+    const [message = ""] = node.output.match(/^tailrace: .*$/m) ?? [];
+    assert.match(message, /The journal is corrupt: \S+journal.0, from byte 4096: .* is valid\. /);
     assert.match(
-      said,
+      message,
       /In a cluster with enough healthy nodes, move the data folder away and start the node with an empty one and the same --node-id and --seeds: /,
     );
     fs.renameSync(node.data, `${node.data}.away`);

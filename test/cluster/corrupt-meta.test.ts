@@ -4,7 +4,7 @@ import * as fs from "node:fs";
 import { test } from "node:test";
 import { withCluster } from "./support/cluster.ts";
 import { flipByte } from "./support/spoil.ts";
-import { smallJournal as args, fill, spoilMeta } from "./support/spoil-meta.ts";
+import { smallJournal as args, corruptMeta, fill } from "./support/spoil-meta.ts";
 
 test("_meta is truncated on one node and has a flipped byte on another: each fetches it again", {
   timeout: 120_000,
@@ -13,7 +13,7 @@ test("_meta is truncated on one node and has a flipped byte on another: each fet
     const [first, second, third] = cluster.nodes;
     assert.ok(first && second && third);
     await fill(first);
-    await spoilMeta(cluster, third, (file) => fs.truncateSync(file, fs.statSync(file).size / 2));
-    await spoilMeta(cluster, second, (file) => flipByte(file, Math.floor(fs.statSync(file).size / 2)));
+    await corruptMeta(cluster, third, (file) => fs.truncateSync(file, fs.statSync(file).size / 2));
+    await corruptMeta(cluster, second, (file) => flipByte(file, Math.floor(fs.statSync(file).size / 2)));
   });
 });

@@ -21,7 +21,7 @@ const valueBytes = 400_000;
 interface Case {
   readonly what: string;
   /** Corrupts a segment of a stopped node. */
-  readonly spoil: (file: string) => void;
+  readonly corrupt: (file: string) => void;
   readonly says: RegExp;
   readonly batches?: number;
 }
@@ -31,22 +31,22 @@ const isCopiedAgain = /is corrupt on this node: copying it again/;
 const cases: Case[] = [
   {
     what: "a flipped byte in a segment is repaired from another node",
-    spoil: (file) => flipByte(file, 3 * valueBytes),
+    corrupt: (file) => flipByte(file, 3 * valueBytes),
     says: /was repaired/,
   },
   {
-    what: "a replica is rebuilt after a byte flips in the checkpoint that a start reads",
-    spoil: (file) => flipByte(file, 150),
+    what: "a replica is rebuilt after a byte flips in the checkpoint that is read at startup",
+    corrupt: (file) => flipByte(file, 150),
     says: isCopiedAgain,
   },
   {
     what: "a replica is rebuilt if a segment has lost its end",
-    spoil: (file) => fs.truncateSync(file, 2 * valueBytes),
+    corrupt: (file) => fs.truncateSync(file, 2 * valueBytes),
     says: isCopiedAgain,
   },
   {
     what: "a replica is rebuilt if a segment's first batch doesn't match its file name",
-    spoil: (file) => {
+    corrupt: (file) => {
       const bytes = fs.readFileSync(file);
       fs.writeFileSync(file, bytes.subarray(batchHeader.bytes + bytes.readUInt32LE(batchHeader.payloadBytesAt)));
     },
@@ -54,7 +54,7 @@ const cases: Case[] = [
   },
   {
     what: "a replica is rebuilt if the corrupt range is larger than a peer sends at once",
-    spoil: (file) => {
+    corrupt: (file) => {
       for (let batch = 2; batch < 26; batch++) flipByte(file, batch * valueBytes);
     },
     says: /large\W+\(id \d+\) is corrupt from offset \d+ on, .*does not follow[\s\S]*copying it again/,
@@ -62,7 +62,7 @@ const cases: Case[] = [
   },
 ];
 
-for (const { what, spoil, says, batches = 12 } of cases) {
+for (const { what, corrupt, says, batches = 12 } of cases) {
   test(what, { timeout: 120_000 }, async () => {
     await withCluster({ nodes: 3 }, async ({ nodes }) => {
       const [first, ...others] = nodes;
@@ -75,10 +75,10 @@ for (const { what, spoil, says, batches = 12 } of cases) {
       await agreed(nodes, stream);
       const before = await recordsAt(first);
       await last.end("SIGKILL");
-      spoil(segmentOf(last));
+      corrupt(segmentOf(last));
       last.start();
       await last.ready();
-      // Reads find the corruption.
+      // The node detects the corruption when it serves these reads.
       await untilSame(last, before);
       await until(() => says.test(last.output));
       await until(() => votesIn(last, stream));
@@ -115,8 +115,8 @@ async function recordsAt(node: ClusterNode): Promise<string> {
 }
 
 /** Reads the whole stream at one node until it returns the original records. */
-async function untilSame(node: ClusterNode, wanted: string): Promise<void> {
-  await until(async () => (await recordsAt(node).catch(String)) === wanted);
+async function untilSame(node: ClusterNode, expected: string): Promise<void> {
+  await until(async () => (await recordsAt(node).catch(String)) === expected);
 }
 
 function segmentOf({ data }: ClusterNode): string {

@@ -1,4 +1,4 @@
-/** Cursors in a cluster of processes: no committed position is lost, whichever node leads their stream. */
+/** Cursors in a multi-process cluster: no committed position is lost, whichever node leads `_consumers`. */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
@@ -111,9 +111,9 @@ class Consumer {
       try {
         for (let count = 0; count < 10; count++) {
           const { cursor: known } = await client.consumers.getCursor(named, { timeoutMs: 10_000 });
-          // A response may have been lost.
+          // The cursor may be ahead of `committed`, because a response may have been lost.
           const offset = Number(known?.offset ?? 0);
-          assert.ok(offset >= this.committed, `it is at ${offset} after ${this.committed} was committed`);
+          assert.ok(offset >= this.committed, `the cursor is at ${offset} after ${this.committed} was committed`);
           const next = BigInt(offset + 1);
           const { cursor } = await client.consumers.commitCursor({ ...named, offset: next }, { timeoutMs: 10_000 });
           assert.equal(cursor?.offset, next);
@@ -123,7 +123,7 @@ class Consumer {
         }
       } catch (error) {
         const { kind, code } = toRequestError(error);
-        // The node was killed, or was waiting for the killed one.
+        // These errors are expected if the node was killed, or was waiting for the killed node.
         if (kind === "refused" && code !== Code.Unavailable && code !== Code.DeadlineExceeded) throw error;
       } finally {
         close();

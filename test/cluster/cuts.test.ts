@@ -1,6 +1,4 @@
-/**
- * Links between hosts are cut: both ways, one way, again and again. No host is notified.
- */
+/** Network partitions: symmetric, one-way and flapping. Packets are dropped silently. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { unless } from "../support/skip.ts";
@@ -15,22 +13,26 @@ const silences = 7;
 const flaps = 25;
 
 describe("links that are cut", () => {
-  test(`${silences} times the leader's machine goes silent: appends usually resume within 2.5 s`, options, async () => {
-    const machine = await Machine.look();
-    const timesMs: number[] = [];
-    await underLoad("silent machine", { nodes: 3 }, async ({ cluster, load, stream }) => {
-      for (let time = 0; time < silences; time++) {
-        const leader = await cluster.leaderOf(stream);
-        const links = cluster.linksOf(leader);
-        await cluster.hosts.cut(links);
-        timesMs.push(await load.nextAck(backMaxMs));
-        await cluster.hosts.mend(links);
-        await passed(1_500);
-      }
-    });
-    const { medianMs } = machine.tell("from a silent machine to the next acknowledged append", timesMs);
-    assert.ok(medianMs < 2_500 * machine.factor, `median ${medianMs} ms`);
-  });
+  test(
+    `appends usually resume within 2.5 s after the leader's host goes silent (${silences} times)`,
+    options,
+    async () => {
+      const machine = await Machine.measure();
+      const timesMs: number[] = [];
+      await underLoad("silent machine", { nodes: 3 }, async ({ cluster, load, stream }) => {
+        for (let time = 0; time < silences; time++) {
+          const leader = await cluster.leaderOf(stream);
+          const links = cluster.linksOf(leader);
+          await cluster.hosts.cut(links);
+          timesMs.push(await load.nextAck(backMaxMs));
+          await cluster.hosts.mend(links);
+          await passed(1_500);
+        }
+      });
+      const { medianMs } = machine.report("from a silent machine to the next acknowledged append", timesMs);
+      assert.ok(medianMs < 2_500 * machine.factor, `median ${medianMs} ms`);
+    },
+  );
 
   test("a leader that only clients can reach acknowledges nothing, and the other nodes continue", options, async () => {
     await underLoad("leader cut off", { nodes: 3 }, async (scene) => {
@@ -46,7 +48,7 @@ describe("links that are cut", () => {
 
   for (const way of ["to", "from"] as const) {
     test(
-      `a leader whose packets ${way === "to" ? "reach no other node" : "arrive, but that receives none,"} is replaced`,
+      `a leader that ${way === "to" ? "can receive but not send" : "can send but not receive"} is replaced`,
       options,
       async () => {
         await underLoad(`one way ${way} the others`, { nodes: 3 }, async (scene) => {
@@ -117,7 +119,7 @@ describe("links that are cut", () => {
       await underLoad("all apart", { nodes: 3 }, async (scene) => {
         const { cluster, load } = scene;
         await whileCut(scene, cluster.linksBetween(cluster.nodes, cluster.nodes), async () => {
-          await assert.rejects(load.nextAck(cutMs), "an append was acknowledged by one alone");
+          await assert.rejects(load.nextAck(cutMs), "an append was acknowledged by an isolated node");
         });
       });
     },

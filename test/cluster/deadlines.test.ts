@@ -1,5 +1,6 @@
 /**
- * Deadlines are enforced at the leader and through a follower. Calls are raw, so that no client library enforces them.
+ * Deadlines are enforced at the leader and through a follower. The tests send raw requests, so that no client library
+ * enforces the deadline instead.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs/promises";
@@ -80,7 +81,7 @@ async function call(
 
 for (const role of ["leader", "follower"])
   describe(`at a ${role}`, () => {
-    /** A node with that role, which knows the leader. */
+    /** Returns a node with this role, once all nodes know the leader. */
     const ready = async () => {
       await until(async () => {
         const answers = await Promise.all(
@@ -100,7 +101,7 @@ for (const role of ["leader", "follower"])
       });
 
     // A busy machine may need several tries to respond in time. A node that ignores the deadline never does.
-    test("C043: an append whose sync is held fails on time, with an unknown outcome", { timeout }, async () => {
+    test("C043: an append whose sync hangs fails on time, with an unknown outcome", { timeout }, async () => {
       await until(async () => {
         const node = await ready();
         forwardedMs.length = 0;

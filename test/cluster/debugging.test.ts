@@ -78,7 +78,7 @@ before(
           `${issuer},https://ana:${secret("password in a setting")}@idp.example`,
         ],
         ...["--jwt-audiences", audience, "--peer-cert", cert, "--peer-key", key, "--peer-ca", authority.ca],
-        // As behind a load balancer, the URL of the third node leads to another one.
+        // The third node advertises a URL that reaches another node, as can happen behind a load balancer.
         ...(at === 2 ? ["--advertise-api", urlOf(0)] : []),
       ];
       nodes[at] = await startNode({ data: path.join(folder, `${at}`), args, wrapper, ca: authority.pem });
@@ -108,7 +108,7 @@ after(async () => {
   await Promise.all(nodes.map((node) => node.end("SIGKILL")));
 });
 
-/** The second line has the private part of an EC key. */
+/** Returns the second Base64 line of a PEM file, which contains the private part of an EC key. */
 function keyLine(file: string): string {
   return fs.readFileSync(file, "utf8").split("\n")[2] ?? "";
 }
@@ -169,12 +169,12 @@ test("a bundle has all parts of all nodes, and none of the planted secrets", { t
       }
       await caller.call(LogService.method.read, { stream: "orders" });
       await caller.call(ConsumerService.method.receiveRecords, { stream: "orders", group: "workers" });
-      // Pasted into the wrong field.
+      // Simulates a token that was pasted into the wrong field.
       await caller.call(StreamService.method.deleteStream, { name: token?.[0] ?? "" });
       caller.close();
     }
   }
-  // The errors for malformed requests quote them.
+  // The error for a malformed request quotes the request, so it could leak record data.
   const malformed = [
     `{"stream":"orders","records":["${secret("record without an object")}"]}`,
     `{"stream":"orders","records":[{"value":${secret("value without quotes")}}]}`,
@@ -205,7 +205,9 @@ test("a bundle has all parts of all nodes, and none of the planted secrets", { t
   assertNoSecrets(files, secrets);
 });
 
-test("an observer gets a bundle without logs, profiles and streams, and changes no level", { timeout }, async () => {
+test("a caller that may only observe gets a bundle without logs, profiles or streams, and can't set the log level", {
+  timeout,
+}, async () => {
   const { files, readme } = await bundle(urlOf(2), "--cpu-profile", "100ms", "--heap", ...asObserver);
   const ofNode = [...files.keys()].filter((name) => name.startsWith("nodes/n2/"));
   assert.deepEqual(ofNode, ["nodes/n2/metrics.txt", "nodes/n2/node.json", "nodes/n2/settings.txt"]);
@@ -218,7 +220,7 @@ test("an observer gets a bundle without logs, profiles and streams, and changes 
   assert.deepEqual([code, stdout.toString().match(/Cannot administer/g)?.length], [1, 3]);
 });
 
-test("the level changes on all nodes or on one, and the audit has each change", { timeout }, async () => {
+test("the log level can be set on all nodes or on one, and each change is audited", { timeout }, async () => {
   const levels = async (...args: string[]) => {
     const { code, stdout } = await runCli(urlOf(2), ["debug", "log-level", "--json", ...args, ...asAdmin]);
     const rows = stdout
@@ -243,7 +245,7 @@ test("the level changes on all nodes or on one, and the audit has each change", 
   assert.match(audit, /"DebugService\/Profile".*"target":"heap summary"/);
 });
 
-test("top shows the rates of the nodes that it reaches, and what GetServers knows of the other", {
+test("top shows the rates of the nodes that it reaches, and GetServers data for the node that it can't reach", {
   timeout,
 }, async () => {
   const { nodes: rows } = await top(0);

@@ -38,7 +38,7 @@ describe("a node's disk", () => {
           node.output,
           /was a voter of this cluster with another disk\. It now has an empty disk, so it joins as a new replica/,
         );
-        // One line and one count for each log that it voted in: the stream's, and `_meta`.
+        // The replacement is logged and counted once for each log in which the node voted: the stream and `_meta`.
         for (const of of ["the cluster", "the stream with id \\d+"]) {
           await untilLogged(cluster, `${node.id} came back without its data: its new replica is now a voter of ${of}`);
           await untilLogged(cluster, `The old replica of ${node.id} is no longer a voter of ${of}`);
@@ -49,7 +49,7 @@ describe("a node's disk", () => {
   }
 
   for (const which of ["a follower's", "the leader's"]) {
-    test(`is full, and it is ${which}: all responses are correct, and the node catches up when there is space`, {
+    test(`is full (${which} disk): all responses are correct, and the node catches up when there is space`, {
       ...skip,
       timeout,
     }, async () => {
@@ -67,7 +67,7 @@ describe("a node's disk", () => {
         if (which === "a follower's") await load.nextAck(backMaxMs);
         await until;
         console.log(`${load.acks - before} appends were acknowledged in ${fullMs} ms`);
-        assert.ok(full.isUp, "a full disk ends no process");
+        assert.ok(full.isUp, "a full disk must not end the process");
         volume.empty();
         await load.nextAck(backMaxMs);
         await caughtUp(full, cluster.others(full), stream);

@@ -1,4 +1,4 @@
-/** A running cluster warns of a lasting even number of voters. */
+/** A running cluster warns if the number of voters stays even. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runCli } from "../support/cli.ts";
@@ -18,12 +18,12 @@ test("when one of three voters is removed, the leader's log and the status warn 
     await lead(a, "_meta");
     const { code, stderr } = await runCli(b.url, ["cluster", "remove", c.id]);
     assert.equal(code, 0, stderr);
-    await untilReported(a, "two vote", ({ cluster }) => cluster?.voters.length === 2);
+    await untilReported(a, "there are two voters", ({ cluster }) => cluster?.voters.length === 2);
     const { stdout } = await runCli(c.url, ["cluster", "status"]);
     assert.match(stdout.toString(), /There are two voters: while one of them is down, nothing can be appended/);
-    // Any node may lead by then: under load, leadership may have moved.
-    const said = () => nodes.map(({ output }) => output.match(warning)?.length ?? 0).sort();
-    await until(() => said().at(-1) !== 0);
-    assert.deepEqual(said(), [0, 0, 1]);
+    // Check all nodes, because leadership may have moved on a busy machine.
+    const warningCounts = () => nodes.map(({ output }) => output.match(warning)?.length ?? 0).sort();
+    await until(() => warningCounts().at(-1) !== 0);
+    assert.deepEqual(warningCounts(), [0, 0, 1]);
   });
 });

@@ -12,7 +12,7 @@ test("readers wait for a stream at any node, and continue at any other", { timeo
     const [first = ""] = urls;
     const follow = (url: string, headers = {}) => EventReader.open(`${url}/v1/streams/single/records`, headers);
     const readers = await Promise.all(urls.map((url) => follow(url)));
-    // Two nodes have no copy of it.
+    // Two of the three nodes have no replica of this stream.
     await restCall(first, "PUT", "single", '{"replicationFactor":1}');
     await appendLines(first, "single", "a", "b");
     for (const reader of readers) {
@@ -40,7 +40,11 @@ test("readers wait for a stream at any node, and continue at any other", { timeo
     for (const url of urls) await appendLines(url, "single", "f");
     const counted = async (name: string) =>
       await Promise.all(urls.map(async (url) => (await Metrics.of(url)).get(name)));
-    assert.deepEqual(await counted("tailrace_appended_records_total"), [6, 1, 1], "each counts at its client's node");
+    assert.deepEqual(
+      await counted("tailrace_appended_records_total"),
+      [6, 1, 1],
+      "an append is counted by the node that the client called",
+    );
     assert.deepEqual(await counted("tailrace_read_records_total"), [6, 6, 6]);
   });
 });

@@ -10,7 +10,7 @@ import { caughtUp } from "./support/judge.ts";
 import { untilReported } from "./support/servers.ts";
 import { backMaxMs, underLoad } from "./support/under-load.ts";
 
-test("a killed leader, a cut link, a lost disk and a new node cost no acknowledged record", {
+test("a killed leader, a cut link, a lost disk and a new node cause no loss of acknowledged records", {
   timeout: 300_000,
 }, async () => {
   const options = { nodes: 4, start: 3, voters: 3 };

@@ -39,7 +39,7 @@ describe("fly.toml", { ...unless(whyNot === undefined, whyNot ?? "") }, () => {
   });
 
   test("the nodes have the platform's names", { timeout }, async () => {
-    // A ready node knows a leader. It learns of the other nodes by gossip.
+    // Readiness only means that the node knows a leader. It may learn of the other nodes later, by gossip.
     await app.until(async () => (await app.serversAt("m1")).servers.length === app.machines.length);
     const { servers } = await app.serversAt("m1");
     assert.deepEqual(
@@ -94,10 +94,10 @@ describe("fly.toml", { ...unless(whyNot === undefined, whyNot ?? "") }, () => {
     });
   });
 
-  test("C110: a machine that migrates rejoins by its id, and its folder has no node's address", {
+  test("C110: a machine that migrates rejoins by its id, and its data folder stores no node address", {
     timeout,
   }, async () => {
-    const testMachine = await Machine.look();
+    const testMachine = await Machine.measure();
     const machine = app.machine("m2");
     const addresses = app.machines.map(({ ipv6 }) => ipv6);
     await underLoad(app, async () => {
@@ -111,7 +111,9 @@ describe("fly.toml", { ...unless(whyNot === undefined, whyNot ?? "") }, () => {
           return moved?.peerAddress === `[${machine.ipv6}]:8401` && moved.state === ServerState.ALIVE && moved.isVoter;
         });
       }
-      const { maxMs } = testMachine.tell("from the stop until all know the new address", [performance.now() - beginMs]);
+      const { maxMs } = testMachine.report("from the stop until all know the new address", [
+        performance.now() - beginMs,
+      ]);
       assert.ok(maxMs < rejoinMaxMs * testMachine.factor);
     });
     const files = fs
@@ -120,7 +122,7 @@ describe("fly.toml", { ...unless(whyNot === undefined, whyNot ?? "") }, () => {
     const paths = files.map((file) => path.join(file.parentPath, file.name));
     const having = (text: string) => paths.filter((file) => fs.readFileSync(file).includes(text));
     assert.notDeepEqual(having("load/a"), []);
-    // The test can't search for every address of the network, because the audit contains the administrator's.
+    // The test can't search for the network's prefix, because the audit log contains the administrator's address.
     assert.deepEqual([...addresses, machine.ipv6].flatMap(having), []);
   });
 

@@ -1,6 +1,6 @@
 /**
- * Requests that one node forwards to another. The node that executes a request decides by its own policy, which may be
- * newer than that of the node that the client called.
+ * Requests that one node forwards to another. The node that executes a request applies its own policy, which may be
+ * newer than the forwarding node's.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs/promises";
@@ -42,7 +42,7 @@ interface TestedNode {
   readonly node: ServedNode;
   readonly permissions: Permissions;
   readonly caller: RpcCaller;
-  /** How far the clock for the expiry of credentials is ahead at that node. */
+  /** Clock skew of this node. It affects only the expiry of credentials. */
   readonly ahead: { micros: number };
 }
 
@@ -141,7 +141,7 @@ test("a forwarded request without a caller has no rights", async () => {
   caller.close();
 });
 
-test("a node that considers a token expired leaves the AppendStream call to the node that the client called", async () => {
+test("only the node that the client called ends an AppendStream call when its token expires", async () => {
   await createStream("late");
   const { leader, follower } = await rolesFor("late");
   leader.ahead.micros = 24 * 3600e6;
@@ -157,7 +157,7 @@ test("a node that considers a token expired leaves the AppendStream call to the 
   assert.equal((await call.ended).error, undefined);
 });
 
-test("a list leaves out what the node with the stream does not let the caller read", async () => {
+test("a listing omits a stream if the node that holds it denies the caller access", async () => {
   const { leader, follower } = await rolesFor(metaName);
   cluster.place = () => [leader.node.id];
   await createStream("one-copy");

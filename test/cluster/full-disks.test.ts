@@ -1,4 +1,4 @@
-/** When the disks of all voters are full, every append gets that error promptly. */
+/** When the disks of all voters are full, every append fails promptly with a disk-full error. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs/promises";
 import { test } from "node:test";

@@ -65,7 +65,7 @@ class GossipNode {
     return member;
   }
 
-  /** Ids of the other members that it considers alive. */
+  /** Ids of the other members that this node considers alive. */
   get others(): string[] {
     const alive = new Set<string>();
     for (const { kind, member } of this.events) {

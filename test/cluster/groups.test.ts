@@ -28,7 +28,7 @@ const leaseMs = 3_000;
 const workersCount = 8;
 const keysCount = 40;
 const batchRecords = 20;
-/** Each round appends this many batches, then kills the leader of one of these streams, or of both. */
+/** Each round appends this many batches, then kills the leader of `_consumers`, of the stream, or of both. */
 const roundBatches = 5;
 const killedLeaders = [["_consumers", stream], ["_consumers"], [stream]];
 const rounds = isLong ? 20 : 1;
@@ -69,7 +69,7 @@ test("every record is processed in the order of its key, while workers and leade
       );
       const { client, close } = connectTo(present(nodes[0], "there are nodes").url);
       try {
-        // An acknowledgement may have been lost. Then the record comes again.
+        // An acknowledgement may have been lost. In that case the record is delivered again.
         await until(async () => (await client.consumers.getGroup({ stream, group })).group?.lag === 0n);
       } finally {
         close();
@@ -107,7 +107,7 @@ test("workers get records through nodes that don't have the stream", {
   });
 });
 
-/** A batch of records with random keys, or without one. */
+/** A batch whose records have a random key or no key. */
 function keyedPayload(random: Seeded): Uint8Array {
   const records = Array.from({ length: batchRecords }, () => {
     const key = random.between(0, keysCount);
@@ -116,7 +116,7 @@ function keyedPayload(random: Seeded): Uint8Array {
   return toBinary(RecordsSchema, create(RecordsSchema, { records }));
 }
 
-/** Appends a batch through any node, as often as needed. */
+/** Appends a batch, and retries on each node in turn until it succeeds. */
 async function appended(
   nodes: readonly ClusterNode[],
   payload: Uint8Array,
@@ -194,8 +194,8 @@ class Worker {
     while (!work.isOver) {
       const { client, close } = connectTo(present(nodes[random.between(0, nodes.length - 1)], "there are nodes").url);
       try {
-        for (let lives = random.between(1, 20); lives > 0 && !work.isOver; lives--) {
-          await workOnce(client, work, random, lives === 1);
+        for (let receivesLeft = random.between(1, 20); receivesLeft > 0 && !work.isOver; receivesLeft--) {
+          await workOnce(client, work, random, receivesLeft === 1);
         }
       } catch (error) {
         const { kind, code } = toRequestError(error);
@@ -215,7 +215,7 @@ async function workOnce(client: CommandClient, work: Work, random: Seeded, dies:
     timeoutMs: 10_000,
     ...(signal === undefined ? {} : { signal }),
   });
-  // The response may have taken a while.
+  // Use only half of the lease, because the response may have been delayed.
   const endMs = performance.now() + leaseMs / 2;
   const offsets: bigint[] = [];
   const dieAfter = dies ? random.between(0, records.length) : records.length;

@@ -40,7 +40,7 @@ async function trimmedFolder(): Promise<string> {
   return data;
 }
 
-test("a node whose catalogue was trimmed grows to a cluster of three, which works without it", {
+test("a node whose catalogue was trimmed grows to a cluster of three, which survives the loss of that node", {
   timeout: 300_000,
 }, async () => {
   const data = await trimmedFolder();

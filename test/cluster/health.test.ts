@@ -63,13 +63,17 @@ describe("any node reports the health of another node", () => {
 const isWell = ({ health }: Server) => health === ServerHealth.SERVING;
 
 async function untilHealth(asked: ClusterNode, id: string, holds: (server: Server) => boolean): Promise<void> {
-  await untilReported(asked, `${id} is so`, ({ servers }) =>
+  await untilReported(asked, `${id} has the expected health`, ({ servers }) =>
     servers.some((server) => server.id === id && holds(server)),
   );
 }
 
 async function untilAll(asked: ClusterNode, count: number, holds: (server: Server) => boolean): Promise<void> {
-  await untilReported(asked, "all are well", ({ servers }) => servers.length === count && servers.every(holds));
+  await untilReported(
+    asked,
+    "all nodes are healthy",
+    ({ servers }) => servers.length === count && servers.every(holds),
+  );
 }
 
 /** The append may be rejected. It only has to run into the full disk. */

@@ -1,5 +1,5 @@
 /**
- * The high watermark that a node has shown never decreases there, even across restarts. A node that doesn't know the
+ * The high watermark that a node reports never decreases, even across restarts. A node that doesn't know the
  * commit index yet waits for a leader, or reports that it is not ready.
  */
 import assert from "node:assert/strict";
@@ -21,7 +21,7 @@ type Client = Connection["client"];
 const questions: Readonly<Record<string, (client: Client, stream: string) => Promise<bigint | undefined>>> = {
   read: async ({ log }, stream) => {
     const { batches, highWatermark } = await log.read({ stream, start: { at: { case: "offset", value: 0n } } });
-    assert.equal(batches.length > 0, highWatermark > 0n, "what is below the high watermark is read");
+    assert.equal(batches.length > 0, highWatermark > 0n, "records below the high watermark are returned");
     return highWatermark;
   },
   latest: async ({ log }, stream) =>
@@ -50,8 +50,8 @@ const questions: Readonly<Record<string, (client: Client, stream: string) => Pro
   },
 };
 
-test("no node shows less of a stream after a restart than before", { timeout: 300_000 }, async () => {
-  // One node of four holds only some of the streams.
+test("no node reports a lower high watermark after a restart", { timeout: 300_000 }, async () => {
+  // With four nodes and three replicas, some nodes hold only some of the streams.
   await withCluster({ nodes: 4, voters: 3 }, async (cluster) => {
     const [first, ...others] = cluster.nodes;
     assert.ok(first);
@@ -80,7 +80,7 @@ test("no node shows less of a stream after a restart than before", { timeout: 30
 class Watch {
   /** The highest offset shown, by node and stream. */
   readonly #shown = new Map<string, bigint>();
-  /** The requests that have returned all records since the test began to wait for that. */
+  /** The requests that have returned all records since the last call of `seesAll`. */
   #complete = new Set<string>();
   readonly #loops: readonly Promise<void>[];
   readonly #count: number;

@@ -81,7 +81,7 @@ describe("hosts", () => {
           await hosts.cut(between(["a"], ["b"]));
           assert.deepEqual(await all(), ["TimeoutError", "TimeoutError", "TimeoutError", "here"]);
           await hosts.mend([{ from: "a", to: "b" }]);
-          assert.equal(await a.ask(b.url), "TimeoutError", "answers do not come through");
+          assert.equal(await a.ask(b.url), "TimeoutError", "responses are still dropped");
           await hosts.mend([{ from: "b", to: "a" }]);
           await hosts.cut([{ from: client, to: "b" }]);
           assert.deepEqual([await a.ask(b.url), await ask(b.url)], ["here", "TimeoutError"]);
@@ -108,7 +108,7 @@ describe("hosts", () => {
       const delayMs = 100;
       await hosts.setNetwork({ delayMs, jitterMs: 0, loss: 0 });
       const slow = await timeMs();
-      assert.ok(slow >= 2 * delayMs - 2, `there and back took ${slow} ms`);
+      assert.ok(slow >= 2 * delayMs - 2, `the round trip took ${slow} ms`);
       await hosts.setNetwork({ delayMs: 0, jitterMs: 0, loss: 1 });
       assert.equal(await ask(a.url), "TimeoutError");
     } finally {

@@ -1,4 +1,4 @@
-/** Tests the check of client histories: a node that keeps its data passes, and one that loses data fails. */
+/** Tests the history checker: a node that keeps its data passes, and one that loses data fails. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as os from "node:os";
@@ -16,7 +16,7 @@ import { backMaxMs, passed } from "./support/under-load.ts";
 const timeout = 60_000;
 const stream = "judged";
 
-describe("the check of histories", () => {
+describe("the history checker", () => {
   let folder = "";
   let hosts: Hosts | undefined;
   let running: ClusterNode | undefined;
@@ -50,7 +50,7 @@ describe("the check of histories", () => {
     assert.ok(load.appended.some(({ tries }) => tries > 1));
   });
 
-  test("finds what is missing on a node that came back with an old copy of its data", { timeout }, async () => {
+  test("detects lost records on a node that came back with an old copy of its data", { timeout }, async () => {
     const load = await startLoad("old copy");
     await load.nextAck(backMaxMs);
     await node().end("SIGKILL");

@@ -1,6 +1,6 @@
 /**
  * The operations of docs/kubernetes.md on a cluster from the rendered Helm chart. Its pods have IPv6 addresses,
- * certificates as from cert-manager, and no zone labels. The tests build on each other.
+ * certificates from a stand-in for cert-manager, and no zone labels. The tests build on each other.
  */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -106,7 +106,9 @@ describe("operations with the Helm chart", { ...unless(whyNot === undefined, why
     assert.deepEqual([code, /^Cannot roll back from 5 nodes to 3:/.test(output)], [1, true], output);
   });
 
-  test("it shrinks to three, keeps the other volumes, and no append fails", { timeout }, async () => {
+  test("the cluster shrinks to three nodes, keeps the removed nodes' volumes, and no append fails", {
+    timeout,
+  }, async () => {
     const removedNodes = five.slice(3);
     await underLoad(kubernetes, "shrunk", async () => {
       await runFromPage("cluster remove tailrace-4");
@@ -131,7 +133,7 @@ describe("operations with the Helm chart", { ...unless(whyNot === undefined, why
   test("after an uninstall, the next install continues the same cluster", { timeout }, async () => {
     const id = await clusterId();
     await kubernetes.uninstall();
-    // After "helm uninstall --keep-history", a rollback installs it again.
+    // After "helm uninstall --keep-history", a rollback installs the release again.
     assert.deepEqual(await kubernetes.runPreRollbackHook(values), { code: 0, output: "" });
     await kubernetes.apply(values);
     assert.deepEqual([await clusterId(), await greetingsAt("tailrace-0", 1)], [id, "hello\n"]);
@@ -139,7 +141,7 @@ describe("operations with the Helm chart", { ...unless(whyNot === undefined, why
 
   const restore = { from: values.backup.to, credentialsSecretName: "bucket" };
 
-  test("the CronJob's backup is restored into a new cluster, also if its first pod starts last", {
+  test("the CronJob's backup is restored into a new cluster, even if its first pod starts last", {
     timeout,
   }, async () => {
     const id = await clusterId();

@@ -25,10 +25,10 @@ describe("the Helm chart", { ...unless(whyNoKubernetes === undefined, whyNoKuber
   });
   after(() => kubernetes.close());
 
-  /** Runs a command of the page in the administrator's pod. */
+  /** Runs a command from docs/kubernetes.md in the administrator's pod. */
   const runFromPage = (text: string) => kubernetes.run(commandWith(text).replace(/kubectl .* -- /, ""));
 
-  test("C108: a fresh install forms a cluster, also if its pods start one after the other", { timeout }, async () => {
+  test("C108: a fresh install forms a cluster, even if its pods start one after the other", { timeout }, async () => {
     const beginMs = performance.now();
     kubernetes.startsWhen = ({ name }) => {
       const previous = nodes[nodes.indexOf(name) - 1];
@@ -80,7 +80,7 @@ describe("the Helm chart", { ...unless(whyNoKubernetes === undefined, whyNoKuber
     };
     let seen: object | undefined;
     kubernetes.afterPreStop = async (pod) => {
-      // The pod's grace period is running.
+      // Limit the wait, because the pod's grace period has already started.
       const endMs = performance.now() + 15_000;
       await kubernetes.until(async () => !(await leads()) || performance.now() > endMs);
       seen = {

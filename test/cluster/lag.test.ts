@@ -31,11 +31,14 @@ test("an isolated leader reports its lag with each local read, until it steps do
         const afterMs = performance.now() - cutAtMs;
         const lagMs = await read();
         if (lagMs === undefined) break;
-        assert.ok(afterMs < stepsDownMaxMs, `it still leads ${afterMs} ms after it was cut off`);
+        assert.ok(afterMs < stepsDownMaxMs, `the node still leads ${afterMs} ms after it was cut off`);
         seen.push({ afterMs, lagMs });
       }
       for (const { afterMs, lagMs } of seen) {
-        assert.ok(lagMs >= afterMs - underWayMs, `it says ${lagMs} ms, ${afterMs} ms after it was cut off`);
+        assert.ok(
+          lagMs >= afterMs - underWayMs,
+          `the node reports a lag of ${lagMs} ms, ${afterMs} ms after it was cut off`,
+        );
       }
       const last = seen.at(-1);
       assert.ok(last !== undefined && last.lagMs > 500, `the last reported lag was ${last?.lagMs} ms`);

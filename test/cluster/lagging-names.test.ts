@@ -1,6 +1,6 @@
 /**
- * A node is paused while streams are deleted, and some created again. As soon as it resumes, requests by name must get
- * the stream that now has that name.
+ * A node is paused while streams are deleted, and some of them are created again. As soon as the node resumes, requests
+ * by name must get the stream that now has that name.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -10,7 +10,7 @@ import { Machine } from "./support/figures.ts";
 import type { ClusterNode } from "./support/node-process.ts";
 
 const timeout = 120_000;
-/** Far less than a request waits for a missing leader. */
+/** Much shorter than the time that a request waits for a leader. */
 const soonMs = 3_000;
 
 type Answer = { streamId?: string; code?: string };
@@ -37,22 +37,23 @@ async function ask(node: ClusterNode, rpc: string, request: object): Promise<Ans
 }
 
 test("a lagging node resolves a name to the stream that currently has it", { timeout }, async () => {
-  const { factor } = await Machine.look();
+  const { factor } = await Machine.measure();
   await withCluster({ nodes: 3 }, async ({ nodes }) => {
     const [a, , c] = nodes;
     const one = present(a, "there are three");
     const held = present(c, "there are three");
-    // A new stream may be placed on the paused node. Only an append with a producer is then sent to the next leader.
+    // A new stream may be placed on the paused node. An append is then resent to the next leader only if it has a
+    // producer.
     const producer = { id: Buffer.alloc(16, 1).toString("base64") };
     const append = async (stream: string) =>
       present(
         (await ask(one, "LogService/Append", { stream, producer, records: [{ value: "MA==" }] })).streamId,
-        "it is taken",
+        "the append is accepted",
       );
     const asked = kinds.flatMap((kind) => [true, false].map((isAgain) => ({ ...kind, isAgain })));
     const names = asked.map(({ what, isAgain }) => `${what}-${isAgain ? "again" : "deleted"}`);
     await Promise.all(names.map(append));
-    // The node knows all the streams, and has their records.
+    // Make sure that the node knows all streams and has their records before it is paused.
     for (const name of names)
       await ask(held, "LogService/Read", { stream: name, consistency: "CONSISTENCY_LINEARIZABLE" });
     held.pause();

@@ -1,6 +1,4 @@
-/**
- * kill -9 of the leader, again and again, while clients of all protocols append and read.
- */
+/** The leader is killed repeatedly with SIGKILL while clients of all protocols append and read. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Machine } from "./support/figures.ts";
@@ -9,10 +7,10 @@ import { backMaxMs, underLoad } from "./support/under-load.ts";
 
 const kills = 20;
 
-test(`${kills} times the leader is killed: appends resume well within a second, and all responses are correct`, {
+test(`the leader is killed ${kills} times: appends resume well within a second, and all responses are correct`, {
   timeout: 240_000,
 }, async () => {
-  const machine = await Machine.look();
+  const machine = await Machine.measure();
   const timesMs: number[] = [];
   await underLoad("leader kill", { nodes: 3 }, async ({ cluster, load, stream }) => {
     for (let kill = 0; kill < kills; kill++) {
@@ -25,7 +23,7 @@ test(`${kills} times the leader is killed: appends resume well within a second, 
       await caughtUp(leader, cluster.others(leader), stream);
     }
   });
-  const { medianMs, maxMs } = machine.tell("from kill -9 of the leader to the next acknowledged append", timesMs);
+  const { medianMs, maxMs } = machine.report("from kill -9 of the leader to the next acknowledged append", timesMs);
   assert.ok(medianMs < 500 * machine.factor, `median ${medianMs} ms`);
   assert.ok(maxMs < 2_000 * machine.factor, `max ${maxMs} ms`);
 });

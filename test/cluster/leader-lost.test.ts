@@ -66,7 +66,7 @@ async function leader(): Promise<ServedNode> {
   );
 }
 
-/** Kills the leader, and starts it again once another leads. */
+/** Kills the leader, and starts it again once another node leads. */
 async function replaceLeader(): Promise<void> {
   const lost = await leader();
   nodes = nodes.filter((node) => node !== lost);
@@ -88,13 +88,13 @@ async function valuesIn(node: ServedNode): Promise<string[]> {
   return values;
 }
 
-/** Checks that all nodes have the same digests. */
-async function settled(): Promise<void> {
+/** Waits until all nodes have the same digest. */
+async function untilDigestsAgree(): Promise<void> {
   await until(() => nodes.every((node) => node.has(stream)));
   await until(async () => new Set(await Promise.all(nodes.map((node) => node.digest(stream)))).size === 1);
 }
 
-/** A node that stays available to a client: it is not the leader now, and only leaders are killed. */
+/** The current followers. They stay available to clients, because only the leader is killed. */
 const others = async () => {
   const leads = await leader();
   return nodes.filter((node) => node !== leads);
@@ -125,7 +125,7 @@ describe("a producer whose leader dies", () => {
     await until(() => counts().every((count, i) => count > (before[i] ?? 0) + 20));
     isOver = true;
     await Promise.all(writers);
-    await settled();
+    await untilDigestsAgree();
     for (const node of nodes) {
       const values = await valuesIn(node);
       for (const [number, protocol] of protocols.entries()) {
@@ -163,18 +163,18 @@ describe("a producer whose leader dies", () => {
     isOver = true;
     await sending;
     await appender.finish();
-    await settled();
+    await untilDigestsAgree();
     const values = (await valuesIn(present(one, "it is there"))).filter((value) => value.startsWith("n "));
     assert.deepEqual(
       values,
       Array.from({ length: sent }, (_, i) => `n ${i}`),
     );
-    console.log(`${sent} appends in one stream, over a leader's end`);
+    console.log(`${sent} appends in one AppendStream call, across a leader failure`);
   });
 });
 
 describe("a client without a producer", () => {
-  test("gets a true outcome for each append", { timeout }, async () => {
+  test("gets an accurate outcome for each append", { timeout }, async () => {
     const [one, two] = await others();
     const outcomes = new Map<string, "there" | "not there" | "unknown">();
     let isOver = false;
@@ -196,7 +196,7 @@ describe("a client without a producer", () => {
     await until(() => outcomes.size > before + 100);
     isOver = true;
     await Promise.all(writers);
-    await settled();
+    await untilDigestsAgree();
     const values = await valuesIn(present(one, "it is there"));
     const counts = new Map<string, number>();
     for (const value of values) counts.set(value, (counts.get(value) ?? 0) + 1);
@@ -205,9 +205,9 @@ describe("a client without a producer", () => {
       if (outcome === "unknown") assert.ok(count <= 1, `${value} is there ${count} times`);
       else assert.equal(count, outcome === "there" ? 1 : 0, `${value} is ${outcome}`);
     }
-    const said = [...outcomes.values()];
+    const results = [...outcomes.values()];
     console.log(
-      `of ${said.length} appends ${said.filter((outcome) => outcome === "unknown").length} have an unknown fate`,
+      `of ${results.length} appends ${results.filter((outcome) => outcome === "unknown").length} have an unknown outcome`,
     );
   });
 });

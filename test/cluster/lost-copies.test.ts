@@ -1,6 +1,6 @@
 /**
- * Two of five disks are permanently lost. Once an operator accepts the loss, streams that had two of their three copies
- * there continue with the third, and the lost disks never count again.
+ * Two of five disks are permanently lost. Once an operator accepts the loss, streams that had two of their three
+ * replicas on those disks continue with the third. The lost disks never count toward a majority again.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -63,7 +63,7 @@ test("streams continue without the copies on two lost disks", { timeout: 240_000
     await fresh.ready();
     // The response may say that the node has not caught up yet. The change then completes by itself.
     await runCli(asked.url, ["cluster", "add", "d"]);
-    await untilReported(asked, "d is a voter", ({ cluster: told }) => told?.voters.includes("d") === true);
+    await untilReported(asked, "d is a voter", ({ cluster: view }) => view?.voters.includes("d") === true);
   });
 });
 
@@ -77,8 +77,9 @@ test("streams continue when the nodes are back with empty disks", { timeout: 240
       fs.rmSync(node.data, { recursive: true });
       node.start();
     }
-    const isSaid = async () => (await runCli(asked.url, ["cluster", "status"])).stdout.includes("cluster recover d e");
-    await until(isSaid);
+    const isSuggested = async () =>
+      (await runCli(asked.url, ["cluster", "status"])).stdout.includes("cluster recover d e");
+    await until(isSuggested);
     await run(asked, ["cluster", "recover", "d", "e", "--accept-loss"]);
     await append(asked, streams, "second", 1);
     for (const node of lost) await node.ready();
@@ -86,7 +87,7 @@ test("streams continue when the nodes are back with empty disks", { timeout: 240
   });
 });
 
-test("streams with one copy continue when other nodes have the addresses of the lost ones", {
+test("streams with one copy continue when new nodes reuse the addresses of the lost nodes", {
   timeout: 240_000,
 }, async () => {
   await withCluster({ nodes: 5 }, async (cluster) => {

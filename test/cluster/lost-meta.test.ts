@@ -8,10 +8,10 @@ import { describe, test } from "node:test";
 import { withCluster } from "./support/cluster.ts";
 import { untilReported } from "./support/servers.ts";
 import { flipByte } from "./support/spoil.ts";
-import { smallJournal as args, fill, spoilMeta } from "./support/spoil-meta.ts";
+import { smallJournal as args, corruptMeta, fill } from "./support/spoil-meta.ts";
 
 const timeout = 120_000;
-/** In the first batch, which names the cluster. */
+/** A position in the first batch, which contains the cluster id. */
 const firstBatchAt = 200;
 
 describe("the start of _meta is lost", () => {
@@ -22,7 +22,7 @@ describe("the start of _meta is lost", () => {
       const [first] = cluster.nodes;
       assert.ok(first);
       await fill(first);
-      await spoilMeta(cluster, first, (file) => flipByte(file, firstBatchAt));
+      await corruptMeta(cluster, first, (file) => flipByte(file, firstBatchAt));
     });
   });
 
@@ -30,9 +30,9 @@ describe("the start of _meta is lost", () => {
     await withCluster({ nodes: 3, voters: 1, args }, async (cluster) => {
       const [first, , last] = cluster.nodes;
       assert.ok(first && last);
-      await untilReported(first, "all three vote", ({ cluster: told }) => told?.voters.length === 3);
+      await untilReported(first, "all three vote", ({ cluster: view }) => view?.voters.length === 3);
       await fill(first);
-      await spoilMeta(cluster, last, (file) => fs.rmSync(file));
+      await corruptMeta(cluster, last, (file) => fs.rmSync(file));
     });
   });
 });

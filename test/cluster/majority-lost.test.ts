@@ -1,6 +1,6 @@
 /**
- * A majority of the disks is permanently lost. The survivor continues as a new cluster, which other nodes join. Old
- * nodes that come back after all don't belong to it.
+ * A majority of the disks is permanently lost. The survivor continues as a new cluster, which other nodes join. If the
+ * old nodes do come back, they are not part of the new cluster.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";

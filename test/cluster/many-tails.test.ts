@@ -1,6 +1,4 @@
-/**
- * Tails of many streams that only another node has. Each of them keeps a call to that node open.
- */
+/** A node tails many streams that only another node holds. Each tail keeps a call to that node open. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs/promises";
 import { test } from "node:test";
@@ -11,7 +9,7 @@ import { temporaryFolder } from "./support/node.ts";
 import { newCluster, ServedNode } from "./support/served-node.ts";
 
 test("tails of many remote streams do not delay appends to the node that has them", { timeout: 120_000 }, async () => {
-  // A poll lasts half of `forwardMaxMs`: longer than the append may take.
+  // A forwarded poll lasts half of `forwardMaxMs`, which is longer than the timeout of the append below.
   const limits = { forwardMaxMs: 60_000 };
   const peerCallsMax = 20;
   const cluster = { ...(await newCluster(await temporaryFolder(), ["a", "b"], limits)), peerCallsMax };

@@ -92,7 +92,7 @@ describe("nodes that find each other", () => {
     const b = await start("b", { bootstrapExpect: 2, seeds: addresses(a) });
     const c = await start("c", { bootstrapExpect: 2, seeds: addresses(a, b) });
     const d = await start("d", { role: "observer", seeds: addresses(a) });
-    // Two new nodes that see each other could bootstrap another cluster. They must wait for the existing one.
+    // Two new nodes that see each other could bootstrap another cluster. They must join the existing cluster.
     await until(() => [b, c].every(({ alive }) => alive.join() === "a,b,c"));
     await until(() =>
       [b, c].every(
@@ -238,7 +238,7 @@ describe("nodes that find each other", () => {
     );
     await until(() => a.timesLogged(/^Two processes run as node "b": one at .*, another at .*\. Stop one/) === 1);
     assert.equal(clusterOf(a), undefined);
-    // Once the first one is gone, the second one may use the id.
+    // Once the first process is gone, the second may use the id.
     await kill(b);
     await until(() => a.membership.addressOf("b") === `http://${other.address}`);
     const c = await start("c", { bootstrapExpect: 3, seeds: addresses(a) });
@@ -253,7 +253,7 @@ describe("nodes that find each other", () => {
     await until(
       () => third.timesLogged(/^Staying out of the cluster for now: node "c" at .* rejected this node/) === 1,
     );
-    // By now it may have probed other nodes that the seed named. The message names the one that responded last.
+    // By now the node may have probed other nodes that the seed listed. The message names the last to respond.
     assert.match(
       third.membership.waitsFor ?? "",
       /^Staying out of the cluster for now: node "[ac]" at .* two processes run as node "b"/,
@@ -265,7 +265,7 @@ describe("nodes that find each other", () => {
   describe("a copy of a node's data folder", () => {
     const out =
       /^The data folder .* is a copy, and the node "b" at .* has the original: this node stays out of the cluster/;
-    /** Two nodes, and a copy of the folder of the second one. */
+    /** Two nodes, and a copy of the second node's data folder. */
     async function twoAndCopy() {
       const nodes = await twoOfOne();
       await until(async () => (await fs.readFile(`${folder}/b/found`).catch(() => "")).length > 0);
@@ -333,7 +333,7 @@ describe("nodes that find each other", () => {
       }
     });
 
-    test("exits when it finds its original, if it was admitted while the original was unreachable", {
+    test("exits when it discovers the original, if it was admitted while the original was unreachable", {
       timeout,
     }, async () => {
       const { a, b } = await twoAndCopy();
@@ -350,7 +350,7 @@ describe("nodes that find each other", () => {
     });
   });
 
-  test("a data folder that exists only once is admitted, wherever it moves and whichever node has its old address", {
+  test("a data folder that was moved rather than copied is admitted, even if another node has its old address", {
     timeout,
   }, async () => {
     const { a, b } = await twoOfOne();
@@ -426,10 +426,10 @@ describe("unexpected callers at the peer port", () => {
     { name: "HTTP/2 that ends in nonsense", bytes: `PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n${"nonsense".repeat(20)}` },
   ];
   for (const { name, bytes } of cases) {
-    const isTold = !("Deno" in globalThis && bytes.startsWith("PRI"));
-    const skip = unless(isTold, "Deno doesn't report unreadable frames to the server");
+    const isReported = !("Deno" in globalThis && bytes.startsWith("PRI"));
+    const skip = unless(isReported, "Deno doesn't report unreadable frames to the server");
     test(`${name}: rejected, and logged once`, { timeout, ...skip }, async () => {
-      for (let i = 0; i < 20; i++) await say(node.port, bytes);
+      for (let i = 0; i < 20; i++) await sendRaw(node.port, bytes);
       await until(() => node.timesLogged(/^127\.0\.0\.1 (sent|requested) .* the peer port/) === 1);
     });
   }
@@ -482,7 +482,7 @@ describe("unexpected callers at the peer port", () => {
 });
 
 /** Sends data to a port, and resolves when the connection has closed. */
-async function say(port: number, bytes: string): Promise<void> {
+async function sendRaw(port: number, bytes: string): Promise<void> {
   const socket = net.connect(port, "127.0.0.1");
   socket.on("error", () => {});
   socket.resume();

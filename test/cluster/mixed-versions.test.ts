@@ -1,6 +1,6 @@
 /**
- * A rolling upgrade from the released version. A cluster of both versions accepts appends throughout, loses none, and
- * stores no producer's batch twice.
+ * A rolling upgrade from the released version. A mixed-version cluster accepts appends throughout, loses none, and
+ * never stores a producer's batch twice.
  */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
@@ -133,16 +133,16 @@ test("released and new nodes forward requests to each other, and store each batc
   for (const node of nodes) assert.equal(await node.end("SIGTERM"), 0, node.output());
 });
 
-/** More streams than nodes, each on one of them. */
+/** The number of streams with a single replica. There are more of them than nodes. */
 const streamsOnOneNode = 6;
 /**
- * With these records, a batch has the largest size that the released version accepts. It doesn't fit into a message of
- * 4 MiB.
+ * With these records, a batch has the largest size that the released version accepts. Such a batch exceeds gRPC's
+ * default message limit of 4 MiB.
  */
 const largeValues = Array.from({ length: 8 }, (_, at) => String(at).repeat((512 << 10) - 16));
 const messageMaxBytes = 4 << 20;
 
-/** Reads streams of one node each through all nodes. Responses of `current` fit into the messages of gRPC clients. */
+/** Reads single-replica streams through every node. Responses from `current` must fit gRPC's default size limit. */
 async function readThroughOthers(
   nodes: readonly NodeProcess[],
   { old, current }: { readonly old: NodeProcess; readonly current: NodeProcess },
@@ -157,7 +157,7 @@ async function readThroughOthers(
       await append(largeValues);
       written.set(name, largeValues);
     } catch (error) {
-      // A node of this version has the stream.
+      // The stream is on a node of the current version, which rejects a batch this large.
       assert.equal(ConnectError.from(error).code, Code.ResourceExhausted);
       await append(["small"]);
       written.set(name, ["small"]);
@@ -175,14 +175,14 @@ async function readThroughOthers(
   }
 }
 
-interface ValuesWish {
+interface ValuesRequest {
   readonly stream: string;
   readonly form: Form;
   /** Limit for each response. */
   readonly maxBytes: number;
 }
 
-async function valuesIn(url: string, { stream, form, maxBytes }: ValuesWish): Promise<string[]> {
+async function valuesIn(url: string, { stream, form, maxBytes }: ValuesRequest): Promise<string[]> {
   const values: string[] = [];
   for (let isCaughtUp = false; !isCaughtUp; ) {
     const start = { at: { case: "offset", value: BigInt(values.length) } } as const;
@@ -292,58 +292,62 @@ test("the first access token waits until the last node is upgraded", options, as
   await first.end("SIGKILL");
 });
 
-test("cursors and groups wait while a released node leads them, and none is lost", options, async () => {
-  const root = temporaryFolder();
-  const released = releasedCommand(fs.mkdtempSync(path.join(root, "released-")));
-  const ports = await freePorts("127.0.0.1", 3);
-  const seeds = ports.map((port) => `127.0.0.1:${port}`).join(",");
-  const start = async (at: number, program: readonly string[]) => {
-    const id = `n${at}`;
-    const peer = ["--peer-listen", `127.0.0.1:${ports[at]}`, "--seeds", seeds, "--bootstrap-expect", "3"];
-    const node = await startNode({ data: path.join(root, id), program, args: [...peer, "--node-id", id] });
-    return Object.assign(node, { id });
-  };
-  const [first, second, old] = await Promise.all(
-    [cliCommand, cliCommand, released].map((program, at) => start(at, program)),
-  );
-  assert.ok(first && second && old);
-  /** Runs a command until it prints the expected text. It may have to wait for an election. */
-  const says = async (node: NodeProcess, args: readonly string[], expected: RegExp, input?: string) => {
-    let last = "";
-    const isSaid = async () => {
-      const { stdout, stderr } = await runCli(node.url, args, input === undefined ? undefined : Buffer.from(input));
-      last = `${stdout}${stderr}`;
-      return expected.test(last);
+test(
+  "cursors and groups are unavailable while a released node leads _consumers, but none is lost",
+  options,
+  async () => {
+    const root = temporaryFolder();
+    const released = releasedCommand(fs.mkdtempSync(path.join(root, "released-")));
+    const ports = await freePorts("127.0.0.1", 3);
+    const seeds = ports.map((port) => `127.0.0.1:${port}`).join(",");
+    const start = async (at: number, program: readonly string[]) => {
+      const id = `n${at}`;
+      const peer = ["--peer-listen", `127.0.0.1:${ports[at]}`, "--seeds", seeds, "--bootstrap-expect", "3"];
+      const node = await startNode({ data: path.join(root, id), program, args: [...peer, "--node-id", id] });
+      return Object.assign(node, { id });
     };
-    await until(isSaid, () => last);
-  };
-  const waits = /older version.*Upgrade all nodes/;
-  await says(second, ["append", "orders", "--producer", "a"], /^appended/, "a\nb\nc\n");
-  await lead(old, "_meta");
-  await says(first, ["cursors", "set", "orders", "billing", "1"], waits);
-  await lead(first, "_meta");
-  await says(second, ["cursors", "set", "orders", "billing", "1"], /^set billing/);
-  await lead(old, "_consumers");
-  await says(first, ["cursors", "show", "orders", "billing"], waits);
-  await says(first, ["cursors", "set", "orders", "billing", "2"], waits);
-  await says(first, ["cursors", "ls"], waits);
-  await says(first, ["groups", "ls"], waits);
-  await says(first, ["groups", "set", "orders", "billing", "--lease", "1m"], waits);
-  const { client, close } = connectTo(first.url);
-  const received = client.consumers.receiveRecords({ stream: "orders", group: "billing" });
-  await assert.rejects(received, /older version/);
-  // The released node holds it like any other stream.
-  assert.equal(await old.end("SIGTERM"), 0, old.output());
-  const upgraded = await start(2, cliCommand);
-  await lead(upgraded, "_consumers");
-  for (const node of [first, second, upgraded]) {
-    await says(node, ["cursors", "show", "orders", "billing", "--json"], /"offset":1,/);
-  }
-  const { records } = await client.consumers.receiveRecords({ stream: "orders", group: "billing" });
-  assert.equal(records.length, 3);
-  close();
-  for (const node of [first, second, upgraded]) assert.equal(await node.end("SIGTERM"), 0, node.output());
-});
+    const [first, second, old] = await Promise.all(
+      [cliCommand, cliCommand, released].map((program, at) => start(at, program)),
+    );
+    assert.ok(first && second && old);
+    /** Runs a command until it prints the expected text. It may have to wait for an election. */
+    const untilPrints = async (node: NodeProcess, args: readonly string[], expected: RegExp, input?: string) => {
+      let last = "";
+      const isPrinted = async () => {
+        const { stdout, stderr } = await runCli(node.url, args, input === undefined ? undefined : Buffer.from(input));
+        last = `${stdout}${stderr}`;
+        return expected.test(last);
+      };
+      await until(isPrinted, () => last);
+    };
+    const waits = /older version.*Upgrade all nodes/;
+    await untilPrints(second, ["append", "orders", "--producer", "a"], /^appended/, "a\nb\nc\n");
+    await lead(old, "_meta");
+    await untilPrints(first, ["cursors", "set", "orders", "billing", "1"], waits);
+    await lead(first, "_meta");
+    await untilPrints(second, ["cursors", "set", "orders", "billing", "1"], /^set billing/);
+    await lead(old, "_consumers");
+    await untilPrints(first, ["cursors", "show", "orders", "billing"], waits);
+    await untilPrints(first, ["cursors", "set", "orders", "billing", "2"], waits);
+    await untilPrints(first, ["cursors", "ls"], waits);
+    await untilPrints(first, ["groups", "ls"], waits);
+    await untilPrints(first, ["groups", "set", "orders", "billing", "--lease", "1m"], waits);
+    const { client, close } = connectTo(first.url);
+    const received = client.consumers.receiveRecords({ stream: "orders", group: "billing" });
+    await assert.rejects(received, /older version/);
+    // The released node replicates `_consumers` like any other stream.
+    assert.equal(await old.end("SIGTERM"), 0, old.output());
+    const upgraded = await start(2, cliCommand);
+    await lead(upgraded, "_consumers");
+    for (const node of [first, second, upgraded]) {
+      await untilPrints(node, ["cursors", "show", "orders", "billing", "--json"], /"offset":1,/);
+    }
+    const { records } = await client.consumers.receiveRecords({ stream: "orders", group: "billing" });
+    assert.equal(records.length, 3);
+    close();
+    for (const node of [first, second, upgraded]) assert.equal(await node.end("SIGTERM"), 0, node.output());
+  },
+);
 
 test("a released node ignores the audit stream, but replicates it like any other", options, async () => {
   const root = temporaryFolder();
@@ -400,7 +404,7 @@ interface LoadPlace {
   readonly by: Protocol | "AppendStream";
 }
 
-/** Pause between the appends of a stream, which would otherwise saturate the nodes. */
+/** Pause between the appends of an AppendStream call, which would otherwise saturate the nodes. */
 const pipelinedEveryMs = 5;
 
 /** Appends numbered batches at one node, as a producer. */
@@ -456,7 +460,7 @@ class ProducerLoad {
   }
 }
 
-/** Appends numbers, each until a node has acknowledged it. */
+/** Appends consecutive numbers, and retries each until a node acknowledges it. */
 class Writer {
   readonly #nodes: readonly NodeProcess[];
   readonly #running: Promise<void>;
@@ -468,7 +472,7 @@ class Writer {
     this.#running = this.#write();
   }
 
-  /** Resolves when this many more are acknowledged. */
+  /** Resolves when this many more appends are acknowledged. */
   async take(count: number): Promise<void> {
     const end = this.#acknowledged + count;
     await until(() => this.#acknowledged >= end);

@@ -16,7 +16,7 @@ import type { ClusterNode } from "./support/node-process.ts";
 import { lead, votesIn } from "./support/servers.ts";
 import { backMaxMs, passed } from "./support/under-load.ts";
 
-/** Each batch of `large` is written directly to a segment; `history` is only in the journal. */
+/** Each batch of `large` is written directly to a segment. The batches of `history` stay in the journal. */
 const [large, history] = ["large", "history"];
 const batches = 6;
 const valueBytes = 400_000;
@@ -38,14 +38,14 @@ test("a node frees the space of streams that move away, and gets them back as a 
       load.abandon();
     }
     await agreed(nodes, large);
-    // The node's own copy is identical. It serves that copy while no other node responds.
+    // The node's own copy is identical to the others. The node serves that copy while no other node responds.
     const away = await holderOfBoth(nodes);
     // As the leader, the node knows that the whole log is committed. A follower may not know yet when the others die.
     for (const stream of [large, history]) await lead(away, stream);
     const before = await Promise.all([large, history].map((stream) => finalLog(away, stream)));
     await Promise.all(cluster.others(away).map((node) => node.end("SIGKILL")));
-    const alone = await Promise.all([large, history].map((stream) => finalLog(away, stream)));
-    assert.deepEqual(alone, before);
+    const ownCopy = await Promise.all([large, history].map((stream) => finalLog(away, stream)));
+    assert.deepEqual(ownCopy, before);
     assert.doesNotMatch(away.output, /damaged|is corrupt at byte/);
   });
 });
@@ -68,10 +68,10 @@ async function moveAndBack({ nodes }: Cluster, load: Load): Promise<void> {
     }
     assert.ok(bytesIn(away) < valueBytes, `${bytesIn(away)} bytes are left`);
     await load.nextAck(backMaxMs);
-    await readers.goOn();
+    await readers.progress();
   });
-  // After a restart it has none of the streams, and fetches none.
-  const told = away.output.length;
+  // After a restart, the node holds neither stream, and doesn't fetch them again.
+  const outputLength = away.output.length;
   await away.end("SIGKILL");
   away.start();
   await away.ready();
@@ -81,9 +81,9 @@ async function moveAndBack({ nodes }: Cluster, load: Load): Promise<void> {
     await change(asked, "remove", instead);
     await until(() => votesInBoth(away));
     await load.nextAck(backMaxMs);
-    await readers.goOn();
+    await readers.progress();
   });
-  assert.doesNotMatch(away.output.slice(told), /was moved to other nodes/);
+  assert.doesNotMatch(away.output.slice(outputLength), /was moved to other nodes/);
 }
 
 /** One client reads all of `large` repeatedly at a node, and another tails both streams there. */
@@ -100,8 +100,8 @@ class Readers {
     this.#running = Promise.all([this.#loop(this.#read), this.#loop(this.#follow)]).then(() => {});
   }
 
-  /** Each reader receives more records. */
-  async goOn(): Promise<void> {
+  /** Waits until both readers have made progress, or one has failed. */
+  async progress(): Promise<void> {
     const [reads, nextOffset] = [this.#reads, this.#nextOffset];
     await until(() => this.failed.length > 0 || (this.#reads > reads && this.#nextOffset > nextOffset));
   }
@@ -143,7 +143,7 @@ class Readers {
   }
 }
 
-/** Readers at a node. None of them may fail. */
+/** Runs `work` while readers read at a node, and asserts that none of them fails. */
 async function withReaders(node: ClusterNode, work: (readers: Readers) => Promise<void>): Promise<void> {
   const readers = new Readers(node);
   try {
@@ -198,7 +198,7 @@ function bytesIn({ data }: ClusterNode): number {
     .reduce((sum, file) => sum + fs.statSync(path.join(groups, file)).size, 0);
 }
 
-/** A node that has just started may not know the leader yet. */
+/** Adds or removes a voter. Retries, because a node that has just started may not know the leader yet. */
 async function change(asked: ClusterNode, what: "add" | "remove", node: ClusterNode): Promise<void> {
   const begin = performance.now();
   for (;;) {

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { caughtUp } from "./support/judge.ts";
 import { backMaxMs, underLoad } from "./support/under-load.ts";
 
-test("nodes that return with other addresses, one after the other, are found there", { timeout: 180_000 }, async () => {
+test("nodes that restart one after the other are found at their new addresses", { timeout: 180_000 }, async () => {
   const followAt = ({ nodes }: { nodes: readonly import("./support/node-process.ts").ClusterNode[] }) => nodes.slice(2);
   await underLoad("other addresses", { nodes: 3, followAt }, async ({ cluster, load, stream }) => {
     for (const node of cluster.nodes.slice(0, 2)) {

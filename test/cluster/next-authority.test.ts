@@ -14,10 +14,10 @@ import { cliCommand, type NodeProcess, startNode } from "../support/node-process
 const folder = temporaryFolder();
 const certs = path.join(folder, "certs");
 const read = (name: string) => fs.readFileSync(path.join(certs, name), "utf8");
-/** Each append needs both nodes, and so their connection. */
+/** With two nodes, every append depends on the connection between them. */
 const ids = ["n1", "n2"] as const;
 
-/** Runs a command as the page shows it. */
+/** Runs a command exactly as docs/security.md shows it. */
 async function run(command: string): Promise<void> {
   const tailrace = `tailrace() { ${cliCommand.map((word) => `'${word}'`).join(" ")} "$@"; }`;
   await promisify(execFile)("bash", ["-ec", `${tailrace}\n${command}`], { cwd: folder });
@@ -40,7 +40,7 @@ test("a cluster moves to another authority without a failed append", { timeout: 
     assert.equal(await nodes[at]?.end("SIGTERM"), 0);
     nodes[at] = await start(ids[at] ?? "", at);
   };
-  /** Changes files, and waits until each node uses them for its clients and for other nodes. */
+  /** Changes files, and waits until each node has reloaded them, for both client and peer connections. */
   const change = async (command: string) => {
     const uses = nodes.flatMap((node) =>
       ["client connections", "connections between nodes"].map((connections) => ({ node, connections })),
@@ -65,7 +65,7 @@ test("a cluster moves to another authority without a failed append", { timeout: 
   await load.appends(20);
   await load.stop();
 
-  // Existing connections between nodes stay open. A new one must work too.
+  // Existing connections between nodes stay open. Restart a node to check that a new connection works too.
   await restart(0);
   load = new Load(nodes);
   await load.appends(20);
@@ -90,8 +90,8 @@ function reloads({ node, connections }: { node: NodeProcess; connections: string
 }
 
 /**
- * Appends through each node, and connects for each append. A failure is final, unless a slow machine has lost the
- * leader for a moment.
+ * Appends through each node, with a new connection for each append. Any failure is fatal except a 503, because a
+ * cluster on a slow machine may briefly have no leader.
  */
 class Load {
   #files: https.AgentOptions = {};
@@ -102,11 +102,11 @@ class Load {
   constructor(nodes: readonly NodeProcess[]) {
     this.useFiles();
     this.#running = Promise.all(nodes.map(({ url }) => this.#append(`${url}/v1/streams/s/records`)));
-    // Reported by `appends` and `stop`.
+    // `appends` and `stop` report the error.
     this.#running.catch(() => {});
   }
 
-  /** Connects with the client's files as they are now. */
+  /** Reloads the client's certificate files for later connections. */
   useFiles(): void {
     this.#files = { ca: read("ca.crt"), cert: read("client-admin.crt"), key: read("client-admin.key") };
   }

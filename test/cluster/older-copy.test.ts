@@ -1,7 +1,4 @@
-/**
- * A node that comes back with an older copy of its data folder, as from a snapshot of its disk, and then another node
- * dies.
- */
+/** A node comes back with an older copy of its data folder, such as a disk snapshot. Then another node dies. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
@@ -16,7 +13,7 @@ import { lead } from "./support/servers.ts";
 const stream = "s";
 const waitMaxMs = 60_000;
 
-test("a cluster continues with a node that lost stored data, and loses nothing itself", {
+test("a cluster stays available and loses no record when a node is restored from an older copy", {
   timeout: 240_000,
 }, async () => {
   await withCluster({ nodes: 3 }, async ({ nodes }) => {
@@ -29,7 +26,7 @@ test("a cluster continues with a node that lost stored data, and loses nothing i
     fs.cpSync(restored.data, copy, { recursive: true });
     restored.start();
     await restored.ready();
-    // The leader counts the node's acknowledgement of the data that it is about to lose.
+    // The leader counts the node's acknowledgement of data that the node is about to lose.
     await lead(first, stream);
     await append(first, "after the copy");
     await agreed(nodes, stream);

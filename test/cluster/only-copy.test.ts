@@ -48,7 +48,7 @@ test("the only copy of a stream is never abandoned silently", { timeout: 400_000
     second.start();
     await second.ready();
     await run(asked, ["add", first.id]);
-    // It goes down before the stream has moved, and comes back without a vote.
+    // The removed node goes down before the stream has moved, and comes back without a vote.
     await using remover = connect(asked.url);
     await remover.services.cluster.removeVoter({ nodeId: second.id });
     await second.end("SIGKILL");
@@ -60,7 +60,7 @@ test("the only copy of a stream is never abandoned silently", { timeout: 400_000
     const left = [first, ...others].find((node) => node !== third) ?? assert.fail();
     await lead(left, "_meta");
     await third.end("SIGKILL");
-    await untilReported(left, "the stream has no leader", ({ cluster: told }) => told?.leaderless === 1n);
+    await untilReported(left, "the stream has no leader", ({ cluster: view }) => view?.leaderless === 1n);
     await until(async () => (await runCli(left.url, ["cluster", "recover", third.id])).code === 0);
     assert.match(await run(left, ["recover", third.id, "--accept-loss"]), /^single +none .* accepts appends$/m);
     await append(left, 0n);

@@ -1,5 +1,6 @@
 /**
- * Peer ports without certificates: no web page can use them, and only nodes that are open to everyone may have them.
+ * Peer ports without certificates: web pages can't call them, and a node that authenticates its callers doesn't start
+ * with one.
  */
 import assert from "node:assert/strict";
 import * as path from "node:path";
@@ -16,7 +17,7 @@ import { readAnswer } from "../transport/support/http1.ts";
 const timeout = 60_000;
 const folder = temporaryFolder();
 
-test("a web page whose host name leads to this machine gets nothing from the peer port", { timeout }, async () => {
+test("a web page whose host name resolves to this machine gets nothing from the peer port", { timeout }, async () => {
   const [port] = await freePorts("127.0.0.1", 1);
   const peerUrl = `http://127.0.0.1:${port}`;
   const node = await startNode({ data: path.join(folder, "page"), args: ["--peer-listen", `127.0.0.1:${port}`] });
@@ -28,7 +29,7 @@ test("a web page whose host name leads to this machine gets nothing from the pee
     methods.map(({ name }) => `/${typeName}/${name}`),
   );
   for (const target of [list, ...rpcs]) {
-    // Browsers leave out the origin of some requests to the page's own host.
+    // Browsers omit the Origin header from some requests to the page's own host.
     for (const origin of [{ origin: `http://${page}` }, {}]) {
       const headers = { ...forwarded, ...origin, host: page };
       const { status } = await readAnswer(peerUrl, { method: "POST", path: target, headers, body });
@@ -49,7 +50,7 @@ describe("a node does not start with an open peer port", () => {
   const meant = ["--insecure-no-tls", "--insecure-no-authentication"];
   const cases: readonly { name: string; args: () => readonly string[]; hasPolicy?: boolean; says: RegExp }[] = [
     {
-      name: "if it knows its callers by certificates",
+      name: "if it authenticates callers by certificates",
       args: () => {
         const { server, authority } = known;
         const tls = ["--tls-cert", server.cert, "--tls-key", server.key, "--client-ca", authority.ca];
@@ -58,7 +59,7 @@ describe("a node does not start with an open peer port", () => {
       says: /can't require authentication, because anyone .* Add --peer-cert, /,
     },
     {
-      name: "if it knows its callers by tokens",
+      name: "if it authenticates callers by tokens",
       args: () => {
         const tokens = ["--jwt-keys", known.keySet, "--jwt-issuers", issuer, "--jwt-audiences", audience];
         return [...tokens, "--peer-listen", "127.0.0.1:0"];

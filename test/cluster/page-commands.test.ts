@@ -1,4 +1,4 @@
-/** Runs the commands of the pages about running and recovering a cluster, in the situations that they are for. */
+/** Runs the documented commands for operating and recovering a cluster, each in the situation that it is meant for. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ServerProcess } from "../support/node-process.ts";
@@ -129,7 +129,7 @@ test("every tailrace command in the blocks of these pages has run", options, () 
   assert.deepEqual(shell.notRun("cluster.md", "cluster-recovery.md", "upgrades.md", "runbook.md", "debugging.md"), []);
 });
 
-/** Starts a node by the command of "Start three nodes". */
+/** Starts a node with the command from "Start three nodes" in docs/cluster.md. */
 function launch(id: string): void {
   const address = new URL(urlOf(id)).hostname;
   const own = { "/var/lib/tailrace": id, "--node-id a": `--node-id ${id}`, "10.0.0.1:": `${address}:` };

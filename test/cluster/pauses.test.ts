@@ -7,7 +7,7 @@ const timeout = 120_000;
 const pauseMs = 4_000;
 
 describe("a process that is paused (SIGSTOP) and resumed", () => {
-  test("as the leader is replaced, and learns that when it resumes", { timeout }, async () => {
+  test("as the leader: it is replaced, and learns of that when it resumes", { timeout }, async () => {
     await underLoad("leader paused", { nodes: 3 }, async ({ cluster, load, stream }) => {
       // Requests that arrive during the pause are handled before the node learns of the new leader.
       for (const node of cluster.nodes) load.readAt(node);
@@ -23,7 +23,7 @@ describe("a process that is paused (SIGSTOP) and resumed", () => {
     });
   });
 
-  test("as a follower delays no append, and catches up soon after it resumes", { timeout }, async () => {
+  test("as a follower: it delays no append, and catches up soon after it resumes", { timeout }, async () => {
     await underLoad("follower paused", { nodes: 3 }, async ({ cluster, load, stream }) => {
       const leader = await cluster.leaderOf(stream);
       for (const follower of cluster.others(leader)) {
@@ -36,7 +36,7 @@ describe("a process that is paused (SIGSTOP) and resumed", () => {
     });
   });
 
-  test("all of them at once, as when a machine sleeps", { timeout }, async () => {
+  test("together with all other nodes, as when a machine sleeps", { timeout }, async () => {
     await underLoad("all paused", { nodes: 3 }, async ({ cluster }) => {
       for (const node of cluster.nodes) node.pause();
       await passed(pauseMs);

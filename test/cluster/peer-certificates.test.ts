@@ -89,7 +89,7 @@ describe("requests to the peer port", () => {
       }
     });
 
-  test("are rejected if a node names another one as the sender", { timeout: 60_000 }, async () => {
+  test("are rejected if a node claims to be another node", { timeout: 60_000 }, async () => {
     const files = await authority.peer("n2");
     const { stdout } = await runCli(node.url, ["cluster", "status"]);
     const [, clusterId = ""] = /^cluster ([0-9a-f]+),/.exec(stdout.toString()) ?? [];
@@ -146,7 +146,7 @@ test("the audit counts requests from non-nodes, and from nodes that use another 
   const entries = lines.flatMap((line): Entry[] => (line.includes('"audit":') ? [JSON.parse(line).audit] : []));
   const numberOf = ({ cert }: CertificateFiles) => serialNumberOf(new X509Certificate(readFileSync(cert)).serialNumber);
   const method = "request to the peer port";
-  // The first one of each kind, then the others.
+  // The first request of each kind gets its own entry. The other nine are counted in a second entry.
   const expected = [
     { subject: "", serial: "", outcome: "unauthenticated", why: "it has no certificate" },
     {
@@ -199,14 +199,16 @@ test("blocked certificates of nodes and of clients are rejected at the peer port
   assert.equal(code, 1);
   assert.match(stderr, /it blocks the peer certificate of n1, and the cluster would have no majority of its voters/);
   await acl("block", serialOf(readFileSync(files.cert)));
-  // The node connects again, and shows its new certificate if it has one.
+  // The connection is closed, so that the blocked node reconnects with its new certificate, if it has one.
   await session.closed;
   const stranger = await list();
   assert.equal(stranger.status, 401);
   assert.match(stranger.body.toString(), /the access policy blocks its certificate/);
 });
 
-test("a node keeps its certificate when the files change to that of another node", { timeout: 60_000 }, async () => {
+test("a node keeps its certificate when the files are replaced with another node's certificate", {
+  timeout: 60_000,
+}, async () => {
   const own = path.join(folder, "certs", "peer-n1");
   const before = ["crt", "key"].map((kind) => readFileSync(`${own}.${kind}`));
   const { certificate, key } = await authority.make({ kind: "peer", nodeId: "n3", hosts: [] });
@@ -366,8 +368,8 @@ test("connections to a node end when its certificate is blocked", { timeout: 180
   const beginMs = performance.now();
   await until(() => before.every(({ destroyed }) => destroyed));
   const tookMs = performance.now() - beginMs;
-  // It takes half a second. Without calls, a connection ends after 75 s in any case.
-  assert.ok(tookMs < 15_000, `they ended after ${tookMs} ms`);
+  // Closing takes half a second. The limit must stay well below 75 s, after which an idle connection closes anyway.
+  assert.ok(tookMs < 15_000, `the connections ended after ${tookMs} ms`);
   await blocked.end("SIGKILL");
   proxy.close();
 });

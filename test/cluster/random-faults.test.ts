@@ -14,7 +14,7 @@ import { passed, underLoad } from "./support/under-load.ts";
 const lastsS = Number(process.env["TAILRACE_TEST_FAULTS_S"] ?? 30);
 const faultMs = { least: 300, most: 4_000 };
 const restMs = { least: 100, most: 1_500 };
-/** Most faults at the same time. */
+/** Maximum number of simultaneous faults. */
 const atOnce = 2;
 
 /** Starts a fault, and returns the function that ends it. */
@@ -35,7 +35,7 @@ const stopped: Fault = async (cluster, random) => {
 const held: Fault = async (cluster, random) => {
   const node = upNode(cluster, random);
   node?.pause();
-  return node && (() => goOn(node));
+  return node && (() => resume(node));
 };
 
 const cutOff: Fault = (cluster, random) => cut(cluster, cluster.linksOf(anyNode(cluster, random)));
@@ -68,9 +68,9 @@ test(`${lastsS} s of random faults, ${atOnce} at once: all responses are correct
   await underLoad("random faults", { nodes: 3, args }, async ({ cluster, load }) => {
     const changing = await Changing.start(cluster.nodes, random);
     try {
-      const counts = await faultsByChance(cluster, random);
-      const told = [...counts].map(([name, count]) => `${name} ${count}`);
-      console.log(`${told.join(", ")}; ${load.acks} appends acknowledged`);
+      const counts = await injectRandomFaults(cluster, random);
+      const summary = [...counts].map(([name, count]) => `${name} ${count}`);
+      console.log(`${summary.join(", ")}; ${load.acks} appends acknowledged`);
       await Promise.all(cluster.nodes.map((node) => node.ready()));
       await changing.judge();
     } finally {
@@ -80,7 +80,7 @@ test(`${lastsS} s of random faults, ${atOnce} at once: all responses are correct
 });
 
 /** Resolves when all faults are over, with the count of each kind. */
-async function faultsByChance(cluster: Cluster, random: Seeded): Promise<Map<string, number>> {
+async function injectRandomFaults(cluster: Cluster, random: Seeded): Promise<Map<string, number>> {
   const counts = new Map<string, number>();
   const end = performance.now() + lastsS * 1_000;
   const run = async () => {
@@ -105,12 +105,12 @@ async function cut({ hosts }: Cluster, links: readonly Link[]): Promise<(() => P
   return () => hosts.mend(links);
 }
 
-/** Another fault may have killed and restarted it meanwhile. */
+/** Another fault may have killed and restarted the node in the meantime. */
 function startAgain(node: ClusterNode): void {
   if (!node.isUp) node.start();
 }
 
-function goOn(node: ClusterNode): void {
+function resume(node: ClusterNode): void {
   if (node.isUp) node.resume();
 }
 

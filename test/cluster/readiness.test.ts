@@ -1,4 +1,4 @@
-/** The responses of /readyz to load balancers and to rolling restarts. */
+/** /readyz, as load balancers and rolling restarts use it. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
@@ -25,12 +25,12 @@ test("a node is ready while its cluster has a leader, and after a restart when i
     const seen = new Set<number>();
     await until(async () => {
       for (const node of [next, last]) seen.add((await readyz(node)).status);
-      const said = await serversAt(next);
-      return said?.cluster?.leader === next.id || said?.cluster?.leader === last.id;
+      const response = await serversAt(next);
+      return response?.cluster?.leader === next.id || response?.cluster?.leader === last.id;
     });
     assert.deepEqual([...seen], [200]);
 
-    // Its disk is replaced. Once it is ready again, the next node can be stopped.
+    // Replace the old leader's disk. Once that node is ready again, the next node can be stopped.
     fs.rmSync(leader.data, { recursive: true });
     leader.start();
     await leader.ready();
@@ -56,28 +56,28 @@ test("a node is ready while its cluster has a leader, and after a restart when i
   });
 });
 
-test("a node logs that it is ready when /readyz says so, not when it only serves", { timeout }, async () => {
+test("a node logs that it is ready when /readyz says so, not as soon as it serves requests", { timeout }, async () => {
   await withCluster({ nodes: 3 }, async (cluster) => {
     const [first, second] = [cluster.node("a"), cluster.node("b")];
     await Promise.all(cluster.nodes.map((node) => node.end("SIGKILL")));
-    const greetings = () => first.output.split(`Ready at ${first.url}`).length - 1;
-    const before = greetings();
+    const readyLines = () => first.output.split(`Ready at ${first.url}`).length - 1;
+    const before = readyLines();
 
     first.start();
     await until(() => first.output.includes(`Serving at ${first.url}, but not ready yet: the cluster has no leader`));
     assert.equal((await readyz(first)).status, 503);
-    assert.equal(greetings(), before);
-    const said = ["GetPolicy", "ListTokens"].map(async (rpc) => {
+    assert.equal(readyLines(), before);
+    const response = ["GetPolicy", "ListTokens"].map(async (rpc) => {
       const request = { method: "POST", headers: { "content-type": "application/json" }, body: "{}" };
       return await (await fetch(`${first.url}/tailrace.v1.AccessService/${rpc}`, request)).text();
     });
-    const [policy = "", tokens = ""] = await Promise.all(said);
+    const [policy = "", tokens = ""] = await Promise.all(response);
     assert.match(policy, /Cannot read the access policy: the cluster had no leader/);
     assert.match(tokens, /Cannot read the access tokens: the cluster had no leader/);
 
     second.start();
     await first.ready();
-    await until(() => greetings() === before + 1);
+    await until(() => readyLines() === before + 1);
   });
 });
 

@@ -152,7 +152,7 @@ describe("three regions", { ...unless(whyNot === undefined, whyNot ?? "") }, () 
     const tookMs = performance.now() - cutMs;
     console.log(`the append took ${tookMs.toFixed(0)} ms`);
     await app.hosts.mend(links);
-    assert.ok(tookMs < defaultLimits.forwardMaxMs, "it waited for the answer of the silent leader");
+    assert.ok(tookMs < defaultLimits.forwardMaxMs, "the append waited for a response from the silent leader");
     await app.allPass();
   });
 

@@ -7,7 +7,7 @@ import { withCluster } from "./support/cluster.ts";
 import { lead, serversAt } from "./support/servers.ts";
 
 const timeout = 180_000;
-/** Long enough for a leader of the catalogue to make a wrong change. */
+/** Long enough that a wrong placement change by the catalogue's leader would show. */
 const roundsMs = 3_000;
 
 describe("the replication factor", () => {

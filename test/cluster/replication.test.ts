@@ -46,7 +46,7 @@ describe("three replicas on sockets and disks", () => {
   };
   const digests = () => new Set(nodes.map(({ folder }) => folder.log(group)?.durableEnd.digest.join()));
 
-  test("one leads, and all have the appends byte for byte", { timeout }, async () => {
+  test("one replica leads, and all store the same bytes", { timeout }, async () => {
     await until(() => leaderOf() !== undefined);
     const leader = leaderOf();
     assert.ok(leader);
@@ -67,7 +67,7 @@ describe("three replicas on sockets and disks", () => {
     const second = leaderOf();
     assert.ok(second);
     await append(second, "after");
-    console.log(`another leader took an append after ${(performance.now() - since).toFixed(0)} ms`);
+    console.log(`a new leader accepted an append after ${(performance.now() - since).toFixed(0)} ms`);
     await until(() => digests().size === 1);
     assert.ok((second.folder.log(group)?.commit.index ?? 0) >= 24);
   });

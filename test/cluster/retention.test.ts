@@ -1,4 +1,7 @@
-/** Retention in a cluster: a stream's leader trims what the settings don't retain, and the followers do the same. */
+/**
+ * Retention in a cluster: a stream's leader trims the records beyond its retention limits, and the followers do the
+ * same.
+ */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -51,15 +54,15 @@ describe("data beyond a stream's retention", () => {
         await until(() => storedIn(node, age) < segmentMaxBytes);
       }
       for (const name of ["by-bytes", "by-age"]) await agreed(nodes, name);
-      const told = await client.streams.getStream({ name: "by-age" });
-      assert.equal(told.stream?.logStart, BigInt(rounds * aRound));
+      const expired = await client.streams.getStream({ name: "by-age" });
+      assert.equal(expired.stream?.logStart, BigInt(rounds * aRound));
       const kept = await client.streams.getStream({ name: "by-bytes" });
       assert.ok((kept.stream?.storedBytes ?? 0n) >= keptBytes, `${kept.stream?.storedBytes} bytes are kept`);
       close();
     });
   });
 
-  test("is removed from a stream with one voter too, which gets no request after a start", {
+  test("is removed from a single-replica stream too, even if it gets no request after a restart", {
     timeout,
   }, async () => {
     await withCluster({ nodes: 3, args }, async ({ nodes }) => {

@@ -111,13 +111,13 @@ describe("a follower", () => {
           assert.equal(error, undefined, caller.name);
           continue;
         }
-        const { reason, fate, leader: told } = error?.detail ?? {};
+        const { reason, fate, leader: leaderHint } = error?.detail ?? {};
         assert.deepEqual(
           [error?.code, reason, fate],
           ["unavailable", Reason.NOT_LEADER, Fate.NOTHING_WRITTEN],
           caller.name,
         );
-        assert.deepEqual([told?.nodeId, told?.url], [leader.id, leader.url]);
+        assert.deepEqual([leaderHint?.nodeId, leaderHint?.url], [leader.id, leader.url]);
       }
       const path = `${node.url}/v1/streams/refusing/records?routing=refuse`;
       const response = await fetch(path, { method: "POST", body: "2" });
@@ -132,9 +132,9 @@ describe("a follower", () => {
       "two do not lead",
     );
     const line = Buffer.from("by the command line\n");
-    const refused = await runCli(url, ["append", "refusing", "--routing", "refuse"], line);
-    assert.equal(refused.code, 1);
-    assert.ok(refused.stderr.includes(`Send the request to ${leader.id} at ${leader.url}`), refused.stderr);
+    const rejected = await runCli(url, ["append", "refusing", "--routing", "refuse"], line);
+    assert.equal(rejected.code, 1);
+    assert.ok(rejected.stderr.includes(`Send the request to ${leader.id} at ${leader.url}`), rejected.stderr);
     const appended = await runCli(url, ["append", "refusing", "--json"], line);
     assert.equal(appended.code, 0, appended.stderr);
     const { nextOffset } = JSON.parse(appended.stdout.toString());
@@ -192,7 +192,7 @@ describe("a follower", () => {
       assert.equal(again?.["created"] ?? false, false);
       const { error: exists } = await other.call("StreamService/CreateStream", { name });
       assert.equal(exists?.detail?.reason, Reason.STREAM_EXISTS);
-      // Another node may not know the stream yet. It asks the leader before it returns "not found".
+      // Another node may not know the stream yet. It must ask the leader before it returns "not found".
       await answer(first((at + 2) % 3), "LogService/Append", { stream: name, records: records("0") });
       console.log(`a new stream took its first append after ${(performance.now() - sinceMs).toFixed(0)} ms`);
       const { error } = await caller.call("LogService/Read", { stream: `nothing/${node.id}` });
@@ -226,13 +226,13 @@ describe("a stream that nothing was appended to", () => {
         assert.equal(error?.code, code, error?.message);
         const [described] = await answer(first(at), "StreamService/GetStream", { name });
         const { nextIndex, digest } = (described?.["stream"] ?? {}) as { nextIndex?: string; digest?: string };
-        assert.ok(Number(nextIndex) >= 1 && digest !== undefined, "what it begins with is there");
+        assert.ok(Number(nextIndex) >= 1 && digest !== undefined, "the stream's first batch is there");
       }
     });
   }
 });
 
-describe("a stream that is being created through other nodes", () => {
+describe("a stream that is being created through another node", () => {
   test("accepts an append, whatever its settings are", { timeout }, async () => {
     for (let i = 0; i < 20; i++) {
       const name = `moment/${i}`;
@@ -275,7 +275,7 @@ describe("a read", () => {
         [error?.code, error?.detail?.reason, error?.detail?.nextOffset],
         ["unavailable", Reason.NOT_READY, 30n],
       );
-      // An empty result comes from the leader, or is confirmed by it.
+      // A read past the end is answered by the leader, or confirmed by it.
       const past = await first(at).call("LogService/Read", { stream: "own", start: { offset: "31" } });
       assert.deepEqual([past.error?.code, past.error?.detail?.nextOffset], ["out_of_range", 30n]);
     }
@@ -363,7 +363,7 @@ describe("a stream that this node does not have", () => {
     assert.equal(whole?.highWatermark, String(callers[2]?.all.length));
     const [a, b] = [cluster.peerUrls.get("a"), cluster.peerUrls.get("b")];
     assert.ok(a !== undefined && b !== undefined);
-    // Their addresses are removed, as if they were unknown.
+    // Make both nodes unreachable by removing their addresses.
     cluster.peerUrls.delete("a");
     cluster.peerUrls.delete("b");
     try {
@@ -374,7 +374,7 @@ describe("a stream that this node does not have", () => {
     }
   });
 
-  test("moves to it, away, and back as a new replica: its readers never get less than before", {
+  test("moves to this node, away, and back as a new replica, and readers never see fewer records than before", {
     timeout,
   }, async () => {
     const c = present(nodes[2], "there are three");
@@ -389,7 +389,7 @@ describe("a stream that this node does not have", () => {
       values.push(`${values.length}`);
       await answer(first(0), "LogService/Append", { stream: "moving", records: records(...values.slice(-1)) });
     };
-    /** Reads in every way that doesn't ask the leader. */
+    /** Checks that a local read, which doesn't ask the leader, returns all records. */
     const readsAll = async () => {
       const [read] = await answer(first(2), "LogService/Read", { stream: "moving", start: { earliest: true } });
       const batches = (read?.["batches"] ?? []) as unknown[];
@@ -409,7 +409,7 @@ describe("a stream that this node does not have", () => {
     await until(() => c.local.list({ prefix: "moving", limit: 1 }).streams.length === 1);
     const { id } = c.local.get("moving");
 
-    // The catalogue places it here. The replica starts empty, before it has heard from a leader.
+    // Place the stream on node c. Its replica there is empty until it hears from a leader.
     await placed("a", "b", "c");
     await comesHere();
     assert.equal(c.driver.group(id)?.log.generation, 0);
@@ -437,7 +437,7 @@ describe("a stream that this node does not have", () => {
       async () => (await c.digest("moving")) === (await present(nodes[0], "there are three").digest("moving")),
     );
 
-    // After the deletion nothing of it remains, nor of a stream that had moved away.
+    // Deleting the stream leaves nothing on the node, even if the stream had moved away before.
     await placed("a", "b");
     await c.local.leave(id);
     await answer(first(0), "StreamService/DeleteStream", { name: "moving" });

@@ -96,7 +96,7 @@ test("nodes on Node and Deno use TLS with each other, and accept access tokens a
     ];
     return startNode({ data: path.join(folder, `${runtime}-secured`), program, args, ca: authority.pem });
   };
-  // An append needs both nodes, and so their connection.
+  // With two nodes, every append depends on the connection between them.
   const nodes = await Promise.all(runtimePrograms.filter(({ runtime }) => runtime !== "bun").map(start));
   const tokens = async (...args: string[]) => {
     const files = ["--ca", authority.ca, "--cert", admin.cert, "--key", admin.key];
@@ -115,7 +115,7 @@ test("nodes on Node and Deno use TLS with each other, and accept access tokens a
   const authorization = `Bearer ${token}`;
   const cookies: string[] = [];
   for (const node of nodes) {
-    // A slow machine may need a moment until the node knows that the token is valid.
+    // On a slow machine, it may take a moment until the node knows that the token is valid.
     await until(async () => (await call(node, "POST", records, { authorization })).status === 200);
     const session = await call(node, "POST", "/v1/session", { authorization });
     cookies.push(String(session.headers["set-cookie"]).split(";")[0] ?? "");

@@ -1,4 +1,4 @@
-/** Nodes with useless seeds: names whose lookups time out, and API ports. */
+/** Nodes with unusable seeds: host names whose lookups time out, and API ports instead of peer ports. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as os from "node:os";
@@ -13,16 +13,16 @@ import { ClusterNode } from "./support/node-process.ts";
 import { serversAt } from "./support/servers.ts";
 
 /**
- * Three times as many names as the node has threads. If each blocked a thread for 10 s, the data folder could not be
- * opened.
+ * Three times as many names as the node has threads. If each lookup blocked a thread for 10 s, the data folder could
+ * not be opened.
  */
 const names = Array.from({ length: 48 }, (_, i) => `seed-${i}.example:8401`);
 const startMaxMs = 25_000;
 const appendMaxMs = 4_000;
-/** Meanwhile the node keeps trying to resolve the names. */
+/** How long the test appends while the node keeps trying to resolve the names. */
 const loadMs = 3_000;
 
-test("silent name servers hold up neither a start nor appends, and a seed that names a client port is reported", {
+test("unresponsive name servers delay neither startup nor appends, and a seed that names a client port is reported", {
   timeout: 120_000,
   ...unless(whyNoCuts === undefined, whyNoCuts ?? ""),
 }, async () => {
@@ -60,7 +60,7 @@ test("silent name servers hold up neither a start nor appends, and a seed that n
     await until(() => b.output.includes(hint));
     await until(async () => (await readiness(`http://${host.ipv4}:8500`)).includes(hint));
     await b.end("SIGKILL");
-    // This name is found without a name server.
+    // `localhost` resolves without a name server.
     b.start({ seeds: [...names, "localhost:8401"] });
     await until(async () => (await serversAt(a))?.servers.some(({ id }) => id === "b") === true);
   } catch (error) {

@@ -13,7 +13,9 @@ const stream = "slow";
 /** The number of records, each of about 1 MiB. */
 const warmUp = 48;
 const behind = 160;
-/** A follower that is repeatedly paused and resumed for these times stays connected, but falls behind. */
+/**
+ * A follower that alternates between pausing for `stillMs` and running for `onMs` stays connected, but falls behind.
+ */
 const [stillMs, onMs] = [180, 20];
 /** Time limit for an append. An append that waited for the slow follower would exceed it. */
 const appendMaxMs = 3_000;
@@ -22,7 +24,7 @@ test(
   "a slow follower delays no append, and no node keeps its backlog in memory, even while it catches up",
   memoryOptions,
   async () => {
-    const { factor } = await Machine.look();
+    const { factor } = await Machine.measure();
     await withCluster({ nodes: 3 }, async ({ nodes }) => {
       const [first, second, slow] = nodes;
       assert.ok(first && second && slow);
@@ -32,11 +34,11 @@ test(
       await agreed(nodes, stream);
       const peaks = new Peaks(nodes);
 
-      const slowMs = await braked(slow, appendLarge(first, [stream], behind / 2));
+      const slowMs = await throttled(slow, appendLarge(first, [stream], behind / 2));
       slow.pause();
       const pausedMs = await appendLarge(first, [stream], behind);
       console.log(
-        `the longest append took ${slowMs.toFixed(0)} ms beside a slow one, ${pausedMs.toFixed(0)} beside one that is still`,
+        `the longest append took ${slowMs.toFixed(0)} ms with a slow follower, ${pausedMs.toFixed(0)} ms with a paused one`,
       );
       assert.ok(Math.max(slowMs, pausedMs) < factor * appendMaxMs);
       slow.resume();
@@ -47,7 +49,7 @@ test(
 );
 
 /** Keeps a node paused most of the time until the work is done, and resolves with its result. */
-async function braked<T>(node: ClusterNode, work: Promise<T>): Promise<T> {
+async function throttled<T>(node: ClusterNode, work: Promise<T>): Promise<T> {
   let isDone = false;
   const end = () => {
     isDone = true;

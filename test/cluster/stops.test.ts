@@ -21,24 +21,24 @@ const inFlight = 40;
 /** This many appends complete before the node is stopped. */
 const warmUp = 300;
 const graceMs = 8_000;
-/** Ending the process takes some time, too. */
+/** Extra time for the process to exit after the grace period. */
 const lateMs = 1_000;
 
 /** The result of an append, as its client saw it. */
 type AppendResult =
   | { readonly kind: "acknowledged"; readonly offset: number }
-  | { readonly kind: "surely failed" | "fate unknown" | "not answered" };
+  | { readonly kind: "surely failed" | "outcome unknown" | "not answered" };
 
 interface Sent {
   /** Unique to this append. */
   readonly value: string;
   readonly protocol: Protocol;
   readonly atMs: number;
-  told?: AppendResult;
+  result?: AppendResult;
 }
 
 describe("a node that stops (SIGTERM) with many appends in flight", () => {
-  for (const which of ["the leader", "a follower, which passes them on"]) {
+  for (const which of ["the leader", "a follower, which forwards them"]) {
     test(`responds to each append that it accepted: ${which}`, { timeout }, async () => {
       await withCluster({ nodes: 3 }, async ({ nodes }) => {
         const [first, second, third] = nodes;
@@ -47,7 +47,7 @@ describe("a node that stops (SIGTERM) with many appends in flight", () => {
         await lead(which === "the leader" ? first : second, stream);
         const sent: Sent[] = [];
         const clients = protocols.map((protocol) => appendAt(first, protocol, sent));
-        await until(() => sent.filter(({ told }) => told).length >= warmUp);
+        await until(() => sent.filter(({ result }) => result).length >= warmUp);
         const stoppedAtMs = performance.now();
         assert.equal(await first.end("SIGTERM"), 0);
         const tookMs = performance.now() - stoppedAtMs;
@@ -58,7 +58,7 @@ describe("a node that stops (SIGTERM) with many appends in flight", () => {
     });
   }
 
-  test("reports an unknown outcome within its grace period if they can't be committed", {
+  test("reports an unknown outcome within its grace period for appends that can't be committed", {
     timeout,
   }, async () => {
     await withCluster({ nodes: 3, args: ["--shutdown-grace", `${graceMs / 1000}s`] }, async ({ nodes }) => {
@@ -68,7 +68,7 @@ describe("a node that stops (SIGTERM) with many appends in flight", () => {
       await lead(first, stream);
       const sent: Sent[] = [];
       const clients = protocols.map((protocol) => appendAt(first, protocol, sent));
-      await until(() => sent.filter(({ told }) => told).length >= warmUp);
+      await until(() => sent.filter(({ result }) => result).length >= warmUp);
       for (const node of [second, third]) node.pause();
       await until(async () => (await Metrics.of(first.url)).get("tailrace_open_calls") >= protocols.length * inFlight);
       const stoppedAtMs = performance.now();
@@ -77,7 +77,7 @@ describe("a node that stops (SIGTERM) with many appends in flight", () => {
       await Promise.all(clients);
       for (const node of [second, third]) node.resume();
       check(sent, await valuesAt([second, third]), stoppedAtMs);
-      const unknown = sent.filter(({ told }) => told?.kind === "fate unknown");
+      const unknown = sent.filter(({ result }) => result?.kind === "outcome unknown");
       // On a slow machine, some appends arrived after the node had stopped leading.
       assert.ok(unknown.length > 0);
       console.log(`it ended ${tookMs.toFixed(0)} ms after SIGTERM`);
@@ -103,9 +103,9 @@ async function appendAt(node: ClusterNode, protocol: Protocol, sent: Sent[]): Pr
       try {
         const records = [{ value: new TextEncoder().encode(append.value) }];
         const { startOffset } = await client.log.append({ stream, records });
-        append.told = { kind: "acknowledged", offset: Number(startOffset) };
+        append.result = { kind: "acknowledged", offset: Number(startOffset) };
       } catch (error) {
-        append.told = resultOfError(error);
+        append.result = resultOfError(error);
       }
     }
   };
@@ -117,10 +117,10 @@ function resultOfError(error: unknown): AppendResult {
   const { kind, nothingWritten } = toRequestError(error);
   if (wasNotProcessed(error) || isRefused(error)) return { kind: "surely failed" };
   if (kind === "lost") return { kind: "not answered" };
-  return { kind: nothingWritten ? "surely failed" : "fate unknown" };
+  return { kind: nothingWritten ? "surely failed" : "outcome unknown" };
 }
 
-/** The connection was refused. */
+/** Whether the connection was refused. */
 function isRefused(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
   return ("code" in error && error.code === "ECONNREFUSED") || isRefused(error.cause);
@@ -129,17 +129,17 @@ function isRefused(error: unknown): boolean {
 /** Checks that every response is correct, that every accepted append got one, and that no rejected append is stored. */
 function check(sent: readonly Sent[], log: readonly string[], stoppedAtMs: number): void {
   console.log(summary(sent, stoppedAtMs));
-  assert.equal(new Set(log).size, log.length, "nothing is there twice");
+  assert.equal(new Set(log).size, log.length, "no value is stored twice");
   const there = new Set(log);
-  for (const { value, protocol, atMs, told } of sent) {
-    switch (told?.kind) {
+  for (const { value, protocol, atMs, result } of sent) {
+    switch (result?.kind) {
       case "acknowledged":
-        assert.equal(log[told.offset], value);
+        assert.equal(log[result.offset], value);
         break;
       case "surely failed":
         assert.ok(!there.has(value), `${value} was reported as failed, but is stored`);
         break;
-      case "fate unknown":
+      case "outcome unknown":
         break;
       default:
         assert.ok(atMs > stoppedAtMs, `${value} got no response`);
@@ -152,8 +152,8 @@ function check(sent: readonly Sent[], log: readonly string[], stoppedAtMs: numbe
 
 function summary(sent: readonly Sent[], stoppedAtMs: number): string {
   const counts = new Map<string, number>();
-  for (const { atMs, told, protocol } of sent) {
-    const what = `${protocol} ${told?.kind}, sent ${atMs < stoppedAtMs ? "before" : "after"} SIGTERM`;
+  for (const { atMs, result, protocol } of sent) {
+    const what = `${protocol} ${result?.kind}, sent ${atMs < stoppedAtMs ? "before" : "after"} SIGTERM`;
     counts.set(what, (counts.get(what) ?? 0) + 1);
   }
   const lines = [...counts].sort().map(([what, count]) => `${what}: ${count}`);

@@ -15,36 +15,36 @@ describe("a node on a data folder", () => {
     await withCluster({ nodes: 4, start: 3, voters: 3 }, async (cluster) => {
       const nodes = cluster.nodes.slice(0, 3);
       const [first, , moved] = nodes;
-      const alone = cluster.node("d");
+      const outsider = cluster.node("d");
       assert.ok(first && moved);
-      alone.start({ seeds: [], bootstrapExpect: 1 });
-      await alone.ready();
+      outsider.start({ seeds: [], bootstrapExpect: 1 });
+      await outsider.ready();
       const stream = "shared";
       await append(first, stream, "ours");
-      await append(alone, stream, "theirs");
+      await append(outsider, stream, "theirs");
       await agreed(nodes, stream);
-      const before = { ours: await finalLog(first, stream), theirs: await finalLog(alone, stream) };
-      const ids = { ours: await clusterIdAt(first), theirs: await clusterIdAt(alone) };
+      const before = { ours: await finalLog(first, stream), theirs: await finalLog(outsider, stream) };
+      const ids = { ours: await clusterIdAt(first), theirs: await clusterIdAt(outsider) };
 
       await moved.end("SIGTERM");
-      moved.start({ seeds: [alone.peerAddress] });
+      moved.start({ seeds: [outsider.peerAddress] });
       const names = (node: ClusterNode, theirs: string, ours: string) =>
         new RegExp(
           `"Node ."${node.id}." at ${node.peerAddress} belongs to cluster ${theirs}, but this node belongs to ${ours}, so they don't exchange data`,
           "g",
         );
-      // It probes at least once a second until its own cluster's nodes have found it.
-      await until(() => names(alone, ids.theirs, ids.ours).test(moved.output));
-      await until(() => names(moved, ids.ours, ids.theirs).test(alone.output));
+      // The moved node probes its seed at least once a second, until the nodes of its own cluster find it.
+      await until(() => names(outsider, ids.theirs, ids.ours).test(moved.output));
+      await until(() => names(moved, ids.ours, ids.theirs).test(outsider.output));
       await moved.ready();
       await append(moved, stream, "ours");
-      await append(alone, stream, "theirs");
+      await append(outsider, stream, "theirs");
       await agreed(nodes, stream);
-      assert.equal(moved.output.match(names(alone, ids.theirs, ids.ours))?.length, 1);
-      assert.equal(alone.output.match(names(moved, ids.ours, ids.theirs))?.length, 1);
+      assert.equal(moved.output.match(names(outsider, ids.theirs, ids.ours))?.length, 1);
+      assert.equal(outsider.output.match(names(moved, ids.ours, ids.theirs))?.length, 1);
       assert.deepEqual((await finalLog(moved, stream)).slice(0, before.ours.length), before.ours);
-      assert.deepEqual((await finalLog(alone, stream)).slice(0, before.theirs.length), before.theirs);
-      assert.deepEqual(await idsAt(alone), ["d"]);
+      assert.deepEqual((await finalLog(outsider, stream)).slice(0, before.theirs.length), before.theirs);
+      assert.deepEqual(await idsAt(outsider), ["d"]);
       assert.deepEqual(await idsAt(first), ["a", "b", "c"]);
     });
   });

@@ -34,20 +34,20 @@ test("a cluster moves to TLS and an access policy as docs/security.md says, whil
   const authority = await TestAuthority.create(temporaryFolder());
   const file = path.join(temporaryFolder(), "policy.json");
   fs.writeFileSync(file, JSON.stringify(policy));
-  // Only nodes may call the peer port, which the test does to compare their logs.
+  // The test calls the peer ports to compare the nodes' logs, so it needs a node certificate.
   useCredentials({ ca: authority.ca, ...(await authority.peer("test")) });
   const { certificate: cert, key } = await authority.make({ kind: "client", name: "load", roles: [] });
   const admin = authority.write("admin", await authority.make({ kind: "client", name: "admin", roles: ["admin"] }));
   const acl = async ({ url }: ClusterNode, ...args: string[]) => {
-    let said = "";
+    let outcome = "";
     // A leader may be missing for a moment, since clients keep the machine busy.
-    const isSaid = async () => {
+    const isFinal = async () => {
       const { code, stderr } = await runCli(url, ["acl", ...args, "--ca", authority.ca]);
-      said = code === 0 ? "done" : stderr;
-      return !/Try again/.test(said);
+      outcome = code === 0 ? "done" : stderr;
+      return !/Try again/.test(outcome);
     };
-    await until(isSaid, () => said);
-    return said;
+    await until(isFinal, () => outcome);
+    return outcome;
   };
   await underLoad("move to TLS", { nodes: 3 }, async (scene) => {
     const { nodes } = scene.cluster;
@@ -96,8 +96,8 @@ async function restartAll(
     node.start(change(node));
     await node.ready();
     await caughtUp(node, cluster.others(node), stream);
-    // A client goes to another node after an error, so a restart costs each client one, with or without TLS. On a slow
-    // machine, requests also exceed their time limit, and then a client may come to the node that is down again.
+    // A client switches to another node after an error, so a restart costs each client one error, with or without TLS.
+    // On a slow machine requests also time out, and each timeout may send a client back to the node that is down.
     const all = load.recorder.failures.slice(before);
     const failures = all.filter(({ code }) => code !== Code.DeadlineExceeded);
     const why = failures.map(({ message }) => message).join("\n");

@@ -57,7 +57,7 @@ test("a follower behind the log start restarts at a checkpoint, and then holds a
     for (const [name, id] of ids) {
       const line = `(id ${id}) fell too far behind on this node: copying it again from the leader's first checkpoint`;
       await until(() => away.output.includes(line));
-      // The checkpoint is all that it needs: it can lead, and others follow it.
+      // The node needs nothing before the checkpoint: it can lead, and the others follow it.
       await lead(away, name);
       await append(client, name, 1);
       await agreed(nodes, name);
@@ -65,19 +65,19 @@ test("a follower behind the log start restarts at a checkpoint, and then holds a
     const there = await Promise.all(streams.map(({ name }) => readAll(first, name)));
     close();
     await Promise.all([first, second].map((node) => node.end("SIGKILL")));
-    const alone = await Promise.all(streams.map(({ name }) => readAll(away, name)));
-    assert.deepEqual(alone, there);
+    const ownCopy = await Promise.all(streams.map(({ name }) => readAll(away, name)));
+    assert.deepEqual(ownCopy, there);
     assert.deepEqual(
-      alone.map(({ batches }) => batches.at(-1)?.startOffset),
+      ownCopy.map(({ batches }) => batches.at(-1)?.startOffset),
       streams.map(() => BigInt(before + meanwhile)),
     );
-    assert.equal(alone[0]?.logStart, BigInt(before + meanwhile - 2));
+    assert.equal(ownCopy[0]?.logStart, BigInt(before + meanwhile - 2));
   });
 });
 
 type Client = ReturnType<typeof connectTo>["client"];
 
-/** Appends records of one batch each. */
+/** Appends records, one per batch. */
 async function append({ log }: Client, stream: string, count: number): Promise<void> {
   for (let i = 0; i < count; i++)
     await log.append({ stream, records: [{ value: new Uint8Array(valueBytes).fill(i) }] });

@@ -9,7 +9,7 @@ import { untilDead, untilReported } from "./support/servers.ts";
 const nodes = 20;
 
 test(`${nodes} nodes agree that one was killed`, { timeout: 240_000 }, async () => {
-  const machine = await Machine.look();
+  const machine = await Machine.measure();
   await withCluster({ nodes, voters: 3 }, async (cluster) => {
     for (const node of cluster.nodes) {
       await untilReported(node, `all ${nodes} are alive`, ({ servers }) => {
@@ -18,9 +18,12 @@ test(`${nodes} nodes agree that one was killed`, { timeout: 240_000 }, async () 
     }
     const dead = cluster.node("t");
     const others = cluster.others(dead);
-    const told = others.map((node) => untilDead(node, dead.id));
+    const detections = others.map((node) => untilDead(node, dead.id));
     await dead.end("SIGKILL");
-    const { maxMs } = machine.tell(`from kill -9 to all of ${others.length} saying so`, await Promise.all(told));
+    const { maxMs } = machine.report(
+      `from kill -9 until all ${others.length} other nodes report it`,
+      await Promise.all(detections),
+    );
     assert.ok(maxMs < 15_000 * machine.factor, `${maxMs} ms`);
   });
 });

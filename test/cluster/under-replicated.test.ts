@@ -7,7 +7,7 @@ import { until } from "../support/until.ts";
 import { withCluster } from "./support/cluster.ts";
 import { lead, untilReported } from "./support/servers.ts";
 
-test("status and metrics report a stream until it has all its replicas, and metrics a node that is not ready", {
+test("status and metrics report an under-replicated stream, and metrics report a node that is not ready", {
   timeout: 240_000,
 }, async () => {
   await withCluster({ nodes: 3 }, async (cluster) => {
@@ -23,7 +23,7 @@ test("status and metrics report a stream until it has all its replicas, and metr
     );
     for (const name of ["orders", "single"]) await streams.createStream({ name, settings: { replicationFactor: 1n } });
     await streams.updateStream({ name: "orders", settings: { replicationFactor: 3n } });
-    // The node that is asked first doesn't lead it.
+    // The status comes from node b, which doesn't lead the stream.
     await lead(a, "orders");
     assert.match(await status(), /^warning: 1 stream has fewer replicas than it should: orders\. /m);
     const { underReplicated, underReplicatedStreams } = JSON.parse(await status("--json"));

@@ -35,16 +35,17 @@ test("a cluster is upgraded, downgraded and upgraded again, and no append fails"
   };
   await progress();
   await roll("current", async (at) => {
-    // The node that is asked doesn't report it, but the others do.
-    if (at < 2) await cluster.says(2, ["cluster", "status"], /run versions 0\.1\.0 and [\s\S]*0\.1\.0: possible\n$/);
+    // Node 2 still runs the released version and doesn't report whether a downgrade is possible, but the others do.
+    if (at < 2)
+      await cluster.untilPrints(2, ["cluster", "status"], /run versions 0\.1\.0 and [\s\S]*0\.1\.0: possible\n$/);
   });
-  await cluster.says(0, ["cursors", "set", "from/n0", "billing", "7"], /^set billing/);
-  await cluster.says(0, ["groups", "set", "from/n1", "packers", "--lease", "1m"], /packers/);
-  await cluster.says(0, ["cluster", "status"], /nothing is wrong\n[\s\S]*downgrade to 0\.1\.0: possible\n$/);
+  await cluster.untilPrints(0, ["cursors", "set", "from/n0", "billing", "7"], /^set billing/);
+  await cluster.untilPrints(0, ["groups", "set", "from/n1", "packers", "--lease", "1m"], /packers/);
+  await cluster.untilPrints(0, ["cluster", "status"], /nothing is wrong\n[\s\S]*downgrade to 0\.1\.0: possible\n$/);
   await roll("released");
-  await cluster.says(0, ["cluster", "members"], /(?:0\.1\.0 .*\n.*){3}/);
+  await cluster.untilPrints(0, ["cluster", "members"], /(?:0\.1\.0 .*\n.*){3}/);
   await roll("current");
-  await cluster.says(0, ["cluster", "status"], /nothing is wrong\n[\s\S]*downgrade to/);
+  await cluster.untilPrints(0, ["cluster", "status"], /nothing is wrong\n[\s\S]*downgrade to/);
   for (const writer of writers) await writer.stop();
   for (const { stream, acknowledged } of writers) {
     const expected = Array.from({ length: acknowledged }, (_, number) => `${number}\n`).join("");
@@ -53,24 +54,24 @@ test("a cluster is upgraded, downgraded and upgraded again, and no append fails"
       assert.equal(stdout.toString(), expected);
     }
   }
-  await cluster.says(1, ["cursors", "show", "from/n0", "billing", "--json"], /"offset":7,/);
-  await cluster.says(1, ["groups", "ls"], /packers/);
+  await cluster.untilPrints(1, ["cursors", "show", "from/n0", "billing", "--json"], /"offset":7,/);
+  await cluster.untilPrints(1, ["groups", "ls"], /packers/);
   await cluster.stop();
 });
 
 test("a downgrade is not possible after cluster recover: released nodes accept the lost disk", options, async () => {
   const cluster = await ThreeNodes.start("current");
   for (const name of ["a", "b", "c"]) {
-    await cluster.says(0, ["streams", "create", name, "--replication-factor", "1"], /created/);
+    await cluster.untilPrints(0, ["streams", "create", name, "--replication-factor", "1"], /created/);
   }
   await cluster.nodes[2]?.end("SIGKILL");
-  await cluster.says(0, ["cluster", "recover", "n2", "--accept-loss"], /accepts appends/);
+  await cluster.untilPrints(0, ["cluster", "recover", "n2", "--accept-loss"], /accepts appends/);
   const blocked = /downgrade to 0\.1\.0: not possible, because disks were declared lost by cluster recover\n$/;
-  await cluster.says(1, ["cluster", "status"], blocked);
+  await cluster.untilPrints(1, ["cluster", "status"], blocked);
   await assert.rejects(cluster.restart(2, "current"), /was declared lost/);
 
   for (const at of [0, 1, 2]) await cluster.restart(at, "released");
-  await cluster.says(0, ["cluster", "members"], /^n2 .* alive +0\.1\.0 /m);
+  await cluster.untilPrints(0, ["cluster", "members"], /^n2 .* alive +0\.1\.0 /m);
   await cluster.stop();
 });
 
@@ -110,15 +111,15 @@ class ThreeNodes {
   }
 
   /** Runs a command until it prints the expected text. It may have to wait for an election, or for gossip. */
-  async says(at: number, args: readonly string[], expected: RegExp): Promise<void> {
+  async untilPrints(at: number, args: readonly string[], expected: RegExp): Promise<void> {
     let output = "";
-    const isSaid = async () => {
+    const isPrinted = async () => {
       const { stdout, stderr } = await runCli(this.urls[at] ?? "", args);
       output = `${stdout}${stderr}`;
-      // An error may repeat the expected words.
+      // Match only stdout, because an error message may contain the expected words too.
       return expected.test(stdout.toString());
     };
-    await until(isSaid, () => output);
+    await until(isPrinted, () => output);
   }
 
   async stop(): Promise<void> {

@@ -240,7 +240,7 @@ class ViewedNode {
     const come = [...meta.pendingFetches.keys()].find(
       (voter) => added.includes(nodeOf(voter)) && !voters.includes(voter),
     );
-    const wanted = come ? [...voters, come] : voters.filter((voter) => voter !== gone);
+    const target = come ? [...voters, come] : voters.filter((voter) => voter !== gone);
     if (gone === meta.self)
       driver
         .group(0)
@@ -249,7 +249,7 @@ class ViewedNode {
     else if (come || gone)
       driver
         .group(0)
-        ?.change(wanted)
+        ?.change(target)
         .catch(() => {});
   }
 }
@@ -259,7 +259,7 @@ describe("a cluster of three", () => {
   let nodes = new Map<string, ViewedNode>();
   let catalogue = new Catalogue();
   const addresses = new Map<string, string>();
-  /** If it is set, nodes forward changes through it. */
+  /** If set, nodes forward changes through these peers instead of calling each other directly. */
   let peers: Peers | undefined;
   const at = (id: string) => {
     if (peers) return clusterAt(peers, id);
@@ -269,10 +269,10 @@ describe("a cluster of three", () => {
   };
   const get = (id: string) => present(nodes.get(id), `node ${id} is there`);
   const leaderOf = (group: number) => [...nodes.values()].find((node) => node.leads(group));
-  const told = async (id: string) => await get(id).cluster.describe(2);
+  const viewAt = async (id: string) => await get(id).cluster.describe(2);
   const server = async (asked: string, id: string): Promise<ServerStatus> =>
     present(
-      (await told(asked)).servers.find((found) => found.id === id),
+      (await viewAt(asked)).servers.find((found) => found.id === id),
       `node ${id} is reported`,
     );
 
@@ -306,7 +306,7 @@ describe("a cluster of three", () => {
     // Waits until every group has a leader, and each stream its preferred one.
     await until(() => [0, 1, 2, 3].every((group) => leaderOf(group) !== undefined));
     await until(() => [1, 2, 3].every((group) => get("a").leads(group)));
-    await until(async () => (await told("c")).leaderless.count === 0 && (await told("c")).leader !== undefined);
+    await until(async () => (await viewAt("c")).leaderless.count === 0 && (await viewAt("c")).leader !== undefined);
   });
 
   afterEach(async () => {
@@ -318,11 +318,11 @@ describe("a cluster of three", () => {
     for (const asked of founders) {
       // Under load leaders may change once more.
       await until(async () => {
-        const { leader, leaderless, servers } = await told(asked);
+        const { leader, leaderless, servers } = await viewAt(asked);
         const [a] = servers;
         return a?.leads.count === 3 && leaderless.count === 0 && leader === leaderOf(0)?.node.id;
       });
-      const { servers, term, leader, ...rest } = await told(asked);
+      const { servers, term, leader, ...rest } = await viewAt(asked);
       assert.ok(term > 0 && leader !== undefined);
       assert.deepEqual(rest, {
         ...{ id: "c1", voters: founders, votersWanted: 3, streams: 3, leaderless: { count: 0, first: [] } },
@@ -340,11 +340,11 @@ describe("a cluster of three", () => {
     }
   });
 
-  test("a leader reports the lag of a node that is down: what was acknowledged without it", {
+  test("a leader reports the batches acknowledged while a node is down as that node's lag", {
     timeout,
   }, async () => {
     const node = get("a");
-    // For a stream whose leader is elected while c is down, no node would know c's position.
+    // Node c must not lead `_meta` when it is killed: a leader elected while c is down wouldn't know c's position.
     await node.cluster.transferLeadership({ kind: "stream", name: "_meta", to: "b" }, client);
     await until(() => get("b").leads(0));
     for (let at = 0; at < 10; at++) await node.append(1, 1000);
@@ -360,18 +360,18 @@ describe("a cluster of three", () => {
       { stream, batches, reason, streams },
       { stream: "orders", batches: 10, reason: "not_following", streams: 2 },
     );
-    // Earlier batches are smaller, so the estimate is only sure to be about half of the real size.
+    // Earlier batches are smaller, so the estimate may be as low as half of the real size.
     assert.ok(lag.bytes > 50_000 && lag.bytes < 110_000, `${lag.bytes} bytes`);
     assert.ok(lag.ms > 0 && lag.ms < 20_000, `${lag.ms} ms`);
     assert.equal((await server("a", "b")).lag, undefined);
   });
 
-  test("leaderless streams are reported, and since when a node is dead", { timeout }, async () => {
+  test("leaderless streams are reported, and so is the time at which a node died", { timeout }, async () => {
     await kill("a");
     await kill("b");
     catalogue.become("a", "dead");
-    await until(async () => (await told("c")).leaderless.count === 4);
-    const { leaderless, leader } = await told("c");
+    await until(async () => (await viewAt("c")).leaderless.count === 4);
+    const { leaderless, leader } = await viewAt("c");
     const first = [
       { name: "_meta", voters: founders, replaced: [] },
       { name: "orders", voters: founders, replaced: [] },
@@ -390,7 +390,7 @@ describe("a cluster of three", () => {
     catalogue.placements.set(4, ["c"]);
     catalogue.placements.set(5, ["d"]);
     catalogue.become("d", "dead");
-    assert.deepEqual((await told("c")).leaderless, {
+    assert.deepEqual((await viewAt("c")).leaderless, {
       count: 2,
       first: [
         { name: "", voters: ["c"], replaced: ["c"] },
@@ -399,7 +399,7 @@ describe("a cluster of three", () => {
     });
     catalogue.become("d", "suspect");
     // On a slow machine, there may be an election just now.
-    await until(async () => (await told("a")).leaderless.count === 0);
+    await until(async () => (await viewAt("a")).leaderless.count === 0);
   });
 
   test("the time at which a node became suspect is not reported unless it was recorded", { timeout }, async () => {
@@ -435,7 +435,7 @@ describe("a cluster of three", () => {
       }
     }
     await get("a").cluster.transferLeadership({ kind: "stream", name: "users", to: undefined }, client);
-    assert.ok(leaderOf(2) !== undefined && !get("c").leads(2), "another than c leads it");
+    assert.ok(leaderOf(2) !== undefined && !get("c").leads(2), "a node other than c leads it");
   });
 
   test("all of a node's leadership moves evenly to the others, and is spread again on request", {
@@ -443,24 +443,24 @@ describe("a cluster of three", () => {
   }, async () => {
     await get("b").cluster.transferLeadership({ kind: "stream", name: "_meta", to: "a" }, client);
     await until(() => get("a").leads(0));
-    await until(async () => (await told("b")).leader === "a");
+    await until(async () => (await viewAt("b")).leader === "a");
     const moved = await get("b").cluster.transferLeadership({ kind: "node", id: "a", to: undefined }, client);
     assert.deepEqual(moved, { moved: 4, failed: 0, failure: undefined });
     await until(() => [0, 1, 2, 3].every((group) => leaderOf(group) && !get("a").leads(group)));
     const led = (id: string) => [...catalogue.placements.values()].filter(([first]) => first === id).length;
     assert.deepEqual([led("b"), led("c")].sort(), [1, 2]);
-    await until(async () => (await told("a")).leader !== undefined);
+    await until(async () => (await viewAt("a")).leader !== undefined);
     const spread = await get("a").cluster.transferLeadership({ kind: "spread" }, client);
     assert.deepEqual([spread, led("a"), led("b"), led("c")], [{ moved: 1, failed: 0, failure: undefined }, 1, 1, 1]);
   });
 
   test("voters are removed and added again through any node", { timeout }, async () => {
     for (const asked of founders) {
-      await until(async () => (await told(asked)).leader !== undefined);
+      await until(async () => (await viewAt(asked)).leader !== undefined);
       const left = founders.filter((id) => id !== "b");
       assert.deepEqual(await get(asked).cluster.removeVoter("b", false, client), left);
       assert.deepEqual(catalogue.chosen, { added: [], removed: ["b"], lostDisks: [] });
-      await until(async () => (await told("b")).voters.length === 2);
+      await until(async () => (await viewAt("b")).voters.length === 2);
       assert.deepEqual(await get(asked).cluster.addVoter("b", client), founders);
       assert.deepEqual(catalogue.chosen, { added: ["b"], removed: [], lostDisks: [] });
     }
@@ -491,15 +491,15 @@ describe("a cluster of three", () => {
     catalogue.become(down, "dead");
     const meta = () => get(leader).node.driver.core.group(0);
     await until(() => meta()?.pendingFetches.size === 1);
-    const refusal = await refused(get(leader).cluster.removeVoter(stays, false, client));
-    assert.equal(refusal.reason, "cluster_refused");
-    assert.match(refusal.message, new RegExp(`no majority while ${down} is down`));
+    const rejection = await rejectionOf(get(leader).cluster.removeVoter(stays, false, client));
+    assert.equal(rejection.reason, "cluster_refused");
+    assert.match(rejection.message, new RegExp(`no majority while ${down} is down`));
     assert.deepEqual(catalogue.chosen, { added: [], removed: [], lostDisks: [] });
     const left = [leader, stays].sort();
     assert.deepEqual(await get(stays).cluster.removeVoter(down, true, client), left);
     assert.deepEqual(await get(stays).cluster.removeVoter(down, false, client), left);
-    assert.deepEqual((await told(stays)).voters, left);
-    const last = await refused(
+    assert.deepEqual((await viewAt(stays)).voters, left);
+    const last = await rejectionOf(
       get(leader)
         .cluster.removeVoter(stays, false, client)
         .then(() => get(leader).cluster.removeVoter(leader, true, client)),
@@ -515,10 +515,10 @@ describe("a cluster of three", () => {
     catalogue.become("d", "dead");
     catalogue.become("o", "left");
     for (const asked of founders) {
-      const { reason, message } = await refused(get(asked).cluster.setPolicy(first, client));
+      const { reason, message } = await rejectionOf(get(asked).cluster.setPolicy(first, client));
       assert.equal(reason, "cluster_refused");
       const others = ["b (version 1)", "d (doesn't answer)", "o (doesn't answer)"];
-      // A node knows what it can read itself.
+      // The node that is asked never lists itself, because it knows that it can read policies.
       const named = asked === "b" ? others.slice(1) : others;
       assert.ok(message.endsWith(`these nodes can't: ${named.join(", ")}`), message);
     }
@@ -526,11 +526,14 @@ describe("a cluster of three", () => {
     catalogue.become("o", "alive");
     catalogue.chosen = { added: [], removed: ["d"], lostDisks: [] };
     catalogue.placements.set(1, ["a", "b", "d"]);
-    assert.match((await refused(get("a").cluster.setPolicy(first, client))).message, /can't: d \(doesn't answer\)$/);
+    assert.match(
+      (await rejectionOf(get("a").cluster.setPolicy(first, client))).message,
+      /can't: d \(doesn't answer\)$/,
+    );
     catalogue.placements.set(1, founders);
     catalogue.open.set("b", "peers_without_certificates").set("c", "peer_certificates_optional");
     for (const asked of founders) {
-      const { reason, message, todo } = await refused(get(asked).cluster.setPolicy(first, client));
+      const { reason, message, todo } = await rejectionOf(get(asked).cluster.setPolicy(first, client));
       assert.equal(reason, "cluster_refused");
       assert.match(message, /anyone who reaches the peer port of b, c can impersonate any caller$/);
       const flags = "b with --peer-cert, --peer-key and --peer-ca, and c without --tls-mode optional";
@@ -554,7 +557,7 @@ describe("a cluster of three", () => {
     const token = (id: string) => ({ id, secretHash: new Uint8Array(32), ...rights });
     catalogue.older.add("c");
     catalogue.become("b", "alive");
-    const { reason, message } = await refused(get("a").cluster.createToken(token("1"), client));
+    const { reason, message } = await rejectionOf(get("a").cluster.createToken(token("1"), client));
     assert.equal(reason, "cluster_refused");
     assert.match(message, /^Cannot create an access token: .*these nodes can't: c \(version 1\)$/);
     catalogue.older.delete("c");
@@ -565,7 +568,7 @@ describe("a cluster of three", () => {
     catalogue.become("c", "alive");
   });
 
-  const refusals = [
+  const invalidChanges = [
     {
       name: "an unknown node",
       ask: (view: LocalView) => view.addVoter("x", client),
@@ -579,7 +582,7 @@ describe("a cluster of three", () => {
     { name: "an observer", ask: (view: LocalView) => view.addVoter("o", client), reason: "cluster_refused" },
     { name: "a node that is dead", ask: (view: LocalView) => view.addVoter("d", client), reason: "cluster_refused" },
     {
-      name: "a stream that is not there",
+      name: "a stream that doesn't exist",
       ask: (view: LocalView) => view.transferLeadership({ kind: "stream", name: "none", to: "a" }, client),
       reason: "stream_not_found",
     },
@@ -589,12 +592,12 @@ describe("a cluster of three", () => {
       reason: "cluster_refused",
     },
     {
-      name: "a node that is dead to lead",
+      name: "a dead node as the leader",
       ask: (view: LocalView) => view.transferLeadership({ kind: "stream", name: "clicks", to: "b" }, client),
       reason: "cluster_refused",
     },
     {
-      name: "_meta to one that does not vote",
+      name: "a non-voter as the leader of _meta",
       ask: (view: LocalView) => view.transferLeadership({ kind: "stream", name: "_meta", to: "d" }, client),
       reason: "cluster_refused",
     },
@@ -603,14 +606,16 @@ describe("a cluster of three", () => {
     catalogue.become("d", "dead");
     catalogue.become("o", "alive");
     catalogue.become("b", "dead");
-    for (const { name, ask, reason } of refusals) {
-      const reasons = await Promise.all(founders.map(async (asked) => (await refused(ask(get(asked).cluster))).reason));
+    for (const { name, ask, reason } of invalidChanges) {
+      const reasons = await Promise.all(
+        founders.map(async (asked) => (await rejectionOf(ask(get(asked).cluster))).reason),
+      );
       assert.deepEqual(reasons, [reason, reason, reason], name);
     }
-    // It may hold the stream, but it has no vote.
+    // The observer may hold the stream, but it has no vote.
     const toObserver = { kind: "stream", name: "orders", to: "o" } as const;
     for (const asked of founders) {
-      const { message } = await refused(get(asked).cluster.transferLeadership(toObserver, client));
+      const { message } = await rejectionOf(get(asked).cluster.transferLeadership(toObserver, client));
       assert.match(message, /node "o" is not a voter of "orders"$/);
     }
     assert.deepEqual(catalogue.chosen, { added: [], removed: [], lostDisks: [] });
@@ -629,7 +634,7 @@ describe("a cluster of three", () => {
     const trace = { traceparent: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01" };
     const asking: Client = { address: "192.0.2.1", identity: "somebody", trace, remainingMs: 1234 };
     const other = founders.find((id) => id !== leaderOf(0)?.node.id) ?? "";
-    assert.equal((await refused(get(other).cluster.removeVoter("a", true, asking))).reason, "cluster_refused");
+    assert.equal((await rejectionOf(get(other).cluster.removeVoter("a", true, asking))).reason, "cluster_refused");
     const served = calls.map(({ client: { address, identity, trace }, timeoutMs }) => {
       return { address, identity, trace, timeoutMs };
     });
@@ -638,12 +643,12 @@ describe("a cluster of three", () => {
 
   test("a forwarded change is not forwarded again, and nothing changes without a leader", { timeout }, async () => {
     const other = founders.find((id) => id !== leaderOf(0)?.node.id) ?? "";
-    assert.equal((await refused(get(other).cluster.addVoter("a", forwarded))).reason, "not_leader");
+    assert.equal((await rejectionOf(get(other).cluster.addVoter("a", forwarded))).reason, "not_leader");
     for (const id of founders) if (id !== other) await kill(id);
-    await until(async () => (await told(other)).leader === undefined);
-    assert.equal((await refused(get(other).cluster.removeVoter("a", true, client))).reason, "not_ready");
+    await until(async () => (await viewAt(other)).leader === undefined);
+    assert.equal((await rejectionOf(get(other).cluster.removeVoter("a", true, client))).reason, "not_ready");
     for (const id of founders) if (id !== other) catalogue.become(id, "dead");
-    const { message, todo } = await refused(get(other).cluster.recoverStreams(["a"], false, client));
+    const { message, todo } = await rejectionOf(get(other).cluster.recoverStreams(["a"], false, client));
     assert.match(message, /only 1 of its 3 voters is up$/);
     assert.match(todo, /^Run tailrace cluster status/);
   });
@@ -668,14 +673,14 @@ describe("a cluster of three", () => {
     catalogue.placements.set(5, ["d"]);
     assert.equal(await value("tailrace_groups_leaderless"), 1, "no node has stream 5");
     await until(async () => (await value('tailrace_session_round_trip_seconds_count{node="b"}')) > 3);
-    const perBeat =
+    const perHeartbeat =
       (await value('tailrace_session_round_trip_seconds_sum{node="b"}')) /
       (await value('tailrace_session_round_trip_seconds_count{node="b"}'));
-    assert.ok(perBeat > 0 && perBeat < 0.2, `${perBeat} s a beat`);
+    assert.ok(perHeartbeat > 0 && perHeartbeat < 0.2, `${perHeartbeat} s per heartbeat`);
   });
 });
 
-async function refused(work: Promise<unknown>): Promise<TailraceError> {
+async function rejectionOf(work: Promise<unknown>): Promise<TailraceError> {
   const error: unknown = await work.then(
     () => undefined,
     (thrown: unknown) => thrown,

@@ -41,7 +41,7 @@ describe("voters are", () => {
     );
   });
 
-  test("removed even if they lead the catalogue: they transfer leadership first. A new node finds the remaining ones", {
+  test("removed even if they lead the catalogue: they transfer leadership first. A new node finds the remaining voters", {
     timeout,
   }, async () => {
     await withCluster({ nodes: 5, start: 3, voters: 3 }, async ({ nodes }) => {
@@ -53,9 +53,17 @@ describe("voters are", () => {
       for (const { id } of founders) {
         // On a slow machine the response arrives before the change is complete.
         await runCli(fourth.url, ["cluster", "remove", id]);
-        await untilReported(fourth, `${id} votes no more`, ({ cluster }) => cluster?.voters.includes(id) === false);
+        await untilReported(
+          fourth,
+          `${id} is no longer a voter`,
+          ({ cluster }) => cluster?.voters.includes(id) === false,
+        );
       }
-      await untilReported(fourth, "it votes alone", ({ cluster }) => cluster?.voters.join() === fourth.id);
+      await untilReported(
+        fourth,
+        "the new node is the only voter",
+        ({ cluster }) => cluster?.voters.join() === fourth.id,
+      );
       for (const founder of founders) assert.equal(await founder.end("SIGTERM"), 0);
       // The new node learns of the founding voters, none of which is left.
       fifth.start();
@@ -63,7 +71,9 @@ describe("voters are", () => {
     });
   });
 
-  test("added automatically: one node grows to three while it serves, and then dies", { timeout }, async () => {
+  test("added automatically: a cluster grows from one node to three under load, then the first node dies", {
+    timeout,
+  }, async () => {
     const followAt = ({ nodes }: Cluster) => nodes.slice(1);
     await underLoad("one grows", { nodes: 3, start: 1, voters: 1, followAt }, async ({ cluster, load, stream }) => {
       const [first, ...others] = cluster.nodes;
@@ -81,7 +91,7 @@ describe("voters are", () => {
   });
 });
 
-/** A node that has just started may not know the leader yet. */
+/** Adds or removes a voter. Retries, because a node that has just started may not know the leader yet. */
 async function change(asked: ClusterNode, what: "add" | "remove", node: ClusterNode): Promise<void> {
   const begin = performance.now();
   for (;;) {

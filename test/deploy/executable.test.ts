@@ -14,16 +14,16 @@ const folder = temporaryFolder();
 const executable = executableIn(folder);
 const isLinux = unless(process.platform === "linux", "only Linux shows the environment of a process");
 
-// image.test.ts runs it where there is no checkout at all.
+// image.test.ts checks that the executable runs without a checkout.
 for (const { given, threads } of [
   { given: [], threads: 16 },
   { given: ["UV_THREADPOOL_SIZE=9"], threads: 9 },
 ]) {
   test(`the process that was started has ${threads} threads with [${given}]`, { timeout, ...isLinux }, async () => {
     const program = ["env", "-u", "UV_THREADPOOL_SIZE", ...given, executable];
-    // An argument with a space must survive the second start.
+    // An argument with a space must survive when the executable re-executes itself.
     const node = await startNode({ data: path.join(folder, "with space"), program });
-    // This file has the environment at the start, which is when the runtime reads it.
+    // This file shows the environment at process start, which is when the runtime reads it.
     const environment = fs.readFileSync(`/proc/${node.pid}/environ`, "utf8").split("\0");
     assert.equal(await node.end("SIGTERM"), 0);
     assert.ok(environment.includes(`UV_THREADPOOL_SIZE=${threads}`));
@@ -31,7 +31,7 @@ for (const { given, threads } of [
   });
 }
 
-test("it ignores .env and bunfig.toml of the current folder", { timeout }, async () => {
+test("the executable ignores .env and bunfig.toml of the current folder", { timeout }, async () => {
   // This invalid value would prevent the start.
   fs.writeFileSync(path.join(folder, ".env"), "TAILRACE_SHUTDOWN_GRACE=read-from-env-file\n");
   fs.writeFileSync(path.join(folder, "bunfig.toml"), 'preload = ["./preload.ts"]\n');

@@ -31,7 +31,7 @@ describe("as process 1", unless(hasNamespaces, "namespaces need Linux and root")
   after(removeCompiled);
 
   for (const { runtime, program } of runtimePrograms) {
-    test(`C112: SIGTERM under load stops a node on ${runtime} cleanly, and a second signal at once`, {
+    test(`C112: SIGTERM under load stops a node on ${runtime} cleanly, and a second signal stops it at once`, {
       timeout,
       ...unless(runtime !== "deno" || hasDeno, "Deno is not installed"),
     }, async () => {
@@ -39,7 +39,7 @@ describe("as process 1", unless(hasNamespaces, "namespaces need Linux and root")
     });
   }
 
-  test("C116: with too small a heap, a node on node doesn't end with 0, and says why", { timeout }, async () => {
+  test("C116: with too small a heap, a node on Node.js doesn't exit with 0, and says why", { timeout }, async () => {
     const [node = "", ...args] = runtimePrograms.find(({ runtime }) => runtime === "node")?.program ?? [];
     const small = startAsInit([node, "--max-old-space-size=8", ...args], "small");
     assert.notEqual(await small.ended, 0);

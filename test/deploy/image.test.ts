@@ -53,18 +53,20 @@ describe("a container of the image", unless(canRun, "containers need Linux, root
     assert.doesNotMatch(container.output(), /threads/);
   });
 
-  test("has sh, flock and authorities, and doctor finds no problem there", { timeout }, async () => {
+  test("has sh, flock and CA certificates, and doctor finds no problem there", { timeout }, async () => {
     const script = "command -v flock && test -s /etc/ssl/certs/ca-certificates.crt && exec tailrace doctor";
     const volume = newVolume("doctor");
     const container = image.run({ volume, command: ["sh", "-c", script] });
     await container.ended;
     assert.match(container.output(), /^ok +user +The checks ran as user 1000/m);
-    // The temporary folder of this machine may be in memory.
+    // Ignore the file-system check, because this machine's temporary folder may be in memory.
     assert.doesNotMatch(container.output(), /^problem +(?!file-system)\S/m);
     assert.deepEqual(fs.readdirSync(volume), []);
   });
 
-  test("C112: SIGTERM under load stops the node cleanly, and a second signal at once", { timeout }, async () => {
+  test("C112: SIGTERM under load stops the node cleanly, and a second signal stops it at once", {
+    timeout,
+  }, async () => {
     const volume = newVolume("stops");
     await checkStops(() => image.run({ volume }));
   });
@@ -102,7 +104,7 @@ describe("a container of the image", unless(canRun, "containers need Linux, root
     const metrics = async () => {
       const text = await (await page("metrics")).text();
       const value = (name: string) => Number(new RegExp(`^tailrace_disk_${name} (.*)`, "m").exec(text)?.[1]);
-      // The alert TailraceDiskAlmostFull.
+      // The threshold is that of the alert TailraceDiskAlmostFull.
       return { isAlmostFull: 1 - value("available_bytes") / value("size_bytes") > 0.85, isFull: value("full") === 1 };
     };
     assert.equal(await append(url, "first"), 200);
@@ -123,7 +125,7 @@ describe("a container of the image", unless(canRun, "containers need Linux, root
       assert.equal(await read(url), "first\nsecond\n");
     };
     await checkFull();
-    // A restart for another reason must not begin a loop of restarts.
+    // A restart for an unrelated reason must not cause a crash loop while the disk is full.
     await stop(container);
     container = image.run({ volume });
     url = await readyUrl(container);

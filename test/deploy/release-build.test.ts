@@ -1,6 +1,6 @@
 /**
- * The steps of the release workflow that build its files, run in a copy of the checkout. Bun downloads its other
- * runtimes.
+ * The steps of the release workflow that build its files, run in a copy of the checkout. Bun downloads its runtimes for
+ * the other platforms.
  */
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
@@ -19,7 +19,7 @@ const timeout = 900_000;
 const checkout = temporaryFolder();
 const elsewhere = temporaryFolder();
 
-/** The processor in the header of an ELF or Mach-O file, and the loader that the file names. */
+/** The CPU type in the header of an ELF or Mach-O file, and the loader that the file names. */
 const formats = {
   "linux-x64": { at: 18, processor: "3e00", loader: "/ld-linux-x86-64.so" },
   "linux-arm64": { at: 18, processor: "b700", loader: "/ld-linux-aarch64.so" },
@@ -59,7 +59,7 @@ describe("a release", unless(process.platform === "linux", "releases are built o
   });
 
   test("tries the executable of this machine", { timeout, ...unless(hasNamespaces, "namespaces need root") }, () => {
-    // The step uses port 8400.
+    // The step listens on port 8400, so it gets its own network namespace.
     const isolated = [
       "--net",
       "--pid",
@@ -74,7 +74,7 @@ describe("a release", unless(process.platform === "linux", "releases are built o
     const args = [...isolated, ...shell, scriptOf("Append and read a record")];
     const { status, stdout, stderr } = spawnSync("unshare", args, { cwd: checkout, env, encoding: "utf8" });
     assert.equal(status, 0, stdout + stderr);
-    // A script that does nothing would succeed, too.
+    // Check the output, because a script that does nothing would succeed, too.
     assert.match(stdout, /greetings[\s\S]*"msg":"Stopped"/);
   });
 

@@ -88,7 +88,7 @@ test("the SBOM has Bun and each dependency, and no development tool", { timeout 
   const { dependencies, devDependencies } = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf8"));
   const inSbom = (packages: object) =>
     Object.entries(packages).flatMap(([name, version]) => (listed.includes(`pkg:npm/${name}@${version}`) ? name : []));
-  // Programs that use the library make transports with it. The executable doesn't contain it.
+  // Only users of the library need connect-node, to create transports. The executable doesn't contain it.
   const bundled = Object.keys(dependencies).filter((name) => name !== "@connectrpc/connect-node");
   assert.deepEqual([inSbom(dependencies), inSbom(devDependencies)], [bundled, ["bun"]]);
 });

@@ -1,4 +1,7 @@
-/** deploy/systemd/tailrace.service: what systemd says about it, and its command under its restrictions. */
+/**
+ * deploy/systemd/tailrace.service: checks the unit with systemd-analyze, and runs its command under the unit's
+ * restrictions.
+ */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -32,21 +35,21 @@ describe("the unit", unless(analyze("--version").status === 0, "systemd-analyze 
 
   test("is valid", { timeout }, () => {
     const { status, stderr } = analyze("verify", file);
-    // Unknown settings are only warnings.
+    // Check stderr too, because unknown settings only cause warnings.
     assert.deepEqual([status, stderr.split("\n").filter((line) => line.includes("tailrace"))], [0, []]);
   });
 
-  test("has an exposure of 2 of 10 at most", { timeout }, () => {
+  test("has an exposure score of at most 2 out of 10", { timeout }, () => {
     const { status, stdout, stderr } = analyze("security", "--offline=true", "--threshold=20", file);
     assert.equal(status, 0, stdout + stderr);
   });
 
-  test("runs a node that writes only its state directory, and makes only the system calls that it allows", {
+  test("runs a node that writes only its state directory, and makes only the system calls that the unit allows", {
     timeout,
     ...unless(hasNamespaces && hasStrace, "the restrictions need Linux, root and strace"),
   }, async () => {
     const state = `/var/lib/${setting("StateDirectory")}`;
-    // In a mount namespace, so this machine's folders stay as they are.
+    // The script runs in a mount namespace, so this machine's folders stay as they are.
     const script = `
       mount -t tmpfs tmpfs ${path.dirname(installed)} && touch ${installed} && mount --bind "$0" ${installed}
       mount -t tmpfs tmpfs /var/lib && install -d -o 65534 -m ${setting("StateDirectoryMode")} ${state}

@@ -42,7 +42,7 @@ const paceMs = 10;
 /** Trims and deletions start once appends are rejected. They need only the journal's reserved space. */
 const load: LoadOrders = {
   ...{ groups: 40, busyGroups: 20, inFlight: 40, payloadBytes: { from: 20, to: 3_000 }, largeOneIn: 60 },
-  ...{ segmentMaxBytes: 60_000, tailMaxBytes: 60_000, changes: ["trim", "remove"] },
+  ...{ segmentMaxBytes: 60_000, unflushedMaxBytes: 60_000, changes: ["trim", "remove"] },
 };
 
 describe("a volume that is full to its last byte", () => {
@@ -56,47 +56,47 @@ describe("a volume that is full to its last byte", () => {
   }, async () => {
     const data = path.join(volume().folder, "log");
     const restarted = new RestartedFolder("full disk", temporaryFolder(), { data, freeSpaceReserve: 0 });
-    const counts = { refused: 0, trimmed: 0, ackedAgain: 0, startsFull: 0 };
+    const counts = { rejected: 0, trimmed: 0, ackedAgain: 0, startsFull: 0 };
     for (let cycle = 0; cycle < cycles; cycle++) {
       const fillAt = restarted.random.between(200, 1500);
       const seen = new Count();
-      let stage: "room" | "full" | "room again" | "full again" = "room";
-      const { how } = await restarted.run({ ...load, changesAfterRefusals: 20 }, (said) => {
-        seen.add(said);
-        if (stage === "room" && seen.of("acked") >= fillAt) {
+      let stage: "space" | "full" | "space again" | "full again" = "space";
+      const { how } = await restarted.run({ ...load, changesAfterRejections: 20 }, (report) => {
+        seen.add(report);
+        if (stage === "space" && seen.of("acked") >= fillAt) {
           volume().fill();
           stage = "full";
           seen.clear();
         } else if (stage === "full" && seen.of("removed") > 2) {
-          counts.refused += seen.of("refused");
+          counts.rejected += seen.of("rejected");
           counts.trimmed += seen.of("trimmed");
           volume().empty();
-          stage = "room again";
+          stage = "space again";
           seen.clear();
-        } else if (stage === "room again" && seen.of("acked") > 50) {
+        } else if (stage === "space again" && seen.of("acked") > 50) {
           counts.ackedAgain += seen.of("acked");
           volume().fill();
           stage = "full again";
           seen.clear();
         } else if (stage === "full again") {
           volume().fill();
-          if (seen.of("refused") > 10) return restarted.random.between(0, 1000);
+          if (seen.of("rejected") > 10) return restarted.random.between(0, 1000);
         }
         return undefined;
       });
       assert.equal(how, "SIGKILL", stage);
 
-      let isRoom = false;
+      let hasSpace = false;
       seen.clear();
-      const again = await restarted.run({ ...load, changesAfterRefusals: Number.MAX_SAFE_INTEGER }, (said) => {
-        seen.add(said);
-        if (!isRoom && seen.of("refused") > 3) {
+      const again = await restarted.run({ ...load, changesAfterRejections: Number.MAX_SAFE_INTEGER }, (report) => {
+        seen.add(report);
+        if (!hasSpace && seen.of("rejected") > 3) {
           counts.startsFull++;
           volume().empty();
-          isRoom = true;
+          hasSpace = true;
           seen.clear();
         }
-        return isRoom && seen.of("acked") > 100 ? 0 : undefined;
+        return hasSpace && seen.of("acked") > 100 ? 0 : undefined;
       });
       assert.equal(again.how, "SIGKILL");
     }
@@ -184,7 +184,7 @@ describe("a volume that is full to its last byte", () => {
     { name: "has created the segment but not written to it", fillsAt: ".log" },
     { name: "has created the segment but not its index", fillsAt: ".index" },
   ]) {
-    test(`C017: it fills up when a roll ${name}; the next append succeeds once there is space`, {
+    test(`C017: the volume fills up when a segment roll ${name}; the next append succeeds once there is space`, {
       ...skip,
       timeout: 30_000,
     }, async () => {
@@ -204,23 +204,25 @@ describe("a volume that is full to its last byte", () => {
       };
       for (let i = 0; i < 30; i++) await append();
       armed = true;
-      let refused = 0;
-      for (let i = 0; i < 200 && refused < 3; i++) {
+      let rejected = 0;
+      for (let i = 0; i < 200 && rejected < 3; i++) {
         await append().catch((error: unknown) => {
           assert.ok(error instanceof NoSpaceError, String(error));
-          refused++;
+          rejected++;
         });
       }
       armed = false;
-      assert.ok(refused > 0 || fillsAt === ".index");
+      assert.ok(rejected > 0 || fillsAt === ".index");
       volume().empty();
       await untilTaken(append);
       for (let i = 0; i < 30; i++) await append();
       await checkRead(log);
       await folder.close();
       const names = fs.readdirSync(path.join(data, "groups", "1", "1")).sort();
-      const alone = names.filter((file) => file.endsWith(".index") && !names.includes(file.replace(".index", ".log")));
-      assert.deepEqual(alone, []);
+      const orphans = names.filter(
+        (file) => file.endsWith(".index") && !names.includes(file.replace(".index", ".log")),
+      );
+      assert.deepEqual(orphans, []);
       const again = await open(data, nodeDisk());
       const found = again.log(1);
       assert.ok(found);
@@ -262,7 +264,7 @@ function make(folder: DataFolder): GroupLog {
   return log;
 }
 
-/** The real disk, which reports being full once a file with this suffix has been created. */
+/** The real disk, which calls `fill` when a file with this suffix has been created. */
 function fillingDisk(ending: string, fill: () => void): Disk {
   const disk = nodeDisk();
   return {
@@ -289,11 +291,14 @@ async function appendUntilDiskFull(append: () => Promise<void>): Promise<void> {
     assert.equal(detail?.reason, Reason.DISK_FULL);
     if (/free_space_reserve/.test(message)) return;
     assert.match(message, /node's disk is full/);
-    assert.ok(performance.now() < end, `refused for ${againMs} ms, and never for the reserve: ${message}`);
+    assert.ok(performance.now() < end, `no error named the reserve within ${againMs} ms: ${message}`);
   }
 }
 
-/** Paced, because a node checks its free space only twice a second, and appends could use up the journal in between. */
+/**
+ * Appends until one is rejected. The appends are paced, because a node checks its free space only twice a second, and
+ * appends could use up the journal in between.
+ */
 async function firstRejection(append: () => Promise<void>): Promise<ConnectError> {
   for (const end = performance.now() + againMs; performance.now() < end; ) {
     try {

@@ -8,7 +8,7 @@ import { temporaryFolder } from "../support/data-folder.ts";
 import { RestartedFolder } from "./support/kill-cycles.ts";
 import type { Change, LoadOrders } from "./support/said.ts";
 
-const lives = 10;
+const runs = 10;
 /** Maximum number of appends before a process is killed. */
 const appendsMax = 600;
 /** Maximum number of kills during the recovery that follows. */
@@ -17,34 +17,34 @@ const killsMax = 5;
 const withinMicros = 60_000;
 const metAtLeast = 10;
 
-/** Truncations need uncommitted batches and trims need committed ones, so a folder gets only one of the two. */
+/** Truncations need uncommitted batches and trims need committed ones, so each test uses only one of the two. */
 const changes: readonly { name: string; changes: readonly Change[] }[] = [
   { name: "truncations, deletions and installations", changes: ["cut", "cut", "install", "remove"] },
   { name: "trims and installations", changes: ["trim", "install"] },
 ];
 
 for (const { name, changes: made } of changes) {
-  test(`kill -9 during recovery, after ${lives} runs with ${name}`, { timeout: 180_000 }, async () => {
+  test(`kill -9 during recovery, after ${runs} runs with ${name}`, { timeout: 180_000 }, async () => {
     const load: LoadOrders = {
       ...{ groups: 60, busyGroups: 30, inFlight: 40, payloadBytes: { from: 20, to: 3_000 }, largeOneIn: 40 },
-      ...{ segmentMaxBytes: 80_000, tailMaxBytes: 40_000, changes: made },
-      // This many changes can occasionally use up the journal's reserved space. One is then rejected and retried.
-      changesAfterRefusals: 0,
+      ...{ segmentMaxBytes: 80_000, unflushedMaxBytes: 40_000, changes: made },
+      // This many changes can occasionally use up the journal's reserved space. A change is then rejected and retried.
+      changesAfterRejections: 0,
     };
     const restarted = new RestartedFolder("recovery", temporaryFolder());
     const { random } = restarted;
     let [kills, met] = [0, 0];
-    for (let number = 0; number < lives; number++) {
+    for (let number = 0; number < runs; number++) {
       const appends = random.between(1, appendsMax);
       let acked = 0;
-      const { how } = await restarted.run(load, (said) => {
-        if (said[0] === "acked") acked += 1;
+      const { how } = await restarted.run(load, (report) => {
+        if (report[0] === "acked") acked += 1;
         return acked === appends ? 0 : undefined;
       });
       assert.equal(how, "SIGKILL");
       for (let again = random.between(1, killsMax); again > 0; again--) {
         const after = random.between(0, withinMicros);
-        const { underWay } = await restarted.run(undefined, (said) => (said[0] === "opening" ? after : undefined));
+        const { underWay } = await restarted.run(undefined, (report) => (report[0] === "opening" ? after : undefined));
         kills++;
         if (underWay.has("opening")) met++;
       }

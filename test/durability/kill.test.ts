@@ -49,7 +49,7 @@ interface Written {
   readonly name: string;
   readonly chain: StoredChain;
   serial: number;
-  /** Sent since the chain was last checked. */
+  /** The batches sent since the chain was last checked. */
   attempts: Attempt[];
 }
 
@@ -69,9 +69,9 @@ test(`kill -9, ${cycles} times`, { timeout: 900_000 }, async () => {
     const node = await startNode({ data });
     const found = await checkAll(node, all);
     kept += found.unacknowledged;
-    const fate = await appendUntilKilled(node, all, random.between(acknowledgements.from, acknowledgements.to));
-    acknowledged += fate.acknowledged;
-    unknown += fate.unknown;
+    const outcome = await appendUntilKilled(node, all, random.between(acknowledgements.from, acknowledgements.to));
+    acknowledged += outcome.acknowledged;
+    unknown += outcome.unknown;
     receipts.push(...all.flatMap(({ attempts }) => attempts.flatMap(({ receipt }) => receipt ?? [])));
   }
   assert.equal(receipts.length, acknowledged);
@@ -90,7 +90,7 @@ test(`kill -9, ${cycles} times`, { timeout: 900_000 }, async () => {
   });
   connection.close();
   assert.equal(await again.end("SIGTERM"), 0);
-  console.log(`kill: ${acknowledged} batches acknowledged, all there; of ${unknown} on their way ${kept} were kept`);
+  console.log(`kill: ${acknowledged} batches acknowledged, none lost; ${kept} of ${unknown} in flight were kept`);
 
   function nextAttempt(written: Written): Attempt {
     const writer = new RecordsWriter();
@@ -149,8 +149,8 @@ test(`kill -9, ${cycles} times`, { timeout: 900_000 }, async () => {
   }
 });
 
-test("the second reader finds in the killed folder the batch of every receipt", python, () => {
-  assert.ok(killed?.read, "the folder was not killed");
+test("the independent Python reader finds the batch of every receipt after the kill", python, () => {
+  assert.ok(killed?.read, "the previous test did not kill the node");
   const { batches, errors, status } = killed.read;
   assert.deepEqual([status, errors], [0, []]);
   const lineOf = (...parts: (number | bigint | string | undefined)[]) => parts.join(" ");
@@ -162,7 +162,7 @@ test("the second reader finds in the killed folder the batch of every receipt", 
   const missing = killed.receipts.filter(({ streamId, index, nextOffset, digest }) => {
     return !there.has(lineOf(streamId, index, nextOffset, Buffer.from(digest).toString("hex")));
   });
-  assert.deepEqual(missing, [], "these receipts are of batches that are not there");
+  assert.deepEqual(missing, [], "the batches of these receipts are missing");
   console.log(`kill: reader.py finds the batches of all ${killed.receipts.length} receipts`);
 });
 
@@ -175,7 +175,7 @@ async function checkAll(node: NodeProcess, all: readonly Written[]): Promise<{ u
     const { name, chain } = written;
     const found = await readOn(connection, name, chain, (batch) => {
       const attempt = attempts.next().value;
-      assert.ok(attempt, `${name} holds a batch more than was sent`);
+      assert.ok(attempt, `${name} holds more batches than were sent`);
       assert.ok(Buffer.from(attempt.payload).equals(batch.payload), `${name}: payload of batch ${batch.index}`);
       const { receipt } = attempt;
       if (receipt === undefined) {
@@ -195,7 +195,7 @@ async function checkAll(node: NodeProcess, all: readonly Written[]): Promise<{ u
   return { unacknowledged };
 }
 
-/** Reads from the chain's end to the stream's; false if there is no such stream. */
+/** Reads from the end of the chain to the end of the stream. Returns false if there is no such stream. */
 async function readOn(
   { client }: Connection,
   stream: string,

@@ -1,6 +1,7 @@
 /**
- * The cost of journal reclamation: over three laps of the ring with 500 busy streams, flushes must be large although
- * most batches are small. This catches a flush per batch, or per stream for each reclaimed file.
+ * The cost of journal reclamation: while the journal (a ring of files) wraps around three times with 500 busy streams,
+ * flushes must be large although most batches are small. This catches a flush per batch, or per stream for each
+ * reclaimed file.
  */
 
 import assert from "node:assert/strict";
@@ -58,9 +59,9 @@ test(`${laps} laps of the ring with ${streams} streams need at most one flush sy
   const smallBytes = flushBytes - directBytes;
   console.log(
     `laps: ${appendedBatches} appends in ${Math.round(performance.now() - begin)} ms, ${frameBytes >> 20} MiB of frames; ` +
-      `${syncs.flush} flush syncs for ${smallBytes >> 20} MiB of small batches and ${largeRounds} large rounds: ` +
+      `${syncs.flush} flush syncs for ${smallBytes >> 20} MiB of small batches and ${largeRounds} large batches: ` +
       `${Math.round(smallBytes / (syncs.flush - largeRounds) / 1024)} KiB each; ` +
-      `beside them ${syncs.folder} of folders, ${syncs.seal} seals, ${syncs.journal} of the journal; ${ringWaits} waits`,
+      `also ${syncs.folder} folder syncs, ${syncs.seal} seals, ${syncs.journal} journal syncs; ${ringWaits} waits`,
   );
   assert.ok(smallBytes > (laps - 1) * lapBytes * 0.7, `only ${smallBytes} bytes were flushed`);
   assert.ok(syncs.flush <= smallBytes / flushAtLeastBytes + largeRounds, `${syncs.flush} flush syncs`);

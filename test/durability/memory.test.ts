@@ -19,7 +19,7 @@ const megabyte = 1e6;
 const stream = "fast";
 const warmUpBytes = 160 * megabyte;
 /**
- * The peak depends on when garbage is collected. A node that kept what passes through it would grow by 320 MB or more.
+ * The peak depends on when garbage is collected. A node that retained the appended data would grow by 320 MB or more.
  */
 const growthMaxBytes = 150 * megabyte;
 const options = { timeout: isLong ? 1_800_000 : 300_000, ...unless(process.platform === "linux", "it reads /proc") };
@@ -61,7 +61,7 @@ test("memory stays flat while slow readers follow a fast stream", options, async
       const before = readers.map((reader) => reader.bytes);
       await staysFlat(node, () => append(client, 320 * megabyte));
       for (const [i, reader] of readers.entries()) {
-        await node.until("a reader went on", () => reader.bytes > (before[i] ?? 0) || undefined);
+        await node.until("a reader made progress", () => reader.bytes > (before[i] ?? 0) || undefined);
         assert.ok(reader.bytes < warmUpBytes, `a slow reader got ${reader.bytes} bytes`);
       }
     } finally {
@@ -97,9 +97,9 @@ async function staysFlat(node: NodeProcess, work: () => Promise<unknown>): Promi
   const before = peakBytes();
   await work();
   const after = peakBytes();
-  const said = `the peak was ${Math.round(before / megabyte)} MB after the warm-up, and ${Math.round(after / megabyte)} MB at the end`;
-  console.log(said);
-  assert.ok(after - before < growthMaxBytes, said);
+  const summary = `the peak was ${Math.round(before / megabyte)} MB after the warm-up, and ${Math.round(after / megabyte)} MB at the end`;
+  console.log(summary);
+  assert.ok(after - before < growthMaxBytes, summary);
 }
 
 /** A reader that consumes less than 0.5 MB a second. */

@@ -1,6 +1,6 @@
 /**
- * Recovery after a kill, with 10,000 streams and a full ring: it takes bounded time and memory, and every stream keeps
- * its end. The bounds are generous. `npm run bench -- start` measures the actual time.
+ * Recovery after a kill, with 10,000 streams and a full journal (the ring). It takes bounded time and memory, and no
+ * stream loses a batch. The bounds are generous. `npm run bench -- start` measures the actual time.
  */
 import assert from "node:assert/strict";
 import * as path from "node:path";
@@ -21,7 +21,7 @@ test(`${streams} streams and a full ring after kill -9`, { timeout: 480_000 }, a
   const node = await startWholeNode(data);
   const { report, readyMs, cpuMs, peakBytes, wrongEnds } = await startLog(data);
   console.log(
-    `start: ${streams} streams, ${batches} batches, ${ringBytesUsed >> 20} MiB of ring, ${report.unflushedBatches} batches only there; ` +
+    `start: ${streams} streams, ${batches} batches, ${ringBytesUsed >> 20} MiB of ring, ${report.unflushedBatches} unflushed batches; ` +
       `a node was ready after ${Math.round(node.readyMs)} ms with ${(node.peakBytes ?? 0) >> 20} MiB at most; ` +
       `the log alone after ${Math.round(readyMs)} ms, ${Math.round(cpuMs)} ms of CPU, ${peakBytes >> 20} MiB at most`,
   );

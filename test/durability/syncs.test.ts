@@ -31,7 +31,7 @@ const root = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-syncs-"));
 after(() => fs.rmSync(root, { recursive: true, force: true }));
 
 describe("syncs", () => {
-  test("500 streams need no more journal syncs for an append than one", { timeout: 300_000 }, async () => {
+  test("500 streams need no more journal syncs per append than one stream", { timeout: 300_000 }, async () => {
     const node = await startNode({ data: path.join(root, "streams") });
     const connection = connectTo(node.url);
     const many = Array.from({ length: streams }, (_, number) => `many/${number}`);
@@ -49,10 +49,10 @@ describe("syncs", () => {
     }
     connection.close();
     assert.equal(await node.end("SIGTERM"), 0, node.output());
-    const told = `journal syncs an append: one stream ${perAppend.one.toFixed(4)}, ${streams} ${perAppend.many.toFixed(4)}`;
-    console.log(told);
-    assert.ok(perAppend.many <= perAppend.one * noise, told);
-    assert.ok(perAppend.many < 0.4, told);
+    const summary = `journal syncs per append: one stream ${perAppend.one.toFixed(4)}, ${streams} streams ${perAppend.many.toFixed(4)}`;
+    console.log(summary);
+    assert.ok(perAppend.many <= perAppend.one * noise, summary);
+    assert.ok(perAppend.many < 0.4, summary);
   });
 
   const strace = unless(straceWorks(), "strace is missing or may not attach; syncs were counted by the log alone");

@@ -14,7 +14,7 @@ import { type BatchLine, batchLinesOf, openSmall } from "./folder.ts";
 
 export const hasPython = spawnSync("python3", ["--version"]).status === 0;
 /** Options of a test that needs python3. */
-export const python = unless(hasPython, "python3 is not there, in which the second reader is written");
+export const python = unless(hasPython, "python3 is not installed, and reader.py needs it");
 
 /** The output of reader.py. */
 export interface ReadByPage {

@@ -45,10 +45,10 @@ export function openSmall(path: string): Promise<DataFolder> {
 
 const removedEarly = 2;
 const removedLate = 40;
-const renewed = 500;
-/** Its replica was removed, and only its generation remains. */
-const letGo = 501;
-const groups = [1, removedEarly, 3, removedLate, renewed, letGo, 9007199254740];
+const rebuilt = 500;
+/** A group whose replica was removed, so that only its generation remains. */
+const movedAway = 501;
+const groups = [1, removedEarly, 3, removedLate, rebuilt, movedAway, 9007199254740];
 
 /** The logs of a folder, created if necessary, each in a new term and ready for appends. */
 export function openLogs(folder: DataFolder, random: Seeded): GroupLog[] {
@@ -107,21 +107,21 @@ export async function appendMuch(logs: readonly GroupLog[], random: Seeded, coun
  * An open folder with a history: a clean stop, a journal that has wrapped around, removed groups, one group created
  * again, one replica rebuilt, and one removed.
  */
-export async function livedFolder(data: string, random: Seeded): Promise<{ folder: DataFolder; logs: GroupLog[] }> {
+export async function agedFolder(data: string, random: Seeded): Promise<{ folder: DataFolder; logs: GroupLog[] }> {
   const first = await openSmall(data);
   await appendMuch(openLogs(first, random), random, 500);
   await first.remove(removedEarly);
   await first.close();
   const folder = await openSmall(data);
-  await folder.rebuild(newGroup(renewed, random));
+  await folder.rebuild(newGroup(rebuilt, random));
   const all = openLogs(folder, random);
   await appendMuch(all, random, 2400);
   await folder.remove(removedLate);
-  await folder.rebuild(newGroup(letGo, random), "it is wanted no more");
-  const logs = all.filter(({ group }) => group !== removedLate && group !== letGo);
+  await folder.rebuild(newGroup(movedAway, random), "the replica is no longer needed");
+  const logs = all.filter(({ group }) => group !== removedLate && group !== movedAway);
   await appendMuch(logs, random, 100);
   const { frameBytes, ringBytesMax } = folder.metrics;
-  assert.ok(frameBytes > ringBytesMax, "no file of the ring was used again");
+  assert.ok(frameBytes > ringBytesMax, "no journal file was reused");
   return { folder, logs };
 }
 

@@ -1,6 +1,6 @@
 /**
- * Data folders of released formats, as their versions wrote them. The current code opens each and finds the listed
- * contents. Data of a newer version is rejected with a clear error.
+ * Data folders of released formats, as the released versions wrote them. The current code opens each and finds the
+ * listed contents. Data of a newer version is rejected with a clear error.
  */
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
@@ -20,7 +20,7 @@ import { describeStreams, type Kept } from "./folders/kept.ts";
 const folders = fileURLToPath(new URL("./folders/", import.meta.url));
 const formats = fs.readdirSync(folders).filter((name) => /^v\d+$/.test(name));
 const hasTar = spawnSync("tar", ["--version"]).status === 0;
-const unpacking = unless(hasTar, "tar is not there, which unpacks the kept data folders");
+const unpacking = unless(hasTar, "tar is needed to unpack the kept data folders");
 const root = temporaryFolder();
 
 /** A copy of a kept folder. */
@@ -79,32 +79,32 @@ describe("a folder of a newer version is rejected with a clear error", () => {
   const newest = formats.at(-1) ?? "";
   const segmentOf = (data: string) => path.join(data, "groups/4/1/00000000000000000005.log");
 
-  const atStart: { name: string; spoil: (data: string) => void; says: RegExp }[] = [
+  const atStart: { name: string; modify: (data: string) => void; says: RegExp }[] = [
     {
-      name: "its id file says so",
-      spoil: (data) => change(path.join(data, "id"), (bytes) => sealed(withByte(bytes, 8, 2))),
+      name: "when its id file has that version",
+      modify: (data) => change(path.join(data, "id"), (bytes) => sealed(withByte(bytes, 8, 2))),
       says: /id.*newer version/,
     },
     {
-      name: "a frame's header says so",
-      spoil: (data) => changeFrame(data, (frame) => withByte(frame, 12, 2)),
+      name: "when a frame header has that version",
+      modify: (data) => changeFrame(data, (frame) => withByte(frame, 12, 2)),
       says: /frame.*newer version/i,
     },
     {
-      name: "a frame has an unknown kind",
-      spoil: (data) => changeFrame(data, (frame) => withByte(frame, 13, 9)),
+      name: "when a frame has an unknown kind",
+      modify: (data) => changeFrame(data, (frame) => withByte(frame, 13, 9)),
       says: /frame.*newer version/i,
     },
     {
-      name: "a batch's header in the journal says so",
-      spoil: (data) => changeFrame(data, (frame) => changeBatch(frame, frame.indexOf("TR\u0001", 64, "latin1") - 4)),
+      name: "when a batch header in the journal has that version",
+      modify: (data) => changeFrame(data, (frame) => changeBatch(frame, frame.indexOf("TR\u0001", 64, "latin1") - 4)),
       says: /batch.*newer version/i,
     },
   ];
-  for (const { name, spoil, says } of atStart) {
+  for (const { name, modify, says } of atStart) {
     test(name, { ...unpacking, timeout: 60_000 }, async () => {
       const data = unpacked(newest);
-      spoil(data);
+      modify(data);
       await assert.rejects(openSmall(data), (error) => {
         assert.ok(error instanceof DataFolderError, String(error));
         assert.match(error.message, says);
@@ -158,7 +158,7 @@ function changeBatch(bytes: Buffer, at: number): Buffer {
   return bytes;
 }
 
-/** Changes the newest frame; its CRC starts from the folder's key. */
+/** Changes the newest frame, and recomputes its CRC, which is seeded with the folder's key. */
 function changeFrame(data: string, by: (frame: Buffer) => Buffer): void {
   const key = fs.readFileSync(path.join(data, "id")).readUInt32LE(12);
   const { path: file, end } = newestFrame(data);

@@ -11,7 +11,7 @@ import { runtimeCommand } from "../support/runtime.ts";
 import { chooseSeed, seeded } from "../support/seeded.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
 import { folderPlaces, python, readByLog, readByPage } from "./both-readers.ts";
-import { batchLinesOf, livedFolder } from "./folder.ts";
+import { agedFolder, batchLinesOf } from "./folder.ts";
 
 const { place, copied } = folderPlaces();
 
@@ -19,7 +19,7 @@ describe("reader.py", () => {
   test("reads what the log reads, after a clean stop and after a kill", { ...python, timeout: 120_000 }, async () => {
     const random = seeded(chooseSeed("reader.py"), 100_000);
     const data = place();
-    const { folder } = await livedFolder(data, random);
+    const { folder } = await agedFolder(data, random);
     const killed = copied(data);
     const batches = await batchLinesOf(folder);
     await folder.close();
@@ -98,7 +98,7 @@ describe("reader.py", () => {
     assert.deepEqual(read.batches, batches);
     assert.equal(read.batches.filter(({ producer }) => producer !== null).length, 24);
     assert.equal(read.summary.fences, 2);
-    assert.equal(read.summary.producers, 6, "three checkpoints tell of both");
+    assert.equal(read.summary.producers, 6, "three checkpoints list both producers");
   });
 });
 

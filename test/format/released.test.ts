@@ -48,7 +48,7 @@ for (const archive of fs.readdirSync(archives)) {
       });
     }
 
-    test("a node of a cluster that is started as a standalone one is not ready", { timeout: 60_000 }, async () => {
+    test("a cluster node that is started as a standalone node is not ready", { timeout: 60_000 }, async () => {
       const dataFolder = path.join(root, "standalone");
       fs.cpSync(path.join(root, "cluster1"), dataFolder, { recursive: true });
       const node = await createNode({
@@ -104,7 +104,7 @@ async function assertSame({ url }: NodeProcess, folder: string): Promise<void> {
     const now = JSON.parse((await runCli(url, ["streams", "describe", name, "--json"])).stdout.toString());
     assert.equal(now.id, id);
     assert.deepEqual([now.logStart, now.highWatermark], [logStart, highWatermark], name);
-    // A cluster appends batches of its own when it gets a leader.
+    // A cluster appends control batches when it elects a leader, which changes the digest.
     if (now.nextIndex === nextIndex) assert.equal(now.digest, digest, name);
   }
 }

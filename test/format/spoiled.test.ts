@@ -1,6 +1,6 @@
 /**
- * Torn writes and corruption: reader.py, written from docs/format.md alone, must keep what recovery keeps, and reject
- * what it rejects.
+ * Torn writes and corruption: reader.py, written from docs/format.md alone, must keep and reject the same data as
+ * recovery does.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -13,14 +13,14 @@ import { systemHash } from "../../src/host/hash.ts";
 import { writeBatchHeader } from "../../src/log/batch-writer.ts";
 import { seeded } from "../support/seeded.ts";
 import { folderPlaces, newestFrame, newestSegment, once, python, readByLog, readByPage } from "./both-readers.ts";
-import { appendMuch, livedFolder, openLogs, openSmall } from "./folder.ts";
+import { agedFolder, appendMuch, openLogs, openSmall } from "./folder.ts";
 
 const { place, copied } = folderPlaces();
 
 describe("reader.py agrees with recovery when", () => {
   const killed = once(async () => {
     const data = place();
-    const { folder, logs } = await livedFolder(data, seeded(7, 100_000));
+    const { folder, logs } = await agedFolder(data, seeded(7, 100_000));
     // The last write is a flush, whose flushed position is not recorded yet.
     await logs[0]?.append({ kind: BatchKind.records, payload: new Uint8Array(70_000).fill(5), recordCount: 1 });
     const copy = copied(data);
@@ -28,36 +28,40 @@ describe("reader.py agrees with recovery when", () => {
     return copy;
   });
 
-  const cases: { name: string; spoil: (folder: string) => void; cuts: boolean }[] = [
-    { name: "nothing is wrong", spoil: () => {}, cuts: false },
+  const cases: { name: string; corrupt: (folder: string) => void; cuts: boolean }[] = [
+    { name: "nothing is wrong", corrupt: () => {}, cuts: false },
     {
       name: "the newest frame is torn",
-      spoil: (folder) => flip(newestFrame(folder).path, newestFrame(folder).end - 1),
+      corrupt: (folder) => flip(newestFrame(folder).path, newestFrame(folder).end - 1),
       cuts: false,
     },
-    { name: "a segment ends within a payload", spoil: (folder) => cutOff(newestSegment(folder), 100), cuts: true },
-    { name: "a segment ends within a header", spoil: (folder) => cutOff(newestSegment(folder), 70_100), cuts: true },
-    { name: "a bit of the last flush is flipped", spoil: (folder) => flip(newestSegment(folder), -20_000), cuts: true },
+    { name: "a segment ends within a payload", corrupt: (folder) => cutOff(newestSegment(folder), 100), cuts: true },
+    { name: "a segment ends within a header", corrupt: (folder) => cutOff(newestSegment(folder), 70_100), cuts: true },
+    {
+      name: "a bit of the last flush is flipped",
+      corrupt: (folder) => flip(newestSegment(folder), -20_000),
+      cuts: true,
+    },
     {
       name: "zeros follow a segment",
-      spoil: (folder) => fs.appendFileSync(newestSegment(folder), new Uint8Array(5000)),
+      corrupt: (folder) => fs.appendFileSync(newestSegment(folder), new Uint8Array(5000)),
       cuts: true,
     },
     {
       name: "old batches follow a segment",
-      spoil: (folder) => fs.appendFileSync(newestSegment(folder), fs.readFileSync(newestSegment(folder))),
+      corrupt: (folder) => fs.appendFileSync(newestSegment(folder), fs.readFileSync(newestSegment(folder))),
       cuts: true,
     },
     {
       name: "an index file has foreign content",
-      spoil: (folder) => fs.writeFileSync(newestSegment(folder).replace(/log$/, "index"), "something else"),
+      corrupt: (folder) => fs.writeFileSync(newestSegment(folder).replace(/log$/, "index"), "something else"),
       cuts: false,
     },
   ];
-  for (const { name, spoil, cuts } of cases) {
+  for (const { name, corrupt, cuts } of cases) {
     test(name, { ...python, timeout: 120_000 }, async () => {
       const folder = copied(await killed());
-      spoil(folder);
+      corrupt(folder);
       const byPage = readByPage(folder);
       assert.deepEqual(byPage.errors, []);
       const { batches, report } = await readByLog(folder);
@@ -81,10 +85,10 @@ describe("reader.py agrees with recovery when", () => {
     await folder.close();
     // A failed flush left these bytes, and the process was killed before it truncated them.
     const { index, offset, term, appendTimeMicros, digest } = end;
-    const stamp = { kind: BatchKind.records, group: log.group, index, baseOffset: offset, recordCount: 1 };
+    const fields = { kind: BatchKind.records, group: log.group, index, baseOffset: offset, recordCount: 1 };
     const payload = new Uint8Array(10).fill(2);
     const header = new Uint8Array(128);
-    writeBatchHeader(header, payload, { ...stamp, term, appendTimeMicros }, digest, systemHash);
+    writeBatchHeader(header, payload, { ...fields, term, appendTimeMicros }, digest, systemHash);
     fs.appendFileSync(newestSegment(copy), Buffer.concat([header, payload]));
     const byPage = readByPage(copy);
     assert.deepEqual(byPage.errors, []);
@@ -107,33 +111,38 @@ describe("reader.py and the log reject", () => {
     return copy;
   });
 
-  const cases: { name: string; spoil: (folder: string) => void; status: number; says: RegExp }[] = [
+  const cases: { name: string; corrupt: (folder: string) => void; status: number; says: RegExp }[] = [
     {
       name: "a journal with a bad frame before good ones",
-      spoil: (folder) => flip(path.join(folder, "journal/0"), 100_000),
+      corrupt: (folder) => flip(path.join(folder, "journal/0"), 100_000),
       status: 1,
       says: /corrupt/,
     },
     {
       name: "a journal whose newest file has a bad first frame",
-      spoil: (folder) => flip(newestFrame(folder).path, 100),
+      corrupt: (folder) => flip(newestFrame(folder).path, 100),
       status: 1,
       says: /corrupt/,
     },
     {
       name: "a journal that lacks a live file",
-      spoil: (folder) => fs.rmSync(path.join(folder, "journal/0")),
+      corrupt: (folder) => fs.rmSync(path.join(folder, "journal/0")),
       status: 1,
       says: /corrupt/,
     },
-    { name: "a corrupt id file", spoil: (folder) => flip(path.join(folder, "id"), 20), status: 1, says: /corrupt/ },
-    { name: "an id of version 2", spoil: (folder) => setVersion(path.join(folder, "id"), 2), status: 2, says: /newer/ },
+    { name: "a corrupt id file", corrupt: (folder) => flip(path.join(folder, "id"), 20), status: 1, says: /corrupt/ },
+    {
+      name: "an id of version 2",
+      corrupt: (folder) => setVersion(path.join(folder, "id"), 2),
+      status: 2,
+      says: /newer/,
+    },
   ];
-  for (const { name, spoil, status, says } of cases) {
+  for (const { name, corrupt, status, says } of cases) {
     test(name, { ...python, timeout: 120_000 }, async () => {
       const folder = copied(await killed());
       assert.equal(readByPage(folder).status, 0);
-      spoil(folder);
+      corrupt(folder);
       assert.equal(readByPage(folder).status, status);
       await assert.rejects(openSmall(folder), (error) => error instanceof DataFolderError && says.test(error.message));
       fs.rmSync(folder, { recursive: true });

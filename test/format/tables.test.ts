@@ -19,7 +19,7 @@ import {
 
 const page = fs.readFileSync(new URL("../../docs/format.md", import.meta.url), "utf8");
 
-/** The first column of the first table after `start`, without its header. */
+/** The rows of the first table after `start`, without its header. */
 function tableBehind(start: string): string[][] {
   const at = page.indexOf(start);
   assert.ok(at >= 0, `docs/format.md does not have "${start}"`);

@@ -26,7 +26,7 @@ const scenes = new Scenes();
 const { options } = scenes;
 const small = SmallVolume.mount(64 << 20);
 const dayMs = 86_400_000;
-/** So large that a batch goes to a segment at once. */
+/** Large enough that a batch is written directly to a segment. */
 const largeBytes = 400_000;
 
 function assertFired(alerts: Map<string, number>, ...expected: string[]): void {
@@ -49,7 +49,7 @@ describe("no alert fires", () => {
         await untilLed(nodes);
       });
       for (const node of nodes) {
-        // A new stream survives a stop only when its other replicas have their votes.
+        // A new stream survives a stop only once its other replicas are voters.
         await untilAll(nodes, /^tailrace_groups\{role="observer"\} 0/m);
         await until(async () => (await runCli(node.url, ["cluster", "status"])).code === 0);
         await node.process.end("SIGTERM");
@@ -299,7 +299,7 @@ async function corrupt(node: LoopbackNode, noticed: RegExp): Promise<void> {
   flipByte(segment ?? assert.fail(`no segment among ${files}`), largeBytes / 2);
   node.restart();
   await node.ready();
-  // A read ends before a corrupt batch. Only the one that begins there reports it.
+  // A read ends before a corrupt batch. Only a read that begins at that batch reports the corruption.
   let offset = 0n;
   await until(async () => {
     const start = { at: { case: "offset", value: offset } } as const;
@@ -311,7 +311,7 @@ async function corrupt(node: LoopbackNode, noticed: RegExp): Promise<void> {
 
 interface SlowLink {
   readonly address: string;
-  /** In each direction. */
+  /** The delay in each direction. */
   delayMs: number;
   close(): void;
 }

@@ -34,7 +34,7 @@ test("each query and each recording rule returns data", { timeout: 400_000, ...n
   const recorded = shippedRules().groups.flatMap(({ rules }) => rules.flatMap(({ record }) => record ?? []));
   let pending = [
     ...panels.flatMap(({ targets = [] }) => targets),
-    // No node is missing here. The alerts' tests have data of that rule.
+    // `tailrace:node_missing` has no data here, because no node is missing. The alert tests cover that rule.
     ...[...ofVariables, ...recorded].flatMap((expr) =>
       expr === "tailrace:node_missing" ? [] : { expr, legendFormat: "" },
     ),

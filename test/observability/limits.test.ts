@@ -1,4 +1,7 @@
-/** A limit is approached by about 1 % a minute. Its alert must fire before the first rejection, and no other alert. */
+/**
+ * Usage approaches a limit by about 1 % a minute. Only that limit's alert may fire, and it must fire before the first
+ * rejection.
+ */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as net from "node:net";
@@ -25,7 +28,7 @@ afterEach(() => {
 
 /**
  * @param limited Options of the node `a`.
- * @param begin Returns the work of one minute, which resolves with false at the first rejection.
+ * @param begin Returns a function that adds one minute's usage, and resolves with false at the first rejection.
  */
 async function approach(
   alert: string,
@@ -64,7 +67,7 @@ test("C123: the alert comes before the disk is down to its reserve", options, as
     await fill((await available()) - volumeBytes / 4);
     return async () => {
       await fill(volumeBytes / 100);
-      // A client would not notice for a long time: the node hands its streams over to other leaders.
+      // Check the metric: clients wouldn't notice for a long time, because the node transfers its leadership away.
       if ((await Metrics.of(node.url)).get("tailrace_disk_full") === 1) return false;
       await append(node);
       return true;
@@ -105,7 +108,7 @@ test("C123: the alert comes before the memory limit", { ...options, ...needsMoun
     fs.writeFileSync(path.join(groups, "memory.max"), `${limit}\n`);
     const body = new Uint8Array(1 << 20).fill(120);
     const head = `POST /v1/streams/s/records HTTP/1.1\r\nhost: localhost\r\ncontent-type: text/plain\r\ncontent-length: ${body.length + 1}\r\n\r\n`;
-    // Uploads that lack their last byte. Above the limit, a kernel would kill the node.
+    // Uploads that lack their last byte use up memory. Above the limit, the kernel would kill the node.
     return async () => {
       const socket = open(node);
       socket.write(head);
@@ -115,7 +118,7 @@ test("C123: the alert comes before the memory limit", { ...options, ...needsMoun
   });
 });
 
-/** Opens connections that stay, and resolves with whether the node serves each. */
+/** Opens connections and leaves them open. Resolves with whether the node serves all of them. */
 async function connect(node: LoopbackNode, count: number): Promise<boolean> {
   const served = () =>
     new Promise<boolean>((resolve) => {

@@ -1,4 +1,4 @@
-/** The /metrics of a standalone node. */
+/** The /metrics endpoint of a standalone node. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -133,7 +133,7 @@ describe("a standalone node", () => {
     ]);
     assert.equal(isOpen(), false);
     await connection.client.streams.getStream({ name: "dormant" });
-    assert.equal(isOpen(), true, "this is how a loaded log shows");
+    assert.equal(isOpen(), true, "a loaded log has open files");
   });
 
   test("C121: a stream has the times of its first and last record, and none without records", { timeout }, async () => {
@@ -167,7 +167,7 @@ describe("a standalone node", () => {
         );
       }
       const shown = [...(text ?? "").matchAll(/\d{4}-\d\d-\d\dT[\d:.]+Z/g)].map(([time]) => Date.parse(time));
-      // The first time is that of the creation.
+      // The first timestamp is the stream's creation time.
       assert.deepEqual(shown.slice(1), count === 0 ? [] : expected, `${state}: ${text}`);
     };
     const beginMs = Date.now();

@@ -1,4 +1,4 @@
-/** Series come and go with streams, consumers and nodes. */
+/** Metric series appear and disappear with streams, consumers and nodes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Code, ConnectError } from "@connectrpc/connect";

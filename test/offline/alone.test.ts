@@ -34,8 +34,8 @@ describe("a folder whose cluster is lost", () => {
     assert.match(stdout.toString(), /^cluster: this folder starts a new cluster with a new id, /m);
     assert.match(stdout.toString(), /^this disk is now the voter of 2 logs$/m);
     const other = fs.readFileSync(path.join(folder, "id"));
-    assert.notDeepEqual(other.subarray(16, 32), id.subarray(16, 32), "it is another disk");
-    assert.deepEqual(other.subarray(32, 64), id.subarray(32, 64), "it is the same node");
+    assert.notDeepEqual(other.subarray(16, 32), id.subarray(16, 32), "the disk id is new");
+    assert.deepEqual(other.subarray(32, 64), id.subarray(32, 64), "the node id is unchanged");
     assert.notDeepEqual(await clusterIdOf(copied(folder)), clusterId);
 
     const node = await startNode({ data: folder });
@@ -55,13 +55,13 @@ describe("a folder whose cluster is lost", () => {
 
   test("lists the streams that had no replica here, which start again empty", { timeout }, async () => {
     const folder = copied((await leftBehind()).data);
-    await letGo(folder, "small");
+    await removeReplica(folder, "small");
     const { code, stdout } = await runCli(nowhere, ["repair", folder, "--alone"]);
     assert.equal(code, 0);
     const lines = stdout.toString().split("\n");
-    const said = lines.filter((line) => line.endsWith(": will be empty when the node starts"));
-    assert.equal(said.length, 1, stdout.toString());
-    assert.match(said[0] ?? "", /"small"/);
+    const emptied = lines.filter((line) => line.endsWith(": will be empty when the node starts"));
+    assert.equal(emptied.length, 1, stdout.toString());
+    assert.match(emptied[0] ?? "", /"small"/);
     const node = await startNode({ data: folder });
     const { client, close } = connectTo(node.url);
     for (const [stream, kept] of [
@@ -94,8 +94,8 @@ describe("a folder whose cluster is lost", () => {
   });
 });
 
-/** Does what a node does when a stream is moved away from it. */
-async function letGo(data: string, stream: string): Promise<void> {
+/** Removes a stream's replica, as a node does when the stream is moved away. */
+async function removeReplica(data: string, stream: string): Promise<void> {
   const folder = await openFolder(data);
   try {
     const { id } = (await streamsOf(folder)).get(stream);
@@ -111,7 +111,7 @@ async function letGo(data: string, stream: string): Promise<void> {
   }
 }
 
-/** Opens the folder to read it, which changes its files. */
+/** Reads the cluster id. This opens the folder, which changes its files. */
 function clusterIdOf(data: string): Promise<Uint8Array> {
   return withStreams(data, async ({ clusterId }) => clusterId.slice());
 }

@@ -1,7 +1,7 @@
 /** Ways to corrupt a folder, each with the report that verify must give. */
 import * as fs from "node:fs";
 import * as path from "node:path";
-import { batchesIn, flip, forge, framesIn, headerBytes, rewrite, segmentsOf, stampGroup } from "./folders.ts";
+import { batchesIn, flip, forge, framesIn, headerBytes, rewrite, segmentsOf, setGroup } from "./folders.ts";
 
 /** A loss, as verify reports it. */
 export interface Lost {
@@ -34,7 +34,7 @@ const batch = (index: number, offset: number, count = 1, records = count): Lost 
 export interface Corruption {
   readonly name: string;
   /** Corrupts the folder, and returns the expected finding. */
-  readonly spoil: (data: string, large: number, small: number) => Expected;
+  readonly corrupt: (data: string, large: number, small: number) => Expected;
   readonly says: RegExp;
 }
 
@@ -42,7 +42,7 @@ export interface Corruption {
 export const corruptions: readonly Corruption[] = [
   {
     name: "a bit of a batch's header",
-    spoil: (data, large) => {
+    corrupt: (data, large) => {
       const [, second = ""] = segmentsOf(data, large);
       const { position, index } = batchesIn(data, second)[1] ?? { position: 0, index: 0 };
       flip(data, second, position + 20);
@@ -52,7 +52,7 @@ export const corruptions: readonly Corruption[] = [
   },
   {
     name: "a bit of a payload",
-    spoil: (data, large) => {
+    corrupt: (data, large) => {
       const [first = ""] = segmentsOf(data, large);
       const { position, index } = batchesIn(data, first)[3] ?? { position: 0, index: 0 };
       flip(data, first, position + headerBytes + 1000);
@@ -62,7 +62,7 @@ export const corruptions: readonly Corruption[] = [
   },
   {
     name: "a bit of the newest batch",
-    spoil: (data, large) => {
+    corrupt: (data, large) => {
       const last = segmentsOf(data, large).at(-1) ?? "";
       const { position, index, length } = batchesIn(data, last).at(-1) ?? { position: 0, index: 0, length: 0 };
       flip(data, last, position + length - 1);
@@ -72,7 +72,7 @@ export const corruptions: readonly Corruption[] = [
   },
   {
     name: "the magic of a segment's first batch",
-    spoil: (data, large) => {
+    corrupt: (data, large) => {
       const [, second = ""] = segmentsOf(data, large);
       flip(data, second, 4);
       const [{ index } = { index: 0 }] = batchesIn(data, second);
@@ -82,7 +82,7 @@ export const corruptions: readonly Corruption[] = [
   },
   {
     name: "a frame of the journal",
-    spoil: (data) => {
+    corrupt: (data) => {
       const [, , third] = framesIn(data, "journal/0");
       const { position = 0, length = 0 } = third ?? {};
       flip(data, "journal/0", position + length - 1);
@@ -93,7 +93,7 @@ export const corruptions: readonly Corruption[] = [
   },
   {
     name: "the journal's file missing",
-    spoil: (data) => {
+    corrupt: (data) => {
       fs.rmSync(path.join(data, "journal/0"));
       return { file: "journal", from: 0 };
     },
@@ -101,7 +101,7 @@ export const corruptions: readonly Corruption[] = [
   },
   {
     name: "a bit of the id file",
-    spoil: (data) => {
+    corrupt: (data) => {
       flip(data, "id", 40);
       return { file: "id", from: 40 };
     },
@@ -109,7 +109,7 @@ export const corruptions: readonly Corruption[] = [
   },
   {
     name: "an id file of zeros",
-    spoil: (data) => {
+    corrupt: (data) => {
       fs.writeFileSync(path.join(data, "id"), new Uint8Array(128));
       return { file: "id", from: 0 };
     },
@@ -117,7 +117,7 @@ export const corruptions: readonly Corruption[] = [
   },
   {
     name: "a segment missing in the middle",
-    spoil: (data, large) => {
+    corrupt: (data, large) => {
       const [, second = ""] = segmentsOf(data, large);
       const batches = batchesIn(data, second);
       fs.rmSync(path.join(data, second));
@@ -128,7 +128,7 @@ export const corruptions: readonly Corruption[] = [
   },
   {
     name: "the newest segment missing",
-    spoil: (data, large) => {
+    corrupt: (data, large) => {
       const last = segmentsOf(data, large).at(-1) ?? "";
       const batches = batchesIn(data, last);
       fs.rmSync(path.join(data, last));
@@ -139,7 +139,7 @@ export const corruptions: readonly Corruption[] = [
   },
   {
     name: "a sealed segment truncated within a batch",
-    spoil: (data, large) => {
+    corrupt: (data, large) => {
       const [first = ""] = segmentsOf(data, large);
       const { position, index, length } = batchesIn(data, first).at(-1) ?? { position: 0, index: 0, length: 0 };
       fs.truncateSync(path.join(data, first), position + length - 7);
@@ -149,7 +149,7 @@ export const corruptions: readonly Corruption[] = [
   },
   {
     name: "the newest segment truncated",
-    spoil: (data, large) => {
+    corrupt: (data, large) => {
       const last = segmentsOf(data, large).at(-1) ?? "";
       const { position, index } = batchesIn(data, last).at(-1) ?? { position: 0, index: 0 };
       fs.truncateSync(path.join(data, last), position);
@@ -159,11 +159,11 @@ export const corruptions: readonly Corruption[] = [
   },
   {
     name: "a segment of another stream in the place of one",
-    spoil: (data, large, small) => {
+    corrupt: (data, large, small) => {
       const [, second = ""] = segmentsOf(data, large);
       const batches = batchesIn(data, second);
       const bytes = fs.readFileSync(path.join(data, second));
-      for (const { position, length } of batches) stampGroup(bytes.subarray(position, position + length), small);
+      for (const { position, length } of batches) setGroup(bytes.subarray(position, position + length), small);
       fs.writeFileSync(path.join(data, second), bytes);
       const lost = batch(batches[0]?.index ?? 0, 4, batches.length, batches.length - 1);
       return { file: second, from: 0, stream: "large", lost };
@@ -172,7 +172,7 @@ export const corruptions: readonly Corruption[] = [
   },
   {
     name: "another segment of the stream in the place of one",
-    spoil: (data, large) => {
+    corrupt: (data, large) => {
       const [first = "", second = ""] = segmentsOf(data, large);
       const batches = batchesIn(data, second);
       fs.copyFileSync(path.join(data, first), path.join(data, second));
@@ -182,8 +182,8 @@ export const corruptions: readonly Corruption[] = [
     says: /the file holds the segment that begins with batch 0, which belongs in 0+\.log/,
   },
   {
-    name: "a batch with other records and right checksums",
-    spoil: (data, large) => {
+    name: "a batch with altered records and valid checksums",
+    corrupt: (data, large) => {
       const [, second = ""] = segmentsOf(data, large);
       const { position, length, index } = batchesIn(data, second)[2] ?? { position: 0, length: 0, index: 0 };
       const bytes = fs.readFileSync(path.join(data, second));
@@ -194,8 +194,8 @@ export const corruptions: readonly Corruption[] = [
     says: /digest that doesn't match the batch before it/,
   },
   {
-    name: "a newest batch that was rewritten with right checksums and digest",
-    spoil: (data, large) => {
+    name: "a newest batch that was rewritten with valid checksums and digest",
+    corrupt: (data, large) => {
       const last = segmentsOf(data, large).at(-1) ?? "";
       const [before, newest] = batchesIn(data, last).slice(-2);
       const bytes = fs.readFileSync(path.join(data, last));
@@ -208,7 +208,7 @@ export const corruptions: readonly Corruption[] = [
   },
   {
     name: "bytes after the end of a sealed segment",
-    spoil: (data, large) => {
+    corrupt: (data, large) => {
       const [first = ""] = segmentsOf(data, large);
       const { size } = fs.statSync(path.join(data, first));
       fs.appendFileSync(path.join(data, first), new Uint8Array(500));

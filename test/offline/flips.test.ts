@@ -7,7 +7,7 @@ import { type CheckedFolder, checkFolder } from "../../src/cli/offline/folder-ch
 import { readingFolder } from "../../src/cli/offline/open-folder.ts";
 import { systemHash } from "../../src/host/hash.ts";
 import { once, python, readByPage } from "../format/both-readers.ts";
-import { appendMuch, livedFolder } from "../format/folder.ts";
+import { agedFolder, appendMuch } from "../format/folder.ts";
 import { chooseSeed, seeded } from "../support/seeded.ts";
 import { batchesIn, copied, fingerprint, flip, framesIn, place } from "./folders.ts";
 
@@ -15,11 +15,11 @@ const timeout = 200_000;
 const seed = chooseSeed("flips");
 
 /** A folder whose journal has wrapped around, after a clean stop or a kill. */
-function lived(isClean: boolean): () => Promise<string> {
+function aged(isClean: boolean): () => Promise<string> {
   return once(async () => {
     const data = place();
     const random = seeded(seed, 100_000);
-    const { folder, logs } = await livedFolder(data, random);
+    const { folder, logs } = await agedFolder(data, random);
     if (!isClean) await appendMuch(logs, random, 200);
     const copy = copied(data);
     await folder.close();
@@ -27,7 +27,7 @@ function lived(isClean: boolean): () => Promise<string> {
   });
 }
 
-const folders = { "after a clean stop": lived(true), "after a kill": lived(false) };
+const folders = { "after a clean stop": aged(true), "after a kill": aged(false) };
 
 function check<T>(data: string, use: (checked: CheckedFolder) => T): Promise<T> {
   return readingFolder(data, (folder) => checkFolder(folder, { hash: systemHash }, async (checked) => use(checked)));
@@ -94,7 +94,7 @@ describe("one flipped bit is found", () => {
         const expected = corruptions.some(({ file: where, position }) => {
           return where === file && position >= bit.from && position <= bit.position;
         });
-        assert.ok(expected, `bit ${which} of ${JSON.stringify(bit)} is not told of in ${JSON.stringify(corruptions)}`);
+        assert.ok(expected, `bit ${which} of ${JSON.stringify(bit)} is not reported in ${JSON.stringify(corruptions)}`);
         flip(data, file, bit.position, which);
       }
       assert.equal(fs.existsSync(path.join(data, "aside")), false);

@@ -72,15 +72,15 @@ export function copied(data: string): string {
 
 /**
  * Gives logs two more voters, as in a cluster of three that has lost the other two nodes.
- * @param wanted All logs by default.
+ * @param groups The logs to change. Default: all.
  */
-export async function oneOfThree(data: string, wanted?: readonly number[]): Promise<void> {
+export async function oneOfThree(data: string, groups?: readonly number[]): Promise<void> {
   const folder = await openFolder(data);
   const others: StoredReplica[] = [1, 2].map((number) => {
     return { diskId: new Uint8Array(16).fill(number), generation: 0, nodeId: `other-${number}` };
   });
   const payload = encodeVoters([{ diskId: folder.diskId, generation: 0, nodeId: "self" }, ...others]);
-  for (const group of wanted ?? [...folder.groups()]) {
+  for (const group of groups ?? [...folder.groups()]) {
     await folder.log(group)?.append({ kind: BatchKind.voters, payload, recordCount: 0, note: payload });
   }
   await folder.close();
@@ -145,7 +145,7 @@ export function sumOf(bytes: Buffer): void {
 }
 
 /** Changes the group of a batch, and keeps it valid. */
-export function stampGroup(batch: Buffer, group: number): void {
+export function setGroup(batch: Buffer, group: number): void {
   batch.writeBigUInt64LE(BigInt(group), 16);
   sumOf(batch.subarray(0, headerBytes));
 }

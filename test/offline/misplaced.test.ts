@@ -23,7 +23,7 @@ interface Files {
 
 interface Case {
   readonly name: string;
-  readonly spoil: (data: string, files: Files) => void;
+  readonly misplace: (data: string, files: Files) => void;
   /** Each file that is renamed, and its right name. */
   readonly renames: (files: Files) => Record<string, string>;
   /** Records of the stream that the repair keeps; all by default. */
@@ -31,18 +31,18 @@ interface Case {
   /** Records that verify reports as lost. */
   readonly lost?: number;
   /** Whether another file had one of the right names. */
-  readonly hasAside?: boolean;
+  readonly hasQuarantine?: boolean;
 }
 
 const cases: readonly Case[] = [
   {
     name: "two swapped names, including the first segment's",
-    spoil: (data, { first, second }) => swap(data, first, second),
+    misplace: (data, { first, second }) => swap(data, first, second),
     renames: ({ first, second }) => ({ [first]: second, [second]: first }),
   },
   {
     name: "three names in a cycle, with their index files",
-    spoil: (data, { first, second, last }) => {
+    misplace: (data, { first, second, last }) => {
       for (const kind of ["log", "index"]) {
         const [one, two, three] = [first, second, last].map((name) => name.replace(/log$/, kind));
         swap(data, one ?? "", two ?? "");
@@ -53,17 +53,17 @@ const cases: readonly Case[] = [
   },
   {
     name: "a segment whose name is not a segment name",
-    spoil: (data, { second }) => fs.renameSync(path.join(data, second), path.join(data, numbered(second, 8))),
+    misplace: (data, { second }) => fs.renameSync(path.join(data, second), path.join(data, numbered(second, 8))),
     renames: ({ second }) => ({ [numbered(second, 8)]: second }),
   },
   {
     name: "a segment that an interrupted repair left under a temporary name",
-    spoil: (data, { first }) => fs.renameSync(path.join(data, first), path.join(data, path.dirname(first), "x")),
+    misplace: (data, { first }) => fs.renameSync(path.join(data, first), path.join(data, path.dirname(first), "x")),
     renames: ({ first }) => ({ [path.join(path.dirname(first), "x")]: first }),
   },
   {
     name: "a segment in another stream's folder",
-    spoil: (data, { last, small }) => {
+    misplace: (data, { last, small }) => {
       fs.mkdirSync(path.join(data, small), { recursive: true });
       fs.renameSync(path.join(data, last), path.join(data, small, path.basename(last)));
     },
@@ -71,23 +71,23 @@ const cases: readonly Case[] = [
   },
   {
     name: "a segment that was moved away and replaced by a copy of another one",
-    spoil: (data, { first, second }) => {
+    misplace: (data, { first, second }) => {
       fs.renameSync(path.join(data, second), path.join(data, numbered(second, 8)));
       fs.copyFileSync(path.join(data, first), path.join(data, second));
     },
     renames: ({ second }) => ({ [numbered(second, 8)]: second }),
-    hasAside: true,
+    hasQuarantine: true,
   },
   {
     name: "swapped names, and the last segment overwritten by a copy",
-    spoil: (data, { first, second, last }) => {
+    misplace: (data, { first, second, last }) => {
       fs.copyFileSync(path.join(data, first), path.join(data, last));
       swap(data, first, second);
     },
     renames: ({ first, second }) => ({ [first]: second, [second]: first }),
     kept: 8,
     lost: 2,
-    hasAside: true,
+    hasQuarantine: true,
   },
 ];
 
@@ -102,14 +102,14 @@ const stopped = {
 
 for (const [when, make] of Object.entries(stopped)) {
   describe(`misplaced segments are reported and renamed ${when}`, () => {
-    for (const { name, spoil, renames, kept = largeRecords, lost = 0, hasAside = false } of cases) {
+    for (const { name, misplace, renames, kept = largeRecords, lost = 0, hasQuarantine = false } of cases) {
       test(name, { timeout }, async () => {
         const folder = await make();
         const data = copied(folder.data);
         const [first = "", second = "", last = ""] = segmentsOf(data, folder.large);
         const contents = [first, second, last].map((file) => fs.readFileSync(path.join(data, file)));
         const files = { first, second, last, small: `groups/${folder.small}/1` };
-        spoil(data, files);
+        misplace(data, files);
         const before = fingerprint(data);
 
         const { stdout, code } = await runCli(nowhere, ["verify", data, "--json"]);
@@ -131,7 +131,7 @@ for (const [when, make] of Object.entries(stopped)) {
         const repaired = await runCli(nowhere, ["repair", data, "--accept-loss"]);
         assert.deepEqual([repaired.code, repaired.stderr], [0, ""]);
         assert.match(repaired.stdout.toString(), /^repaired: the folder is intact/m);
-        assert.equal(fs.existsSync(path.join(data, "aside")), hasAside);
+        assert.equal(fs.existsSync(path.join(data, "aside")), hasQuarantine);
         const whole = await runCli(nowhere, ["verify", data, "--json"]);
         const after: typeof report = JSON.parse(whole.stdout.toString());
         assert.equal(whole.code, 0);

@@ -1,6 +1,7 @@
 /**
  * A node may be killed after it has recorded a truncation (`cut`), but before it has applied it to the files
- * (`cutDone`). A repair that replaces the journal must not bring the truncated batches back.
+ * (`cutDone`). Such a truncation is called open. A repair that replaces the journal must not bring the truncated
+ * batches back.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -37,7 +38,7 @@ function appendLarge(log: GroupLog, startsSegment = false) {
  * A follower's folder. Its stream "large" got three more records, and was truncated to the first one.
  * @param isFinished If false, the disk is too full to apply the truncation to the files.
  * @param afterwards Runs after the truncation.
- * @param options.isAtSegmentEnd The second record begins a segment. The third one always does.
+ * @param options.isAtSegmentEnd The second record begins a segment. The third record always does.
  */
 async function truncated(
   isFinished: boolean,

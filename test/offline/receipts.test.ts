@@ -43,13 +43,13 @@ async function verdicts(node: RestartedNode, stream: string, receipts: string): 
   const { code, stdout, stderr } = await verify(node, stream, receipts, "--json");
   assert.equal(stderr, "");
   const lines = stdout.toString().trim().split("\n");
-  const said: Verdict[] = lines.map((line) => JSON.parse(line));
-  assert.equal(code, said.every(({ proven }) => proven) ? 0 : 1);
-  return said;
+  const parsed: Verdict[] = lines.map((line) => JSON.parse(line));
+  assert.equal(code, parsed.every(({ proven }) => proven) ? 0 : 1);
+  return parsed;
 }
 
 describe("receipts", () => {
-  test("in the forms of the command line, HTTP and the proto are proven across kills and segments", {
+  test("in the command line, HTTP and protobuf formats are proven across kills and segments", {
     timeout,
   }, async () => {
     await serving(async (node) => {

@@ -26,7 +26,7 @@ const seed = chooseSeed("repair after flips");
 const disk = { ...nodeDisk(), lock: async () => ({ release: async () => {} }) };
 
 /** A folder after several starts, and the records of each stream. The last 4 bytes of a value are its number. */
-const lived = once(async () => {
+const aged = once(async () => {
   const data = place();
   const random = seeded(seed, 700_000);
   const counts = new Map<string, number>();
@@ -43,9 +43,10 @@ const lived = once(async () => {
       counts.set(name, number + 1);
     };
     for (let at = 0; at < 150; at++) await append(`s/${random.between(0, 11)}`, someBytes(random));
-    // Its frame records the flushed positions of all direct writes. Corruption above them would look like a torn write.
+    // This append's frame records the flushed positions of all direct writes. Corruption above those positions would
+    // look like a torn write.
     await append("s/0", 0);
-    // The last start ends as by a kill, with no write in flight.
+    // Copy the open folder after the last start, to simulate a kill with no write in flight.
     if (start === 2) copy = copied(data);
     await folder.close();
   }
@@ -108,7 +109,7 @@ function flipSome(data: string, random: Seeded): string[] {
   });
 }
 
-async function isDamaged(data: string): Promise<boolean> {
+async function isCorrupt(data: string): Promise<boolean> {
   return await checkFolder({ path: data, disk }, { hash: systemHash }, async ({ findings }) => {
     return findings.some(({ kind }) => kind === "damage");
   });
@@ -116,26 +117,26 @@ async function isDamaged(data: string): Promise<boolean> {
 
 describe("a repaired folder", () => {
   test("has a prefix of each stream, and all records unless a loss was reported", { timeout }, async () => {
-    const { data: whole, counts } = await lived();
+    const { data: whole, counts } = await aged();
     const random = seeded(seed + 1, 8);
     let repaired = 0;
     for (let round = 0; round < rounds; round++) {
       const data = copied(whole);
       const flips = flipSome(data, random);
-      const said: string[] = [];
-      const say = async (lines: readonly string[]) => {
-        said.push(...lines);
+      const printed: string[] = [];
+      const print = async (lines: readonly string[]) => {
+        printed.push(...lines);
       };
-      if (await isDamaged(data)) {
+      if (await isCorrupt(data)) {
         repaired += 1;
-        await repairOn(disk, data, { acceptLoss: true }, say).catch((error: unknown) => {
+        await repairOn(disk, data, { acceptLoss: true }, print).catch((error: unknown) => {
           // Two flips in the id file can't be repaired.
           if (flips.filter((one) => one.startsWith("id ")).length < 2) throw error;
           fs.copyFileSync(path.join(whole, "id"), path.join(data, "id"));
         });
       }
-      const expected = `${flips.join(", ")}\n${said.join("\n")}`;
-      assert.equal(await isDamaged(data), false, expected);
+      const expected = `${flips.join(", ")}\n${printed.join("\n")}`;
+      assert.equal(await isCorrupt(data), false, expected);
       const folder = await openFolder(data);
       const streams = await streamsOf(folder);
       for (const { name } of streams.list({ prefix: "s/", limit: 100 }).streams) {
@@ -148,17 +149,17 @@ describe("a repaired folder", () => {
         );
         const all = counts.get(name) ?? 0;
         assert.ok(numbers.length <= all, expected);
-        const isTold = said.some((line) => line.includes(`"${name}"`) || line.startsWith("journal:"));
-        if (!isTold && !flips.some((one) => one.startsWith("journal")))
+        const isReported = printed.some((line) => line.includes(`"${name}"`) || line.startsWith("journal:"));
+        if (!isReported && !flips.some((one) => one.startsWith("journal")))
           assert.equal(numbers.length, all, `${name}: ${expected}`);
         const { startOffset } = await stream.append(payloadOf(makeValue(numbers.length, someBytes(random), random)));
         assert.equal(startOffset, numbers.length, expected);
       }
       await folder.close();
-      assert.equal(await isDamaged(data), false, expected);
+      assert.equal(await isCorrupt(data), false, expected);
       fs.rmSync(path.dirname(data), { recursive: true });
     }
-    console.log(`# ${repaired} of ${rounds} folders were damaged`);
+    console.log(`# ${repaired} of ${rounds} folders were corrupt`);
     assert.ok(repaired > 0);
   });
 });

@@ -105,11 +105,11 @@ function keptOf({ lost }: { lost?: { firstOffset: number } }): number {
 const ofSegments = corruptions.filter(({ name }) => !/journal|id file/.test(name));
 
 describe("a corrupt stream is kept up to the corruption", () => {
-  for (const { name, spoil } of ofSegments) {
+  for (const { name, corrupt } of ofSegments) {
     test(name, { timeout }, async () => {
       const folder = await cleanly();
       const data = copied(folder.data);
-      const expected = spoil(data, folder.large, folder.small);
+      const expected = corrupt(data, folder.large, folder.small);
       const kept = keptOf(expected);
       const before = fingerprint(data);
 
@@ -150,14 +150,14 @@ describe("a corrupt stream is kept up to the corruption", () => {
     flip(data, second, position + headerBytes + 5);
     const [bytesOfSecond, bytesOfThird] = [second, third].map((file) => fs.readFileSync(path.join(data, file)));
     assert.equal((await repair(data, "--accept-loss")).code, 0);
-    const aside = path.join(data, "aside/1");
+    const quarantine = path.join(data, "aside/1");
     assert.deepEqual(
-      fs.readFileSync(path.join(aside, `${second}.from-${position}`)),
+      fs.readFileSync(path.join(quarantine, `${second}.from-${position}`)),
       bytesOfSecond?.subarray(position),
     );
-    assert.deepEqual(fs.readFileSync(path.join(aside, third)), bytesOfThird);
+    assert.deepEqual(fs.readFileSync(path.join(quarantine, third)), bytesOfThird);
     assert.deepEqual(fs.readFileSync(path.join(data, second)), bytesOfSecond?.subarray(0, position));
-    const report = JSON.parse(fs.readFileSync(path.join(aside, "report.json"), "utf8"));
+    const report = JSON.parse(fs.readFileSync(path.join(quarantine, "report.json"), "utf8"));
     assert.deepEqual([report.whole, report.findings[0].file], [false, second]);
   });
 
@@ -170,8 +170,8 @@ describe("a corrupt stream is kept up to the corruption", () => {
     const [first = ""] = segmentsOf(data, folder.large);
     flip(data, first, (batchesIn(data, first)[2]?.position ?? 0) + 20);
     assert.equal((await repair(data, "--accept-loss")).code, 0);
-    const aside = path.join(data, "aside/1", path.dirname(first), "from-journal");
-    assert.ok(fs.readFileSync(aside).includes("only in the journal"));
+    const quarantine = path.join(data, "aside/1", path.dirname(first), "from-journal");
+    assert.ok(fs.readFileSync(quarantine).includes("only in the journal"));
     await assertServed(data, 0);
   });
 });
@@ -264,7 +264,7 @@ function hasRecord(data: string, position: number, kind: number, group: number):
 
 test("a journal that lost the removal of a deleted stream does not bring it back", { timeout }, async () => {
   const data = copied((await cleanly()).data);
-  // A clean stop would write a snapshot with all streams.
+  // Kill the node, because a clean stop would write a snapshot with all streams.
   const id = await serving(
     data,
     async (client) => {
@@ -307,7 +307,7 @@ describe("a catalogue that lost batches is rebuilt from the remaining streams", 
     await assertWhole(data);
   }
 
-  /** Repairs a journal that lost the records of "small" from 3 on. Then the whole catalogue is in a segment. */
+  /** Repairs a journal that lost the records of "small" from 3 on. Afterwards the whole catalogue is in a segment. */
   async function moveToSegments(data: string): Promise<void> {
     flip(data, "journal/0", frameWith(data, "journal/0", "small 3").position + 100);
     assert.equal((await repair(data, "--accept-loss")).code, 0);
@@ -316,7 +316,7 @@ describe("a catalogue that lost batches is rebuilt from the remaining streams", 
   test("if the frame with its first record is corrupt", { timeout }, async () => {
     const folder = await cleanly();
     const data = copied(folder.data);
-    corruptions.find(({ name }) => name === "a frame of the journal")?.spoil(data, folder.large, folder.small);
+    corruptions.find(({ name }) => name === "a frame of the journal")?.corrupt(data, folder.large, folder.small);
     assert.match(
       (await repair(data)).stdout.toString(),
       /catalogue \(_meta\): rebuilt from the remaining streams \(2\)/,
@@ -483,7 +483,7 @@ describe("repair", () => {
 
   const kinds: {
     name: string;
-    spoil: Corruption["spoil"] | ((data: string) => Promise<void>) | undefined;
+    corrupt: Corruption["spoil"] | ((data: string) => Promise<void>) | undefined;
     flags: object;
     large: number;
     small: number;
@@ -492,7 +492,7 @@ describe("repair", () => {
   }[] = [
     {
       name: "of names",
-      spoil: (data, large) => {
+      corrupt: (data, large) => {
         const [first = "", second = "", last = ""] = segmentsOf(data, large);
         swap(data, first, last);
         swap(data, second, last);
@@ -505,14 +505,14 @@ describe("repair", () => {
     },
     {
       name: "of a stream",
-      spoil: ofSegments.find(({ name }) => name === "a bit of a batch's header")?.spoil,
+      corrupt: ofSegments.find(({ name }) => name === "a bit of a batch's header")?.corrupt,
       flags: { acceptLoss: true },
       large: 4,
       small: smallRecords,
     },
     {
       name: "of the journal",
-      spoil: (data: string) => {
+      corrupt: (data: string) => {
         const { position } = frameWith(data, "journal/0", "small 2");
         flip(data, "journal/0", position + 100);
         return { file: "journal/0", from: position };
@@ -523,37 +523,37 @@ describe("repair", () => {
     },
     {
       name: "of the catalogue",
-      spoil: corruptions.find(({ name }) => name === "a frame of the journal")?.spoil,
+      corrupt: corruptions.find(({ name }) => name === "a frame of the journal")?.corrupt,
       flags: { acceptLoss: true },
       large: largeRecords,
       small: smallRecords,
     },
-    { name: "that changes the disk id", spoil: undefined, flags: { newDiskId: true }, large: largeRecords, small: 5 },
+    { name: "that changes the disk id", corrupt: undefined, flags: { newDiskId: true }, large: largeRecords, small: 5 },
     {
       name: "that leaves its cluster",
-      spoil: (data: string) => oneOfThree(data),
+      corrupt: (data: string) => oneOfThree(data),
       flags: { alone: true },
       large: largeRecords,
       small: 5,
     },
   ];
-  for (const { name, spoil, flags, large, small, steps: stepsMin = 20 } of kinds) {
+  for (const { name, corrupt, flags, large, small, steps: stepsMin = 20 } of kinds) {
     test(`${name}, killed at any of its steps, is run again`, { timeout: 400_000 }, async () => {
       const folder = await killed();
-      const spoiled = copied(folder.data);
-      await spoil?.(spoiled, folder.large, folder.small);
-      const say = async () => {};
+      const corrupted = copied(folder.data);
+      await corrupt?.(corrupted, folder.large, folder.small);
+      const print = async () => {};
       let steps = 0;
       for (let isKilled = true; isKilled; steps += isLong ? 1 : 3) {
-        const data = copied(spoiled);
+        const data = copied(corrupted);
         const { disk, left } = dying(steps);
-        await repairOn(disk, data, flags, say).catch(() => {});
+        await repairOn(disk, data, flags, print).catch(() => {});
         isKilled = left() < 0;
         // A node may be started before the repair is run again, and may accept an append.
         const appended = steps % 2 === 0 ? await appendIfItStarts(data) : 0;
-        await repairOn(dying(1e9).disk, data, flags, say);
+        await repairOn(dying(1e9).disk, data, flags, print);
         await assertWholeHere(data, large + small + appended);
-        // Only a few start a real node, because each takes a second.
+        // Only a few iterations start a real node, because each start takes a second.
         if (steps % 16 === 5) await assertServed(data, large, small);
         fs.rmSync(path.dirname(data), { recursive: true });
       }
@@ -582,7 +582,7 @@ async function appendIfItStarts(data: string): Promise<number> {
   }
 }
 
-/** Checks in this process that the folder is intact, with these numbers of records in the two streams. */
+/** Checks in this process that the folder is intact, and that its two streams have this many records in total. */
 async function assertWholeHere(data: string, records: number): Promise<void> {
   const { checkFolder } = await import("../../src/cli/offline/folder-check.ts");
   const { systemHash } = await import("../../src/host/hash.ts");

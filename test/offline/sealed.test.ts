@@ -22,7 +22,7 @@ import { batchesIn, copied, flip, headerBytes, nowhere, place, segmentsOf } from
 
 const records = 10;
 
-/** @param flushedPositionDelayMs Flushed positions are recorded this late. */
+/** @param flushedPositionDelayMs The delay before flushed positions are recorded. */
 function open(data: string, flushedPositionDelayMs = 100): Promise<DataFolder> {
   return openDataFolder({
     path: data,
@@ -47,15 +47,15 @@ const killed = once(async () => {
 });
 
 /** Each corrupts a segment, and returns the first bad position. */
-const corruptions: readonly { readonly name: string; readonly segment: number; readonly spoil: Spoil }[] = [
-  { name: "the header of a batch", segment: 0, spoil: flipped(2, 20) },
-  { name: "the payload of a batch", segment: 0, spoil: flipped(2, headerBytes + 1000) },
-  { name: "the last batch of a segment", segment: 0, spoil: flipped(-1, headerBytes + 1000) },
-  { name: "the first batch of a segment", segment: 1, spoil: flipped(0, 20) },
+const corruptions: readonly { readonly name: string; readonly segment: number; readonly corrupt: Corrupt }[] = [
+  { name: "the header of a batch", segment: 0, corrupt: flipped(2, 20) },
+  { name: "the payload of a batch", segment: 0, corrupt: flipped(2, headerBytes + 1000) },
+  { name: "the last batch of a segment", segment: 0, corrupt: flipped(-1, headerBytes + 1000) },
+  { name: "the first batch of a segment", segment: 1, corrupt: flipped(0, 20) },
   {
     name: "a segment without its last batch",
     segment: 0,
-    spoil(data, file) {
+    corrupt(data, file) {
       const { position = 0 } = batchesIn(data, file).at(-1) ?? {};
       fs.truncateSync(path.join(data, file), position);
       return position;
@@ -63,10 +63,10 @@ const corruptions: readonly { readonly name: string; readonly segment: number; r
   },
 ];
 
-type Spoil = (data: string, file: string) => number;
+type Corrupt = (data: string, file: string) => number;
 
 /** Flips a bit at a given distance from the start of a batch. */
-function flipped(batch: number, at: number): Spoil {
+function flipped(batch: number, at: number): Corrupt {
   return (data, file) => {
     const { position = 0 } = batchesIn(data, file).at(batch) ?? {};
     flip(data, file, position + at);
@@ -75,12 +75,12 @@ function flipped(batch: number, at: number): Spoil {
 }
 
 describe("a bad batch before a later segment is corruption, even above the flushed position", () => {
-  for (const { name, segment, spoil } of corruptions) {
+  for (const { name, segment, corrupt } of corruptions) {
     test(name, { timeout: 60_000 }, async () => {
       const { data: whole, id } = await killed();
       const data = copied(whole);
       const file = segmentsOf(data, id)[segment] ?? "";
-      const position = spoil(data, file);
+      const position = corrupt(data, file);
 
       const started = copied(data);
       const folder = await open(started);
@@ -88,13 +88,13 @@ describe("a bad batch before a later segment is corruption, even above the flush
       await folder.close();
       assert.deepEqual(segmentsOf(started, id), segmentsOf(whole, id));
 
-      for (const damaged of [data, started]) {
-        const verified = await runCli(nowhere, ["verify", damaged]);
+      for (const corrupted of [data, started]) {
+        const verified = await runCli(nowhere, ["verify", corrupted]);
         assert.equal(verified.code, 1, verified.stdout.toString());
         assert.match(verified.stdout.toString(), new RegExp(`${file}.* ${position}\\b`));
-        const repaired = await runCli(nowhere, ["repair", damaged, "--accept-loss"]);
+        const repaired = await runCli(nowhere, ["repair", corrupted, "--accept-loss"]);
         assert.equal(repaired.code, 0, repaired.stdout.toString() + repaired.stderr);
-        const again = await open(damaged);
+        const again = await open(corrupted);
         assert.equal(again.log(id)?.corruption, undefined);
         await again.close();
       }

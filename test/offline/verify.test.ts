@@ -70,24 +70,24 @@ describe("verify finds a healthy folder intact and leaves it unchanged", () => {
 });
 
 describe("verify reports corruption", () => {
-  for (const { name, spoil, says } of corruptions) {
+  for (const { name, corrupt, says } of corruptions) {
     test(name, { timeout }, async () => {
       const folder = await cleanly();
       const data = copied(folder.data);
-      const expected = spoil(data, folder.large, folder.small);
+      const expected = corrupt(data, folder.large, folder.small);
       const before = fingerprint(data);
       const report = await verify(data);
-      const [damage, ...more] = report.findings.filter(({ kind }) => kind === "damage");
+      const [finding, ...more] = report.findings.filter(({ kind }) => kind === "damage");
       assert.equal(report.whole, false);
       assert.deepEqual(
         more.map(({ stream, lost }) => [stream, lost !== undefined]),
         (expected.more ?? []).map((stream) => [stream, true]),
       );
-      assert.equal(damage?.file, expected.file);
-      assert.equal(damage?.position, expected.from);
-      assert.equal(damage?.stream, expected.stream);
-      assert.deepEqual(damage?.lost, expected.lost);
-      assert.match(damage?.what ?? "", says);
+      assert.equal(finding?.file, expected.file);
+      assert.equal(finding?.position, expected.from);
+      assert.equal(finding?.stream, expected.stream);
+      assert.deepEqual(finding?.lost, expected.lost);
+      assert.match(finding?.what ?? "", says);
       const { stdout } = await runCli(nowhere, ["verify", data]);
       assert.match(stdout.toString(), /^corrupt in \d+ places?: .*$/m);
       assert.ok(stdout.toString().includes(expected.file));
@@ -121,25 +121,25 @@ describe("verify doesn't report as corruption", () => {
     );
   });
 
-  const spoilt: { name: string; spoil: (bytes: Buffer) => void; says: RegExp }[] = [
-    { name: "that is corrupt", spoil: (bytes) => bytes.writeUInt8(99, 50), says: /the index is incomplete/ },
+  const badIndexes: { name: string; corrupt: (bytes: Buffer) => void; says: RegExp }[] = [
+    { name: "that is corrupt", corrupt: (bytes) => bytes.writeUInt8(99, 50), says: /the index is incomplete/ },
     {
       name: "that lists another batch",
-      spoil: (bytes) => {
+      corrupt: (bytes) => {
         bytes.writeUInt8(77, 40 + 32);
         sumOf(bytes);
       },
       says: /the index doesn't match its segment/,
     },
   ];
-  for (const { name, spoil, says } of spoilt) {
+  for (const { name, corrupt, says } of badIndexes) {
     test(`an index file ${name}: it is a cache`, { timeout }, async () => {
       const folder = await cleanly();
       const data = copied(folder.data);
       const [first = ""] = segmentsOf(data, folder.large);
       const index = first.replace(/log$/, "index");
       const bytes = fs.readFileSync(path.join(data, index));
-      spoil(bytes);
+      corrupt(bytes);
       fs.writeFileSync(path.join(data, index), bytes);
       const { whole, findings } = await verify(data);
       assert.equal(whole, true);

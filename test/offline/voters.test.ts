@@ -1,6 +1,6 @@
 /**
- * The logs in which `tailrace repair` makes the folder's new disk the voter. No log may get a second leader, beside the
- * original of a copied folder or beside another node of its cluster.
+ * Checks in which logs `tailrace repair` makes the folder's new disk the voter. A repair must never give a log a second
+ * leader, while the original of a copied folder or another node of the cluster may still lead it.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -19,7 +19,8 @@ const disk = { ...nodeDisk(), lock: async () => ({ release: async () => {} }) };
 const elsewhere = { diskId: new Uint8Array(16).fill(9), generation: 0, nodeId: "elsewhere" };
 
 /**
- * A node of a cluster of three. Of its streams, "own" has no other replica, and "other" is led by another node alone.
+ * The folder of a node in a cluster of three. This node is the only voter of the stream "own", and another node is the
+ * only voter of "other".
  */
 async function ofThree(): Promise<string> {
   const data = temporaryFolder();
@@ -63,9 +64,9 @@ describe("in a cluster of several nodes", () => {
     await repairOn(disk, data, { newDiskId: true, nodeId: "copy" }, async () => {});
     const expected = ["old lost lost", "old", "elsewhere"];
     assert.deepEqual(await votersOf(data, old), expected);
-    const said: string[] = [];
-    await repairOn(disk, data, { acceptLoss: true }, async (lines) => void said.push(...lines));
-    assert.deepEqual(said, ["no corruption found: there is nothing to repair"]);
+    const printed: string[] = [];
+    await repairOn(disk, data, { acceptLoss: true }, async (lines) => void printed.push(...lines));
+    assert.deepEqual(printed, ["no corruption found: there is nothing to repair"]);
     assert.deepEqual(await votersOf(data, old), expected);
   });
 

@@ -1,4 +1,7 @@
-/** docs/architecture.md names the source files that an append passes through. Here real nodes count their calls. */
+/**
+ * docs/architecture.md names the source files that an append passes through. This test checks the list by counting
+ * function calls in real nodes.
+ */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { fileURLToPath } from "node:url";

@@ -35,14 +35,14 @@ test("the files that the image copies exist, and are not ignored", () => {
   }
 });
 
-test("the image runs a node as a non-root user, and nothing before it", () => {
+test("the image runs a node as a non-root user, without an entrypoint", () => {
   assert.deepEqual(
     lines.filter((line) => /^(?:USER|ENTRYPOINT|CMD) /.test(line)),
     ["USER 1000:1000", "ENTRYPOINT []", 'CMD ["tailrace", "serve"]'],
   );
 });
 
-test("the platform waits longer for a node to stop than it takes, and its volume is where the data is", () => {
+test("the platform waits longer than a node takes to stop, and mounts its volume at the data folder", () => {
   const fly = flyFile();
   assert.equal(fly.text("kill_signal"), "SIGTERM");
   assert.ok(fly.seconds("kill_timeout") > fly.seconds("env.TAILRACE_SHUTDOWN_GRACE"));

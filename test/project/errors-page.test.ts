@@ -14,7 +14,7 @@ function read(path: string): string {
   return fs.readFileSync(new URL(`../../${path}`, import.meta.url), "utf8");
 }
 
-/** The lines of the enum that have a reason, each with the code that begins its comment. */
+/** The reasons in the enum, each with the gRPC code that its comment starts with. */
 const declared = [
   ...proto.matchAll(/^ {2}\/\/ (?:([A-Z_]+): )?[^\n]*\n(?: {2}\/\/ [^\n]*\n)* {2}REASON_(\w+) = \d+;$/gm),
 ];

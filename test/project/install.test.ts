@@ -11,7 +11,7 @@ import { fileURLToPath } from "node:url";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { unless } from "../support/skip.ts";
 
-/** A dependency on a repository is installed with its build tools. */
+/** Generous, because npm installs a git dependency together with its build tools. */
 const timeout = 900_000;
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const { version } = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf8"));
@@ -20,7 +20,7 @@ const options = { ...unless(fs.existsSync(path.join(root, ".git")), "this is not
 
 for (const { npm, flags } of [
   { npm: "11", flags: [] },
-  // It takes no dependency from a repository without this flag.
+  // npm 12 rejects git dependencies without this flag.
   { npm: "12", flags: ["--allow-git=all"] },
 ]) {
   describe(`npm ${npm}`, () => {
@@ -36,7 +36,7 @@ for (const { npm, flags } of [
       run(folder, "git", "clone", "--quiet", root, clone);
       assert.doesNotMatch(runNpm(clone, "ci"), /EBADENGINE|install-scripts|allowScripts/);
       assert.ok(runNpm(clone, "run", "-s", "tailrace", "--", "--version").includes(version));
-      // Without development dependencies there is no compiler, which is no reason to fail.
+      // Without development dependencies there is no compiler, but the install must still succeed.
       runNpm(clone, "ci", "--omit=dev");
       fs.rmSync(clone, { recursive: true });
     });

@@ -24,7 +24,7 @@ interface Layer {
 const layers: readonly Layer[] = [
   { part: "base", imports: [] },
   { part: "host", imports: ["base"], packages: ["node:*"], touchesWorld: true },
-  // It buffers output until the end of an event loop turn, and spreads large responses over several turns.
+  // This layer buffers output until the end of an event loop turn, and spreads large responses over several turns.
   { part: "http", imports: ["http/http2", "base"], typesOf: ["host"], packages: ["node:*"], touchesWorld: true },
   { part: "wire", imports: ["base"], packages: ["@bufbuild/protobuf"] },
   { part: "http/http2", imports: ["base"] },
@@ -139,7 +139,7 @@ const layers: readonly Layer[] = [
     touchesWorld: true,
   },
   {
-    // It runs the checks of a start, so it needs the parts that have them.
+    // The doctor runs the startup checks, so it imports the parts that implement them.
     part: "cli/doctor",
     imports: [
       "start-checks.ts",
@@ -224,7 +224,7 @@ describe("layers", () => {
       assert.deepEqual(
         sourcesOf(layer).flatMap((file) =>
           importsOf(read(file))
-            .map((imported) => refusal(file, layer, imported))
+            .map((imported) => violation(file, layer, imported))
             .filter((why) => why !== undefined),
         ),
         [],
@@ -259,7 +259,7 @@ describe("the test itself", () => {
     });
   }
 
-  const refused = [
+  const importCases = [
     { file: "log/x.ts", from: "../host/disk.ts", typesOnly: true, ok: true },
     { file: "log/x.ts", from: "../host/node-disk.ts", typesOnly: false, ok: false },
     { file: "log/x.ts", from: "../stream/types.ts", typesOnly: true, ok: false },
@@ -273,11 +273,11 @@ describe("the test itself", () => {
     { file: "sim/history/x.ts", from: "../disk.ts", typesOnly: false, ok: false },
     { file: "server/api/x.ts", from: "@connectrpc/connect/protocol", typesOnly: false, ok: true },
   ];
-  for (const { file, ok, ...imported } of refused) {
+  for (const { file, ok, ...imported } of importCases) {
     test(`${ok ? "lets" : "does not let"} ${file} import ${imported.from}`, () => {
       const layer = layerOf(file);
       assert.ok(layer);
-      assert.equal(refusal(file, layer, imported) === undefined, ok);
+      assert.equal(violation(file, layer, imported) === undefined, ok);
     });
   }
 });
@@ -293,7 +293,7 @@ function sourcesOf(layer: Layer): string[] {
 }
 
 /** Why `file` may not have this import. Undefined if the import is allowed. */
-function refusal(file: string, layer: Layer, { from, typesOnly }: Import): string | undefined {
+function violation(file: string, layer: Layer, { from, typesOnly }: Import): string | undefined {
   const why = `src/${file} imports ${from}`;
   if (!from.startsWith(".")) {
     return layer.packages?.some((allowed) => isOf(allowed, from)) ? undefined : why;

@@ -19,7 +19,7 @@ const program = path.join(folder, "node_modules", ".bin", "tailrace");
 const hasBusybox = unless(spawnSync("busybox", ["true"]).status === 0, "BusyBox is not installed");
 const hasTasks = unless(fs.existsSync("/proc/self/task"), "only Linux lists the threads of a process");
 
-/** Packing builds, and installing may have to ask the registry. */
+/** Generous, because packing runs the build, and installing may have to contact the registry. */
 const timeout = 240_000;
 
 describe("the published package", () => {

@@ -1,6 +1,6 @@
 /**
- * Runs the commands of the pages about security and a standalone node. test/cluster/page-commands.test.ts has those for
- * clusters. Pages that show the output of their commands have tests of their own, which compare it.
+ * Runs the documented commands for security and for a standalone node. test/cluster/page-commands.test.ts covers
+ * clusters. Pages that show command output have separate tests, which compare that output.
  */
 import assert from "node:assert/strict";
 import * as path from "node:path";
@@ -23,7 +23,7 @@ describe("docs/security.md and docs/access.md", () => {
   let node: ServerProcess | undefined;
   let port = "";
 
-  /** Replaces the running node by one that a command of a page starts. */
+  /** Stops the running node, and starts a new one with a command from a docs page. */
   async function serve(page: string, start: string, replacements?: Replacements, more = ""): Promise<void> {
     await node?.end("SIGTERM");
     node = shell.spawn(`${shell.command(page, start, replacements)} --listen 127.0.0.1:0 ${more}`);
@@ -77,7 +77,7 @@ describe("docs/security.md and docs/access.md", () => {
     assert.doesNotMatch(run("access.md", "tailrace tokens ls"), /[0-9a-f]{16}/);
   });
 
-  test("a page reads with the token of an identity provider", options, async () => {
+  test("a web page reads with the token of an identity provider", options, async () => {
     const key = await signingKey("k1");
     shell.write("own-keys.json", keySetText(key.jwk));
     const keys = { [`${issuer}/.well-known/jwks.json`]: "own-keys.json" };

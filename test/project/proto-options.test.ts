@@ -21,7 +21,7 @@ const output = execFileSync(buf, ["build", "--exclude-imports", "-o", "-#format=
 });
 const { file: files } = JSON.parse(output) as { file: readonly ProtoFile[] };
 
-describe("protoc takes", () => {
+describe("protoc accepts", () => {
   test("all files", () => assert.ok(files.length >= 7));
 
   for (const { name, package: protoPackage, messageType = [], options = {} } of files) {
@@ -29,7 +29,8 @@ describe("protoc takes", () => {
       // protoc-gen-go rejects a file without an import path.
       const [, version] = protoPackage.split(".").slice(-2);
       assert.match(String(options["goPackage"]), new RegExp(`^${protoPackage.replaceAll(".", "/")};[a-z]+${version}$`));
-      // Otherwise all Java classes of a file are nested in one named after it, and `Error` hides `java.lang.Error`.
+      // Otherwise all Java classes of a file are nested in one class named after the file, and `Error` hides
+      // `java.lang.Error`.
       assert.equal(options["javaPackage"], `com.${protoPackage}`);
       assert.equal(options["javaMultipleFiles"], true);
       const outer = String(options["javaOuterClassname"]);

@@ -1,6 +1,6 @@
 /**
  * Two writers on different protocols take over a stream from each other as fast as they can. Between two fences, the
- * log must contain only the records of the writer that set the first one.
+ * log must contain only the records of the writer that set the earlier fence.
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
@@ -46,13 +46,13 @@ interface Responses {
 
 /** Repeatedly takes over the stream, and appends until it is fenced out. */
 async function write(caller: Caller, stream: string, writer: string, responses: Responses): Promise<void> {
-  for (let turn = 0; turn < takeovers; turn++) {
-    const token = `${writer}${turn}`;
+  for (let takeover = 0; takeover < takeovers; takeover++) {
+    const token = `${writer}${takeover}`;
     const fenced = await caller.call("LogService/Fence", { stream, token: base64(token) });
     assert.equal(fenced.error, undefined);
     let serial = 0;
     const append = async () => {
-      // Nobody fences out the last writer.
+      // `serialsMax` ends the loop for the last writer, which is never fenced out.
       for (let rejections = 0; rejections < rejectionsEach && serial < serialsMax; ) {
         const value = `${token}/${serial++}`;
         const request = { stream, records: [{ value: base64(value) }], fence: base64(token) };
@@ -102,7 +102,9 @@ async function readLog(caller: Caller, stream: string): Promise<{ fence?: string
 describe("two writers that fence each other out", () => {
   for (const [at, protocol] of protocols.entries()) {
     const other = protocols[(at + 1) % protocols.length] ?? protocol;
-    test(`never append into each other's turn: ${protocol} against ${other}`, { timeout: 120_000 }, async () => {
+    test(`never append while the other holds the fence: ${protocol} against ${other}`, {
+      timeout: 120_000,
+    }, async () => {
       const stream = `raced/${at}`;
       await callerOf(protocol).call("StreamService/CreateStream", { name: stream });
       const responses: Responses = { acknowledged: [], rejected: [] };
@@ -118,14 +120,14 @@ describe("two writers that fence each other out", () => {
       for (const { fence, value } of log) {
         if (fence !== undefined) holder = fence;
         if (value === undefined) continue;
-        assert.equal(value.split("/")[0], holder, `${value} stands where ${holder} has the stream`);
+        assert.equal(value.split("/")[0], holder, `${value} was stored while ${holder} held the fence`);
         there.push(value);
       }
-      assert.equal(new Set(there).size, there.length, "each is there once");
+      assert.equal(new Set(there).size, there.length, "each value is stored once");
       assert.deepEqual(there.toSorted(), responses.acknowledged.toSorted());
-      assert.ok(responses.rejected.length > takeovers && there.length > takeovers, "they did race");
+      assert.ok(responses.rejected.length > takeovers && there.length > takeovers, "the writers raced");
       console.log(
-        `fencing: ${there.length} appended in ${fences.length} turns, ${responses.rejected.length} fenced out`,
+        `fencing: ${there.length} appended in ${fences.length} takeovers, ${responses.rejected.length} fenced out`,
       );
     });
   }

@@ -13,7 +13,7 @@ const seeds = 300;
 const mustHappen = [
   ...["taken", "duplicate", "old duplicate", "sequence_gap", "stale_epoch", "unknown_producer", "forgotten"],
   ...["fenced", "offset_taken", "fence", "trim", "disk_full", "caught up"],
-  ...["life ended by close", "life ended by kill", "life ended by power cut", "power cut that lost sectors"],
+  ...["process ended by close", "process ended by kill", "process ended by power cut", "power cut that lost sectors"],
 ];
 
 describe("producers' appends", () => {

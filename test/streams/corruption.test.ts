@@ -60,7 +60,7 @@ async function readOn(client: Connection["client"], from: number) {
   for (let next = BigInt(from); next < records; ) {
     const start = { at: { case: "offset", value: next } } as const;
     const answer = await client.log.read({ stream: "hurt", start }).catch((error: unknown) => ConnectError.from(error));
-    if (answer instanceof ConnectError) return { read, refusal: answer };
+    if (answer instanceof ConnectError) return { read, rejection: answer };
     for (const record of answer.batches.flatMap((batch) => batch.records)) {
       const [first = -1] = record.value;
       assert.deepEqual(record.value, new Uint8Array(valueBytes).fill(first));
@@ -68,7 +68,7 @@ async function readOn(client: Connection["client"], from: number) {
     }
     next = answer.nextOffset;
   }
-  return { read, refusal: undefined };
+  return { read, rejection: undefined };
 }
 
 function detailOf(error: ConnectError): ErrorDetail | undefined {
@@ -90,59 +90,59 @@ describe("a corrupt stream on a standalone node", () => {
   const cases = [
     {
       name: "a bit of a record in a sealed segment",
-      spoil: ([, second = ""]: string[]) => flip(second, checkpointBytes(second) + headerBytes + 1000),
+      corrupt: ([, second = ""]: string[]) => flip(second, checkpointBytes(second) + headerBytes + 1000),
       whole: 4,
       atStart: false,
     },
     {
       name: "a bit of a batch's header in a sealed segment",
-      spoil: ([, second = ""]: string[]) => flip(second, checkpointBytes(second) + 20),
+      corrupt: ([, second = ""]: string[]) => flip(second, checkpointBytes(second) + 20),
       whole: 4,
       atStart: false,
     },
     {
       name: "a bit of the newest batch",
-      spoil: (segments: string[]) => flip(segments.at(-1) ?? "", fs.statSync(segments.at(-1) ?? "").size - 5),
+      corrupt: (segments: string[]) => flip(segments.at(-1) ?? "", fs.statSync(segments.at(-1) ?? "").size - 5),
       whole: records - 1,
       atStart: false,
     },
     {
       name: "the end of the newest segment",
-      spoil: (segments: string[]) => fs.truncateSync(segments.at(-1) ?? "", 1000),
+      corrupt: (segments: string[]) => fs.truncateSync(segments.at(-1) ?? "", 1000),
       whole: 8,
       atStart: true,
     },
     {
       name: "the newest segment",
-      spoil: (segments: string[]) => fs.rmSync(segments.at(-1) ?? ""),
+      corrupt: (segments: string[]) => fs.rmSync(segments.at(-1) ?? ""),
       whole: 8,
       atStart: true,
     },
     {
       name: "a segment in the middle",
-      spoil: ([, second = ""]: string[]) => fs.rmSync(second),
+      corrupt: ([, second = ""]: string[]) => fs.rmSync(second),
       whole: 4,
       atStart: false,
     },
-    { name: "the first segment", spoil: ([first = ""]: string[]) => fs.rmSync(first), whole: 0, atStart: true },
+    { name: "the first segment", corrupt: ([first = ""]: string[]) => fs.rmSync(first), whole: 0, atStart: true },
   ];
-  for (const { name, spoil, whole, atStart } of cases) {
+  for (const { name, corrupt, whole, atStart } of cases) {
     test(`is readable up to the corruption and rejects appends: ${name}`, { timeout }, async () => {
       const { data, segments } = await stopped();
-      spoil(segments);
+      corrupt(segments);
       await serving(data, async ({ client }, node) => {
         if (!atStart) {
           const { stream } = await client.streams.getStream({ name: "hurt" });
           assert.equal(stream?.highWatermark, BigInt(records));
         }
-        const { read, refusal } = await readOn(client, 0);
+        const { read, rejection } = await readOn(client, 0);
         assert.deepEqual(
           read,
           Array.from({ length: whole }, (_, record) => record),
         );
-        assert.ok(refusal !== undefined);
-        assert.equal(refusal.code, Code.DataLoss);
-        assert.equal(detailOf(refusal)?.reason, Reason.DAMAGED);
+        assert.ok(rejection !== undefined);
+        assert.equal(rejection.code, Code.DataLoss);
+        assert.equal(detailOf(rejection)?.reason, Reason.DAMAGED);
 
         // A read that starts within the missing range fails too, instead of skipping it.
         assert.deepEqual((await readOn(client, whole)).read, []);
@@ -152,7 +152,7 @@ describe("a corrupt stream on a standalone node", () => {
         assert.equal(appending.code, Code.DataLoss);
         assert.match(appending.message, /: groups\/\d+\/1/);
         // Errors don't reveal the path of the data folder.
-        for (const { message } of [refusal, appending]) assert.ok(!message.includes(data), message);
+        for (const { message } of [rejection, appending]) assert.ok(!message.includes(data), message);
         assert.match(detailOf(appending)?.todo ?? "", /tailrace repair/);
         const { stream } = await client.streams.getStream({ name: "hurt" });
         assert.equal(stream?.state, StreamState.READ_ONLY);
@@ -164,9 +164,9 @@ describe("a corrupt stream on a standalone node", () => {
       });
       // The result is the same after a kill and a restart.
       await serving(data, async ({ client }) => {
-        const { read, refusal } = await readOn(client, 0);
+        const { read, rejection } = await readOn(client, 0);
         assert.equal(read.length, whole);
-        assert.equal(refusal?.code, Code.DataLoss);
+        assert.equal(rejection?.code, Code.DataLoss);
         await client.streams.deleteStream({ name: "hurt" });
         await client.streams.createStream({ name: "hurt" });
         await append(client, "hurt", 0);

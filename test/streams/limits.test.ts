@@ -11,7 +11,7 @@ import { Code } from "@connectrpc/connect";
 import { Fate, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { runCli } from "../support/cli.ts";
 import { Metrics } from "../support/metrics.ts";
-import { largeBytes, RestartedNode, recordOf, refusal, valuesOf } from "../support/restarted-node.ts";
+import { largeBytes, RestartedNode, recordOf, rejectionOf, valuesOf } from "../support/restarted-node.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 
@@ -27,7 +27,7 @@ describe("stored_max_bytes", () => {
     return [metrics.get("tailrace_stored_bytes"), metrics.get("tailrace_stored_max_bytes")];
   };
 
-  test("warns in advance, is named in the error, and survives a kill", { timeout }, async () => {
+  test("warns in advance, is named in the error, and still applies after a kill", { timeout }, async () => {
     await node.createLarge("full", 25);
     assert.equal(warnings(), 0);
     for (let record = 25; record < 34; record++) await node.append("full", recordOf(record));
@@ -37,7 +37,7 @@ describe("stored_max_bytes", () => {
     assert.equal(most, 10 << 20);
     for (const restart of [false, true]) {
       if (restart) await node.restart("SIGKILL");
-      const { code, detail } = await refusal(node.append("full", recordOf(34)));
+      const { code, detail } = await rejectionOf(node.append("full", recordOf(34)));
       assert.deepEqual(
         [code, detail?.reason, detail?.limit?.name, detail?.limit?.value, detail?.fate],
         [Code.ResourceExhausted, Reason.LIMIT, "stored_max_bytes", 10n << 20n, Fate.NOTHING_WRITTEN],
@@ -89,7 +89,7 @@ describe("stream_creations_max_per_s", () => {
     const created = all.filter((status) => status === 200).length;
     assert.ok(created >= 5 && created < 15, `${created} of 20`);
     assert.ok(all.every((status) => status === 200 || status === 429));
-    const { code, detail } = await refusal(
+    const { code, detail } = await rejectionOf(
       (async () => {
         for (let at = 0; ; at++) await node.client.log.append({ stream: `more/${at}`, records: [{}] });
       })(),

@@ -30,12 +30,12 @@ type Segments = readonly [first: string, second: string, last: string];
 
 interface Case {
   readonly name: string;
-  readonly spoil: (own: Segments, other: Segments) => void;
+  readonly misplace: (own: Segments, other: Segments) => void;
   /** Offsets that are still readable. */
   readonly whole: readonly number[];
   /** The expected description of the problem; absent if there is none. */
   readonly says?: RegExp;
-  /** A repair corrects the file names, and nothing is lost. */
+  /** Whether a repair only has to correct the file names, so that nothing is lost. */
   readonly isRenamed?: boolean;
 }
 
@@ -44,83 +44,87 @@ const all = [...first, ...second, ...last];
 const cases: readonly Case[] = [
   {
     name: "first-over-second",
-    spoil: (own) => fs.copyFileSync(own[0], own[1]),
+    misplace: (own) => fs.copyFileSync(own[0], own[1]),
     whole: [...first, ...last],
     says: /0+6\.log holds the segment that begins with batch 0, which belongs in 0+\.log/,
   },
   {
     name: "first-over-last",
-    spoil: (own) => fs.copyFileSync(own[0], own[2]),
+    misplace: (own) => fs.copyFileSync(own[0], own[2]),
     whole: [...first, ...second],
     says: /0+11\.log holds the segment that begins with batch 0, which belongs in 0+\.log/,
   },
   {
     name: "last-over-first",
-    spoil: (own) => fs.copyFileSync(own[2], own[0]),
+    misplace: (own) => fs.copyFileSync(own[2], own[0]),
     whole: [...second, ...last],
     says: /0\.log holds the segment that begins with batch 11, which belongs in 0+11\.log/,
   },
   {
     name: "first-and-second-swapped",
-    spoil: (own) => swap(own[0], own[1]),
+    misplace: (own) => swap(own[0], own[1]),
     whole: last,
     says: /0\.log holds the segment that begins with batch 6, which belongs in 0+6\.log/,
     isRenamed: true,
   },
   {
     name: "second-and-last-swapped",
-    spoil: (own) => swap(own[1], own[2]),
+    misplace: (own) => swap(own[1], own[2]),
     whole: first,
     says: /0+6\.log holds the segment that begins with batch 11, which belongs in 0+11\.log/,
     isRenamed: true,
   },
   {
     name: "second-of-another-stream",
-    spoil: (own, other) => fs.copyFileSync(other[1], own[1]),
+    misplace: (own, other) => fs.copyFileSync(other[1], own[1]),
     whole: [...first, ...last],
     says: /0+6\.log holds the segment of stream \d+ that begins with batch \d+, which belongs in groups\/\d+/,
   },
   {
     name: "last-of-another-stream",
-    spoil: (own, other) => fs.copyFileSync(other[2], own[2]),
+    misplace: (own, other) => fs.copyFileSync(other[2], own[2]),
     whole: [...first, ...second],
     says: /0+11\.log holds the segment of stream \d+ that begins with batch \d+, which belongs in groups\/\d+/,
   },
   {
     name: "copy-under-a-later-name",
-    spoil: (own) => fs.copyFileSync(own[1], own[1].replace(/6\.log$/, "8.log")),
+    misplace: (own) => fs.copyFileSync(own[1], own[1].replace(/6\.log$/, "8.log")),
     whole: all,
     says: /0+8\.log holds the segment that begins with batch 6, which belongs in 0+6\.log/,
   },
   {
     name: "moved-beyond-the-end",
-    spoil: (own) => fs.renameSync(own[1], own[1].replace(/06\.log$/, "99.log")),
+    misplace: (own) => fs.renameSync(own[1], own[1].replace(/06\.log$/, "99.log")),
     whole: [...first, ...last],
     says: /0+99\.log holds the segment that begins with batch 6, which belongs in 0+6\.log/,
     isRenamed: true,
   },
   {
     name: "second-missing",
-    spoil: (own) => fs.rmSync(own[1]),
+    misplace: (own) => fs.rmSync(own[1]),
     whole: [...first, ...last],
     says: /has no segment with batch 6/,
   },
   {
     name: "second-from-an-older-backup",
-    spoil: (own) => fs.truncateSync(own[1], fs.statSync(own[1]).size - valueBytes - 200),
+    misplace: (own) => fs.truncateSync(own[1], fs.statSync(own[1]).size - valueBytes - 200),
     whole: [...first, ...second.slice(0, 2), ...last],
     says: /0+6\.log is corrupt at byte \d+/,
   },
-  { name: "index-of-another-segment", spoil: (own) => fs.copyFileSync(indexOf(own[0]), indexOf(own[1])), whole: all },
   {
-    name: "index-of-another-stream",
-    spoil: (own, other) => fs.copyFileSync(indexOf(other[1]), indexOf(own[1])),
+    name: "index-of-another-segment",
+    misplace: (own) => fs.copyFileSync(indexOf(own[0]), indexOf(own[1])),
     whole: all,
   },
-  { name: "index-with-wrong-places", spoil: (own) => misplaceIndex(indexOf(own[1])), whole: all },
+  {
+    name: "index-of-another-stream",
+    misplace: (own, other) => fs.copyFileSync(indexOf(other[1]), indexOf(own[1])),
+    whole: all,
+  },
+  { name: "index-with-wrong-places", misplace: (own) => misplaceIndex(indexOf(own[1])), whole: all },
   {
     name: "index-that-is-a-folder",
-    spoil: (own) => {
+    misplace: (own) => {
       fs.rmSync(indexOf(own[1]));
       fs.mkdirSync(indexOf(own[1]));
     },
@@ -133,7 +137,7 @@ describe("misplaced files of streams", () => {
     test(`are reported and kept, and everything else is served, after ${signal}`, { timeout }, async () => {
       const { data, ids } = await stopped(signal);
       const other = segmentsOf(data, ids.get("other") ?? 0);
-      for (const { name, spoil } of cases) spoil(segmentsOf(data, ids.get(name) ?? 0), other);
+      for (const { name, misplace } of cases) misplace(segmentsOf(data, ids.get(name) ?? 0), other);
       const before = filesOf(data);
 
       await checkCommands(data, cases);
@@ -153,11 +157,11 @@ describe("misplaced files of streams", () => {
           else {
             assert.ok(appended instanceof ConnectError, name);
             assert.equal(appended.code, Code.DataLoss, name);
-            const told = output().filter(({ msg }) =>
+            const reported = output().filter(({ msg }) =>
               msg.startsWith(`Stream "${name}" (id ${ids.get(name)}) is corrupt`),
             );
-            assert.equal(told.length, 1, name);
-            assert.match(told[0]?.msg ?? "", says);
+            assert.equal(reported.length, 1, name);
+            assert.match(reported[0]?.msg ?? "", says);
           }
         }
       });
@@ -170,15 +174,15 @@ describe("misplaced files of streams", () => {
 });
 
 /**
- * A repair keeps the intact records before the corruption, and all of a stream that lost nothing. Data in quarantine is
- * kept.
+ * A repair keeps the intact records before the corruption, and the whole stream if it lost nothing. Anything that the
+ * repair removes stays in quarantine.
  */
 async function repair(data: string, before: ReadonlyMap<string, Buffer>): Promise<void> {
   const repaired = await runCli(nowhere, ["repair", data, "--accept-loss"]);
   assert.equal(repaired.code, 0, repaired.stderr);
   assert.equal((await runCli(nowhere, ["verify", data, "--quiet"])).code, 0);
-  const asides = fs.readdirSync(path.join(data, "aside")).map((number) => path.join(data, "aside", number));
-  const copies = [data, ...asides].flatMap((folder) => [...filesOf(folder).values()]);
+  const quarantines = fs.readdirSync(path.join(data, "aside")).map((number) => path.join(data, "aside", number));
+  const copies = [data, ...quarantines].flatMap((folder) => [...filesOf(folder).values()]);
   for (const [file, bytes] of before) {
     const start = bytes.subarray(0, 1000);
     assert.ok(
@@ -211,16 +215,16 @@ async function checkCommands(data: string, expected: readonly Case[]): Promise<v
   );
   const plan = (await runCli(nowhere, ["repair", data])).stdout.toString();
   for (const { name, says } of expected) {
-    const damages = findings.filter(({ kind, stream }) => kind === "damage" && stream === name);
-    assert.equal(damages.length > 0, says !== undefined, `${name}: ${JSON.stringify(damages)}`);
+    const corruptions = findings.filter(({ kind, stream }) => kind === "damage" && stream === name);
+    assert.equal(corruptions.length > 0, says !== undefined, `${name}: ${JSON.stringify(corruptions)}`);
     assert.equal(plan.includes(`stream "${name}"`), says !== undefined, `${name}: ${plan}`);
     // The node and verify describe the file and its contents in the same words.
     const [misplaced = ""] = says?.source.split(", ") ?? [];
     if (!misplaced.includes("holds")) continue;
-    const told = damages.map(({ file, what }) => `${file} ${what.replace("the file ", "")}`);
+    const reported = corruptions.map(({ file, what }) => `${file} ${what.replace("the file ", "")}`);
     assert.ok(
-      told.some((words) => new RegExp(misplaced).test(words)),
-      `${name}: ${told.join("; ")}`,
+      reported.some((words) => new RegExp(misplaced).test(words)),
+      `${name}: ${reported.join("; ")}`,
     );
   }
 }

@@ -57,10 +57,10 @@ async function valuesOf(streams: LocalStreams, name: string): Promise<string[]> 
 
 describe("a disk that is intermittently full", () => {
   test("loses nothing, duplicates nothing, and needs no restart", { timeout: 60_000 }, async () => {
-    const random = seeded(chooseSeed("no room"), 16);
+    const random = seeded(chooseSeed("no space"), 16);
     const data = temporaryFolder();
     const acknowledged = new Map<string, { id: number; values: string[] }>();
-    let refused = 0;
+    let rejected = 0;
     const note = (name: string, value: string, { streamId: id, startOffset }: Receipt, isDeleted: boolean) => {
       if (isDeleted) return;
       const known = acknowledged.get(name);
@@ -83,7 +83,7 @@ describe("a disk that is intermittently full", () => {
             return;
           }
           const stream = await streams.getForAppend(name);
-          // Large ones go to their segment directly, small ones to the journal.
+          // Large values go directly to their segment, small values to the journal.
           const value = `${start}.${round}.${at} ${"x".repeat(random.between(0, 9) === 0 ? 300_000 : 10)}`;
           note(name, value, await stream.append(payloadOf(value)), stream.deleted);
         });
@@ -92,7 +92,7 @@ describe("a disk that is intermittently full", () => {
           const { reason } = outcome;
           assert.ok(reason instanceof TailraceError, String(reason?.stack));
           if (reason.reason !== "disk_full") assert.match(reason.reason, /^stream_(not_found|replaced)$/);
-          refused++;
+          rejected++;
         }
       }
       fickle.isFull = false;
@@ -100,12 +100,12 @@ describe("a disk that is intermittently full", () => {
       for (const [name, { values }] of acknowledged) assert.deepEqual(await valuesOf(streams, name), values, name);
       await folder.close();
     }
-    assert.ok(refused > 10, `${refused} were refused`);
+    assert.ok(rejected > 10, `${rejected} were rejected`);
   });
 });
 
 describe("an append that the disk rejects", () => {
-  const refusals = [
+  const causes = [
     { code: "ENOSPC", message: /disk is full \(ENOSPC\)/, todo: /^Free up space/ },
     { code: noInodes, message: /no free inodes/, todo: /inodes/ },
     { code: "EDQUOT", message: /disk quota .* is used up/, todo: /quota/ },
@@ -113,24 +113,24 @@ describe("an append that the disk rejects", () => {
     { code: "EMFILE", message: /the node has too many files open/, todo: /ulimit -n/ },
     { code: "ENFILE", message: /the node's machine has too many files open/, todo: /fs\.file-max/ },
   ];
-  for (const { code, message, todo } of refusals) {
+  for (const { code, message, todo } of causes) {
     test(`for ${code} names the cause and the remedy`, async () => {
       const real = nodeDisk();
-      let isRefusing = false;
+      let isRejecting = false;
       const open: Disk["open"] = (path, options) => {
-        const isRefused = isRefusing && path.includes("/groups/");
-        return isRefused ? Promise.reject(new NoSpaceError("refused", code)) : real.open(path, options);
+        const isRejected = isRejecting && path.includes("/groups/");
+        return isRejected ? Promise.reject(new NoSpaceError("rejected", code)) : real.open(path, options);
       };
       const folder = await openFolder(temporaryFolder(), { ...real, open });
       const stream = await (await streamsOf(folder)).getForAppend("a");
-      isRefusing = true;
+      isRejecting = true;
       await assert.rejects(stream.append(payloadOf("x".repeat(300_000))), (error) => {
         assert.ok(error instanceof TailraceError);
         assert.match(error.message, message);
         assert.match(error.todo, todo);
         return true;
       });
-      isRefusing = false;
+      isRejecting = false;
       await folder.close();
     });
   }
@@ -147,8 +147,10 @@ describe("a node with too many open files", () => {
     let areTooMany = false;
     const real = nodeDisk();
     const open: Disk["open"] = (path, options) => {
-      const isRefused = areTooMany && path.includes("/groups/");
-      return isRefused ? Promise.reject(new NoSpaceError("no file can be opened", "EMFILE")) : real.open(path, options);
+      const isRejected = areTooMany && path.includes("/groups/");
+      return isRejected
+        ? Promise.reject(new NoSpaceError("no file can be opened", "EMFILE"))
+        : real.open(path, options);
     };
     const folder = await openFolder(data, { ...real, open });
     const streams = await streamsOf(folder);

@@ -126,7 +126,7 @@ describe("streams on a folder", () => {
     await folder.close();
   });
 
-  test("appends to 500 streams share frames as appends to one do", { timeout: 60_000 }, async () => {
+  test("appends to 500 streams share journal frames, like appends to one stream", { timeout: 60_000 }, async () => {
     const data = temporaryFolder();
     const { folder, streams } = await open(data);
     const names = Array.from({ length: 500 }, (_, at) => `shared/${at}`);

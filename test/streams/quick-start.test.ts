@@ -1,5 +1,6 @@
 /**
- * A start after a clean stop checks no stored batch. Every read API must detect a flipped byte instead of serving it.
+ * After a clean stop, a node starts without checking its stored batches. So every read API must detect a flipped byte
+ * instead of serving it.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -159,12 +160,12 @@ function flip(data: string, label: string, at: number): string {
   throw new Error(`no file has ${label}`);
 }
 
-interface Wanted {
+interface ReadTarget {
   readonly stream: string;
   readonly form: Form;
 }
 
-async function read({ client }: Served, { stream, form }: Wanted, got: Buffer[]): Promise<string> {
+async function read({ client }: Served, { stream, form }: ReadTarget, got: Buffer[]): Promise<string> {
   try {
     for (let next = 0n; next < names.length; ) {
       const answer = await client.log.read({ stream, form, start: { at: { case: "offset", value: next } } });
@@ -177,7 +178,7 @@ async function read({ client }: Served, { stream, form }: Wanted, got: Buffer[])
   }
 }
 
-async function tail({ client }: Served, { stream, form }: Wanted, got: Buffer[]): Promise<string> {
+async function tail({ client }: Served, { stream, form }: ReadTarget, got: Buffer[]): Promise<string> {
   try {
     for await (const { frame } of client.log.tail({ streams: [{ stream, start: earliest }], form })) {
       if (frame.case === "batch") got.push(bytesOf(frame.value));

@@ -30,14 +30,17 @@ describe("a volume that rejects writes", () => {
     const node = await startNode({ data });
     const { client, close } = connectTo(node.url);
     const append = (stream: string) => client.log.append({ stream, records: [{ value }] }).catch(ConnectError.from);
-    let refusal: unknown;
+    let rejection: unknown;
     let streams = 0;
-    while (!(refusal instanceof ConnectError) && streams < 40) refusal = await append(`s${streams++}`);
-    assert.ok(refusal instanceof ConnectError);
-    assert.equal(refusal.code, Code.ResourceExhausted);
-    assert.match(refusal.message, /the node's disk has no free inodes for new files/);
-    assert.match(refusal.findDetails(ErrorDetailSchema)[0]?.todo ?? "", /inodes/);
-    assert.ok(!((await append("s0")) instanceof ConnectError), "a stream that has its files goes on");
+    while (!(rejection instanceof ConnectError) && streams < 40) rejection = await append(`s${streams++}`);
+    assert.ok(rejection instanceof ConnectError);
+    assert.equal(rejection.code, Code.ResourceExhausted);
+    assert.match(rejection.message, /the node's disk has no free inodes for new files/);
+    assert.match(rejection.findDetails(ErrorDetailSchema)[0]?.todo ?? "", /inodes/);
+    assert.ok(
+      !((await append("s0")) instanceof ConnectError),
+      "a stream that already has its files still accepts appends",
+    );
     await until(() =>
       /Some appends are rejected: .* no free inodes .*df -i shows how many are free/.test(node.output()),
     );

@@ -1,6 +1,6 @@
 /**
  * Settings and retention on a real node that is killed and restarted: acknowledged changes survive, expired records are
- * removed, and nothing else is. C001 and C019 are cases that other logs got wrong.
+ * removed, and nothing else is. C001 and C019 label cases that other log systems got wrong.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -13,7 +13,7 @@ import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import type { TailResponse } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { runCli } from "../support/cli.ts";
 import { openFolder } from "../support/data-folder.ts";
-import { assertBelow, RestartedNode, recordOf, refusal, valuesOf } from "../support/restarted-node.ts";
+import { assertBelow, RestartedNode, recordOf, rejectionOf, valuesOf } from "../support/restarted-node.ts";
 import { chooseSeed, seeded } from "../support/seeded.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
 import { until } from "../support/until.ts";
@@ -61,7 +61,7 @@ describe("settings and retention of a real node", () => {
       return logStart === end;
     });
 
-  test("checks streams while they are created, appended to, trimmed and deleted", { timeout }, async () => {
+  test("retention runs safely while streams are created, appended to, trimmed and deleted", { timeout }, async () => {
     const { streams, log } = node.client;
     const endMs = performance.now() + 4_000;
     const least = 60;
@@ -94,13 +94,13 @@ describe("settings and retention of a real node", () => {
     for (let record = 1; record < 6; record++) await node.append("set", recordOf(record));
     await node.restart("SIGKILL");
     // The first call after the start is an append: the settings apply to it too.
-    const { code, detail } = await refusal(node.append("set", new Uint8Array(310_001)));
+    const { code, detail } = await rejectionOf(node.append("set", new Uint8Array(310_001)));
     assert.deepEqual(
       [code, detail?.reason, detail?.limit?.name, detail?.limit?.value],
       [Code.ResourceExhausted, Reason.LIMIT, "record_max_bytes", 310_000n],
     );
     assert.deepEqual(await settingsOf("set"), [3n, 1n << 20n, 5n << 30n, 0n, 310_000n]);
-    const stale = await refusal(
+    const stale = await rejectionOf(
       node.client.streams.updateStream({
         name: "set",
         settings: { retentionAgeS: 60n },
@@ -116,8 +116,8 @@ describe("settings and retention of a real node", () => {
   test("C001: a stream that retention emptied keeps its offsets over kills", { timeout }, async () => {
     const id = await node.createLarge("c001", 10, { retentionAgeS: 2n });
     await emptied("c001", 10n);
-    // Its last segment is removed too, which leaves only control batches. For a moment that segment may be the only
-    // one.
+    // The last segment with records is removed too, which leaves only control batches. Check the size as well, because
+    // for a moment that segment may be the only one.
     await until(async () => {
       const { stream } = await node.client.streams.getStream({ name: "c001" });
       return node.segments(id).length === 1 && Number(stream?.storedBytes) < 10_000;
@@ -150,7 +150,7 @@ describe("settings and retention of a real node", () => {
       const end = 2n * BigInt(run + 1);
       await Promise.all(names.map((name) => node.append(name, new Uint8Array([run]), new Uint8Array([run]))));
       if (run % 2 === 1) {
-        // Others are emptied now.
+        // In every other run, wait until retention has begun to empty the streams.
         await until(async () => {
           const now = await Promise.all(names.map((name) => node.ends(name)));
           return now.some(([logStart], at) => logStart !== starts.get(names[at] ?? ""));
@@ -191,7 +191,7 @@ describe("settings and retention of a real node", () => {
       assert.ok((stream?.storedBytes ?? 0n) >= retentionBytes, `${stream?.storedBytes} bytes`);
       assert.ok((stream?.logStart ?? 0n) > 0n);
       const first = stream?.logStart ?? 0n;
-      const { code, detail } = await refusal(node.read("bytes", 0n));
+      const { code, detail } = await rejectionOf(node.read("bytes", 0n));
       assert.deepEqual([code, detail?.reason, detail?.nextOffset], [Code.OutOfRange, Reason.BELOW_LOG_START, next]);
       const start = detail?.logStart ?? 0n;
       assert.ok(start >= first);
@@ -209,16 +209,16 @@ describe("settings and retention of a real node", () => {
     await node.createLarge(stream, 100);
     let [waiting, isTrimmed] = [2, false];
     const follow = async (at: { case: "earliest"; value: boolean } | { case: "offset"; value: bigint }) => {
-      const told: TailResponse["frame"][] = [];
+      const received: TailResponse["frame"][] = [];
       const streams = [{ stream, start: { at }, endOffset: 100n }];
       for await (const { frame } of node.client.log.tail({ streams, maxBytes: 1 })) {
-        if (frame.case !== "heartbeat") told.push(frame);
-        if (frame.case !== "batch" || told.length > 1) continue;
+        if (frame.case !== "heartbeat") received.push(frame);
+        if (frame.case !== "batch" || received.length > 1) continue;
         // The client stops reading meanwhile, so the node can send only what fits into the buffers.
         waiting -= 1;
         await until(() => isTrimmed);
       }
-      return told;
+      return received;
     };
     const tails = Promise.allSettled([
       follow({ case: "earliest", value: true }),

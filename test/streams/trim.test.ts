@@ -1,6 +1,6 @@
 /**
  * Trims on a real node that is killed and restarted: the log start and the records survive, and files are removed in
- * whole segments. C001, C003, C021 and C026 are cases that other logs got wrong.
+ * whole segments. C001, C003, C021 and C026 label cases that other log systems got wrong.
  */
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
@@ -10,7 +10,7 @@ import type { TailResponse } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { runCli } from "../support/cli.ts";
 import { openFolder, temporaryFolder } from "../support/data-folder.ts";
 import { assertRejectsWith } from "../support/rejection.ts";
-import { assertBelow, largeBytes, RestartedNode, recordOf, refusal, valuesOf } from "../support/restarted-node.ts";
+import { assertBelow, largeBytes, RestartedNode, recordOf, rejectionOf, valuesOf } from "../support/restarted-node.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
 
 const timeout = 60_000;
@@ -71,7 +71,7 @@ describe("trimming a real node", () => {
       await node.restart(logStart === 5 ? "SIGKILL" : "SIGTERM");
       await check(logStart);
     }
-    const { code, detail } = await refusal(node.trim(stream, 11n));
+    const { code, detail } = await rejectionOf(node.trim(stream, 11n));
     assert.deepEqual([code, detail?.reason, detail?.nextOffset], [Code.OutOfRange, Reason.PAST_END, 10n]);
   });
 
@@ -101,13 +101,13 @@ describe("trimming a real node", () => {
     const stream = "overtaken";
     await node.createLarge(stream, 100);
     const follow = async (at: { case: "earliest"; value: boolean } | { case: "offset"; value: bigint }) => {
-      const told: TailResponse["frame"][] = [];
+      const received: TailResponse["frame"][] = [];
       let isFirst = true;
       for await (const { frame } of node.client.log.tail({
         streams: [{ stream, start: { at }, endOffset: 100n }],
         maxBytes: 1,
       })) {
-        if (frame.case !== "heartbeat") told.push(frame);
+        if (frame.case !== "heartbeat") received.push(frame);
         if (frame.case === "batch" && isFirst) {
           isFirst = false;
           // The client stops reading meanwhile, so the node can send only what fits into the buffers.
@@ -115,7 +115,7 @@ describe("trimming a real node", () => {
           await trimmed;
         }
       }
-      return told;
+      return received;
     };
     let waiting = 2;
     let all: () => void = () => {};
@@ -132,8 +132,8 @@ describe("trimming a real node", () => {
       follow({ case: "offset", value: 0n }),
     ]);
     assert.ok(fromEarliest.status === "fulfilled");
-    const told = fromEarliest.value.map((frame) => frame.case);
-    assert.deepEqual(told.slice(told.indexOf("gap")), ["gap", "batch", "batch", "batch", "end"]);
+    const received = fromEarliest.value.map((frame) => frame.case);
+    assert.deepEqual(received.slice(received.indexOf("gap")), ["gap", "batch", "batch", "batch", "end"]);
     const gap = fromEarliest.value.find((frame) => frame.case === "gap");
     assert.equal(gap?.value?.nextOffset, 97n);
     assert.ok(fromOffset.status === "rejected");
@@ -160,7 +160,7 @@ test("a reader gets all records in order, or an error, while segments are remove
   const { stream } = await streams.create("s", { segmentMaxBytes: 1 << 20 });
   const payload = payloadOf("x".repeat(largeBytes));
   let isOver = false;
-  const counts = { read: 0, refused: 0 };
+  const counts = { read: 0, rejected: 0 };
   const reader = async (): Promise<void> => {
     let next = 0;
     while (!isOver) {
@@ -177,7 +177,7 @@ test("a reader gets all records in order, or an error, while segments are remove
         if (batches.length === 0) next = stream.logStart;
       } catch (error) {
         await assertRejectsWith(Promise.reject(error), { reason: "below_log_start" });
-        counts.refused += 1;
+        counts.rejected += 1;
         next = stream.logStart;
       }
     }

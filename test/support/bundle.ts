@@ -12,7 +12,7 @@ export function unpackBundle(archive: string): Map<string, string> {
   return new Map(files.map((file) => [file, fs.readFileSync(path.join(folder, file), "utf8")]));
 }
 
-/** Searches for each secret in plain, in hex, and in both alphabets of Base64 at each alignment. */
+/** Searches for each secret as plain text, in hex, and in both alphabets of Base64 at each alignment. */
 export function assertNoSecrets(files: ReadonlyMap<string, string>, secrets: Readonly<Record<string, string>>): void {
   const found = Object.entries(secrets).flatMap(([name, secret]) => {
     assert.ok(secret.length >= 12, `${name} is too short to be searched for`);
@@ -35,7 +35,10 @@ interface CpuProfile {
   endTime: number;
 }
 
-/** Checks what DevTools need of a `.cpuprofile`: a tree with the root first, and a node and a time for each sample. */
+/**
+ * Parses a `.cpuprofile`, and checks the structure that DevTools needs: a tree with the root first, and a node and a
+ * time for each sample.
+ */
 export function parseCpuProfile(text: string): CpuProfile {
   const profile: CpuProfile = JSON.parse(text);
   const { nodes, samples, timeDeltas } = profile;

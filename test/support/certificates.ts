@@ -124,7 +124,7 @@ export class TestAuthority {
   }
 }
 
-/** A matching pair whose key is so short that Node and Deno reject it. */
+/** A certificate and matching key. The key is so short that Node and Deno reject it. */
 export async function makeWeakPair(): Promise<PemPair> {
   const signingAlgorithm = { name: "RSASSA-PKCS1-v1_5", hash: "SHA-256" };
   const publicExponent = Uint8Array.of(1, 0, 1);

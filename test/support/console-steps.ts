@@ -23,8 +23,8 @@ export async function check(
   cwd: string,
 ): Promise<void> {
   const output = await run(adapted, env, cwd);
-  const told = `${command}\n${output.join("\n")}\n--- the page has\n${expected.join("\n")}`;
-  assert.ok(matches(output, expected), told);
+  const comparison = `${command}\n${output.join("\n")}\n--- the page has\n${expected.join("\n")}`;
+  assert.ok(matches(output, expected), comparison);
 }
 
 export function chapterOf(page: string, title: string): string {

@@ -111,7 +111,7 @@ export async function appendLines(url: string, stream: string, ...values: readon
   return JSON.parse(text).streamId;
 }
 
-/** Values that break a careless format. */
+/** Values that would break an encoding that doesn't escape them properly. */
 export const hostileValues: readonly Uint8Array<ArrayBuffer>[] = [
   ...[
     "a\rb",

@@ -83,7 +83,7 @@ function newTable(root: Table, path: readonly string[], inArray: boolean): Table
   let parent = root;
   for (const key of path.slice(0, -1)) {
     const found = parent.get(key);
-    // A table below an array of tables belongs to the last one of them.
+    // A table below an array of tables belongs to the array's last table.
     const next = Array.isArray(found) ? found.at(-1) : found;
     assert.ok(next instanceof Map, `fly.toml has no table ${key} yet`);
     parent = next;

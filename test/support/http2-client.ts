@@ -24,7 +24,7 @@ export class Http2Client implements ServerEvents {
     this.#log = new FrameLog(this.connection);
   }
 
-  /** A connection whose preface and settings are done. */
+  /** A connection that has already exchanged its preface and settings. */
   static ready(...args: ConstructorParameters<typeof Http2Client>): Http2Client {
     const client = new Http2Client(...args);
     client.send(preface, settings());
@@ -49,17 +49,17 @@ export class Http2Client implements ServerEvents {
   }
 
   onRequest(streamId: number, request: Parameters<ServerEvents["onRequest"]>[1], isEnd: boolean): CallEvents {
-    const tell = (event: string) => {
+    const record = (event: string) => {
       this.#events.push(`${streamId} ${event}`);
       this.#react(this.connection, streamId, event.split(" ", 1)[0] ?? "");
     };
-    tell(`request ${request.method} ${request.path}${isEnd ? " end" : ""}`);
+    record(`request ${request.method} ${request.path}${isEnd ? " end" : ""}`);
     return {
-      onData: (bytes) => tell(`data ${textOf(bytes)}`),
-      onEnd: (trailers) => tell(["end", ...trailers.map(({ name, value }) => `${name}: ${value}`)].join(" ")),
-      onWritable: () => tell("writable"),
-      onAnswered: () => tell("answered"),
-      onClose: (errorCode) => tell(errorCode === undefined ? "sent" : `closed ${nameOf(errorCode)}`),
+      onData: (bytes) => record(`data ${textOf(bytes)}`),
+      onEnd: (trailers) => record(["end", ...trailers.map(({ name, value }) => `${name}: ${value}`)].join(" ")),
+      onWritable: () => record("writable"),
+      onAnswered: () => record("answered"),
+      onClose: (errorCode) => record(errorCode === undefined ? "sent" : `closed ${nameOf(errorCode)}`),
     };
   }
 

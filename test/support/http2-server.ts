@@ -17,7 +17,7 @@ export class Http2Server implements ClientEvents {
     this.#log = new FrameLog(this.connection);
   }
 
-  /** A connection whose preface and settings are done. */
+  /** A connection that has already exchanged its preface and settings. */
   static ready(options: Partial<ClientOptions> = {}): Http2Server {
     const server = new Http2Server(options);
     server.send(settings());
@@ -29,16 +29,16 @@ export class Http2Server implements ClientEvents {
   /** The client makes a request. */
   request(body?: Uint8Array, fields: HeaderFields = post): number {
     let streamId = 0;
-    const tell = (event: string) => this.#events.push(`${streamId} ${event}`);
+    const record = (event: string) => this.#events.push(`${streamId} ${event}`);
     streamId = this.connection.request(
       fields,
       {
         onResponse: ({ status, fields: headers }) =>
-          tell(["response", status, ...headers.map(({ name, value }) => `${name}: ${value}`)].join(" ")),
-        onData: (bytes) => tell(`data ${textOf(bytes)}`),
-        onEnd: (trailers) => tell(["end", ...trailers.map(({ name, value }) => `${name}: ${value}`)].join(" ")),
-        onWritable: () => tell("writable"),
-        onClose: (errorCode) => tell(errorCode === undefined ? "over" : `closed ${nameOf(errorCode)}`),
+          record(["response", status, ...headers.map(({ name, value }) => `${name}: ${value}`)].join(" ")),
+        onData: (bytes) => record(`data ${textOf(bytes)}`),
+        onEnd: (trailers) => record(["end", ...trailers.map(({ name, value }) => `${name}: ${value}`)].join(" ")),
+        onWritable: () => record("writable"),
+        onClose: (errorCode) => record(errorCode === undefined ? "over" : `closed ${nameOf(errorCode)}`),
       },
       body,
     );

@@ -16,12 +16,12 @@ import { codeOf } from "../../src/host/system-errors.ts";
 /** Makes the error for a request that could not be sent. */
 export type NotReached = (message: string, isRefused: boolean, cause: unknown) => Error;
 
-/** Time limit until the server speaks HTTP/2. */
+/** Time limit for the server's first HTTP/2 settings. */
 const connectMaxMs = 10_000;
 /** Interval between pings. */
 const pingIntervalMs = 5_000;
 const windowBytes = 8 << 20;
-/** An error code of HTTP/2. */
+/** The HTTP/2 error code INADEQUATE_SECURITY. */
 const inadequateSecurity = 0xc;
 /** Node cancels further pings while 10 are unacknowledged. */
 const openPingsMax = 2;
@@ -32,7 +32,7 @@ export class Http2Session {
   readonly #notReached: NotReached;
   readonly #readTls: () => Promise<SecureContextOptions>;
   readonly #silenceMaxMs: number;
-  /** Belongs to the last connection. */
+  /** The TLS options of the last connection. */
   #tls: SecureContextOptions | undefined;
   #session: Promise<http2.ClientHttp2Session> | undefined;
 
@@ -94,7 +94,7 @@ export class Http2Session {
     try {
       this.#tls = await this.#readTls();
     } catch (error) {
-      // Files that are being replaced don't match for a moment.
+      // Keep the previous options: a certificate and its key don't match for a moment while they are being replaced.
       if (this.#tls === undefined) throw error;
     }
     return await connect(this.authority, this.#tls, this.#notReached, this.#silenceMaxMs);
@@ -125,7 +125,7 @@ function connect(
       failure ??= new Error(`no answer within ${connectMaxMs / 1000} s`);
       fail();
     }, connectMaxMs);
-    // Stays for the whole life of the session: an error without a listener would end the process.
+    // This listener stays for the lifetime of the session: an error without a listener would end the process.
     session.on("error", (error) => {
       failure ??= error;
     });
@@ -166,7 +166,7 @@ function isClosing(failure: unknown): boolean {
 function keepAlive(session: http2.ClientHttp2Session, silenceMaxMs: number): void {
   let missed = 0;
   const timer = setInterval(() => {
-    // A ping would throw between the end of the session and its event.
+    // A ping would throw between the end of the session and its `close` event.
     if (session.destroyed) return;
     if (missed * pingIntervalMs >= silenceMaxMs) {
       const message = `no answer to pings for ${silenceMaxMs / 1000} s`;
@@ -191,7 +191,7 @@ const isDeno = "Deno" in globalThis;
 /**
  * Ends a session and all its calls at once. On Deno (2.9), destroying a session with requests in flight corrupts memory
  * and eventually crashes the process. So there the socket is destroyed, and the session follows.
- * @param why Node fails calls that wait for their response only if it is given an error.
+ * @param why The error for the open calls. Without one, Node doesn't fail calls that await their response.
  */
 function drop(session: http2.ClientHttp2Session, why?: Error): void {
   if (session.destroyed) return;

@@ -26,7 +26,7 @@ export async function signToken(key: SigningKey, claims: JWTPayload, header: obj
     .sign(key.privateKey);
 }
 
-/** A part of a token. */
+/** Encodes the header or payload of a JWT. */
 export function encodePart(value: object): string {
   return Buffer.from(JSON.stringify(value)).toString("base64url");
 }

@@ -28,7 +28,7 @@ import type {
 /** The content of a frame, as text: `made 3`, `vote 3 term 1`, `batch 3.2 records`. */
 export type Frame = readonly string[];
 
-interface Gathered {
+interface QueuedWrite {
   readonly log: MemoryLog;
   /** Absent for the creation of the group. */
   readonly batch?: Proposal;
@@ -38,7 +38,7 @@ interface Gathered {
 
 interface AssignedBatch {
   readonly lines: string[];
-  readonly taken: Gathered[];
+  readonly taken: QueuedWrite[];
   readonly appended: (AppendedBatch | undefined)[];
 }
 
@@ -61,14 +61,14 @@ export class MemoryFolder implements DataFolder {
   refuse = 0;
   /** If set, a checkpoint follows after this many batches, regardless of the stream's settings. */
   rollAfterBatches: number | undefined;
-  /** Whether only writes that free space are accepted. */
+  /** Whether the folder accepts only writes that free up space. */
   isFull = false;
   /** Whether frames wait for `release`. */
   hold = false;
   nowMicros = 1_000_000;
   readonly #stored: Map<number, Stored>;
   readonly #logs = new Map<number, MemoryLog>();
-  #gathered: Gathered[] = [];
+  #queued: QueuedWrite[] = [];
   #writing = false;
   #wake: (() => void) | undefined;
 
@@ -89,7 +89,7 @@ export class MemoryFolder implements DataFolder {
     }
   }
 
-  /** It has no journal. */
+  /** An in-memory folder has no journal to check. */
   async checkJournal(): Promise<undefined> {}
 
   groups(): Iterable<number> {
@@ -105,12 +105,12 @@ export class MemoryFolder implements DataFolder {
     log.makeFrom(checkpointState, startOffset, appendTimeMicros);
     this.#logs.set(group, log);
     const made = new Promise<AppendedBatch | undefined>((resolve, reject) =>
-      this.gather({ log, resolve, reject }),
+      this.enqueue({ log, resolve, reject }),
     ).then(
       () => {},
       (error) => {
         this.#logs.delete(group);
-        log.refused = error;
+        log.creationError = error;
         throw error;
       },
     );
@@ -147,18 +147,18 @@ export class MemoryFolder implements DataFolder {
     this.#stored.set(group, { batches: [...batches], vote, baseIndex: base.index });
   }
 
-  gather(gathered: Gathered): void {
-    this.#gathered.push(gathered);
+  enqueue(queued: QueuedWrite): void {
+    this.#queued.push(queued);
     if (!this.#writing) void this.#write();
   }
 
   async #write(): Promise<void> {
     this.#writing = true;
     await new Promise((resolve) => setImmediate(resolve));
-    while (this.#gathered.length > 0) {
-      const gathered = this.#gathered;
-      this.#gathered = [];
-      const frame = this.#stamp(gathered);
+    while (this.#queued.length > 0) {
+      const queued = this.#queued;
+      this.#queued = [];
+      const frame = this.#assign(queued);
       const { taken } = frame;
       await new Promise((resolve) => setImmediate(resolve));
       if (this.hold) {
@@ -170,12 +170,12 @@ export class MemoryFolder implements DataFolder {
       if (this.refuse > 0) {
         this.refuse--;
         for (const log of logs) log.rollBack();
-        for (const { reject } of taken) reject(new NoSpaceError("no room"));
+        for (const { reject } of taken) reject(new NoSpaceError("no space"));
         continue;
       }
       this.frames.push(frame.lines);
       for (const log of logs) {
-        log.settle();
+        log.markDurable();
         this.keep(log);
       }
       taken.forEach(({ resolve }, at) => {
@@ -185,22 +185,22 @@ export class MemoryFolder implements DataFolder {
     this.#writing = false;
   }
 
-  /** Assigns positions. Batches that are not admitted are rejected, and not returned. */
-  #stamp(gathered: readonly Gathered[]): AssignedBatch {
-    const stamped: AssignedBatch = { lines: [], taken: [], appended: [] };
-    for (const waiting of gathered) {
+  /** Assigns indexes and offsets. Batches that the state machine doesn't admit are rejected and left out. */
+  #assign(queued: readonly QueuedWrite[]): AssignedBatch {
+    const assigned: AssignedBatch = { lines: [], taken: [], appended: [] };
+    for (const waiting of queued) {
       const { log, batch, reject } = waiting;
-      const refusal = batch && log.machine.admit(batch, log.end);
-      if (refusal) {
-        reject(refusal);
+      const rejection = batch && log.machine.admit(batch, log.end);
+      if (rejection) {
+        reject(rejection);
         continue;
       }
-      stamped.taken.push(waiting);
-      if (batch === undefined) stamped.lines.push(`made ${log.group}`);
-      if (batch?.begins !== undefined) stamped.lines.push(`vote ${log.group} term ${batch.begins.term}`);
-      stamped.appended.push(batch && log.stamp(batch, stamped.lines));
+      assigned.taken.push(waiting);
+      if (batch === undefined) assigned.lines.push(`made ${log.group}`);
+      if (batch?.begins !== undefined) assigned.lines.push(`vote ${log.group} term ${batch.begins.term}`);
+      assigned.appended.push(batch && log.assign(batch, assigned.lines));
     }
-    return stamped;
+    return assigned;
   }
 }
 
@@ -209,7 +209,7 @@ const headerBytes = 128;
 
 class MemoryLog implements GroupLog {
   readonly group: number;
-  /** Durable batches first, then those that only have a position. */
+  /** The durable batches, followed by those that have an index but are not durable yet. */
   readonly batches: StoredBatch[];
   vote: Vote;
   floor: Floor = { term: 0, index: 0 };
@@ -217,13 +217,13 @@ class MemoryLog implements GroupLog {
   note: Uint8Array = new Uint8Array(0);
   readonly corruption = undefined;
   #commitIndex = 0;
-  /** Batches below it are truncated, but stay in `batches`, which is indexed by position. */
+  /** Batches below this index are truncated, but stay in `batches`, which is indexed by position. */
   #baseIndex: number;
   #durableCount: number;
-  #stampedVote: Vote | undefined;
+  #pendingVote: Vote | undefined;
   machine: StateMachine = stateless;
   /** Why the log was not created. */
-  refused: Error | undefined;
+  creationError: Error | undefined;
   #limits: SegmentLimits | undefined;
   #awaited: { readonly index: number; resolve: () => void; reject: (error: Error) => void }[] = [];
   readonly #folder: MemoryFolder;
@@ -328,12 +328,12 @@ class MemoryLog implements GroupLog {
   }
 
   append(batch: Proposal): Promise<AppendedBatch> {
-    if (this.refused) return Promise.reject(this.refused);
+    if (this.creationError) return Promise.reject(this.creationError);
     if (this.#folder.isFull && batch.freesSpace !== true)
       return Promise.reject(new NoSpaceError("the reserve is kept", "free_space_reserve"));
-    if (this.#limits === undefined) throw new Error("endSegmentsBy was not called");
+    if (this.#limits === undefined) throw new Error("setSegmentLimits was not called");
     return new Promise((resolve, reject) => {
-      this.#folder.gather({
+      this.#folder.enqueue({
         log: this,
         batch,
         resolve: (appended) => (appended === undefined ? reject(new Error("no offset assigned")) : resolve(appended)),
@@ -423,8 +423,8 @@ class MemoryLog implements GroupLog {
     this.#put(BatchKind.checkpoint, withPrefix(checkpointState), 0, appendTimeMicros, 0, startOffset);
   }
 
-  stamp(batch: Proposal, lines: string[]): AppendedBatch {
-    if (batch.begins !== undefined) this.#stampedVote = batch.begins;
+  assign(batch: Proposal, lines: string[]): AppendedBatch {
+    if (batch.begins !== undefined) this.#pendingVote = batch.begins;
     this.#folder.nowMicros += 1000;
     if (this.#mustRoll(batch)) {
       const state = this.machine.snapshot(this.end);
@@ -443,19 +443,19 @@ class MemoryLog implements GroupLog {
   rollBack(): void {
     this.batches.length = this.#durableCount;
     this.machine.truncate(this.#durableCount);
-    for (const { reject } of this.#awaited.splice(0)) reject(new NoSpaceError("no room"));
-    this.#stampedVote = undefined;
+    for (const { reject } of this.#awaited.splice(0)) reject(new NoSpaceError("no space"));
+    this.#pendingVote = undefined;
   }
 
-  settle(): void {
+  markDurable(): void {
     this.#durableCount = this.batches.length;
-    this.vote = this.#stampedVote ?? this.vote;
+    this.vote = this.#pendingVote ?? this.vote;
     for (const listener of [...this.#durable]) listener();
     for (const { resolve } of this.#awaited.splice(0)) resolve();
   }
 
   #term(): number {
-    return Math.max(this.#stampedVote?.term ?? 0, this.batches.at(-1)?.term ?? 0);
+    return Math.max(this.#pendingVote?.term ?? 0, this.batches.at(-1)?.term ?? 0);
   }
 
   #mustRoll({ startsSegment }: Proposal): boolean {

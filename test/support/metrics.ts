@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 
-/** The metrics of a node at one moment, or their difference between two. */
+/** The metrics of a node at one moment, or the difference between two moments. */
 export class Metrics {
   readonly #values: ReadonlyMap<string, number>;
 

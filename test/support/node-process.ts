@@ -10,7 +10,7 @@ const startMaxMs = 60_000;
 /** Limit for the retained output, in characters. The newest is kept. */
 const outputMax = 1_000_000;
 
-/** `npm test` builds it from the sources, because it starts three times as fast. */
+/** `npm test` builds an executable, because it starts three times as fast as the sources. */
 const executable = "Bun" in globalThis ? process.env["TAILRACE_TEST_EXECUTABLE"] : undefined;
 
 /** Command and first arguments of the command line: the executable, or else the sources. */
@@ -24,9 +24,9 @@ process.once("exit", () => {
 });
 
 export interface ServerProcessOptions {
-  /** Its complete environment. By default the test's own, with a limit turned off that tests would exceed. */
+  /** Its complete environment. Default: the test's own, without the rate limit on stream creation. */
   readonly env?: NodeJS.ProcessEnv;
-  /** Ends it if it still runs when the tests end. By default SIGKILL. */
+  /** The signal that the process gets if it still runs when the tests end. Default: SIGKILL. */
   readonly lastSignal?: "SIGKILL" | "SIGTERM";
 }
 
@@ -82,7 +82,7 @@ export class ServerProcess {
   /** Sends a signal and resolves as `ended` does. */
   end(signal: "SIGKILL" | "SIGTERM" | "SIGINT"): Promise<number | string> {
     this.#child.kill(signal);
-    // A paused process handles no other signal.
+    // A paused process reacts only to SIGKILL, so resume it.
     if (signal !== "SIGKILL") this.#child.kill("SIGCONT");
     return this.ended;
   }
@@ -96,11 +96,11 @@ export class ServerProcess {
     this.#child.kill("SIGCONT");
   }
 
-  /** Resolves when `look` returns a value. @throws {Error} if the process exits first, or on timeout. */
-  async until<Found>(what: string, look: () => Found | undefined | Promise<Found | undefined>): Promise<Found> {
+  /** Resolves when `check` returns a value. @throws {Error} if the process exits first, or on timeout. */
+  async until<Found>(what: string, check: () => Found | undefined | Promise<Found | undefined>): Promise<Found> {
     const begin = performance.now();
     while (this.#ending === undefined && performance.now() - begin < startMaxMs) {
-      const found = await look();
+      const found = await check();
       if (found !== undefined) return found;
       await new Promise((resolve) => setTimeout(resolve, 10));
     }
@@ -154,7 +154,7 @@ export async function startNode(options: NodeProcessOptions): Promise<NodeProces
   const serve = ["serve", "--data", data, "--listen", "127.0.0.1:0", ...args];
   const node = new ServerProcess([...wrapper, ...program, ...serve]);
   try {
-    // A URL with a path belongs to a receiver of traces.
+    // Skip URLs with a path: those name a trace collector, not the node.
     const address = /https?:\/\/(?:\[[0-9a-f:]+\]|[\w.-]+):[1-9]\d*(?![\d/])/;
     const url = await node.until("it listened", () => address.exec(node.output())?.[0]);
     await node.ready(url, ca);

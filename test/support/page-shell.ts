@@ -18,7 +18,10 @@ export type Replacements = Readonly<Record<string, string>>;
 
 const commandMaxMs = 120_000;
 
-/** The pages' hosts 10.0.0.N become loopback addresses that no other test uses, so their ports can stay. */
+/**
+ * The pages' hosts 10.0.0.N become loopback addresses that no other test uses, so the documented ports can be used
+ * unchanged.
+ */
 const subnet = `127.${1 + ((process.pid >> 8) % 250)}.${process.pid % 256}.`;
 
 export const needsLoopbackHosts = unless(process.platform === "linux", "only Linux has all of 127.0.0.0/8 by default");

@@ -17,7 +17,7 @@ export interface PythonEnvironment {
   install(): string | undefined;
 }
 
-/** @param name Must change with the packages. */
+/** @param name The cache key. It must change whenever `packages` does. */
 export function pythonEnvironment(name: string, packages: readonly string[]): PythonEnvironment {
   const environment = path.join(cache, `tailrace-${name}`);
   const python = path.join(environment, "bin", "python");

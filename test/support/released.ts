@@ -1,5 +1,6 @@
 /**
- * The sources of the released version, from the repository's history: to run its nodes beside those of this version.
+ * The sources of the released version, taken from the git history, so that tests can run its nodes beside nodes of the
+ * current version.
  * @module
  */
 import { execFileSync, spawnSync } from "node:child_process";
@@ -15,7 +16,7 @@ export function hasReleased(): boolean {
   return spawnSync("git", ["cat-file", "-e", `${releasedCommit}^{tree}`], { cwd: repository }).status === 0;
 }
 
-/** Writes them to an empty folder. They use the packages of this version. */
+/** Writes the released sources to an empty folder. They use the current version's node_modules. */
 export function unpackReleased(folder: string): void {
   const source = execFileSync("git", ["archive", releasedCommit], { cwd: repository, maxBuffer: 1 << 28 });
   execFileSync("tar", ["-x", "-C", folder], { input: source });

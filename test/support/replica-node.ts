@@ -276,7 +276,7 @@ function replaced<T extends object>(target: T, instead: Partial<NoInfer<T>>): T 
   });
 }
 
-/** Waits for the disk. */
+/** Polls until the condition holds, which gives disk I/O time to finish. */
 export async function until(holds: () => boolean): Promise<void> {
   for (let i = 0; !holds(); i++) {
     assert.ok(i < 2000, "timed out waiting for the disk");

@@ -11,7 +11,7 @@ export async function readByRest(url: string, stream: string): Promise<Uint8Arra
   return values;
 }
 
-/** The same as text: each value with a newline after it. */
+/** All records of a stream as text: each value followed by a newline. */
 export async function textByRest(url: string, stream: string): Promise<Buffer> {
   const all: Buffer[] = [];
   for await (const page of pages(url, stream, "text/plain")) all.push(page);

@@ -97,7 +97,7 @@ export function valuesOf({ batches }: ReadResponse): Uint8Array[] {
   return batches.flatMap(({ records }) => records.map(({ value }) => value));
 }
 
-export async function refusal(work: Promise<unknown>): Promise<{ code: Code; detail: ErrorDetail | undefined }> {
+export async function rejectionOf(work: Promise<unknown>): Promise<{ code: Code; detail: ErrorDetail | undefined }> {
   const error = await work.then(
     () => assert.fail("expected a rejection"),
     (cause: unknown) => ConnectError.from(cause),
@@ -106,7 +106,7 @@ export async function refusal(work: Promise<unknown>): Promise<{ code: Code; det
 }
 
 export async function assertBelow(work: Promise<unknown>, logStart: bigint, nextOffset: bigint): Promise<void> {
-  const { code, detail } = await refusal(work);
+  const { code, detail } = await rejectionOf(work);
   assert.deepEqual(
     [code, detail?.reason, detail?.logStart, detail?.nextOffset],
     [Code.OutOfRange, Reason.BELOW_LOG_START, logStart, nextOffset],

@@ -8,7 +8,7 @@ import * as path from "node:path";
 import { fileURLToPath } from "node:url";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
-/** Node resolves packages relative to the compiled files. */
+/** Inside node_modules, because Node resolves packages relative to the compiled files. */
 const compiled = path.join(root, "node_modules", ".cache", `tailrace-runtimes-${process.pid}`);
 const bun = path.join(root, "node_modules", ".bin", "bun");
 const deno = path.join(root, "node_modules", "deno", "deno");

@@ -1,6 +1,6 @@
 /**
  * Reproducible random numbers. Each test that uses them prints its seed. `npm test` always uses the same seed, so that
- * no push fails for a reason that it did not cause; `npm run test:long` uses a new one.
+ * a push never fails because of an unrelated seed; `npm run test:long` uses a new one.
  * @module
  */
 import { freshSeed, isLong } from "./long.ts";
@@ -8,7 +8,7 @@ import { freshSeed, isLong } from "./long.ts";
 /** The seed that TAILRACE_TEST_SEED asks for, or that of this run. */
 export const seedOfRun = Number(process.env["TAILRACE_TEST_SEED"] ?? (isLong ? freshSeed() : 1));
 
-/** A source that is determined by its seed. */
+/** A deterministic source of random values. */
 export interface Seeded {
   /** An integer from `low` to `high`, inclusive. */
   between(low: number, high: number): number;
@@ -16,7 +16,7 @@ export interface Seeded {
   bytes(length: number): Uint8Array;
 }
 
-/** `seedOfRun`, printed for the report of a failure. */
+/** Returns `seedOfRun`, and prints it so that a failure can be reproduced. */
 export function chooseSeed(test: string): number {
   console.log(`${test}: TAILRACE_TEST_SEED=${seedOfRun}`);
   return seedOfRun;

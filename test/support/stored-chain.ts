@@ -68,7 +68,7 @@ export class StoredChain {
     chained.set(this.#digest, digestAt - 4);
     const expected = createHash("sha256").update(chained).update(payload).digest();
     assert.ok(expected.equals(digest), `digest of batch ${index}`);
-    assert.ok(expected.equals(batch.digest), `digest of batch ${index} beside its bytes`);
+    assert.ok(expected.equals(batch.digest), `digest of batch ${index} in the response`);
 
     this.#nextIndex = index + 1;
     this.#nextOffset = startOffset + records;

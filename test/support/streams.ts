@@ -15,7 +15,7 @@ export interface StreamsTestOptions {
   readonly defaults?: Partial<StreamSettings>;
   readonly clock?: Clock;
   readonly retentionIntervalMs?: number;
-  /** By default those of a standalone node. */
+  /** Default: the replicas of a standalone node. */
   readonly logs?: Replicas;
   readonly nearLimit?: (usedBytes: number, maxBytes: number) => void;
 }

@@ -17,7 +17,7 @@ export function withTmux(): { skip?: string } {
 export class Tmux {
   readonly #socket: string;
 
-  /** @param folder For the server's socket. */
+  /** @param folder The folder for the server's socket. */
   constructor(folder: string, columns: number, rows: number) {
     this.#socket = path.join(fs.mkdtempSync(path.join(folder, "tmux-")), "socket");
     this.run("new-session", "-d", "-x", `${columns}`, "-y", `${rows}`, "env -u NO_COLOR PS1='$ ' sh");
@@ -33,14 +33,14 @@ export class Tmux {
   }
 
   /** Resolves with the screen when it matches. */
-  async shows(wanted: RegExp | ((screen: string) => boolean)): Promise<string> {
+  async shows(expected: RegExp | ((screen: string) => boolean)): Promise<string> {
     let screen = "";
     const matches = async () => {
       await new Promise((resolve) => setTimeout(resolve, 100));
       screen = this.run("capture-pane", "-p");
-      return wanted instanceof RegExp ? wanted.test(screen) : wanted(screen);
+      return expected instanceof RegExp ? expected.test(screen) : expected(screen);
     };
-    await until(matches, () => `${wanted}\n${screen}`);
+    await until(matches, () => `${expected}\n${screen}`);
     return screen;
   }
 

@@ -57,7 +57,7 @@ test("each append of a forwarded AppendStream has its spans", slow, async () => 
   assert.deepEqual(treeOf(receiver.trace(caller.traceId), caller.spanId, withRoles(roles)), expected);
 });
 
-test("a forwarded request has the same ids in the logs of both nodes, also if it isn't sampled", slow, async () => {
+test("a forwarded request has the same ids in the logs of both nodes, even if it isn't sampled", slow, async () => {
   const { entry, leader } = await cluster.roles();
   const caller = callerSpan("00");
   const requestId = (await restAppend(entry.url, stream, caller.headers)).headers.get("tailrace-request-id");

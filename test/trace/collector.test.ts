@@ -42,7 +42,7 @@ test("a trace of one forwarded, replicated append is collected from three proces
   }
 });
 
-/** Takes minutes, once. Optimizations would only make it take longer. */
+/** Builds the Collector, which takes minutes but is cached. Compiler optimizations are off to shorten the build. */
 function build(): void {
   const go = ["go", "build", "-p", "1", "-gcflags=all=-N -l", "-ldflags=-s -w", "-o", program, "."];
   const env = { ...process.env, CGO_ENABLED: "0" };

@@ -61,7 +61,7 @@ function traced(
 traced("an append shows its queue, write and sync in order, whether small or large", {}, async ({ url, stop }) => {
   const callers = [callerSpan(), callerSpan()];
   await restAppend(url, "orders", callers[0]?.headers);
-  // It is written to a segment, not to the journal.
+  // This large batch is written to a segment, not to the journal.
   await restAppend(url, "orders", callers[1]?.headers, "x".repeat(1_000_000));
 
   const spans = await stop();
@@ -119,18 +119,22 @@ traced("other calls have a server span, which a caller's error doesn't mark as f
   assert.equal(failed?.error, undefined);
 });
 
-traced("a page may send its context, and read the ids of the response", { sampleRatio: 1 }, async ({ url, stop }) => {
-  const origin = "http://localhost:3000";
-  const asked = { origin, "access-control-request-method": "POST", "access-control-request-headers": "traceparent" };
-  const preflight = await fetch(`${url}/v1/streams/orders/records`, { method: "OPTIONS", headers: asked });
-  const { headers } = await restAppend(url, "orders", { origin });
+traced(
+  "a web page may send its trace context, and read the ids of the response",
+  { sampleRatio: 1 },
+  async ({ url, stop }) => {
+    const origin = "http://localhost:3000";
+    const asked = { origin, "access-control-request-method": "POST", "access-control-request-headers": "traceparent" };
+    const preflight = await fetch(`${url}/v1/streams/orders/records`, { method: "OPTIONS", headers: asked });
+    const { headers } = await restAppend(url, "orders", { origin });
 
-  assert.equal(preflight.headers.get("access-control-allow-headers"), "traceparent");
-  const exposed = headers.get("access-control-expose-headers")?.split(",");
-  assert.ok(exposed?.includes("traceresponse") && exposed.includes("tailrace-request-id"));
-  const root = (await stop()).find(({ parentId }) => parentId === "");
-  assert.equal(headers.get("traceresponse"), `00-${root?.traceId}-${root?.spanId}-01`);
-});
+    assert.equal(preflight.headers.get("access-control-allow-headers"), "traceparent");
+    const exposed = headers.get("access-control-expose-headers")?.split(",");
+    assert.ok(exposed?.includes("traceresponse") && exposed.includes("tailrace-request-id"));
+    const root = (await stop()).find(({ parentId }) => parentId === "");
+    assert.equal(headers.get("traceresponse"), `00-${root?.traceId}-${root?.spanId}-01`);
+  },
+);
 
 traced("a mounted app continues the caller's trace", {}, async ({ node, stop }) => {
   const caller = callerSpan();
@@ -160,21 +164,25 @@ traced(
   },
 );
 
-traced("callers can't have more calls traced than the limit, not even as nodes", { callerMaxPerS: 2 }, async (node) => {
-  const asNode = {
-    "tailrace-forwarded": "n9",
-    "tailrace-forwarded-sampled": "1",
-    "tailrace-forwarded-request-id": "a",
-  };
-  const beginMs = performance.now();
-  const responses = await Promise.all(
-    Array.from({ length: 60 }, () => restAppend(node.url, "orders", { ...callerSpan().headers, ...asNode })),
-  );
-  const allowed = 2 + (2 * (performance.now() - beginMs)) / 1000;
-  const count = responses.filter(({ headers }) => headers.has("traceresponse")).length;
-  assert.ok(count >= 2 && count <= allowed, `${count} calls were traced`);
-  assert.equal(new Set(responses.map(({ headers }) => headers.get("tailrace-request-id"))).size, 60);
-});
+traced(
+  "callers can't get more calls traced than the limit allows, even by posing as nodes",
+  { callerMaxPerS: 2 },
+  async (node) => {
+    const asNode = {
+      "tailrace-forwarded": "n9",
+      "tailrace-forwarded-sampled": "1",
+      "tailrace-forwarded-request-id": "a",
+    };
+    const beginMs = performance.now();
+    const responses = await Promise.all(
+      Array.from({ length: 60 }, () => restAppend(node.url, "orders", { ...callerSpan().headers, ...asNode })),
+    );
+    const allowed = 2 + (2 * (performance.now() - beginMs)) / 1000;
+    const count = responses.filter(({ headers }) => headers.has("traceresponse")).length;
+    assert.ok(count >= 2 && count <= allowed, `${count} calls were traced`);
+    assert.equal(new Set(responses.map(({ headers }) => headers.get("tailrace-request-id"))).size, 60);
+  },
+);
 
 traced("with a limit of 0, the ratio alone decides", { callerMaxPerS: 0, sampleRatio: 0.5 }, async (node) => {
   for (const flags of ["00", "01"] as const) {
@@ -206,7 +214,7 @@ traced(
   async (node) => {
     const { receiver, logged } = node;
     const isTraced = async () => (await restAppend(node.url, "orders")).headers.has("traceresponse");
-    const said = () =>
+    const collectorLines = () =>
       logged.map(({ msg }) => String(msg)).filter((text) => /^(Cannot send traces|The collector)/.test(text));
     receiver.answer = 500;
     await until(async () => !(await isTraced()));
@@ -215,9 +223,9 @@ traced(
 
     receiver.answer = 200;
     await until(isTraced);
-    await until(() => said().length > 1);
+    await until(() => collectorLines().length > 1);
     assert.deepEqual(
-      said().map((text) => text.split(". ")[0]),
+      collectorLines().map((text) => text.split(". ")[0]),
       [
         `Cannot send traces to ${receiver.url}/v1/traces: HTTP status 500`,
         `The collector at ${receiver.url}/v1/traces accepts traces again`,

@@ -29,7 +29,7 @@ const batch = (index: number, term = 2) => ({ index, term, bytes: new Uint8Array
 test("spans beyond the export queue are dropped", slow, async () => {
   const { receiver, call, close } = await startTracer();
   for (let count = 0; count < 10_000; count++) call()?.end();
-  // The first export began at once.
+  // The first 1,024 spans were exported at once, and the queue holds 8,192 more.
   const kept = 1_024 + 8_192;
   await until(() => receiver.spans.length >= kept);
   await close();

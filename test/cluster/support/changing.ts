@@ -28,7 +28,7 @@ const briefly = "changing/brief/";
 const requestMaxMs = 2_000;
 const valueBytes = { least: 20_000, most: 120_000 };
 const restMs = { least: 20, most: 200 };
-/** The maximum number of records that an explicit trim leaves. */
+/** The maximum number of records that remain after an explicit trim. */
 const leftMax = 30;
 
 interface Written {
@@ -36,7 +36,7 @@ interface Written {
   readonly number: number;
 }
 
-/** Sends to one node until that fails, then to the next. */
+/** Sends requests to one node until a request fails, then moves on to the next node. */
 class Caller {
   readonly #protocol: Protocol;
   readonly #nodes: readonly ClusterNode[];
@@ -126,14 +126,14 @@ export class Changing {
     this.#isStopping = true;
   }
 
-  /** Stops, and compares what all nodes have with what was acknowledged. */
+  /** Stops the changes, and checks that every node reflects all acknowledged changes. */
   async judge(): Promise<void> {
     this.#isStopping = true;
     await Promise.all(this.#running);
     for (const name of ["_meta", kept, fenced]) await agreed(this.#nodes, name);
     for (const node of this.#nodes) await this.#judgeAt(node);
-    const told = [...this.#counts].sort().map(([what, count]) => `${what} ${count}`);
-    console.log(`${told.join(", ")}; ${kept} begins at ${this.#trimmed} or later`);
+    const summary = [...this.#counts].sort().map(([what, count]) => `${what} ${count}`);
+    console.log(`${summary.join(", ")}; ${kept} begins at ${this.#trimmed} or later`);
   }
 
   #caller(): Caller {
@@ -141,7 +141,8 @@ export class Changing {
   }
 
   /**
-   * Retries a call until it succeeds or is rejected because of the stream's state. Undefined if the test stops first.
+   * Retries a call until it succeeds or is rejected because of the stream's state. Returns undefined if the test stops
+   * first.
    */
   async #until<T>(
     caller: Caller,
@@ -228,10 +229,10 @@ export class Changing {
         await this.#until(caller, `append under ${fence === last ? "the last" : "the"} token`, ({ log }, options) =>
           log.append({ stream: fenced, records: [{ value: bytesOf(fence) }], fence: bytesOf(fence) }, options),
         );
-      const refused = await append(last)();
-      if (refused === undefined) return;
+      const rejected = await append(last)();
+      if (rejected === undefined) return;
       assert.ok(
-        refused instanceof Error && refused.conflict?.kind === "fenced",
+        rejected instanceof Error && rejected.conflict?.kind === "fenced",
         `fence ${next} accepted token ${last}`,
       );
       const own = await append(next)();

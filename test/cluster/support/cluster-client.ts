@@ -42,7 +42,7 @@ export interface ClusterClientOptions {
   readonly recorder: Recorder;
 }
 
-export interface AppendWish {
+export interface AppendOptions {
   readonly stream: string;
   /** The value of each record. */
   readonly value: string;
@@ -51,7 +51,7 @@ export interface AppendWish {
   readonly expectedOffset?: number;
 }
 
-export interface ReadWish {
+export interface ReadOptions {
   readonly stream: string;
   readonly from: number;
   readonly consistency: Consistency;
@@ -79,15 +79,15 @@ export class ClusterClient {
     this.#at = number % nodes.length;
   }
 
-  async append(wish: AppendWish): Promise<AppendOutcome> {
-    const { stream, value, count, producer, expectedOffset } = wish;
+  async append(options: AppendOptions): Promise<AppendOutcome> {
+    const { stream, value, count, producer, expectedOffset } = options;
     const request = {
       ...{ stream, batch: payloadOf(value, count) },
       ...(producer && { producer: producerMessage(producerOf(producer), producer.sequence) }),
       ...(expectedOffset !== undefined && { expectedOffset: fromPosition(expectedOffset) }),
     };
     const begun: Omit<AppendOperation, "outcome"> = {
-      ...{ kind: "append", client: this.number, invoked: this.#recorder.moment(), ...wish },
+      ...{ kind: "append", client: this.number, invoked: this.#recorder.moment(), ...options },
     };
     let outcome: AppendOutcome;
     try {
@@ -100,8 +100,8 @@ export class ClusterClient {
   }
 
   /** Reads a part of a stream. */
-  async read(wish: ReadWish): Promise<ReadOperation["outcome"]> {
-    const { stream, from, consistency, maxRecords = 0 } = wish;
+  async read(options: ReadOptions): Promise<ReadOperation["outcome"]> {
+    const { stream, from, consistency, maxRecords = 0 } = options;
     const request = {
       ...{ stream, start: { at: atOffset(from) }, form: Form.PAYLOAD, maxRecords },
       ...(consistency.kind === "linearizable" && { consistency: WireConsistency.LINEARIZABLE }),
@@ -132,7 +132,7 @@ export class ClusterClient {
     return this.#connection.client;
   }
 
-  /** The next request goes to the next node. */
+  /** Converts the error. Unless it is a conflict, records the failure and switches to the next node. */
   #failed(error: unknown): RequestError {
     const failure = toRequestError(error);
     if (failure.conflict === undefined) {
@@ -174,7 +174,10 @@ export class ClusterClient {
   }
 }
 
-/** Connects at the first request. @param tls For `https:`: the authority to trust. */
+/**
+ * Connects at the first request.
+ * @param tls The CA to trust and the client certificate, for `https:` URLs.
+ */
 export function connect(protocol: Protocol, baseUrl: string, tls: ClusterNode["tls"] = {}): Connection {
   const common = { baseUrl, acceptCompression: [], readMaxBytes: 16 << 20, nodeOptions: tls };
   switch (protocol) {

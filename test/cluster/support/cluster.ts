@@ -26,23 +26,23 @@ const printedMax = 6_000;
 
 export interface ClusterOptions extends Pick<NodeOptions, "args" | "family"> {
   readonly nodes: number;
-  /** This many of the first nodes bootstrap the cluster. Default: all. */
+  /** The first `voters` nodes bootstrap the cluster. Default: all. */
   readonly voters?: number;
-  /** This many of the first nodes are started. Default: all. */
+  /** Only the first `start` nodes are started. Default: all. */
   readonly start?: number;
-  /** Links can have delay and loss. */
+  /** Whether to use the user-space switch, whose links can have delay and loss. */
   readonly switched?: boolean;
   /** A node's data folder. Default: a temporary folder that is removed after the test. */
   readonly dataOf?: (id: string) => string | undefined;
 }
 
-/** Runs `body` with a running cluster. Prints the nodes' output if it fails, and always stops them. */
+/** Runs `body` with a running cluster. Prints the nodes' output if `body` fails, and always stops the nodes. */
 export async function withCluster(options: ClusterOptions, body: (cluster: Cluster) => Promise<void>): Promise<void> {
   const cluster = await Cluster.make(options);
   try {
     await cluster.start();
     await body(cluster);
-    // In every test: no node may exit because of another one's behaviour, or fail a call with an internal error.
+    // In every test: no node may exit because of another node's behaviour, or fail a call with an internal error.
     const faults = ["ends by a fault of its own", "failed because of a bug", "Internal error in a"];
     const faulty = cluster.nodes.filter(({ output }) => faults.some((fault) => output.includes(fault)));
     if (faulty.length > 0) throw new Error(`${faulty.map(({ id }) => id).join(", ")} exited or had internal errors`);
@@ -66,7 +66,7 @@ export class Cluster {
     this.#folder = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-cluster-"));
   }
 
-  /** Hosts and nodes, none of which runs yet. */
+  /** Creates the hosts and nodes, but starts no node. */
   static async make(options: ClusterOptions): Promise<Cluster> {
     const cluster = new Cluster(await makeHosts({ switched: options.switched ?? false }), options);
     const hosts = [];
@@ -146,7 +146,7 @@ export class Cluster {
   }
 }
 
-/** A request without effect: the leader rejects the offset, and all other nodes reject the append before that. */
+/** Probes with an append that can't succeed. The leader rejects its expected offset; other nodes reject it earlier. */
 async function isLeading(node: ClusterNode, stream: string): Promise<boolean> {
   const connection = connectTo(node.url);
   const append = { stream, records: [{}], expectedOffset: beyondAll, routing: Routing.REFUSE };

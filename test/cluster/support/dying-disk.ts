@@ -6,7 +6,7 @@ import type { Disk, DiskFile, DiskSpace, FolderLock, OpenOptions } from "../../.
 import { nodeDisk } from "../../../src/host/node-disk.ts";
 
 export class DyingDisk implements Disk {
-  /** Resolves when it has died. */
+  /** Resolves when the simulated process has died. */
   readonly died: Promise<void>;
   readonly #disk = nodeDisk();
   #callsLeft: number;

@@ -46,7 +46,7 @@ interface Network {
 
 export class FlyApp {
   readonly machines: FlyMachine[] = [];
-  /** Has the files of `tailrace certs init`. */
+  /** The folder with the files from `tailrace certs init`. */
   readonly certs: string;
   readonly secrets: Map<string, string>;
   readonly #fly = flyFile();
@@ -69,7 +69,7 @@ export class FlyApp {
     useCredentials(this.#administrator());
   }
 
-  /** An app with its secrets, and no machines yet. */
+  /** Creates an app with its secrets, but no machines yet. */
   static async create(options: FlyAppOptions = {}): Promise<FlyApp> {
     const folder = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-fly-"));
     const hosts = await makeHosts({ switched: options.roundTripMs !== undefined });
@@ -153,7 +153,7 @@ export class FlyApp {
   }
 
   /**
-   * Repeats `tailrace ARGS` until it succeeds, as its errors advise while a node catches up. Resolves with its output.
+   * Retries `tailrace ARGS` until it succeeds, because it may fail while a node catches up. Resolves with its output.
    */
   async run(args: readonly string[], expected = /^/): Promise<string> {
     const flags = Object.entries(this.#administrator()).flatMap(([name, file]) => [`--${name}`, file]);
@@ -226,7 +226,7 @@ export class FlyApp {
     this.#publish();
   }
 
-  /** The name server learns of the stop only afterwards. */
+  /** Stops a machine. The name server keeps listing it until it has stopped. */
   async #stop(machine: FlyMachine): Promise<void> {
     assert.equal(await machine.stop(), 0, machine.output);
     this.#publish();
@@ -245,8 +245,8 @@ export class FlyApp {
 }
 
 /**
- * Runs the steps of fly.toml that create certificates and store them as secrets. @param addresses Where the test calls
- * the nodes.
+ * Runs the steps of fly.toml that create certificates and store them as secrets.
+ * @param addresses The addresses at which the test calls the nodes.
  */
 function makeSecrets(folder: string, addresses: readonly string[]): Map<string, string> {
   const steps = fs

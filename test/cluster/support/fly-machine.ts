@@ -37,7 +37,7 @@ export class FlyMachine {
   readonly volume: string;
   /** Changes when the platform migrates the machine. */
   host: Host;
-  /** The address for machines of the same organization. */
+  /** The URL that other machines of the same organization use. */
   readonly privateUrl: string;
   readonly #options: FlyMachineOptions;
   readonly #port: number;
@@ -64,7 +64,7 @@ export class FlyMachine {
     return this.host.ipv6;
   }
 
-  /** The address for the platform's proxy, which uses IPv4. */
+  /** The URL that the platform's proxy uses, over IPv4. */
   get url(): string {
     return `https://${this.host.ipv4}:${this.#port}`;
   }
@@ -82,7 +82,7 @@ export class FlyMachine {
   start(primaryRegion: string): void {
     const { fly, app, region, volume, bin } = this.#options;
     const { host } = this;
-    // Splits the command like a shell. Quotes are the only syntax that it uses.
+    // The shell only splits the command into words: the command uses no shell syntax except quotes.
     this.#process = new ServerProcess([...host.wrapper, "sh", "-c", `exec ${fly.text("processes.app")}`], {
       env: {
         PATH: `${bin}:${process.env["PATH"]}`,

@@ -9,7 +9,7 @@ import { http2 } from "../../../src/client/http2.ts";
 import { connect, text } from "../../../src/client/index.ts";
 import { pause } from "../../../src/client/retry.ts";
 
-/** Its only argument, as JSON. */
+/** The program's only argument, as JSON. */
 export interface WriterOptions {
   /** Paths of PEM files. */
   readonly files: { readonly ca: string; readonly cert: string; readonly key: string };

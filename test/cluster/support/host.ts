@@ -21,7 +21,7 @@ export interface Link {
 
 /** Delay and loss of links, if the switch supports them. */
 export interface LinkQuality {
-  /** One way, milliseconds. */
+  /** One-way delay in milliseconds. */
   readonly delayMs: number;
   /** A random extra delay, up to this much. */
   readonly jitterMs: number;
@@ -36,8 +36,9 @@ export interface Hosts {
   add(name: string): Promise<Host>;
   /** Packets vanish on these links from now on. */
   cut(links: readonly Link[]): Promise<void>;
+  /** Restores links that were cut. */
   mend(links: readonly Link[]): Promise<void>;
-  /** @param links Only these links, which then keep the setting when the default for all others changes. */
+  /** @param links Limits the setting to these links. They keep it even if the default changes later. */
   setNetwork(quality: LinkQuality, links?: readonly Link[]): Promise<void>;
   close(): Promise<void>;
 }

@@ -43,7 +43,10 @@ export async function judge(load: Load, nodes: readonly ClusterNode[], stream: s
   for (const followed of load.followed) checkFollowed(followed, records);
 }
 
-/** Resolves when a stream has its usual number of voters. Until then, its future replicas forward requests. */
+/**
+ * Resolves when a stream has its usual number of voters. Until then, nodes that are still becoming replicas forward
+ * requests.
+ */
 async function held(nodes: readonly ClusterNode[], stream: string): Promise<void> {
   // A single node always serves its own copy.
   if (nodes.length === 1) return;
@@ -70,16 +73,16 @@ export async function agreed(nodes: readonly ClusterNode[], stream: string): Pro
       if (!voting.includes(true)) return;
     }
     if (performance.now() - begin > waitMaxMs) {
-      const told = nodes.map(
+      const states = nodes.map(
         ({ id }, i) => `${id}: ${all[i] ? `index ${all[i].index}, digest ${all[i].digest}` : "no answer"}`,
       );
-      throw new Error(`the replicas of ${stream} still differ after ${waitMaxMs} ms:\n${told.join("\n")}`);
+      throw new Error(`the replicas of ${stream} still differ after ${waitMaxMs} ms:\n${states.join("\n")}`);
     }
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
 }
 
-/** Resolves when a node has committed all that the others have now. */
+/** Resolves when a node has committed every batch that the others have now. */
 export async function caughtUp(node: ClusterNode, others: readonly ClusterNode[], stream: string): Promise<void> {
   const ends = await Promise.all(others.map((other) => endAt(other, stream)));
   const due = Math.max(...ends.map((end) => end?.index ?? 0));

@@ -13,7 +13,7 @@ import type { AppendOutcome, Consistency, SeenBatch } from "../../../src/sim/his
 import { fromPosition } from "../../../src/wire/position.ts";
 import type { Seeded } from "../../support/seeded.ts";
 import { waitMaxMs } from "../../support/until.ts";
-import { type AppendWish, ClusterClient, connect, type Protocol, protocols, seen } from "./cluster-client.ts";
+import { type AppendOptions, ClusterClient, connect, type Protocol, protocols, seen } from "./cluster-client.ts";
 import type { ClusterNode } from "./node-process.ts";
 import { Recorder } from "./recorder.ts";
 
@@ -31,7 +31,7 @@ export interface LoadOptions {
   readonly random: Seeded;
   /** The nodes at which the stream is tailed. Default: all. A tail waits for a node that is not up yet. */
   readonly followAt?: readonly ClusterNode[];
-  /** The stream's setting, if it is not the default. */
+  /** The stream's replication factor, if it is not the default. */
   readonly replicationFactor?: number;
 }
 
@@ -48,13 +48,14 @@ export class Load {
   /** The duration of each append with a producer, which is retried until it succeeds. */
   readonly appended: Appended[] = [];
   /**
-   * Batches that were rejected although all earlier ones of their producer were acknowledged. The producer stops then.
+   * Batches that were rejected although all earlier ones of their producer were acknowledged. The producer stops after
+   * such a rejection.
    */
   readonly outOfPlace: string[] = [];
   /** How many appends were acknowledged so far. */
   acks = 0;
   readonly #options: LoadOptions;
-  /** Called for each acknowledged append, with the time at which it was called. */
+  /** Called for each acknowledged append, with the time at which the append was sent. */
   readonly #waiting = new Set<(invokedMs: number) => void>();
   readonly #stopping = new AbortController();
   readonly #leaving = new AbortController();
@@ -80,7 +81,7 @@ export class Load {
     return load;
   }
 
-  /** Adds readers that ask a single node for everything that was acknowledged before. */
+  /** Adds readers that send linearizable reads to a single node. */
   readAt(node: ClusterNode): void {
     const { stream } = this.#options;
     const { recorder } = this;
@@ -165,10 +166,10 @@ export class Load {
     const id = crypto.randomBytes(16).toString("hex");
     for (let sequence = 0; !this.#isStopping; sequence++) {
       const value = `p${client.number}-${sequence}`;
-      const wish = { value, count: this.#count(), producer: { id, epoch: 0, sequence } };
+      const append = { value, count: this.#count(), producer: { id, epoch: 0, sequence } };
       const beginMs = performance.now();
       for (let tries = 1; ; tries++) {
-        const { kind } = await this.#try(client, wish);
+        const { kind } = await this.#try(client, append);
         if (kind === "refused") {
           this.outOfPlace.push(value);
           return;
@@ -193,12 +194,12 @@ export class Load {
     }
   }
 
-  /** Appends batches with the expected offset at which the writer last saw the end. */
+  /** Appends batches conditionally. The expected offset is the last end of the stream that this writer saw. */
   async #append(client: ClusterClient): Promise<void> {
     let expectedOffset = 0;
     for (let serial = 0; !this.#isStopping; serial++) {
-      const wish = { value: `c${client.number}-${serial}`, count: this.#count(), expectedOffset };
-      const outcome = await this.#try(client, wish);
+      const append = { value: `c${client.number}-${serial}`, count: this.#count(), expectedOffset };
+      const outcome = await this.#try(client, append);
       if (outcome.kind === "ok") expectedOffset = outcome.nextOffset;
       else if (outcome.kind === "refused" && outcome.shown.kind === "offset") expectedOffset = outcome.shown.nextOffset;
       else await sleep(backoffMs(0));
@@ -250,9 +251,9 @@ export class Load {
     this.#following.push(following);
   }
 
-  async #try(client: ClusterClient, wish: Omit<AppendWish, "stream">): Promise<AppendOutcome> {
+  async #try(client: ClusterClient, append: Omit<AppendOptions, "stream">): Promise<AppendOutcome> {
     const invokedMs = performance.now();
-    const outcome = await client.append({ stream: this.#options.stream, ...wish });
+    const outcome = await client.append({ stream: this.#options.stream, ...append });
     if (outcome.kind !== "ok") return outcome;
     this.acks++;
     this.#nextOffset = Math.max(this.#nextOffset, outcome.nextOffset);
@@ -311,7 +312,7 @@ function connectToLatest(protocol: Protocol, node: ClusterNode): { client: NodeC
   return { client, close: () => connection.close() };
 }
 
-/** A new cluster may reject requests for a while. */
+/** Creates the stream. Retries, because a new cluster may reject requests for a while. */
 async function makeStream({ nodes, stream, replicationFactor }: LoadOptions): Promise<void> {
   const settings = replicationFactor === undefined ? {} : { replicationFactor: fromPosition(replicationFactor) };
   for (let tries = 0; ; tries++) {

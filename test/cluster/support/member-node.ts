@@ -1,6 +1,6 @@
 /**
- * The membership part of a node: a real folder and a real port, but no log. It stores the cluster that it finds, as
- * `_meta` would.
+ * The membership part of a node: a real folder and a real port, but no log. It saves the identity of the cluster that
+ * it joins in a file, in place of `_meta`.
  * @module
  */
 import * as fs from "node:fs/promises";
@@ -32,7 +32,7 @@ export interface MemberNodeOptions extends Partial<ClusterOptions> {
   readonly disk?: Disk;
   /** The node responds to no join request until this resolves. */
   readonly opensAfter?: Promise<void>;
-  /** How far its clock is ahead, seconds. */
+  /** How many seconds its clock is ahead. */
   readonly aheadSeconds?: number;
 }
 

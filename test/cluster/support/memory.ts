@@ -11,7 +11,7 @@ import type { ClusterNode } from "./node-process.ts";
 
 /** Settings for tests that measure the memory of nodes. */
 export const memoryOptions = {
-  ...unless(process.platform === "linux", "what a process holds is read in /proc"),
+  ...unless(process.platform === "linux", "the memory of a process is read from /proc"),
   timeout: 120_000,
 };
 
@@ -21,8 +21,8 @@ const valueBytes = 1_000_000;
 const inFlight = 4;
 
 /**
- * Additional memory of a node for a slow follower: the flow-control window of the core, as batches, as messages and in
- * the buffers of the connection, and garbage that the runtime has not collected yet.
+ * The extra memory that a slow follower may cost a node. It covers several copies of the flow-control window (batches,
+ * messages and connection buffers), and garbage that the runtime has not collected yet.
  */
 const boundBytes = 4 * lanSettings.sessionCreditBytes + 128 * mib;
 
@@ -37,8 +37,8 @@ export class Peaks {
   /** Asserts that memory grew no more than expected. */
   check(): void {
     const more = [...this.#before].map(([{ id, peakBytes }, before]) => ({ id, before, bytes: peakBytes - before }));
-    const told = more.map(({ id, before, bytes }) => `${id} ${inMiB(before)} and ${inMiB(bytes)} more`).join(", ");
-    console.log(`memory, MiB: ${told}; at most ${inMiB(boundBytes)} more`);
+    const summary = more.map(({ id, before, bytes }) => `${id} ${inMiB(before)} and ${inMiB(bytes)} more`).join(", ");
+    console.log(`memory, MiB: ${summary}; at most ${inMiB(boundBytes)} more`);
     for (const { id, bytes } of more)
       assert.ok(bytes <= boundBytes, `the memory of node ${id} grew by ${inMiB(bytes)} MiB`);
   }

@@ -7,7 +7,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import type { Host } from "./host.ts";
 
-/** Why this machine can't run one. Undefined if it can. */
+/** Why this machine can't run a name server. Undefined if it can. */
 export function whyNoNameServer(): string | undefined {
   const found = spawnSync("dnsmasq", ["--version"], { stdio: "ignore" }).status === 0;
   return found ? undefined : "there is no dnsmasq";
@@ -18,7 +18,7 @@ export function whyNoNameServer(): string | undefined {
  * they start.
  */
 export function useNameServer({ wrapper }: Host, address: string): () => void {
-  // A process in a namespace sees the files of this folder in /etc.
+  // A process in a namespace sees this folder's files in place of those in /etc.
   const folder = `/etc/netns/${wrapper.at(-1)}`;
   fs.mkdirSync(folder, { recursive: true });
   fs.writeFileSync(path.join(folder, "resolv.conf"), `nameserver ${address}\n`);
@@ -54,13 +54,13 @@ export class NameServer {
     ];
     const child = spawn(command, rest, { stdio: ["ignore", "ignore", "pipe"] });
     process.once("exit", () => child.kill("SIGKILL"));
-    let said = "";
+    let output = "";
     await new Promise<void>((resolve, reject) => {
       child.stderr.on("data", (chunk: Buffer) => {
-        said += chunk;
-        if (said.includes("started, version")) resolve();
+        output += chunk;
+        if (output.includes("started, version")) resolve();
       });
-      child.once("exit", () => reject(new Error(`the name server exited: ${said}`)));
+      child.once("exit", () => reject(new Error(`the name server exited: ${output}`)));
     });
     return new NameServer(child, file, address);
   }
@@ -70,7 +70,7 @@ export class NameServer {
     this.answerAll(new Map([[name, addresses]]));
   }
 
-  /** The same for several names. */
+  /** Like `answer`, for several names. */
   answerAll(names: ReadonlyMap<string, readonly string[]>): void {
     const lines = [...names].flatMap(([name, addresses]) => addresses.map((address) => `${address} ${name}\n`));
     fs.writeFileSync(this.#file, lines.join(""));

@@ -90,11 +90,11 @@ export class Namespaces implements Hosts {
   }
 
   async cut(links: readonly Link[]): Promise<void> {
-    await this.#tell(links, () => nobody);
+    await this.#setNeighbours(links, () => nobody);
   }
 
   async mend(links: readonly Link[]): Promise<void> {
-    await this.#tell(links, ({ hardware }) => hardware);
+    await this.#setNeighbours(links, ({ hardware }) => hardware);
   }
 
   async setNetwork(quality: LinkQuality, links?: readonly Link[]): Promise<void> {
@@ -130,7 +130,7 @@ export class Namespaces implements Hosts {
       ipv4: `${this.#network.ipv4}.${number}`,
       ipv6: `${this.#network.ipv6}::${number.toString(16)}`,
       hardware: `02:54:52:00:00:${number.toString(16).padStart(2, "0")}`,
-      // The test's namespace may have links of other tests, and an eth0 of its own.
+      // The name must be unique in the test's own namespace, which may already have an eth0 and other tests' links.
       device: namespace === undefined ? `tr${process.pid}n${made}` : "eth0",
       wrapper: namespace === undefined ? [] : ["ip", "netns", "exec", namespace],
       ...(namespace === undefined ? {} : { namespace }),
@@ -166,7 +166,7 @@ export class Namespaces implements Hosts {
     ip(["-n", this.#hub, "link", "set", `port${number}`, "master", "hub", "up"]);
   }
 
-  async #tell(links: readonly Link[], hardwareOf: (to: NamespaceHost) => string): Promise<void> {
+  async #setNeighbours(links: readonly Link[], hardwareOf: (to: NamespaceHost) => string): Promise<void> {
     const bySender = new Map<NamespaceHost, string[]>();
     for (const link of links) {
       const [from, to] = [this.#member(link.from), this.#member(link.to)];

@@ -25,7 +25,7 @@ export interface NodeOptions {
   readonly args?: readonly string[];
   /** The CA that clients trust, in PEM. Without it they connect without TLS. */
   readonly ca?: string;
-  /** The certificate that clients show, in PEM. */
+  /** The certificate that clients present, in PEM. */
   readonly credential?: { readonly cert: string; readonly key: string };
 }
 
@@ -111,7 +111,7 @@ export class ClusterNode {
     await this.#running().ready(this.url, this.#options.ca);
   }
 
-  /** Sends SIGUSR2. */
+  /** Sends SIGUSR2, which tells the node that it is about to be stopped. */
   announceStop(): void {
     process.kill(this.#running().pid, "SIGUSR2");
   }

@@ -8,7 +8,7 @@ import { createPeerPort } from "../../../src/server/peer/peer-port.ts";
 /**
  * Opens a peer port for nodes whose cluster is known.
  * @param serveForwarded Serves requests that other nodes forward.
- * @param callsMax Most open calls on one connection, if not the default.
+ * @param callsMax Maximum number of open calls per connection, if not the default.
  */
 export async function openPeerPort(
   network: PeerNetwork,

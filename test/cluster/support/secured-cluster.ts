@@ -5,7 +5,7 @@ import { audience, type Credentials, issuer, storePolicy } from "../../protocols
 import { type NodeProcess, startNode } from "../../support/node-process.ts";
 
 /**
- * A node with a policy and streams, which two others join. All ports require TLS.
+ * Starts a node with a policy and streams, then two more nodes that join it. All ports require TLS.
  * @param more Other arguments of `serve`.
  */
 export async function startSecuredCluster(

@@ -39,14 +39,14 @@ import { openPeerPort } from "./peer-port.ts";
 export interface TestCluster {
   /** The node ids. All are voters of `_meta`. */
   readonly ids: readonly string[];
-  /** Folders, one for each name. */
+  /** The parent of the nodes' data folders. */
   readonly path: string;
   /** The nodes of each new stream. Default: all. */
   place: () => readonly string[];
   readonly limits?: Partial<Limits>;
   /** Share of each disk that stays free, for nodes that start from now on. */
   freeSpaceReserve?: number;
-  /** Most open calls on one connection to a peer port, if it is not the default. */
+  /** Maximum number of open calls per connection to a peer port, if it is not the default. */
   readonly peerCallsMax?: number;
   /** The disk of nodes that start from now on. Default: the real one. */
   disk?: Disk;
@@ -123,7 +123,7 @@ export class ServedNode {
 
   /**
    * Starts a node of a cluster.
-   * @param incarnation How often it was started.
+   * @param incarnation How many times the node has been started.
    * @param access Authentication and permissions. Without them the node is open to everyone.
    */
   static async start(
@@ -175,7 +175,7 @@ export class ServedNode {
       ...{ isAlive: () => true, onMembers: () => () => {} },
     });
     // Requests about the cluster itself are not tested here.
-    const lone = {
+    const standalone = {
       id,
       clusterId: "",
       apiUrl: "",
@@ -183,7 +183,7 @@ export class ServedNode {
       streams: local,
       health: () => ({ kind: "serving" }) as const,
     };
-    const serving = { kind: "serving", streams, cluster: new StandaloneCluster(lone) } as const;
+    const serving = { kind: "serving", streams, cluster: new StandaloneCluster(standalone) } as const;
     const api = createApi({
       ...{
         state: () => serving,
@@ -217,7 +217,7 @@ export class ServedNode {
     return this.local.list({ prefix: name, limit: 1 }).streams[0]?.log.replica !== undefined;
   }
 
-  /** Whether its data folder has anything of a group. */
+  /** Whether its data folder has a log for a group. */
   holds(group: number): boolean {
     return this.#folder.log(group) !== undefined;
   }

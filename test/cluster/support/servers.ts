@@ -27,25 +27,25 @@ export async function serversAt(node: ClusterNode): Promise<GetServersResponse |
 export async function untilReported(
   node: ClusterNode,
   what: string,
-  isSaid: (answer: GetServersResponse) => boolean,
+  holds: (answer: GetServersResponse) => boolean,
 ): Promise<void> {
   const begin = performance.now();
   for (;;) {
     const answer = await serversAt(node);
-    if (answer && isSaid(answer)) return;
+    if (answer && holds(answer)) return;
     if (performance.now() - begin > waitMaxMs) {
-      const told = answer ? answer.servers.map(({ id, state, isVoter }) => ({ id, state, isVoter })) : "nothing";
-      throw new Error(`timed out waiting until ${what}; node ${node.id} reports ${JSON.stringify(told)}`);
+      const reported = answer ? answer.servers.map(({ id, state, isVoter }) => ({ id, state, isVoter })) : "nothing";
+      throw new Error(`timed out waiting until ${what}; node ${node.id} reports ${JSON.stringify(reported)}`);
     }
     await new Promise((resolve) => setTimeout(resolve, 100));
   }
 }
 
-/** Whether a node's replica of a stream votes. Then it has caught up, and serves reads from its own copy. */
+/** Whether a node's replica of a stream votes. If so, the node has caught up, and serves reads from its own copy. */
 export async function votesIn({ url, tls }: ClusterNode, stream: string): Promise<boolean> {
   const page = `${url}/metrics`;
-  const told = tls.ca === undefined ? await getText(page, undefined) : (await getSecurely(page, tls)).body;
-  const roles = [...told.matchAll(/^tailrace_group_role\{(.*)\} 1$/gm)].map(([, labels = ""]) => labels);
+  const reported = tls.ca === undefined ? await getText(page, undefined) : (await getSecurely(page, tls)).body;
+  const roles = [...reported.matchAll(/^tailrace_group_role\{(.*)\} 1$/gm)].map(([, labels = ""]) => labels);
   const isOfIt = (labels: string) => labels.includes(`stream="${stream}"`);
   return roles.some((labels) => isOfIt(labels) && /role="(leader|follower|candidate)"/.test(labels));
 }
@@ -63,7 +63,7 @@ export async function lead(node: Pick<ClusterNode, "id" | "url">, stream: string
   }
 }
 
-/** Why the node does not lead. Undefined if it does. */
+/** Transfers a stream's leadership to a node. Returns why that failed, or undefined on success. */
 async function transfer(node: Pick<ClusterNode, "id" | "url">, stream: string): Promise<string | undefined> {
   const connection = connectTo(node.url);
   try {

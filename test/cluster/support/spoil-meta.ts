@@ -16,17 +16,19 @@ import { lead } from "./servers.ts";
 export const smallJournal = ["--journal-files", "2", "--journal-file-bytes", "1MiB"];
 
 const streams = Array.from({ length: 24 }, (_, at) => `s${at}`);
-/** Together they fill that journal more than once. Each is too small to be written directly to a segment. */
+/**
+ * Records that together fill the small journal more than once. Each is too small to be written directly to a segment.
+ */
 const fillers = { count: 60, bytes: 50_000 };
 
 /**
  * Corrupts the segment of `_meta` on a killed node. Resolves when the node has logged that, caught up, and regained its
  * vote.
  */
-export async function spoilMeta(cluster: Cluster, node: ClusterNode, spoil: (file: string) => void): Promise<void> {
+export async function corruptMeta(cluster: Cluster, node: ClusterNode, corrupt: (file: string) => void): Promise<void> {
   const file = await segmentOfMeta(node);
   await node.end("SIGKILL");
-  spoil(file);
+  corrupt(file);
   node.start();
   await node.ready();
   assert.match(
@@ -57,7 +59,7 @@ export async function fill(node: ClusterNode): Promise<void> {
   }
 }
 
-/** Resolves with its largest segment file, once the data has moved there from the journal. */
+/** Resolves with a segment file of `_meta`, once the data has moved there from the journal. */
 async function segmentOfMeta({ data }: ClusterNode): Promise<string> {
   const folder = path.join(data, "groups", "0");
   const files = () =>

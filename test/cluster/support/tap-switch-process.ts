@@ -11,7 +11,7 @@ const program = fileURLToPath(new URL("./tap-switch.ts", import.meta.url));
 /** Runs and controls the program `tap-switch.ts`. */
 export class TapSwitch {
   readonly #child: ChildProcess;
-  readonly #said: AsyncIterator<string>;
+  readonly #replies: AsyncIterator<string>;
   readonly #ended: Promise<unknown>;
 
   private constructor() {
@@ -20,7 +20,7 @@ export class TapSwitch {
     this.#child = spawn(bun, [program], { stdio: ["pipe", "pipe", "inherit"] });
     this.#ended = once(this.#child, "exit");
     if (!this.#child.stdout) throw new Error("the switch process has no standard output");
-    this.#said = createInterface(this.#child.stdout)[Symbol.asyncIterator]();
+    this.#replies = createInterface(this.#child.stdout)[Symbol.asyncIterator]();
   }
 
   static async start(): Promise<TapSwitch> {
@@ -48,7 +48,7 @@ export class TapSwitch {
 
   async #order(order: object): Promise<void> {
     this.#child.stdin?.write(`${JSON.stringify(order)}\n`);
-    const { done } = await this.#said.next();
+    const { done } = await this.#replies.next();
     if (done) throw new Error("the switch process has exited");
   }
 }

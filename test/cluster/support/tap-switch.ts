@@ -1,8 +1,8 @@
 /**
- * A switch in user space, run by Bun. It creates network devices and forwards their packets, late or not at all. It
- * exists because some kernels are built without `tc netem`.
- * It reads JSON lines, answers each with a line, and exits when its input ends. `{"plug": NAME, "number": N}` creates a
- * port. `{"quality": ...}` sets delay and loss, on the given `links` or on all others.
+ * A switch in user space, run by Bun. It creates network devices and forwards their packets, with configurable delay
+ * and loss. It exists because some kernels are built without `tc netem`. It reads JSON lines, answers each with a line,
+ * and exits when its input ends. `{"plug": NAME, "number": N}` creates a port. `{"quality": ...}` sets delay and loss,
+ * on the given `links` or on all others.
  * - The last byte of a hardware address is the port's number, as `namespaces.ts` assigns them.
  * - It is one loop without promises, which waits in `poll` for packets, commands, and the next packet that is due.
  * @module
@@ -42,14 +42,14 @@ const nameBytes = 16;
 const [pollIn, pollBytes] = [1, 8];
 const frameMaxBytes = 65_536;
 const [stdin, stdout] = [0, 1];
-/** Most queued packets. More are dropped, as in any switch. */
+/** Maximum number of queued packets. Further packets are dropped, as in any switch. */
 const queueMax = 20_000;
 
 const ports: Port[] = [];
 const queue: Due[] = [];
 const frame = new Uint8Array(frameMaxBytes);
 let defaultQuality: LinkQuality = { delayMs: 0, jitterMs: 0, loss: 0 };
-/** By `FROM>TO`, the numbers of two ports. */
+/** Keyed by `FROM>TO`, where both are port numbers. */
 const qualityByLink = new Map<string, LinkQuality>();
 let orders = "";
 

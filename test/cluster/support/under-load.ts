@@ -13,7 +13,7 @@ const stream = "history";
 export interface Scene {
   readonly cluster: Cluster;
   readonly load: Load;
-  /** The stream that they use. */
+  /** The stream that the clients use. */
   readonly stream: string;
 }
 

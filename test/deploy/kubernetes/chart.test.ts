@@ -60,7 +60,7 @@ const valueSets: Readonly<Record<string, Values>> = {
     extraVolumeMounts: [{ name: "keys", mountPath: "/keys" }],
   },
 };
-/** Kubernetes has no schemas for these. The tests of clusters use them as their controllers would. */
+/** Kubernetes has no schemas for these custom resources. The cluster tests use them as their controllers would. */
 const customKinds = ["Certificate", "Issuer", "ServiceMonitor"];
 
 describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "") }, () => {
@@ -127,7 +127,7 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
     }
   });
 
-  test("only nodes reach the peer port, and the release's pods and listed clients the client port", () => {
+  test("only nodes reach the peer port, and only the release's pods and listed clients reach the client port", () => {
     const rulesOf = (values: Values) =>
       only(render(values), "NetworkPolicy").spec.ingress.map(({ ports, from }) => [
         ports.map(({ port }) => port),
@@ -173,12 +173,12 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
     );
   });
 
-  test("after a restore, no number of empty nodes forms a cluster", () => {
+  test("during a restore, empty nodes never bootstrap a new cluster", () => {
     const manifests = render({ restore: { ...bucket, from: backup.to } });
     assert.equal(variable(manifests, "TAILRACE_BOOTSTRAP_EXPECT"), undefined);
   });
 
-  test("the longest name of a release gives names that Kubernetes accepts", () => {
+  test("the longest release name yields names that Kubernetes accepts", () => {
     for (const { metadata, kind } of render({ backup }, "r".repeat(53))) {
       assert.ok(metadata.name.length <= (["CronJob", "StatefulSet"].includes(kind) ? 52 : 63), metadata.name);
     }
@@ -213,7 +213,9 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
     assert.match(await renderAgainstFiveNodes("replicas=5,fullnameOverride=log"), /Cannot rename tailrace to log/);
   });
 
-  test("takes on and off as YAML reads them, and rejects a release whose name no Service can have", { timeout }, () => {
+  test("accepts YAML booleans for on and off, and rejects a release name that is invalid for a Service", {
+    timeout,
+  }, () => {
     const { output } = helm(["template", chart, "--set", "settings.create-on-append=false"]);
     assert.match(output, /TAILRACE_CREATE_ON_APPEND\n +value: "off"/);
     assert.match(helm(["template", "1log", chart]).output, /Cannot name a Service 1log-tailrace/);
@@ -230,7 +232,7 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
   });
 });
 
-test("the first pod doesn't restore beside a cluster whose certificate it can't verify", { timeout }, async () => {
+test("the first pod doesn't restore if it can't verify the certificate of a running cluster", { timeout }, async () => {
   const folder = temporaryFolder();
   const [ours, other] = [
     await TestAuthority.create(path.join(folder, "a")),
@@ -281,9 +283,9 @@ function podsOf(manifests: readonly Manifest[]): PodTemplate[] {
   ];
 }
 
-function variable(manifests: readonly Manifest[], wanted: string): string | undefined {
+function variable(manifests: readonly Manifest[], variableName: string): string | undefined {
   const [container] = only(manifests, "StatefulSet").spec.template.spec.containers;
-  return container.env?.find(({ name }) => name === wanted)?.value;
+  return container.env?.find(({ name }) => name === variableName)?.value;
 }
 
 /** Helm's output when it renders the chart with an API server that has a StatefulSet of five pods. */

@@ -1,6 +1,7 @@
 /**
  * The image of deploy/Dockerfile without Docker: its last stage runs in a folder, and containers are namespaces.
- * A few programs of this machine stand in for the base image, so the node can't use anything else of Debian unnoticed.
+ * A few programs of this machine stand in for the base image, so tests fail if the node needs anything else from
+ * Debian.
  * @module
  */
 import assert from "node:assert/strict";
@@ -31,7 +32,7 @@ export function dockerfileStages(): Instruction[][] {
 export interface RunOptions {
   /** The folder to mount at /data. */
   readonly volume: string;
-  /** Instead of the image's command. */
+  /** Overrides the image's command. */
   readonly command?: readonly string[];
   /** Whether it has a network of its own. Otherwise the node listens on a free port of this machine's loopback. */
   readonly isIsolated?: boolean;
@@ -68,7 +69,7 @@ export class Image {
     return volume;
   }
 
-  /** As `docker run --read-only --cap-drop ALL`. The process is the parent of the container's process 1. */
+  /** Like `docker run --read-only --cap-drop ALL`. The returned process is the parent of the container's process 1. */
   run({ volume, command = this.#command, isIsolated = false }: RunOptions): ServerProcess {
     const script = `
       root=$1 volume=$2; shift 2
@@ -89,7 +90,8 @@ export class Image {
   }
 
   /**
-   * Kills the processes that a failed test has left. `--kill-child` doesn't, because a change of the user turns it off.
+   * Kills the processes that a failed test has left. `--kill-child` can't do that, because changing the user disables
+   * it.
    */
   async killContainers(): Promise<void> {
     for (const container of this.#containers.splice(0)) {

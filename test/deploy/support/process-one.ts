@@ -25,7 +25,7 @@ export function lastLine(node: ServerProcess): string {
 }
 
 /**
- * Stops a node under load, and the next one by two signals.
+ * Checks that SIGTERM stops a node cleanly under load, and that a second signal ends a slow stop at once.
  * @param start Starts a node on the same data folder each time.
  */
 export async function checkStops(start: () => ServerProcess): Promise<void> {
@@ -39,7 +39,7 @@ export async function checkStops(start: () => ServerProcess): Promise<void> {
     () => acknowledged.length >= 40,
     () => first.output(),
   );
-  // The preStop hook of the Helm chart. The appends after it also show that the load still runs.
+  // The Helm chart's preStop hook sends this signal. The appends after it also show that the load still runs.
   process.kill(initOf(first), "SIGUSR2");
   await until(async () => (await fetch(`${url}/readyz`)).status === 503);
   const beforeHook = acknowledged.length;

@@ -1,5 +1,5 @@
 /**
- * Creates a data folder with many streams and a full ring, as left by a kill, and measures its recovery.
+ * Creates a data folder with many streams and a full journal (the ring), as left by a kill, and measures its recovery.
  * @module
  */
 import { type ChildProcess, spawn } from "node:child_process";

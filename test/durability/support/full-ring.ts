@@ -1,6 +1,6 @@
 /**
- * A process with many streams and a full ring: `full-ring.ts fill|start DATA STREAMS`. `fill` creates the streams,
- * reports, and waits to be killed. `start` recovers the folder and reports the cost.
+ * A process with many streams and a full journal (the ring): `full-ring.ts fill|start DATA STREAMS`. `fill` creates the
+ * streams, reports, and waits to be killed. `start` recovers the folder and reports the cost.
  * @module
  */
 import * as fs from "node:fs";
@@ -37,8 +37,8 @@ const laps = 1.2;
 
 const [mode = "", data = "", streamCount = ""] = process.argv.slice(2);
 const endsFile = `${data}.ends`;
-const said = mode === "fill" ? await fill(Number(streamCount)) : await start();
-console.log(JSON.stringify(said));
+const result = mode === "fill" ? await fill(Number(streamCount)) : await start();
+console.log(JSON.stringify(result));
 if (mode === "fill") setInterval(() => {}, 1 << 30);
 
 async function fill(count: number): Promise<{ batches: number; ringBytesUsed: number }> {
@@ -76,7 +76,7 @@ async function start(): Promise<StartReport> {
   });
   const readyMs = performance.now();
   const { user, system } = process.cpuUsage();
-  // Kilobytes on all runtimes.
+  // `maxRSS` is in kilobytes on all runtimes.
   const peakBytes = process.resourceUsage().maxRSS * 1024;
   const { ringBytesUsed } = folder.metrics;
   const ends: [number, string][] = JSON.parse(fs.readFileSync(endsFile, "utf8"));

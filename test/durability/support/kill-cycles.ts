@@ -23,7 +23,7 @@ export interface KillIn {
 }
 
 const cycles = 20;
-/** Larger than the number that any one process uses. */
+/** Each process gets its own range of serials and group ids, larger than it can use up. */
 const serialsEach = 1_000_000;
 const groupsEach = 10_000;
 
@@ -40,10 +40,10 @@ export class RestartedFolder {
     this.#more = { data: path.join(folder, "data"), dump: path.join(folder, "dump"), ...more };
   }
 
-  /** Starts a process, checks what it found, and lets it run until it ends, killed or not. */
+  /** Starts a process, checks the logs that it recovered, and lets it run until it exits or is killed. */
   async run(
     load: LoadOrders | undefined,
-    killAfter: (said: SubjectReport, begun: ReadonlyMap<string, number>) => number | undefined,
+    killAfter: (report: SubjectReport, begun: ReadonlyMap<string, number>) => number | undefined,
   ): Promise<End> {
     const start = this.#starts++;
     const orders: Orders = {
@@ -51,10 +51,10 @@ export class RestartedFolder {
       ...{ firstSerial: start * serialsEach, firstGroup: 1 + start * groupsEach },
       ...(load ? { load } : {}),
     };
-    return await runSubject(orders, (said, begun) => {
-      if (said[0] === "found") this.#check(said[1]);
-      this.ledger.take(said);
-      return killAfter(said, begun);
+    return await runSubject(orders, (report, begun) => {
+      if (report[0] === "found") this.#check(report[1]);
+      this.ledger.take(report);
+      return killAfter(report, begun);
     });
   }
 
@@ -68,7 +68,7 @@ export class RestartedFolder {
 
   #check({ groups, files }: Found): void {
     this.ledger.check(groups, fs.readFileSync(this.#more.dump));
-    // Files that no record refers to are never read, but recovery must still remove them.
+    // Files that no journal record refers to are never read, but recovery must still remove them.
     for (const group of groups) {
       const own = files.filter((name) => name.startsWith(`${group.group}/`));
       const [log] = own.map((name) => name.split("/")[1]);
@@ -93,9 +93,9 @@ export async function killCycles(name: string, folder: string, load: LoadOrders,
     const time = random.between(1, kill.times);
     const after = random.between(0, kill.withinMicros);
     let isOpen = false;
-    const { how, underWay } = await restarted.run(load, (said, begun) => {
-      if (said[0] === "found") isOpen = true;
-      const begins = said[0] === "begins" ? said[1] : said[0];
+    const { how, underWay } = await restarted.run(load, (report, begun) => {
+      if (report[0] === "found") isOpen = true;
+      const begins = report[0] === "begins" ? report[1] : report[0];
       return isOpen && begins === kill.phase && (begun.get(kill.phase) ?? 0) >= time ? after : undefined;
     });
     assert.equal(how, "SIGKILL");

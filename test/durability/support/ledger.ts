@@ -27,7 +27,7 @@ interface Pending {
 }
 
 interface Group {
-  /** By index; the checkpoints that the log adds are not reported. */
+  /** Keyed by index. Excludes the checkpoints that the log adds, which are not reported. */
   kept: Map<number, Kept>;
   baseIndex: number;
   term: number;
@@ -52,55 +52,55 @@ export class Ledger {
   /** How many batches were acknowledged in all. */
   acknowledged = 0;
 
-  take(said: SubjectReport): void {
-    switch (said[0]) {
+  take(report: SubjectReport): void {
+    switch (report[0]) {
       case "making":
-        this.#groups.set(said[1], {
+        this.#groups.set(report[1], {
           ...{ kept: new Map(), baseIndex: 0, term: 0, gone: new Set() },
           pending: { change: "make", index: 0 },
         });
         return;
       case "made":
-        this.#of(said[1]).pending = undefined;
+        this.#of(report[1]).pending = undefined;
         return;
       case "acked": {
-        const [, group, index, serial, digest] = said;
+        const [, group, index, serial, digest] = report;
         this.#of(group).kept.set(index, { serial, digest });
         this.acknowledged += 1;
         return;
       }
-      case "refused":
-        this.#of(said[1]).gone.add(said[2]);
+      case "rejected":
+        this.#of(report[1]).gone.add(report[2]);
         return;
       case "unchanged": {
-        const group = this.#of(said[1]);
-        if (group.pending?.change === "make") this.#groups.delete(said[1]);
+        const group = this.#of(report[1]);
+        if (group.pending?.change === "make") this.#groups.delete(report[1]);
         group.pending = undefined;
         return;
       }
       case "voted":
-        this.#of(said[1]).term = said[2];
+        this.#of(report[1]).term = report[2];
         return;
       case "removing":
-        this.#of(said[1]).pending = { change: "remove", index: 0 };
+        this.#of(report[1]).pending = { change: "remove", index: 0 };
         return;
       case "removed":
-        this.#remove(said[1]);
+        this.#remove(report[1]);
         return;
       case "cutting":
-        this.#of(said[1]).pending = { change: "cut", index: said[2] };
+        this.#of(report[1]).pending = { change: "cut", index: report[2] };
         return;
       case "trimming":
-        this.#of(said[1]).pending = { change: "trim", index: said[2] };
+        this.#of(report[1]).pending = { change: "trim", index: report[2] };
         return;
       case "installing":
-        this.#of(said[1]).pending = { change: "install", index: said[2] };
+        this.#of(report[1]).pending = { change: "install", index: report[2] };
         return;
       case "cut":
       case "trimmed":
       case "installed": {
-        const group = this.#of(said[1]);
-        this.#settle(group);
+        const group = this.#of(report[1]);
+        this.#applyPending(group);
         return;
       }
       default:
@@ -112,9 +112,9 @@ export class Ledger {
   check(found: readonly FoundGroup[], dump: Uint8Array): void {
     let at = 0;
     const there = new Set<number>();
-    for (const { group, baseIndex, bytes, term, damage } of found) {
+    for (const { group, baseIndex, bytes, term, corruption } of found) {
       there.add(group);
-      assert.equal(damage, undefined, `group ${group} is reported as corrupt`);
+      assert.equal(corruption, undefined, `group ${group} is reported as corrupt`);
       assert.ok(!this.#removed.has(group), `group ${group} was deleted, and is back`);
       const known = this.#groups.get(group);
       assert.ok(known, `group ${group} was never created`);
@@ -144,7 +144,7 @@ export class Ledger {
   }
 
   /** Applies the pending change. */
-  #settle(group: Group): void {
+  #applyPending(group: Group): void {
     const { pending } = group;
     group.pending = undefined;
     if (pending?.change === "trim") {
@@ -164,7 +164,7 @@ export class Ledger {
 
   #compare(number: number, known: Group, found: { baseIndex: number; term: number; batches: readonly Batch[] }): void {
     const { baseIndex, term, batches } = found;
-    if (known.pending && this.#isMade(known, known.pending, found)) this.#settle(known);
+    if (known.pending && this.#isMade(known, known.pending, found)) this.#applyPending(known);
     known.pending = undefined;
     assert.equal(baseIndex, known.baseIndex, `group ${number} has the wrong base index`);
     assert.ok(term >= known.term, `group ${number}: the vote in term ${known.term} was lost`);
@@ -202,7 +202,7 @@ export class Ledger {
 
 /** Reads and checks the batches of a log from its base on. */
 function readBatches(group: number, baseIndex: number, dump: Uint8Array): Batch[] {
-  // A Buffer's slices would be views.
+  // Use a plain Uint8Array, because `Buffer.slice` returns a view instead of a copy.
   const bytes = new Uint8Array(dump.buffer, dump.byteOffset, dump.byteLength);
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const u64 = (at: number) => Number(view.getBigUint64(at, true));

@@ -31,28 +31,28 @@ export async function runLoad(
   folder: DataFolder,
   orders: Orders,
   load: LoadOrders,
-  say: (said: SubjectReport) => void,
+  sendReport: (report: SubjectReport) => void,
 ) {
-  await new Load(folder, orders, load, say).run();
+  await new Load(folder, orders, load, sendReport).run();
 }
 
 class Load {
   readonly #folder: DataFolder;
   readonly #load: LoadOrders;
-  readonly #say: (said: SubjectReport) => void;
+  readonly #sendReport: (report: SubjectReport) => void;
   readonly #random: Seeded;
   readonly #groups: number[];
-  /** Groups with a change in progress. Each has at most one at a time. */
+  /** Groups with a change in progress. A group has at most one change at a time. */
   readonly #changing = new Set<number>();
   readonly #beginning = new Set<number>();
   #rejections = 0;
   #serial: number;
   #nextGroup: number;
 
-  constructor(folder: DataFolder, orders: Orders, load: LoadOrders, say: (said: SubjectReport) => void) {
+  constructor(folder: DataFolder, orders: Orders, load: LoadOrders, sendReport: (report: SubjectReport) => void) {
     this.#folder = folder;
     this.#load = load;
-    this.#say = say;
+    this.#sendReport = sendReport;
     this.#random = seeded(orders.seed, 32);
     this.#groups = [...folder.groups()];
     this.#serial = orders.firstSerial;
@@ -93,7 +93,7 @@ class Load {
 
   async #make(): Promise<void> {
     const group = this.#nextGroup++;
-    this.#say(["making", group]);
+    this.#sendReport(["making", group]);
     const { log, made } = this.#folder.create({
       ...{ group, checkpointState: new Uint8Array(30), startOffset: 0, appendTimeMicros: systemClock.nowMicros() },
       note: this.#random.bytes(8),
@@ -101,10 +101,10 @@ class Load {
     try {
       await made;
     } catch (error) {
-      this.#say(["unchanged", group, this.#rejectionCause(error)]);
+      this.#sendReport(["unchanged", group, this.#rejectionCause(error)]);
       return;
     }
-    this.#say(["made", group]);
+    this.#sendReport(["made", group]);
     await this.#prepare(log);
     this.#groups.push(group);
   }
@@ -130,7 +130,7 @@ class Load {
   /** Handles an append that was rejected because its log is being removed or the disk is full. */
   async #rejected(group: number, serial: number, error: unknown): Promise<void> {
     if (isRemoval(error)) return;
-    this.#say(["refused", group, serial, this.#rejectionCause(error)]);
+    this.#sendReport(["rejected", group, serial, this.#rejectionCause(error)]);
     await this.#readLast(group).catch(unlessRemoved);
     await new Promise((resolve) => setTimeout(resolve, rejectionPauseMs));
   }
@@ -145,7 +145,7 @@ class Load {
   }
 
   #rejectionCause(error: unknown): string {
-    if (!(error instanceof NoSpaceError) || this.#load.changesAfterRefusals === undefined) throw error;
+    if (!(error instanceof NoSpaceError) || this.#load.changesAfterRejections === undefined) throw error;
     this.#rejections += 1;
     return `${error.code}: ${error.message}`;
   }
@@ -153,7 +153,7 @@ class Load {
   async #append(log: GroupLog, serial: number, bytes: number): Promise<void> {
     const payload = payloadOf(log.group, serial, bytes);
     const { index, digest } = await log.append({ kind: BatchKind.records, payload, recordCount: recordsOf(serial) });
-    this.#say(["acked", log.group, index, serial, Buffer.from(digest).toString("hex", 0, hexDigits / 2)]);
+    this.#sendReport(["acked", log.group, index, serial, Buffer.from(digest).toString("hex", 0, hexDigits / 2)]);
   }
 
   /** Begins a term like a newly elected leader. */
@@ -164,8 +164,8 @@ class Load {
       const payload = payloadOf(log.group, serial, 12);
       const begins = { term, votedFor: { diskId: this.#folder.diskId, generation: 0 } };
       const { index, digest } = await log.append({ kind: BatchKind.leaderChange, payload, recordCount: 0, begins });
-      this.#say(["voted", log.group, term]);
-      this.#say(["acked", log.group, index, serial, Buffer.from(digest).toString("hex", 0, hexDigits / 2)]);
+      this.#sendReport(["voted", log.group, term]);
+      this.#sendReport(["acked", log.group, index, serial, Buffer.from(digest).toString("hex", 0, hexDigits / 2)]);
     } finally {
       this.#beginning.delete(log.group);
     }
@@ -176,10 +176,11 @@ class Load {
       await new Promise((resolve) => setTimeout(resolve, this.#random.between(0, 4)));
       const group = this.#groups[this.#random.between(0, this.#groups.length - 1)];
       const log = group === undefined ? undefined : this.#logOf(group);
-      if (!log || this.#changing.has(log.group) || this.#rejections < (this.#load.changesAfterRefusals ?? 0)) continue;
+      if (!log || this.#changing.has(log.group) || this.#rejections < (this.#load.changesAfterRejections ?? 0))
+        continue;
       this.#changing.add(log.group);
       await this.#change(change, log).catch((error: unknown) => {
-        this.#say(["unchanged", log.group, this.#rejectionCause(error)]);
+        this.#sendReport(["unchanged", log.group, this.#rejectionCause(error)]);
         // A log whose removal was rejected stays in use.
         if (!this.#groups.includes(log.group)) this.#groups.push(log.group);
       });
@@ -206,9 +207,9 @@ class Load {
     const lowest = Math.max(log.base.index + 1, log.commit.index);
     const index = Math.max(log.durableEnd.index - this.#random.between(1, back), lowest);
     if (index >= log.durableEnd.index) return;
-    this.#say(["cutting", log.group, index]);
+    this.#sendReport(["cutting", log.group, index]);
     await log.truncateSuffix(index);
-    this.#say(["cut", log.group, index]);
+    this.#sendReport(["cut", log.group, index]);
   }
 
   async #remove(log: GroupLog): Promise<void> {
@@ -218,9 +219,9 @@ class Load {
       return;
     }
     this.#groups.splice(this.#groups.indexOf(log.group), 1);
-    this.#say(["removing", log.group]);
+    this.#sendReport(["removing", log.group]);
     await this.#folder.remove(log.group);
-    this.#say(["removed", log.group]);
+    this.#sendReport(["removed", log.group]);
     await this.#make();
   }
 
@@ -228,23 +229,23 @@ class Load {
     const { offset } = log.durableEnd;
     const index = await log.segmentBelow(this.#random.between(log.base.offset, offset));
     if (index <= log.base.index || index >= log.commit.index) return;
-    this.#say(["trimming", log.group, index]);
+    this.#sendReport(["trimming", log.group, index]);
     await log.truncatePrefix(index);
-    this.#say(["trimmed", log.group, index]);
+    this.#sendReport(["trimmed", log.group, index]);
   }
 
   async #install(log: GroupLog): Promise<void> {
     const { index, offset, term } = log.durableEnd;
     const at = { index: index + this.#random.between(0, 1000), baseOffset: offset + this.#random.between(0, 1000) };
     const checkpoint = this.#checkpoint(log.group, { ...at, term: term + 1 });
-    // A replica that begins a term is the leader, and must not get a checkpoint: one of a later term would end its own
-    // term.
+    // A replica that begins a term is the leader, and must not install a checkpoint: a checkpoint from a later term
+    // would end the leader's term.
     if (this.#beginning.has(log.group)) return;
     this.#beginning.add(log.group);
     try {
-      this.#say(["installing", log.group, at.index]);
+      this.#sendReport(["installing", log.group, at.index]);
       await log.install(checkpoint);
-      this.#say(["installed", log.group, at.index]);
+      this.#sendReport(["installed", log.group, at.index]);
     } finally {
       this.#beginning.delete(log.group);
     }
@@ -257,8 +258,8 @@ class Load {
     const batch = new Uint8Array(batchHeader.bytes + payload.length);
     batch.set(payload, batchHeader.bytes);
     const kind = BatchKind.checkpoint;
-    const stamp = { kind, group, ...at, recordCount: 0, appendTimeMicros: systemClock.nowMicros() };
-    writeBatchHeader(batch.subarray(0, batchHeader.bytes), payload, stamp, digestBefore, systemHash, batch);
+    const fields = { kind, group, ...at, recordCount: 0, appendTimeMicros: systemClock.nowMicros() };
+    writeBatchHeader(batch.subarray(0, batchHeader.bytes), payload, fields, digestBefore, systemHash, batch);
     return batch;
   }
 }

@@ -1,10 +1,10 @@
 /**
- * The orders for a subject process, and its reports. Each report is one line of JSON, written before the process
- * continues, so that a kill loses none.
+ * The instructions for the process under test (subject.ts), and its reports. Each report is one line of JSON, written
+ * before the process continues, so that a kill loses none.
  * @module
  */
 
-/** The orders for one process. */
+/** The instructions for one process. */
 export interface Orders {
   /** The data folder. */
   readonly data: string;
@@ -33,11 +33,11 @@ export interface LoadOrders {
   /** One in this many appends is too large for the journal; 0 for none. */
   readonly largeOneIn: number;
   readonly segmentMaxBytes: number;
-  readonly tailMaxBytes: number;
+  readonly unflushedMaxBytes: number;
   /** Changes that run continuously alongside the appends. */
   readonly changes: readonly Change[];
   /** If set, a full disk may reject appends, and changes begin only after this many rejections. */
-  readonly changesAfterRefusals?: number;
+  readonly changesAfterRejections?: number;
 }
 
 export type Change = "cut" | "remove" | "install" | "trim";
@@ -49,7 +49,7 @@ export interface FoundGroup {
   /** Bytes of its batches in the dump. */
   readonly bytes: number;
   readonly term: number;
-  readonly damage?: string;
+  readonly corruption?: string;
 }
 
 /** Everything that recovery found. */
@@ -72,7 +72,7 @@ export type SubjectReport =
   /** Group and index. */
   | readonly ["cutting" | "cut" | "trimming" | "trimmed" | "installing" | "installed", number, number]
   /** Group, serial and cause: the disk was full, and the batch was not written. */
-  | readonly ["refused", number, number, string]
+  | readonly ["rejected", number, number, string]
   /** Group and cause: the pending change was rejected for lack of space. */
   | readonly ["unchanged", number, string]
   /** Group and term: this replica's vote is durable. */

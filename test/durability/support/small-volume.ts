@@ -31,7 +31,7 @@ export class SmallVolume {
     return SmallVolume.#mount(bytes, (folder) => run("mount", "-t", "tmpfs", "-o", limits, "tailrace-test", folder));
   }
 
-  /** The same with a new ext4 file system, in an image file. */
+  /** Like `mount`, but with a new ext4 file system in an image file. */
   static mountExt4(bytes: number): SmallVolume | string {
     return SmallVolume.#mount(bytes, (folder) => {
       const image = `${folder}.img`;
@@ -41,7 +41,7 @@ export class SmallVolume {
         run("mkfs.ext4", "-q", "-F", image);
         run("mount", "-o", "loop", image, folder);
       } finally {
-        // The loop device keeps it as long as it is mounted.
+        // The loop device keeps the deleted image open as long as it is mounted.
         fs.rmSync(image, { force: true });
       }
     });

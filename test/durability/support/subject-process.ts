@@ -1,5 +1,5 @@
 /**
- * Runs a subject process, reads its reports, and kills it.
+ * Runs the process under test (subject.ts), reads its reports, and kills it.
  * @module
  */
 import assert from "node:assert/strict";
@@ -25,12 +25,12 @@ export interface End {
 }
 
 /**
- * Runs a process until it exits. `hear` gets each report in order, and may return a delay in microseconds after which
- * the process is killed.
+ * Runs a process until it exits. `onReport` receives each report in order, and may return a delay in microseconds after
+ * which the process is killed.
  */
 export async function runSubject(
   orders: Orders,
-  hear: (said: SubjectReport, begun: ReadonlyMap<string, number>) => number | undefined,
+  onReport: (report: SubjectReport, begun: ReadonlyMap<string, number>) => number | undefined,
 ): Promise<End> {
   const [runtime, ...args] = command;
   const child = spawn(runtime, [...args, JSON.stringify(orders)], {
@@ -41,7 +41,7 @@ export async function runSubject(
   const underWay = new Set<string>();
   const begun = new Map<string, number>();
   let killed = false;
-  /** An error in the output of the process. */
+  /** The first error from parsing or checking a report. */
   let wrong: unknown;
   let rest: Buffer = Buffer.alloc(0);
   child.stdout.on("data", (chunk: Buffer) => {
@@ -52,9 +52,9 @@ export async function runSubject(
     try {
       for (const line of all.toString("utf8", 0, end).split("\n")) {
         if (line === "" || wrong !== undefined) continue;
-        const said: SubjectReport = JSON.parse(line);
-        note(said, underWay, begun);
-        killAfterMicros = hear(said, begun) ?? killAfterMicros;
+        const report: SubjectReport = JSON.parse(line);
+        note(report, underWay, begun);
+        killAfterMicros = onReport(report, begun) ?? killAfterMicros;
       }
     } catch (error) {
       wrong = error;
@@ -91,15 +91,16 @@ const changes = new Map([
 ]);
 const endings = new Map([...changes].map(([begins, over]) => [over, begins]));
 
-function note(said: SubjectReport, underWay: Set<string>, begun: Map<string, number>): void {
-  assert.notEqual(said[0], "failed", said[0] === "failed" ? said[1] : "");
-  const begins = said[0] === "begins" ? said[1] : changes.has(said[0]) || said[0] === "opening" ? said[0] : undefined;
-  const over = said[0] === "over" ? said[1] : said[0] === "open" ? "opening" : endings.get(said[0]);
+function note(report: SubjectReport, underWay: Set<string>, begun: Map<string, number>): void {
+  assert.notEqual(report[0], "failed", report[0] === "failed" ? report[1] : "");
+  const begins =
+    report[0] === "begins" ? report[1] : changes.has(report[0]) || report[0] === "opening" ? report[0] : undefined;
+  const over = report[0] === "over" ? report[1] : report[0] === "open" ? "opening" : endings.get(report[0]);
   if (begins !== undefined) {
     underWay.add(begins);
     begun.set(begins, (begun.get(begins) ?? 0) + 1);
   }
   if (over !== undefined) underWay.delete(over);
   // The report doesn't say which change was rejected.
-  if (said[0] === "unchanged") for (const change of changes.keys()) underWay.delete(change);
+  if (report[0] === "unchanged") for (const change of changes.keys()) underWay.delete(change);
 }

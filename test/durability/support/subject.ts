@@ -1,6 +1,6 @@
 /**
  * The process that the tests kill. It opens a data folder, dumps its contents, then appends to its logs and changes
- * them forever. Usage: `subject.ts ORDERS`, with the orders in JSON.
+ * them forever. Usage: `subject.ts ORDERS`, where ORDERS is an `Orders` object as JSON.
  * @module
  */
 import * as fs from "node:fs";
@@ -19,31 +19,31 @@ const readMaxBytes = 1 << 20;
 
 const orders: Orders = JSON.parse(process.argv[2] ?? "");
 await run().catch((error: unknown) => {
-  say(["failed", error instanceof Error ? `${error.stack}` : String(error)]);
+  sendReport(["failed", error instanceof Error ? `${error.stack}` : String(error)]);
   process.exitCode = 1;
 });
 
 async function run(): Promise<void> {
   const watcher = {
-    begins: (what: string) => say(["begins", what]),
-    over: (what: string) => say(["over", what]),
+    begins: (what: string) => sendReport(["begins", what]),
+    over: (what: string) => sendReport(["over", what]),
   };
-  say(["opening"]);
+  sendReport(["opening"]);
   const folder = await openDataFolder({
     ...{ path: orders.data, disk: watchedDisk(watcher), clock: systemClock, hash: systemHash, random: systemRandom },
     settings: {
       ...{ journalFileBytes: 1 << 20, journalFiles: 4, arenaBytes: 1 << 20, segmentHandles: 64 },
-      unflushedMaxBytes: orders.load?.tailMaxBytes ?? 2 << 20,
+      unflushedMaxBytes: orders.load?.unflushedMaxBytes ?? 2 << 20,
       ...(orders.freeSpaceReserve === undefined ? {} : { freeSpaceReserve: orders.freeSpaceReserve }),
     },
   });
   const { kind, keptBytes, truncatedBytes } = folder.report;
-  say(["open", { kind, keptBytes, truncatedBytes }]);
-  say(["found", await dump(folder)]);
+  sendReport(["open", { kind, keptBytes, truncatedBytes }]);
+  sendReport(["found", await dump(folder)]);
   const { load } = orders;
   if (load) {
     await Promise.race([
-      runLoad(folder, orders, load, say),
+      runLoad(folder, orders, load, sendReport),
       folder.failed.then((error) => {
         throw error;
       }),
@@ -77,13 +77,13 @@ async function dumpLog(log: GroupLog, file: number): Promise<FoundGroup> {
     bytes += fs.writeSync(file, Buffer.concat(parts));
     next += batches.length;
   }
-  const damage = log.corruption === undefined ? {} : { damage: log.corruption };
-  return { group: log.group, baseIndex: log.base.index, bytes, term: log.vote.term, ...damage };
+  const corruption = log.corruption === undefined ? {} : { corruption: log.corruption };
+  return { group: log.group, baseIndex: log.base.index, bytes, term: log.vote.term, ...corruption };
 }
 
 /** Writes a report synchronously. Retries while the pipe is full, because its reader may be busy. */
-function say(said: SubjectReport): void {
-  const line = Buffer.from(`${JSON.stringify(said)}\n`);
+function sendReport(report: SubjectReport): void {
+  const line = Buffer.from(`${JSON.stringify(report)}\n`);
   for (let written = 0; written < line.length; ) {
     try {
       written += fs.writeSync(stdout, line, written);

@@ -16,7 +16,7 @@ export interface Watcher {
 /**
  * The phases:
  * - `flush`: a segment is written and synced.
- * - `carry`: a frame with relocated batches is written and synced.
+ * - `relocate`: a frame with relocated batches is written and synced.
  * - `reuse`: the snapshot at the start of a journal file is written and synced.
  * - `cut files`: segments are truncated, from the frame with the `cut` record to the one with `cut done`.
  */
@@ -74,7 +74,7 @@ function whatIsIn(bytes: Uint8Array): Set<string> {
   for (let at: number = frameHeader.bytes; at < end; at += view.getUint32(at + recordHeader.lengthAt, true)) {
     const kind = view.getUint8(at + recordHeader.kindAt);
     const flags = view.getUint8(at + recordHeader.flagsAt);
-    if (kind === RecordKind.batch && (flags & recordHeader.carried) !== 0) found.add("carry");
+    if (kind === RecordKind.batch && (flags & recordHeader.carried) !== 0) found.add("relocate");
     if (kind === RecordKind.cut && (flags & recordHeader.cutsSegments) !== 0) found.add("cut files");
     if (kind === RecordKind.cutDone) found.add("cut files done");
   }

@@ -1,5 +1,5 @@
 /**
- * The description that is stored beside a kept data folder.
+ * The expected contents of a data folder that is kept as a fixture. They are stored beside it.
  * @module
  */
 import type { Streams } from "../../../src/stream/types.ts";
@@ -17,7 +17,7 @@ export interface KeptStream {
   readonly digest: string;
 }
 
-/** All of it. */
+/** The expected streams and batches. */
 export interface Kept {
   readonly streams: readonly KeptStream[];
   readonly batches: readonly BatchLine[];

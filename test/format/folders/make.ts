@@ -1,6 +1,6 @@
 /**
- * Creates the kept data folder of a released format, and its description: `bun test/format/folders/make.ts TO`. Run it
- * once per format, with the last version that writes that format. All later versions must read the result.
+ * Creates the fixture data folder for a released format, and its expected contents: `bun test/format/folders/make.ts
+ * TO`. Run it once per format, with the last version that writes that format. All later versions must read the result.
  */
 import { execFileSync } from "node:child_process";
 import * as fs from "node:fs";

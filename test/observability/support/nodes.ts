@@ -1,5 +1,5 @@
 /**
- * Processes of nodes on loopback, where default settings expose nothing.
+ * Node processes that listen on loopback, so that default settings don't count as an exposure.
  * @module
  */
 import { spawnSync } from "node:child_process";
@@ -12,14 +12,14 @@ import { unless } from "../../support/skip.ts";
 export interface LoopbackOptions {
   /** More arguments of `serve`. */
   readonly args?: readonly string[];
-  /** Command and first arguments, instead of those of the command line. */
+  /** The command and first arguments to run instead of `cliCommand`. */
   readonly program?: readonly string[];
   /** For a node with TLS: the authority of its certificate, in PEM. */
   readonly ca?: string;
   readonly data?: string;
 }
 
-/** A node that keeps its address through all its starts. */
+/** A node that keeps its address across restarts. */
 export class LoopbackNode {
   readonly id: string;
   readonly url: string;
@@ -71,7 +71,7 @@ export async function launchCluster(
   return await Promise.all([launch("a", 0), launch("b", 1), launch("c", 2)]);
 }
 
-/** Runs `body` once the nodes are ready, and ends them in any case. */
+/** Runs `body` once the nodes are ready, and always kills them afterwards. */
 export async function withNodes(nodes: readonly LoopbackNode[], body: () => Promise<void>): Promise<void> {
   try {
     await Promise.all(nodes.map((node) => node.ready()));

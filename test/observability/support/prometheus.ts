@@ -1,5 +1,5 @@
 /**
- * Prometheus and promtool, as the system has them, and the files of deploy/observability/.
+ * Helpers for the system's Prometheus and promtool, and for the files of deploy/observability/.
  * @module
  */
 import { spawnSync } from "node:child_process";

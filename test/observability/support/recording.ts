@@ -2,7 +2,8 @@
  * Scrapes real nodes, and has promtool evaluate the shipped rules on these series.
  *
  * Each scrape stands for a minute, so the rules keep their durations. A change that takes seconds, such as a restart,
- * must therefore get one scrape at most, as it would from Prometheus: wait for its end before `hold`.
+ * must therefore appear in at most one scrape, as it would in Prometheus. Wait until the change is over before calling
+ * `hold`.
  * @module
  */
 import assert from "node:assert/strict";
@@ -14,9 +15,9 @@ import { getSecurely } from "../../support/certificates.ts";
 import type { LoopbackNode } from "./nodes.ts";
 import { rulesFile } from "./prometheus.ts";
 
-/** Longer than the longest `for` of the rules, with the window of its expression. */
+/** Longer than the longest `for` of any rule plus the window of its expression. */
 export const holdMinutes = 40;
-/** Between two scrapes of `hold`, so that there are heartbeats. */
+/** Pause between two scrapes in `hold`, so that nodes exchange heartbeats in between. */
 const pauseMs = 100;
 const electionMaxMs = 15_000;
 const usedNames = new Set(fs.readFileSync(rulesFile, "utf8").match(/\b(tailrace|process)_\w+/g));
@@ -41,7 +42,8 @@ export class Recording {
     const values = await this.#read();
     this.#scrapes.push(values);
     if (!lacksLeader(values) || (before !== undefined && lacksLeader(before))) return;
-    // A busy machine has elections at any time. The next scrape of Prometheus would come after them, too.
+    // A busy machine can cause an election at any time. Wait it out, as it would be over before Prometheus's next
+    // scrape.
     const endMs = performance.now() + electionMaxMs;
     while (performance.now() < endMs && lacksLeader(await this.#read())) await pause();
   }
@@ -71,10 +73,7 @@ export class Recording {
     }
   }
 
-  /**
-   * The first minute of each alert that fired at any time, by its name and the node that it names: `TailraceNodeDown
-   * c`.
-   */
+  /** The minute in which each alert first fired, keyed by alert name and node, such as `TailraceNodeDown c`. */
   alerts(): Map<string, number> {
     const last = this.minute - 1;
     const expr = `min by (alertname, instance, node) (min_over_time(timestamp(ALERTS{alertstate="firing"})[${last + 1}m:1m]))`;

@@ -17,9 +17,9 @@ import { metricsOf, Recording } from "./recording.ts";
 export const stream = "orders";
 
 export class Scenes {
-  /** The disk of the machine may well be almost full. */
+  /** A separate volume, because the machine's own disk may be almost full, which would fire an alert. */
   readonly #volume = SmallVolume.mount(4 * 2 ** 30);
-  /** For `test`. */
+  /** Options for `test`. */
   readonly options = {
     timeout: 900_000,
     ...needsPrometheus,
@@ -49,7 +49,7 @@ export class Scenes {
   }
 }
 
-/** Creates the stream on all nodes, and has the first one lead it and the catalogue. */
+/** Creates the stream on all nodes, and makes the first node lead both it and the catalogue. */
 export async function ledByFirst(nodes: ThreeNodes): Promise<void> {
   await append(nodes[0]);
   const votes = new RegExp(`^tailrace_group_role\\{stream="${stream}",role="(leader|follower)"\\} 1`, "m");

@@ -19,11 +19,11 @@ export interface Call extends Conditions {
   outcome?: { readonly answer: AppendResult } | { readonly rejection: TailraceError };
 }
 
-/** Number of a producer's batches since the last checkpoint whose receipts are kept, not counting the last one. */
+/** How many receipts a stream keeps for a producer's batches since the last checkpoint, besides the latest receipt. */
 const recentMax = 64;
 const readMaxBytes = 1 << 20;
 
-/** Errors that mean that an append was not written, whatever the log has. */
+/** Errors that mean that an append was not written, regardless of the log's state. */
 const noSpace = ["disk_full", "limit", "not_ready"];
 
 /** The calls and the log of one stream across all restarts of a run. */
@@ -35,7 +35,7 @@ export class History {
   readonly #callOf = new Map<StoredBatch, Call>();
   #reading: Promise<void> = Promise.resolve();
 
-  /** The next call; `payload` is what it sends. */
+  /** Registers the next call, and returns it with the payload to send. */
   begin(conditions: Conditions, random: { records: number; bytes: number }): { call: Call; payload: Uint8Array } {
     const call: Call = { ...conditions, number: this.calls.length, recordCount: random.records };
     this.calls.push(call);
@@ -155,7 +155,7 @@ export class History {
 
   /**
    * The log positions at which a call that wrote nothing may have been checked: after all earlier calls and before all
-   * later ones. Only control batches lie between those.
+   * later ones. Only control batches lie in that range.
    */
   #positionsOf({ number }: Call): number[] {
     const isLater = (batch: StoredBatch) => (this.#callOf.get(batch)?.number ?? -1) > number;

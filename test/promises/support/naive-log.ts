@@ -1,6 +1,6 @@
 /**
- * The producers, fence and end of a stream, computed from all of its log: slow, and simple enough to be obviously
- * right. The responses of streams are compared with it.
+ * The producers, fence and end of a stream, computed from its whole log. This model is slow, but simple enough to be
+ * obviously right. Tests compare the responses of real streams with it.
  * @module
  */
 import { BatchKind, type ProducerPosition, type StoredBatch } from "../../../src/base/batch.ts";

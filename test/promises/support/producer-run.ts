@@ -31,7 +31,7 @@ export async function runProducers(seed: number, trace?: (line: string) => void)
   const tally: Tally = new Map();
   const run = new Run(seed, tally, trace);
   try {
-    await run.live();
+    await run.execute();
     return { failure: undefined, tally };
   } catch (error) {
     return { failure: error instanceof Error ? error : new Error(String(error)), tally };
@@ -46,7 +46,7 @@ class Run {
   readonly #disk: SimDisk;
   readonly #trace: ((line: string) => void) | undefined;
   readonly #settings: LogOptions;
-  readonly #lives: number;
+  readonly #processCount: number;
   /** Whether clocks jump so far ahead that producers are forgotten. */
   readonly #isLong: boolean;
   readonly #writers: Writers;
@@ -62,7 +62,7 @@ class Run {
     this.#trace = trace;
     this.#disk = new SimDisk({ timeline, random: SimRandom.of(seed, 0), totalBytes: volumeBytes, tally });
     this.#disk.trace = trace;
-    this.#lives = random.between(2, 5);
+    this.#processCount = random.between(2, 5);
     this.#isLong = random.chance(0.2);
     this.#settings = {
       ...{ journalUnitBytes: 64 * kibibyte, journalFileBytes: 64 * kibibyte, journalFiles: random.between(2, 4) },
@@ -72,20 +72,20 @@ class Run {
     this.#writers = new Writers(random.between(1, 4), tally);
   }
 
-  async live(): Promise<void> {
+  async execute(): Promise<void> {
     const random = this.#random;
-    for (let number = 1; number <= this.#lives; number++) {
+    for (let number = 1; number <= this.#processCount; number++) {
       const kind = random.pick(["close", "kill", "kill", "power cut", "power cut"] as const);
-      await this.#life(number, { kind, atCall: random.skewed(5, 500), steps: random.between(5, 80) });
+      await this.#runProcess(number, { kind, atCall: random.skewed(5, 500), steps: random.between(5, 80) });
       if (kind !== "power cut" && random.chance(0.2)) this.#disk.powerCut();
     }
-    const end = await this.#life(this.#lives + 1, { kind: "close", atCall: 0, steps: 0 });
+    const end = await this.#runProcess(this.#processCount + 1, { kind: "close", atCall: 0, steps: 0 });
     must(end === "closed", "the last process must stop cleanly");
     this.#history.check();
     this.#writers.checkAllThere(this.#history);
   }
 
-  async #life(number: number, ending: { kind: "close" | "kill" | "power cut"; atCall: number; steps: number }) {
+  async #runProcess(number: number, ending: { kind: "close" | "kill" | "power cut"; atCall: number; steps: number }) {
     const disk = this.#disk;
     const random = SimRandom.of(this.#seed, number, 2);
     disk.random = SimRandom.of(this.#seed, number, 1);
@@ -93,7 +93,7 @@ class Run {
     const process = disk.attach();
     const clock = new SimClock(disk.timeline, () => process.isAlive);
     clock.wallOffsetMicros = this.#wallOffsetMicros;
-    this.#trace?.(`=== life ${number}: ${ending.kind} at call ${ending.atCall}`);
+    this.#trace?.(`=== process ${number}: ${ending.kind} at call ${ending.atCall}`);
     let end: (end: ProcessEnd) => void = () => {};
     const over = new Promise<ProcessEnd>((resolve) => {
       end = resolve;
@@ -101,7 +101,7 @@ class Run {
     const die = () => {
       if (!process.isAlive) return;
       this.#trace?.(`--- ${ending.kind}`);
-      disk.count(`life ended by ${ending.kind}`);
+      disk.count(`process ended by ${ending.kind}`);
       if (ending.kind === "power cut") disk.powerCut();
       else process.kill();
       end("dead");
@@ -111,10 +111,10 @@ class Run {
       calls += 1;
       if (ending.kind !== "close" && calls === ending.atCall) disk.timeline.after(0, die);
     };
-    const lived = this.#lived({ process, clock, random, steps: ending.steps }).then(
+    const work = this.#work({ process, clock, random, steps: ending.steps }).then(
       () => {
         if (!process.isAlive) return;
-        disk.count("life ended by close");
+        disk.count("process ended by close");
         process.kill();
         end("closed");
       },
@@ -123,19 +123,19 @@ class Run {
         if (process.isAlive) throw error;
       },
     );
-    const ended = await passTime(disk.timeline, Promise.race([over, lived.then(() => over)]));
+    const ended = await passTime(disk.timeline, Promise.race([over, work.then(() => over)]));
     this.#wallOffsetMicros = clock.wallOffsetMicros;
     this.#writers.abandonPending();
     return ended;
   }
 
-  async #lived(life: {
+  async #work(running: {
     process: ReturnType<SimDisk["attach"]>;
     clock: SimClock;
     random: SimRandom;
     steps: number;
   }): Promise<void> {
-    const { process, clock, random, steps } = life;
+    const { process, clock, random, steps } = running;
     const folder = await openDataFolder({
       ...{ path: folderPath, disk: process, clock, hash: systemHash, settings: this.#settings },
       random: SimRandom.of(this.#seed, 3),
@@ -152,7 +152,7 @@ class Run {
     await writers.catchUp(context);
     writers.checkFailure();
     for (let step = 0; step < steps; step++) {
-      await this.#step({ ...life, folder }, context);
+      await this.#step({ ...running, folder }, context);
       writers.checkFailure();
       if (random.chance(0.4)) await sleep(random.skewed(0, 30));
     }

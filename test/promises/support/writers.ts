@@ -13,7 +13,7 @@ import type { Stream } from "../../../src/stream/types.ts";
 import type { Call, History } from "./history.ts";
 import { type Conditions, hex } from "./naive-log.ts";
 
-/** The target of appends while one process lives. */
+/** The stream to append to, for the lifetime of one simulated process. */
 export interface WriterContext {
   readonly stream: Stream;
   readonly history: History;

@@ -1,6 +1,6 @@
 /**
- * Stands in for cert-manager: OpenSSL issues what the rendered Certificates ask for, so nodes get certificates that
- * tailrace didn't make.
+ * Stands in for cert-manager: OpenSSL issues the certificates that the rendered Certificate resources request. So the
+ * nodes get certificates that tailrace didn't create.
  * @module
  */
 import { execFileSync } from "node:child_process";

@@ -145,7 +145,7 @@ export interface Manifest<Spec = unknown> {
   readonly kind: string;
   readonly metadata: { readonly name: string; readonly labels: Labels; readonly annotations?: Labels };
   readonly spec: Spec;
-  /** Of a ConfigMap. */
+  /** The contents of a ConfigMap. */
   readonly data?: Labels;
 }
 

@@ -19,7 +19,7 @@ export interface ClusterView {
 
 /**
  * Sends one request on a new connection, and never repeats it. Rejects unless it succeeds.
- * @param pod Is called instead of the Service.
+ * @param pod The pod to call instead of the Service.
  */
 export function call(kubernetes: Kubernetes, path: string, body?: string, pod?: Pod): Promise<string> {
   const secret = present(kubernetes.secrets.get("tailrace-admin"), "the administrator has a certificate");

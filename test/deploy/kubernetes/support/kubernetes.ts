@@ -1,7 +1,8 @@
 /**
- * As much of Kubernetes as the rendered chart needs, in network namespaces: the StatefulSet controller, volumes, the
- * names of Services at a real name server, and a proxy for the clients' Service. Each new pod has a new address. It has
- * no scheduler, and enforces neither NetworkPolicies nor resources: docs/deploy-checklist.md covers those.
+ * Simulates the parts of Kubernetes that the rendered chart needs, in network namespaces: the StatefulSet controller,
+ * volumes, Service names on a real DNS server, and a proxy for the clients' Service. Each new pod has a new address.
+ * There is no scheduler, and neither NetworkPolicies nor resource limits are enforced: docs/deploy-checklist.md covers
+ * those.
  * @module
  */
 import assert from "node:assert/strict";
@@ -25,7 +26,7 @@ export const whyNoKubernetes: string | undefined = whyNoHelm ?? whyNoCuts ?? why
 
 export interface KubernetesOptions {
   readonly family?: 4 | 6;
-  /** Whether pods get the zone label of their Kubernetes node, as from version 1.35 on. By default they do. */
+  /** Whether pods get the zone label of their Kubernetes node, as they do since Kubernetes 1.35. Default: true. */
   readonly copiesZoneLabel?: boolean;
 }
 
@@ -56,7 +57,7 @@ export class Kubernetes {
   beforeStart: (pod: Pod) => Promise<void> = async () => {};
   /** Called with each deleted pod between its preStop hook and SIGTERM. */
   afterPreStop: (pod: Pod) => Promise<void> = async () => {};
-  /** A pod of the StatefulSet starts once this holds, as if it pulled its image until then. */
+  /** A pod of the StatefulSet starts once this holds, as if it were pulling its image until then. */
   startsWhen: (pod: Pod) => boolean = () => true;
   readonly #options: KubernetesOptions;
   readonly #names: NameServer;
@@ -109,7 +110,7 @@ export class Kubernetes {
     await this.reconcile();
   }
 
-  /** The first step of `helm rollback` to a revision with these values. Helm goes on only if the code is 0. */
+  /** The first step of `helm rollback` to a revision with these values. Helm proceeds only if it exits with 0. */
   async runPreRollbackHook(values: Values): Promise<{ code: number | string; output: string }> {
     const { metadata, spec } = only(render(values), "Job");
     assert.equal(metadata.annotations?.["helm.sh/hook"], "pre-rollback");
@@ -283,7 +284,7 @@ export class Kubernetes {
         ...(metadata.name === serviceName ? [`${pod.address} ${pod.name}.${name}`] : []),
       ]);
     });
-    // Each line of the server's file is an address and its names, and these lines have their names already.
+    // The name is empty because each record is already a complete line of the hosts file: an address and a name.
     this.#names.answer("", records);
   }
 

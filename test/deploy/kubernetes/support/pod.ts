@@ -54,7 +54,7 @@ export class Pod {
   readonly host: Host;
   readonly template: PodTemplate;
   isReady = false;
-  /** Readiness probes for which the node returned an error status. */
+  /** The number of readiness probes for which the node returned an error status. */
   unreadyAnswers = 0;
   readonly #options: PodOptions;
   readonly #volumes = new Map<string, string>();
@@ -171,12 +171,12 @@ export class Pod {
         ...(readOnly ? [`mount -o remount,bind,ro ${quote(root + mountPath)}`] : []),
       ]),
       ...(container.securityContext.readOnlyRootFilesystem ? [`mount -o remount,bind,ro ${quote(root)}`] : []),
-      // A change of the user turns off the --kill-child of unshare.
+      // Changing the user disables `unshare --kill-child`, so setpriv sets the parent-death signal again.
       `exec chroot --userspec=${runAsUser}:${runAsGroup} --groups=${fsGroup} ${quote(root)} setpriv --pdeathsig KILL "$@"`,
     ];
     const variables = this.#variables(container);
     const words = command ?? container.command.map((word) => expand(word, variables));
-    // The mounts exist only in this mount namespace, so removing the folder can't reach what is mounted in it.
+    // The mounts exist only in this mount namespace, so removing the folder can't delete the mounted files.
     const mounted = ["unshare", "--mount", "--mount-proc", "sh", "-ec", script.join("\n"), "sh"];
     const processes = this.#main
       ? ["nsenter", "--pid", "--target", String(initOf(this.#main))]

@@ -1,5 +1,5 @@
 /**
- * Validates objects against the schemas of Kubernetes, which the Python package kubernetes-validate carries.
+ * Validates objects against the schemas of Kubernetes, which ship with the Python package kubernetes-validate.
  * @module
  */
 import { spawnSync } from "node:child_process";

@@ -3,7 +3,7 @@
 #   docker build -f deploy/Dockerfile -t tailrace .
 #   docker run --read-only --cap-drop ALL --stop-timeout 30 -p 127.0.0.1:8400:8400 -v tailrace:/data tailrace
 #
-# Bun builds for other processors, so this stage needs no emulation.
+# Bun cross-compiles, so this stage needs no emulation.
 FROM --platform=$BUILDPLATFORM oven/bun:1.4.5-slim AS build
 WORKDIR /app
 COPY package.json package-lock.json ./
@@ -16,7 +16,7 @@ RUN bun scripts/build-executable.mjs "linux-$(echo "$TARGETARCH" | sed s/amd64/x
 FROM --platform=$BUILDPLATFORM debian:trixie-slim AS authorities
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates
 
-# fly.toml and the Helm chart need its sh, and the chart its sleep.
+# The image must have sh (for fly.toml and the Helm chart) and sleep (for the chart).
 FROM debian:trixie-slim
 COPY --from=authorities /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY --from=build /app/tailrace /usr/local/bin/tailrace
@@ -26,9 +26,9 @@ RUN flock --version \
     && echo 'tailrace:x:1000:1000::/nonexistent:/usr/sbin/nologin' >> /etc/passwd \
     && echo 'tailrace:x:1000:' >> /etc/group \
     && mkdir /data && chown 1000:1000 /data
-# Numbers, because Kubernetes can't verify runAsNonRoot for a name.
+# Numeric ids, because Kubernetes can't verify runAsNonRoot for a name.
 USER 1000:1000
-# Reads and syncs share the threads of the runtime. The default of 4 is too few.
+# Reads and syncs share the runtime's thread pool. Its default of 4 threads is too small.
 ENV UV_THREADPOOL_SIZE=16 \
     TAILRACE_DATA=/data \
     TAILRACE_LISTEN=[::]:8400

@@ -29,7 +29,7 @@ exporters:
     endpoint: ${env:TRACES_BACKEND}
     headers:
       authorization: "${env:TRACES_AUTHORIZATION:-}"
-    # Bridges a restart of the backend, so that the nodes don't notice it.
+    # Buffers spans while the backend restarts, so that the nodes don't notice the restart.
     sending_queue:
       queue_size: 200
     retry_on_failure:

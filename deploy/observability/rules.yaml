@@ -1,18 +1,19 @@
 # Recording and alert rules for Prometheus. docs/runbook.md has an entry for each alert.
 #
 # - The nodes of one cluster are the targets that share the labels "job" and, if there is one, "namespace".
-# - One cause fires one alert: each "unless" leaves a symptom to the alert that names its cause.
-# - Rules of a group are evaluated in order, so the alerts see the recorded values of the same moment.
+# - One cause fires one alert: each "unless" suppresses a symptom while another alert reports its cause.
+# - Rules of a group are evaluated in order, so the alerts see the values recorded in the same evaluation.
 groups:
   - name: tailrace
     rules:
-      # Nodes that most of the scraped nodes report as missing. An isolated node reports all others, and is outvoted.
+      # Nodes that most of the scraped nodes report as missing. An isolated node reports all others as missing, but is
+      # outvoted.
       - record: tailrace:node_missing
         expr: |-
           count by (job, namespace, node) (tailrace_node_state{state=~"dead|stopped"})
             > on (job, namespace) group_left () count by (job, namespace) (tailrace_node_info) / 2
-      # Ignores the view of isolated nodes. While no node is missing, the view of a minority doesn't count either: a
-      # follower that can't store batches knows no leader, although there is one.
+      # Ignores reports from isolated nodes. While no node is missing, at least half of the nodes must report leaderless
+      # streams, because a follower that can't store batches reports no leader even if there is one.
       - record: tailrace:groups_leaderless:max
         expr: |-
           max by (job, namespace) (
@@ -22,7 +23,7 @@ groups:
             tailrace:node_missing or avg by (job, namespace) (tailrace_groups_leaderless > bool 0) >= 0.5
           )
           or 0 * max by (job, namespace) (tailrace_groups_leaderless)
-      # By follower, without missing nodes.
+      # The share of missed heartbeats per follower, excluding missing nodes.
       - record: tailrace:heartbeats_missed:ratio_rate5m
         expr: |-
           sum by (job, namespace, node) (rate(tailrace_beats_missed_total[5m]))
@@ -36,7 +37,7 @@ groups:
             unless on (job, namespace, node) tailrace:node_missing
       - record: tailrace:calls:rate5m
         expr: sum by (job, namespace, instance, rpc, code) (rate(tailrace_calls_total[5m]))
-      # The share of calls that failed with a code that blames the node or its limits, not the request.
+      # The share of calls that failed because of the node or its limits, not because of the request.
       - record: tailrace:call_errors:ratio_rate5m
         expr: |-
           (
@@ -45,15 +46,15 @@ groups:
           ) / (sum by (job, namespace, instance) (tailrace:calls:rate5m) > 0)
       - record: tailrace:call_seconds:p99_rate5m
         expr: histogram_quantile(0.99, sum by (job, namespace, instance, rpc, le) (rate(tailrace_call_seconds_bucket[5m])))
-      # At 1, appends are rejected: the reserve counts as used.
+      # The free-space reserve counts as used, so appends are rejected when this ratio reaches 1.
       - record: tailrace:disk_used:ratio
         expr: 1 - tailrace_disk_available_bytes / (tailrace_disk_size_bytes > 0)
-      # Other programs have these metrics, too.
+      # Other programs export the process_* metrics too, so "and" selects the tailrace nodes.
       - record: tailrace:open_files:ratio
         expr: process_open_fds / process_max_fds and on (job, namespace, instance) tailrace_streams_max
       - record: tailrace:memory:ratio
         expr: process_resident_memory_bytes / tailrace_memory_limit_bytes
-      # The share used of whichever limit is closer: the node's or one client's.
+      # Usage of the node's connection limit or of the per-client limit, whichever ratio is higher.
       - record: tailrace:connections:ratio
         expr: |-
           tailrace_busiest_client_connections / (tailrace_client_connections_max > 0) > tailrace_connections / tailrace_connections_max
@@ -135,7 +136,7 @@ groups:
           summary: "Leaders have kept changing for half an hour"
           runbook: docs/runbook.md#tailraceleaderschangeoften
 
-      # A node may find corruption at its start, before the first scrape: then the counter never increases.
+      # A node may find corruption at startup, before the first scrape. Then Prometheus never sees the counter increase.
       - alert: TailraceCorruption
         expr: |-
           tailrace_logs_corrupt > 0
@@ -165,7 +166,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} rejects appends: its disk has no room"
+          summary: "{{ $labels.instance }} rejects appends: its disk is full"
           runbook: docs/runbook.md#tailracediskfull
 
       - alert: TailraceStorageLimitClose
@@ -181,7 +182,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "There are {{ $value | humanizePercentage }} of streams_max streams"
+          summary: "The number of streams is at {{ $value | humanizePercentage }} of streams_max"
           runbook: docs/runbook.md#tailracestreamlimitclose
 
       - alert: TailraceOpenFilesLimitClose
@@ -199,7 +200,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of a limit of connections"
+          summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of a connection limit"
           runbook: docs/runbook.md#tailraceconnectionlimitclose
 
       - alert: TailraceMemoryLimitClose

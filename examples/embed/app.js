@@ -3,7 +3,7 @@ import { Hono } from "hono";
 export const dataFolder = process.env.DATA ?? "./data";
 export const address = { hostname: "127.0.0.1", port: Number(process.env.PORT ?? 3000) };
 
-/** Routes of our own, and those of the node below /log. */
+/** The application's own routes, with the node's routes mounted at /log. */
 export function createApp(node) {
   const app = new Hono();
   app.get("/", (c) => c.text("A shop\n"));

@@ -10,5 +10,5 @@ let server;
   console.log(`Serving at ${server.url.origin}`);
   if (await Promise.race([node.failed, stopped.then(() => false)])) process.exitCode = 1;
 }
-// The node has ended its tails. Otherwise the server would wait for them.
+// Leaving the block closed the node and ended its tails, which the server would otherwise wait for.
 await server.stop();

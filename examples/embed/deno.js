@@ -9,5 +9,5 @@ let server;
   server = Deno.serve({ ...address, onListen }, createApp(node).fetch);
   if (await Promise.race([node.failed, stopped.then(() => false)])) process.exitCode = 1;
 }
-// The node has ended its tails. Otherwise the server would wait for them.
+// Leaving the block closed the node and ended its tails, which the server would otherwise wait for.
 await server.shutdown();

@@ -31,7 +31,7 @@ type Client struct {
 	producers   map[string]*pb.Producer
 }
 
-// NewClient takes the URLs of the nodes, such as http://127.0.0.1:8400. Some of them are enough.
+// NewClient takes the URLs of the nodes, such as http://127.0.0.1:8400. A subset of the nodes is enough.
 func NewClient(nodes []string) *Client {
 	return &Client{
 		nodes:       nodes,
@@ -72,7 +72,7 @@ func (c *Client) Append(ctx context.Context, stream string, record *pb.Record) (
 		return err
 	})
 	if err != nil {
-		// The record may still be on its way. After the next append, which has a higher epoch, it is rejected.
+		// The record may still be on its way. The next append uses a higher epoch, which fences off this attempt.
 		producer.Epoch++
 		producer.Sequence = 0
 		return 0, err
@@ -108,7 +108,7 @@ func (c *Client) Tail(ctx context.Context, stream string, offset uint64, handle 
 	})
 }
 
-// ErrorDetail returns what a node says about an error. It is nil for errors of connections and proxies.
+// ErrorDetail returns the details that the node attached to an error, or nil for connection and proxy errors.
 func ErrorDetail(err error) *pb.ErrorDetail {
 	for _, detail := range status.Convert(err).Details() {
 		if detail, ok := detail.(*pb.ErrorDetail); ok {

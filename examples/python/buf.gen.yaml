@@ -3,7 +3,8 @@ inputs:
   - directory: ../../proto
     paths: [../../proto/tailrace/v1]
 plugins:
-  # grpcio-tools has protoc with a plugin for services that buf can't call, so protoc writes that code itself.
+  # buf can't call the gRPC plugin that is built into the protoc of grpcio-tools, so protoc writes the service code
+  # itself.
   - protoc_builtin: python
     protoc_path: [.venv/bin/python, -m, grpc_tools.protoc, --grpc_python_out=.]
     out: .

@@ -29,10 +29,10 @@ CHANNEL_OPTIONS = [("grpc.keepalive_time_ms", 20_000), ("grpc.keepalive_timeout_
 
 
 class Client:
-    """Calls one node of a cluster, and another one if that fails. Use one client in each thread."""
+    """Calls one node of a cluster, and another one if that fails. Use one client per thread."""
 
     def __init__(self, nodes: list[str]) -> None:
-        """Takes the URLs of the nodes, such as http://127.0.0.1:8400. Some of them are enough."""
+        """Takes the URLs of the nodes, such as http://127.0.0.1:8400. A subset of the nodes is enough."""
         self._nodes = nodes
         self._node = nodes[0]
         self._tries = 0
@@ -46,7 +46,7 @@ class Client:
     def append(self, stream: str, record: Record, timeout_s: float = 60) -> int:
         """Stores a record and returns its offset.
 
-        If an answer is lost, the record is sent again until the timeout. The producer makes sure that it is stored once.
+        If a response is lost, the record is sent again until the timeout. The producer ensures that it is stored once.
         """
         producer = self._producers.setdefault(stream, Producer(id=uuid.uuid4().bytes))
         # A follower returns the leader's address, and the client connects there. By default, it would forward the
@@ -62,7 +62,8 @@ class Client:
                 if is_passing(error) and time.monotonic() < deadline:
                     self._change_node(error_detail(error))
                     continue
-                # The record may still be on its way. After the next append, which has a higher epoch, it is rejected.
+                # The record may still be on its way. The next append uses a higher epoch, which fences off this
+                # attempt.
                 producer.epoch += 1
                 producer.sequence = 0
                 raise
@@ -109,7 +110,7 @@ class Client:
 
 
 def error_detail(error: grpc.RpcError) -> ErrorDetail | None:
-    """Returns what a node says about an error. Errors of connections and proxies have no detail."""
+    """Returns the details that the node attached to an error, or None for connection and proxy errors."""
     status = rpc_status.from_call(error)
     for any_detail in status.details if status else []:
         detail = ErrorDetail()
@@ -119,5 +120,5 @@ def error_detail(error: grpc.RpcError) -> ErrorDetail | None:
 
 
 def is_passing(error: grpc.RpcError) -> bool:
-    """Tells whether the connection failed, or the node can't serve the request now."""
+    """Returns whether the connection failed or the node can't serve the request now."""
     return error.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)

@@ -38,7 +38,7 @@ def main() -> None:
 
 
 def explain(error: grpc.RpcError) -> str:
-    """Adds what the node says about an error: its reason, and what to do."""
+    """Adds the node's details to an error: its reason and hint."""
     detail = error_detail(error)
     return f"{Reason.Name(detail.reason)}: {error.details()}. {detail.todo}" if detail else str(error)
 

@@ -1,6 +1,6 @@
 # docs/kubernetes.md explains how to use these values.
 
-# Nodes, all of them voters: 1, 3, 5 or 7.
+# Number of nodes: 1, 3, 5 or 7. All of them are voters.
 replicas: 3
 # Nodes that "tailrace cluster remove" has removed. An upgrade that would stop any other node is rejected.
 removedNodes: []
@@ -24,7 +24,7 @@ tls:
   secretName: ""
   certManager:
     enabled: false
-    # An issuer of your own: { name: my-ca, kind: Issuer }. By default, the chart creates an authority for this release.
+    # An issuer of your own: { name: my-ca, kind: Issuer }. By default, the chart creates a CA for this release.
     issuerRef: {}
     # More names and addresses for the server certificate, such as those of a load balancer.
     dnsNames: []
@@ -47,7 +47,7 @@ resources:
   requests: { cpu: 250m, memory: 1Gi }
   limits: { memory: 2Gi }
 
-# Spread the pods evenly: "preferred", or "required", which leaves a pod pending if it can't be placed so.
+# Spread the pods evenly: "preferred" or "required". With "required", a pod stays pending if it can't be spread evenly.
 spread:
   zones: preferred
   hosts: preferred
@@ -62,8 +62,8 @@ zone:
   lookupImage: curlimages/curl:8.11.1
 
 shutdown:
-  # A deleted pod hands its leadership over, and serves this long while Services and load balancers stop sending
-  # connections to it.
+  # A deleted pod hands its leadership over, and keeps serving for this long while Services and load balancers stop
+  # sending connections to it.
   drainSeconds: 5
   # Then the pod gets SIGTERM, and has this long to finish its requests (--shutdown-grace).
   graceSeconds: 25
@@ -73,7 +73,7 @@ service:
   type: ClusterIP
   port: 8400
   annotations: {}
-  # For a load balancer. "Local" keeps the addresses of clients, also for a NodePort.
+  # For a load balancer. "Local" preserves the clients' IP addresses, and also applies to a NodePort.
   externalTrafficPolicy: ""
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
@@ -90,7 +90,8 @@ networkPolicy:
 
 serviceMonitor:
   enabled: false
-  # A secret with ca.crt, tls.crt and tls.key of a client that may observe. By default NAME-metrics. cert-manager creates it.
+  # A secret with ca.crt, tls.crt and tls.key of a client that has the "observe" permission. By default NAME-metrics.
+  # cert-manager creates it.
   secretName: ""
   interval: 30s
   # The labels by which your Prometheus selects ServiceMonitors.
@@ -103,7 +104,7 @@ prometheusRule:
   labels: {}
 
 backup:
-  # s3://BUCKET/PREFIX. With it, a CronJob runs "tailrace backup".
+  # s3://BUCKET/PREFIX. If set, a CronJob runs "tailrace backup".
   to: ""
   # A secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and other AWS_ variables.
   credentialsSecretName: ""
@@ -116,10 +117,10 @@ backup:
     limits: { memory: 1Gi }
 
 restore:
-  # s3://BUCKET/PREFIX. With it, a new cluster starts from a backup. Remove it once all pods are ready.
+  # s3://BUCKET/PREFIX. If set, a new cluster starts from a backup. Remove it once all pods are ready.
   from: ""
   credentialsSecretName: ""
-  # As "tailrace backup --list" names it. By default the newest.
+  # The backup to restore, as shown by "tailrace backup --list". By default the newest.
   backup: ""
 
 # For the pods of nodes.

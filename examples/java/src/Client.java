@@ -33,7 +33,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.TimeUnit;
 
-/** Calls one node of a cluster, and another one if that fails. Use one client in each thread. */
+/** Calls one node of a cluster, and another one if that fails. Use one client per thread. */
 public final class Client implements AutoCloseable {
   private static final long ANSWER_TIMEOUT_S = 10;
   private static final long RETRY_PAUSE_MS = 100;
@@ -44,7 +44,7 @@ public final class Client implements AutoCloseable {
   private String node;
   private int tries;
 
-  /** Takes the URLs of the nodes, such as http://127.0.0.1:8400. Some of them are enough. */
+  /** Takes the URLs of the nodes, such as http://127.0.0.1:8400. A subset of the nodes is enough. */
   public Client(List<String> nodes) {
     this.nodes = nodes;
     node = nodes.get(0);
@@ -78,7 +78,7 @@ public final class Client implements AutoCloseable {
         return offset;
       } catch (StatusRuntimeException error) {
         if (!isPassing(error) || System.nanoTime() - begin > timeout.toNanos()) {
-          // The record may still be on its way. After the next append, which has a higher epoch, it is rejected.
+          // The record may still be on its way. The next append uses a higher epoch, which fences off this attempt.
           producer.setEpoch(producer.getEpoch() + 1).setSequence(0);
           throw error;
         }
@@ -87,14 +87,14 @@ public final class Client implements AutoCloseable {
     }
   }
 
-  /** Takes a record and its offset. Returns whether to go on. */
+  /** Takes a record and its offset. Returns whether to continue. */
   public interface Handler {
     boolean handle(long offset, Record record);
   }
 
   /**
-   * Gives each record from an offset on to the handler, and waits for new ones, until the handler returns false or the stream is
-   * deleted. After a lost connection it continues with the next record.
+   * Calls the handler for each record, starting at an offset, and waits for new ones, until the handler returns false
+   * or the stream is deleted. After a lost connection it continues with the next record.
    */
   public void tail(String stream, long offset, Handler handler) throws InterruptedException {
     while (true) {
@@ -124,7 +124,7 @@ public final class Client implements AutoCloseable {
     }
   }
 
-  /** Returns what a node says about an error. It is empty for errors of connections and proxies. */
+  /** Returns the details that the node attached to an error. They are empty for connection and proxy errors. */
   public static ErrorDetail errorDetail(StatusRuntimeException error) {
     try {
       for (Any detail : StatusProto.fromThrowable(error).getDetailsList()) {

@@ -1,7 +1,7 @@
 # Only the first pod restores, and only once: "id" is the last file that a restore writes.
 if [ "$POD_NAME" != "$FIRST_POD" ] || [ -e /data/id ]; then exit 0; fi
 # A first pod that has lost its volume must join the running cluster. A restore would start a second cluster behind the same Service.
-# A ready node rejects this call, which has no credential, with exit code 1. Without a ready node, the code is 3.
+# This call has no credential, so it exits with code 1 if a ready node rejects it, and with code 3 if no node is ready.
 code=0
 said=$(tailrace cluster members --server "$CLUSTER_URL" --ca /certs/ca.crt 2>&1) || code=$?
 case "$code:$said" in

@@ -6,5 +6,5 @@ if [ -s /zone/name ]; then
   read -r TAILRACE_REGION < /zone/name
   export TAILRACE_REGION
 fi
-# Clients also come from the pod's loopback, through "kubectl port-forward".
+# The API listens on all addresses, because "kubectl port-forward" connects through the pod's loopback interface.
 exec tailrace serve --listen "$any:8400" --peer-listen "$own:8401"

@@ -24,7 +24,7 @@ https://{{ include "tailrace.clientHost" . }}:{{ .Values.service.port }}
 {{ .Values.serviceMonitor.secretName | default (printf "%s-metrics" (include "tailrace.name" .)) }}
 {{- end -}}
 
-{{/* Selects all pods of the release. Selectors and claim templates are immutable, so there is no version in it. */}}
+{{/* Selects all pods of the release. Selectors and claim templates are immutable, so these labels have no version. */}}
 {{- define "tailrace.releaseLabels" -}}
 app.kubernetes.io/name: tailrace
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
@@ -50,7 +50,7 @@ labels:
   {{- include "tailrace.labels" $root | nindent 2 }}
 {{- end -}}
 
-{{/* What all pods have in common. With "tailrace.containerSecurity", it meets the restricted pod security standard. */}}
+{{/* Settings of all pods. With "tailrace.containerSecurity", they meet the restricted pod security standard. */}}
 {{- define "tailrace.pod" -}}
 automountServiceAccountToken: false
 # Service links are variables such as TAILRACE_PORT, and tailrace reads its flags from variables with that prefix.
@@ -112,7 +112,7 @@ volumes:
       defaultMode: 288 # 0440
 {{- end -}}
 
-{{/* Fails on values that the schema can't judge, or can't explain. */}}
+{{/* Checks that the schema can't express, or for which it can't give a helpful error message. */}}
 {{- define "tailrace.check" -}}
 {{- $own := list "data" "listen" "node-id" "peer-listen" "seeds" "bootstrap-expect" "voters-wanted" "region" "role" -}}
 {{- $own = concat $own (list "advertise-peer" "advertise-api" "shutdown-grace") -}}
@@ -133,7 +133,7 @@ volumes:
     {{- fail (printf "Cannot rename %s to %s: that would be another cluster, with empty volumes. Keep fullnameOverride as it was." .metadata.name $name) -}}
   {{- end -}}
 {{- end -}}
-{{- /* A name that stays in the list would switch off the next check for good. */ -}}
+{{- /* A running node that stays in removedNodes would be exempt from the check below forever. */ -}}
 {{- range $ordinal := until (int .Values.replicas) -}}
   {{- if has (printf "%s-%d" $name $ordinal) $.Values.removedNodes -}}
     {{- fail (printf "Cannot run %s-%d, which is in removedNodes. Take it out of that list." $name $ordinal) -}}

@@ -4,7 +4,7 @@ kind: PodDisruptionBudget
 metadata:
   {{- include "tailrace.metadata" (list . "") | nindent 2 }}
 spec:
-  # This also holds with five nodes: a stream has three replicas by default, and needs two of them.
+  # Only one, even with five nodes: a stream has three replicas by default, and needs two of them.
   maxUnavailable: 1
   selector:
     matchLabels:

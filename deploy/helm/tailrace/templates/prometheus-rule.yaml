@@ -8,6 +8,6 @@ metadata:
   labels:
     {{- merge (include "tailrace.labels" . | fromYaml) (.Values.prometheusRule.labels | default dict) | toYaml | nindent 4 }}
 spec:
-  {{- /* The file is a link, which "helm package" replaces with its content. npm leaves links out. */}}
+  {{- /* rules.yaml is a symlink. "helm package" replaces it with its content, but npm omits it. */}}
   {{- .Files.Get "rules.yaml" | required "This copy of the chart lacks rules.yaml: copy deploy/observability/rules.yaml into it" | nindent 2 }}
 {{- end }}

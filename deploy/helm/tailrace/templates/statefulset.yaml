@@ -41,7 +41,7 @@ spec:
           maxSkew: 1
           whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" (eq $rule "required") }}
           {{- if eq $rule "required" }}
-          # A machine on which the pods can't run would count as one with no pods.
+          # Otherwise a tainted machine, on which the pods can't run, would count as empty and block the scheduling.
           nodeTaintsPolicy: Honor
           {{- end }}
           labelSelector:
@@ -112,7 +112,7 @@ spec:
             - { name: TAILRACE_SEEDS, value: {{ include "tailrace.peersHost" . | quote }} }
             - { name: TAILRACE_ADVERTISE_API, value: "https://$(TAILRACE_NODE_ID).{{ include "tailrace.peersHost" . }}:8400" }
             {{- if not .Values.restore.from }}
-            # Lists all nodes, so that two groups of them can't form two clusters. After a restore, nodes only join.
+            # Bootstrap needs all nodes, so that two subsets can't form two clusters. After a restore, nodes only join.
             - { name: TAILRACE_BOOTSTRAP_EXPECT, value: {{ quote .Values.replicas }} }
             {{- end }}
             - { name: TAILRACE_VOTERS_WANTED, value: {{ quote .Values.replicas }} }
@@ -152,7 +152,7 @@ spec:
             failureThreshold: 3
           lifecycle:
             # The node, process 1, hands its leadership over, and serves until Services have dropped the pod.
-            # A signal needs no credential, so no access policy can get in its way.
+            # A signal needs no credential, so the access policy can't block it.
             preStop:
               exec:
                 command: [sh, -c, "kill -USR2 1; sleep {{ .Values.shutdown.drainSeconds }}"]
@@ -168,7 +168,7 @@ spec:
             {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
-        # Only the listed keys are mounted: a secret made from a whole folder also has the authority's key.
+        # Only the listed keys are mounted: a secret made from a whole folder also has the CA's private key.
         - name: certs
           projected:
             defaultMode: 288 # 0440

@@ -5,6 +5,7 @@
  */
 import { none } from "../base/lists.ts";
 import { readSlices } from "./slices.ts";
+import { belowLogStart } from "./stream-errors.ts";
 import type { StreamLog } from "./stream-log.ts";
 
 interface KnownTime {
@@ -29,7 +30,7 @@ export class AppendTimes {
     this.#newestMicros = micros;
   }
 
-  /** The time of the committed record at `offset`. @throws {TailraceError} The record was removed. */
+  /** The time of the committed record at `offset`. @throws {TailraceError} The record was trimmed or deleted. */
   async of(offset: number): Promise<number> {
     if (offset === this.#newestOffset) return this.#newestMicros;
     const known = this.#lookedUp.find((time) => time.offset === offset);
@@ -37,9 +38,9 @@ export class AppendTimes {
     const { replica } = this.#log;
     const request = { startOffset: offset, maxRecords: 1, maxBytes: 1, controlBatches: false };
     const [slice] = replica === undefined ? [] : (await this.#log.unlessDeleted(readSlices(replica, request))).batches;
-    // After a trim, the read may have found another record or none.
-    if (slice === undefined || slice.batch.baseOffset > offset || offset < this.#log.logStart)
-      throw this.#log.deletedError();
+    const { name, logStart, highWatermark: nextOffset } = this.#log;
+    if (offset < logStart) throw belowLogStart(name, offset, { logStart, nextOffset });
+    if (slice === undefined || slice.batch.baseOffset > offset) throw this.#log.deletedError();
     const micros = slice.batch.appendTimeMicros;
     this.#lookedUp = [{ offset, micros }, ...this.#lookedUp].slice(0, 2);
     return micros;

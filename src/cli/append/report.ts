@@ -4,6 +4,7 @@
  */
 import { Code } from "@connectrpc/connect";
 import type { FieldPaths, MissingFields } from "../../base/record-fields.ts";
+import { SilenceError } from "../../client/errors.ts";
 import type { AppendError, RequestError } from "../../client/index.ts";
 import type { AppendResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { toPosition } from "../../wire/position.ts";
@@ -16,6 +17,9 @@ import type { LineBatch } from "./line-batcher.ts";
 /** The throughput is not printed for smaller inputs: it would be meaningless. */
 const rateMinBytes = 1e6;
 const rerunHint = "Run the same command again: it appends only what is missing";
+const bufferingHint =
+  "If there is a proxy in front of the node, it may hold the call back until the input ends. " +
+  "In nginx, forward with grpc_pass instead of proxy_pass";
 
 /** Counts the durable part of an input. */
 export class Tally {
@@ -139,7 +143,9 @@ export function partialAppendError(error: AppendError, place: string | undefined
   const byReading = `Read the stream${next === undefined ? "" : ` from offset ${next} on`} to see which of them arrived`;
   const hint = byCause ?? (tally.hasProducer ? rerunHint : byReading);
   const soFar = tally.records === 0 ? "" : tally.soFar();
-  const message = sentences(whatFailed(cause), soFar, outcome, hint, proxyLimitHint(cause));
+  const mayBeBuffered = cause instanceof SilenceError && error.acknowledged === 0;
+  const proxyHint = mayBeBuffered ? bufferingHint : proxyLimitHint(cause);
+  const message = sentences(whatFailed(cause), soFar, outcome, hint, proxyHint);
   return new CommandError(message, exitCodes.outcomeUnknown);
 }
 

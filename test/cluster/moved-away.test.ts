@@ -46,7 +46,7 @@ test("a node frees the space of streams that move away, and gets them back as a 
     await Promise.all(cluster.others(away).map((node) => node.end("SIGKILL")));
     const ownCopy = await Promise.all([large, history].map((stream) => finalLog(away, stream)));
     assert.deepEqual(ownCopy, before);
-    assert.doesNotMatch(away.output, /damaged|is corrupt at byte/);
+    assert.doesNotMatch(away.output, /is corrupt/);
   });
 });
 

@@ -177,7 +177,7 @@ describe("verify rejects with a clear error", () => {
       const { code, stderr } = await runCli(nowhere, ["verify", folder]);
       assert.equal(code, 1);
       assert.match(stderr, says);
-      assert.doesNotMatch(stderr, /should not have happened/);
+      assert.doesNotMatch(stderr, /a bug in tailrace/);
     });
   }
 

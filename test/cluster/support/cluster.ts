@@ -43,7 +43,8 @@ export async function withCluster(options: ClusterOptions, body: (cluster: Clust
     await cluster.start();
     await body(cluster);
     // In every test: no node may exit because of another node's behaviour, or fail a call with an internal error.
-    const faults = ["ends by a fault of its own", "failed because of a bug", "Internal error in a"];
+    // The first text is the wording of version 0.1.0, which runs in the tests of upgrades.
+    const faults = ["ends by a fault of its own", "because of a bug", "after an internal error", "Internal error in a"];
     const faulty = cluster.nodes.filter(({ output }) => faults.some((fault) => output.includes(fault)));
     if (faulty.length > 0) throw new Error(`${faulty.map(({ id }) => id).join(", ")} exited or had internal errors`);
   } catch (error) {

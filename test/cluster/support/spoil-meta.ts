@@ -66,6 +66,7 @@ async function segmentOfMeta({ data }: ClusterNode): Promise<string> {
     (fs.existsSync(folder) ? fs.readdirSync(folder, { recursive: true, encoding: "utf8" }) : [])
       .filter((name) => name.endsWith(".log"))
       .map((name) => path.join(folder, name));
-  await until(() => files().some((file) => fs.statSync(file).size > 4096));
-  return files()[0] ?? "";
+  const filled = () => files().find((file) => fs.statSync(file).size > 4096);
+  await until(() => filled() !== undefined);
+  return filled() ?? "";
 }

@@ -404,7 +404,7 @@ async function startNode(
     folder.failed.then((error) => {
       state = { kind: "failed", why: "the node's disk failed" };
       const { why, todo } = diskAdvice(error instanceof DiskError ? error.code : "unknown");
-      logger.fatal({ err: error }, `The node stops: ${why}. ${error.message}. ${todo}`);
+      logger.fatal({ err: error }, `The node is stopping: ${why}. ${error.message}. ${todo}`);
       return error;
     }),
     fault.then((error) => {
@@ -476,7 +476,7 @@ function logFault(error: Error, logger: Logger): string {
     logger.fatal({ err: error }, outOfMemoryMessage);
     return "the node is out of memory";
   }
-  logger.fatal({ err: error }, "The node stops after an internal error. Please report it");
+  logger.fatal({ err: error }, "The node is stopping after an internal error. Please report it");
   return "the node had an internal error";
 }
 
@@ -631,7 +631,7 @@ function healthOf(
     return { kind: "stopping", why: "it is stopping, and is transferring leadership of its streams to other nodes" };
   if (state.kind === "failed") return { kind: "degraded", why: state.why };
   if (state.kind === "recovering") return { kind: "starting", why: state.progress };
-  const folder = present(opened, "a node that serves has its data folder open");
+  const folder = present(opened, "the data folder is not open");
   const { noSpace } = folder;
   if (noSpace) {
     const what = noSpace.code === freeSpaceReserve ? "accepts no appends" : "rejects some appends";

@@ -14,7 +14,7 @@ interface LogLine {
 const lines: Partial<Record<RaftEvent, LogLine>> = {
   "found its log corrupt": { level: "error", what: "is corrupt on this node: repairing it from another node" },
   repaired: { level: "info", what: "was repaired" },
-  "left corruption to a trim": {
+  "skipped corruption in trimmed batches": {
     level: "info",
     what: "is corrupt on this node in a part that was trimmed: that part will be removed soon",
   },

@@ -2,7 +2,7 @@ import { errorCodeOf } from "../base/thrown.ts";
 
 /** The last log line of a node that has run out of memory. */
 export const outOfMemoryMessage =
-  "The node stops: it is out of memory. Give it more memory, or lower the limits append_queue_max_bytes and answers_max_bytes";
+  "The node is stopping: it is out of memory. Give it more memory, or lower the limits append_queue_max_bytes and answers_max_bytes";
 
 /** Whether an allocation failed. JavaScriptCore and V8 indicate that only in the message. */
 export function isOutOfMemory(error: unknown): boolean {

@@ -96,7 +96,7 @@ export function onRepaired(g: Group, repaired: Extract<GroupInput, { kind: "repa
   const { isWhole, from, digests } = repaired;
   g.repairing = false;
   g.log.repaired(from, digests);
-  emitEvent(g, context, isWhole ? "repaired" : "left corruption to a trim");
+  emitEvent(g, context, isWhole ? "repaired" : "skipped corruption in trimmed batches");
   if (g.role.kind === "follower") g.role.campaignAtMs = context.nowMs + electionTimeout(context);
 }
 

@@ -48,7 +48,7 @@ export const raftEvents = [
   "found a mismatch",
   "found its log corrupt",
   "repaired",
-  "left corruption to a trim",
+  "skipped corruption in trimmed batches",
   "stopped: the leader lost data",
   "stopped: two valid logs conflict",
   "stopped: two leaders of a term",

@@ -211,7 +211,7 @@ describe("something else at the address", () => {
 describe("a node that is not there", () => {
   const message =
     "tailrace: cannot connect to a node: http://127.0.0.1:1 refuses connections. " +
-    'Start one with "tailrace serve", or give the address of another one with --server.\n';
+    'Start a node with "tailrace serve", or give the address of a running node with --server.\n';
   const commands = [
     ["read", "s"],
     ["read", "s", "--follow"],

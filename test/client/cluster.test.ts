@@ -107,7 +107,7 @@ test("a client that reaches only one node appends, reads and follows through it"
       }
       assert.deepEqual(read, ["a", "b", "c", "d", "e"]);
     }
-    await hosts.mend(between([client], hidden));
+    await hosts.heal(between([client], hidden));
   });
 });
 

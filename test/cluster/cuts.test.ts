@@ -25,7 +25,7 @@ describe("links that are cut", () => {
           const links = cluster.linksOf(leader);
           await cluster.hosts.cut(links);
           timesMs.push(await load.nextAck(backMaxMs));
-          await cluster.hosts.mend(links);
+          await cluster.hosts.heal(links);
           await passed(1_500);
         }
       });
@@ -104,7 +104,7 @@ describe("links that are cut", () => {
       for (let flap = 0; flap < flaps; flap++) {
         await cluster.hosts.cut(links);
         await passed(100 + 20 * flap);
-        await cluster.hosts.mend(links);
+        await cluster.hosts.heal(links);
         await passed(300);
       }
       console.log(`${load.acks - before} appends were acknowledged while links flapped`);
@@ -147,5 +147,5 @@ async function whileCut({ cluster }: Scene, links: readonly Link[], body: () => 
   const until = passed(cutMs);
   await body();
   await until;
-  await cluster.hosts.mend(links);
+  await cluster.hosts.heal(links);
 }

@@ -36,7 +36,7 @@ test("a killed leader, a cut link, a lost disk and a new node cause no loss of a
       else silent.pause();
       assert.notEqual(await cluster.leaderOf(stream, others), silent);
       await load.nextAck(backMaxMs);
-      if (whyNoCuts === undefined) await cluster.hosts.mend(links);
+      if (whyNoCuts === undefined) await cluster.hosts.heal(links);
       else silent.resume();
       await caughtUp(silent, others, stream);
 

@@ -80,12 +80,12 @@ describe("hosts", () => {
           assert.deepEqual(await all(), ["here", "here", "here", "here"]);
           await hosts.cut(between(["a"], ["b"]));
           assert.deepEqual(await all(), ["TimeoutError", "TimeoutError", "TimeoutError", "here"]);
-          await hosts.mend([{ from: "a", to: "b" }]);
+          await hosts.heal([{ from: "a", to: "b" }]);
           assert.equal(await a.ask(b.url), "TimeoutError", "responses are still dropped");
-          await hosts.mend([{ from: "b", to: "a" }]);
+          await hosts.heal([{ from: "b", to: "a" }]);
           await hosts.cut([{ from: client, to: "b" }]);
           assert.deepEqual([await a.ask(b.url), await ask(b.url)], ["here", "TimeoutError"]);
-          await hosts.mend(between([client], ["b"]));
+          await hosts.heal(between([client], ["b"]));
           assert.equal(await ask(b.url), "here");
         } finally {
           for (const asker of [a, b]) asker.end();

@@ -123,7 +123,7 @@ describe("the Helm chart", { ...unless(whyNoKubernetes === undefined, whyNoKuber
       await kubernetes.until(() => isolated !== undefined && (isolated.isReady || isolated.unreadyAnswers >= 2));
       assert.ok(isolated?.isReady === false, "a node that can't reach the others is not ready");
       assert.equal(kubernetes.pod("tailrace-1"), second);
-      await kubernetes.hosts.mend(links(isolated));
+      await kubernetes.hosts.heal(links(isolated));
       await rollout;
     });
     kubernetes.beforeStart = async () => {};

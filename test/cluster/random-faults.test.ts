@@ -102,7 +102,7 @@ async function injectRandomFaults(cluster: Cluster, random: Seeded): Promise<Map
 async function cut({ hosts }: Cluster, links: readonly Link[]): Promise<(() => Promise<void>) | undefined> {
   if (links.length === 0) return undefined;
   await hosts.cut(links);
-  return () => hosts.mend(links);
+  return () => hosts.heal(links);
 }
 
 /** Another fault may have killed and restarted the node in the meantime. */

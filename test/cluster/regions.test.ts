@@ -132,7 +132,7 @@ describe("three regions", { ...unless(whyNot === undefined, whyNot ?? "") }, () 
     });
     await app.until(async () => !(await app.machine("sjc1").passesChecks()));
     assert.equal((await read()).highWatermark, highWatermark);
-    await app.hosts.mend(links);
+    await app.hosts.heal(links);
     assert.equal((await read(end)).highWatermark, end);
     await app.allPass();
   });
@@ -151,7 +151,7 @@ describe("three regions", { ...unless(whyNot === undefined, whyNot ?? "") }, () 
     assert.equal((await append(1)).startOffset, nextOffset);
     const tookMs = performance.now() - cutMs;
     console.log(`the append took ${tookMs.toFixed(0)} ms`);
-    await app.hosts.mend(links);
+    await app.hosts.heal(links);
     assert.ok(tookMs < defaultLimits.forwardMaxMs, "the append waited for a response from the silent leader");
     await app.allPass();
   });

@@ -148,7 +148,7 @@ describe("a container of the image", unless(canRun, "containers need Linux, root
     try {
       await until(async () => (await append(url, "record")) !== 200);
       assert.equal(await container.ended, 1);
-      assert.match(lastLine(container), /"level":60.*The node stops: the node's disk reported an error \(EIO\)/);
+      assert.match(lastLine(container), /"level":60.*The node is stopping: the node's disk reported an error \(EIO\)/);
     } finally {
       strace.kill();
     }
@@ -175,7 +175,7 @@ describe("a container of the image", unless(canRun, "containers need Linux, root
     assert.notEqual(container.ending, 0);
     // If an allocation of the runtime itself fails first, the runtime aborts with its own report.
     if (container.ending === 1)
-      assert.match(lastLine(container), /"level":60.*"msg":"The node stops: it is out of memory/);
+      assert.match(lastLine(container), /"level":60.*"msg":"The node is stopping: it is out of memory/);
     const next = image.run({ volume });
     assert.ok((await read(await readyUrl(next))).startsWith("first\n"));
     assert.match(next.output(), /Recovered the data folder after an unclean stop/);

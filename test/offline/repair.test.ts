@@ -483,7 +483,7 @@ describe("repair", () => {
 
   const kinds: {
     name: string;
-    corrupt: Corruption["spoil"] | ((data: string) => Promise<void>) | undefined;
+    corrupt: Corruption["corrupt"] | ((data: string) => Promise<void>) | undefined;
     flags: object;
     large: number;
     small: number;

@@ -16,7 +16,7 @@ const leftToScripts: Partial<Readonly<Record<RaftEvent, string>>> = {
     "rules/floor: a replica seldom gets such a vote request between installing a checkpoint and catching up",
   "stepped down: cannot write":
     "rules/cannot-write: only one run in 5,000 has enough disk space to start up, but not to write a leader's frame",
-  "left corruption to a trim":
+  "skipped corruption in trimmed batches":
     "src/replica/raft-driver.test.ts: the other replicas would have to trim just as the corruption occurs",
   "stopped: the leader lost data": "why/10-leads-on-in-its-term: needs a broken disk or core, and the run would fail",
   "stopped: two valid logs conflict": "rules/corruption-both-valid: needs a broken core",

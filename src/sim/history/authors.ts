@@ -8,11 +8,11 @@ import { assert } from "../../base/assert.ts";
 import type { FinalLog } from "./final-log.ts";
 import {
   type AppendOperation,
+  type BatchId,
   type FenceOperation,
-  isSameStamp,
+  isSameBatchId,
   type LogBatch,
   type Operation,
-  type Stamp,
 } from "./history.ts";
 import { nameOf, type Report } from "./violations.ts";
 
@@ -73,7 +73,7 @@ function isTryOf(write: Write, first: Write): boolean {
   if (write.kind !== "append" || first.kind !== "append" || !write.producer) return false;
   const isSameRequest =
     write.count === first.count && write.expectedOffset === first.expectedOffset && write.fence === first.fence;
-  return isSameRequest && isSameStamp(write.producer, first.producer);
+  return isSameRequest && isSameBatchId(write.producer, first.producer);
 }
 
 function checkShape(log: FinalLog, report: Report): void {
@@ -87,7 +87,7 @@ function checkShape(log: FinalLog, report: Report): void {
 }
 
 function checkProducers(log: FinalLog, report: Report): void {
-  const last = new Map<string, Stamp>();
+  const last = new Map<string, BatchId>();
   for (const batch of log.batches) {
     const { producer } = batch;
     if (!producer) continue;
@@ -138,7 +138,7 @@ function checkConditions(log: FinalLog, place: number, batch: LogBatch, author: 
 function isBatchOf(batch: LogBatch, write: Write): boolean {
   const { count, fence, producer } = batch;
   if (write.kind === "fence") return fence === write.token && count === 0 && producer === undefined;
-  return fence === undefined && count === write.count && isSameStamp(producer, write.producer);
+  return fence === undefined && count === write.count && isSameBatchId(producer, write.producer);
 }
 
 /** Checks that an acknowledgement matches its batch. */

@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 import { AssertionError } from "../../base/assert.ts";
 import { checkHistory } from "./check.ts";
 import type { LogBatch, Operation } from "./history.ts";
-import { append, at, failed, fence, logOf, read, refused, sees, set, stamp, unknown } from "./testdata/build.ts";
+import { append, at, batchId, failed, fence, logOf, read, refused, sees, set, unknown } from "./testdata/build.ts";
 import { cases } from "./testdata/cases.ts";
 
 function sentences(history: readonly Operation[], log: readonly LogBatch[]): string[] {
@@ -46,11 +46,11 @@ describe("checkHistory()", () => {
   });
 
   test("rejects recordings with repeated values or times", () => {
-    const p = stamp("p", 0, 0);
+    const p = batchId("p", 0, 0);
     const mistakes = [
       [append("a", [1, 2], unknown), append("a", [3, 4], unknown)],
       [append("a", [1, 2], unknown, { producer: p }), append("a", [3, 4], unknown, { producer: p, count: 2 })],
-      [append("a", [1, 2], unknown, { producer: p }), append("a", [3, 4], unknown, { producer: stamp("p", 0, 1) })],
+      [append("a", [1, 2], unknown, { producer: p }), append("a", [3, 4], unknown, { producer: batchId("p", 0, 1) })],
       [append("a", [1, 2], at(logOf("a"), 0)), read([2, 3], sees(logOf("a"), 1))],
     ];
     for (const history of mistakes) assert.throws(() => sentences(history, logOf("a")), AssertionError);
@@ -85,7 +85,7 @@ describe("the message of a violation", () => {
     },
     {
       name: "for a lost append",
-      history: [a, append("b", [3, 4], at(ab, 1), { producer: stamp("p", 2, 0) })],
+      history: [a, append("b", [3, 4], at(ab, 1), { producer: batchId("p", 2, 0) })],
       log: logOf("a"),
       sentence:
         'invariant 6: append "b" of producer p (2/0) to stream s by client 1 (t=300..400) was acknowledged at index 1, ' +

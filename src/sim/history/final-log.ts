@@ -4,7 +4,7 @@
  * range of consecutive states, which a binary search finds.
  * @module
  */
-import type { LogBatch, Stamp } from "./history.ts";
+import type { BatchId, LogBatch } from "./history.ts";
 
 /** A range of states, both ends included. */
 export interface States {
@@ -19,7 +19,7 @@ export class FinalLog {
   /** Next offset in each state. */
   readonly #ends: number[] = [0];
   /** Indexes of each producer's batches, in order. */
-  readonly #produced = new Map<string, { readonly stamp: Stamp; readonly place: number }[]>();
+  readonly #produced = new Map<string, { readonly batchId: BatchId; readonly place: number }[]>();
   /** The fence tokens, each with the first state in which it is in force. */
   readonly #fences: { readonly since: number; readonly token: string }[] = [{ since: 0, token: "" }];
 
@@ -29,7 +29,7 @@ export class FinalLog {
     for (const [place, { baseOffset, count, producer, fence }] of batches.entries()) {
       this.#ends.push(baseOffset + count);
       if (fence !== undefined) this.#fences.push({ since: place + 1, token: fence });
-      if (producer) this.#producedBy(producer).push({ stamp: producer, place });
+      if (producer) this.#producedBy(producer).push({ batchId: producer, place });
     }
   }
 
@@ -61,10 +61,10 @@ export class FinalLog {
   }
 
   /** The states in which the log would accept the given epoch and sequence as the producer's next batch. */
-  taking({ id, epoch, sequence }: Stamp): States | undefined {
+  taking({ id, epoch, sequence }: BatchId): States | undefined {
     const produced = this.#produced.get(id) ?? [];
     if (sequence === 0) {
-      const newer = firstIndex(produced.length, (i) => (produced[i]?.stamp.epoch ?? 0) >= epoch);
+      const newer = firstIndex(produced.length, (i) => (produced[i]?.batchId.epoch ?? 0) >= epoch);
       return { from: 0, to: produced[newer]?.place ?? this.batches.length };
     }
     const before = this.#find({ id, epoch, sequence: sequence - 1 });
@@ -73,10 +73,10 @@ export class FinalLog {
   }
 
   /** The states that contain the producer's batch, and in which its epoch is the newest. */
-  knowing(stamp: Stamp): States | undefined {
-    const produced = this.#produced.get(stamp.id) ?? [];
-    const place = produced[this.#find(stamp)]?.place;
-    const newer = firstIndex(produced.length, (i) => (produced[i]?.stamp.epoch ?? 0) > stamp.epoch);
+  knowing(batchId: BatchId): States | undefined {
+    const produced = this.#produced.get(batchId.id) ?? [];
+    const place = produced[this.#find(batchId)]?.place;
+    const newer = firstIndex(produced.length, (i) => (produced[i]?.batchId.epoch ?? 0) > batchId.epoch);
     return place === undefined ? undefined : statesBetween(place + 1, produced[newer]?.place ?? this.batches.length);
   }
 
@@ -99,21 +99,23 @@ export class FinalLog {
     }
   }
 
-  #producedBy({ id }: Stamp): { stamp: Stamp; place: number }[] {
+  #producedBy({ id }: BatchId): { batchId: BatchId; place: number }[] {
     const produced = this.#produced.get(id) ?? [];
     this.#produced.set(id, produced);
     return produced;
   }
 
   /** Position of a batch among those of its producer, or -1. */
-  #find({ id, epoch, sequence }: Stamp): number {
+  #find({ id, epoch, sequence }: BatchId): number {
     const produced = this.#produced.get(id) ?? [];
     const found = firstIndex(produced.length, (i) => {
-      const stamp = produced[i]?.stamp;
-      return stamp === undefined || stamp.epoch > epoch || (stamp.epoch === epoch && stamp.sequence >= sequence);
+      const batchId = produced[i]?.batchId;
+      return (
+        batchId === undefined || batchId.epoch > epoch || (batchId.epoch === epoch && batchId.sequence >= sequence)
+      );
     });
-    const stamp = produced[found]?.stamp;
-    return stamp?.epoch === epoch && stamp.sequence === sequence ? found : -1;
+    const batchId = produced[found]?.batchId;
+    return batchId?.epoch === epoch && batchId.sequence === sequence ? found : -1;
   }
 
   #firstEnd(test: (end: number) => boolean): number {

@@ -17,14 +17,14 @@ export interface Moment {
 }
 
 /** Identifies a batch of a producer. */
-export interface Stamp {
+export interface BatchId {
   readonly id: string;
   readonly epoch: number;
   readonly sequence: number;
 }
 
 /** Whether both identify the same batch, or both are undefined. */
-export function isSameStamp(one: Stamp | undefined, other: Stamp | undefined): boolean {
+export function isSameBatchId(one: BatchId | undefined, other: BatchId | undefined): boolean {
   return one?.id === other?.id && one?.epoch === other?.epoch && one?.sequence === other?.sequence;
 }
 
@@ -40,7 +40,7 @@ export interface AppendOperation extends Call {
   readonly value: string;
   /** Number of records, at least 1. */
   readonly count: number;
-  readonly producer?: Stamp;
+  readonly producer?: BatchId;
   /** The append must get this offset. */
   readonly expectedOffset?: number;
   /** The fence token that must be in force. If absent, no token may be in force. */
@@ -156,7 +156,7 @@ export interface LogBatch {
   readonly digest: string;
   /** Absent in control batches that no client requested. */
   readonly value?: string;
-  readonly producer?: Stamp;
+  readonly producer?: BatchId;
   /** The fence token that this batch sets. An empty token removes the fence. */
   readonly fence?: string;
 }

@@ -6,7 +6,7 @@
  * @module
  */
 import { assert } from "../../base/assert.ts";
-import { isSameStamp, type LogBatch, type Operation } from "./history.ts";
+import { isSameBatchId, type LogBatch, type Operation } from "./history.ts";
 import { endOf, type State, step } from "./model.ts";
 
 /** Maximum number of operations. More would take too long, and wouldn't fit into the bit set. */
@@ -81,6 +81,6 @@ function isPrefix(state: State, finalLog: readonly LogBatch[]): boolean {
     const last = finalLog[i];
     const isSamePlace = batch.index === last?.index && batch.baseOffset === last.baseOffset;
     const isSameBatch = batch.count === last?.count && batch.value === last.value && batch.fence === last.fence;
-    return isSamePlace && isSameBatch && isSameStamp(batch.producer, last.producer);
+    return isSamePlace && isSameBatch && isSameBatchId(batch.producer, last.producer);
   });
 }

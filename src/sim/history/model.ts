@@ -10,6 +10,7 @@
  */
 import type {
   AppendOperation,
+  BatchId,
   FenceOperation,
   LogBatch,
   Operation,
@@ -17,7 +18,6 @@ import type {
   ReadOutcome,
   SeenBatch,
   Shown,
-  Stamp,
 } from "./history.ts";
 
 /** A batch in the sequential log. */
@@ -110,9 +110,9 @@ function stepAppend(state: State, append: AppendOperation): State | undefined {
   }
 }
 
-function judgeProducer(state: State, { id, epoch, sequence }: Stamp): Verdict {
+function judgeProducer(state: State, { id, epoch, sequence }: BatchId): Verdict {
   const last = state.findLast(({ producer }) => producer?.id === id)?.producer;
-  const shows = (due: Omit<Stamp, "id">): Verdict => ({ kind: "refused", shown: { kind: "producer", ...due } });
+  const shows = (due: Omit<BatchId, "id">): Verdict => ({ kind: "refused", shown: { kind: "producer", ...due } });
   if (!last || epoch > last.epoch) return sequence === 0 ? { kind: "taken" } : shows({ epoch, sequence: 0 });
   const next = last.sequence + 1;
   if (epoch < last.epoch || sequence > next) return shows({ epoch: last.epoch, sequence: next });

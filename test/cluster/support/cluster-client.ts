@@ -12,11 +12,11 @@ import { atOffset } from "../../../src/client/reader.ts";
 import type {
   AppendOperation,
   AppendOutcome,
+  BatchId,
   Consistency,
   ReadOperation,
   SeenBatch,
   Shown,
-  Stamp,
 } from "../../../src/sim/history/history.ts";
 import { Reason } from "../../../src/wire/gen/tailrace/v1/error_pb.ts";
 import type { AppendResponse, ReadResponse } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";
@@ -47,7 +47,7 @@ export interface AppendOptions {
   /** The value of each record. */
   readonly value: string;
   readonly count: number;
-  readonly producer?: Stamp;
+  readonly producer?: BatchId;
   readonly expectedOffset?: number;
 }
 
@@ -215,7 +215,7 @@ function payloadOf(value: string, count: number): Uint8Array {
   return writer.take();
 }
 
-function producerOf({ id, epoch }: Stamp): { id: Uint8Array; epoch: number } {
+function producerOf({ id, epoch }: BatchId): { id: Uint8Array; epoch: number } {
   return { id: Uint8Array.from(Buffer.from(id, "hex")), epoch };
 }
 

@@ -37,7 +37,7 @@ export interface Hosts {
   /** Packets vanish on these links from now on. */
   cut(links: readonly Link[]): Promise<void>;
   /** Restores links that were cut. */
-  mend(links: readonly Link[]): Promise<void>;
+  heal(links: readonly Link[]): Promise<void>;
   /** @param links Limits the setting to these links. They keep it even if the default changes later. */
   setNetwork(quality: LinkQuality, links?: readonly Link[]): Promise<void>;
   close(): Promise<void>;

@@ -59,7 +59,7 @@ class LoopbackHosts implements Hosts {
     throw new Error("links between loopback addresses can't be cut: the test should have skipped");
   }
 
-  mend(): Promise<void> {
+  heal(): Promise<void> {
     return this.cut();
   }
 

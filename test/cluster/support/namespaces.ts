@@ -93,7 +93,7 @@ export class Namespaces implements Hosts {
     await this.#setNeighbours(links, () => nobody);
   }
 
-  async mend(links: readonly Link[]): Promise<void> {
+  async heal(links: readonly Link[]): Promise<void> {
     await this.#setNeighbours(links, ({ hardware }) => hardware);
   }
 

@@ -215,7 +215,8 @@ export const log: Mutants = {
       broken: "startup mistakes the remains of an earlier process's frame for a valid frame",
       rule: "ignore-superseded-frames",
       instead: "return false;",
-      fails: "src/log/ring-scan.test.ts > is before the remains of an older start's frame, whose number was used again",
+      fails:
+        "src/log/ring-scan.test.ts > is at the newer frame, if a frame left over from an earlier start has the same number",
     },
     {
       broken: "startup accepts the journal of another disk",

@@ -6,6 +6,7 @@
 import { present } from "../../../base/assert.ts";
 import type {
   AppendOperation,
+  BatchId,
   Consistency,
   FenceOperation,
   LogBatch,
@@ -13,7 +14,6 @@ import type {
   ReadOperation,
   SeenBatch,
   Shown,
-  Stamp,
 } from "../history.ts";
 
 /** The times of the call, and of its answer or timeout. */
@@ -45,7 +45,7 @@ export function moment(order: number): Moment {
 }
 
 /** Identifies a producer's batch by epoch and sequence. */
-export function stamp(id: string, epoch: number, sequence: number): Stamp {
+export function batchId(id: string, epoch: number, sequence: number): BatchId {
   return { id, epoch, sequence };
 }
 

@@ -2,12 +2,24 @@
  * Cases with producers and fences.
  * @module
  */
-import { append, at, control, duplicateOf, fence, logOf, oldDuplicate, refused, set, stamp, unknown } from "./build.ts";
+import {
+  append,
+  at,
+  batchId,
+  control,
+  duplicateOf,
+  fence,
+  logOf,
+  oldDuplicate,
+  refused,
+  set,
+  unknown,
+} from "./build.ts";
 import type { Case } from "./case.ts";
 
 const ab = logOf("a", "b");
 const a = append("a", [1, 2], at(ab, 0));
-const [p0, p1, p2] = [stamp("p", 0, 0), stamp("p", 0, 1), stamp("p", 0, 2)];
+const [p0, p1, p2] = [batchId("p", 0, 0), batchId("p", 0, 1), batchId("p", 0, 2)];
 const produced = logOf({ value: "a", producer: p0 }, { value: "b", producer: p1 });
 const fenced = logOf("a", { value: "fence x", count: 0, fence: "x" }, "b");
 
@@ -43,19 +55,19 @@ export const producerCases: readonly Case[] = [
   },
   {
     name: "a producer's epoch decreases",
-    log: logOf({ value: "a", producer: stamp("p", 1, 0) }, { value: "b", producer: p0 }),
+    log: logOf({ value: "a", producer: batchId("p", 1, 0) }, { value: "b", producer: p0 }),
     history: [
-      append("a", [1, 2], at(ab, 0), { producer: stamp("p", 1, 0) }),
+      append("a", [1, 2], at(ab, 0), { producer: batchId("p", 1, 0) }),
       append("b", [3, 4], at(ab, 1), { producer: p0 }),
     ],
     finds: ["invariant 9"],
   },
   {
     name: "a producer's new epoch begins at 0",
-    log: logOf({ value: "a", producer: p0 }, { value: "b", producer: stamp("p", 1, 0) }),
+    log: logOf({ value: "a", producer: p0 }, { value: "b", producer: batchId("p", 1, 0) }),
     history: [
       append("a", [1, 2], at(ab, 0), { producer: p0 }),
-      append("b", [3, 4], at(ab, 1), { producer: stamp("p", 1, 0) }),
+      append("b", [3, 4], at(ab, 1), { producer: batchId("p", 1, 0) }),
     ],
     finds: [],
   },
@@ -140,7 +152,7 @@ export const producerCases: readonly Case[] = [
     history: [
       append("a", [1, 2], at(produced, 0), { producer: p0 }),
       append("b", [3, 4], at(produced, 1), { producer: p1 }),
-      append("d", [5, 6], refused({ kind: "producer", epoch: 0, sequence: 1 }), { producer: stamp("p", 0, 3) }),
+      append("d", [5, 6], refused({ kind: "producer", epoch: 0, sequence: 1 }), { producer: batchId("p", 0, 3) }),
     ],
     finds: ["invariant 8"],
   },
@@ -152,19 +164,19 @@ export const producerCases: readonly Case[] = [
   },
   {
     name: "an older epoch is rejected with the newer one",
-    log: logOf({ value: "a", producer: stamp("p", 1, 0) }),
+    log: logOf({ value: "a", producer: batchId("p", 1, 0) }),
     history: [
-      append("a", [1, 2], at(ab, 0), { producer: stamp("p", 1, 0) }),
+      append("a", [1, 2], at(ab, 0), { producer: batchId("p", 1, 0) }),
       append("b", [3, 4], refused({ kind: "producer", epoch: 1, sequence: 1 }), { producer: p0 }),
     ],
     finds: [],
   },
   {
     name: "a retry is reported as a duplicate although a newer epoch is known",
-    log: logOf({ value: "a", producer: p0 }, { value: "b", producer: stamp("p", 1, 0) }),
+    log: logOf({ value: "a", producer: p0 }, { value: "b", producer: batchId("p", 1, 0) }),
     history: [
       append("a", [1, 2], at(ab, 0), { producer: p0 }),
-      append("b", [3, 4], at(ab, 1), { producer: stamp("p", 1, 0) }),
+      append("b", [3, 4], at(ab, 1), { producer: batchId("p", 1, 0) }),
       append("a", [5, 6], duplicateOf(ab, 0), { producer: p0 }),
     ],
     finds: ["invariant 8"],

@@ -3,7 +3,7 @@
  * @module
  */
 import fc from "fast-check";
-import type { AppendOperation, Consistency, FenceOperation, Moment, ReadOperation, Stamp } from "../history.ts";
+import type { AppendOperation, BatchId, Consistency, FenceOperation, Moment, ReadOperation } from "../history.ts";
 import { endOf, type State } from "../model.ts";
 
 /** Small numbers that choose the request, and one of its valid answers. */
@@ -33,7 +33,7 @@ export interface Caller {
 
 /** An append of a batch with one to three records, perhaps under conditions. */
 export function appendCall(state: State, caller: Caller, choice: Choice): AppendOperation {
-  const producer = stampOf(state, choice.producer);
+  const producer = batchIdOf(state, choice.producer);
   const expectedOffset = expectedOf(endOf(state), choice.condition);
   const fence = choice.fence < 9 ? inForce(state) : ["x", "y", ""][choice.fence % 3];
   return {
@@ -71,7 +71,7 @@ function calledBy({ client, invoked }: Caller) {
 }
 
 /** Chooses a producer's epoch and sequence: the next sequence, a retry, a gap, a new epoch or an old epoch. */
-function stampOf(state: State, choice: number): Stamp | undefined {
+function batchIdOf(state: State, choice: number): BatchId | undefined {
   if (choice < 5) return undefined;
   const id = choice % 2 === 0 ? "p" : "q";
   const last = state.findLast(({ producer }) => producer?.id === id)?.producer ?? { epoch: 0, sequence: -1 };

@@ -270,7 +270,7 @@ export type AccessToken = Message<"tailrace.v1.AccessToken"> & {
   expires?: Timestamp | undefined;
 
   /**
-   * If the access policy blocks the token or its creator, the blocked caller, such as `cert:billing`. Otherwise empty.
+   * The blocked subject, such as `cert:billing`, if the access policy blocks the token or its creator. Otherwise empty.
    *
    * @generated from field: string blocked = 7;
    */
@@ -305,7 +305,8 @@ export type CreateTokenRequest = Message<"tailrace.v1.CreateTokenRequest"> & {
   streams: string[];
 
   /**
-   * The token's lifetime; 0: one hour. It is shorter if the caller's own credential expires earlier.
+   * The token's lifetime, in seconds; 0 means one hour. The lifetime is shortened if the caller's own credential
+   * expires earlier.
    *
    * @generated from field: uint32 expires_in_s = 3;
    */
@@ -438,7 +439,8 @@ export const AccessService: GenService<{
   /**
    * Replaces the policy. An invalid one fails with reason INVALID_FIELD, and `field` names the rule:
    * `rules[2].allow[0]`. Setting the first policy fails with reason CLUSTER_REFUSED while a node is down or runs a
-   * version that can't read it. Setting any policy fails with that reason while a node accepts peers without TLS.
+   * version that doesn't support policies. Setting any policy fails with that reason while a node accepts peers without
+   * TLS.
    *
    * @generated from rpc tailrace.v1.AccessService.SetPolicy
    */
@@ -461,7 +463,7 @@ export const AccessService: GenService<{
   /**
    * Creates an access token with a subset of the caller's rights. The caller must have a certificate or a JWT. Fails
    * with reason DENIED if the token would allow more than the caller may do. Creating the first token fails with reason
-   * CLUSTER_REFUSED while a node is down or runs a version that can't read it.
+   * CLUSTER_REFUSED while a node is down or runs a version that doesn't support tokens.
    *
    * @generated from rpc tailrace.v1.AccessService.CreateToken
    */

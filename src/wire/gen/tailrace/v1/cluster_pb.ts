@@ -74,7 +74,7 @@ export type Cluster = Message<"tailrace.v1.Cluster"> & {
   leaderless: bigint;
 
   /**
-   * The first of those, at most `names_max`.
+   * Up to `names_max` of those streams.
    *
    * @generated from field: repeated tailrace.v1.LeaderlessStream leaderless_streams = 8;
    */
@@ -96,7 +96,7 @@ export type Cluster = Message<"tailrace.v1.Cluster"> & {
   underReplicated: bigint;
 
   /**
-   * Names of the first of those, at most `names_max`.
+   * Names of up to `names_max` of those streams.
    *
    * @generated from field: repeated string under_replicated_streams = 11;
    */
@@ -258,14 +258,14 @@ export type Server = Message<"tailrace.v1.Server"> & {
   stateSince?: Timestamp | undefined;
 
   /**
-   * Number of streams that it leads, among those that the called node holds.
+   * Number of streams that it leads. Only streams that the called node holds are counted.
    *
    * @generated from field: uint64 leads = 12;
    */
   leads: bigint;
 
   /**
-   * Names of the first of those, at most `names_max`.
+   * Names of up to `names_max` of those streams.
    *
    * @generated from field: repeated string leads_streams = 13;
    */
@@ -293,7 +293,7 @@ export type Server = Message<"tailrace.v1.Server"> & {
   healthReason: string;
 
   /**
-   * Its lag behind the called node, in the stream in which it is the furthest behind. Absent: it is up to date, or
+   * Its largest lag in any stream that the called node leads. Absent: it is up to date, or
    * follows no stream that the called node leads.
    *
    * @generated from field: tailrace.v1.Lag lag = 17;
@@ -325,8 +325,8 @@ export type Server = Message<"tailrace.v1.Server"> & {
   notices: Notice[];
 
   /**
-   * Serial number of its certificate, if the access policy blocks it and the called node has rejected it within the
-   * last minute. Otherwise empty.
+   * Serial number of its certificate, if the access policy blocks that certificate and the called node has rejected it
+   * within the last minute. Otherwise empty.
    *
    * @generated from field: string blocked_serial_number = 21;
    */
@@ -361,7 +361,7 @@ export type Notice = Message<"tailrace.v1.Notice"> & {
   isProblem: boolean;
 
   /**
-   * A human-readable description, phrased as the end of a sentence.
+   * A human-readable description that completes the sentence "On node ID, ...".
    *
    * @generated from field: string what = 3;
    */
@@ -396,14 +396,14 @@ export type Lag = Message<"tailrace.v1.Lag"> & {
   stream: string;
 
   /**
-   * Committed batches that it lacks. Absent: unknown.
+   * Number of committed batches that the node lacks. Absent: unknown.
    *
    * @generated from field: optional uint64 batches = 2;
    */
   batches?: bigint | undefined;
 
   /**
-   * Approximate size of those. Absent: unknown.
+   * Approximate size of those batches. Absent: unknown.
    *
    * @generated from field: optional uint64 bytes = 3;
    */
@@ -424,7 +424,7 @@ export type Lag = Message<"tailrace.v1.Lag"> & {
   reason: LagReason;
 
   /**
-   * Number of streams in which it is behind, of those that the called node leads.
+   * Number of streams in which the node is behind. Only streams that the called node leads are counted.
    *
    * @generated from field: uint64 streams = 6;
    */
@@ -473,7 +473,7 @@ export type GetServersResponse = Message<"tailrace.v1.GetServersResponse"> & {
   cluster?: Cluster | undefined;
 
   /**
-   * Its nodes, in the byte order of their ids. Nodes that are gone are included for as long as they are remembered.
+   * Its nodes, in the byte order of their ids. Nodes that died or left are included until the called node forgets them.
    *
    * @generated from field: repeated tailrace.v1.Server servers = 2;
    */
@@ -760,7 +760,7 @@ export const RecoverStreamsRequestSchema: GenMessage<RecoverStreamsRequest> = /*
  */
 export type RecoverStreamsResponse = Message<"tailrace.v1.RecoverStreamsResponse"> & {
   /**
-   * The streams that lost a majority of their copies, in the order of their names' bytes.
+   * The streams that lost a majority of their copies, in the byte order of their names.
    *
    * @generated from field: repeated tailrace.v1.RecoveredStream streams = 1;
    */
@@ -809,8 +809,8 @@ export type RecoveredStream = Message<"tailrace.v1.RecoveredStream"> & {
   lostNodeIds: string[];
 
   /**
-   * Nodes that have another copy but do not respond. While there are any, the stream is not recovered, because they may
-   * have its records.
+   * Nodes that have another copy but do not respond. The stream is not recovered until this list is empty, because
+   * their copies may have more records.
    *
    * @generated from field: repeated string missing_node_ids = 5;
    */
@@ -1143,9 +1143,9 @@ export const ClusterService: GenService<{
     output: typeof AddVoterResponseSchema;
   },
   /**
-   * Removes a node from the voters. Its streams then move to other nodes; stop it when it holds none. From then on the
-   * node is never made a voter automatically, even if it was not a voter when it was removed. Returns when the change
-   * is committed.
+   * Removes a node from the voters. Its streams then move to other nodes; stop the node when it holds no more streams.
+   * From then on the node is never made a voter automatically, even if it was not a voter when it was removed. Returns
+   * when the change is committed.
    *
    * @generated from rpc tailrace.v1.ClusterService.RemoveVoter
    */

@@ -60,8 +60,8 @@ export type Cursor = Message<"tailrace.v1.Cursor"> & {
   committed?: Timestamp | undefined;
 
   /**
-   * Number of records in the stream from `offset` on. Absent in responses to changes, and if no node with a copy of the
-   * stream responds.
+   * Number of records in the stream from `offset` on. Absent in the response to a change. Also absent if no node with a
+   * copy of the stream responds.
    *
    * @generated from field: optional uint64 lag = 6;
    */
@@ -89,7 +89,7 @@ export type CommitCursorRequest = Message<"tailrace.v1.CommitCursorRequest"> & {
   stream: string;
 
   /**
-   * Commit only if the stream still has this id, which read responses contain. Absent: any stream of this name.
+   * Commit only if the stream still has this id, as returned by a read. Absent: any stream of this name.
    *
    * @generated from field: optional uint64 stream_id = 2;
    */
@@ -370,7 +370,7 @@ export const DeleteCursorRequestSchema: GenMessage<DeleteCursorRequest> = /*@__P
  */
 export type DeleteCursorResponse = Message<"tailrace.v1.DeleteCursorResponse"> & {
   /**
-   * False if there was no such cursor. A repeated call may have deleted it already.
+   * False if there was no such cursor, for example because an earlier attempt of this call deleted it.
    *
    * @generated from field: bool deleted = 1;
    */
@@ -455,7 +455,7 @@ export const ReceiveRecordsRequestSchema: GenMessage<ReceiveRecordsRequest> = /*
  */
 export type ReceiveRecordsResponse = Message<"tailrace.v1.ReceiveRecordsResponse"> & {
   /**
-   * The leased records by offset, no two with the same key. There may be gaps between them.
+   * The leased records, in offset order. No two have the same key, and their offsets may have gaps.
    *
    * @generated from field: repeated tailrace.v1.ReceivedRecord records = 1;
    */
@@ -560,7 +560,7 @@ export type AcknowledgeRecordsRequest = Message<"tailrace.v1.AcknowledgeRecordsR
   group: string;
 
   /**
-   * `lease_id` of the response that had the records.
+   * The `lease_id` that ReceiveRecords returned with the records.
    *
    * @generated from field: uint64 lease_id = 4;
    */
@@ -588,7 +588,8 @@ export const AcknowledgeRecordsRequestSchema: GenMessage<AcknowledgeRecordsReque
  */
 export type AcknowledgeRecordsResponse = Message<"tailrace.v1.AcknowledgeRecordsResponse"> & {
   /**
-   * Offsets that this lease no longer holds: it expired, and the records were or will be delivered to another worker.
+   * Offsets that this lease no longer holds: the lease expired, and the records were or will be delivered to another
+   * worker.
    * All other offsets are acknowledged.
    *
    * @generated from field: repeated uint64 lost_offsets = 1;
@@ -631,7 +632,7 @@ export type ReleaseRecordsRequest = Message<"tailrace.v1.ReleaseRecordsRequest">
   group: string;
 
   /**
-   * `lease_id` of the response that had the records.
+   * The `lease_id` that ReceiveRecords returned with the records.
    *
    * @generated from field: uint64 lease_id = 4;
    */
@@ -716,7 +717,7 @@ export type ExtendLeaseRequest = Message<"tailrace.v1.ExtendLeaseRequest"> & {
   group: string;
 
   /**
-   * `lease_id` of the response that had the records.
+   * The `lease_id` that ReceiveRecords returned with the records.
    *
    * @generated from field: uint64 lease_id = 4;
    */
@@ -807,7 +808,8 @@ export type Group = Message<"tailrace.v1.Group"> & {
   leaseMs: number;
 
   /**
-   * Name of the stream that gets records after `deliveries_max` deliveries. Empty: none.
+   * Name of the stream that receives records that are still unacknowledged after `deliveries_max` deliveries. Empty:
+   * none.
    *
    * @generated from field: string dead_letter_stream = 5;
    */
@@ -842,15 +844,15 @@ export type Group = Message<"tailrace.v1.Group"> & {
   oldestOffset: bigint;
 
   /**
-   * Number of records that the stream has deleted before they were acknowledged.
+   * Number of records that were deleted from the stream before they were acknowledged.
    *
    * @generated from field: uint64 deleted = 10;
    */
   deleted: bigint;
 
   /**
-   * Number of unacknowledged records, up to the end of the stream. Absent in responses to changes, and if no node with
-   * a copy of the stream responds.
+   * Number of unacknowledged records, up to the end of the stream. Absent in the response to a change. Also absent if
+   * no node with a copy of the stream responds.
    *
    * @generated from field: optional uint64 lag = 11;
    */
@@ -899,8 +901,8 @@ export type SetGroupRequest = Message<"tailrace.v1.SetGroupRequest"> & {
   leaseMs?: number | undefined;
 
   /**
-   * Name of the stream that gets records after `deliveries_max` deliveries. The caller must have the right to append to
-   * it. Empty, the default: none.
+   * Name of the stream that receives records that are still unacknowledged after `deliveries_max` deliveries. The
+   * caller must have the right to append to it. Empty, the default: none.
    *
    * @generated from field: optional string dead_letter_stream = 5;
    */
@@ -1118,7 +1120,7 @@ export const DeleteGroupRequestSchema: GenMessage<DeleteGroupRequest> = /*@__PUR
  */
 export type DeleteGroupResponse = Message<"tailrace.v1.DeleteGroupResponse"> & {
   /**
-   * False if there was no such group. A repeated call may have deleted it already.
+   * False if there was no such group, for example because an earlier attempt of this call deleted it.
    *
    * @generated from field: bool deleted = 1;
    */
@@ -1167,7 +1169,7 @@ export const ConsumerService: GenService<{
     output: typeof SetCursorResponseSchema;
   },
   /**
-   * Returns a cursor, with everything that was committed before the call.
+   * Returns a cursor. The result reflects every commit that completed before the call.
    *
    * @generated from rpc tailrace.v1.ConsumerService.GetCursor
    */
@@ -1177,7 +1179,7 @@ export const ConsumerService: GenService<{
     output: typeof GetCursorResponseSchema;
   },
   /**
-   * Lists the cursors of one stream or of all, by the id of the stream, then by name.
+   * Lists the cursors of one stream or of all streams, sorted by stream id, then by name.
    *
    * @generated from rpc tailrace.v1.ConsumerService.ListCursors
    */
@@ -1247,7 +1249,7 @@ export const ConsumerService: GenService<{
     output: typeof SetGroupResponseSchema;
   },
   /**
-   * Returns a group, with everything that was acknowledged before the call.
+   * Returns a group. The result reflects every acknowledgement that completed before the call.
    *
    * @generated from rpc tailrace.v1.ConsumerService.GetGroup
    */
@@ -1257,7 +1259,7 @@ export const ConsumerService: GenService<{
     output: typeof GetGroupResponseSchema;
   },
   /**
-   * Lists the groups of one stream or of all, by the id of the stream, then by name.
+   * Lists the groups of one stream or of all streams, sorted by stream id, then by name.
    *
    * @generated from rpc tailrace.v1.ConsumerService.ListGroups
    */

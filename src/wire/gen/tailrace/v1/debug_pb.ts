@@ -100,7 +100,7 @@ export type GetActivityResponse = Message<"tailrace.v1.GetActivityResponse"> & {
   readBytes: bigint;
 
   /**
-   * Appends that were passed to a stream and have an outcome, failures included.
+   * Appends that reached a stream and have completed, successfully or not.
    *
    * @generated from field: uint64 timed_appends = 9;
    */
@@ -226,7 +226,7 @@ export type SlowStream = Message<"tailrace.v1.SlowStream"> & {
   stream: string;
 
   /**
-   * Time from passing the append to the stream until its outcome, in microseconds.
+   * Time from when the append reached the stream until it completed, in microseconds.
    *
    * @generated from field: uint64 longest_append_micros = 2;
    */
@@ -520,7 +520,7 @@ export type LogLevel = Message<"tailrace.v1.LogLevel"> & {
   until?: Timestamp | undefined;
 
   /**
-   * The level from then on. Empty without `until`.
+   * The level that applies after `until`. Empty if `until` is absent.
    *
    * @generated from field: string returns_to = 3;
    */
@@ -740,7 +740,7 @@ export type ProfileResponse = Message<"tailrace.v1.ProfileResponse"> & {
   cpuProfile: string;
 
   /**
-   * For `heap`: the types of objects, the largest first. Beyond 200, they are summed up as `(other)`.
+   * For `heap`: the types of objects, the largest first. Types after the first 200 are combined as `(other)`.
    *
    * @generated from field: repeated tailrace.v1.HeapType heap_types = 2;
    */
@@ -790,16 +790,16 @@ export const HeapTypeSchema: GenMessage<HeapType> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_debug, 18);
 
 /**
- * Inspects the called node. No call is forwarded or needs a leader, and all are served while the node starts.
+ * Inspects the called node. These calls are never forwarded, need no leader, and work even while the node is starting.
  *
- * A request may name its target node. If a load balancer sends it to another node, it fails with FAILED_PRECONDITION
- * and reason CLUSTER_REFUSED.
+ * A request may name its target node. If a load balancer sends it to another node, the request fails with
+ * FAILED_PRECONDITION and reason CLUSTER_REFUSED.
  *
  * @generated from service tailrace.v1.DebugService
  */
 export const DebugService: GenService<{
   /**
-   * Returns counters, and the streams with the slowest appends. Rates are the differences between two responses.
+   * Returns counters, and the streams with the slowest appends. To compute rates, compare two responses.
    *
    * @generated from rpc tailrace.v1.DebugService.GetActivity
    */
@@ -829,7 +829,7 @@ export const DebugService: GenService<{
     output: typeof GetLogLevelResponseSchema;
   },
   /**
-   * Changes the level of the node's log. The change is not stored: it ends with a restart or SIGHUP at the latest.
+   * Changes the level of the node's log. The change is not persistent: a restart or SIGHUP undoes it.
    *
    * @generated from rpc tailrace.v1.DebugService.SetLogLevel
    */

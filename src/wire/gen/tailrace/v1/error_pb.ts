@@ -19,7 +19,7 @@ export const file_tailrace_v1_error: GenFile = /*@__PURE__*/
   fileDesc("Chd0YWlscmFjZS92MS9lcnJvci5wcm90bxILdGFpbHJhY2UudjEijgUKC0Vycm9yRGV0YWlsEiMKBnJlYXNvbhgBIAEoDjITLnRhaWxyYWNlLnYxLlJlYXNvbhIMCgR0b2RvGAIgASgJEg4KBnN0cmVhbRgDIAEoCRIWCglzdHJlYW1faWQYBCABKARIAIgBARIWCglsb2dfc3RhcnQYBSABKARIAYgBARIYCgtuZXh0X29mZnNldBgGIAEoBEgCiAEBEg0KBWZpZWxkGAcgASgJEiEKBWxpbWl0GAggASgLMhIudGFpbHJhY2UudjEuTGltaXQSGwoOcmV0cnlfYWZ0ZXJfbXMYCSABKA1IA4gBARIoCgZsZWFkZXIYCiABKAsyGC50YWlscmFjZS52MS5Ob2RlQWRkcmVzcxIfCgRmYXRlGAsgASgOMhEudGFpbHJhY2UudjEuRmF0ZRIbCg5yZXF1ZXN0X251bWJlchgMIAEoBEgEiAEBEicKCHByb2R1Y2VyGA0gASgLMhUudGFpbHJhY2UudjEuUHJvZHVjZXISEgoKcmVxdWVzdF9pZBgOIAEoCRISCgVmZW5jZRgPIAEoDEgFiAEBEh0KEHNldHRpbmdzX3ZlcnNpb24YECABKARIBogBARItCghzZXR0aW5ncxgRIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzEisKCGFwcGVuZGVkGBIgASgLMhkudGFpbHJhY2UudjEuQXBwZW5kZWRQYXJ0QgwKCl9zdHJlYW1faWRCDAoKX2xvZ19zdGFydEIOCgxfbmV4dF9vZmZzZXRCEQoPX3JldHJ5X2FmdGVyX21zQhEKD19yZXF1ZXN0X251bWJlckIICgZfZmVuY2VCEwoRX3NldHRpbmdzX3ZlcnNpb24i6gEKDEFwcGVuZGVkUGFydBIZCgxyZWNvcmRfY291bnQYASABKARIAIgBARIXCgpib2R5X2J5dGVzGAIgASgESAGIAQESGQoMc3RhcnRfb2Zmc2V0GAMgASgESAKIAQESGAoLbmV4dF9vZmZzZXQYBCABKARIA4gBARIcCg91bmNlcnRhaW5fY291bnQYBSABKARIBIgBAUIPCg1fcmVjb3JkX2NvdW50Qg0KC19ib2R5X2J5dGVzQg8KDV9zdGFydF9vZmZzZXRCDgoMX25leHRfb2Zmc2V0QhIKEF91bmNlcnRhaW5fY291bnQiRAoFTGltaXQSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoBBITCgZhY3R1YWwYAyABKARIAIgBAUIJCgdfYWN0dWFsIisKC05vZGVBZGRyZXNzEg8KB25vZGVfaWQYASABKAkSCwoDdXJsGAIgASgJKtMECgZSZWFzb24SFgoSUkVBU09OX1VOU1BFQ0lGSUVEEAASGAoUUkVBU09OX0lOVkFMSURfRklFTEQQARIbChdSRUFTT05fU1RSRUFNX05PVF9GT1VORBACEhoKFlJFQVNPTl9TVFJFQU1fUkVQTEFDRUQQAxIYChRSRUFTT05fU1RSRUFNX0VYSVNUUxAEEhoKFlJFQVNPTl9CRUxPV19MT0dfU1RBUlQQBRITCg9SRUFTT05fUEFTVF9FTkQQBhIQCgxSRUFTT05fTElNSVQQBxIUChBSRUFTT05fRElTS19GVUxMEAgSFwoTUkVBU09OX09GRlNFVF9UQUtFThAJEhEKDVJFQVNPTl9GRU5DRUQQChIWChJSRUFTT05fU1RBTEVfRVBPQ0gQCxIXChNSRUFTT05fU0VRVUVOQ0VfR0FQEAwSGwoXUkVBU09OX1VOS05PV05fUFJPRFVDRVIQDRIVChFSRUFTT05fTk9UX0xFQURFUhAOEhQKEFJFQVNPTl9OT1RfUkVBRFkQDxISCg5SRUFTT05fREFNQUdFRBAQEhQKEFJFQVNPTl9OT1RfQlVJTFQQERIbChdSRUFTT05fU0VUVElOR1NfQ0hBTkdFRBASEhcKE1JFQVNPTl9GQVRFX1VOS05PV04QExIaChZSRUFTT05fQ0xVU1RFUl9SRUZVU0VEEBQSGQoVUkVBU09OX1BPTElDWV9DSEFOR0VEEBUSGgoWUkVBU09OX1VOQVVUSEVOVElDQVRFRBAWEhEKDVJFQVNPTl9ERU5JRUQQFypICgRGYXRlEhQKEEZBVEVfVU5TUEVDSUZJRUQQABIYChRGQVRFX05PVEhJTkdfV1JJVFRFThABEhAKDEZBVEVfVU5LTk9XThACQjcKD2NvbS50YWlscmFjZS52MUIKRXJyb3JQcm90b1ABWhZ0YWlscmFjZS92MTt0YWlscmFjZXYxYgZwcm90bzM", [file_tailrace_v1_log, file_tailrace_v1_stream]);
 
 /**
- * The detail of every error that the API returns. Fields that the reason does not need are absent.
+ * The detail of every error that the API returns. Fields that don't apply to the reason are absent.
  *
  * @generated from message tailrace.v1.ErrorDetail
  */
@@ -144,7 +144,8 @@ export type ErrorDetail = Message<"tailrace.v1.ErrorDetail"> & {
   settings?: StreamSettings | undefined;
 
   /**
-   * The stored part of a REST request whose body has several batches. `fate` is then FATE_UNKNOWN.
+   * For a REST request whose body has several batches: the part that was stored before the failure. `fate` is then
+   * FATE_UNKNOWN.
    *
    * @generated from field: tailrace.v1.AppendedPart appended = 18;
    */
@@ -326,8 +327,8 @@ export const Reason = {
   PAST_END: 6,
 
   /**
-   * RESOURCE_EXHAUSTED: `limit` has its name and value. DEADLINE_EXCEEDED if the request took longer than
-   * `body_timeout_ms` to arrive.
+   * RESOURCE_EXHAUSTED: a limit was exceeded; `limit` has its name and value. The code is DEADLINE_EXCEEDED if the
+   * request took longer than `body_timeout_ms` to arrive.
    *
    * @generated from enum value: REASON_LIMIT = 7;
    */
@@ -355,14 +356,14 @@ export const Reason = {
   FENCED: 10,
 
   /**
-   * FAILED_PRECONDITION: this producer has a higher epoch; `producer` has it.
+   * FAILED_PRECONDITION: the request's epoch is below the producer's current epoch, which is in `producer`.
    *
    * @generated from enum value: REASON_STALE_EPOCH = 11;
    */
   STALE_EPOCH: 11,
 
   /**
-   * FAILED_PRECONDITION: the sequence is not the next one; `producer` has the expected one.
+   * FAILED_PRECONDITION: the sequence is out of order; `producer` has the expected sequence.
    *
    * @generated from enum value: REASON_SEQUENCE_GAP = 12;
    */
@@ -420,7 +421,8 @@ export const Reason = {
   FATE_UNKNOWN: 19,
 
   /**
-   * FAILED_PRECONDITION: the cluster can't do this now, such as a change of voters; the message says why.
+   * FAILED_PRECONDITION: the cluster can't perform the operation (such as a change of voters) now; the message says
+   * why.
    *
    * @generated from enum value: REASON_CLUSTER_REFUSED = 20;
    */
@@ -482,7 +484,7 @@ export const Fate = {
   NOTHING_WRITTEN: 1,
 
   /**
-   * Unknown. It is safe to send the append again only with a producer's sequence.
+   * The batch may or may not be stored. A retry is safe only with a producer and the same sequence number.
    *
    * @generated from enum value: FATE_UNKNOWN = 2;
    */

@@ -55,9 +55,9 @@ export type AppendRequest = Message<"tailrace.v1.AppendRequest"> & {
   codec: Codec;
 
   /**
-   * Identifies the writer, for exactly-once appends: see Producer. It is checked first, then `fence`, then
-   * `expected_offset`, all in log order. So a retry of a stored batch is reported as a duplicate, and never fails the
-   * other two checks.
+   * Identifies the writer, for exactly-once appends: see Producer. The leader checks `producer` first, then `fence`,
+   * then `expected_offset`, all in log order. So a retry of a stored batch is reported as a duplicate, and never fails
+   * the other two checks.
    *
    * @generated from field: tailrace.v1.Producer producer = 5;
    */
@@ -101,17 +101,17 @@ export const AppendRequestSchema: GenMessage<AppendRequest> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_log, 0);
 
 /**
- * An idempotent writer: each of its batches is stored once, however often it is sent. It needs no handshake.
- * - It numbers its batches consecutively from 0, and sends them in this order. For a batch that is already stored, the
- *   response has `duplicate` and the original offset, once that batch is committed. A gap (`sequence_gap`) or a stale
+ * An idempotent writer: each of its batches is stored once, however often it is sent. No handshake is needed.
+ * - The writer numbers its batches consecutively from 0, and sends them in this order. A retry of a stored batch is
+ *   answered once that batch is committed, with `duplicate` and the original offset. A gap (`sequence_gap`) or a stale
  *   epoch (`stale_epoch`) fails with FAILED_PRECONDITION; `producer` in the detail has the values that would be
  *   accepted.
  * - A writer that has lost its sequence number starts a higher epoch at sequence 0. This fences off the old epoch.
  * - A stream remembers at least 10,000 producers, each for 7 days of append time. Beyond that number, the least
  *   recently used ones are forgotten when a segment starts. An unknown producer must start at sequence 0; any other
  *   sequence fails with FAILED_PRECONDITION (`unknown_producer`).
- * - A stream remembers the offset of each producer's last batch, and of up to 64 earlier ones since the node or the
- *   segment started. An older batch is reported as a duplicate without an offset.
+ * - A stream remembers the offset of each producer's last batch, and of up to 64 earlier batches that were appended
+ *   since the node or the current segment started. An older batch is reported as a duplicate without an offset.
  * - The content of a retried batch is not compared with the original.
  *
  * @generated from message tailrace.v1.Producer
@@ -139,8 +139,8 @@ export type Producer = Message<"tailrace.v1.Producer"> & {
   sequence: bigint;
 
   /**
-   * For batch 0, if an earlier attempt may have stored it: milliseconds since the first attempt. Otherwise 0. If the
-   * stream may have forgotten producers in that time, an unknown producer fails with FAILED_PRECONDITION
+   * Milliseconds since the first attempt, if this is batch 0 and an earlier attempt may have stored it. Otherwise 0. If
+   * the stream may have forgotten producers in that time, an unknown producer fails with FAILED_PRECONDITION
    * (`unknown_producer`) instead of being treated as new.
    *
    * @generated from field: uint32 retry_age_ms = 4;
@@ -169,7 +169,7 @@ export type AppendResponse = Message<"tailrace.v1.AppendResponse"> & {
   streamId: bigint;
 
   /**
-   * Offset of the batch's first record. Absent for a duplicate so old that its offset is not kept.
+   * Offset of the batch's first record. Absent for a duplicate whose offset is no longer remembered.
    *
    * @generated from field: optional uint64 start_offset = 2;
    */
@@ -220,7 +220,7 @@ export const AppendResponseSchema: GenMessage<AppendResponse> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_log, 2);
 
 /**
- * One batch of a stream of appends. The first request names the stream; later ones may leave `stream` empty.
+ * One batch of an AppendStream call. The first request names the stream; later ones may leave `stream` empty.
  *
  * @generated from message tailrace.v1.AppendStreamRequest
  */
@@ -338,8 +338,9 @@ export type Position = Message<"tailrace.v1.Position"> & {
     case: "offset";
   } | {
     /**
-     * The first record of the first batch appended at or after this time. If there is none yet, the end of the stream:
-     * so a tail from a time in the future also gets earlier batches.
+     * The first record of the first batch appended at or after this time. If there is no such batch yet, reading starts
+     * at the end of the stream. So a tail with a start time in the future also gets the batches that are appended
+     * before that time.
      *
      * @generated from field: google.protobuf.Timestamp append_time = 2;
      */
@@ -407,9 +408,10 @@ export type ReadRequest = Message<"tailrace.v1.ReadRequest"> & {
   maxRecords: number;
 
   /**
-   * Soft limit in bytes of stored batches; 0 means 1 MiB; at most 4 MiB (`read_max_bytes`). At least one batch is
-   * returned. If it does not fit into a message of 4 MiB, the default limit of gRPC clients, only its first records are
-   * returned. At least one record is returned: to read a record above that size, raise the client's message limit.
+   * Soft limit on the size of the stored batches, in bytes; 0 means 1 MiB; at most 4 MiB (`read_max_bytes`). At least
+   * one batch is returned. If that batch does not fit into a message of 4 MiB, the default limit of gRPC clients, only
+   * its first records are returned. At least one record is returned: to read a record above that size, raise the
+   * client's message limit.
    *
    * @generated from field: uint32 max_bytes = 4;
    */
@@ -462,8 +464,8 @@ export type ReadRequest = Message<"tailrace.v1.ReadRequest"> & {
   atLeastOffset?: bigint | undefined;
 
   /**
-   * Omit batches below this index. Needed to page through a stream in FORM_STORED: control batches take no offset, so
-   * `next_offset` alone would return the last ones again.
+   * Omit batches below this index. Needed to page through a stream in FORM_STORED: control batches take no offset, so a
+   * read from `next_offset` alone would return the trailing control batches again.
    *
    * @generated from field: optional uint64 start_index = 11;
    */
@@ -519,10 +521,10 @@ export type ReadResponse = Message<"tailrace.v1.ReadResponse"> & {
   highWatermark: bigint;
 
   /**
-   * How stale the response may be, in milliseconds: the time since this node had everything that the leader reported as
-   * committed. On the leader, the time since it heard from a majority; 0 if it is the only voter. If the leader is
-   * partitioned from the majority, its follower may understate the lag by up to an election timeout. Absent if this
-   * node has not heard from a leader.
+   * How stale the response may be, in milliseconds: the time since this node last had everything that the leader
+   * reported as committed. On the leader, it is the time since the last contact with a majority, or 0 if the leader is
+   * the only voter. If the leader is partitioned from the majority, its follower may understate the lag by up to an
+   * election timeout. Absent if this node has not heard from a leader.
    *
    * @generated from field: optional uint32 lag_ms = 6;
    */
@@ -628,7 +630,7 @@ export const TailStartSchema: GenMessage<TailStart> = /*@__PURE__*/
  */
 export type TailResponse = Message<"tailrace.v1.TailResponse"> & {
   /**
-   * Number of the stream in the request, from 0. An end frame of the whole tail has 0.
+   * Index of the stream in TailRequest.streams, from 0. It is 0 in a frame that ends the whole tail.
    *
    * @generated from field: uint32 stream = 1;
    */
@@ -1050,7 +1052,7 @@ export const LogService: GenService<{
   },
   /**
    * Appends batches without waiting for responses. Each request gets one response, in order. The first failure ends the
-   * call with an error whose detail has the number of the request. No later request is appended.
+   * call, and the error's detail has the number of the failed request. No later request is appended.
    *
    * @generated from rpc tailrace.v1.LogService.AppendStream
    */
@@ -1071,7 +1073,7 @@ export const LogService: GenService<{
   },
   /**
    * Follows one or more streams, each from its own start position, until the client cancels. Responses are compressed
-   * only if the request is.
+   * only if the request was compressed.
    *
    * @generated from rpc tailrace.v1.LogService.Tail
    */

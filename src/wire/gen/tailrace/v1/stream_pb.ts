@@ -40,37 +40,38 @@ export type StreamSettings = Message<"tailrace.v1.StreamSettings"> & {
   segmentMaxAgeS?: bigint | undefined;
 
   /**
-   * Keep at least this many bytes, and delete older segments: 1 MiB to 2^50; 0, the default: no limit.
+   * Keep at least this many bytes, and delete older segments: 1 MiB to 2^50. The default, 0, means no limit.
    *
    * @generated from field: optional uint64 retention_bytes = 3;
    */
   retentionBytes?: bigint | undefined;
 
   /**
-   * Delete a segment when its newest record was appended longer ago than this, in seconds: 1 to 3,162,240,000; 0, the
-   * default: never. This includes the newest segment.
+   * Delete a segment when its newest record is older than this, in seconds of append time: 1 to 3,162,240,000. The
+   * default, 0, means never. Even the newest segment is deleted.
    *
    * @generated from field: optional uint64 retention_age_s = 4;
    */
   retentionAgeS?: bigint | undefined;
 
   /**
-   * Largest record: key, value, headers and time, encoded; at most the node's limit of that name. 0, the default: that
-   * limit.
+   * Maximum size of an encoded record (key, value, headers and time). It can't exceed the node's limit of the same
+   * name. The default, 0, means the node's limit.
    *
    * @generated from field: optional uint64 record_max_bytes = 5;
    */
   recordMaxBytes?: bigint | undefined;
 
   /**
-   * Largest payload of a batch, at most the node's limit of that name. 0, the default: that limit.
+   * Maximum size of a batch's payload. It can't exceed the node's limit of the same name. The default, 0, means the
+   * node's limit.
    *
    * @generated from field: optional uint64 batch_max_bytes = 6;
    */
   batchMaxBytes?: bigint | undefined;
 
   /**
-   * Number of replicas, 1 to 7, or all voters if the cluster has fewer. 0, the default: three.
+   * Number of replicas, 1 to 7. The default, 0, means three. If the cluster has fewer voters, each gets a replica.
    *
    * @generated from field: optional uint64 replication_factor = 7;
    */
@@ -457,8 +458,8 @@ export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
  */
 export type WatchResponse = Message<"tailrace.v1.WatchResponse"> & {
   /**
-   * Changes, to be applied in this order. Streams that existed before the call come as creations, and so do streams
-   * that a new policy lets the caller read.
+   * Changes, to be applied in this order. Streams that existed before the call are reported as creations. So are
+   * streams that the caller may read after a change of the access policy.
    *
    * @generated from field: repeated tailrace.v1.StreamChange changes = 1;
    */
@@ -585,8 +586,8 @@ export type TrimStreamRequest = Message<"tailrace.v1.TrimStreamRequest"> & {
   streamId?: bigint | undefined;
 
   /**
-   * The new log start. Below the current one, nothing changes. At the high watermark, the stream is emptied. Above it,
-   * the call fails with OUT_OF_RANGE and reason PAST_END.
+   * The new log start. An offset below the current log start changes nothing, and the high watermark empties the
+   * stream. Above the high watermark, the call fails with OUT_OF_RANGE and reason PAST_END.
    *
    * @generated from field: uint64 log_start = 3;
    */
@@ -614,8 +615,8 @@ export type TrimStreamResponse = Message<"tailrace.v1.TrimStreamResponse"> & {
   streamId: bigint;
 
   /**
-   * The current log start: the requested one, or a higher one. Callers without the right to `read` the stream get the
-   * requested one.
+   * The current log start, which may be higher than requested. Callers without the right to `read` the stream always
+   * get the requested offset.
    *
    * @generated from field: uint64 log_start = 2;
    */
@@ -749,7 +750,7 @@ export const StreamState = {
   DELETING: 2,
 
   /**
-   * No replica with the stream's current state responds. ListStreams returns only its name, id and settings.
+   * No up-to-date replica responds. ListStreams returns only the stream's name, id and settings.
    *
    * @generated from enum value: STREAM_STATE_UNAVAILABLE = 3;
    */
@@ -787,8 +788,8 @@ export const StreamService: GenService<{
     output: typeof CreateStreamResponseSchema;
   },
   /**
-   * Changes the given settings of a stream, and no others. When it returns, they are durable and apply to every later
-   * append.
+   * Changes the given settings of a stream, and no others. When the call returns, the new settings are durable and
+   * apply to every later append.
    *
    * @generated from rpc tailrace.v1.StreamService.UpdateStream
    */
@@ -820,7 +821,8 @@ export const StreamService: GenService<{
   },
   /**
    * Sends the existing streams, then each creation and deletion as this node learns of it, without a gap. Like
-   * ListStreams, it omits streams that the caller may not read. It counts as a tail, and ends only with an error:
+   * ListStreams, it omits streams that the caller may not read. A watch counts toward the limits on tails, and ends
+   * only with an error:
    * - UNAVAILABLE: the node is stopping. Watch again, at any node.
    * - PERMISSION_DENIED or UNAUTHENTICATED: the caller may no longer read a stream that was sent, or its credential is
    *   no longer valid.
@@ -846,8 +848,8 @@ export const StreamService: GenService<{
   /**
    * Deletes the records below an offset. Disk space is freed in whole segments; the newest segment is deleted only if
    * all its records are trimmed and it has 1 MiB or more. Later reads below the offset fail with OUT_OF_RANGE and
-   * reason BELOW_LOG_START. So does a tail that has not reached the offset, unless it started at the earliest record:
-   * then it gets a gap. Retention trims in the same way, automatically.
+   * reason BELOW_LOG_START. A tail that has not reached the offset fails in the same way, unless it started at
+   * `earliest`: then it gets a Gap frame. Retention trims in the same way, automatically.
    *
    * @generated from rpc tailrace.v1.StreamService.TrimStream
    */
@@ -858,8 +860,8 @@ export const StreamService: GenService<{
   },
   /**
    * Reads the log of a stream as stored, for backups: committed batches of all kinds, from the checkpoint at which its
-   * files start. That may be before the log start. Batches that are no longer stored are OUT_OF_RANGE with reason
-   * BELOW_LOG_START.
+   * files start. That checkpoint may precede the log start. Reading batches that are no longer stored fails with
+   * OUT_OF_RANGE and reason BELOW_LOG_START.
    *
    * @generated from rpc tailrace.v1.StreamService.ReadLog
    */

@@ -29,7 +29,7 @@ export type Replica = Message<"tailrace.storage.v1.Replica"> & {
   diskId: Uint8Array;
 
   /**
-   * The replica's generation: how often this group's log was lost on that disk.
+   * The replica's generation: the number of times that the stream's log was lost on that disk.
    *
    * @generated from field: uint32 life = 2;
    */
@@ -51,8 +51,8 @@ export const ReplicaSchema: GenMessage<Replica> = /*@__PURE__*/
   messageDesc(file_tailrace_storage_v1_storage, 0);
 
 /**
- * All settings of a stream, in a checkpoint or as the payload of a settings batch. They take effect at that batch, if
- * their version is higher than the current one.
+ * All settings of a stream, in a checkpoint or as the payload of a settings batch. They take effect at that batch if
+ * their version is higher than the current version.
  *
  * @generated from message tailrace.storage.v1.Settings
  */
@@ -185,8 +185,9 @@ export type Checkpoint = Message<"tailrace.storage.v1.Checkpoint"> & {
   catalogue?: Catalogue | undefined;
 
   /**
-   * The catalogue, if its `needs` is not empty. Older versions ignore unknown fields, and would drop their content with
-   * the next checkpoint. Because field 8 is absent, they reject the log instead.
+   * Holds the catalogue instead of field 8 if its `needs` is not empty. An older version would ignore the catalogue's
+   * new fields, and lose them with its next checkpoint. The absence of field 8 makes that version reject the log
+   * instead.
    *
    * @generated from field: tailrace.storage.v1.Catalogue extended_catalogue = 9;
    */
@@ -465,7 +466,7 @@ export const TokenCreatorSchema: GenMessage<TokenCreator> = /*@__PURE__*/
  */
 export type AccessPolicy = Message<"tailrace.storage.v1.AccessPolicy"> & {
   /**
-   * 1 for the first policy, then one more each time. A change with any version but the next has no effect.
+   * 1 for the first policy, then one more each time. A change takes effect only if it has the next version.
    *
    * @generated from field: uint64 version = 1;
    */
@@ -528,7 +529,7 @@ export type StreamEntry = Message<"tailrace.storage.v1.StreamEntry"> & {
   deleting: boolean;
 
   /**
-   * The most recent decision that one replica continues without the others. Absent if there never was one.
+   * The most recent decision to recover the stream from a single replica. Absent if the stream was never recovered.
    *
    * @generated from field: tailrace.storage.v1.SoleVoter sole_voter = 6;
    */
@@ -564,8 +565,8 @@ export type SoleVoter = Message<"tailrace.storage.v1.SoleVoter"> & {
   endIndex: bigint;
 
   /**
-   * 1 for the first such decision about the stream, then one more each time. A decision with another number changes
-   * nothing.
+   * 1 for the first such decision about the stream, then one more each time. A decision takes effect only if it has the
+   * next number.
    *
    * @generated from field: uint64 number = 3;
    */
@@ -756,8 +757,8 @@ export const MetaChangeSchema: GenMessage<MetaChange> = /*@__PURE__*/
   messageDesc(file_tailrace_storage_v1_storage, 15);
 
 /**
- * Everything a replica needs to build batch 0 of a new group, byte for byte. The header follows from it
- * (docs/format.md).
+ * Everything a replica needs to build batch 0 of a new group, byte for byte. The batch's header is derived from these
+ * fields (docs/format.md).
  *
  * @generated from message tailrace.storage.v1.StreamCreated
  */
@@ -897,8 +898,8 @@ export const PlacementSchema: GenMessage<Placement> = /*@__PURE__*/
   messageDesc(file_tailrace_storage_v1_storage, 20);
 
 /**
- * The nodes that an operator added as voters or removed, regardless of the wanted number of voters. Replaces the
- * previous choice.
+ * The nodes that an operator explicitly added to or removed from the voters, regardless of `voters_wanted`. Replaces
+ * the previous choice.
  *
  * @generated from message tailrace.storage.v1.VotersChosen
  */
@@ -1030,7 +1031,7 @@ export type Group = Message<"tailrace.storage.v1.Group"> & {
   clockId: bigint;
 
   /**
-   * When this was written.
+   * When this value was written, in milliseconds on the clock `clock_id`.
    *
    * @generated from field: uint64 written_ms = 9;
    */

@@ -64,6 +64,8 @@ export const frameHeader = {
   freedAt: 32,
   diskIdAt: 40,
   recordsAt: 56,
+  /** u32: the synced size of the frame's file before the frame was written. 0 in frames of version 0.1.0. */
+  allocatedAt: 60,
   /** "TRJF". */
   magic: 0x464a5254,
   /** Frames begin at multiples of this. */

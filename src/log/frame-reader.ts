@@ -17,6 +17,8 @@ export interface Frame {
   readonly freed: number;
   /** Number of journal files when it was written. */
   readonly files: number;
+  /** Synced size of its file when it was written; 0 if the writer didn't record it. */
+  readonly allocatedBytes: number;
   /** Position in the file. For a replay, it is converted to a position in the whole journal (a ring position). */
   readonly position: number;
   readonly bytes: Uint8Array;
@@ -100,7 +102,15 @@ export class FrameReader {
     }
   }
 
-  async #frameAt(window: FileWindow, position: number): Promise<Frame | undefined> {
+  /** The number and length that the frame header at a position states, without checking the frame's checksum. */
+  async headerAt(position: number): Promise<{ number: number; length: number } | undefined> {
+    const header = await this.#ownHeaderAt(new FileWindow(this.#file, await this.#file.size(), 0), position);
+    return (
+      header && { number: getU64(header, frameHeader.numberAt), length: header.getUint32(frameHeader.lengthAt, true) }
+    );
+  }
+
+  async #ownHeaderAt(window: FileWindow, position: number): Promise<DataView | undefined> {
     const header = await window.bytesAt(position, frameHeader.bytes);
     if (!header) return undefined;
     const view = viewOf(header);
@@ -108,7 +118,12 @@ export class FrameReader {
     // rule frames-name-their-disk
     if (!sameBytes(header.subarray(frameHeader.diskIdAt, frameHeader.diskIdAt + 16), this.#owner.diskId))
       return undefined;
-    const length = view.getUint32(frameHeader.lengthAt, true);
+    return view;
+  }
+
+  async #frameAt(window: FileWindow, position: number): Promise<Frame | undefined> {
+    const header = await this.#ownHeaderAt(window, position);
+    const length = header?.getUint32(frameHeader.lengthAt, true) ?? 0;
     if (length < frameHeader.bytes) return undefined;
     const bytes = await window.bytesAt(position, length);
     if (!bytes) return undefined;
@@ -125,6 +140,7 @@ export class FrameReader {
       incarnation: getU64(whole, frameHeader.incarnationAt),
       freed: getU64(whole, frameHeader.freedAt),
       files: whole.getUint16(frameHeader.filesAt, true),
+      allocatedBytes: whole.getUint32(frameHeader.allocatedAt, true),
       position,
       bytes,
     };

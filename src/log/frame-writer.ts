@@ -8,6 +8,8 @@ import { type FrameKind, formatVersion, frameHeader, type RecordKind, recordHead
 
 /** Fields of a frame's header, except its length. */
 export interface FrameFields {
+  /** The synced size of the frame's file. Recovery treats a shorter file as truncated. */
+  readonly allocatedBytes?: number;
   readonly kind: FrameKind;
   /** Number of journal files. */
   readonly files: number;
@@ -69,6 +71,7 @@ export class FrameBuilder {
     putU64(bytes, frameHeader.freedAt, fields.freed);
     bytes.set(fields.diskId, frameHeader.diskIdAt);
     putU32(bytes, frameHeader.recordsAt, this.#records);
+    putU32(bytes, frameHeader.allocatedAt, fields.allocatedBytes ?? 0);
     putU32(bytes, frameHeader.crcAt, hash.crc32(bytes.subarray(frameHeader.magicAt, this.#length), fields.crcKey));
     const padded = roundUp(this.#length, frameHeader.border);
     bytes.fill(0, this.#length, padded);

@@ -413,19 +413,20 @@ export class Journal {
     this.frameBytes += frame.length;
   }
 
-  #finish(frame: FrameBuilder, kind: FrameKind): Uint8Array {
+  #finish(frame: FrameBuilder, kind: FrameKind, file = this.#ring.current): Uint8Array {
     const { hash, owner } = this.#context;
     const { diskId, crcKey } = owner;
     const [number, incarnation, freed] = [this.#nextNumber, this.#incarnation, this.#freed];
     const { files } = this.#ring;
-    return frame.finish({ kind, files, number, incarnation, freed, diskId, crcKey }, hash);
+    const allocatedBytes = file.filledBytes;
+    return frame.finish({ kind, files, allocatedBytes, number, incarnation, freed, diskId, crcKey }, hash);
   }
 
   /** A frame with the state of all groups. */
-  #snapshot(kind: FrameKind): Uint8Array {
+  #snapshot(kind: FrameKind, file = this.#ring.current): Uint8Array {
     const frame = new FrameBuilder(new Uint8Array(this.#snapshotFrameBytes()));
     this.#context.host.writeSnapshot(frame);
-    return this.#finish(frame, kind);
+    return this.#finish(frame, kind, file);
   }
 
   #snapshotFrameBytes(): number {
@@ -465,7 +466,7 @@ export class Journal {
 
   async #continueIn(next: RingFile): Promise<void> {
     // rule file-begins-with-snapshot
-    const frame = this.#snapshot(FrameKind.snapshot);
+    const frame = this.#snapshot(FrameKind.snapshot, next);
     await this.#ring.continueIn(next, frame, this.#nextNumber);
     this.#count(frame);
   }

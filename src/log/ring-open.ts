@@ -77,7 +77,8 @@ async function createRing(input: RingOptions): Promise<OpenedRing> {
   const frame = new FrameBuilder(new Uint8Array(frameHeader.border));
   const owner = { diskId: id.diskId, crcKey: id.crcKey };
   const fields = { kind: FrameKind.snapshot, files: 1, number: 1, incarnation: 1, freed: 0, ...owner };
-  await first.write([frame.finish(fields, hash), new Uint8Array(filledBytes - frameHeader.border)], 0);
+  const header = frame.finish({ ...fields, allocatedBytes: filledBytes }, hash);
+  await first.write([header, new Uint8Array(filledBytes - frameHeader.border)], 0);
   // rule sync-first-journal-file
   await first.sync();
   syncs.journalFill += 1;
@@ -135,7 +136,9 @@ async function findRing(input: RingOptions, id: FolderId): Promise<OpenedRing> {
   await rewriteNewestFrame(found);
   // rule sync-found-names: the directory entries of the id file and the newest journal file may also be unsynced
   for (const folder of [path, place.folder]) await disk.syncFolder(folder);
-  syncs.other += 1;
+  // rule sync-found-sizes: new frames record the sizes of these files, which may be in the page cache only
+  for (const { file } of files) if (file !== newest.file) await file.sync();
+  syncs.other += files.length;
   syncs.folder += 2;
   // A file whose allocation was incomplete is created again. If it counted as free, the journal would rely on space
   // that it doesn't have.

@@ -38,7 +38,8 @@ async function scan(...files: (Uint8Array[] | undefined)[]): Promise<{ ring: Sca
     for (const [slot, parts] of files.entries()) {
       if (!parts) continue;
       const file = await disk.open(`/journal/${slot}`, { create: true });
-      await file?.write([...parts, new Uint8Array(fileBytes - parts.length * 4096)], 0);
+      const isTruncated = parts.some(({ length }) => length < 4096);
+      await file?.write(isTruncated ? parts : [...parts, new Uint8Array(fileBytes - parts.length * 4096)], 0);
       await file?.close();
     }
     const ring = await scanRing(place);
@@ -137,6 +138,16 @@ describe("corruption is distinguished from a torn end, and reported with file, p
       name: "an invalid first frame in the oldest file that was not reclaimed",
       files: [frames(5, 6), [torn(3), frame(4)]],
       says: /\/journal\/1, from byte 0: the frame there is invalid, but frame 4 at 4096 is valid/,
+    },
+    {
+      name: "a file that ends within the next frame, even if no frame states the file's size",
+      files: [[...frames(1, 2), frame(3).subarray(0, 70)]],
+      says: /\/journal\/0, from byte 8262: the file is truncated/,
+    },
+    {
+      name: "a file that ends within its first frame",
+      files: [frames(1, 2), [frame(3).subarray(0, 70)]],
+      says: /\/journal\/1, from byte 70: the file is truncated/,
     },
     {
       name: "frames that were overwritten before they were reclaimed",

@@ -5,6 +5,8 @@
  * - Each frame has a field `freed`: frames up to that number are no longer needed. All later frames must exist. An
  *   invalid frame is the torn end of the journal if no later frame is valid, because each frame was written only after
  *   the previous one was synced. Otherwise it is corrupt.
+ * - A truncated file loses the newest frames and leaves no later one. It is recognized by its size instead: frames
+ *   overwrite only space that was already allocated and synced.
  * @module
  */
 
@@ -38,6 +40,8 @@ export interface Run extends JournalFile {
   readonly incarnation: number;
   /** Number of journal files, according to the last frame. */
   readonly files: number;
+  /** Size of this file, according to the last frame; 0 if unknown. */
+  readonly allocatedBytes: number;
 }
 
 /** A journal that may be corrupt. */
@@ -61,6 +65,8 @@ export interface RingCorruption {
   readonly path: string;
   readonly position: number;
   readonly why: string;
+  /** Whether frames after the newest valid one may be lost. */
+  readonly mayHideNewest?: true;
 }
 
 /** Location and owner of a journal. */
@@ -76,7 +82,7 @@ export interface FoundJournal {
   /** For each file that was ever used, by file number: the number of its first frame, or 0 if it is free. */
   readonly firstFrames: ReadonlyMap<number, number>;
   /** The newest frame and its file. */
-  readonly newest: Omit<Run, "path" | "sizeBytes" | "first" | "files">;
+  readonly newest: Omit<Run, "path" | "sizeBytes" | "first" | "files" | "allocatedBytes">;
   readonly replayed: JournalReplay;
 }
 
@@ -130,12 +136,8 @@ export async function surveyRing(place: RingPlace, files?: readonly JournalFile[
   const valid = runs.filter((run) => run.last > 0 && !isSuperseded(run, runs)).sort((a, b) => a.last - b.last);
   const newest = valid.at(-1);
   if (!newest) {
-    return {
-      runs,
-      live: [],
-      newest,
-      corruptions: [{ path: place.folder, position: 0, why: "it holds no valid frame" }],
-    };
+    const why = `it holds no valid frame${runs.length === 0 ? " (its files are missing)" : ""}`;
+    return { runs, live: [], newest, corruptions: [{ path: place.folder, position: 0, why, mayHideNewest: true }] };
   }
   const live = valid.filter(({ last }) => last > newest.freed);
   const corruptions = [...missingFiles(place, runs, newest), ...gapsIn(live)];
@@ -149,6 +151,13 @@ export async function surveyRing(place: RingPlace, files?: readonly JournalFile[
     if (!beyond) continue;
     const why = `the frame there is invalid, but frame ${beyond.number} at ${beyond.position} is valid`;
     corruptions.push({ path: run.path, position, why });
+  }
+  for (const run of runs) {
+    const expectedBytes = await minSizeOf(place, run, newest);
+    // rule find-truncated-files
+    if (run.sizeBytes >= expectedBytes) continue;
+    const why = `the file is truncated (it has ${run.sizeBytes} bytes, but had at least ${expectedBytes})`;
+    corruptions.push({ path: run.path, position: run.sizeBytes, why, mayHideNewest: true });
   }
   // If all frames of a file are gone, that file can't be identified, so the oldest live file is reported.
   const [oldest] = live;
@@ -179,7 +188,19 @@ function missingFiles(place: RingPlace, runs: readonly Run[], newest: Run): Ring
   // rule find-missing-journal-files
   if (made <= runs.length) return [];
   const why = `it should have ${made} files, but has ${runs.length}`;
-  return [{ path: place.folder, position: 0, why }];
+  return [{ path: place.folder, position: 0, why, mayHideNewest: true }];
+}
+
+/** A lower bound on the size that a file had, if frames newer than `newest` can have been in it. */
+async function minSizeOf(place: RingPlace, run: Run, newest: Run): Promise<number> {
+  // The next frame was written either after the newest one, or at the start of another file.
+  const position = run === newest ? endOf(run) : 0;
+  const next = await reader(place, run.file).headerAt(position);
+  const nextEnd = next?.number === newest.last + 1 ? position + next.length : 0;
+  if (run === newest) return Math.max(run.allocatedBytes, nextEnd);
+  // Version 0.1.0, which records no sizes, may have counted a file whose size was not synced.
+  const isAllocated = run.slot < newest.files && newest.allocatedBytes > 0;
+  return Math.max(isAllocated ? frameHeader.border : 0, nextEnd);
 }
 
 /** Missing frames between files. */
@@ -217,18 +238,31 @@ async function scanFile(place: RingPlace, file: JournalFile): Promise<Run> {
   let last: Frame | undefined;
   for await (last of reader(place, file.file).frames()) first ||= last.number;
   const { number = 0, position = 0, kind = FrameKind.frame, freed = 0, incarnation = 0, files = 0 } = last ?? {};
-  const lastBytes = last?.bytes.length ?? 0;
-  return { ...file, first, last: number, lastPosition: position, lastBytes, lastKind: kind, freed, incarnation, files };
+  return {
+    ...file,
+    first,
+    last: number,
+    lastPosition: position,
+    lastBytes: last?.bytes.length ?? 0,
+    lastKind: kind,
+    freed,
+    incarnation,
+    files,
+    allocatedBytes: last?.allocatedBytes ?? 0,
+  };
 }
 
 function reader(place: RingPlace, file: DiskFile): FrameReader {
   return new FrameReader(file, place.owner, place.hash);
 }
 
-function corruptJournal({ path, position, why }: RingCorruption): DataFolderError {
+function corruptJournal({ path, position, why, mayHideNewest }: RingCorruption): DataFolderError {
+  const copyHint = mayHideNewest
+    ? "If this folder is a copy, the copy may be incomplete: copy the whole folder again. "
+    : "";
   return new DataFolderError(
     `The journal is corrupt: ${path}, from byte ${position}: ${why}`,
-    "In a cluster with enough healthy nodes, move the data folder away and start the node with an empty one and the same " +
+    `${copyHint}In a cluster with enough healthy nodes, move the data folder away and start the node with an empty one and the same ` +
       "--node-id and --seeds: the node then copies its streams from the other nodes. For a standalone node, back up the " +
       'folder, then run "tailrace repair" on it',
   );

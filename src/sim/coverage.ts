@@ -189,7 +189,16 @@ export class Coverage {
   #frame(header: { number: number; crc: number; freed: number; kind: number | undefined }, bytes: Uint8Array): void {
     const { number, crc, freed, kind } = header;
     const frameKind = kind === FrameKind.snapshot ? "snapshot" : kind === FrameKind.clean ? "clean" : "frame";
-    const frame = { kind: FrameKind.frame, number, incarnation: 0, freed, files: 0, position: 0, bytes };
+    const frame = {
+      kind: FrameKind.frame,
+      number,
+      incarnation: 0,
+      freed,
+      files: 0,
+      allocatedBytes: 0,
+      position: 0,
+      bytes,
+    };
     const names = [...recordsOf(frame)].map(nameOf);
     this.count(`frame written: ${frameKind}`);
     for (const name of names) this.count(`record written: ${name}`);

@@ -143,6 +143,7 @@ class Frame:
         self.number = number(self.data, 16)
         self.incarnation = number(self.data, 24)
         self.freed = number(self.data, 32)
+        self.allocated = number(self.data, 60, 4)
         self.end = at + round_up(self.length, BORDER)
 
     def records(self):
@@ -187,6 +188,19 @@ def is_superseded(run, other):
     return other[0].number <= run[0].number <= other[-1].number and other[-1].incarnation > run[-1].incarnation
 
 
+def least_size(data, file_number, has_newest, newest, folder_id):
+    """The size that a journal file has unless it is truncated."""
+    if has_newest:
+        at, size = newest.end, newest.allocated
+    else:
+        at, size = 0, BORDER if newest.allocated and file_number < newest.files else 0
+    header = data[at : at + 64]
+    is_frame = len(header) == 64 and header[4:8] == b"TRJF" and header[40:56] == folder_id.disk_id
+    if is_frame and number(header, 16) == newest.number + 1:
+        return max(size, at + number(header, 8, 4))
+    return size
+
+
 def frames_that_count(folder, folder_id):
     journal = os.path.join(folder, "journal")
     files = {name: read_file(os.path.join(journal, name)) for name in os.listdir(journal) if name.isdigit()}
@@ -210,6 +224,8 @@ def frames_that_count(folder, folder_id):
         frames += run
         next_number = run[-1].number + 1
     for name, data in files.items():
+        if len(data) < least_size(data, int(name), runs[name] is whole[-1], newest, folder_id):
+            raise Corruption("journal/%s is truncated" % name)
         for at in range(runs[name][-1].end if runs[name] else 0, len(data), BORDER):
             beyond = frame_at(data, at, folder_id)
             if beyond and beyond.number > newest.number:

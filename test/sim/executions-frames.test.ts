@@ -156,6 +156,34 @@ describe("corruption of the journal", () => {
     await machine.open();
   });
 
+  execution(
+    "a truncated journal file fails the start",
+    async (machine, sizeBytes) => {
+      const { folder, disk } = await machine.open();
+      disk.hold(calls("write", `${dataFolder}/groups/`));
+      watch(busy(machine.logOf(folder, 2), 120).done);
+      await machine.until("the journal is full", () => folder.metrics.ringWaits > 0);
+      machine.kill();
+      const process = machine.disk.attach();
+      const newest = await process.open(journal(2), { create: false });
+      await newest?.truncate(sizeBytes);
+      process.kill();
+      await assert.rejects(machine.open(), isStartupError(/^The journal is corrupt: .*\/2, .*is truncated/));
+    },
+    { variants: [0, 100, 4096, 4200, 8192, 32 * kibibyte] },
+  );
+
+  execution("a journal file whose size a kill left unsynced is not taken for a truncated one", async (machine) => {
+    const { folder, disk } = await machine.open();
+    const { held } = disk.hold(calls("sync", journal(1)));
+    watch(busy(machine.logOf(folder, 2), 120).done);
+    await machine.until("the second file is being allocated", () => held.length > 0);
+    machine.kill();
+    await append((await machine.open()).log, "a");
+    machine.powerCut({ ...nothingSurvives, name: () => true });
+    assert.deepEqual(await labels((await machine.open()).log), ["a"]);
+  });
+
   execution("a journal file with a corrupt beginning fails the start", async (machine) => {
     const { folder, disk } = await machine.open();
     disk.hold(calls("write", `${dataFolder}/groups/`));

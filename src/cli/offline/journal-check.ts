@@ -108,8 +108,7 @@ export async function checkJournal(
     frames += 1;
   }
   replayed.finish();
-  // Missing files are reported with the path of the journal's folder. Such a file may have held the newest frames.
-  if (ring.corruptions.some((corruption) => corruption.path === place.folder)) forgetOpenTruncations(replayed.groups);
+  if (ring.corruptions.some(({ mayHideNewest }) => mayHideNewest)) forgetOpenTruncations(replayed.groups);
   const torn = await tornFrameAt(ring);
   if (torn !== undefined && !isCorrupt) {
     const what =

@@ -86,8 +86,7 @@ function snapshotFile(id: FolderId, logs: readonly SnapshotLog[], hash: Hash): U
   }
   const owner = { diskId: id.diskId, crcKey: id.crcKey };
   const fields = { kind: FrameKind.snapshot, files: 1, number: 1, incarnation: 1, freed: 0, ...owner };
-  const written = frame.finish(fields, hash);
-  const file = new Uint8Array(Math.max(filledBytes, roundUp(written.length * 4, mebibyte)));
-  file.set(written);
+  const file = new Uint8Array(Math.max(filledBytes, roundUp(frame.bytes.length * 4, mebibyte)));
+  file.set(frame.finish({ ...fields, allocatedBytes: file.length }, hash));
   return file;
 }

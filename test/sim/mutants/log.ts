@@ -206,6 +206,19 @@ export const log: Mutants = {
       fails: "test/sim/executions-frames.test.ts > a missing journal file fails the start",
     },
     {
+      broken: "startup does not detect a truncated journal file",
+      rule: "find-truncated-files",
+      instead: "continue;",
+      fails: "test/sim/executions-frames.test.ts > a truncated journal file fails the start",
+    },
+    {
+      broken: "frames record file sizes that may be in the page cache only",
+      rule: "sync-found-sizes",
+      instead: "",
+      fails:
+        "test/sim/executions-frames.test.ts > a journal file whose size a kill left unsynced is not taken for a truncated one",
+    },
+    {
       broken: "startup does not detect lost frames",
       rule: "find-missing-frames",
       instead: "",

@@ -565,15 +565,15 @@ const stopping = { handedOver: 0.7, drained: 0.35, answered: 0.25, left: 0.15, e
 /** Delay before the journal is checked, because waiting clients keep a restarted node busy for its first seconds. */
 const journalCheckDelayMs = 5_000;
 
+const corruptJournalAdvice =
+  "The node serves the batches that it can verify, but would not start after a crash. " +
+  'Run "tailrace backup" now. If other nodes have all its streams, restart it with an empty data folder instead';
+
 /** Checks the journal for corruption in the background, if startup didn't need to replay it. */
 function checkJournalLater(folder: DataFolder, logger: Logger): Timer | undefined {
   if (!folder.report.isIndexed) return undefined;
   const report = (place: string | undefined) => {
-    if (place === undefined) return;
-    logger.error(
-      `The journal is corrupt: ${place}. The node serves the batches that it can verify, but would not start after a crash. ` +
-        'Save its streams now with "tailrace backup". In a cluster, restart the node with an empty data folder instead',
-    );
+    if (place !== undefined) logger.error(`The journal is corrupt: ${place}. ${corruptJournalAdvice}`);
   };
   return systemClock.after(journalCheckDelayMs, () => {
     folder.checkJournal().then(report, (error) => logger.warn({ err: error }, "Cannot check the journal"));
@@ -632,17 +632,19 @@ function healthOf(
   if (state.kind === "failed") return { kind: "degraded", why: state.why };
   if (state.kind === "recovering") return { kind: "starting", why: state.progress };
   const folder = present(opened, "the data folder is not open");
-  const { noSpace } = folder;
+  const { noSpace, journalCorruption } = folder;
   if (noSpace) {
     const what = noSpace.code === freeSpaceReserve ? "accepts no appends" : "rejects some appends";
     return { kind: "degraded", why: `it ${what}: ${noSpace.message}`, rejectsAppends: true };
   }
+  if (journalCorruption !== undefined)
+    return { kind: "degraded", why: `its journal is corrupt (${journalCorruption}). ${corruptJournalAdvice}` };
   if (limitReached !== undefined) return { kind: "degraded", why: limitReached };
   const corruptCount = [...folder.groups()].filter((group) => folder.log(group)?.corruption !== undefined).length;
   if (corruptCount === 0) return { kind: "serving" };
   return {
     kind: "degraded",
-    why: `corruption keeps ${corruptCount} of its streams from accepting appends. Run "tailrace verify" on the stopped node's data folder`,
+    why: `corruption keeps ${corruptCount} of its streams from accepting appends. If this persists, stop the node and run "tailrace verify" on its data folder`,
   };
 }
 

@@ -143,7 +143,7 @@ export function checkSubjectName(name: string, field: string): void {
   if (name === "anonymous" || sources.some((source) => name.startsWith(source) && name !== source)) return;
   throw invalidField(
     field,
-    `${shown(name)} is not a caller`,
+    `${shown(name)} is not a valid caller name`,
     "Use cert:NAME, jwt:ISSUER:SUBJECT, token:ID or anonymous",
   );
 }

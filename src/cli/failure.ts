@@ -84,7 +84,7 @@ export function tlsHintOf(problem: TlsProblem | undefined): string | undefined {
   switch (problem) {
     case "untrusted":
       if (ca === undefined) return "Give the file of the node's certificate authority with --ca";
-      return `Check that ${ca} (--ca) has the node's authority, and that the certificate has not expired`;
+      return `Check that ${ca} (--ca) contains the node's CA certificate, and that no certificate has expired`;
     case "expired":
       return 'Renew the certificate on the node with "tailrace certs renew"';
     case "not valid yet":
@@ -92,7 +92,7 @@ export function tlsHintOf(problem: TlsProblem | undefined): string | undefined {
     case "not for servers":
       return 'Start the node with a server certificate, which "tailrace certs issue server" creates';
     case "other host":
-      return 'In --server, use a host that "tailrace certs show" lists for the certificate, or issue a new one with --host';
+      return 'In --server, use a host that "tailrace certs show" lists, or issue a new server certificate with --host';
     case "client has none":
       return "Give your certificate with --cert and --key";
     case "client expired":

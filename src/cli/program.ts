@@ -83,7 +83,7 @@ export function createProgram(
     .description("A durable, replicated log for the edge: gRPC, gRPC-Web, Connect and REST on one port.")
     .version(version, "--version", "print the version")
     .helpOption("-h, --help", "print this help")
-    .helpCommand(false)
+    .helpCommand("help [command]", "print the help of a command")
     .exitOverride()
     .configureOutput({ writeOut, writeErr: writeError, outputError: (text) => onUsageError(usageLine(text)) });
   addServe(program, ended);

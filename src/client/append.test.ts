@@ -196,7 +196,7 @@ describe("producerPlace()", () => {
   });
 });
 
-test("fenceStream() returns the first offset that the token protects", async () => {
+test("fenceStream() returns the offset at which the fence begins", async () => {
   const { client } = nodeThatFails();
   assert.deepEqual(await fenceStream(client, "s", Buffer.from("abc")), { streamId: 5n, nextOffset: 3 });
 });

@@ -123,7 +123,7 @@ export async function appendNumbered(client: TailraceClient, batch: NumberedBatc
     const { conflict, code, detail } = toRequestError(error);
     const isUnknown = conflict?.kind === "unknownProducer";
     if (detail === undefined || !(isUnknown || conflict?.kind === "sequenceGap")) throw error;
-    const what = `append ${sequence} of producer "${batch.producer}"`;
+    const what = `batch ${sequence} of producer "${batch.producer}"`;
     const message = isUnknown
       ? `Cannot tell whether stream "${stream}" has ${what}: the producer is unknown or has expired`
       : `Cannot send ${what}: stream "${stream}" expects sequence ${conflict.expected.sequence}`;
@@ -147,7 +147,7 @@ export function checkDuplicate(
   if (has === fromPosition(records)) return;
   const message = `the stream has a different batch ${sequence} of this producer, with ${has} records, not ${records}`;
   const todo =
-    "Two writers may use the same producer id. Read the stream to see what was stored, and give each input its own " +
+    "Two writers might be sharing a producer id. Read the stream to see what was stored, and give each input its own " +
     "id or epoch";
   // Report an unknown outcome: later batches of a pipeline may already be in flight, and may still be stored.
   const detail = create(ErrorDetailSchema, { todo, fate: Fate.UNKNOWN });
@@ -198,7 +198,7 @@ export async function producerPlace(
 /**
  * Takes over a stream: from now on appends without this token are rejected. Safe to repeat.
  * @param token At most 64 bytes. An empty token clears the fence, so that appends without a token are accepted again.
- * @returns the stream's id, and the first offset that the token protects.
+ * @returns the stream's id, and the offset at which the fence begins.
  * @throws {RequestError}
  */
 export async function fenceStream(

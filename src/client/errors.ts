@@ -66,7 +66,7 @@ export class RequestError extends Error {
   /** A hint of one sentence on what to do. Empty if there is none. */
   get todo(): string {
     if (this.detail !== undefined) return this.detail.todo;
-    if (tlsProblem(this) !== undefined) return "Check the certificates, such as the ca of http2(), and the protocol";
+    if (tlsProblem(this) !== undefined) return "Check the URL's scheme, and the certificates passed to http2()";
     const isDown = this.kind === "unreachable" && this.code === Code.Unavailable;
     return isDown ? "Start the node, or check its address" : "";
   }

@@ -315,6 +315,6 @@ function notSent(stream: string, why: string): RequestError {
 function full(stream: string): RequestError {
   const message =
     `Cannot append to "${stream}": the limit of ${unacknowledgedMaxBytes} unacknowledged bytes is reached. ` +
-    "Await earlier appends, or ready()";
+    "Await earlier appends, or await the stream's ready() before each append";
   return new RequestError("unreachable", Code.ResourceExhausted, message);
 }

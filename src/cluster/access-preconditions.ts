@@ -26,7 +26,7 @@ export async function checkReaders(context: AdminContext, what: string, need: Ca
     return answers[at] ? [] : [`${node} (version ${versions.get(node) ?? "unknown"})`];
   });
   if (unable.length === 0) return;
-  const why = `all nodes must be able to read it, and these nodes can't: ${listed(unable, namesMax)}`;
+  const why = `all nodes must confirm support for this feature, and these nodes can't: ${listed(unable, namesMax)}`;
   throw rejected(what, why, "Upgrade or start them. If a node is permanently gone, run tailrace cluster remove NODE");
 }
 

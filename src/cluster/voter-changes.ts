@@ -97,7 +97,7 @@ async function checkCopies(context: AdminContext, node: NodeId): Promise<void> {
   throw rejected(
     cannotRemove(node),
     `it does not answer, and ${has} of ${listed(names, namesMax)}`,
-    `Start the node with its data, then run this command again. Stop the node when tailrace cluster status shows that it holds no stream. If the data is ` +
+    `Start the node with its data, then run this command again. Keep the node running until tailrace cluster status shows that it holds no stream. If the data is ` +
       `permanently lost, run "tailrace cluster recover ${needed.join(" ")}"`,
   );
 }

@@ -30,7 +30,7 @@ export function missingIn(folder: string, what: string, group: number): Tailrace
   return unreadable(group, `${inDataFolder(folder)} has no segment with ${what}`);
 }
 
-const restoreHint = 'Restore the file from a backup, or stop the node and run "tailrace repair" on its data folder';
+const restoreHint = 'Stop the node, then run "tailrace repair" on its data folder or restore a whole backup';
 
 /** The error for a read that found corruption. */
 export function unreadable(group: number, why: string, todo = restoreHint): TailraceError {

@@ -28,7 +28,7 @@ import { JournaledLog } from "./group-log.ts";
 import { newGroupState, type SegmentPosition, stateBytes, writeState } from "./group-state.ts";
 import { IndexMemory } from "./index-memory.ts";
 import { Journal, type JournalHost } from "./journal.ts";
-import { findCorruptFrame } from "./journal-check.ts";
+import { type CorruptFrame, findCorruptFrame } from "./journal-check.ts";
 import { removeJournalIndex, type StoppedJournal, writeJournalIndex } from "./journal-index.ts";
 import { JournalReclamation } from "./journal-reclamation.ts";
 import { removeGroup, removeLeftovers, removeLog } from "./leftovers.ts";
@@ -124,6 +124,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
   #snapshotBytes = 0;
   #fail: (error: Error) => void = () => {};
   #failure: Error | undefined;
+  #corruptFrame: CorruptFrame | undefined;
   #closing: Promise<void> | undefined;
 
   private constructor(options: DataFolderOptions, lock: FolderLock, ring: OpenedRing, counters: LogCounters) {
@@ -315,12 +316,17 @@ class OpenFolder implements RepairableFolder, JournalHost {
     await this.#existing(group).truncateCorrupt(to);
   }
 
-  checkJournal(): Promise<string | undefined> {
-    return findCorruptFrame(this.#ring.place, {
+  get journalCorruption(): string | undefined {
+    return this.#corruptFrame?.isNeeded() ? this.#corruptFrame.location : undefined;
+  }
+
+  async checkJournal(): Promise<string | undefined> {
+    this.#corruptFrame = await findCorruptFrame(this.#ring.place, {
       endFrame: this.#ring.ring.nextNumber,
       firstFrames: () => this.#journal.firstFrames,
       isClosing: () => this.#closing !== undefined,
     });
+    return this.journalCorruption;
   }
 
   async close(): Promise<void> {

@@ -40,7 +40,7 @@ export function checkNode(id: FolderId, name: string, path: string): void {
   if (id.nodeId === name) return;
   throw new DataFolderError(
     `The data folder ${path} belongs to node "${id.nodeId}", not to "${name}"`,
-    `Start the node as "${id.nodeId}" or without a name, or choose another folder for "${name}"`,
+    `Start the node as "${id.nodeId}" or without a node id, or choose another folder for "${name}"`,
   );
 }
 
@@ -72,7 +72,7 @@ export function readId(file: Uint8Array, path: string, hash: Hash): FolderId {
   if (!isValidId(file, hash)) {
     throw new DataFolderError(
       `${path} is corrupt. It identifies this data folder, and the journal can't be read without it`,
-      "Restore this file from a backup of the same folder",
+      "Restore this file from a copy of the same folder",
     );
   }
   if (view.getUint32(at.versionAt, true) !== formatVersion) throw newerVersion(`The data folder (${path})`);

@@ -19,8 +19,15 @@ export interface CheckedJournal {
   isClosing(): boolean;
 }
 
-/** Returns the location of the first corrupt frame, as a path within the data folder and a position. Writes nothing. */
-export async function findCorruptFrame(place: RingPlace, journal: CheckedJournal): Promise<string | undefined> {
+export interface CorruptFrame {
+  /** A path within the data folder, and a position. */
+  readonly location: string;
+  /** False once the frame's file has been reclaimed: recovery then no longer reads the frame. */
+  isNeeded(): boolean;
+}
+
+/** Returns the first corrupt frame. Writes nothing. */
+export async function findCorruptFrame(place: RingPlace, journal: CheckedJournal): Promise<CorruptFrame | undefined> {
   const firstFrames = journal.firstFrames();
   const files = await openJournalFiles(place);
   try {
@@ -35,8 +42,9 @@ export async function findCorruptFrame(place: RingPlace, journal: CheckedJournal
         if (frame.number !== next || ++next === end) break;
         position = endOf({ lastPosition: frame.position, lastBytes: frame.bytes.length });
       }
+      const isNeeded = () => journal.firstFrames().get(slot) === first;
       // The file may have been reclaimed and overwritten during the check.
-      if (next < end && journal.firstFrames().get(slot) === first) return `journal/${slot}, from byte ${position}`;
+      if (next < end && isNeeded()) return { location: `journal/${slot}, from byte ${position}`, isNeeded };
     }
     return undefined;
   } finally {

@@ -430,6 +430,8 @@ export interface DataFolder {
    * @returns The location of the first corrupt frame; `undefined` if there is none.
    */
   checkJournal(): Promise<string | undefined>;
+  /** The location that `checkJournal` found, until the journal has reclaimed that file. */
+  readonly journalCorruption: string | undefined;
   /** Completes pending appends, records a clean stop and releases the lock. */
   close(): Promise<void>;
 }

@@ -114,7 +114,7 @@ for (const [when, failsAfterMs] of [
     await clock.pass(30_000);
     const error =
       "Other nodes can't reach this node at new:1. Set --advertise-peer to an address that they can reach " +
-      '(node "other" at other:1: no connection)';
+      '(reported by node "other" at other:1: no connection)';
     assert.deepEqual(log, [error]);
 
     // The peer restarts, and still can't reach the new node.

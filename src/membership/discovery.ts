@@ -301,7 +301,7 @@ export class Discovery {
     this.#prober.hint(address);
     if (!isReported) return;
     const hint = "Set --advertise-peer to an address that they can reach";
-    const what = `Other nodes can't reach this node at ${own().peerAddress}. ${hint} (node "${node}" at ${address}: ${why})`;
+    const what = `Other nodes can't reach this node at ${own().peerAddress}. ${hint} (reported by node "${node}" at ${address}: ${why})`;
     throttledLog.report("own address", what, "error");
   }
 

@@ -19,6 +19,7 @@ import { DataFolderError } from "../base/disk-errors.ts";
 import { invalidField, TailraceError } from "../base/errors.ts";
 import { Listeners } from "../base/listeners.ts";
 import { type Member, type MemberList, mayBeUp } from "../base/member.ts";
+import { shellWord } from "../base/shell-word.ts";
 import { errorMessageOf } from "../base/thrown.ts";
 import { infoBytes } from "../gossip/message-size.ts";
 import type { Message } from "../gossip/types.ts";
@@ -511,9 +512,9 @@ function copyError({ folder, nodeId }: MembershipOptions, original: string): Dat
   return new DataFolderError(
     `The data folder ${folder} is a copy, and the node "${nodeId}" at ${original} has the original: this node stays out of the cluster`,
     "To add a node, start it with an empty data folder and another --node-id. " +
-      `To use the data of this folder, run "tailrace repair ${folder} --new-disk-id --node-id NEW", and start it with --node-id NEW: ` +
-      "a copy from a single-node cluster then starts its own cluster, and a copy from a larger cluster joins that cluster as a new node. " +
-      `If the other data folder is the copy, stop that node and run "tailrace repair ${folder} --keep-disk-id --accept-loss": this loses the records that only the other node acknowledged`,
+      `To use the data of this folder, run "tailrace repair ${shellWord(folder)} --new-disk-id --node-id NEW", and start the node with --node-id NEW. ` +
+      "It then joins the cluster as a new node. If the cluster had only one node, it starts a new cluster instead. " +
+      `If the other data folder is the copy, stop that node permanently and run "tailrace repair ${shellWord(folder)} --keep-disk-id --accept-loss": this loses the records that only the other node acknowledged`,
   );
 }
 

@@ -35,8 +35,7 @@ export class EvenVotersWarning {
 function warning(count: number, names: string): string {
   const add =
     'Add a voter: start another node with these nodes in --seeds. If it does not become a voter, run "tailrace cluster add NODE"';
-  if (count === 2)
-    return `The cluster has two voters, ${names}: while one of them is down, nothing can be appended. ${add}`;
+  if (count === 2) return `The cluster has two voters, ${names}: if either goes down, nothing can be appended. ${add}`;
   const what = `The cluster has ${count} voters, ${names}: it survives no more failures than a cluster with ${count - 1}`;
   return `${what}. ${add}. Or remove a voter with "tailrace cluster remove"`;
 }

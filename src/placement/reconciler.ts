@@ -191,8 +191,8 @@ export class Reconciler {
     const seeds = others.map(({ peerAddress }) => peerAddress).join(",");
     logger.warn(
       { seeds },
-      "This node has no --seeds. If its address changes while it is stopped, it may not find the cluster again, and with an empty data " +
-        `folder it creates a new cluster. From the next start on, add --seeds ${seeds}`,
+      "This node has no --seeds. If its address changes while it is stopped, it may not find the cluster again. If it starts with an empty data " +
+        `folder, it creates a new cluster. For all future starts, add --seeds ${seeds}`,
     );
   }
 

@@ -218,7 +218,7 @@ function foreignLog(group: number, action: string): TailraceError {
   const words = {
     what: `Cannot ${action} the log of group ${group}`,
     why: "it has voters on other nodes, or was copied from another data folder",
-    todo: 'Start the node with --peer-listen if it belongs to a cluster. A copied or repaired folder needs "tailrace repair"',
+    todo: 'For a node of a cluster, add --peer-listen. After a copy or an interrupted repair, run "tailrace repair"',
   };
   return new TailraceError("not_built", words, { fate: "nothing_written" });
 }

@@ -173,7 +173,7 @@ export function notNext(
     }
     case "unknown_producer": {
       const todo = "Read the stream to see whether the earlier batches are there, then begin at sequence 0";
-      const why = "the stream doesn't know this producer, which is new or has been idle for a long time";
+      const why = "the stream has never seen this producer, or has forgotten it";
       return new TailraceError("unknown_producer", { what, why, todo }, facts);
     }
   }

@@ -170,7 +170,7 @@ const mistakes = [
   { args: ["block", "anonymous"], says: /it would block the caller, "anonymous"/ },
   { args: ["unblock", "cert:z"], says: /^tailrace: cert:z is not blocked/ },
   { args: ["remove", "cert:z"], says: /^tailrace: no rule for cert:z/ },
-  { args: ["check", "role:ops", "observe"], says: /^tailrace: Invalid subject: "role:ops" is not a caller/ },
+  { args: ["check", "role:ops", "observe"], says: /^tailrace: Invalid subject: "role:ops" is not a valid caller name/ },
   { args: ["check", "cert:a", "observe", "orders"], says: /^tailrace: Invalid stream: observe applies to the whole/ },
   { args: ["check", "cert:a", "read"], says: /^tailrace: Invalid stream/ },
 ];

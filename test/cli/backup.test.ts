@@ -11,7 +11,7 @@ import { connect, type Tailrace, text } from "../../src/client/index.ts";
 import { TestAuthority } from "../support/certificates.ts";
 import { runCli, startCli } from "../support/cli.ts";
 import { check, stepsIn } from "../support/console-steps.ts";
-import { temporaryFolder } from "../support/data-folder.ts";
+import { openFolder, temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand, type NodeProcess, ServerProcess, startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 import { toolPath } from "../support/tools.ts";
@@ -162,6 +162,9 @@ test("an invalid backup location is an error, and a corrupt manifest hides no ot
   const node = await start();
   const location = newPath();
   assert.equal((await run(node.url, ["backup", "s3:/bucket"])).code, 2);
+  const dataFolder = temporaryFolder();
+  await (await openFolder(dataFolder)).close();
+  assert.match((await run(node.url, ["backup", dataFolder])).stderr, /it is the data folder of a node/);
   assert.equal((await run("", ["backup", location, "--list"])).code, 4);
   const [first, second] = [await backUp(node, location), await backUp(node, location)];
   fs.writeFileSync(path.join(location, "backups", `${first.name}.json`), "{");

@@ -263,7 +263,7 @@ describe("a cluster", () => {
           "STREAM  COPY LEFT  MAY BE LOST                  LOST COPIES  STATE\n" +
           "orders  a          records from offset 1234 on  b, c         accepts appends\n\n" +
           "Streams with several replicas are now being copied to other nodes. See tailrace cluster status for the progress.\n" +
-          "Consumers that had read past the new end would skip new records: reset their cursors and groups. " +
+          "Lost offsets are reused, so consumers that had read them would skip new records: move their cursors and groups back. " +
           "See tailrace cursors ls and tailrace groups ls.\n",
       },
       json: { stream: "orders", copy: { node: "a", endOffset: 1234 }, lost: ["b", "c"], missing: [], recovered: true },

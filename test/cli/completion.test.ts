@@ -4,7 +4,7 @@ import * as fs from "node:fs";
 import * as net from "node:net";
 import * as path from "node:path";
 import { after, before, test } from "node:test";
-import { shellWord } from "../../src/cli/shell-word.ts";
+import { shellWord } from "../../src/base/shell-word.ts";
 import { Credentials, type SecuredNode, startSecuredNode } from "../protocols/support/secured-node.ts";
 import { runCli } from "../support/cli.ts";
 import { cliCommand } from "../support/node-process.ts";

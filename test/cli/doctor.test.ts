@@ -92,7 +92,7 @@ describe("on a volume with ext4", unless(typeof ext4 !== "string", `ext4 can't b
     assert.equal(code, 0, text);
     assert.match(text, /^ok +syncs +Syncs reach the device/m);
     assert.match(text, /disk-speed +A sync takes [\d.]+ ms/);
-    assert.match(text, /^warning +free-space +Appends may use .*\n +Free space on the volume/m);
+    assert.match(text, /^warning +free-space +Appends may use .*\n +Free up space on the volume/m);
     assert.match(text, /\n0 problems, \d warnings\n$/);
     assert.deepEqual(fs.readdirSync(volume), ["lost+found"]);
     assert.equal((await doctor([...data, "--strict"])).code, 1);

@@ -378,7 +378,7 @@ describe("another input of the same producer", () => {
         code: 1,
         stderr:
           `tailrace: Cannot append to stream "other/epoch" in epoch 0: the producer is already in epoch 1. Stop if another ` +
-          "writer has taken over. To continue the input that was appended last, give --epoch 1.\n",
+          "writer has taken over. Otherwise, to resume the producer's latest input, give --epoch 1.\n",
       },
     );
     assert.equal((await content("other/epoch")).toString(), "first\nsecond\n");
@@ -433,7 +433,7 @@ describe("conditions", () => {
       stdout: "",
       stderr:
         'tailrace: Cannot append to stream "expected" at offset 2: the next offset is 5002. See what was appended with ' +
-        '"tailrace read expected", then append with --expected-offset 5002. Nothing was appended.\n',
+        '"tailrace read expected", then append only the missing lines with --expected-offset 5002 (and a new --producer, if you use one). Nothing was appended.\n',
     });
     assert.equal(await recordsOf("expected"), 5_002);
   });

@@ -130,7 +130,7 @@ describe("--output", () => {
       assert.deepEqual([code, textOf(file)], [1, content]);
     };
     await node.append("kept", "a");
-    await assertRejected("my notes\n", /it exists, and has no .*kept\.txt\.tailrace beside it/);
+    await assertRejected("my notes\n", /it exists, but has no progress file .*kept\.txt\.tailrace/);
     fs.rmSync(file);
     await read("kept", "--output", file);
     await assertRejected("a\n", /started with \W+--from earliest\W+ not \W+--from earliest --raw/, "--raw");
@@ -148,7 +148,7 @@ describe("--output", () => {
     await node.append("kept", "a", "b");
     await assertRejected("a\n", /another stream that was named "kept"/);
     fs.writeFileSync(`${file}.tailrace`, "my notes");
-    await assertRejected("", /is not a checkpoint of this command/);
+    await assertRejected("", /is not a progress file of tailrace read/);
   });
 
   test("a second command can't write the same file, and Ctrl-C leaves a checkpoint", { timeout }, async () => {

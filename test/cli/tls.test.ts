@@ -112,7 +112,7 @@ for (const { runtime, program } of runtimePrograms)
       },
       "a certificate of another authority": {
         ask: () => run(secured.url, other),
-        says: /has a certificate that is not trusted here \(\w+\)\. Check that \S+ca\.crt \(--ca\) has the node's authority/,
+        says: /has a certificate that is not trusted here \(\w+\)\. Check that \S+ca\.crt \(--ca\) contains the node's CA certificate/,
       },
       "a node without TLS": {
         ask: () => run(plain.url.replace("http:", "https:"), authority),

@@ -95,6 +95,11 @@ describe("--help", () => {
     assert.equal((await runCli(nowhere, ["--version"])).stdout.toString(), `${manifest.version}\n`);
   });
 
+  test("help COMMAND prints the same as COMMAND --help", { timeout }, async () => {
+    const [named, flagged] = [await runCli(nowhere, ["help", "append"]), await runCli(nowhere, ["append", "--help"])];
+    assert.deepEqual([named.code, named.stdout.toString()], [0, flagged.stdout.toString()]);
+  });
+
   test("no command at all shows the help, as an error", { timeout }, async () => {
     const { code, stdout, stderr } = await runCli(nowhere, []);
     assert.deepEqual([code, stdout.length], [2, 0]);

@@ -44,7 +44,7 @@ test("an unknown producer gets an unknown outcome, and nothing is appended", asy
   const error = await appendOnce("forgotten", "checkout", 17, "b").catch((why) => why);
   assert.ok(error instanceof RequestError);
   assert.deepEqual([error.conflict?.kind, error.nothingWritten], ["unknownProducer", false]);
-  assert.match(error.message, /^Cannot tell whether stream "forgotten" has append 17 of producer "checkout"/);
+  assert.match(error.message, /^Cannot tell whether stream "forgotten" has batch 17 of producer "checkout"/);
   assert.deepEqual(await valuesOf("forgotten"), ["a"]);
 });
 

@@ -83,7 +83,7 @@ describe("a copy of a node's data folder", () => {
       await b.end("SIGTERM");
       const shown = repair(copy, "--keep-disk-id");
       assert.equal(shown.status, 1);
-      assert.match(shown.stdout, /Records that only that node acknowledged are lost/);
+      assert.match(shown.stdout, /Records acknowledged only by that node would be lost/);
       assert.equal(repair(copy, "--keep-disk-id", "--accept-loss").status, 0);
       copy.start();
       for (const one of [copy, disguised]) await one.ready();

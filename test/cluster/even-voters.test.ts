@@ -20,7 +20,7 @@ test("when one of three voters is removed, the leader's log and the status warn 
     assert.equal(code, 0, stderr);
     await untilReported(a, "there are two voters", ({ cluster }) => cluster?.voters.length === 2);
     const { stdout } = await runCli(c.url, ["cluster", "status"]);
-    assert.match(stdout.toString(), /There are two voters: while one of them is down, nothing can be appended/);
+    assert.match(stdout.toString(), /There are two voters: if either goes down, nothing can be appended/);
     // Check all nodes, because leadership may have moved on a busy machine.
     const warningCounts = () => nodes.map(({ output }) => output.match(warning)?.length ?? 0).sort();
     await until(() => warningCounts().at(-1) !== 0);

@@ -225,7 +225,9 @@ test("the first access policy waits until the last node is upgraded", options, a
     const { code, stderr } = await allow(node);
     assert.equal(code, 1);
     assert.ok(
-      stderr.includes(`Cannot set the access policy: all nodes must be able to read it, and these nodes can't: ${why}`),
+      stderr.includes(
+        `Cannot set the access policy: all nodes must confirm support for this feature, and these nodes can't: ${why}`,
+      ),
       stderr,
     );
   };
@@ -279,7 +281,7 @@ test("the first access token waits until the last node is upgraded", options, as
   };
   const { code, stderr } = await createToken();
   assert.equal(code, 1);
-  const why = "all nodes must be able to read it, and these nodes can't: n1 (version 0.1.0).";
+  const why = "all nodes must confirm support for this feature, and these nodes can't: n1 (version 0.1.0).";
   assert.ok(stderr.includes(`Cannot create an access token: ${why}`), stderr);
   assert.equal(await old.end("SIGTERM"), 0);
 

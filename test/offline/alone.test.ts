@@ -32,7 +32,7 @@ describe("a folder whose cluster is lost", () => {
     assert.equal(stderr, "");
     assert.equal(code, 0);
     assert.match(stdout.toString(), /^cluster: this folder starts a new cluster with a new id, /m);
-    assert.match(stdout.toString(), /^this disk is now the voter of 2 logs$/m);
+    assert.match(stdout.toString(), /^this node is now the only voter of 2 streams$/m);
     const other = fs.readFileSync(path.join(folder, "id"));
     assert.notDeepEqual(other.subarray(16, 32), id.subarray(16, 32), "the disk id is new");
     assert.deepEqual(other.subarray(32, 64), id.subarray(32, 64), "the node id is unchanged");
@@ -73,6 +73,19 @@ describe("a folder whose cluster is lost", () => {
     }
     close();
     assert.equal(await node.end("SIGTERM"), 0);
+  });
+
+  test("--dry-run shows the plan and changes nothing", { timeout }, async () => {
+    const folder = copied((await leftBehind()).data);
+    await removeReplica(folder, "small");
+    const before = fingerprint(folder);
+    const { code, stdout } = await runCli(nowhere, ["repair", folder, "--alone", "--dry-run"]);
+    assert.equal(code, 0);
+    assert.match(
+      stdout.toString(),
+      /Access tokens are not kept\n.*"small".*will be empty.*again without --dry-run\n$/s,
+    );
+    assert.deepEqual(fingerprint(folder), before);
   });
 
   test("keeps its access policy", { timeout }, async () => {

@@ -204,7 +204,7 @@ export const corruptions: readonly Corruption[] = [
       fs.writeFileSync(path.join(data, last), bytes);
       return { file: last, from: bytes.length, stream: "large" };
     },
-    says: /the batches below \d+ don't match the journal's flushed position/,
+    says: /the batches below \d+ don't match what the journal recorded/,
   },
   {
     name: "bytes after the end of a sealed segment",

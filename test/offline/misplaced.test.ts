@@ -158,5 +158,5 @@ test("swapped names don't hide a corrupt batch", { timeout }, async () => {
   assert.match(stdout.toString(), /corrupt in 3 places/);
   const done = await runCli(nowhere, ["repair", data, "--accept-loss"]);
   assert.equal(done.code, 0);
-  assert.match(done.stdout.toString(), /^rename .*\n.*rename [\s\S]*stream "large" .*up to offset 5/m);
+  assert.match(done.stdout.toString(), /^rename .*\n.*rename [\s\S]*stream "large" .*offsets below 5/m);
 });

@@ -105,6 +105,7 @@ describe("receipts", () => {
         [{ ...receipt, index: 3 }, /the log differs: there is no batch 3 below offset 1/],
         [{ ...receipt, streamId: 99 }, /for the stream with id 99, but "orders" now has id \d+/],
         [{ ...receipt, index: 50, nextOffset: 48 }, /the log ends before this batch, at index 4 and offset 2/],
+        [{ ...receipt, nextOffset: 48 }, /the stream has no offsets from 2 on/],
       ];
       for (const [changed, says] of cases) {
         const [verdict] = await verdicts(node, "orders", JSON.stringify(changed));

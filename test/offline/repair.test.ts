@@ -194,7 +194,7 @@ describe("a corrupt id file", () => {
     for (const flags of [[], ["--accept-loss"]]) {
       const { code, stderr } = await repair(data, ...flags);
       assert.equal(code, 1);
-      assert.match(stderr, /id is corrupt and can't be repaired.*Restore this file from a backup/);
+      assert.match(stderr, /id is corrupt and can't be repaired.*Restore this file from a copy/);
     }
     assert.deepEqual(fingerprint(data), before);
   });
@@ -219,11 +219,11 @@ describe("a corrupt journal", () => {
     flip(data, "journal/0", frameWith(data, "journal/0", "small 3").position + 100);
     const shown = (await repair(data)).stdout.toString();
     assert.match(shown, /journal: rebuilt/);
-    assert.match(shown, /stream "small" .*: batches 0 to 4 are kept, up to offset 3; lost: .*offset.* 3 to 4/);
+    assert.match(shown, /stream "small" .*: batches 0 to 4 are kept \(offsets below 3\); lost: .*offset.* 3 to 4/);
     assert.doesNotMatch(shown, /stream "large"/);
     const { code, stdout } = await repair(data, "--accept-loss");
     assert.equal(code, 0);
-    assert.match(stdout.toString(), /this disk is now the voter of 3 logs/);
+    assert.match(stdout.toString(), /this node is now the only voter of 3 streams/);
     assert.ok(fs.existsSync(path.join(data, "aside/1/journal/0")));
     await assertWhole(data);
     await assertServed(data, largeRecords, 3);
@@ -370,7 +370,7 @@ describe("a copied folder", () => {
     const { code, stdout } = await repair(data, "--new-disk-id");
     assert.equal(code, 0);
     assert.match(stdout.toString(), /^cluster: this folder starts a new cluster with a new id, /m);
-    assert.match(stdout.toString(), /this disk is now the voter of 2 logs/);
+    assert.match(stdout.toString(), /this node is now the only voter of 2 streams/);
     const other = fs.readFileSync(path.join(data, "id"));
     assert.notDeepEqual(other.subarray(16, 32), id.subarray(16, 32));
     assert.notDeepEqual(other.subarray(32, 64), id.subarray(32, 64));

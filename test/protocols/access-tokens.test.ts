@@ -162,7 +162,7 @@ test("a node without key sets rejects other bearer tokens, even with a certifica
     for (const credential of [none, gateway]) {
       const { status, body } = await get(authorization, credential);
       assert.equal(status, 401, body);
-      assert.match(body, /accepts only access tokens of the cluster/);
+      assert.match(body, /accepts are the cluster's access tokens/);
     }
   }
   assert.match((await get("bEARER tailrace_x")).body, /the access token is incomplete or mistyped/);

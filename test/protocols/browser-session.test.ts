@@ -114,7 +114,7 @@ test("a node that can't check a token sets no cookie, even for a caller with a c
   const { tls } = await credentials.certificate("gateway");
   const { status, headers, body } = await ask(withoutKeys.url, session, bearer({ tls, headers: {} }, "x"));
   assert.deepEqual([status, headers["set-cookie"]], [401, undefined]);
-  assert.match(JSON.parse(body).message, /accepts only access tokens of the cluster/);
+  assert.match(JSON.parse(body).message, /accepts are the cluster's access tokens/);
   await withoutKeys.close();
 });
 

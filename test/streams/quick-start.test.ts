@@ -13,6 +13,7 @@ import { type Connection, connectTo } from "../../src/cli/connection.ts";
 import { batchHeader, frameHeader } from "../../src/log/format.ts";
 import { createNode } from "../../src/node.ts";
 import { Form } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { runCli } from "../support/cli.ts";
 import { openFolder, smallLog, temporaryFolder } from "../support/data-folder.ts";
 import { until } from "../support/until.ts";
 
@@ -101,8 +102,10 @@ test("a corrupt frame of the journal is reported soon after a quick start", { ti
   const frameAt = bytes.indexOf(labelOf("s", "second")) & -frameHeader.border;
   bytes[frameAt + 10] = (bytes[frameAt + 10] ?? 0) ^ 4;
   fs.writeFileSync(file, bytes);
-  await serving(data, async ({ client, lines }) => {
+  await serving(data, async ({ url, client, lines }) => {
     await until(() => lines.some((line) => line.includes(`The journal is corrupt: journal/0, from byte ${frameAt}.`)));
+    const status = await runCli(url, ["cluster", "status"]);
+    assert.match(status.stdout.toString(), /^problem: Node \S+ is degraded: its journal is corrupt/m);
     assert.equal((await client.log.read({ stream: "s", start: earliest })).nextOffset, 3n);
   });
 });

@@ -91,6 +91,7 @@ export class MemoryFolder implements DataFolder {
 
   /** An in-memory folder has no journal to check. */
   async checkJournal(): Promise<undefined> {}
+  readonly journalCorruption = undefined;
 
   groups(): Iterable<number> {
     return this.#logs.keys();

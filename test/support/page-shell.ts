@@ -7,7 +7,7 @@ import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { after } from "node:test";
-import { shellWord } from "../../src/cli/shell-word.ts";
+import { shellWord } from "../../src/base/shell-word.ts";
 import { temporaryFolder } from "./data-folder.ts";
 import { commandLinesOf, spansOf } from "./doc-pages.ts";
 import { cliCommand, ServerProcess } from "./node-process.ts";

@@ -5,7 +5,7 @@
 import { execFileSync, spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
-import { shellWord } from "../../src/cli/shell-word.ts";
+import { shellWord } from "../../src/base/shell-word.ts";
 import { unless } from "./skip.ts";
 import { until } from "./until.ts";
 

@@ -75,7 +75,7 @@ function addSet(acl: Command, ended: Ended): void {
       [
         "Replaces the whole policy, and prints which roles and rules changed.",
         "",
-        "The first policy is rejected until all nodes of the cluster run a version that can read it.",
+        "If the cluster has no policy yet, all its nodes must run a version that supports access policies.",
       ].join("\n"),
     )
     .argument("<file>", "JSON file with the policy, or - for standard input", parseFile)

@@ -7,6 +7,7 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { present } from "../../base/assert.ts";
 import { isLoopback } from "../../base/loopback.ts";
+import { shellWord } from "../../base/shell-word.ts";
 import {
   type Authority,
   type CertificateRequest,
@@ -36,7 +37,6 @@ import { notice } from "../notice.ts";
 import { nodeIdIn } from "../offline/node-id.ts";
 import { onOneLine } from "../one-line.ts";
 import { printResult, standardOutput } from "../output.ts";
-import { shellWord } from "../shell-word.ts";
 import { formatCount, formatDuration } from "../units.ts";
 import { createFiles, replaceFiles, type WholeFile } from "../whole-files.ts";
 import { readHost } from "./certificate-host.ts";
@@ -309,8 +309,8 @@ function initText({ out, data }: InitOptions, nodeId: string, hosts: readonly Ho
   const named = nodeId === anyNode ? "" : `--node-id ${nodeId} `;
   return `created in ${out}:
   ca.crt, ca.key                      the authority. Anyone with ca.key can issue certificates: keep it off the nodes
-  server.crt, server.key              for clients of the node, at ${hosts.map(({ value }) => value).join(", ")}
-  ${`${peer}.crt, ${peer}.key`.padEnd(34)}  for other nodes of its cluster
+  server.crt, server.key              the node presents these to clients; valid for ${hosts.map(({ value }) => value).join(", ")}
+  ${`${peer}.crt, ${peer}.key`.padEnd(34)}  the node presents these to other nodes
   client-admin.crt, client-admin.key  for the first administrator
 
 Start the node:

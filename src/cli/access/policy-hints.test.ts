@@ -31,7 +31,7 @@ test("a policy whose rules can all match callers has no hints", () => {
 });
 
 const hints = {
-  "a role without a rule": { hints: hintsOf({ ops: ["cert:ana"] }), says: /^No rule names role:ops/ },
+  "a role without a rule": { hints: hintsOf({ ops: ["cert:ana"] }), says: /^No rule refers to role:ops/ },
   "a role without members": { hints: hintsOf({}, "role:ops"), says: /^The policy lists no members of role:ops/ },
   "a token without its issuer": { hints: hintsOf({}, "jwt:ana"), says: /^jwt:ana has no issuer.* jwt:ISSUER:SUBJECT/ },
   "a distinguished name": { hints: hintsOf({}, "cert:CN=ana"), says: /^cert:CN=ana probably .* such as cert:ana\.$/ },

@@ -1,5 +1,5 @@
 import { operationsOf, type Policy, rolePrefix } from "../../access/policy.ts";
-import { shellWord } from "../shell-word.ts";
+import { shellWord } from "../../base/shell-word.ts";
 
 /** Returns a warning for each part of a policy that is ineffective or dangerous, judging by the policy alone. */
 export function policyHints(policy: Policy): readonly string[] {
@@ -12,7 +12,7 @@ export function policyHints(policy: Policy): readonly string[] {
     .map((subject) => subject.slice(rolePrefix.length))
     .filter((role) => !roles.has(role));
   return [
-    ...unused.map((role) => `No rule names role:${role}, so the role grants nothing.`),
+    ...unused.map((role) => `No rule refers to role:${role}, so the role grants nothing.`),
     ...open.map(
       (role) => `The policy lists no members of role:${role}. Only a certificate or JWT can grant this role.`,
     ),

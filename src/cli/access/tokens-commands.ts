@@ -14,7 +14,7 @@ export function addTokens(program: Command, ended: Ended): void {
       [
         "Creates, lists and revokes access tokens. A token delegates some of your permissions for a limited time.",
         "",
-        "Programs send a token in the header authorization: Bearer TOKEN. The command line reads it from " +
+        'Programs send a token in the header "authorization: Bearer TOKEN". The command line reads it from ' +
           "TAILRACE_TOKEN. All nodes of the cluster accept it.",
       ].join("\n"),
     )

@@ -55,7 +55,7 @@ the lines that are missing. If the connection breaks, the command reconnects and
     .option("--producer <id>", "skip the lines that an earlier run with this id appended (see below)", parseProducerId)
     .option(
       "--epoch <n>",
-      "epoch of the producer: a higher epoch starts a new input and fences off lower epochs (default: 0)",
+      "producer epoch: a higher one appends the input from its first line, and fences off lower ones (default: 0)",
       parseEpoch,
     )
     .option("--retries <n>", "with --producer: how many times to reconnect before giving up (default: 10)", parseOffset)

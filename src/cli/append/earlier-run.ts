@@ -123,7 +123,7 @@ export function otherInput(why: string): OtherInputError {
   const what = `The input does not continue what this producer appended: ${why}. Nothing was appended`;
   const hint =
     "If the file was rotated, append the rotated file with this --producer, then the new file with another id. " +
-    "With another id, lines that the stream already has are appended again";
+    "A new id appends its whole input, including any lines that the stream already has";
   return new OtherInputError(sentences(what, hint));
 }
 

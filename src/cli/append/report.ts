@@ -169,13 +169,13 @@ function hintOf({ conflict }: RequestError, stream: string): string | undefined 
     case undefined:
       return undefined;
     case "offsetTaken":
-      return `See what was appended with "tailrace read ${stream}", then append with --expected-offset ${conflict.nextOffset}`;
+      return `See what was appended with "tailrace read ${stream}", then append only the missing lines with --expected-offset ${conflict.nextOffset} (and a new --producer, if you use one)`;
     case "fenced":
       return conflict.fence.length === 0
         ? 'Leave out --fence, or set the token first with "tailrace streams fence"'
         : 'Stop if another writer owns the stream now. To take it over, set a token with "tailrace streams fence" and give it with --fence';
     case "staleEpoch":
-      return `Stop if another writer has taken over. To continue the input that was appended last, give --epoch ${conflict.expected.epoch}`;
+      return `Stop if another writer has taken over. Otherwise, to resume the producer's latest input, give --epoch ${conflict.expected.epoch}`;
     case "sequenceGap":
       return "Run the same command again: it resumes after the last batch in the stream";
     case "unknownProducer":

@@ -4,6 +4,7 @@
  * past the end of its stream, or belongs to a stream that the catalogue lacks.
  * @module
  */
+import { existsSync } from "node:fs";
 import { present } from "../../base/assert.ts";
 import { withClient } from "../connection.ts";
 import type { ClientOptions } from "../declare.ts";
@@ -41,6 +42,13 @@ const copiesAtOnce = 4;
 
 export async function backUp(place: string, { server, keep, json }: BackupOptions): Promise<void> {
   const store = openStore(place);
+  if (["id", "journal"].every((name) => existsSync(`${place}/${name}`))) {
+    const hint = "Give the folder or bucket where the backups should be kept, preferably on another disk";
+    throw new CommandError(
+      `Cannot keep backups in ${place}: it is the data folder of a node. ${hint}.`,
+      exitCodes.usage,
+    );
+  }
   const name = nameAt(new Date());
   // Find the pieces (see `pieces.ts`) that the store already has. Ignore a piece with the wrong size, so that it is
   // copied again: it may have been truncated while someone was copying the store.

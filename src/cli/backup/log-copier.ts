@@ -80,7 +80,7 @@ export class LogCopier {
         if (overtaken === overtakenMax) {
           const why = "its records are deleted faster than they are copied";
           throw new CommandError(
-            `Cannot back up stream "${range.name}": ${why}. Raise its retention, or use a faster store.`,
+            `Cannot back up stream "${range.name}": ${why}. Raise its retention, or back up to a faster destination.`,
           );
         }
         range = await this.rangeOf(range.name, range.id);

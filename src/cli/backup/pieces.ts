@@ -92,7 +92,7 @@ export async function readPiece(store: Store, piece: Piece, after: LogPosition |
   if (typeof run === "object") return run;
   const what = `${key} in ${store.name} is ${run === undefined ? "missing" : `corrupt: ${run}`}`;
   throw new CommandError(
-    `${what}. Use another backup, or replace the file with an intact copy. The next backup recreates a file that is missing or was deleted.`,
+    `${what}. Use another backup, or replace the file with an intact copy. To have the next backup recreate the file, delete it if it exists.`,
   );
 }
 

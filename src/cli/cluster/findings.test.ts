@@ -61,7 +61,7 @@ const cases: readonly Case[] = [
     cluster: { underReplicated: 2000n, underReplicatedStreams: ["orders", "users"] },
     expected: [
       "warning: 2,000 streams have fewer replicas than they should: orders, users and 1,998 more | " +
-        "Replicas are added automatically while the voters are up. Until then, don't stop any node: losing a disk may lose records",
+        "Replicas are added automatically while the voters are up. Don't stop any node until that is done: losing a disk may lose records",
     ],
   },
   {
@@ -246,7 +246,7 @@ const cases: readonly Case[] = [
     name: "two voters",
     voters: ["a", "b"],
     expected: [
-      'warning: There are two voters: while one of them is down, nothing can be appended | Run "tailrace cluster add c"',
+      'warning: There are two voters: if either goes down, nothing can be appended | Run "tailrace cluster add c"',
     ],
   },
   {
@@ -357,7 +357,7 @@ const cases: readonly Case[] = [
     cluster: { leaderless: 1n, leaderlessStreams: [{ name: "s", voters: ["a", "b"], replacedVoters: ["a", "b"] }] },
     expected: [
       "problem: 1 stream has no leader and can't be appended to: s. A majority of its copies is on nodes that are down or lost their " +
-        "data: a, b | If these nodes have just joined, check again in a minute. Start these nodes with their data. If the disks are " +
+        "data: a, b | If these nodes have just joined, check again in a minute. Otherwise, start these nodes with their data. If the disks are " +
         'permanently lost, run "tailrace cluster recover a b" to see what is lost',
     ],
   },

@@ -204,7 +204,7 @@ function leaderless(overview: Overview): Finding[] {
   const why = `A majority of ${count === 1n ? "its" : "their"} copies is on nodes that are down or lost their data: ${listed(missing)}`;
   const wait = missing.every((id) => up.has(id)) ? "If these nodes have just joined, check again in a minute. " : "";
   const todo = hasLeader(overview)
-    ? `${wait}Start these nodes with their data. If the disks are permanently lost, ` +
+    ? `${wait}${wait === "" ? "Start" : "Otherwise, start"} these nodes with their data. If the disks are permanently lost, ` +
       `run "tailrace cluster recover ${missing.join(" ")}" to see what is lost`
     : "Start these nodes with their data. Streams can be recovered without them once the cluster has a leader";
   return [problem(`${what}: ${names}. ${why}`, todo)];
@@ -299,7 +299,7 @@ function underReplicated({ cluster }: Overview): Finding[] {
   return [
     warning(
       `${counted(count, "stream")} ${lack}: ${listed(names, Number(count))}`,
-      "Replicas are added automatically while the voters are up. Until then, don't stop any node: losing a disk may lose records",
+      "Replicas are added automatically while the voters are up. Don't stop any node until that is done: losing a disk may lose records",
     ),
   ];
 }
@@ -313,7 +313,7 @@ function voterCount(overview: Overview): Finding[] {
   if (voters.length % 2 === 0 && voters.length > 0) {
     const what =
       voters.length === 2
-        ? "There are two voters: while one of them is down, nothing can be appended"
+        ? "There are two voters: if either goes down, nothing can be appended"
         : `There are ${voters.length} voters: the cluster survives no more failures than with ${voters.length - 1}`;
     const remove = voters.length === 2 ? "" : ', or remove a voter with "tailrace cluster remove"';
     return [warning(what, `${add}${remove}`)];

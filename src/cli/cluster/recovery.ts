@@ -15,7 +15,7 @@ export function recoveryText(
 ): string {
   const nodes = lostNodes.join(", ");
   if (streams.length === 0)
-    return `No stream has lost a majority of its copies with the loss of ${nodes}. There is nothing to recover.`;
+    return `The loss of ${nodes} has not cost any stream a majority of its copies. There is nothing to recover.`;
   const rows = streams.map((stream) => [
     stream.stream,
     stream.nodeId === "" ? "none" : stream.nodeId,
@@ -63,7 +63,7 @@ function adviceOn(streams: readonly RecoveredStream[], lostNodes: readonly strin
   }
   if (isDone) {
     lines.push(
-      "Consumers that had read past the new end would skip new records: reset their cursors and groups. See tailrace cursors ls and tailrace groups ls.",
+      "Lost offsets are reused, so consumers that had read them would skip new records: move their cursors and groups back. See tailrace cursors ls and tailrace groups ls.",
     );
   }
   return lines.join("\n");

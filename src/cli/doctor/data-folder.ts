@@ -126,5 +126,5 @@ async function checkSpace(
   const finding: Finding = { check: "free-space", status: "ok", message, measured: { availableBytes, totalBytes } };
   if (availableBytes >= availableMinBytes) return { finding, availableBytes };
   const status = availableBytes === 0 ? "problem" : "warning";
-  return { finding: { ...finding, status, hint: "Free space on the volume, or use a larger one" }, availableBytes };
+  return { finding: { ...finding, status, hint: "Free up space on the volume, or use a larger one" }, availableBytes };
 }

@@ -78,7 +78,7 @@ async function probe(name: string, address: HostPort, keys: TlsKeys | undefined)
       };
     }
     const message = `Cannot reach ${name}: ${errorMessageOf(error)}`;
-    const hint = `Open port ${address.port} between the nodes. Either all nodes need certificates from the same authority, or no node may have one`;
+    const hint = `Open port ${address.port} between the nodes. If any node has a peer certificate, all nodes need one from the same authority`;
     return { finding: { check, status: "warning", message, hint } };
   }
 }

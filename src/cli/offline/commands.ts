@@ -73,8 +73,8 @@ export function addRepair(program: Command, ended: Ended): void {
         "With --accept-loss it repairs the folder. Segment files with wrong names, as after a restore, are renamed first, " +
           "which loses nothing. A corrupt stream keeps everything before the corruption, and accepts appends " +
           "again. The rest is moved to aside/ in the folder, and nothing is deleted. A corrupt journal is rebuilt, and the " +
-          "folder then gets a new disk id. An interrupted repair can be run again. Back up the folder first, and restore " +
-          "an intact backup instead if you have one.",
+          "folder then gets a new disk id. An interrupted repair can be run again. Copy the folder before you repair it. " +
+          "If you have an intact backup, restore that instead of repairing.",
       ].join("\n"),
     )
     .argument("<folder>", "the data folder")
@@ -87,10 +87,16 @@ export function addRepair(program: Command, ended: Ended): void {
     .addOption(
       new Option("--node-id <id>", "with --new-disk-id: the new node id (default: random)").argParser(parseName),
     )
-    .option("--keep-disk-id", "with --accept-loss: treat a folder that was marked as a copy as the original")
+    .option("--keep-disk-id", "with --accept-loss: make this folder the original, though it is marked as a copy")
     .option(
       "--alone",
       "start a new cluster with the data of this folder, when a majority of the old one is permanently lost",
+    )
+    .addOption(
+      new Option(
+        "--dry-run",
+        "only show the plan; without it, --alone and --new-disk-id change the folder at once",
+      ).conflicts(["acceptLoss", "keepDiskId"]),
     )
     .option("--json", "print JSON: whether a repair is still needed, the report, and for a dry run the findings")
     .addHelpText(
@@ -100,7 +106,7 @@ Examples:
   tailrace repair /var/lib/tailrace
   tailrace repair /var/lib/tailrace --accept-loss
   cp -a /var/lib/tailrace /tmp/second && tailrace repair /tmp/second --new-disk-id --node-id second
-  tailrace repair /var/lib/tailrace --alone
+  tailrace repair /var/lib/tailrace --alone --dry-run
 ${exitCodeHelp}`,
     )
     .action(async (folder: string, options: RepairOptions) => {

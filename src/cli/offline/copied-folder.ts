@@ -5,6 +5,7 @@
  */
 
 import * as path from "node:path";
+import { shellWord } from "../../base/shell-word.ts";
 import type { DiskReads } from "../../host/disk.ts";
 import { systemHash } from "../../host/hash.ts";
 import { loadId } from "../../log/folder-id.ts";
@@ -24,8 +25,8 @@ export async function copyRecordOf(disk: DiskReads, folder: string): Promise<Cop
 export function copyLines(folder: string, { original }: CopyRecord): string[] {
   return [
     `${folder} is a copy: the node at ${original} has used the same disk id in the cluster, so a node with this folder cannot join. Either:`,
-    `  run "tailrace repair ${folder} --new-disk-id --node-id NEW" to make it a new node, and start it with --node-id NEW. If the cluster had only one node, the copy starts its own cluster. Or`,
-    `  run "tailrace repair ${folder} --keep-disk-id --accept-loss" if the other data folder is the copy. Stop the other node first`,
+    `  run "tailrace repair ${shellWord(folder)} --new-disk-id --node-id NEW" to make it a new node, and start it with --node-id NEW. If the cluster had only one node, the copy starts its own cluster. Or`,
+    `  run "tailrace repair ${shellWord(folder)} --keep-disk-id --accept-loss" if the other data folder is the copy. Stop the other node first`,
   ];
 }
 
@@ -44,7 +45,7 @@ export async function keepDiskId(
   if (!acceptLoss) {
     await print([
       `This data folder would replace the data folder of the node at ${copy.original}.`,
-      "Records that only that node acknowledged are lost, and their offsets may be reused.",
+      "Records acknowledged only by that node would be lost, and their offsets may be reused.",
       "Nothing was changed. Stop that node permanently, then run this again with --accept-loss",
     ]);
     return exitCodes.failed;

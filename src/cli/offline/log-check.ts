@@ -346,7 +346,7 @@ class LogCheck {
     if (isSame && position === flushed.position && offset === end.offset && term === end.term) {
       if (appendTimeMicros === end.appendTimeMicros) return;
     }
-    this.#found.corruption(file, position, `the batches below ${end.index} don't match the journal's flushed position`);
+    this.#found.corruption(file, position, `the batches below ${end.index} don't match what the journal recorded`);
     this.#found.forgetGap();
   }
 

@@ -26,7 +26,7 @@ export async function readingFolder<T>(folder: string, work: (folder: ReadFolder
   if (!lock) {
     throw new DataFolderError(
       `The data folder ${absolute} is in use by a running node`,
-      'Stop that node first, or use a copy of the folder. While the node runs, "tailrace verify --receipt" can check what it acknowledged',
+      'Stop that node first, or use a copy of the folder. While the node runs, "tailrace verify STREAM --receipt FILE" can check what it acknowledged',
     );
   }
   try {
@@ -60,6 +60,6 @@ export async function changingFolder<T>(folder: string, work: (disk: Disk) => Pr
 export function noDataFolder(folder: string): DataFolderError {
   return new DataFolderError(
     `${folder} is not a tailrace data folder: it has no id file`,
-    "Give the folder that a node uses as --data, or restore its id file from a backup",
+    "Give the folder that a node uses as --data, or restore its id file from a copy of that folder",
   );
 }

@@ -5,6 +5,7 @@ import type { SegmentPosition } from "../../log/group-state.ts";
 import type { LogPosition } from "../../log/types.ts";
 import type { StoredPolicy, StoredStream } from "../../wire/catalogue.ts";
 import type { StoredReplica } from "../../wire/checkpoint.ts";
+import { counted } from "../units.ts";
 import { describeLoss, type Lost } from "./finding.ts";
 import type { CheckedFolder } from "./folder-check.ts";
 import type { CheckedJournal } from "./journal-check.ts";
@@ -235,16 +236,18 @@ export function planLines(plan: RepairPlan): string[] {
   if (checked.journal?.isCorrupt) {
     lines.push(
       "journal: rebuilt from the intact data. The content of the lost frames is gone: terms and votes, creations and " +
-        "deletions of streams, and the batches listed below",
+        "deletions of streams, and any batches that are not in segments",
     );
   }
   if (isNewDisk) lines.push("disk id: replaced, so that no node mistakes this folder for the old one");
-  if (takesOver && !isAlone) lines.push("voters: a repair was interrupted. This disk becomes the voter of each stream");
+  if (takesOver && !isAlone) lines.push("voters: a repair was interrupted. The new disk id replaces the old one");
   if (catalogue) {
-    const { streams, index } = catalogue;
+    const { streams, index, old } = catalogue;
+    const isIntact = old !== undefined && !isCorruptLog(old) && checked.journal?.isCorrupt !== true;
     lines.push(
       `catalogue (_meta): rebuilt from the remaining streams (${streams.length}). New streams get ids above ${index}. ` +
-        "Deleted streams may reappear, and streams that have no log here may be missing",
+        "Access tokens are not kept" +
+        (isIntact ? "" : ". Deleted streams may reappear, and streams that have no log here may be missing"),
     );
   }
   for (const log of logs.filter(isChanged)) lines.push(logLine(checked, log));
@@ -265,10 +268,11 @@ function logLine(checked: CheckedFolder, { log, end, lost, validLostBatches, isO
   const parts: string[] = [];
   if (isOrphan) parts.push("the catalogue doesn't list this stream, so its whole log is moved to quarantine");
   else if (end === undefined) parts.push("nothing is kept");
-  else parts.push(`batches ${log.known.base.index} to ${end.index - 1} are kept, up to offset ${end.offset}`);
+  else parts.push(`batches ${log.known.base.index} to ${end.index - 1} are kept (offsets below ${end.offset})`);
   if (lost === undefined) parts.push("nothing is lost");
   else parts.push(`lost: ${describeLoss(lost)}`);
-  if (validLostBatches > 0) parts.push(`${validLostBatches} of these batches are intact, and are moved to quarantine`);
+  if (validLostBatches > 0)
+    parts.push(`moved to quarantine: ${counted(validLostBatches, "intact batch", "intact batches")}`);
   if (end !== undefined && lost !== undefined)
     parts.push(`offsets from ${end.offset} on will be reused for new records`);
   return `${describeStream(checked, log.known.group)}: ${parts.join("; ")}`;
@@ -289,7 +293,7 @@ function repairedByOthers({ path }: CheckedFolder): DataFolderError {
   return new DataFolderError(
     `The catalogue in ${path} is corrupt, and only the other nodes of its cluster can repair it`,
     "Start the node: it repairs itself from the others. If it doesn't start, move the folder away and start the node with an " +
-      "empty one. If a majority of the cluster is permanently lost, use --alone",
+      "empty one. If a majority of the cluster is permanently lost, use --alone --accept-loss",
   );
 }
 

@@ -18,6 +18,7 @@
 import * as path from "node:path";
 import { newClusterId } from "../../base/cluster-id.ts";
 import { DataFolderError } from "../../base/disk-errors.ts";
+import { shellWord } from "../../base/shell-word.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { Disk, DiskReads } from "../../host/disk.ts";
 import { systemHash } from "../../host/hash.ts";
@@ -28,6 +29,7 @@ import { shortenFile, writeSynced } from "../../log/files.ts";
 import { type FolderId, makeId } from "../../log/folder-id.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { printResult, standardOutput } from "../output.ts";
+import { counted } from "../units.ts";
 import { copyLines, copyRecordOf, keepDiskId } from "./copied-folder.ts";
 import { flushLogs } from "./flush-logs.ts";
 import { type CheckedFolder, checkFolder } from "./folder-check.ts";
@@ -55,6 +57,8 @@ import { takeOver, VotersSeen } from "./voters.ts";
 
 export interface RepairOptions extends RepairRequest {
   readonly acceptLoss?: boolean;
+  /** Only show the plan, even with `alone` or `newDiskId`. */
+  readonly dryRun?: boolean;
   /** With `newDiskId`: the new node id. */
   readonly nodeId?: string;
   /** Treat a folder that was marked as a copy as the original. */
@@ -104,7 +108,8 @@ async function run(folder: string, options: RepairOptions, report: Report): Prom
       }
       return await keepDiskId(folder, options, report.print);
     }
-    if (!options.acceptLoss && !options.newDiskId && !options.alone) return await showPlan(folder, report);
+    const changesFolder = !options.dryRun && (options.acceptLoss || options.newDiskId || options.alone);
+    if (!changesFolder) return await showPlan(folder, options, report);
     const absolute = path.resolve(folder);
     if (!(await nodeDisk().list(absolute))?.includes("id")) throw noDataFolder(absolute);
     await changingFolder(absolute, (disk) => repairOn(disk, absolute, options, report.print));
@@ -113,7 +118,7 @@ async function run(folder: string, options: RepairOptions, report: Report): Prom
 }
 
 /** Prints what a repair would do, and changes nothing. */
-async function showPlan(folder: string, report: Report): Promise<number> {
+async function showPlan(folder: string, options: RepairOptions, report: Report): Promise<number> {
   const { print } = report;
   const beginMs = systemClock.monotonicMs();
   return await readingFolder(folder, async (read) => {
@@ -124,12 +129,14 @@ async function showPlan(folder: string, report: Report): Promise<number> {
     return await checkFolder(read, { hash: systemHash }, async (checked) => {
       requireId(checked);
       report.check = jsonOfCheck(checked, systemClock.monotonicMs() - beginMs);
-      const plan = planRepair(checked, {}, await formerOf(checked, read.disk));
+      const plan = planRepair(checked, options, await formerOf(checked, read.disk));
       if (!isNeeded(plan)) {
         const copy = await copyRecordOf(read.disk, read.path);
         await print(copy ? copyLines(read.path, copy) : ["no corruption found: there is nothing to repair"]);
         return copy ? exitCodes.failed : exitCodes.ok;
       }
+      const isIntact = (options.alone || options.newDiskId) && !isCorrupt(checked);
+      const flags = [...(isIntact ? [] : ["with --accept-loss"]), ...(options.dryRun ? ["without --dry-run"] : [])];
       await print([
         ...corruptionsIn(checked).flatMap((finding) => findingLines(checked, finding)),
         "",
@@ -137,9 +144,9 @@ async function showPlan(folder: string, report: Report): Promise<number> {
         ...planLines(plan).map((line) => `  ${line}`),
         "",
         ...(losesNothing(plan) ? ["The repair loses nothing."] : []),
-        "Nothing was changed. Back up the folder, then run the command again with --accept-loss",
+        `Nothing was changed. Back up the folder, then run the command again ${flags.join(" and ")}`,
       ]);
-      return exitCodes.failed;
+      return isIntact ? exitCodes.ok : exitCodes.failed;
     });
   });
 }
@@ -169,7 +176,7 @@ export async function repairOn(disk: Disk, folder: string, options: RepairOption
     if (plan.isNewDisk) await exchange(disk, folder, () => quarantine.move("journal"));
     else if (plan.correctsId) await replaceId(disk, folder, plan.checked.id.bytes);
     const named = await applyThroughLog(disk, folder, plan);
-    if (named > 0) await print([`this disk is now the voter of ${named} logs`]);
+    if (named > 0) await print([`this node is now the only voter of ${counted(named, "stream")}`]);
     await confirm(disk, folder);
   } else if (!isRenamed) {
     await print(["no corruption found: there is nothing to repair"]);
@@ -196,7 +203,9 @@ async function nextStep(disk: Disk, folder: string, options: RepairOptions, prin
     const plan = planRepair(checked, options, await formerOf(checked, disk));
     if (!isNeeded(plan)) return { kind: "intact" };
     if (!options.acceptLoss && isCorrupt(checked)) {
-      throw new CommandError(`${folder} is corrupt. Run "tailrace repair ${folder}" to see what a repair would lose.`);
+      throw new CommandError(
+        `${folder} is corrupt. Run "tailrace repair ${shellWord(folder)}" to see what a repair would lose, then add --accept-loss to this command.`,
+      );
     }
     if (plan.misplaced.length > 0) {
       await print(renameLines(plan));
@@ -300,7 +309,7 @@ async function confirm(disk: Disk, folder: string): Promise<void> {
 function requireId({ id, path: folder }: CheckedFolder): void {
   if (id.id) return;
   const what = `${folder}/id is corrupt and can't be repaired: the journal can't be read without it`;
-  throw new DataFolderError(what, "Restore this file from a backup of the same folder");
+  throw new DataFolderError(what, "Restore this file from a copy of the same folder");
 }
 
 async function formerOf({ id, path: folder }: CheckedFolder, disk: DiskReads): Promise<readonly Uint8Array[]> {

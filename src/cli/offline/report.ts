@@ -2,7 +2,7 @@
  * Formats the result of a check as text and as JSON.
  * @module
  */
-import { formatBytes, formatCount, formatRecords, formatSeconds } from "../units.ts";
+import { counted, formatBytes, formatRecords, formatSeconds } from "../units.ts";
 import { describeLoss, type Finding } from "./finding.ts";
 import type { CheckedFolder } from "./folder-check.ts";
 import { printable } from "./plain-text.ts";
@@ -44,7 +44,7 @@ export function summaryLine(checked: CheckedFolder, elapsedMs: number): string {
   const verdict = count === 0 ? "intact" : `corrupt in ${count} ${count === 1 ? "place" : "places"}`;
   const { batches, records } = sums(checked);
   const rate = `${formatBytes(Math.round((bytes / Math.max(elapsedMs, 1)) * 1000))}/s`;
-  const what = `${formatCount(logs.length)} logs, ${formatCount(batches)} batches, ${formatRecords(records)}`;
+  const what = `${counted(logs.length, "log")}, ${counted(batches, "batch", "batches")}, ${formatRecords(records)}`;
   return `${verdict}: ${what}, ${formatBytes(bytes)} in ${formatSeconds(elapsedMs)}, ${rate}`;
 }
 

@@ -4,6 +4,7 @@
  */
 
 import { diskAdvice } from "../../base/disk-advice.ts";
+import { shellWord } from "../../base/shell-word.ts";
 import { systemClock } from "../../host/clock.ts";
 import { systemHash } from "../../host/hash.ts";
 import { isDiskFailure } from "../../log/files.ts";
@@ -37,7 +38,8 @@ async function printReport(checked: CheckedFolder, elapsedMs: number, options: V
   const shown = options.quiet ? corruptionsIn(checked) : checked.findings;
   const lines = shown.flatMap((finding) => findingLines(checked, finding));
   if (isCorrupt(checked) || !options.quiet) lines.push(summaryLine(checked, elapsedMs));
-  if (isCorrupt(checked)) lines.push(`"tailrace repair ${checked.path}" shows what can be kept. It changes nothing`);
+  if (isCorrupt(checked))
+    lines.push(`"tailrace repair ${shellWord(checked.path)}" shows what can be kept. It changes nothing`);
   if (lines.length > 0) await output.write(`${lines.join("\n")}\n`);
 }
 

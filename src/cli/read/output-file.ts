@@ -9,11 +9,11 @@
 import * as fs from "node:fs/promises";
 import * as path from "node:path";
 import { crc32 } from "node:zlib";
+import { shellWord } from "../../base/shell-word.ts";
 import type { FolderLock } from "../../host/disk.ts";
 import { lockFile } from "../../host/folder-lock.ts";
 import { codeOf, diskFailure } from "../../host/system-errors.ts";
 import { CommandError } from "../exit.ts";
-import { shellWord } from "../shell-word.ts";
 import { replaceFiles } from "../whole-files.ts";
 
 /** Where the file's contents come from. A later run can continue the file only if its origin is the same. */
@@ -164,7 +164,9 @@ export class OutputFile {
   async #resume(): Promise<void> {
     this.#foundBytes = (await this.#handle.stat()).size;
     const checkpoint = await readCheckpoint(this.#checkpointPath);
-    const why = checkpoint ? await this.#whyNot(checkpoint) : `it exists, and has no ${this.#checkpointPath} beside it`;
+    const why = checkpoint
+      ? await this.#whyNot(checkpoint)
+      : `it exists, but has no progress file ${this.#checkpointPath}`;
     if (why === undefined) this.#latest = checkpoint;
     else if (this.#foundBytes > 0) throw new CommandError(`cannot continue ${this.#path}: ${why}. ${startOver}.`);
     await removeDrafts(this.#checkpointPath);
@@ -228,7 +230,7 @@ async function readCheckpoint(file: string): Promise<Checkpoint | undefined> {
     // The error below says what to do.
   }
   throw new CommandError(
-    `cannot use ${file}: it is not a checkpoint of this command. Choose another file for --output.`,
+    `cannot use ${file}: it is not a progress file of tailrace read. Choose another file for --output.`,
   );
 }
 

@@ -75,12 +75,10 @@ function whyNotServed(stream: string, receipt: Receipt, served: Served): string 
   if (streamId !== served.id) {
     return `the receipt is for the stream with id ${streamId}, but "${stream}" now has id ${served.id}`;
   }
-  if (index >= served.nextIndex || nextOffset > served.highWatermark) {
-    return (
-      `the log ends before this batch, at index ${served.nextIndex} and offset ${served.highWatermark}: ` +
-      "acknowledged records are missing, or this node has not copied them yet"
-    );
-  }
+  const missing = "acknowledged records are missing (in a cluster, this node may not have copied them yet)";
+  if (index >= served.nextIndex)
+    return `the log ends before this batch, at index ${served.nextIndex} and offset ${served.highWatermark}: ${missing}`;
+  if (nextOffset > served.highWatermark) return `the stream has no offsets from ${served.highWatermark} on: ${missing}`;
   if (nextOffset <= served.logStart) {
     return `the records were trimmed: the stream now starts at offset ${served.logStart}`;
   }

@@ -1,7 +1,7 @@
 import * as fs from "node:fs";
 import * as path from "node:path";
+import { shellWord } from "../../base/shell-word.ts";
 import type { Settings } from "../settings/schema.ts";
-import { shellWord } from "../shell-word.ts";
 
 /**
  * The credential files to use in the example commands that a secured node prints: as environment variables, and as curl

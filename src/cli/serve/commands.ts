@@ -16,8 +16,8 @@ export function addServe(program: Command, ended: Ended): void {
       acknowledged records are still safe. SIGUSR2 prepares for a stop: the node reports that it is not ready and
       transfers its leadership, but keeps serving. SIGHUP reloads the --config file and applies its log level.
 
-      The node logs to stdout: as text on a terminal, and as JSON otherwise. A metric counts the log lines that could not
-      be written.
+      The node logs to stdout: as text on a terminal, and as JSON otherwise. The metric tailrace_lost_log_lines_total
+      counts the log lines that could not be written.
 
       Flags override environment variables, which override the --config file. "tailrace config show" prints the result.
       Write sizes like 64MiB or 1000000, and times like 90s, 12h or 7d.`,

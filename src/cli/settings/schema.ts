@@ -279,7 +279,7 @@ const entries = {
         "A tail that waits for memory keeps sending heartbeats",
     },
     answerStallMaxMs: {
-      help: "maximum time that a client may stop reading a response",
+      help: "maximum time that a client may pause while reading a response",
       docs:
         "maximum time that a client may stop reading a response before it is disconnected. " +
         "A tail may pause indefinitely, but only for 10 s while other tails wait for memory (`answers_max_bytes`)",

@@ -88,7 +88,7 @@ export function addStreams(program: Command): void {
       Sets the fence token of a stream. From then on, an append is rejected unless it carries this token. Another
       writer takes over the stream by setting its own token.
 
-      Existing records are kept. The command prints the first offset that the token protects. The token is not a secret:
+      Existing records are kept. The command prints the offset at which the fence begins. The token is not a secret:
       "tailrace streams describe" shows it. It protects against an old writer that is still running, not against
       attackers.`,
     examples: [

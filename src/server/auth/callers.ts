@@ -139,7 +139,7 @@ export class Callers {
     // must not get the permissions of the gateway's certificate.
     if (header !== undefined && acceptsCertificates) {
       const todo = 'Omit the authorization header, or send a token from "tailrace tokens create"';
-      throw unauthenticated("this node accepts only access tokens of the cluster", todo);
+      throw unauthenticated("the only tokens that this node accepts are the cluster's access tokens", todo);
     }
     if (credentials.certificate !== undefined) return this.#fromCertificate(credentials.certificate);
     if (header === undefined && this.#options.permissions.servesAnonymous) return anonymousCaller;
@@ -292,7 +292,7 @@ export function noCredential(checked: CheckedCredentials, facts: Pick<ErrorFacts
       facts,
     );
   }
-  const token = "a token in the header authorization: Bearer TOKEN (tailrace --token-file)";
+  const token = 'a token in the header "authorization: Bearer TOKEN" (tailrace --token-file)';
   const todo = checked.certificates
     ? `Connect with a client certificate (tailrace --cert and --key), or send ${token}`
     : `Send ${token}`;

@@ -124,7 +124,7 @@ export function keySetNotice(status: KeySetStatus): Notice | undefined {
     kind: "jwt_keys_missing",
     severity: "problem",
     what: `the key set ${source} (--jwt-keys) ${withoutKeys(status)}`,
-    todo: "Get the public keys of the issuer",
+    todo: "Set --jwt-keys to a file or URL with the issuer's public keys (JWKS)",
   };
 }
 

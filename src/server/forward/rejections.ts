@@ -62,7 +62,7 @@ export function outcomeUnknown(label: RequestLabel): TailraceError {
   const words = {
     what: label.what,
     why: "the leader did not confirm the request, so the outcome is unknown",
-    todo: "An append with a producer is safe to retry. Otherwise read the stream first to see whether it has the records",
+    todo: "An append with a producer is safe to retry. Before you retry another request, check whether it took effect",
   };
   return new TailraceError("fate_unknown", words, { stream: label.stream, fate: "unknown" });
 }
@@ -76,7 +76,7 @@ export function afterUnknownOutcome(label: RequestLabel, error: unknown): Tailra
 /** This node lags, and hasn't committed the batch at `index` yet. */
 export function notHereYet({ what, stream }: RequestLabel, index: number, nextOffset: number): TailraceError {
   const why = `this node has the stream only up to offset ${nextOffset}, and doesn't have batch ${index} yet`;
-  const todo = "Try again, wait longer, or send the request to the stream's leader";
+  const todo = "Try again, or send the request to the stream's leader";
   return new TailraceError("not_ready", { what, why, todo }, { stream, retryAfterMs, nextOffset });
 }
 

@@ -99,7 +99,7 @@ export async function updateStream(
   const streamId = requestedStreamId(request);
   const settings = givenSettings(request.settings);
   if (Object.keys(settings).length === 0) {
-    throw invalidField("settings", "it is empty", "Set the settings to change, and only those");
+    throw invalidField("settings", "it is empty", "Include at least one setting to change");
   }
   const version = optionalPosition(request.expectedSettingsVersion, "expected_settings_version");
   const updating: LeaderRequest<UpdateStreamResponse> = {

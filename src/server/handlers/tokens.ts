@@ -104,7 +104,7 @@ function requireAuthenticated({ permissions }: ApiContext, { caller }: Call): vo
 function creatorOf({ caller }: Call): Caller {
   if (caller === undefined) {
     const why = "this node doesn't authenticate callers";
-    const todo = "Start the node with --client-ca or --jwt-keys";
+    const todo = "Start the node with --tls-cert, --tls-key and --client-ca, or with --jwt-keys";
     throw new TailraceError("cluster_refused", { what: creating, why, todo });
   }
   if (caller.subject.creator === undefined) return caller;

@@ -100,7 +100,7 @@ export function registerClusterMetrics(registry: Registry, facts: ClusterFacts):
   const lackingHelp = "Streams led by this node with fewer replicas than their replication factor";
   gauges("tailrace_streams_under_replicated", lackingHelp, [], async () => [[{}, await facts.underReplicated()]]);
   registerCounts(registry, facts, nodes);
-  const membersHelp = "Voters and nodes known by gossip, including this one, by state";
+  const membersHelp = "Nodes by gossip state, including this one. A voter unknown to gossip counts as dead";
   gauges("tailrace_gossip_members", membersHelp, ["state"], () =>
     Object.entries(facts.members()).map(([state, count]) => [{ state }, count]),
   );
@@ -221,7 +221,7 @@ function registerCounts(registry: Registry, facts: ClusterFacts, nodes: BoundedN
   counter("tailrace_replicas_renewed_total", renewedHelp, "renewed");
   const leftHelp = "Replicas removed from this node because their streams moved to other nodes";
   counter("tailrace_replicas_left_total", leftHelp, "left");
-  const replacedHelp = "Voters of groups led by this node that were replaced because their node lost its data";
+  const replacedHelp = "Voters replaced because their node lost its data, in groups led by this node";
   counter("tailrace_replicas_replaced_total", replacedHelp, "replaced");
   const missedHelp = "Heartbeats that got no response in time, by follower";
   scraped.counters("tailrace_beats_missed_total", missedHelp, ["node"], () => {

@@ -46,7 +46,8 @@ test(`memory stays flat while ${storedBytes / megabyte} MB are appended and read
         }
       }
     };
-    await appendAndRead(warmUpBytes);
+    // A peak is the maximum over all garbage collection cycles, so a long run needs a long warm-up to compare with.
+    await appendAndRead(Math.max(warmUpBytes, storedBytes / 5));
     await staysFlat(node, () => appendAndRead(storedBytes));
     assert.ok(Number(next) * 10_000 >= warmUpBytes + storedBytes);
   });

@@ -5,7 +5,7 @@ const credentials = /^bearer +([\w\-.~+/]+=*)$/i;
 
 /**
  * Extracts the token from an `authorization` header.
- * @param header If a request has several such headers, their values joined with commas.
+ * @param header The header's value. If a request has several such headers, pass their values joined with commas.
  * @throws {TokenError} "malformed": several credentials, a scheme other than Bearer, or no token.
  */
 export function bearerToken(header: string): string {

@@ -124,7 +124,7 @@ export class JwtVerifier {
       if (!isKeyError(error)) throw error;
       const newer = await this.#keySet.newerThan(keys);
       if (newer !== undefined) return await verifyWith(newer);
-      // The issuer may have a new key, but the key set can't be read now.
+      // The key set can't be read now, and the issuer may have a new key. So ask the caller to try again later.
       if (error.reason === "unknown_key" && this.#keySet.status.failure !== undefined) throw unavailable();
       throw error;
     }
@@ -196,7 +196,7 @@ export class JwtVerifier {
       throw malformed(`has a claim "sub" that is not a string of 1 to ${subjectMaxLength} printable characters`);
     }
     const roles = this.#rolesClaim === undefined ? [] : readRoles(payload, this.#rolesClaim);
-    // `jwtVerify` compares whole seconds.
+    // Round up to agree with `jwtVerify`, which compares whole seconds.
     const expiresAtMicros = toMicros(Math.ceil(exp + this.#clockToleranceS));
     const subject = { name: `jwt:${iss}:${sub}`, roles, isAdministrator: false };
     return { subject, expiresAtMicros, statedExpiryMicros: toMicros(exp) };

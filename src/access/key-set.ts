@@ -152,13 +152,13 @@ export class KeySet {
     const timeout = this.#clock.after(readTimeoutMs, () => abort.abort(late));
     try {
       const text = await this.#source.read(abort.signal);
-      // Keeping the same object keeps the cache of verified tokens valid.
+      // If the text is unchanged, keep the `#keys` object: the cache of verified tokens is tied to that object.
       if (text !== this.#text) this.#keys = await parseKeySet(text, this.#algorithms);
       this.#text = text;
       this.#readAtMs = beginMs;
       return undefined;
     } catch (error) {
-      // The error of an aborted read doesn't say why it was aborted.
+      // Report the signal's reason, because the error of an aborted read doesn't say why it was aborted.
       return messageOf(abort.signal.aborted ? abort.signal.reason : error);
     } finally {
       timeout.cancel();

@@ -26,8 +26,9 @@ export interface ProducerPosition {
   /** Number of the batch in its epoch, counted from 0. */
   readonly sequence: number;
   /**
-   * The time since the first attempt to send this batch. Set only when a producer retries its very first batch, because
-   * an earlier attempt may have stored that batch. This field is not stored with the batch.
+   * The time since the first attempt to send this batch. Set only for a retry of batch 0 that an earlier attempt may
+   * have stored. If the stream may have forgotten the producer in that time, it rejects the retry rather than risk a
+   * duplicate. This field is not stored with the batch.
    */
   readonly retryAgeMs?: number;
 }

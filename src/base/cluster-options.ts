@@ -13,11 +13,11 @@ export const bootstrapVotersMax = 12;
 export interface ClusterOptions {
   /** Address of the peer port. Port 0 picks a free one. */
   readonly peerListen: { readonly host: string; readonly port: number };
-  /** Addresses of other nodes, as `HOST:PORT` or `[IPV6]:PORT`. If empty, the node starts a new cluster. */
+  /** Addresses of other nodes, as `HOST:PORT` or `[IPV6]:PORT`. */
   readonly seeds: readonly string[];
   /**
    * At its first startup, the node waits until this many nodes are present, and they bootstrap a cluster. If this
-   * option is absent, the node joins an existing cluster.
+   * option is absent, the node joins an existing cluster through `seeds`, or starts a new one if `seeds` is empty.
    */
   readonly bootstrapExpect?: number;
   /** The node's location, for placement and for clients. */

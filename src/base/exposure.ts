@@ -34,7 +34,10 @@ export interface OpenClientPort {
   readonly anonymousMay: readonly string[] | undefined;
 }
 
-/** Exposures that the operator declared intentional. A peer port without certificates needs both flags. */
+/**
+ * Exposures that the operator declared intentional. A peer port without certificates counts as intentional only if
+ * both fields are true.
+ */
 export interface AcceptedExposure {
   readonly noTls: boolean;
   readonly noAuthentication: boolean;
@@ -55,7 +58,7 @@ export function exposuresOf({ clients, peers, accepted }: Openness): readonly Ex
 }
 
 function anonymousExposures({ isReachable, knowsCallers, anonymousMay }: OpenClientPort): readonly Exposure[] {
-  // A node that is configured to authenticate callers isn't meant to be open, even on loopback.
+  // Skip a loopback-only port, unless the node is configured to authenticate callers: then it isn't meant to be open.
   if (!isReachable && !knowsCallers) return [];
   if (anonymousMay === undefined) return knowsCallers ? [] : ["clients_without_authentication"];
   if (anonymousMay.includes("administer")) return ["anonymous_administrators"];

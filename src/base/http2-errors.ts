@@ -46,7 +46,7 @@ export function wasNotAccepted(error: unknown): boolean {
   // The remaining cases are errors of the runtimes' own clients.
   const code = errorCodeOf(error);
   const isRefused = code === "ERR_HTTP2_STREAM_ERROR" && error.message.includes("NGHTTP2_REFUSED_STREAM");
-  // Bun uses this code for a refused stream. All runtimes use it for a request made after GOAWAY.
+  // All runtimes report a request made after GOAWAY as ERR_HTTP2_GOAWAY_SESSION. Bun also uses it for a refused stream.
   return isRefused || code === "ERR_HTTP2_GOAWAY_SESSION" || wasNotAccepted(error.cause);
 }
 

@@ -4,7 +4,7 @@
 export interface Notice {
   /** A machine-readable identifier. A node has at most one notice of each kind. */
   readonly kind: string;
-  /** `problem`: callers or nodes are rejected now. `warning`: they may be rejected later. */
+  /** `problem`: callers or nodes are rejected now. `warning`: a risk, such as a certificate that expires soon. */
   readonly severity: "problem" | "warning";
   /**
    * A human-readable description, as a lower-case clause. It names files and settings, so only callers with the

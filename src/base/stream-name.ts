@@ -32,7 +32,7 @@ function nameFault(name: string): string | undefined {
 }
 
 /**
- * Checks that a new name or pattern contains no token secret, which lists, logs and metrics would expose.
+ * Checks that a new name or pattern contains no token secret, because names appear in listings, logs and metrics.
  * @throws {TailraceError} `invalid_field`, naming `field`.
  */
 export function checkNoSecret(name: string, field: string): void {

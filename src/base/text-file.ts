@@ -1,5 +1,5 @@
 /**
- * Decodes text files. An editor may add a byte-order mark, and PowerShell writes UTF-16.
+ * Decodes text files. Accepts a byte-order mark, which some editors add, and UTF-16, which PowerShell writes.
  * @module
  */
 import { viewOf } from "./bytes.ts";

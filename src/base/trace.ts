@@ -83,7 +83,7 @@ export interface BatchTrace {
 
 /** Carries the traces of appends from leaders to followers, without involving the Raft core. */
 export interface ReplicationTraces {
-  /** Called on the leader when a follower opens a session. The result tracks the traces sent in that session. */
+  /** Called on the leader when a follower opens a replication session. The result tracks that session's traces. */
   follower(peer: string): FollowerTraces;
   /** Called on a follower when a traced batch arrives from the leader. */
   received(peer: string, group: number, trace: BatchTrace, bytes: number): void;
@@ -101,7 +101,7 @@ export interface SentBatch {
 export interface FollowerTraces {
   /** Returns the traces to send with these batches. Undefined if there are none. */
   sending(group: number, batches: readonly SentBatch[]): BatchTrace[] | undefined;
-  /** The follower has synced all batches below `end`. */
+  /** The follower has synced all batches whose index is below `end`. */
   acknowledged(group: number, end: number): void;
   sessionEnded(): void;
 }

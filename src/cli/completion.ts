@@ -14,8 +14,9 @@ import { serverOption } from "./options.ts";
 
 /** Timeout for fetching stream names. It is short, because the shell is blocked meanwhile. */
 const streamsMaxMs = 1_000;
-/** The help placeholders and flags whose values are completed as stream names, or as paths. */
+/** The help placeholders and flags whose values are completed as stream names. */
 const streamValues = /^(stream|streams|--prefix|--streams)$/;
+/** The help placeholders whose values are completed as paths. */
 const pathValues = /^(file|folder|path|place|what)$/;
 
 /** Never rejects, and writes nothing to stderr. */

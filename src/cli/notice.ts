@@ -11,7 +11,7 @@ export function notice(text: string): void {
 
 /**
  * Writes complete lines to standard error. Removes token secrets, because the lines may be logged, and escapes control
- * characters, because they may quote user input.
+ * characters, because the lines may quote user input.
  */
 export function writeError(lines: string): void {
   standardError ??= new LineOutput(2);

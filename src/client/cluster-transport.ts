@@ -4,8 +4,8 @@
  *   request that confirms that the expected node answers there. As long as no address is confirmed, calls go to the
  *   configured addresses, and the nodes there forward them.
  * - A client reads its own appends, whichever node answers.
- * - A call is retried only if it changes nothing, or never reached a node.
- * - An idle client has no timers and no open connections, so it doesn't keep its process alive.
+ * - A call is retried only if it is a read, if it never reached a node, or if it is an append that stored nothing.
+ * - An idle client stops discovery and checks, so it doesn't keep its process alive.
  * @module
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";

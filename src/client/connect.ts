@@ -20,8 +20,8 @@ import { Token, type TokenSource } from "./token.ts";
 type Address = string | URL;
 
 /**
- * Maximum number of idle outboxes to keep. An outbox queues the appends to one stream, and is never evicted while any
- * of them is pending.
+ * Maximum number of idle outboxes to keep. An outbox queues the appends to one stream, and is never evicted while it
+ * has a pending append.
  */
 const outboxesMax = 1_000;
 
@@ -85,7 +85,7 @@ export class Tailrace {
       throw new TypeError(`Cannot send the token to ${exposed}: without TLS, others on the network can read it`);
     }
     const protocols = addresses.map((each) => new URL(each).protocol);
-    // Browsers prompt the user before a public page may call addresses in the local network.
+    // On a public page, skip discovered addresses in the local network: the browser would prompt the user about them.
     const isPublicPage = isPage() && !addresses.some(isLocal);
     const mayCall = (found: string) =>
       isHttp(found) &&

@@ -1,5 +1,6 @@
 /**
- * The error of a failed request. Its `kind` says whether the outcome is known.
+ * The error of a failed request. Its `kind` says how the request failed, and `nothingWritten` says whether an append
+ * certainly had no effect.
  * @module
  */
 import { Code, ConnectError } from "@connectrpc/connect";
@@ -34,7 +35,7 @@ export type Conflict =
   | { readonly kind: "staleEpoch"; readonly expected: ProducerPlace }
   /** Batches before this one are missing, or a new epoch didn't begin at 0. */
   | { readonly kind: "sequenceGap"; readonly expected: ProducerPlace }
-  /** The stream doesn't know the producer, and this was not its first batch. */
+  /** The stream doesn't know the producer, and this is not its first batch, or is a very late retry of that batch. */
   | { readonly kind: "unknownProducer"; readonly expected: ProducerPlace };
 
 /** A request failed. The message is one sentence without a full stop. */
@@ -79,7 +80,7 @@ export class RequestError extends Error {
   /**
    * Whether the append certainly had no effect. If the request may have reached a node, only the node's `detail` can
    * confirm this: a response without `detail` may come from a proxy that lost the node's response. `false` means that
-   * the outcome is unknown. This property says nothing about other requests.
+   * the outcome is unknown. This property is meaningful only for appends.
    */
   get nothingWritten(): boolean {
     if (this.kind === "unreachable") return true;

@@ -256,7 +256,7 @@ async function* messagesOf<O extends DescMessage>(
   const reader = response.body?.getReader();
   const frames = new Frames();
   const cancel = () => void reader?.cancel().catch(() => {});
-  // After a garbage collection, the `fetch` of Node 20 and 22 no longer reacts to its abort signal.
+  // Cancel the body explicitly: after a garbage collection, the `fetch` of Node 20 and 22 ignores its abort signal.
   limit.signal.addEventListener("abort", cancel);
   if (limit.signal.aborted) cancel();
   try {

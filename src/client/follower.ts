@@ -14,7 +14,7 @@ import { hasTooManyOpen, isCopyFailure, RequestError, toRequestError } from "./e
 import { atOffset, type Freshness, type ReadPart, readParts, recordsOf, type StartPosition } from "./reader.ts";
 import { backoffMs, lastTryMs, patientTriesMax, pause, Watchdog } from "./retry.ts";
 
-/** The `Freshness` options apply to the first read only. */
+/** The `Freshness` options apply to the first read request of each connection. */
 export interface FollowOptions extends Freshness {
   readonly stream: string;
   readonly start: StartPosition;
@@ -43,8 +43,8 @@ interface FollowPosition extends Freshness {
 }
 
 /**
- * Yields parts in order and without gaps, and returns when the signal aborts. While tailing, each part has one batch.
- * The first part of each connection may be empty.
+ * Yields parts (runs of consecutive batches) in order and without gaps, and returns when the signal aborts. While
+ * tailing, each part has one batch. The first part of each connection may be empty.
  * @throws {RequestError} if the node rejects the request (no such stream, deleted stream, deleted records), or if the
  * connection fails before the first response; `isPassing` says whether to retry. Later connection losses, nodes that
  * are not ready and throttling are retried internally.

@@ -103,7 +103,7 @@ export function postOver(
       for await (const part of body) {
         if (hasEnded) return;
         const drained = opened.write(part) ? undefined : writable();
-        // The node can work on a batch while the next one is encoded.
+        // Flush a large part now, so that the node can work on one batch while the next is encoded.
         if (part.length >= flushedMinBytes) opened.flush();
         await drained;
       }

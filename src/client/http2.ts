@@ -73,7 +73,7 @@ function postTo(address: string, tls: ClientTls): Post {
   const options = { clock: systemClock, tls, connectionWindowBytes, holdsProcess: false };
   const client = new Http2Client(new URL(address).origin, options);
   let openCalls = 0;
-  /** The process is kept alive while there are calls. */
+  /** Lets the process exit again. The process is kept alive while calls are open. */
   let releaseProcess = () => {};
   let idle: Timer | undefined;
   return (url, request) => {

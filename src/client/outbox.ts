@@ -2,8 +2,8 @@
  * Batches the appends of one client to one stream, and stores each append exactly once.
  * - Appends that arrive while a batch is in flight share the next batch. If the waiting appends don't fit into one
  *   batch and the transport supports pipelining, large batches are sent without waiting for earlier responses.
- * - A batch is retried until its outcome is known. If the outcome stays unknown, the next batch starts a new producer
- *   epoch, so that the lost batch can't be stored later.
+ * - A batch whose outcome is unknown is retried, up to `patientTriesMax` tries. If the outcome is still unknown, the
+ *   next batch starts a new producer epoch, so that the failed batch can't be stored after it.
  * @module
  */
 import { Code } from "@connectrpc/connect";
@@ -77,7 +77,7 @@ export class Outbox {
    * an earlier append to be encoded.
    */
   #encoding: Promise<unknown> | undefined;
-  /** Pending calls, including those whose values are being encoded. */
+  /** Number of pending `append` calls, including those whose values are being encoded. */
   openCalls = 0;
 
   constructor(options: OutboxOptions) {

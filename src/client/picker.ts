@@ -21,12 +21,13 @@ export interface PickedCall {
 }
 
 /**
- * Returns one of the nodes, or undefined to use a configured address. The reads of a stream stay on the chosen node as
- * long as that node responds.
+ * Returns one of the nodes. If it returns undefined, the client uses a configured address, except that an append may
+ * first look for the leader. The reads of a stream stay on the chosen node until that node fails, or another node
+ * becomes reachable.
  */
 export type Picker = (call: PickedCall, nodes: readonly ReachableNode[]) => ReachableNode | undefined;
 
-/** Latencies that differ by less than this count as equal. */
+/** A node counts as equally fast if its latency is at most twice the lowest latency, plus this margin. */
 const latencySlackMs = 5;
 
 /**

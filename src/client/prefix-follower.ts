@@ -66,15 +66,17 @@ interface OpenTail {
   readonly positions: readonly StreamPosition[];
   readonly frames: AsyncIterator<TailResponse>;
   readonly abort: AbortController;
-  /** The pending frame. `waitedMs` is the time spent waiting for it. */
+  /** The pending frame. */
   next: Promise<IteratorResult<TailResponse>> | undefined;
+  /** Time spent waiting for the pending frame. */
   waitedMs: number;
 }
 
 /** Maximum number of streams in a tail. By default a node accepts 100 (`tail_max_streams`). */
 const tailedMax = 100;
-/** Interval between listings. After a slow listing, the pause is `listPauseFactor` times its duration. */
+/** Interval between periodic listings. */
 const listEveryMs = 2_000;
+/** The pause after a listing is at least this many times the listing's duration. */
 const listPauseFactor = 5;
 const pageSize = 1_000;
 /** Maximum number of starting positions that are committed concurrently. */

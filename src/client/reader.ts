@@ -68,7 +68,7 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
       form: Form.PAYLOAD,
       maxRecords: left > requestMaxRecords ? 0 : left,
       streamId,
-      // A different node may respond, and may lag behind the first one.
+      // Later requests wait for `endOffset`, because they may reach a node that lags behind the first node.
       ...(endOffset === undefined
         ? freshnessOf(options)
         : { endOffset, atLeastOffset: endOffset, waitMs: offsetMaxWaitMs }),

@@ -1,5 +1,6 @@
 /**
- * Processes the records of a stream together with the other workers of a group. Each record is leased to one worker.
+ * Processes the records of a stream together with the other workers of a consumer group. Each record is leased to one
+ * worker.
  * - A record counts toward `concurrency` until it is acknowledged, which bounds the unacknowledged records.
  * - Leases are extended while the `work` callback runs. If extending fails for too long, another worker gets the
  *   record.
@@ -46,7 +47,10 @@ const retryDelayMs = 1_000;
 /** The redelivery delay starts at one second, and doubles up to this limit. */
 const releaseMaxMs = 5 * 60_000;
 
-/** Resolves when the signal has aborted. @throws {RequestError} The node has rejected the worker. */
+/**
+ * Resolves when `context.signal` has aborted and the records in progress are finished.
+ * @throws {RequestError} The node has rejected the worker.
+ */
 export async function runWorker(context: WorkContext): Promise<void> {
   const { client, stream, group, concurrency = 10, leaseMs = 0, signal = new AbortController().signal } = context;
   if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > 1_000) {
@@ -91,7 +95,8 @@ export async function runWorker(context: WorkContext): Promise<void> {
     } catch (error) {
       const why = toRequestError(error, stop);
       const canWait = streamId !== undefined || failedTries + 1 < patientTriesMax;
-      // The calls of a lost connection may still count toward the node's limit of open calls.
+      // After a failed try, a "too many open calls" error is retried too: the calls of a lost connection may still
+      // count toward the node's limit.
       const isThrottled = why.isThrottled || (failedTries > 0 && hasTooManyOpen(why));
       if (isThrottled || (why.isPassing && canWait)) {
         await pause(Math.max(why.retryAfterMs, backoffMs(failedTries++)), stop);

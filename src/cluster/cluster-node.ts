@@ -267,7 +267,7 @@ export class ClusterNode {
       const isStopped = () => this.#isClosed;
       await rebuildMeta({ folder, clusterId, membership, net: this.#net, clock: systemClock, isStopped });
     }
-    // A node whose catalogue was rebuilt knows no streams until it hears from a leader.
+    // A node whose catalogue was rebuilt must wait for a leader, because it knows no streams until it hears from one.
     const mayServeLeaderless = !isMetaCorrupt && (known !== undefined || createsCluster);
     return this.#replicate(folder, { clusterId, membership, mayServeLeaderless });
   }

@@ -27,12 +27,15 @@ export function leaderOf(g: Group): NodeId | undefined {
   return g.leaderHint === null ? undefined : nodeOf(g.leaderHint);
 }
 
-/** Whether the group has a leader. A non-voter may follow another follower without knowing which node leads. */
+/**
+ * Whether the group has a leader. This can be true while `leaderOf` is undefined, because a non-voter may follow
+ * another follower without knowing which node leads.
+ */
 export function isLed(g: Group): boolean {
   return leaderOf(g) !== undefined || upstreamOf(g)?.isAccepted === true;
 }
 
-/** Whether the replica is the only voter. A sole voter becomes the leader on the next append. */
+/** Whether the replica is the only voter. It then counts as the leader, because the next append makes it the leader. */
 function isSoleVoter({ role, self, log }: Group): boolean {
   return role.kind !== "stopped" && log.voters.every((voter) => voter === self);
 }

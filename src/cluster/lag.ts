@@ -20,7 +20,7 @@ export interface LedGroup {
 /** The group in which a node lags most. */
 interface Worst {
   readonly led: LedGroup;
-  /** Undefined if the stream was placed on the node, but its replica has no vote and has not fetched yet. */
+  /** Undefined if the node is in the stream's placement but is not yet a voter and has never fetched. */
   readonly follower: FollowerStatus | undefined;
   readonly batches: number | undefined;
   streams: number;

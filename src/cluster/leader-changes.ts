@@ -118,7 +118,7 @@ async function applyPlacements(context: AdminContext, placements: readonly Place
   await context.committed(what, streams.place(placements));
   const isDone = ({ id, nodes: [first] }: Placement) => {
     const g = driver.core.group(id);
-    // Without a local replica, this node can't check the result.
+    // Without a local replica, this node can't check the result, so the transfer counts as done.
     return g === undefined || leaderOf(g) === first;
   };
   await context.until(() => placements.every(isDone));

@@ -30,8 +30,8 @@ export interface LostMajority {
   /** Nodes that hold another copy of the stream but don't respond. */
   readonly missing: readonly NodeId[];
   /**
-   * True if recovery has to wait: the chosen copy has not resumed yet, a copy is being opened, or a copy still reports
-   * a leader.
+   * True if recovery has to wait: the copy that a recovery has already chosen has not resumed yet, a copy is being
+   * opened or is on a node that doesn't respond, or a copy still reports a leader.
    */
   readonly isPending: boolean;
 }
@@ -118,9 +118,9 @@ function unseen({ answers }: CopiesSeen, replicas: readonly ReplicaId[]): Pick<L
 }
 
 /**
- * Handles a stream for which no node reported a copy. The stream is lost if all nodes in its placement are lost. If at
- * least half of them are lost and another one doesn't answer, the result is pending, because that node may still have a
- * copy.
+ * Handles a stream for which no node reported a copy. The stream is lost if all nodes in its placement were declared
+ * lost and none of them answers. If at least half of them were declared lost and another one doesn't answer, the result
+ * is pending, because that node may still have a copy.
  */
 function withoutCopies(stream: StoredStream, { lostNodes, answers }: CopiesSeen): LostMajority | undefined {
   const { nodes } = stream;

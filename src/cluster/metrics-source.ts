@@ -56,7 +56,7 @@ export function metricsSource({ driver, streams, watch, underReplicated, members
       const counts = { alive: 0, suspect: 0, dead: 0, left: 0 };
       const known = members();
       for (const { state } of known) counts[state] += 1;
-      // Gossip doesn't know a voter that has been down since the other nodes started.
+      // Gossip doesn't know a voter that has been down since the other nodes started. Count such a voter as dead.
       const voters = new Set(driver.core.group(metaGroup)?.log.voters.map(nodeOf));
       for (const { id } of known) voters.delete(id);
       counts.dead += voters.size;

@@ -69,8 +69,8 @@ export class PeerHealthCache {
 }
 
 /**
- * Whether a node with this health can take leadership. A stopping node has just handed its leadership over, and a node
- * with a full disk would reject appends.
+ * Whether a node with this health can take leadership. A starting node can't. Nor can a stopping node, which has just
+ * handed its leadership over, or a node with a full disk, which would reject appends.
  * @param health Undefined if the node didn't answer in time. Such a node can still lead: it is fetching from the
  *   leader, so it is slow, not down.
  */

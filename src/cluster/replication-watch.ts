@@ -27,8 +27,9 @@ export interface ReplicationWatchOptions {
 const heartbeatsMax = 256;
 
 export class ReplicationWatch {
-  /** Number of elections that local replicas have started, and number that they have won. */
+  /** Elections that local replicas have started. */
   elections = 0;
+  /** Elections that local replicas have won. */
   electionsWon = 0;
   /** Leaders that local replicas have seen, whether on this node or another. Each group and term counts once. */
   leaders = 0;

@@ -22,7 +22,10 @@ import { revokeVote } from "./voter-changes.ts";
 const what = "Cannot recover streams";
 /** Time to wait for the recovered streams. There may be thousands, and each needs an election. */
 const recoveryMaxMs = 30_000;
-/** Time for gossip to find the named nodes. A node that died before this one started stays unknown. */
+/**
+ * Maximum wait for gossip to find the nodes that the operator declared lost. The wait needs a limit, because gossip may
+ * never find a node that died before this node started.
+ */
 const gossipMaxMs = 5_000;
 /** Maximum number of decisions in one batch of `_meta`. */
 const decisionsMax = 500;
@@ -42,7 +45,7 @@ export async function recoverStreams(
   await context.until(() => lostNodes.every(isKnown), gossipMaxMs);
   let seen = await scan();
   const isSilent = (answers: ReadonlyMap<NodeId, NodeCopies>, node: NodeId) => !answers.has(node) && context.isUp(node);
-  // A node that has just started will report its copies in a moment.
+  // Wait for copies that are still being opened: a node that has just started will report them in a moment.
   const isOpening = ({ best, missing, isPending }: LostMajority) => !best && isPending && missing.length === 0;
   await context.until(async () => {
     const { answers, found } = seen;
@@ -106,7 +109,7 @@ async function askAll(
   const members = context.members().map(({ id }) => id);
   const all = [...new Set([...members, ...lostNodes])];
   const ask = async (node: NodeId) => {
-    // A node that is starting lists only the copies that it has opened so far.
+    // Note which nodes have finished starting: a starting node lists only the copies that it has opened so far.
     const health = await context.healthOf(node);
     if (health?.kind === "serving" || health?.kind === "degraded") started.add(node);
     const copies = await context.dependencies.copiesOf(node, all);
@@ -123,7 +126,7 @@ function wasDeclaredLost(context: AdminContext, node: NodeId): boolean {
   return context.streams.chosenVoters.lostDisks.some((disk) => disk.startsWith(`${node}/`));
 }
 
-/** Rejects the request if a named node is unknown or still has its data. */
+/** Rejects the request if one of `lostNodes` is unknown or still has its data. */
 function checkLost(
   context: AdminContext,
   lostNodes: readonly NodeId[],

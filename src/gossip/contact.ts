@@ -1,9 +1,9 @@
 /**
  * Finds other members: through the seeds at first, and again after a partition has healed.
- * A member that was declared dead gets occasional sync requests until its tombstone expires. If the member is in fact
- * alive, it refutes the claim, and the two sides of the partition merge. Seeds that match no member's address are
- * contacted too. This merges groups that never knew each other, and recovers a cluster whose addresses have all
- * changed.
+ * A member that was declared dead gets occasional requests to sync (exchange member lists, see `sync.ts`) until its
+ * tombstone expires. If the member is in fact alive, it refutes its death, and the two sides of the partition merge.
+ * Seeds that match no member's address are contacted too. This merges sets of members that never knew each other, and
+ * recovers a cluster whose addresses have all changed.
  * @module
  */
 import { clusterSize, type Gossip, reportLimit } from "./state.ts";
@@ -47,7 +47,7 @@ export function contactLost(g: Gossip): void {
   if (g.nowMs < g.nextContactMs) return;
   g.nextContactMs = g.nowMs + g.settings.contactIntervalMs * (0.5 + g.random());
   if (g.sync.kind === "asking") return;
-  // rule contact-the-dead: after a partition each side considers the other dead
+  // rule contact-the-dead: each side of a partition considers the other side dead
   const lost = [...lostMembers(g), ...unknownSeeds(g)];
   // Per interval, the whole cluster makes about one attempt for each lost member, regardless of the cluster's size. A
   // member tries in every interval if it has few peers left, or if its local health is poor, which suggests that it is

@@ -1,7 +1,7 @@
 /**
  * Failure detection: each period probes one member, first directly and then through others (SWIM 3.1).
  * Members are probed round-robin in a random order (SWIM 4.3), so each is probed once per round.
- * Pings and acks also carry any rumor that the receiver is suspected or dead, so that it can refute the rumor at once.
+ * Pings and acks also tell their receiver if it is suspected or considered dead, so that it can refute that at once.
  * @module
  */
 import { improveHealth, scaleByHealth, worsenHealth } from "./health.ts";
@@ -174,7 +174,8 @@ function failProbe(g: Gossip, { target, asked, nacks }: Probe & { kind: "indirec
   if (!member) return;
   const { info, incarnation } = member;
   suspect(g, { id: target, instance: info.instance, incarnation }, g.self.id);
-  // rule sync-after-unconfirmed-failure: a single lost message may be the cause, and the next ping can be a round away
+  // rule sync-after-unconfirmed-failure: without a nack, a single lost message may be the cause. So send the target
+  // the suspicion in a sync request (`contactDoubted`), because its next ping can be a whole round away
   if (nacks.size === 0) g.doubted = target;
 }
 

@@ -1,5 +1,6 @@
 /**
- * Applies rumors and sync entries to the view. All members order claims in the same way, so their views converge.
+ * Updates this member's view from rumors, and from the entries of other members' views (`sync.ts`). All members order
+ * claims in the same way, so their views converge.
  * - A higher incarnation overrides a lower one, even if it belongs to another process with the same id.
  * - Within an incarnation, alive < suspect < dead < left. Only a member itself raises its incarnation.
  * - Only claims that changed the view are broadcast.
@@ -63,7 +64,8 @@ export function mergeEntries(
         applyRumors(g, [{ kind: "suspect", ...claim, by: from }]);
         break;
       case "dead":
-        // rule dead-may-refute: after a partition a member that is dead in another view may be alive in this one
+        // rule dead-may-refute: if this view lists the process as live, only suspect it, so that it can refute the
+        // claim. The sender may have declared it dead during a partition
         if (g.view.members.get(info.id)?.info.instance === info.instance) suspect(g, claim, from);
         else applyTombstone(g, { info, incarnation, how: "dead", ageMs }, { by: from, shouldBroadcast });
         break;

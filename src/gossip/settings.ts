@@ -37,7 +37,7 @@ export interface GossipSettings {
   readonly gossipFanout: number;
   /** Each member sends a rumor `retransmitMult` × log10(members) times (SWIM 4.1: lambda). */
   readonly retransmitMult: number;
-  /** Average interval between syncs with a random member. */
+  /** Average interval between syncs. In a sync, this member exchanges member lists with a random other member. */
   readonly syncIntervalMs: number;
   /** How long a sync waits for its next message. Also the average delay between attempts to join. */
   readonly syncTimeoutMs: number;
@@ -45,7 +45,7 @@ export interface GossipSettings {
   readonly contactIntervalMs: number;
   /** How long members that died or left are remembered. */
   readonly tombstoneMs: number;
-  /** Minimum interval between reports of a name conflict, and between attempts to regain the name. */
+  /** Minimum interval between reports that another process uses this member's id, and between attempts to regain it. */
   readonly conflictIntervalMs: number;
   /** Maximum duration of a graceful leave. */
   readonly leaveMs: number;

@@ -68,7 +68,7 @@ export interface Relay {
   nackMs: number;
 }
 
-/** A sync that this member started. */
+/** A sync (an exchange of views, see `sync.ts`) that this member started. */
 export type Sync =
   | { readonly kind: "idle" }
   | {

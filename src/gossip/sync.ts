@@ -44,7 +44,7 @@ export function syncPeriodically(g: Gossip): void {
   const { syncIntervalMs, syncTimeoutMs } = g.settings;
   syncAfter(g, g.earlySyncs > 0 ? syncTimeoutMs : syncIntervalMs);
   const [member] = g.view.pick(1, () => true);
-  // rule compare-views
+  // rule compare-views: sync with the picked member, if there is one
   if (!member) return;
   g.earlySyncs = Math.max(0, g.earlySyncs - 1);
   startSync(g, member.info.peerAddress);

@@ -38,7 +38,10 @@ export interface Claim {
   readonly incarnation: number;
 }
 
-/** One member of a view, as sent in a sync. `ageMs` is the age of a tombstone, and 0 for a live member. */
+/**
+ * One member of a view, as sent when two members exchange their views (a sync, see `sync.ts`). `ageMs` is the age of a
+ * tombstone, and 0 for a live member.
+ */
 export interface Entry {
   readonly info: MemberInfo;
   readonly incarnation: number;
@@ -138,7 +141,7 @@ export interface Conflict {
   readonly id: NodeId;
   readonly ownAddress: string;
   readonly otherAddress: string;
-  /** The process that holds the name now. The other process doesn't take part in the cluster. */
+  /** The process that holds the id now. The other process doesn't take part in the cluster. */
   readonly heldBy: "self" | "other";
 }
 

@@ -1,12 +1,12 @@
 /**
  * The file system operations that the log needs. docs/disk.md lists what they guarantee, and what they don't. Paths are
- * absolute. Every call may throw `DiskError`, which is permanent. Calls that need space may throw `NoSpaceError`
+ * absolute. Every call may throw `DiskError`, which is fatal. Calls that need space may throw `NoSpaceError`
  * (base/disk-errors.ts).
  * @module
  */
 
 export interface OpenOptions {
-  /** Creates the file if it is missing. Otherwise, opening a missing file returns `undefined`. */
+  /** Whether to create the file if it is missing. If false, opening a missing file returns `undefined`. */
   readonly create: boolean;
 }
 
@@ -40,7 +40,7 @@ export interface Disk {
   rename(from: string, to: string): Promise<void>;
   /** Removes a file, or a folder recursively. A missing path is not an error. */
   remove(path: string): Promise<void>;
-  /** Makes the entries of a folder durable. */
+  /** Makes the names in a folder durable, but not the contents of its files. */
   syncFolder(path: string): Promise<void>;
   space(path: string): Promise<DiskSpace>;
   /** Locks a folder. Returns `undefined` if it is already locked. */

@@ -29,7 +29,7 @@ export function inspectionOf(dataFolder: string): Inspection {
   };
 }
 
-/** Nodes that share a process share its profiler. */
+/** Module-level, because nodes that share a process also share its profiler. */
 let isProfiling = false;
 
 async function exclusively<T>(profile: () => Promise<T>): Promise<T> {

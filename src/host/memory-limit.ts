@@ -8,15 +8,16 @@ import * as os from "node:os";
 import * as path from "node:path";
 
 /**
- * The lowest limit of the process's control group and of its ancestors, or else the machine's memory. Limits may change
- * at any time.
+ * The lowest limit of the process's control group and of its ancestors, or else the machine's memory. The result is not
+ * cached, because limits may change at any time.
  */
 export function memoryLimitBytes(): number {
   let limit = os.totalmem();
   for (const [, controllers = "", group = ""] of read("/proc/self/cgroup").matchAll(/^\d+:([^:]*):(\/.*)$/gm)) {
     const isVersion2 = controllers === "";
     if (!isVersion2 && !controllers.split(",").includes("memory")) continue;
-    // A container may have its own group at the root of the mount. Then the subfolders in the group's path don't exist.
+    // Walk up to the root, skipping missing folders. In a container, the process's cgroup may be the root of the mount,
+    // and then the subfolders in the cgroup's path don't exist.
     for (let folder = group; ; folder = path.posix.dirname(folder)) {
       const file = isVersion2 ? `${folder}/memory.max` : `/memory${folder}/memory.limit_in_bytes`;
       const bytes = Number(read(`/sys/fs/cgroup${file}`));

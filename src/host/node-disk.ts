@@ -36,7 +36,7 @@ async function makeFolder(path: string, { isPrivate }: FolderOptions = { isPriva
   await makeFolders(path, isPrivate ? 0o700 : 0o777).catch(failWith("Cannot create the folder", path));
 }
 
-/** Replaces `mkdir` with the `recursive` option, because on Node that misreports a read-only volume as ENOENT. */
+/** Also creates missing parents. Avoids `mkdir`'s `recursive` option, which on Node misreports EROFS as ENOENT. */
 async function makeFolders(path: string, mode: number): Promise<void> {
   try {
     await makeOneFolder(path, mode);

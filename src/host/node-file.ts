@@ -89,7 +89,8 @@ export class NodeFile implements DiskFile {
     while (position < end) {
       const some = rest.length > partsMax ? rest.slice(0, partsMax) : rest;
       const written = onThisThread ? this.#writeInline(some, position) : await this.#writeInPool(some, position);
-      // A write may be short, at a size limit or on a full volume. The next call then fails with the reason.
+      // A write may be short, at a size limit or on a full volume. The loop continues, and the next write fails with
+      // the reason. A write of 0 bytes is an error, because the loop might never end.
       if (written === 0) throw new NoSpaceError(`Cannot write to ${this.#path}: the system wrote no more bytes`);
       position += written;
       if (position < end) rest = after(rest, written);

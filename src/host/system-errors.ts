@@ -51,8 +51,8 @@ export function syncFailure(path: string, error: unknown): DiskError {
 }
 
 /**
- * Whether the volume of a path has free space but no free inode. If the folder doesn't exist, its ancestors are
- * checked. Some file systems have no fixed number of inodes, and report 0.
+ * Whether the volume of a path has free space but no free inode. If the path's folder doesn't exist, its ancestors are
+ * checked. False for a file system that has no fixed number of inodes, and so reports a total of 0.
  */
 function hasNoInodes(path: string): boolean {
   const folder = dirname(path);

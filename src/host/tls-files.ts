@@ -212,10 +212,10 @@ async function exposedKeysIn({ key, ca }: TlsPaths): Promise<ExposedKeys> {
 
 /**
  * Kubernetes and Docker mount secrets read-only. The mode of such a file can't be changed, and only the container sees
- * the file, so a warning would be pointless.
+ * the file, so a warning that it is world-readable would be pointless.
  */
 async function isReadOnlyVolume(path: string): Promise<boolean> {
-  // Deno's `access` doesn't detect a read-only volume.
+  // Try to open the file for writing, because Deno's `access` doesn't detect a read-only volume.
   const failure = await open(path, "r+").then(
     (file) => file.close(),
     (error) => error,

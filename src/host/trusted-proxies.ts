@@ -7,7 +7,7 @@ import { RecentValues } from "../base/recent-values.ts";
 
 export const trustedProxiesHint = "Use IP addresses or CIDR ranges, such as 10.0.0.5,192.168.0.0/16,fd00::/8";
 
-/** Size of the cache of decisions. A check takes up to 6 µs on Node and Deno. */
+/** Maximum number of cached results of `has`. An uncached check takes up to 6 µs on Node and Deno. */
 const decisionsMax = 10_000;
 
 export class TrustedProxies {

@@ -91,7 +91,7 @@ const pieceMaxBytes = 64 << 10;
 
 /**
  * A 401 response must name an authentication scheme (RFC 9110, section 15.5.2). No scheme exists for client
- * certificates.
+ * certificates, so the default is Bearer even if the client needs a certificate.
  */
 const challenge = 'Bearer realm="tailrace"';
 
@@ -204,7 +204,8 @@ export abstract class Exchange {
   }
 
   /**
-   * Calls `listener` once: with true if the whole response was written, with false if the client disconnected first.
+   * Calls `listener` once: with true if the whole response was written, with false if the client disconnected first or
+   * the exchange was reset. If the exchange is already closed, for any reason, the call is immediate and passes false.
    */
   whenClosed(listener: (isComplete: boolean) => void): void {
     if (this.#isClosed) listener(false);

@@ -506,7 +506,8 @@ class ClientSocket implements ClientEvents {
     const { goAwayMessage, goAwayCode } = this.connection;
     const isTlsMissing = goAwayCode === ErrorCode.inadequateSecurity;
     let failure = isTlsMissing ? new TlsRequiredError(goAwayMessage) : this.#failure;
-    // In TLS 1.3 a server rejects the client's certificate after the handshake, and its alert may be lost.
+    // In TLS 1.3 a server rejects the client's certificate after the handshake, and its alert may be lost. So an
+    // unexplained close right after the handshake is reported as a TLS problem.
     const hasTls = this.#options.tls !== undefined && !this.#isHandshaking;
     if (hasTls && !this.#isReady && isClosedByPeer(failure)) failure = new ClosedAfterTlsError();
     if (this.#isReady && !isTlsMissing) {

@@ -66,10 +66,11 @@ export class Http2ServerSocket implements ServerEvents {
 
   /**
    * Asks the client to open its next calls on another connection.
-   * @param isOverdue Sends the GOAWAY at once, instead of with the next response.
+   * @param isOverdue Sends the GOAWAY at once, instead of waiting for the open calls to end.
    */
   leave(isOverdue: boolean): void {
-    // A stopping port closes its connections itself, once the clients have read their responses.
+    // If the server is stopping, leave the connection open: the server closes its connections itself, once the clients
+    // have read their responses.
     this.#connection.leave({ closes: !this.#options.isStopping?.(), isOverdue });
     this.#socket.flushSoon();
   }

@@ -31,7 +31,7 @@ export class NodeExchange extends Exchange {
   readonly #incoming: Incoming;
   readonly #outgoing: Outgoing;
   #reader: BodyReader | undefined;
-  /** Bytes that a paced reader has received but not processed. */
+  /** Bytes that the reader has received, but not yet reported as processed with `taken`. Only if it sets `isPaced`. */
   #heldBytes = 0;
   #isSocketPaused = false;
 

@@ -85,7 +85,7 @@ interface Connection {
 
 /** The HTTP/2 preface begins with these letters, and no HTTP/1.1 method does. */
 const http2Start = "PRI";
-/** Initial flow-control window of an HTTP/2 call. It counts toward the memory for requests. */
+/** Initial flow-control window of an HTTP/2 call. Unprocessed data counts toward `request_bodies_max_bytes`. */
 const firstWindowBytes = 1 << 20;
 /** Interval of the sweep, which checks all connections for idleness and expiring certificates, and sends pings. */
 const sweepIntervalMs = 5_000;
@@ -300,7 +300,7 @@ export class Port {
     });
   }
 
-  /** Answers a TLS handshake with a plain HTTP error. A node on which TLS is optional then retries without TLS. */
+  /** Answers a TLS handshake with a plain HTTP error. A peer node with optional TLS then retries without TLS. */
   #rejectHandshake(socket: net.Socket): void {
     this.#options.onTlsFailure?.("unexpected_tls", socket.remoteAddress ?? "", "");
     this.#options.onGarbage?.(socket.remoteAddress ?? "", "a TLS handshake, but the port has no certificate");

@@ -122,7 +122,8 @@ function failureOf(error: NodeJS.ErrnoException): TlsFailure {
 
 function contextOf({ keys: { cert, key, ca } }: TlsFrontOptions["files"]): tls.SecureContextOptions {
   const context = { cert, key, minVersion: "TLSv1.2" } as const;
-  // No session tickets: a resumed session presents no certificate, so the old one would stay in use after a renewal.
+  // No session tickets: a client that resumes a session presents no certificate, so its old certificate would stay in
+  // use after a renewal.
   return ca === undefined ? context : { ...context, ca, secureOptions: constants.SSL_OP_NO_TICKET };
 }
 

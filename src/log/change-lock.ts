@@ -23,7 +23,7 @@ export class ChangeLock {
   readonly #context: LogContext;
   readonly #events: ChangeEvents;
   #changes: Promise<void> = Promise.resolve();
-  /** Number of running and waiting changes. */
+  /** Number of changes that are running or waiting for writes to end. Changes queued behind them don't count. */
   #changing = 0;
   /** Number of changes started since the log was opened. */
   #changesBegun = 0;

@@ -52,8 +52,8 @@ export class CommitIndex {
   async #readOffset(index: number): Promise<void> {
     const log = this.#log;
     const { logNumber } = log;
-    // The read fails if the log was removed, is corrupt, or has failed. The log's readers get that error anyway. The
-    // next `set` tries again.
+    // The read fails if the log was removed, is corrupt, or has failed. Ignore the error, because the log's readers get
+    // it anyway. The next `set` tries again.
     const offset = await this.#owner.offsetAt(index).catch(() => undefined);
     this.#reading = undefined;
     if (offset === undefined || log.logNumber !== logNumber) return;

@@ -42,7 +42,8 @@ export async function proofOfCorruption(
   if (far !== undefined) return `a valid batch follows at byte ${far}`;
   const { index } = broken.end;
   const later = files.filter(({ firstIndex }) => firstIndex > segment.firstIndex);
-  // rule sealed-segments-are-whole: a segment is synced before the next one begins
+  // rule sealed-segments-are-whole: a segment is synced before the next one begins, so missing batches prove
+  // corruption. None are missing if a later segment begins at `index`
   if (later.some(({ firstIndex }) => firstIndex === index)) return undefined;
   const next = later.find(({ firstIndex, hasValidStart }) => hasValidStart && firstIndex > index);
   if (next === undefined) return undefined;

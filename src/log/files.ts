@@ -53,9 +53,7 @@ export async function readAt(file: DiskFile, position: number, length: number): 
   return bytes.subarray(0, await file.read(bytes, position));
 }
 
-/**
- * The entries of a folder whose names are numbers: groups, logs or journal files. Entries with other names are ignored.
- */
+/** Lists a folder, and returns only the names that are numbers. Groups, logs and journal files have such names. */
 export async function numberedNames(disk: DiskReads, folder: string): Promise<string[]> {
   return ((await disk.list(folder)) ?? []).filter((name) => /^\d+$/.test(name));
 }

@@ -13,7 +13,7 @@ export class FolderSyncs {
     this.#counts = counts;
   }
 
-  /** Makes the current entries of a folder durable. */
+  /** Makes a folder's current list of files and subfolders durable. */
   sync(path: string): Promise<void> {
     const running = this.#running.get(path);
     if (!running) return this.#start(path);

@@ -195,7 +195,7 @@ export const indexFile = {
   entryPositionAt: 24,
   /** Smallest distance between two entries, in bytes of the segment. */
   interval: 4096,
-  /** The entries are followed by the index of each control batch. */
+  /** The entries are followed by the log index of each control batch (a batch without records). */
   controlBytes: 8,
 } as const;
 

@@ -15,9 +15,9 @@ export interface Frame {
   readonly number: number;
   readonly incarnation: number;
   readonly freed: number;
-  /** Number of journal files when it was written. */
+  /** Number of journal files when the frame was written. */
   readonly files: number;
-  /** Synced size of its file when it was written; 0 if the writer didn't record it. */
+  /** Synced size of the frame's file before the frame was written; 0 if the writer didn't record it. */
   readonly allocatedBytes: number;
   /** Position in the file. For a replay, it is converted to a position in the whole journal (a ring position). */
   readonly position: number;
@@ -85,7 +85,7 @@ export class FrameReader {
 
   /**
    * The first valid frame at or after `from` whose number is above `number`. A torn write is never followed by such a
-   * frame.
+   * frame, so finding one after an invalid frame proves corruption.
    */
   async validFrameBeyond(from: number, number: number): Promise<Frame | undefined> {
     for await (const frame of this.framesBeyond(from)) if (frame.number > number) return frame;

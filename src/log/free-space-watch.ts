@@ -11,12 +11,12 @@ import type { Disk, DiskSpace } from "../host/disk.ts";
 const checkEveryMs = 500;
 const gibibyte = 1 << 30;
 /**
- * After the disk has rejected an append, it counts as full for this long. This is the only way to detect an exhausted
+ * The disk counts as full for this long after it has rejected an append. Only such a rejection reveals an exhausted
  * quota or too many open files.
  */
 const rejectedForMs = 30_000;
 
-/** Tracks whether there is space for appends. Its view is at most half a second old. */
+/** Tracks whether there is space for appends. `rejection()` starts a new check if the last one is half a second old. */
 export class FreeSpaceWatch {
   readonly #disk: Disk;
   readonly #clock: Clock;

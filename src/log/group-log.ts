@@ -298,7 +298,8 @@ export class JournaledLog implements GroupLog {
   async segmentBelow(offset: number): Promise<number> {
     const { state, segments } = this;
     const found = await this.#read(() => segments.lastBelow(offset));
-    // The checkpoint that begins the newest segment might not have been synced to that segment's file yet.
+    // The checkpoint that begins the newest segment might not have been synced to that segment's file yet. So go no
+    // further than the last segment with synced batches.
     return Math.max(Math.min(found ?? 0, state.flushed.segment), state.base.index);
   }
 

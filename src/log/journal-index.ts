@@ -21,9 +21,11 @@ import { UnflushedBatches } from "./unflushed.ts";
 /** The state of the journal once a clean stop has synced the clean frame. */
 export interface StoppedJournal {
   readonly fileBytes: number;
-  /** File, position and length of the clean frame. */
+  /** Number of the file that holds the clean frame. */
   readonly slot: number;
+  /** Position of the clean frame in that file. */
   readonly position: number;
+  /** Length of the clean frame. */
   readonly bytes: number;
   /** Maps each file's number to the number of its first frame, or to 0 if the file is free. */
   readonly firstFrames: ReadonlyMap<number, number>;

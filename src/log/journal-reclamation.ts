@@ -20,8 +20,9 @@ interface FileReclamation {
   /** Logs to flush, largest first. */
   readonly toFlush: JournaledLog[];
   readonly relocation: Relocation;
-  /** Bytes to flush in total (`allBytes`), and bytes whose flush has not begun (`leftBytes`). */
+  /** Bytes to flush in total. */
   readonly allBytes: number;
+  /** Bytes whose flush has not begun. */
   leftBytes: number;
   running: number;
   isRelocating: boolean;

@@ -138,7 +138,7 @@ export class JournalReplay {
         truncate(group, readSegmentPosition(record.body), (record.flags & recordHeader.cutsSegments) !== 0);
         return;
       case RecordKind.cutDone:
-        // rule truncate-once
+        // rule truncate-once: the files were truncated already, and doing it again would destroy later batches
         group.state.openTruncation = undefined;
         return;
       case RecordKind.base:
@@ -253,7 +253,7 @@ function truncate(group: ReplayedGroup, flushed: SegmentPosition, intoSegments: 
 function replaceLog(group: ReplayedGroup, record: FrameRecord): void {
   const { base, flushed } = readLogBegin(record.body);
   group.logNumber = record.logNumber;
-  // rule new-log-has-no-tail
+  // rule new-log-has-no-tail: the old log's unflushed batches don't carry over to the new log
   group.unflushed = new UnflushedBatches(flushed.end.index);
   group.end = flushed.end;
   group.expectedEnd = undefined;

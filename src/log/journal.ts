@@ -117,7 +117,7 @@ export class Journal {
     return this.#ring.usedBytes;
   }
 
-  /** Calls `contribute` for the next frame. All calls in one turn of the event loop share a frame. */
+  /** Calls `contribute` for the next frame. Contributors submitted by the same callback share a frame. */
   submit(contributor: Contributor): void {
     this.#ready.add(contributor);
     if (contributor.urgent) this.#onUrgent?.();

@@ -8,8 +8,8 @@ import type { Disk } from "../host/disk.ts";
 import { numberedNames } from "./files.ts";
 
 /**
- * Removes the folder of a group. Unless the disk is full, it is first moved to `leftover/`, so that it disappears
- * atomically.
+ * Removes the folder of a group. The folder is first moved to `leftover/`, so that it disappears atomically. On a full
+ * disk, the folder is removed in place.
  */
 export async function removeGroup(disk: Disk, path: string, group: number): Promise<void> {
   await move(disk, path, `${path}/groups/${group}`, `${group}`);
@@ -33,7 +33,7 @@ async function move(disk: Disk, path: string, folder: string, name: string): Pro
   }
 }
 
-/** Removes the folders of groups that don't exist. Folders with other names don't belong to tailrace, and stay. */
+/** Removes the folders of groups that don't exist. A folder whose name isn't a number is not tailrace's, and stays. */
 export async function removeLeftovers(disk: Disk, path: string, exists: (group: number) => boolean): Promise<void> {
   await disk.remove(`${path}/leftover`);
   for (const name of await numberedNames(disk, `${path}/groups`)) {

@@ -113,7 +113,8 @@ export async function finishTruncation({ state, segments, context }: Omit<Change
   const place = state.openTruncation;
   if (!place) return;
   const hasSegment = await truncateFiles(context.disk, segments.folder, place);
-  // A read may have opened a file just before its removal, and writes through that handle would be lost.
+  // Close the cached file handles. A read may have opened a file just before its removal, and later writes through that
+  // handle would be lost.
   // rule close-truncated-segments
   await context.handles.closeBelow(segments.folder);
   if (!hasSegment)

@@ -71,10 +71,10 @@ export class LogReader {
         const limit = { belowIndex: request.belowIndex, maxBytes, isFirst: batches.length === 0 };
         more = this.#readUnsynced(wanted, limit);
       }
-      // The limit is soft: the first batch may exceed it.
       const last = more.at(-1);
       if (!last) break;
       for (const batch of more) {
+        // The limit is soft: the first batch may exceed it.
         if (batches.length > 0 && bytes + batchBytes(batch) > request.maxBytes) return batches;
         batches.push(batch);
         bytes += batchBytes(batch);
@@ -119,7 +119,7 @@ export class LogReader {
   /** The newest durable checkpoint. */
   async lastCheckpoint(): Promise<StoredBatch> {
     const { unflushed, flushed, base } = this.#log;
-    // The active segment may begin with a checkpoint that is not durable yet.
+    // Use the last synced segment, not the active one, whose checkpoint may not be durable yet.
     const index = unflushed.lastCheckpoint ?? Math.max(flushed.segment, base.index);
     const checkpoint = await this.batchAt(index);
     assert(checkpoint?.kind === BatchKind.checkpoint, `group ${this.#log.group} has no checkpoint at ${index}`);

@@ -53,8 +53,8 @@ export function positionRecord(kind: RecordKind, position: SegmentPosition, flag
 }
 
 /**
- * Writes records of a log in one frame.
- * @param written Called as soon as the records are durable, before the next snapshot.
+ * Writes records of a log in one frame (one atomic write to the journal).
+ * @param written Called as soon as the records are durable, before the journal next writes a snapshot of all groups.
  * @throws {NoSpaceError} None of the records were written.
  * @throws {Error} The data folder failed.
  */

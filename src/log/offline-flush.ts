@@ -80,7 +80,10 @@ export async function flushOffline(
   return { ...flushed, commitIndex: flushed.end.index };
 }
 
-/** Syncs the batches above the flushed position. Earlier segments were synced before the next one began. */
+/**
+ * Syncs the last segment's batches above the flushed position. Each earlier segment was synced before its successor
+ * began.
+ */
 async function syncLastSegment(disk: Disk, folder: string, { flushed, inSegments }: OfflineLog): Promise<void> {
   if (inSegments.end.index <= flushed.end.index) return;
   const { segment, position: to } = inSegments;

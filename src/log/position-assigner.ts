@@ -55,7 +55,7 @@ export class PositionAssigner {
     return new BatchRejectedError(this.#state.group, { index, why });
   }
 
-  /** Whether a frame has space for the batch and the records that belong to it. */
+  /** Whether a frame (one write to the journal) has space for the batch, and for its vote and note, if any. */
   fits(pending: PendingAppend, frame: FrameBuilder): boolean {
     const vote = pending.batch.begins ? [voteBody.bytes] : [];
     const note = this.#noteOf(pending);
@@ -80,7 +80,10 @@ export class PositionAssigner {
     if (note) writeNote(frame.bytes, frame.add(RecordKind.note, group, logNumber, noteBytes(note)), note);
   }
 
-  /** Assigns the next position, and returns header and payload for a direct write. The payload is not copied. */
+  /**
+   * Assigns the next position, and returns header and payload for a write that bypasses the journal. The payload is not
+   * copied.
+   */
   assignForSegment(pending: PendingAppend): readonly [header: Uint8Array, payload: Uint8Array] {
     const { payload } = pending.batch;
     const header = pending.stored?.batch.header ?? new Uint8Array(batchHeader.bytes);

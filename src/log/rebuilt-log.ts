@@ -19,9 +19,10 @@ import type { NewGroup } from "./types.ts";
 import { UnflushedBatches } from "./unflushed.ts";
 
 /**
- * Writes the records of a rebuilt log in one frame, so that recovery finds all or none of them.
+ * Writes the journal records of a rebuilt log in one write (a frame), so that recovery finds all or none of them.
  * @param old The lost log.
- * @param created Called as soon as the new log is durable, before the next snapshot. Its result is returned.
+ * @param created Called as soon as the new log is durable, before the journal next writes a snapshot of all groups.
+ * The callback's result is returned.
  */
 export function writeRebuiltLog<T>(
   { journal, hash }: LogContext,

@@ -159,8 +159,8 @@ async function recoverLog(input: RecoveryInput, group: number, replayed: Replaye
     return [header.slice(batchHeader.digestAt, batchHeader.bytes)];
   };
   await removeOtherLogs(disk, `${input.groupsFolder}/${group}`, logNumber);
-  // A crash may have interrupted the truncation, and truncating twice is harmless. The scan below reports a missing
-  // file.
+  // Repeat a truncation that a crash may have interrupted: truncating twice is harmless. If a file is missing, the scan
+  // below reports it.
   // rule finish-truncation
   if (state.openTruncation) await truncateFiles(disk, folder, state.openTruncation);
   const recovered = await scanSegments(disk, hash, { ...files, journaled });
@@ -169,7 +169,7 @@ async function recoverLog(input: RecoveryInput, group: number, replayed: Replaye
   log.corruption = recovered.corruption;
   const moved = recovered.flushed.end.index > state.flushed.end.index;
   // The recovered batches are in segments, so they are no longer unflushed. If the unflushed batches begin after the
-  // end of the segments, the batches in between are lost.
+  // end of the segments, the batches in between are lost, and `recoverEnd` reports corruption.
   // rule recovered-batches-leave-tail
   if (moved) unflushed.removeBefore(recovered.flushed.end.index);
   const { keptBytes, truncatedBytes, segments } = recovered;

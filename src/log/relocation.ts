@@ -3,8 +3,8 @@
  * with few unflushed bytes. A batch is *unflushed* while it is only in the journal, and not yet in a segment.
  *
  * All unflushed batches of a log are copied together and in order, and precede any new batches of that log in the
- * frame. Corrupt logs can't be flushed, so their unflushed batches are relocated whatever their size. That may take
- * several frames. Such logs get no new batches in the meantime.
+ * frame (one write to the journal). Corrupt logs can't be flushed, so their unflushed batches are relocated whatever
+ * their size. That may take several frames. Such logs get no new batches in the meantime.
  * @module
  */
 
@@ -79,8 +79,8 @@ export class Relocation implements Contributor {
   }
 
   written(): void {
-    // Update all ring positions of a log together, because a file counts as free as soon as the first unflushed batch
-    // of each log has left it.
+    // Update the journal positions of all of a log's batches together, because a file counts as free as soon as the
+    // first unflushed batch of each log has left the file.
     for (const { log, startIndex, ringPositions } of this.#copies.filter(({ isComplete }) => isComplete)) {
       const { unflushed } = log.state;
       ringPositions.forEach((ringPosition, i) => {
@@ -113,8 +113,8 @@ export class Relocation implements Contributor {
   }
 
   /**
-   * All unflushed batches of a log; `undefined` if they are being flushed, or are no longer in the file that is being
-   * reclaimed.
+   * All unflushed batches of a log; `undefined` if they are being flushed, are no longer in the file that is being
+   * reclaimed, or are not all in memory.
    */
   #allUnflushed(log: JournaledLog): Uint8Array[] | undefined {
     const { unflushed } = log.state;
@@ -123,7 +123,7 @@ export class Relocation implements Contributor {
     const batches: Uint8Array[] = [];
     for (let index = unflushed.startIndex; index < unflushed.endIndex; index++) {
       const entry = unflushed.entry(index);
-      // rule relocate-whole-tail: batches appended after `#readUnflushed` ran are still in memory
+      // rule relocate-whole-tail: batches appended after `#readUnflushed` ran are taken from the journal's cache
       const bytes = read.get(entry.ringPosition) ?? this.#context.journal.bytesAt(entry.ringPosition, entry.bytes);
       if (!bytes) return undefined;
       // Never copy a corrupt batch: the new frame's valid checksum would hide the corruption.

@@ -54,7 +54,7 @@ export interface RingOptions {
 
 const mebibyte = 1 << 20;
 
-/** @throws {DataFolderError} The folder has other contents, or its journal or `id` file is corrupt. */
+/** @throws {DataFolderError} The folder holds unrelated files, or its journal or `id` file is corrupt. */
 export async function openRing(input: RingOptions): Promise<OpenedRing> {
   const { disk, path, hash, nodeId } = input;
   const id = await loadId(disk, path, hash);
@@ -136,7 +136,7 @@ async function findRing(input: RingOptions, id: FolderId): Promise<OpenedRing> {
   await rewriteNewestFrame(found);
   // rule sync-found-names: the directory entries of the id file and the newest journal file may also be unsynced
   for (const folder of [path, place.folder]) await disk.syncFolder(folder);
-  // rule sync-found-sizes: new frames record the sizes of these files, which may be in the page cache only
+  // rule sync-found-sizes: new frames record the sizes of these files, and the sizes may not be on disk yet
   for (const { file } of files) if (file !== newest.file) await file.sync();
   syncs.other += files.length;
   syncs.folder += 2;
@@ -172,7 +172,7 @@ async function rewriteNewestFrame({ newest }: FoundJournal): Promise<void> {
 }
 
 /**
- * Checks that a folder without an `id` file is unused. It may contain only entries that the file system created, such
+ * Checks that a folder without an `id` file is unused. It may contain only what the file system itself created, such
  * as `lost+found`, and leftovers of an interrupted first startup.
  */
 export async function rejectForeignFiles(disk: DiskReads, path: string): Promise<void> {
@@ -206,7 +206,7 @@ async function isUsedJournal(file: DiskFile): Promise<boolean> {
   }
 }
 
-/** Limits a new journal to 1/16 of the volume, but allows at least 4 MiB. An existing journal keeps its file size. */
+/** Limits a new journal to 1/16 of the volume, but allows at least 4 MiB. An existing journal never shrinks. */
 async function fittedTo(
   { disk, path, settings: options = {} }: RingOptions,
   runs: readonly { slot: number; sizeBytes: number }[] = [],

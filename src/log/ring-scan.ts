@@ -1,12 +1,13 @@
 /**
  * Finds the end of the journal at startup, and distinguishes a torn write from corruption. This module only reads.
  *
- * - Frames are numbered consecutively across all files, so the frame numbers give the order of the files.
+ * - A frame is one write to the journal. Frames are numbered consecutively across all files, so the frame numbers give
+ *   the order of the files.
  * - Each frame has a field `freed`: frames up to that number are no longer needed. All later frames must exist. An
  *   invalid frame is the torn end of the journal if no later frame is valid, because each frame was written only after
  *   the previous one was synced. Otherwise it is corrupt.
- * - A truncated file loses the newest frames and leaves no later one. It is recognized by its size instead: frames
- *   overwrite only space that was already allocated and synced.
+ * - If a truncated file has lost the newest frames, no later frame reveals the loss. So truncation is detected by the
+ *   file's size. A crash can't explain a short file: frames overwrite only space that was already allocated and synced.
  * @module
  */
 
@@ -191,14 +192,15 @@ function missingFiles(place: RingPlace, runs: readonly Run[], newest: Run): Ring
   return [{ path: place.folder, position: 0, why, mayHideNewest: true }];
 }
 
-/** A lower bound on the size that a file had, if frames newer than `newest` can have been in it. */
+/** The size that a file is known to have reached. A shorter file was truncated, and may have lost the newest frames. */
 async function minSizeOf(place: RingPlace, run: Run, newest: Run): Promise<number> {
   // The next frame was written either after the newest one, or at the start of another file.
   const position = run === newest ? endOf(run) : 0;
   const next = await reader(place, run.file).headerAt(position);
   const nextEnd = next?.number === newest.last + 1 ? position + next.length : 0;
   if (run === newest) return Math.max(run.allocatedBytes, nextEnd);
-  // Version 0.1.0, which records no sizes, may have counted a file whose size was not synced.
+  // A file that is included in `newest.files` has a synced size above 0. That doesn't hold for frames of version 0.1.0,
+  // which records no sizes (`allocatedBytes` is 0).
   const isAllocated = run.slot < newest.files && newest.allocatedBytes > 0;
   return Math.max(isAllocated ? frameHeader.border : 0, nextEnd);
 }

@@ -2,7 +2,8 @@
  * The files of the journal: which one is being written, which are free, and how much of each is allocated on disk. A
  * *ring position* is the number of a journal file times the file size, plus the position in that file.
  *
- * - Frames only overwrite bytes that are already allocated. Space is allocated in steps, by writing zeros ahead.
+ * - A *frame* is one write to the journal. Frames only overwrite bytes that are already allocated. Space is allocated
+ *   in steps, by writing zeros ahead.
  * - A file is never synced by two calls at once, because the kernel reports a failed write to only one of them. So
  *   zeros that are written along with a frame get no sync of their own: the frame's sync covers them.
  * - A frame that was rejected for lack of space is rolled back, so that recovery never accepts it.
@@ -38,9 +39,11 @@ export interface RingFile {
 /** The journal's files as recovery found them. */
 export interface RingState {
   readonly files: readonly { slot: number; file: DiskFile; filledBytes: number; firstFrame: number }[];
-  /** File, position and number of the next frame. */
+  /** Number of the file that the next frame goes to. */
   readonly slot: number;
+  /** Position of the next frame in that file. */
   readonly head: number;
+  /** Number of the next frame. */
   readonly nextNumber: number;
   readonly freed: number;
   readonly incarnation: number;

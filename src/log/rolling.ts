@@ -55,8 +55,8 @@ export class Rolling {
   }
 
   /**
-   * Called when the state is too large for a checkpoint. Resets the segment's size and age, so that the next attempt
-   * comes when a limit is reached again.
+   * Called when the state machine's snapshot is too large for a checkpoint. Resets the segment's size and age, so that
+   * the next attempt comes when a limit is reached again.
    */
   postpone(): void {
     this.#bytes = 0;
@@ -86,8 +86,8 @@ export class Rolling {
   }
 
   /**
-   * An append time may be in the future, because append times never decrease, even if the clock is set back. With a
-   * time in the future, the segment would never reach its age limit.
+   * Caps an append time at the current time. Append times never decrease, so they are in the future after the clock was
+   * set back. Without the cap, the segment would not age until the clock had caught up.
    */
   #clampToNow(appendTimeMicros: number): number {
     return Math.min(appendTimeMicros, this.#clock.nowMicros());

@@ -73,7 +73,7 @@ export async function firstSegment(disk: DiskReads, hash: Hash, log: SegmentFold
   return found && segmentName(found.firstIndex);
 }
 
-/** Finds the segment files among a folder's entries, and returns their first indexes in ascending order. */
+/** Finds the segment files among a folder's file names, and returns their first indexes in ascending order. */
 export function segmentIndexes(names: readonly string[]): number[] {
   const indexes = names.map(parseSegmentName).filter((index) => index !== undefined);
   return indexes.sort((a, b) => a - b);
@@ -165,7 +165,7 @@ export function sealedSegments(files: readonly SegmentFile[], { baseIndex, flush
 
 /**
  * Lists leftover files: those beyond the end of the log (from a segment that was never completed), and those below its
- * base (from a trim). An index and its segment are listed separately, because a crash may have left only one of them.
+ * base (from a trim). A segment and its index file are listed separately, because a crash may have left only one.
  */
 export function leftoversIn(names: readonly string[], kept: readonly { firstIndex: number }[]): string[] {
   const needed = new Set(kept.flatMap(({ firstIndex }) => [segmentName(firstIndex), indexName(firstIndex)]));

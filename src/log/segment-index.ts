@@ -66,7 +66,7 @@ export class SegmentIndex {
     return this.#bytes.length + this.#controls.length * at.controlBytes;
   }
 
-  /** Indexes of its control batches, ascending. */
+  /** Log indexes of the segment's control batches, ascending. */
   get controls(): readonly number[] {
     return this.#controls;
   }
@@ -177,7 +177,8 @@ export class SegmentIndex {
     index.#count = count;
     const last = index.last();
     if (last !== undefined && last.position >= of.storeBytes) return undefined;
-    // Batches from the last entry on may have changed since the file was written. They are scanned again.
+    // Leave out control batches from the last entry on: that part of the segment may have changed since the file was
+    // written, and is scanned again.
     for (let i = 0; i < controls; i++) {
       const control = getU64(view, controlsAt + i * at.controlBytes);
       if (last !== undefined && control < last.index) index.#controls.push(control);

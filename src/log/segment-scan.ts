@@ -54,8 +54,8 @@ export async function scanSegments(
 ): Promise<ScannedSegments> {
   const { group, folder, flushed, journaled } = log;
   const names = (await disk.list(folder)) ?? [];
-  // The file that contains the flushed position is opened below. Faults in other files don't prevent finding the log's
-  // end.
+  // Skip the file that contains the flushed position: the loop below checks it. A fault in another file is reported,
+  // but doesn't stop the search for the log's end.
   const others = segmentIndexes(names).filter((firstIndex) => firstIndex !== flushed.segment);
   const files = await readSegmentFiles(disk, hash, log, others);
   const segments = sealedSegments(files, log);

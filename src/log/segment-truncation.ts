@@ -4,8 +4,9 @@ import { indexName, parseSegmentName, segmentName } from "./format.ts";
 import type { SegmentPosition } from "./group-state.ts";
 
 /**
- * Applies a recorded truncation to the files, and syncs them. Removes later segments, shortens the last one, and
- * removes indexes that may be obsolete. Can be repeated safely. Returns false if the last segment is missing.
+ * Applies a recorded truncation to the files, and syncs them. Shortens the segment that contains `place`, and removes
+ * later segments and the index files that may be obsolete. Can be repeated safely. Returns false if the segment that
+ * contains `place` is missing.
  */
 export async function truncateFiles(
   disk: Disk,

@@ -54,8 +54,8 @@ export class SegmentWriter {
         // rule sync-sealed-segment
         await file?.sync();
       });
-      // If the index was evicted from memory, the next read completes it. Scanning the segment here would delay other
-      // flushes.
+      // Save the index only if it is in memory. An evicted index is completed by the next read, because scanning the
+      // segment here would delay other flushes.
       if (sealed.indexChanged) await sealed.writeIndexFile();
     }
     if (!this.#foldersMade) await disk.makeFolder(this.#segments.folder);

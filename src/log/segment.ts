@@ -92,7 +92,7 @@ export class Segment {
     return this.#sizeBytes;
   }
 
-  /** Whether the index in memory has more entries than its file. */
+  /** Whether the index in memory has changes that should be written to its file. */
   get indexChanged(): boolean {
     return this.#indexChanged;
   }
@@ -363,7 +363,7 @@ export class Segment {
   /** Writes the index file. It is a cache, so it is not synced, and disk errors are ignored. */
   async writeIndexFile(): Promise<void> {
     const index = await this.index();
-    // The index lacks batches that were flushed while it was loading. The next use reloads it.
+    // The index may lack batches that were flushed while it was loading. Then drop it, and the next use reloads it.
     if (this.#indexedBytes < this.#sizeBytes) return this.forgetIndex();
     await this.#writeToFile(index);
     this.#touchIndex();

@@ -64,8 +64,8 @@ export class Segments {
   }
 
   /**
-   * The segments from the base on, as they will be when all durable batches are flushed. A batch that is both in the
-   * journal and in a segment counts once.
+   * The segments from the log's start (`base`) on, as they will be when all durable batches are flushed. A batch that
+   * is both in the journal and in a segment counts once.
    */
   sizes({ base, flushed, unflushed }: LogState): SegmentSize[] {
     const sizes = this.#segments
@@ -187,7 +187,10 @@ export class Segments {
     return await this.#holding(index)?.headerAt(index);
   }
 
-  /** First index of the last segment that begins at or below `offset`; `undefined` if no segment has batches. */
+  /**
+   * First index of the last segment that begins at or below `offset`, or of the first segment if none does. `undefined`
+   * if there are no segments.
+   */
   async lastBelow(offset: number): Promise<number | undefined> {
     const segments = this.#segments;
     return segments[await lastBelow(segments, { key: "baseOffset", value: offset + 1 })]?.firstIndex;
@@ -197,7 +200,7 @@ export class Segments {
     return this.#segments.findLast(({ firstIndex, sizeBytes }) => firstIndex <= index && sizeBytes > 0);
   }
 
-  /** Writes the index file of the active segment, if the index is in memory. */
+  /** Writes the index file of the active segment, if the index is in memory and has changed. */
   async close(): Promise<void> {
     if (this.active?.indexChanged) await this.active.writeIndexFile();
   }

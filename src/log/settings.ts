@@ -12,9 +12,9 @@ export interface LogSettings {
   readonly journalUnitBytes: number;
   /** Journal files are allocated in steps of this size. */
   readonly journalFillBytes: number;
-  /** Maximum size of a frame: 4 MiB or a quarter of a journal file, whichever is smaller. */
+  /** Maximum size of a frame (one write to the journal): 4 MiB or a quarter of a journal file, whichever is smaller. */
   readonly frameMaxBytes: number;
-  /** Journal space reserved for urgent records: those that release space, such as deletions. */
+  /** Journal space reserved for urgent records, such as votes, and deletions that release space. */
   readonly reservedBytes: number;
   /** A group commit of at least this size bypasses the journal and goes directly to the segment. */
   readonly flushBytes: number;

@@ -7,7 +7,8 @@ import { flushedPositionOf } from "./log-state.ts";
 import type { FoundLog } from "./recovery.ts";
 
 /**
- * Writes the results of recovery to the first frames: new flushed positions, completed truncations and dropped batches.
+ * Records the results of recovery in the first journal writes (frames) after startup: new flushed positions, completed
+ * truncations and dropped batches.
  */
 export class StartRecords implements Contributor {
   readonly #logs: FoundLog[];

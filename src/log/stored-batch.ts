@@ -119,13 +119,13 @@ function headerIn(bytes: Uint8Array, group: number, hash: Hash): BatchHeader | s
 }
 
 /**
- * Checks a batch that continues the chain against the rules that every leader follows. Returns the violation, or
- * `undefined` if there is none.
+ * Checks that a batch obeys the rules that every leader follows. The batch is already known to continue the digest
+ * chain. Returns the violation, or `undefined` if there is none.
  */
 function whyNotFromLeader(end: LogPosition, batch: StoredBatch): string | undefined {
   const { kind, term } = batch;
   if (term > end.term && kind !== BatchKind.leaderChange) return `it begins term ${term}, but is not a leader change`;
-  // A log may later begin with this checkpoint, and then needs the term and digest of the previous batch.
+  // A checkpoint's payload must hold the previous batch's term and digest, because a log may later begin with it.
   if (kind === BatchKind.checkpoint && !predecessorOf(batch)) return "it is a checkpoint, but its payload is too short";
   return undefined;
 }

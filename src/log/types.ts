@@ -63,7 +63,10 @@ export interface Proposal {
   readonly producer?: ProducerPosition | undefined;
   /** For trims and deletions: the batch may use the disk space that is reserved for operations that free space. */
   readonly freesSpace?: boolean;
-  /** Begins a new segment before this batch, unless the active segment holds nothing but its checkpoint. */
+  /**
+   * Begins a new segment before this batch, unless the active segment holds nothing but its checkpoint. A checkpoint is
+   * the first batch of each segment, and holds a snapshot of the state machine.
+   */
   readonly startsSegment?: boolean;
   /** For a leader change: the new term. This replica's vote for itself is written atomically with the batch. */
   readonly begins?: Required<Vote>;
@@ -313,7 +316,10 @@ export interface GroupLog {
 
 export interface NewGroup {
   readonly group: number;
-  /** The state to store in batch 0, which is a checkpoint in term 0. Excludes the payload's 40-byte prefix. */
+  /**
+   * The snapshot to store in batch 0, which is a checkpoint in term 0. Excludes the 40 bytes that begin a checkpoint's
+   * payload (the previous batch's term and digest).
+   */
   readonly checkpointState: Uint8Array;
   /** Offset of the first record. */
   readonly startOffset: number;
@@ -343,7 +349,7 @@ export interface RecoveryReport {
 
 /** File and folder syncs since startup, by purpose. */
 export interface SyncCounts {
-  /** Frames of the journal. */
+  /** Writing frames to the journal. A frame is one write, with one sync. */
   journal: number;
   /** Allocating journal files ahead of the writes. */
   journalFill: number;

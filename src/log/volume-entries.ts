@@ -1,6 +1,6 @@
 /**
- * Names of entries that file systems, file servers and file managers create on their own. They hold neither tailrace
- * data nor user data, so a folder with only such entries counts as empty.
+ * Names of files and folders that file systems, file servers and file managers create on their own. These hold neither
+ * tailrace data nor user data, so a folder that contains nothing else counts as empty.
  * @module
  */
 

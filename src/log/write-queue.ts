@@ -61,7 +61,7 @@ export class WriteQueue implements Contributor, FlushSource {
   readonly #queued = new QueuedAppends();
   /** Batches in the frame that is being written. */
   #journaling: readonly PendingAppend[] = none;
-  /** Called when that frame is written or rejected. */
+  /** Called when the batches in `#journaling` are written or rejected. */
   #onJournaled: readonly (() => void)[] = none;
   /** Batches that are being written directly to a segment. */
   #flushing: readonly PendingAppend[] = none;
@@ -158,8 +158,8 @@ export class WriteQueue implements Contributor, FlushSource {
   }
 
   /**
-   * Resumes writing after a change. The end of the log may have moved, so a checkpoint that was prepared for the old
-   * end is dropped.
+   * Resumes writing after a log change, such as a truncation. The end of the log may have moved, so a checkpoint that
+   * was prepared for the old end is dropped.
    */
   release(): void {
     // rule drop-prepared-checkpoint
@@ -187,8 +187,8 @@ export class WriteQueue implements Contributor, FlushSource {
   }
 
   /**
-   * Waits until all batches with a position are durable or rejected. It doesn't wait for the journal as a whole, which
-   * may itself wait for a flush of this log.
+   * Waits until the batches that are being written are durable or rejected. It doesn't wait for the journal as a whole,
+   * which may itself wait for a flush of this log.
    * @throws {Error} The data folder failed.
    */
   async writesDone(): Promise<void> {
@@ -429,8 +429,8 @@ export class WriteQueue implements Contributor, FlushSource {
     }
     const due = new PendingAppend(this.rolling.checkpoint());
     if (due.bytes > batchMaxBytes) {
-      // The state is too large for a checkpoint. Postpone the checkpoint, so that the log still accepts changes that
-      // make the state smaller.
+      // The state machine's snapshot is too large for a checkpoint. Postpone the checkpoint, so that the log still
+      // accepts changes that make the snapshot smaller.
       this.rolling.postpone();
       return;
     }

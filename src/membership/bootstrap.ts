@@ -61,7 +61,7 @@ export interface BootstrapOptions {
   readonly self: ReplicaId;
   /** Number of voters in the new cluster. */
   readonly expect: number;
-  /** If set, the reason why this node rejects all proposals: it has a cluster, or data. */
+  /** If set, the reason why this node rejects all proposals: it has a cluster, or only joins existing ones. */
   readonly ineligible: string | undefined;
   readonly state: BootstrapState;
   readonly random: () => number;

@@ -39,7 +39,7 @@ export interface DiscoveryOptions {
   readonly own: () => Handshake;
   /** The peer address of a member that is alive or suspected according to gossip. */
   readonly liveAddressOf: (node: NodeId) => string | undefined;
-  /** Whether this node is active in its cluster. */
+  /** Whether this node is *active*: it has started gossip in its cluster, and may vote and replicate. */
   readonly isActive: () => boolean;
   /**
    * Whether this node is active and the only process known under its node id. Then any other folder with its disk id is
@@ -374,7 +374,7 @@ export class Discovery {
     const { node, peerAddress } = handshake;
     const known = [this.#peers.rivalOf(handshake)?.peerAddress, liveAddressOf(node)];
     const others = known.flatMap((address) => (address === undefined || address === peerAddress ? [] : [address]));
-    // A host name may resolve to several nodes, and the callback has reached only one of them.
+    // The peer's host name may resolve to several nodes, and a callback reaches only one of them. So check them all.
     const own = isReached ? [] : await addressesOf(peerAddress, resolve);
     const rest = await Promise.all(others.map((address) => addressesOf(address, resolve)));
     const addresses = new Set([...(own.length > 1 ? own : []), ...rest.flat()]);

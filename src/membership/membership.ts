@@ -391,7 +391,10 @@ export class Membership implements MemberList, MemberService {
     else if (!accepted) void this.#join(...first);
   }
 
-  /** Starts gossip on a restarted node as soon as no other process can be using its node id. */
+  /**
+   * Starts gossip on a restarted node once a member has accepted it, or probing has finished or timed out. Doesn't
+   * start while a peer rejects the node, because another process may be using its node id.
+   */
   #rejoin(): void {
     const { hasProbedSeeds, isAccepted, rejection, awaitsResponse } = this.#discovery;
     const nowMs = this.#options.clock.monotonicMs();

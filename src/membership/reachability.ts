@@ -25,7 +25,7 @@ export interface Rival {
 export interface Reachability {
   /** Why the peer can't be reached at the address. Empty if it is reachable. */
   readonly why: string;
-  /** The process that answers there instead, if it has the same node id. */
+  /** Set if another process with the peer's node id answers at the peer's address. */
   readonly rival: Rival | undefined;
 }
 

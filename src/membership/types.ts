@@ -74,7 +74,10 @@ export interface DiskClaim {
  * doesn't call back in turn.
  */
 export interface Callback {
-  /** The claim of a third process that contacted the sender under the receiver's node id, if there is one. */
+  /**
+   * The claim of the process that the sender is checking, if any. That process is either the receiver itself, or
+   * another process that may have the receiver's disk id.
+   */
   readonly claim: DiskClaim | undefined;
 }
 

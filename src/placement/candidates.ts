@@ -8,7 +8,7 @@ import type { NodeId } from "../raft/types.ts";
 export interface Candidates {
   /** The voters of `_meta`. */
   readonly voters: readonly NodeId[];
-  /** Their regions. All nodes without an entry count as one region. */
+  /** The region of each voter. All nodes without an entry count as one region. */
   readonly regions?: ReadonlyMap<NodeId, string>;
   /** Whether a node is up. By default all are. A dead node is chosen only if no live node is available. */
   readonly alive?: (node: NodeId) => boolean;

@@ -15,7 +15,7 @@ interface LeaderState {
   readonly sinceMs: number;
   /** Since when each follower has been connected and caught up. */
   readonly steadySinceMs: Map<ReplicaId, number>;
-  /** The commit index in the previous round. */
+  /** The commit index when the group's previous view was built. */
   commit: number;
   /** When a transfer to each replica was last attempted. */
   readonly triedAtMs: Map<ReplicaId, number>;

@@ -31,7 +31,7 @@ export class LeaderHints {
     const { nextMs, count } = this.#given.get(g.group) ?? { nextMs: 0, count: 0 };
     if (nowMs < nextMs && !isIdle) return undefined;
     this.#given.set(g.group, { nextMs: nowMs + pauseMs, count: count + 1 });
-    // A voter has already asked the other voters in its log.
+    // If the replica is a voter, skip the voters listed in its log: it has already asked them.
     const asked = new Set(isVoter ? g.log.voters.map(nodeOf) : []);
     const others = [...nodes].filter((node) => node !== this.#node && node !== "" && !asked.has(node));
     const node = others[count % others.length];

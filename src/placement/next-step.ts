@@ -113,7 +113,7 @@ function mayRemove(view: GroupView, voter: ReplicaId): boolean {
   const up = remaining.filter((other) => isUp(view, other)).length;
   if (2 * up <= remaining.length) return false;
   if (!isUp(view, voter)) return true;
-  // The voter's replacement may still be catching up.
+  // Keep the voter until its replacement, which may still be catching up, has been added.
   if (remaining.length < view.placement.length) return false;
   return up === remaining.length || view.voters.length % 2 === 0;
 }

@@ -99,8 +99,9 @@ export class Reconciler {
   readonly #away = new Map<number, { readonly sinceMs: number; readonly commit: number }>();
   /** Nodes that were up in the last round. */
   #upNodes: ReadonlySet<NodeId> = new Set();
-  /** The nodes in `#upNodes` that have the role `voter`, and when one of them last came up. */
+  /** The nodes in `#upNodes` that have the role `voter`. */
   #upVoters: ReadonlySet<NodeId> = new Set();
+  /** When a node with the role `voter` last came up. */
   #voterCameUpAtMs = Number.NEGATIVE_INFINITY;
   #timer: Timer | undefined;
   #isPlacing = false;
@@ -207,7 +208,8 @@ export class Reconciler {
       if (step) this.#start(g.group, () => this.#takeStep(found, step));
       return;
     }
-    // A sole voter campaigns only on request, and only a leader can move a stream.
+    // If the placement names another node, ask a sole voter to campaign: only a leader can move the stream, and a sole
+    // voter doesn't campaign on its own.
     const isSoleVoter = g.log.voters.every((voter) => voter === g.self);
     if (isSoleVoter && wanted.placement.some((node) => node !== nodeOf(g.self))) found.requestLeader();
     this.#hint(g, wanted.placement);
@@ -257,7 +259,7 @@ export class Reconciler {
   /**
    * Invites a node that is in the placement, but whose replica doesn't fetch from this leader. The replica may be
    * fetching from a follower without knowing the leader. The invitation is an attempt to add the replica as a voter.
-   * That attempt fails for now, but tells the replica which node leads.
+   * The Raft core rejects that attempt, as intended, but also tells the replica which node leads.
    */
   #invite(g: Group, placement: readonly NodeId[]): Step | undefined {
     const meta = this.#options.driver.core.group(metaGroup);
@@ -379,9 +381,10 @@ export class Reconciler {
     const { clock, driver, streams } = this.#options;
     const meta = driver.core.group(metaGroup);
     const nodes = new Set([...placement, ...(meta?.log.voters ?? []).map(nodeOf)]);
-    // The log of a new, wiped or long absent node may name only voters that are permanently gone.
+    // For `_meta`, also ask every live node with the role `voter`: the log of a new, wiped or long absent node may name
+    // only voters that are permanently gone.
     if (g.group === metaGroup) for (const node of this.#upVoters) nodes.add(node);
-    // A removed node may hold the only copy of a stream until the stream has moved.
+    // Also ask live nodes that an operator removed: such a node may hold a stream's only copy until the stream moves.
     for (const node of streams.chosenVoters.removed) if (this.#upNodes.has(node)) nodes.add(node);
     const input = this.#hints.next(g, nodes, clock.monotonicMs());
     if (input) driver.submit({ kind: "group", group: g.group, input });
@@ -406,7 +409,11 @@ export class Reconciler {
   }
 }
 
-/** The log line for a step. @param isReplacement The node has another voter, because it was wiped or lost its log. */
+/**
+ * The log line for a step.
+ * @param isReplacement Whether the step adds or removes one of two voting replicas on the same node. A node has two
+ *   after it was wiped or lost its log.
+ */
 function stepMessage(group: number, step: Step, isReplacement: boolean): string {
   const of = group === metaGroup ? "the cluster" : `the stream with id ${group}`;
   if (step.kind === "transfer") return `${nodeOf(step.to)} now leads ${of}`;

@@ -85,7 +85,10 @@ export type Effect =
       readonly group: number;
       readonly to: ReplicaId;
       readonly id: number;
-      /** The log's generation. The result repeats it, so that batches read before a truncation aren't sent. */
+      /**
+       * The log's generation, which each truncation or replacement raises. The result repeats it, so that the core can
+       * discard a result that is out of date.
+       */
       readonly generation: number;
       readonly from: number;
       readonly below: number;
@@ -113,7 +116,7 @@ export type Effect =
    */
   | { readonly kind: "repair"; readonly group: number; readonly index: number }
   | { readonly kind: "event"; readonly group: number; readonly event: RaftEvent; readonly term: number }
-  /** Effects on sessions, and messages to send. */
+  // Effects on sessions, and messages to send.
   | { readonly kind: "openSession"; readonly to: NodeId; readonly number: number }
   | { readonly kind: "closeSession"; readonly to: NodeId; readonly number: number }
   | { readonly kind: "endSession"; readonly hello: Hello }

@@ -24,7 +24,7 @@ const responseHeartbeats = 5;
 
 /**
  * Whether a replica may campaign: it is in the latest or the last committed set of voters, and its log reaches the
- * floor (see `LogFloor`).
+ * floor (see `LogFloor`) and isn't being repaired.
  */
 export function mayCampaign(g: Group): boolean {
   const { log, self, repairing } = g;
@@ -34,7 +34,7 @@ export function mayCampaign(g: Group): boolean {
 
 /** Requests pre-votes. The term is raised only after a majority has granted them. */
 export function campaign(g: Group, context: StepContext): void {
-  // rule new-leader-new-term
+  // rule new-leader-new-term: every campaign must win a new term, even if this replica led before a restart
   const countsUntilMs = context.nowMs + responseHeartbeats * context.settings.heartbeatMs;
   const retryAtMs = context.nowMs + electionTimeout(context);
   g.role = { kind: "prospective", upstream: upstreamOf(g), granted: new Set([g.self]), countsUntilMs, retryAtMs };

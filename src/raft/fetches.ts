@@ -131,7 +131,7 @@ export function onRead(g: Group, read: Extract<GroupInput, { kind: "read" }>, co
     return;
   }
   if (generation !== g.log.generation) {
-    // The log was truncated after the read began, so another batch may have this index now.
+    // The log was truncated after the read began, so the batches that were read may be outdated. Read again.
     sendBatches(g, pending, context);
     return;
   }
@@ -225,8 +225,9 @@ function deleteFetch(g: Group, replica: ReplicaId, context: StepContext): void {
 }
 
 /**
- * Whether a node may delete its replica: the replica is not a voter, and no pending change would make it one. Until
- * this leader has committed a batch of its own term, a change by an earlier leader could still be committed.
+ * Whether a node may delete its replica: the replica is not a voter, and no pending change would make it one. Always
+ * false until this leader has committed a batch of its own term, because until then a change by an earlier leader could
+ * still be committed.
  */
 function mayLeave(g: Group, role: LeaderRole, replica: ReplicaId, context: StepContext): boolean {
   const { log } = g;

@@ -121,7 +121,7 @@ export class FollowerSessions {
       return;
     }
     if (known) {
-      // rule new-session-registers-anew
+      // rule new-session-registers-anew: the old session's fetches end, so the follower must send them again
       this.#remove(known);
       this.#node.effect({ kind: "endSession", hello: known.hello });
     }
@@ -135,7 +135,7 @@ export class FollowerSessions {
 
   ended(hello: Hello): void {
     const known = this.#sessions.get(hello.from);
-    // rule ended-session-registers-nothing
+    // rule ended-session-registers-nothing: a session's pending fetches end with it
     if (known && isSameSession(known.hello, hello)) this.#remove(known);
   }
 
@@ -266,8 +266,9 @@ function isSameSession(a: Hello, b: Hello): boolean {
 class FlowControl {
   readonly #maxBytes: number;
   #bytes = 0;
-  /** Waiting groups: those without batches in flight, and those with some. */
+  /** Waiting groups without batches in flight. */
   readonly #idle = new Set<number>();
+  /** Waiting groups with batches in flight. */
   readonly #busy = new Set<number>();
   #isBusyNext = false;
 

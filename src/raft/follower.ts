@@ -314,7 +314,7 @@ export function writeRejected(g: Group, context: StepContext): void {
   g.rejectedAt = log.durable;
   if (log.durable > log.base.index) {
     log.truncate(log.durable);
-    // Some of the discarded batches may have been written.
+    // Some of the discarded batches may have been written, so truncate the stored log too.
     truncateStoredLog(g, context);
   }
   const upstream = upstreamOf(g);
@@ -421,7 +421,7 @@ function installCheckpoint(g: Group, checkpoint: Batch, upstream: Upstream, cont
  * batches known to match the upstream's, and this log's durable end.
  */
 function updateCommit(g: Group, upstream: Upstream, reported: number, context: StepContext): void {
-  // A commit index may arrive before the batches that it covers.
+  // Remember the reported commit index, because it may arrive before the batches that it covers.
   upstream.reportedCommit = Math.max(upstream.reportedCommit, reported);
   // rule commit-only-matched
   const commit = Math.min(upstream.reportedCommit, upstream.matched, g.log.durable);

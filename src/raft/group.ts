@@ -15,8 +15,8 @@ export interface Upstream {
   /** Whether only a leader may accept the latest fetch. True if this replica is a voter, or is leaving. */
   requiresLeader: boolean;
   /**
-   * The latest fetch announced that the node wants to delete this replica. The node may do so once the fetch is
-   * accepted.
+   * The latest fetch announced that the local node wants to delete this replica. The local node may do so once the
+   * fetch is accepted.
    */
   isLeaving: boolean;
   /** Number of the latest fetch, or 0 while the session is being opened. */

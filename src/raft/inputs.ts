@@ -31,7 +31,10 @@ export type GroupInput =
   | { readonly kind: "saved" }
   /** The leader's log assigned positions to these batches. They are written to disk together, in one journal frame. */
   | { readonly kind: "appended"; readonly batches: BatchInfo[] }
-  /** Batches below `end` are durable. `generation` is the log's generation at the time they were written. */
+  /**
+   * Batches below `end` are durable. `generation` is the log's generation when they were written. Each truncation or
+   * replacement of the log starts a new generation.
+   */
   | { readonly kind: "synced"; readonly generation: number; readonly end: number }
   /** The disk was full, so batches from `end` on were rolled back. */
   | { readonly kind: "rolledBack"; readonly end: number }
@@ -89,11 +92,13 @@ export type Input =
    */
   | { readonly kind: "known"; readonly below: number }
   | { readonly kind: "group"; readonly group: number; readonly input: GroupInput }
-  /** Results of `openSession`. `refused` means that the node refused the connection, so its process isn't running. */
+  /** The session that an `openSession` effect requested is open. */
   | { readonly kind: "sessionOpened"; readonly to: NodeId; readonly number: number }
+  /** A session to `to` broke or failed to open. `refused`: the connection was refused, so that node isn't running. */
   | { readonly kind: "sessionClosed"; readonly to: NodeId; readonly number: number; readonly refused: boolean }
-  /** A follower opened or closed a session to this node. */
+  /** A follower opened a session to this node. */
   | { readonly kind: "accepted"; readonly hello: Hello }
+  /** A follower's session to this node ended. */
   | { readonly kind: "ended"; readonly hello: Hello }
   | { readonly kind: "fromFollower"; readonly hello: Hello; readonly messages: readonly FollowerMessage[] }
   | {

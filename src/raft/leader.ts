@@ -96,7 +96,7 @@ export function leaderSynced(g: Group, role: LeaderRole, context: StepContext): 
   continueTransfer(g, role, context);
 }
 
-/** Sends `lead` to each voter that isn't fetching, at growing intervals. */
+/** Announces this leader with a `lead` message to each voter that isn't fetching. Repeats at growing intervals. */
 function announce(g: Group, role: LeaderRole, context: StepContext): void {
   const missing = announceTo(g, g.log.voters, context);
   // rule call-voters-again

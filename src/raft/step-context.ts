@@ -68,7 +68,7 @@ function send(g: Group, context: StepContext, message: OutgoingMessage): void {
   else context.send(message);
 }
 
-/** Persists term, vote and floor. Later messages wait until the save is durable. */
+/** Persists term, vote and floor (see `LogFloor`). Later messages wait until the save is durable. */
 export function save(g: Group, context: StepContext): void {
   g.pendingSaves += 1;
   context.effect({ kind: "save", group: g.group, term: g.term, votedFor: g.votedFor, floor: g.floor });

@@ -52,7 +52,7 @@ export function stepDown(g: Group, why: RaftEvent, context: StepContext): void {
   g.role = { kind: "follower", upstream: undefined, campaignAtMs: context.nowMs + electionTimeout(context) };
 }
 
-/** Stops the group on this node after a violated invariant. Its data stays as it is. */
+/** Stops the group on this node, because an invariant was violated or the group is closed. Its data stays as it is. */
 export function stop(g: Group, why: RaftEvent, context: StepContext): void {
   if (g.role.kind === "stopped") return;
   if (g.role.kind === "leader") endLeadership(g, g.role, why, context);
@@ -94,7 +94,7 @@ export function releaseInFlight({ node, inFlightBytes, reservedBytes }: PendingF
   context.followers.addInFlight(node, -(inFlightBytes + reservedBytes));
 }
 
-/** Ends the leader's fetches and pending requests. The caller sets the role. */
+/** Ends the fetches that the leader serves, and its pending requests. The caller sets the role. */
 function endLeadership(g: Group, role: LeaderRole, why: RaftEvent, context: StepContext): void {
   const { group } = g;
   g.leaderHint = null;

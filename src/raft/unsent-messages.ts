@@ -46,7 +46,7 @@ function isSuperseded(earlier: OutgoingMessage, later: OutgoingMessage): boolean
 function isSupersededToLeader(earlier: FollowerMessage, later: FollowerMessage): boolean {
   switch (later.kind) {
     case "unfetch":
-      // An `unfetch` ends any earlier fetch. If the recipient is a deposed leader, it also learns the new term.
+      // An `unfetch` ends any earlier fetch. It carries the latest term, so a deposed leader still learns that term.
       return true;
     case "fetch":
       return earlier.kind !== "unfetch";
@@ -76,7 +76,7 @@ function isSupersededToFollower(earlier: LeaderMessage, later: LeaderMessage): b
   }
 }
 
-/** Calls may be lost anyway. The latest call of each kind carries the current state. */
+/** Only the latest call of each kind is kept: it carries the current state, and calls may be lost anyway. */
 function isSupersededCall(earlier: Call, later: Call): boolean {
   if (earlier.kind !== later.kind || earlier.to !== later.to) return false;
   const isVote = earlier.kind === "vote" || earlier.kind === "voted";

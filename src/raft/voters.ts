@@ -13,7 +13,7 @@ import type { ReplicaId } from "./types.ts";
 
 /**
  * Starts a change of voters.
- * @param force Skips the check that a majority of the new voters follows. Used to remove dead replicas.
+ * @param force For a removal, skips the check that a majority of the new voters follows. Used to remove dead replicas.
  */
 export function onChange(g: Group, voters: readonly ReplicaId[], force: boolean, context: StepContext): void {
   const { role } = g;
@@ -52,15 +52,16 @@ export function continueChange(g: Group, role: LeaderRole, context: StepContext)
   const { log, group } = g;
   const { change } = role;
   if (!change || change.isProposed || role.transfer) return;
-  // rule change-voters-after-own-commit: until then, a change by an earlier leader can still be committed
+  // rule change-voters-after-own-commit: wait for a commit in this term, because until then a change by an earlier
+  // leader can still be committed
   if (!hasCommittedInTerm(g, role)) return;
   // rule one-change-at-a-time
   if (!log.votersAreCommitted) return;
   const why = changeRejection(g, change.voters) ?? readinessRejection(g, role, change, context);
   if (why !== undefined) {
     role.change = undefined;
-    // The new voter may be following a replica other than the leader. `lead` makes it follow the leader, so that the
-    // change succeeds when it is requested again.
+    // The new voter may be following a replica other than the leader. Announce this leader to the new voter, so that
+    // the change succeeds when it is requested again.
     announceTo(g, change.voters, context);
     rejectChange(g, why, context);
     return;
@@ -95,7 +96,7 @@ function readinessRejection(
   context: StepContext,
 ): string | undefined {
   const isRemoval = requested.length < g.log.voters.length;
-  // rule new-majority-is-ready
+  // rule new-majority-is-ready: only a forced removal skips the checks below
   if (force && isRemoval) return undefined;
   const bound = g.log.end - context.settings.catchUpMaxBatches;
   const isReady = (voter: ReplicaId) =>

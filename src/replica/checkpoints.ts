@@ -17,15 +17,16 @@ import type { GroupState } from "./types.ts";
 const retainedSegmentMinAgeS = 60;
 
 /**
- * The size and age at which segments roll. Retention removes a segment only when its newest record has expired, so a
- * segment that stayed active for longer than the retention age would keep its first records too long.
+ * The size and age at which segments roll. The retention age also limits a segment's age: retention removes a segment
+ * only when its newest record has expired, so a segment that stayed active longer would keep its first records too
+ * long.
  */
 export function segmentLimitsOf({ segmentMaxBytes, segmentMaxAgeS, retentionAgeS }: VersionedSettings): SegmentLimits {
   const keptS = retentionAgeS === 0 ? segmentMaxAgeS : Math.max(retentionAgeS, retainedSegmentMinAgeS);
   return { maxBytes: segmentMaxBytes, maxAgeMicros: Math.min(segmentMaxAgeS, keptS) * 1e6 };
 }
 
-/** Decodes the state in a stored checkpoint, which follows a 40-byte prefix. */
+/** Decodes the state in a stored checkpoint. The state follows a 40-byte prefix in the payload. */
 export function decodeStoredCheckpoint(batch: StoredBatch): CheckpointState {
   return decodeCheckpoint(batch.payload.subarray(checkpointPrefixBytes));
 }

@@ -140,7 +140,8 @@ export class ClusterReplicas implements Replicas {
   create(log: NewLog, machine: GroupMachine): { replica: Replica; made: Promise<void> } {
     const { folder, driver } = this.#options;
     const { log: created, made } = folder.create(newGroup(log));
-    // A stream that was moved here, or created while this node was down, may have records on other nodes.
+    // The new log counts as complete only if the stream itself is new. A stream that was moved here, or created while
+    // this node was down, may have records on other nodes.
     const isComplete = created.generation === 0 && this.#isFirstVoter(log.creation) && this.#isCatalogueKnown();
     const state = decodeCheckpoint(createdStateBytes(log.creation));
     const { group, replica } = this.#add(created, machine, { created: state, isComplete });

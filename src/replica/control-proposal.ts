@@ -21,7 +21,7 @@ export class ControlProposal implements Proposal {
     if (more.note) this.note = more.note;
   }
 
-  /** Begins a term with `self` as its leader. The leader's vote for itself is written in the same frame. */
+  /** Begins a term with `self` as its leader. The leader's vote for itself is written in the same journal frame. */
   static leaderChange(term: number, self: StoredReplica): ControlProposal {
     const begins = { term, votedFor: self };
     return new ControlProposal(term, BatchKind.leaderChange, encodeLeaderChange(self), { begins });

@@ -40,7 +40,7 @@ function wholeOf({ header, payload }: StoredBatch): Uint8Array {
 }
 
 /**
- * Reads a batch from another node. It is verified later, before it is written.
+ * Parses a batch that another node sent. The batch is verified later, before it is written.
  * @returns Undefined if it is not a batch, or its content can't be decoded.
  */
 export function unverifiedBatch(bytes: Uint8Array, group: number, hash: Hash): Batch | undefined {

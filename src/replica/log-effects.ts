@@ -104,7 +104,7 @@ function receiveBase(message: Batches, restartAt: number, hash: Hash): Batches {
   return { ...message, batches: [{ ...infoOf(batch), bytes: first.bytes }] };
 }
 
-/** Saves the vote and floor, retrying for as long as it takes. Messages that depend on them wait. */
+/** Saves the vote and floor (see `LogFloor`), retrying for as long as it takes. Messages that depend on them wait. */
 function save(replica: ReplicaGroup, promised: PromisedState): void {
   const { log } = replica;
   const { term, votedFor, floor } = promised;

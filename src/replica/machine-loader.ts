@@ -19,8 +19,9 @@ import type { GroupMachine } from "./types.ts";
 const readBytes = 1 << 20;
 
 export class MachineLoader {
-  /** Raft state that is stored in checkpoints, alongside the state machine's own state. */
+  /** The group's voters. Checkpoints store them alongside the state machine's own state. */
   voters: readonly StoredReplica[] = none;
+  /** The index at which each Raft term begins. Checkpoints store these indexes too. */
   termStarts: readonly TermStart[] = none;
   /** Index of the `closed` batch, after which the stream accepts no appends. */
   closedAt: number | undefined;

@@ -62,7 +62,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
   #appendedVoters: { readonly index: number; readonly voters: readonly ReplicaId[] } | undefined;
   /** The functions that unsubscribe from the log's events. */
   readonly #subscriptions: readonly (() => void)[];
-  /** Trim batches in log order, each with its new base index, below which the log may be dropped. */
+  /** The pending trims, in log order. Once the trim at `index` commits, the log below `baseIndex` may be dropped. */
   readonly #trims: { readonly index: number; readonly baseIndex: number }[] = [];
   readonly #listeners = new Listeners();
   #waiting: WaitingAppend[] = [];
@@ -168,7 +168,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
 
   /** Called when the group joins replication. */
   opened(): void {
-    // A sole voter campaigns only if a leader was requested.
+    // Repeat a leader request that arrived before the group was open: without it, a sole voter doesn't campaign.
     if (this.#isLeaderRequested) this.requestLeader();
     this.#isLeaderRequested = false;
     this.applyTrims();

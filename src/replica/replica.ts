@@ -320,8 +320,8 @@ export class Replica implements ReplicaMachine {
   }
 
   /**
-   * Rejects a trim whose checkpoint no longer exists, because the replicas couldn't truncate their prefix to that
-   * checkpoint. This can happen if another leader truncated the log after this leader had looked up the checkpoint.
+   * Rejects a trim whose checkpoint no longer exists: no replica would be able to truncate its prefix there. The
+   * checkpoint can disappear if another leader truncated the log after this leader had looked up the checkpoint.
    */
   #checkTrim({ kind, payload }: Proposal): Error | undefined {
     if (kind !== BatchKind.trim) return undefined;

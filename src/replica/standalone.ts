@@ -62,7 +62,7 @@ export class StandaloneReplicas implements Replicas {
     return new Replica({ consensus, machine, shared: this.#shared, isComplete: true });
   }
 
-  /** The voter is identified by its disk id only, because the folder may later become part of a cluster. */
+  /** Identifies the voter by its disk id, without a node id, because the folder may later become part of a cluster. */
   describeNew(state: GroupState, startOffset: number): NewStream {
     const voters = [{ diskId: this.#folder.diskId, generation: 0 }];
     return { creation: creationOf(state, startOffset, voters), nodes: [] };

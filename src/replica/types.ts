@@ -168,8 +168,8 @@ export interface Replicas {
    */
   forceSoleVoter(stream: StoredStream): Promise<void>;
   /**
-   * This node knows the catalogue (`_meta`) below this index. So a group with a lower id that has no log on this node
-   * will never get one.
+   * Reports that this node knows the catalogue (`_meta`) below this index. A group's id is the index of the catalogue
+   * batch that created it. So if a group with a lower id has no log on this node, it will never get one.
    */
   known(belowIndex: number): void;
 }

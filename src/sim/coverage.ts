@@ -1,6 +1,7 @@
 /**
- * Counts the events of a run by observing the log from outside: its frames, disk calls and results. `mustHappen` lists
- * the events that a large set of runs must cover. If one is missing, the runs don't test what they should.
+ * Counts the events of a run by observing the log from outside: its disk calls, its results, and the frames (groups of
+ * journal records) that it writes. `mustHappen` lists the events that a large set of runs must cover. If one is
+ * missing, the runs don't test what they should.
  * @module
  */
 import { getU64, viewOf } from "../base/bytes.ts";
@@ -36,7 +37,7 @@ export const rarest = "removal rejected";
 
 /** Events that must occur at least once in a set of runs. */
 export const mustHappen: readonly string[] = [
-  // Records that the log wrote, and records that it replayed at startup.
+  // Journal records that the log wrote, and journal records that it replayed at startup.
   ...recordNames.map((name) => `record written: ${name}`),
   ...recordNames.map((name) => `record replayed: ${name}`),
   "frame written: frame",

@@ -8,7 +8,7 @@ interface NameChange {
 }
 
 /**
- * A folder of the simulated disk. It tracks the entries that processes see, and the entries that are durable. In a
+ * A folder of the simulated disk. It tracks which directory entries processes see, and which are durable. In a
  * power cut, each unsynced change of an entry survives or is lost independently.
  */
 export class FolderNode {

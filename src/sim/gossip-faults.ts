@@ -1,6 +1,6 @@
 /**
- * Faults of a gossip cluster. Each fault starts when its function is called, and ends by itself after the duration that
- * the function returns.
+ * Faults of a gossip cluster. Each fault starts when its function is called. The function returns how long the run
+ * should allow for the fault.
  * @module
  */
 import type { NodeId } from "../gossip/types.ts";
@@ -98,7 +98,10 @@ function leaveOne(world: GossipWorld): number {
   return world.net.settings.leaveMs + 1_000;
 }
 
-/** Starts a second process with the name of an existing member. It runs for a while, or until another fault ends it. */
+/**
+ * Starts a second process with the name of an existing member. The process runs for 3 s or 400 s, unless another fault
+ * ends it. The returned duration is always about 3 s, so the process may outlast it.
+ */
 function startTwin(world: GossipWorld): number {
   const [process] = some(world, 1);
   if (!process || process.state === "ended") return 0;

@@ -13,8 +13,9 @@ export interface SizeFigures {
   readonly members: number;
   /** Time from the startup of the last member until every member knows all the others. */
   readonly formedMs: number;
-  /** Messages and bytes that one member sends per second while nothing changes. */
+  /** Messages that one member sends per second while nothing changes. */
   readonly messagesPerS: number;
+  /** Bytes that one member sends per second while nothing changes. */
   readonly bytesPerS: number;
   /** The largest message that was sent. */
   readonly largestBytes: number;

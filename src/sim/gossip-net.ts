@@ -77,7 +77,7 @@ export class GossipNet {
     this.#watch = of;
   }
 
-  /** Processes that were not killed. */
+  /** Processes that are running or paused. */
   get living(): Process[] {
     return this.processes.filter(({ state }) => state !== "ended");
   }

@@ -100,7 +100,7 @@ function agree(world: GossipWorld): void {
 }
 
 function checkQuiet(world: GossipWorld): void {
-  // The seed lists may contain old addresses until the host names are resolved again.
+  // Wait until the seed nodes' host names are resolved again. Until then, members may still contact old addresses.
   world.net.run(resolveMs + 2 * world.net.settings.syncTimeoutMs);
   world.net.toNobody.clear();
   const eventsBefore = world.historyOfHolders.length;

@@ -40,7 +40,7 @@ export class GossipWorld {
    */
   readonly historyOfHolders: string[] = [];
   readonly #conflicts = new Map<Process, number[]>();
-  /** The last time at which a node had no process, or more than one. */
+  /** For each node, the time until which it was unhealthy: it had no process, a paused process, or more than one. */
   readonly #unhealthyUntilMs = new Map<NodeId, number>();
   /** The end of the last pause of each process. */
   readonly #pausedUntilMs = new Map<Process, number>();

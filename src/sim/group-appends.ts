@@ -74,7 +74,10 @@ export class GroupAppends {
     must(same, `group ${this.#group}: batch ${batch.index} does not match its receipt`);
   }
 
-  /** Marks the acknowledged batches from `index` on, and those in `read`, as truncated. None may reappear. */
+  /**
+   * Marks every acknowledged append from `index` on as truncated, so that it must never reappear.
+   * @param read Removed batches that had already been read back. Their appends are marked too.
+   */
   truncateFrom(index: number, read: readonly StoredBatch[]): void {
     for (const [at, { submission }] of this.#acknowledged) {
       if (at < index) continue;

@@ -151,8 +151,8 @@ async function changeOf(random: SimRandom, load: GroupLoad, context: ProcessCont
 }
 
 /**
- * Draws a suffix truncation anywhere above the base and the commit index, often of only a few batches. All batches to
- * be truncated must have been read already.
+ * Draws a suffix truncation, often of only a few batches. It keeps the log's first batch and all committed batches. All
+ * batches to be truncated must have been read already.
  */
 function suffixTruncationOf(random: SimRandom, model: GroupModel, log: GroupLog): Change | undefined {
   const least = Math.max(log.base.index + 1, model.commit);
@@ -167,7 +167,7 @@ function suffixTruncationOf(random: SimRandom, model: GroupModel, log: GroupLog)
  * offset.
  */
 async function prefixTruncationOf(random: SimRandom, { model, log, reads }: GroupLoad): Promise<Change | undefined> {
-  // After a restart, the log knows only the commit index that it had persisted.
+  // Pass the commit index to the log again: after a restart, the log knows only the value that it had persisted.
   reads.commit(model.commit);
   const fit = model.batches.filter(
     ({ kind, index }) => kind === BatchKind.checkpoint && index < model.commit && index > model.base,

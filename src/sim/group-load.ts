@@ -1,6 +1,6 @@
 /**
- * The workload of one process on one log: it appends as a leader does, tracks the log's state, and saves the hard state
- * (vote, floor and note: see `HardState`).
+ * The workload of one process on one log: it appends as a leader does, tracks the log's state (that of its state
+ * machine: see `state-fold.ts`), and saves the hard state (vote, floor and note: see `HardState`).
  * @module
  */
 import { BatchKind } from "../base/batch.ts";
@@ -21,7 +21,7 @@ const rejectionTurns = 16;
 export class GroupLoad {
   readonly model: GroupModel;
   readonly log: GroupLog;
-  /** The log is being removed, or its creation was rejected. It gets no more requests. */
+  /** This log handle gets no more requests: the log is being removed, was rebuilt, or could not be created. */
   hasEnded = false;
   readonly reads: LogReads;
   readonly #context: ProcessContext;

@@ -80,7 +80,10 @@ export class LogLoad {
     if (!model.change && !load.hasEnded && model.stage === "made") load.replicate(random, count);
   }
 
-  /** Waits for all operations. Then frees space on a full disk, and checks that every log accepts appends again. */
+  /**
+   * Waits for all operations, then checks each log against its model. In runs that fill the disk, it sometimes frees
+   * space first, and checks that every log accepts appends again.
+   */
   async drain(): Promise<void> {
     const { world, random, folder } = this.#context;
     const { disk, plan } = world;

@@ -15,7 +15,7 @@ import { GroupPromises } from "./group-promises.ts";
 import { must } from "./must.ts";
 import { checkpointState, type Fold, foldIn, foldOver, noFold, sameFold } from "./state-fold.ts";
 
-/** A truncation or replacement of a log that is in flight. */
+/** An in-flight truncation or replacement of a log. */
 export type Change =
   | { readonly kind: "truncate suffix"; readonly index: number }
   | { readonly kind: "truncate prefix"; readonly checkpointIndex: number }
@@ -68,9 +68,9 @@ export class GroupModel {
   changes = 0;
   /** The highest term of any batch, truncated ones included. */
   termSeen = 0;
-  /** The next batch must begin a term, because the log was replaced. */
+  /** The next batch must begin a term, because the log was replaced or its suffix was truncated. */
   mustBeginTerm = false;
-  /** Durable batches that were read, from the base on. They must stay in the log. */
+  /** The *known* batches: the durable batches that were read, from index `base` on. They must stay in the log. */
   #known: KnownBatch[] = [];
   #base = 0;
   readonly #hash: Hash;

@@ -11,19 +11,21 @@ import type { SimRandom } from "./random.ts";
 /** The kind of faults in a run, besides kills and power cuts. */
 export type FaultKind = "none" | "sync" | "space" | "corruption";
 
-/** The plan of a run. Numbers without a unit are probabilities. */
+/** The plan of a run. A field described as "Per step", "Per append" and so on is a probability. */
 export interface LogPlan {
   readonly faultKind: FaultKind;
   readonly processes: number;
-  /** Minimum and maximum number of steps of a process. Most processes have only a few steps. */
+  /** Minimum number of steps of a process. */
   readonly stepsMin: number;
+  /** Maximum number of steps of a process. Most processes have far fewer. */
   readonly stepsMax: number;
   readonly settings: LogOptions & { readonly journalFileBytes: number; readonly journalFiles: number };
   readonly volumeBytes: number;
   readonly rolling: SegmentLimits;
   readonly groupsMax: number;
-  /** Per disk call: a sync fails (`syncFails`), or a write-back fails (`writeBackFails`). */
+  /** Per sync: the sync fails. */
   readonly syncFails: number;
+  /** Per disk call: a write-back from the page cache fails. */
   readonly writeBackFails: number;
   /** Replaces `syncFails` while a log is truncated, trimmed or replaced. */
   readonly changeSyncFails: number | undefined;
@@ -61,9 +63,10 @@ export interface EndingPlan {
   readonly countsSome: number;
   /** The probability that a process that counts all disk calls ends early. */
   readonly soon: number;
-  /** After how many disk calls a process ends: within the `soon` range if it ends early, else the `late` range. */
+  /** A process that ends early does so after `soonFrom` to `soonMax` counted disk calls. */
   readonly soonFrom: number;
   readonly soonMax: number;
+  /** A process that doesn't end early ends after `lateFrom` to `lateMax` disk calls. */
   readonly lateFrom: number;
   readonly lateMax: number;
   /** The probability that a power cut follows the end of a process. */
@@ -137,7 +140,7 @@ function drawnPlan(random: SimRandom, given?: FaultKind): LogPlan {
       appendQueueMaxBytes: random.pick([journalFileBytes / 2, 6 * journalFileBytes, 64 * mebibyte, 64 * mebibyte]),
       freeSpaceReserve: random.pick([0, 0, 0.01]),
     },
-    // Either the journal takes a sixteenth of the volume, or the volume is so small that it fills up.
+    // In runs that fill the disk, the volume is 16 times as large as the journal, or only 1 to 5 times.
     volumeBytes: fillsDisk
       ? Math.floor(ringBytes * (random.chance(0.7) ? 16 : 1 + 4 * random.fraction()))
       : 1024 * mebibyte,

@@ -117,7 +117,7 @@ export class LogProcess {
     const { openFiles } = this.#process;
     must(this.#hasFailed || openFiles.length === 0, `files are still open after close: ${openFiles.join(" ")}`);
     this.#process.kill();
-    // Operations that were in progress when the disk failed never complete.
+    // After a disk failure, this is not a clean shutdown: the operations that were in progress never complete.
     if (this.#hasFailed) return "failed";
     disk.count("closed");
     return "closed";
@@ -176,8 +176,8 @@ export class LogProcess {
   }
 
   /**
-   * Whether the disk may fail permanently. On a copy-on-write disk, where overwriting needs space, a rejected frame
-   * can't always be rolled back.
+   * Whether the disk may fail permanently. On a copy-on-write disk, where overwriting needs space, a journal write
+   * that was rejected for lack of space can't always be rolled back.
    */
   get #mayFail(): boolean {
     const { syncFails, writeBackFails, copyOnWrite } = this.#world.disk.faults;

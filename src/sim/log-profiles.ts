@@ -54,7 +54,7 @@ function cuts(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPla
       soonMax: 200,
       lateFrom: 100,
       lateMax: 500,
-      // A power cut soon after startup exposes any data that recovery failed to sync.
+      // Idle processes end right after startup. A power cut at that point exposes data that recovery failed to sync.
       powerCuts: 0.1,
       idle: 0.4,
       afterWork: 0.1,
@@ -118,7 +118,8 @@ function kept(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPla
     endings: {
       ...endings,
       kinds: ["kill", "kill", "power cut"],
-      // The page cache must outlive the process whose sync failed, and be lost when the next process ends.
+      // These odds favor one sequence: the page cache outlives the process whose sync failed, and is lost in a power
+      // cut when the next process ends.
       countsSome: 0.5,
       soon: 0.6,
       lateMax: 200,

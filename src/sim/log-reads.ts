@@ -1,6 +1,6 @@
 /**
  * Performs and checks the reads of a run. Durable batches must stay in the log until they are truncated, and each read
- * must return the known batches.
+ * must agree with the *known* batches, which the model recorded from earlier reads.
  * @module
  */
 
@@ -111,7 +111,7 @@ export class LogReads {
     const { changes } = model;
     const from = { index: this.#next };
     const batches = await log.read({ from, belowIndex, maxBytes: this.#context.random.skewed(1, 100_000) });
-    // A change began or ended meanwhile, so the batches may belong to the log before or after it.
+    // A change began or ended meanwhile, so ignore the batches: they may be from before or after the change.
     if (changes !== model.changes) {
       if (!model.change) this.#next = Math.min(this.#next, model.end);
       return;
@@ -207,7 +207,7 @@ export class LogReads {
       await this.#log.digestAt(index),
       await this.#log.termStarts(),
     ];
-    // A corrupt log may end before batches that were read earlier.
+    // Skip the checks for a corrupt log, too: it may have lost some of the known batches at its end.
     if (changes !== model.changes || model.isCorrupted) return;
     const known = model.batchAt(index);
     const isSame =

@@ -52,7 +52,7 @@ export function* groupsAt(world: LogWorld, ...stages: readonly Stage[]): Generat
 }
 
 /**
- * Classifies the error of a request: it had no effect, its outcome is unknown, or files are corrupt.
+ * Classifies a failed request by its error: the request had no effect, its outcome is unknown, or files are corrupt.
  * @throws {Broken} if the error is not allowed here.
  */
 export function outcomeOf(

@@ -3,7 +3,7 @@
  * removes them. The log must detect the corruption: either the startup fails, or the group or a read reports it.
  * Corrupt index files are rebuilt.
  * - No corruption is planted where it would look like the result of a crash: above a log's flushed position (the end of
- *   the bytes that the journal records as synced), or in the journal's newest frame.
+ *   the bytes that the journal records as synced), or in the journal's newest frame (a frame is one journal write).
  * - No corruption is planted while the newest frame is unsynced. A power cut during the next startup could lose that
  *   frame. The corruption could then lie above the flushed position or in the newest remaining frame, and look like the
  *   result of a crash.

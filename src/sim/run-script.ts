@@ -1,6 +1,7 @@
 /**
  * The script of a run: its processes, and the steps of each. It can be written as text, shortened and repeated.
- * - A step depends only on the seed and its own number, so it stays the same when other steps are omitted.
+ * - A step's random choices depend only on the seed, the process's number and the step's number. So they stay the same
+ *   when other steps are omitted.
  * @module
  */
 import { type Counted, type Ending, endingOf, type LogPlan } from "./log-plan.ts";

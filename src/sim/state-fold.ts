@@ -66,7 +66,7 @@ export class FoldTracker {
     this.#known = known;
   }
 
-  /** Sets the state before `index`, and forgets later ones. */
+  /** Sets the state before `index`, and forgets all states that were tracked so far. */
   begin(index: number, fold: Fold): void {
     this.#folds = [{ index: index - 1, fold }];
   }

@@ -137,7 +137,7 @@ async function resolveDenial(log: StreamLog, { denial, basis }: NotAdmitted): Pr
   try {
     // rule answer-from-committed-state
     await basis;
-    // rule rejection-is-a-read: a rejection reports state, and another node may lead by now
+    // rule rejection-is-a-read: a rejection reports the stream's state, so confirm that no other node leads by now
     if (denial.kind === "rejected") await replica?.confirm();
   } catch (error) {
     throw explainNoSpace(error, cannotAppend(log), { stream: name });

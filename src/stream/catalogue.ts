@@ -17,7 +17,7 @@ import type {
 
 /**
  * Maximum size of all stream entries in a checkpoint of `_meta`, which is a batch of at most 8 MiB. The access policy
- * and the tokens have their own limits, and 32 KB are left for the chosen voters and for streams that move to nodes
+ * and the tokens have their own limits, and 32 KB are left for `Catalogue.chosen` and for streams that move to nodes
  * with longer names.
  */
 export const catalogueMaxBytes = 7_700_000;
@@ -45,7 +45,7 @@ export class Catalogue {
   end: number;
   /** A close upper bound for the size of all stream entries in a checkpoint. See `bytesOf`. */
   streamBytes = 0;
-  /** Voters of the cluster that an operator added or removed. */
+  /** The nodes that an operator added to or removed from the cluster's voters. */
   chosen: ChosenVoters;
   /** The access policy. Undefined until one is set. */
   policy: StoredPolicy | undefined;
@@ -137,7 +137,8 @@ export class Catalogue {
       }
       case "placed":
         return change.placements.flatMap(({ id, nodes, soleVoter }) => {
-          // The first of two concurrent decisions wins: two replicas must not both become the sole voter.
+          // `soleVoter` is a recovery decision that makes one replica the stream's only voter. Of two concurrent
+          // decisions, the first wins: two replicas must not both become the only voter.
           const isNext = soleVoter?.number === (this.#byId.get(id)?.soleVoter?.number ?? 0) + 1;
           return this.#change(id, isNext ? { nodes, soleVoter } : { nodes });
         });
@@ -203,8 +204,9 @@ export function differences(before: Catalogue, after: Catalogue): CatalogueEvent
   return events;
 }
 
-/** The default number of replicas in a cluster, and the length of generated node ids. */
+/** The default number of replicas of a stream in a cluster. */
 const usualNodes = 3;
+/** The length of generated node ids. */
 const usualNodeIdBytes = 16;
 
 /**

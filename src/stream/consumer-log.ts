@@ -1,6 +1,6 @@
 /**
- * The state of cursors and groups, stored as keyed values in the stream `_consumers`. Each key starts with the id of
- * the stream that is consumed.
+ * The state of cursors and consumer groups ("groups" in this file), stored as key-value pairs in the stream
+ * `_consumers`. Each key starts with the id of the stream that is consumed.
  * See also: cursors (`cursors.ts`), groups (`groups.ts`).
  * @module
  */

@@ -55,8 +55,8 @@ const defaultDeliveriesMax = 10;
 interface Granted extends Omit<Leased, "dueMs"> {
   readonly leaseMs: number;
   /**
-   * Time until the next open (unacknowledged) record can be leased. Undefined if another record must be acknowledged
-   * first.
+   * Time until the next open (unacknowledged) record can be leased. Ignores the records that this request leased, and
+   * records that wait for an earlier record with the same key. Undefined if no other record is open.
    */
   readonly dueMs: number | undefined;
 }
@@ -86,7 +86,7 @@ export class Groups {
     this.#clockId = clock.nowMicros();
   }
 
-  /** Leases records, and creates the group if it doesn't exist. Nothing is written if nothing can be leased. */
+  /** Leases records, and creates the group if it doesn't exist. Writes nothing if the group is unchanged. */
   lease(
     log: Stream,
     name: GroupName,
@@ -174,7 +174,10 @@ export class Groups {
     return this.#log.delete(log, "group", name);
   }
 
-  /** Applies a change to leased records. If the group doesn't exist, all offsets count as lost. */
+  /**
+   * Applies a change to leased records. Resolves with the offsets that the lease no longer holds, or with all offsets
+   * if the group doesn't exist.
+   */
   #change(
     log: Stream,
     { name, offsets }: LeasedRecords,

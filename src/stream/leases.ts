@@ -38,7 +38,10 @@ export interface Leased {
    * dead-letter stream.
    */
   readonly dead: ReadonlySet<number>;
-  /** When the next open record may be leased. Undefined if another record must be acknowledged first. */
+  /**
+   * When the next open record outside this lease may be leased. Undefined if there are no such records, or if each
+   * waits for an earlier record with the same key.
+   */
   readonly dueMs: number | undefined;
 }
 

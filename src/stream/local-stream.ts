@@ -186,7 +186,8 @@ export class LocalStream implements Stream, RetainedStream {
   async extent(): Promise<LogExtent> {
     await this.confirm();
     const { replica } = this.log;
-    // Read the log's base before its end, so that the returned range includes the trim batch that set this base.
+    // Read the log's base (its first stored batch) before its end, so that the returned range includes the trim batch
+    // that set this base.
     const baseIndex = replica?.base.index ?? 0;
     return { baseIndex, ...((await replica?.commitPosition()) ?? emptyPosition) };
   }
@@ -214,7 +215,7 @@ export class LocalStream implements Stream, RetainedStream {
     return this.log.replica?.isCorrupt ? "read_only" : "normal";
   }
 
-  /** @param baseIndex The log's base index when the request began. If it has changed since, the log was trimmed. */
+  /** @param baseIndex Index of the log's first stored batch when the request began. A trim changes it. */
   async #read(request: ReadRequest, baseIndex: number | undefined): Promise<ReadResult> {
     const { replica } = this.log;
     if (replica === undefined) return { batches: [], nextOffset: request.startOffset };

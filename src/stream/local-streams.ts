@@ -311,7 +311,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     const isNew = existing === undefined && pending === undefined;
     if (isNew) checkNoSecret(name, "name");
     if (existing !== undefined) {
-      // Its settings may have changed since it was created.
+      // Compare with the stream's current settings, which may differ from those it was created with.
       const found = await current(existing).catch((error: unknown) =>
         existing.deleted ? undefined : Promise.reject(error),
       );
@@ -431,7 +431,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     const { creation, nodes } = this.#options.logs.describeNew(state, 0);
     try {
       const id = await this.#meta.append({ kind: "created", creation, nodes });
-      // Another leader may have created a stream of that name first.
+      // Find the stream by name, not by `id`: another leader may have created a stream of that name first.
       const stream = this.#byName.get(name);
       if (stream === undefined) throw streamNotFound(name, `it was deleted (its id was ${id})`);
       return stream;
@@ -467,7 +467,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       case "created": {
         const stream = this.#add(stored);
         this.#names.add(name);
-        // The log may already exist, if the creation was not yet known to be committed at startup.
+        // Open the log if it exists. It may exist if the node restarted before it knew that the creation was committed.
         stream.log.open();
         this.#createLogIfPlaced(stream);
         return;
@@ -497,8 +497,8 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   }
 
   /**
-   * In a cluster a log is created at once, because other nodes depend on it. A standalone node creates it with the
-   * first append.
+   * In a cluster a log is created at once, because other nodes depend on it. A standalone node leaves that to `create`
+   * or to the first append.
    */
   #createLogIfPlaced({ log }: LocalStream): void {
     const { logs } = this.#options;

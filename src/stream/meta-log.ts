@@ -91,7 +91,10 @@ export class MetaLog {
     this.#listener = undefined;
   }
 
-  /** Appends a change; resolves with its index when it is committed. The change may have had no effect. */
+  /**
+   * Appends a change; resolves with its index when it is committed. A change that is invalid at its position in the
+   * log, such as creating a name that exists, is committed but has no effect.
+   */
   async append(change: MetaChange): Promise<number> {
     const { index } = await this.replica.append({
       kind: BatchKind.records,

@@ -4,6 +4,7 @@
  * - A producer numbers its batches from 0. A higher epoch restarts at 0, and fences the lower epochs.
  * - The last batch of each producer is kept, plus as many earlier ones as `recentMax`, `recentMaxAll` and the node's
  *   limit allow. Older batches are still recognized as duplicates, but without their receipts.
+ * - A checkpoint is a batch that stores a snapshot of the stream's state, including its producers.
  * - At a checkpoint, a producer is forgotten if its last batch is more than `forgetAfterMicros` older than the batch
  *   before the checkpoint. The least recently used producers beyond `producersMax` are forgotten too. Between
  *   checkpoints, producers are forgotten only if their number reaches twice `producersMax`. So restoring a checkpoint
@@ -51,7 +52,7 @@ const recentMaxNode = 131_072;
  */
 const retryDelayMaxMs = 60_000;
 
-/** Limits how many recent batches all streams keep together. The least recently used stream loses its batches first. */
+/** Limits how many recent batches all streams remember in total. The least recently used stream forgets first. */
 export class RecentBatches {
   readonly #max: number;
   /** Number of batches that each stream keeps, least recently used stream first. */

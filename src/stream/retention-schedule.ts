@@ -45,8 +45,8 @@ const turnLoadingMs = 20;
 /** After this time, a check continues in the background. */
 const checkMaxMs = 5000;
 /**
- * Maximum number of checks in the background. At this limit, the turn waits until the next check has finished, so that
- * a slow disk isn't overloaded.
+ * Maximum number of checks in the background. At this limit, a turn awaits each new check however long it takes, so
+ * that a slow disk isn't overloaded.
  */
 const backgroundMaxStreams = 16;
 /** How soon a stream is checked after a segment has begun. */
@@ -150,7 +150,7 @@ export class RetentionSchedule {
         this.#inBackground.add(stream);
         resolve();
       });
-      // An error stops the node, even if the check is in the background.
+      // There is no `catch`, so that an unexpected error stops the node even if the check is in the background.
       void check
         .finally(() => {
           timer.cancel();

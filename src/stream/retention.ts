@@ -154,8 +154,8 @@ export class StreamRetention {
 }
 
 /**
- * For a segment whose newest record has an append time in the future: when this node first saw that record. The record
- * is at least that old.
+ * For a segment whose newest record has an append time in the future: when this node first saw that record. Its age is
+ * counted from that moment, because the record can't be younger.
  */
 interface FirstSeen {
   /** The offset after that record. Set only for the active segment. */

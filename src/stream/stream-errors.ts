@@ -216,7 +216,7 @@ const redactedCauses: Partial<Record<Reason, string>> = {
   past_end: "the stream ends before this offset",
 };
 
-/** Removes the stream's state from an error, for a caller who may not read the stream. */
+/** Removes the stream's settings and offsets from an error, for a caller who may not read the stream. */
 export function withoutState(error: TailraceError): TailraceError {
   const { reason, facts } = error;
   const why = redactedCauses[reason];

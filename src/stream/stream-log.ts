@@ -1,8 +1,8 @@
 /**
  * The lifecycle of one stream on this node, with its replica and its state machine.
- * - A stream is in the catalogue before it has a log. On a standalone node the first append creates the log. The
- *   creation and the append share one journal frame. If the disk is too full for that, the stream stays empty, and the
- *   next append tries again.
+ * - A stream is in the catalogue before it has a log. If it has none yet on a standalone node, the first append creates
+ *   the log, in the same journal write (frame) as its records. If the disk is too full for that, the stream stays
+ *   empty, and the next append tries again.
  * - An idle stream has no timer, no listener and no buffer.
  * See also: reads (`local-stream.ts`), appends (`append-records.ts`), trims, settings and fences (`stream-changes.ts`).
  * @module
@@ -98,8 +98,8 @@ export class StreamLog implements GroupMachine, CountedLog {
   }
 
   /**
-   * First readable offset. It is never below the log's base: a log that was replaced by a checkpoint may lack the trim
-   * batch that moved the base.
+   * First readable offset. The state machine's log start may be too low, because a log that was replaced by a
+   * checkpoint may lack the trim batch. So the result is at least the offset of the first stored batch (`base`).
    */
   get logStart(): number {
     return Math.max(this.machine.facts.logStart, this.#replica?.base.offset ?? 0);
@@ -116,7 +116,7 @@ export class StreamLog implements GroupMachine, CountedLog {
   }
 
   /**
-   * The stream's offsets at the time its log was removed from this node. Clients have seen them, so this node must not
+   * The stream's offsets at the time its log was closed on this node. Clients may have seen them, so this node must not
    * report lower ones later.
    */
   get lastOffsets(): { readonly logStart: number; readonly highWatermark: number } {
@@ -249,7 +249,10 @@ export class StreamLog implements GroupMachine, CountedLog {
     await working;
   }
 
-  /** Called when the log was removed from this node. Wakes the readers, so that they continue on another node. */
+  /**
+   * Called when this node has closed the log, for example to remove or rebuild it. Wakes the readers, so that they
+   * continue on another node.
+   */
   logClosed(): void {
     if (this.isDeleted) return;
     const { logStart, highWatermark } = this;
@@ -321,7 +324,8 @@ export class StreamLog implements GroupMachine, CountedLog {
   /** The error for requests to a deleted stream. */
   deletedError(): TailraceError {
     const id = this.context.idOf(this.name);
-    // The log is closed before the catalogue records the deletion. Until then, the name still maps to this stream.
+    // Only a different id means that the stream was replaced. The name may still map to this stream, because the log is
+    // closed before the catalogue records the deletion.
     if (id !== undefined && id !== this.stored.id) return streamReplaced(this.name, this.stored.id, id);
     const why = `it was deleted (its id was ${this.stored.id})`;
     return streamNotFound(this.name, why, { fate: "nothing_written" });

@@ -130,7 +130,8 @@ export class StreamMachine {
     if (expectedOffset !== undefined && expectedOffset !== at.offset) {
       return { kind: "rejected", error: offsetTaken(this.#name, expectedOffset, at.offset) };
     }
-    // Check the limits again if the settings were unknown during the first check, or have changed since.
+    // The records were checked against `limits` before they were proposed. Check them again if the stream's settings
+    // were unknown then, or have changed since.
     if (limits !== this.#limits) return checkLimits(payload, this.#limits, field);
     return undefined;
   }

@@ -1,6 +1,8 @@
 /**
  * The stream interfaces that request handlers use.
  *
+ * A log holds batches of records, and control batches (such as trims and fences), which have no records. An index is
+ * the position of a batch in the log, and an offset is the position of a record.
  * Positions are numbers below 2^53. Ends are exclusive. Times are microseconds since 1970.
  * @module
  */
@@ -40,13 +42,13 @@ export interface PipelineState {
   isBroken: boolean;
   /** How many appends have begun. */
   begun?: number;
-  /** The first append that was rejected: the appends before it are still stored. */
+  /** Number of the first append that was rejected, counting from 1. The appends before it may still be stored. */
   brokenBy?: number;
   /** Called when the pipeline will get no more appends. */
   ended?: () => void;
 }
 
-/** Conditions of an append. They are checked in this order, at its position in the log. */
+/** `producer`, `fence` and `expectedOffset` are checked in this order, at the batch's position in the log. */
 export interface AppendOptions {
   /** The producer and the number of its batch: a repeated batch gets the receipt of its first append. */
   readonly producer?: ProducerPosition;
@@ -189,8 +191,9 @@ export interface Stream {
 export interface LogExtent {
   /** Index of the checkpoint at the start of the stored log. */
   readonly baseIndex: number;
-  /** Index after the last committed batch, and the digest up to there. */
+  /** Index after the last committed batch. */
   readonly index: number;
+  /** Digest of the log below `index`. */
   readonly digest: Uint8Array;
 }
 

@@ -18,7 +18,7 @@ import { positionAttributes, type RecordedSpan, type Recorder, remoteParent } fr
 
 /**
  * Maximum number of traced batches in each of these sets: batches appended as a leader, batches received as a follower,
- * and batches sent in one session.
+ * and batches sent in one replication session with a follower.
  */
 const batchesMax = 1_024;
 /**

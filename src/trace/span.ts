@@ -21,8 +21,8 @@ import type { Clock } from "../host/clock.ts";
  */
 const streamedAppendsMaxPerS = 100;
 /**
- * The wall clock has a resolution of one millisecond. If it differs by more than this from the time derived from the
- * monotonic clock, it was adjusted or has drifted.
+ * Maximum difference between the wall clock, whose resolution is one millisecond, and the time derived from the
+ * monotonic clock. A larger difference means that the wall clock was adjusted or has drifted.
  */
 const clockDriftMaxMs = 2;
 
@@ -57,7 +57,7 @@ export class Recorder {
     this.streamedAppends = new TokenBucket(streamedAppendsMaxPerS, options.clock.monotonicMs());
   }
 
-  /** Starts a span with a remote parent, or a new trace. Undefined while recording is off or paused. */
+  /** Starts a child of `parent`, or a new trace if there is no parent. Undefined while recording is off or paused. */
   begin(name: string, kind: otel.SpanKind, parent: otel.SpanContext | undefined): RecordedSpan | undefined {
     if (this.output === undefined || this.options.isPaused()) return undefined;
     return new RecordedSpan(this, name, kind, parent);

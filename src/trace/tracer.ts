@@ -1,6 +1,6 @@
 /**
  * The tracer of a node: decides which calls are traced, and sends their spans to a collector. docs/tracing.md has the
- * rules. It registers nothing globally, so a program that embeds a node keeps its own OpenTelemetry setup.
+ * rules. The tracer registers nothing globally, so a program that embeds a node keeps its own OpenTelemetry setup.
  * @module
  */
 import { type SpanContext, SpanKind } from "@opentelemetry/api";

@@ -1,5 +1,6 @@
 /**
- * Payloads of control batches, with numbers where `tailrace.storage.v1` has 64-bit integers.
+ * Payloads of control batches, which hold a stream's metadata instead of records. A checkpoint is the control batch
+ * that stores a snapshot of the state. These types have numbers where `tailrace.storage.v1` has 64-bit integers.
  * @module
  */
 

@@ -27,8 +27,8 @@ export function downgradeOf({ policy, tokens, chosenVoters }: NewerContents): Do
   const blockedBy: DowngradeBlocker[] = [];
   if (policy !== undefined) blockedBy.push("policy");
   if (tokens.all !== undefined) blockedBy.push("tokens");
-  // The previous release can start with such a catalogue, but ignores `lostDisks`, so it would let the lost disks
-  // rejoin.
+  // The previous release can start with a catalogue that has `lostDisks`, but ignores that field, so it would let the
+  // lost disks rejoin.
   if (chosenVoters.lostDisks.length > 0) blockedBy.push("recover");
   return { version: previousRelease, blockedBy };
 }

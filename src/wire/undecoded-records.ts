@@ -20,13 +20,13 @@ const recordsField = recordsTag >>> 3;
 
 const messages = withoutRecords();
 
-/** Append and AppendStream with those request types. The responses are unchanged. */
+/** Append and AppendStream, with request descriptors that lack `records`. The responses are unchanged. */
 export const appendMethod = { ...LogService.method.append, input: messageOf(AppendRequestSchema) };
 export const appendStreamMethod = { ...LogService.method.appendStream, input: messageOf(AppendStreamRequestSchema) };
 
 /**
- * Returns the records of such a request as a serialized Records, not validated. The result is a view if the records are
- * contiguous, which is how every protobuf library writes them.
+ * Returns the records of a request to `appendMethod` or `appendStreamMethod` as a serialized Records, not validated.
+ * The result is a view if the records are contiguous, which is how every protobuf library writes them.
  * @throws {TailraceError} `invalid_field` if field 1 has another wire type.
  */
 export function undecodedRecords(request: Message): Uint8Array {

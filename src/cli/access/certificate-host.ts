@@ -5,7 +5,7 @@ import type { Host } from "../../certs/authority.ts";
 /** Parses a DNS name or an IP address into the form that certificates use. Returns undefined if it is neither. */
 export function readHost(text: string): Host | undefined {
   const address = text.replace(/^\[(.*)\]$/, "$1");
-  // An IPv6 zone is meaningful on one machine only.
+  // Reject an IPv6 address with a zone, such as `%eth0`: a zone is meaningful on one machine only.
   if (net.isIP(address) !== 0) return address.includes("%") ? undefined : { type: "ip", value: address };
   const name = domainToASCII(text).toLowerCase().replace(/\.$/, "");
   const labels = name.replace(/^\*\./, "").split(".");

@@ -68,7 +68,7 @@ export interface IssueOptions extends RenewOptions {
 const dayMs = 86_400_000;
 const authorityLifetimeMs = 3650 * dayMs;
 const lifetimeMs = 365 * dayMs;
-/** Far more than any certificate file needs: the bundle of an operating system takes 0.2 MB. */
+/** Far more than any certificate file needs: the CA bundle of an operating system takes 0.2 MB. */
 const fileMaxBytes = 16 << 20;
 
 const secretMode = 0o600;
@@ -144,7 +144,7 @@ export async function renewCerts(files: readonly string[], options: RenewOptions
   }
   for (const { file, key, pair } of renewed) {
     const { mode } = await fs.stat(key);
-    // Replace the certificate last, so that its key is in place when a node reads it.
+    // Replace the key first, so that a node that reads the new certificate also finds the new key.
     await replaceFiles([
       { path: key, text: pair.key, mode: secretMode },
       { path: file, text: pair.certificate, mode: publicMode },

@@ -27,7 +27,7 @@ interface AppendCommandOptions extends ClientOptions, FieldPaths {
   /** Whether each input becomes a single record, instead of one record per line. */
   readonly whole?: boolean;
   readonly rate?: Rate;
-  /** The producer's id, 16 bytes. Without it, no batch is retried. */
+  /** The producer's id, 16 bytes. Without it, a batch whose outcome is unknown is not retried. */
   readonly producer?: Uint8Array;
   /** The producer's epoch. */
   readonly epoch?: number;

@@ -45,7 +45,10 @@ export interface LastBatch {
   readonly records: number;
   /** The part of the input that the batch holds. Undefined if the batch was trimmed from the stream. */
   readonly input: Uint8Array | undefined;
-  /** The batch's position in the input. Undefined if all earlier batches were full: the position is then not stored. */
+  /**
+   * The batch's position in the input. Undefined if the batch was trimmed, or if all earlier batches were full: the
+   * position is then not stored.
+   */
   readonly start: InputPosition | undefined;
   readonly isFull: boolean;
 }
@@ -85,7 +88,7 @@ async function lastBatch(client: TailraceClient, stream: string, appended: Appen
   const { startOffset = 0n, nextOffset = 0n, streamId } = appended;
   const records = Number(nextOffset - startOffset);
   const start = atOffset(toPosition(startOffset, "start_offset"));
-  // A follower may not have the batch yet.
+  // Make the read wait for the batch, because the node may be a follower that doesn't have it yet.
   const atLeastOffset = toPosition(nextOffset, "next_offset");
   const range = { stream, streamId, start, maxRecords: records, atLeastOffset };
   try {
@@ -96,7 +99,7 @@ async function lastBatch(client: TailraceClient, stream: string, appended: Appen
       return { appended, records, ...inputOf(payload), isFull: isFullBatch(payload.length, records) };
     }
   } catch (error) {
-    // Trimmed, or deleted by retention.
+    // Rethrow unless the error has `logStart`, which means that the batch was trimmed, or deleted by retention.
     if (!(error instanceof RequestError) || error.detail?.logStart === undefined) throw error;
   }
   return { appended, records, input: undefined, start: undefined, isFull: false };

@@ -65,8 +65,9 @@ export class LineFeed {
   readonly #sent: SentBatch[] = [];
   /** Number of batches that were sent or skipped. */
   #batches = 0;
-  /** Bytes and records that were skipped. */
+  /** Number of input bytes that were skipped. */
   #skippedBytes = 0;
+  /** Number of records that were skipped. */
   #skippedRecords = 0;
   /** Skips the input up to the end of the earlier run's last batch. */
   #skipper: SkippedInput | undefined;

@@ -26,11 +26,13 @@ export class Tally {
   readonly stream: string;
   /** With a producer, records of earlier runs are counted separately, and it is safe to run the command again. */
   readonly hasProducer: boolean;
-  /** Appended by this run. */
+  /** Records that this run appended. */
   records = 0;
+  /** Input bytes that this run appended. */
   bytes = 0;
-  /** Appended by earlier runs. */
+  /** Records that earlier runs appended. */
   recordsBefore = 0;
+  /** Input bytes that earlier runs appended. */
   bytesBefore = 0;
   #first: AppendResponse | undefined;
   #last: AppendResponse | undefined;

@@ -34,8 +34,9 @@ const overtakenMax = 10;
 const answerMaxMs = 60_000;
 
 export class LogCopier {
-  /** Totals of the pieces that were written to the store. */
+  /** Total size of the pieces that this copier has written to the store. */
   copiedBytes = 0;
+  /** Number of records in the pieces that this copier has written. */
   copiedRecords = 0;
   readonly #client: NodeClient;
   readonly #store: Store;
@@ -113,7 +114,7 @@ export class LogCopier {
       if (last === undefined) return undefined;
       const batch = readBatch(await this.#read(range, last.endIndex - 1, last.endIndex), range.id, systemHash);
       if (batch !== undefined && hex(batch.digest) === last.endDigest) return { pieces, end: positionAfter(batch) };
-      // The piece is from another cluster, or has batches that this cluster has lost.
+      // The last piece is from another cluster, or has batches that this cluster has lost. Search again without it.
       const others = this.#at(range.id, last.startIndex);
       others.splice(others.indexOf(last), 1);
     }

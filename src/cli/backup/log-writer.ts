@@ -37,8 +37,8 @@ export async function writeLog(disk: Disk, dataFolder: string, { store, log, cou
   let segment: Segment | undefined;
   for (const piece of log.pieces) {
     const name = segmentName(piece.startIndex);
-    // Check whether an earlier run already wrote this piece. A piece that begins with a checkpoint would be at the
-    // start of its own segment, and any other piece at the end of the current segment.
+    // Check whether an earlier run already wrote this piece. A piece that begins with a checkpoint (the first batch of
+    // every segment) would be at the start of its own segment, and any other piece at the end of the current segment.
     let run = await writtenBefore(
       disk,
       others.has(name) ? { path: `${folder}/${name}`, bytes: 0 } : segment,

@@ -23,7 +23,7 @@ export interface CopiedLog {
   readonly name: string;
   /** Offset after the last record. */
   readonly nextOffset: number;
-  /** In order; the first begins with a checkpoint. Empty if nothing was ever written to the log. */
+  /** In order; the first piece begins at the start of a segment. Empty if nothing was ever written to the log. */
   readonly pieces: readonly Piece[];
 }
 

@@ -65,7 +65,7 @@ export function pieceBetween(streamId: number, start: LogPosition, end: LogPosit
 /**
  * Verifies consecutive batches. Returns the reason if they are invalid.
  * @param after The log position just before the batches. `undefined` if they begin the log, in which case the first
- *   batch must be a checkpoint.
+ *   batch must be a checkpoint: the batch that begins a segment, and holds the stream's state up to that point.
  */
 export function verified(bytes: Uint8Array, group: number, after: LogPosition | undefined): Verified | string {
   const start = after ?? startOf(readBatch(bytes, group, systemHash));

@@ -1,7 +1,7 @@
 /**
  * `tailrace restore`: turns a backup into the data folder of a new cluster's first node. Streams keep their ids, and
  * their logs are restored byte for byte.
- * - Everything is written to a draft folder inside the data folder. When the draft is complete, its entries are moved
+ * - Everything is written to a draft folder inside the data folder. When the draft is complete, its contents are moved
  *   up into the data folder. The file `id` is moved last, so that no node can start on a partial restore.
  * - A second run verifies the segments that are already in the draft, and fetches only the rest.
  * @module
@@ -47,7 +47,7 @@ interface RestoreOptions {
   readonly json?: boolean;
 }
 
-/** This file marks a draft as complete. Some of the draft's entries may already have been moved to the data folder. */
+/** This file marks a draft as complete. Some of the draft's contents may already have been moved to the data folder. */
 const readyName = "ready";
 const logsAtOnce = 4;
 
@@ -179,8 +179,8 @@ async function writeFolder(
   const { index, offset, term, appendTimeMicros } = present(end, "the catalogue has no batch");
   const catalogue = {
     old: undefined,
-    // A stream's id is its index in the catalogue's log. Readers may still know the ids of streams that were created
-    // after the backup, so skip ahead to keep new streams from reusing those ids.
+    // A stream's id is the index of the catalogue batch that created it. Readers may still know the ids of streams that
+    // were created after the backup, so skip ahead to keep new streams from reusing those ids.
     index: index + skippedIndexes,
     offset,
     term,

@@ -23,8 +23,9 @@ export interface Finding {
   readonly todo: string;
 }
 
-/** A follower is reported if its lag exceeds either limit. */
+/** A follower is reported once it lags by this much time. */
 const lagMaxMs = 10_000;
+/** A follower is also reported once it lags by this many batches. */
 const lagMaxBatches = 1000;
 /** A node that has been dead for this long is unlikely to come back by itself. */
 const deadLongMs = 10 * 60_000;
@@ -185,7 +186,7 @@ function leaderless(overview: Overview): Finding[] {
   // An empty voter id dates from when the stream was on a standalone or restored node. It means that the reporting
   // replica is still catching up, so its list of voters is outdated.
   const mayBeTemporary = streams.every(({ voters }) => voters.includes("") || !isDown(voters));
-  // Only the removed node itself knows which streams have not moved away from it yet.
+  // Any removed node that is down may hold the only copy: only that node knows which streams have not moved away yet.
   const removed = overview.servers.flatMap(({ id, role, isVoter }) =>
     role === ServerRole.VOTER && !isVoter && !up.has(id) ? id : [],
   );
@@ -323,7 +324,10 @@ function voterCount(overview: Overview): Finding[] {
   return [warning(what, `Wait until that node has caught up. If it was removed, ${lowerFirst(add)}`)];
 }
 
-/** A voter keeps its vote when it restarts with `--role observer`, as when the voters move to another region. */
+/**
+ * Reports observers that are still voters. A voter keeps its vote when it restarts with `--role observer`, as when the
+ * voters move to another region.
+ */
 function votingObservers(overview: Overview): Finding[] {
   const voting = overview.servers.filter(({ role, isVoter }) => role === ServerRole.OBSERVER && isVoter);
   const [first] = voting;
@@ -368,7 +372,7 @@ function unreached(overview: Overview): Finding[] {
       return [warning(what, `${hint}. ${unchecked}`)];
     }
     const advice = `Set its --advertise-api to a URL that works from here. ${unchecked}`;
-    // No answer in time can also mean that the node, or this machine, is overloaded.
+    // Unless a serving node refused the connection, suggest a retry first: the node or this machine may be overloaded.
     const todo =
       isServing && isRefused ? advice : `Check again in a few seconds. If this persists, ${lowerFirst(advice)}`;
     return [warning(what, todo)];
@@ -395,7 +399,7 @@ function exposed({ servers }: Overview): Finding[] {
   });
 }
 
-/** Reports other security notices. Nodes with the same notice share a finding. */
+/** Reports the nodes' security notices, which `exposed` doesn't cover. Nodes with the same notice share a finding. */
 function noticed({ servers }: Overview): Finding[] {
   const known = servers.flatMap(({ id, notices }) => toNotices(notices).map((notice) => ({ id, notice })));
   const firsts = known.filter(({ notice }, at) => known.findIndex((one) => one.notice.what === notice.what) === at);

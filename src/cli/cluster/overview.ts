@@ -105,8 +105,8 @@ function clusterOf(answers: readonly Answer[], own: ReadonlyMap<string, Server>)
   for (const stream of clusters.flatMap(({ leaderlessStreams }) => leaderlessStreams)) {
     const { name, replacedVoters } = stream;
     if (led.has(name) || (name === metaName && newest.leader !== "")) continue;
-    // Merge the lists of replaced voters from all nodes: each node's list omits voters that didn't answer that node in
-    // time.
+    // Replaced voters are those that came back with another disk. Merge the lists from all nodes: each node's list
+    // omits voters that didn't answer that node in time.
     const replaced = new Set([...replacedVoters, ...(leaderless.get(name)?.replacedVoters ?? [])]);
     leaderless.set(name, { ...stream, replacedVoters: [...replaced].sort() });
   }
@@ -115,7 +115,7 @@ function clusterOf(answers: readonly Answer[], own: ReadonlyMap<string, Server>)
   return {
     ...newest,
     ...(downgrade && { downgrade }),
-    // Each node reports the streams that it leads.
+    // Add up the nodes' counts, because each node reports only the streams that it leads.
     underReplicated: clusters.reduce((sum, { underReplicated }) => sum + underReplicated, 0n),
     underReplicatedStreams: [...new Set(clusters.flatMap((cluster) => cluster.underReplicatedStreams))].sort(),
     leaderlessStreams: [...leaderless.values()],
@@ -124,7 +124,7 @@ function clusterOf(answers: readonly Answer[], own: ReadonlyMap<string, Server>)
   };
 }
 
-/** A feature blocks the downgrade if any node reports it, because a lagging node may not know yet that it was used. */
+/** A feature blocks the downgrade if any node reports its use, because a lagging node may not know of that use yet. */
 function combinedDowngrade(answers: readonly Downgrade[]): Downgrade | undefined {
   const [first] = answers;
   // Nodes of different versions may report different downgrade targets. Use only the answers for the first target.
@@ -145,7 +145,8 @@ function serverOf(first: Server, own: Server | undefined, rows: readonly Server[
   const { lag: _, ...rest } = first;
   const lag = worstLag(rows.flatMap((row) => row.lag ?? []));
   const itself = own && { leads: own.leads, leadsStreams: own.leadsStreams, holds: own.holds, version: own.version };
-  // A node that isn't serving clients, or can't be reached from here, has still reported its health to its peers.
+  // If the node didn't answer (it isn't serving clients, or can't be reached from here), use the health that it has
+  // reported to its peers.
   const { health, healthReason, exposures, notices } =
     own ?? rows.find((row) => row.health !== ServerHealth.UNSPECIFIED) ?? first;
   return {

@@ -17,7 +17,7 @@ const pauseMs = 200;
 
 /**
  * Prints the status on each update until the process ends. On a terminal it redraws in place.
- * @throws {RequestError} No node ever answered.
+ * @throws {RequestError} No node ever answered, or a later failure is permanent.
  */
 export async function watchCluster(server: string, text: (seen: Overview) => string): Promise<never> {
   const isLive = isTerminal();

@@ -1,5 +1,5 @@
 /**
- * Checks the data folder and its volume. Neither creates the folder nor changes a file in it.
+ * Checks the data folder and its volume. The checks don't create the folder or change a file in it.
  * @module
  */
 import * as fs from "node:fs";

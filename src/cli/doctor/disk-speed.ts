@@ -14,7 +14,10 @@ const chunksMax = 64;
 const syncsMax = 200;
 /** Time limit of each of the two measurements. */
 const measureMaxMs = 1_000;
-/** An append waits for up to two syncs. Local SSDs take 1 ms or less, cloud volumes a few ms. */
+/**
+ * A slower median sync causes a warning, because an append waits for up to two syncs. A sync takes 1 ms or less on a
+ * local SSD, and a few ms on a cloud volume.
+ */
 const slowSyncMs = 10;
 const slowBytesPerS = 20e6;
 

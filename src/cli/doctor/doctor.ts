@@ -47,7 +47,7 @@ export async function doctor(resolve: () => Promise<ResolvedSettings>, options: 
   const { values, warnings } = settings;
   const cluster = clusterOptions(values, peerTls(values));
   const node = nodeOptions(values, cluster, pino({ enabled: false }));
-  // A signal must not end the process while its temporary folder exists.
+  // Defer stop signals until `checkDataFolder` returns, so that its temporary folder is not left behind.
   const stop = stopSignal();
   const folder = await checkDataFolder(node, stop.signal);
   if (stop.exitCode !== undefined) return stop.exitCode;

@@ -44,7 +44,7 @@ function checkOpenFiles(): Finding {
   const message = `The process may open ${formatCount(limit)} files and connections`;
   const finding: Finding = { check, status: "ok", message, measured: { limit, needed } };
   if (limit >= needed) return finding;
-  // With enough segments, the log alone keeps `segmentHandles` files open.
+  // A limit of `segmentHandles` or less is a problem: with enough segments, the log alone keeps that many files open.
   return { ...finding, status: limit <= segmentHandles ? "problem" : "warning", hint };
 }
 

@@ -27,8 +27,8 @@ export async function checkSecurity(
     return { findings: [problemOf("certificates", error)] };
   }
   const { tls, peerTls, tokens } = credentials;
-  // Like a starting node, `openCredentials` doesn't wait for the key server. Wait here, so that a failed fetch is
-  // reported.
+  // Like a starting node, `openCredentials` doesn't wait for the JWT key set to be fetched. Wait here, so that a failed
+  // fetch is reported.
   if (node.tokens !== undefined && "url" in node.tokens.keySet) await tokens?.nextKeySetStatus();
   const security = new NodeSecurity(
     {

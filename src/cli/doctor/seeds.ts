@@ -62,7 +62,8 @@ async function probe(name: string, address: HostPort, keys: TlsKeys | undefined)
     const finding = checkStatus(name, statusCode);
     const theirMs = Date.parse(headers.date ?? "");
     if (Number.isNaN(theirMs)) return { finding };
-    // The Date header is truncated to seconds, and was written at some point during the request.
+    // The Date header is truncated to seconds, and was written at some point during the request. So it gives only a
+    // range for the clock difference. Take the value in that range closest to 0.
     const aheadMs = Math.max(theirMs - Date.now(), 0) - Math.max(sentMs - theirMs - 1_000, 0);
     return { finding, clock: { name, aheadMs } };
   } catch (error) {

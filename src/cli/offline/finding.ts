@@ -22,7 +22,7 @@ export interface Finding {
   readonly kind: "damage" | "crash" | "note";
   /** Path within the data folder. */
   readonly file: string;
-  /** The first bad byte, or the start of the batch or frame whose checksum is wrong. */
+  /** The first bad byte, or the start of the batch or journal frame whose checksum is wrong. */
   readonly position: number;
   /** The stream's id; absent if the finding is not about one stream. */
   readonly group?: number;

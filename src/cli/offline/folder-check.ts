@@ -34,8 +34,9 @@ export interface CheckOptions {
   readonly visitFrame?: (frame: PlacedFrame) => void;
   /** Selects the logs to check; by default all. The catalogue is always checked. */
   readonly wants?: (group: number, names: StreamsSeen) => boolean;
-  /** Called once with the total bytes to check. `progress` then reports the bytes checked since its last call. */
+  /** Called once with the total bytes to check. */
   readonly sized?: (bytes: number) => Promise<void>;
+  /** Called repeatedly, each time with the bytes that were checked since the previous call. */
   readonly progress?: (bytes: number) => void;
 }
 

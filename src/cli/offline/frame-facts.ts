@@ -1,7 +1,7 @@
 import { FrameKind, RecordKind } from "../../log/format.ts";
 import type { PlacedFrame } from "./journal-frames.ts";
 
-/** A frame as `inspect --frames` prints it. */
+/** A frame (a checksummed block of journal records) as `inspect --frames` prints it. */
 export interface FrameFacts {
   readonly number: number;
   readonly kind: string;
@@ -10,7 +10,7 @@ export interface FrameFacts {
   readonly bytes: number;
   readonly incarnation: number;
   readonly freed: number;
-  /** The number of records of each kind, as text. */
+  /** The number of journal records of each kind, as text. */
   readonly records: string;
 }
 
@@ -20,7 +20,7 @@ const frameKindNames = namesOf(FrameKind);
 /** Collects summaries of a journal's frames. */
 export class JournalFacts {
   readonly frames: FrameFacts[] = [];
-  /** The number of records of each kind. */
+  /** The number of journal records of each kind, in all frames. */
   readonly records: Record<string, number> = {};
 
   visit({ frame, file, position, records }: PlacedFrame): void {

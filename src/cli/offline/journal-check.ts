@@ -1,6 +1,6 @@
 /**
  * Checks that no frame of the journal is missing, and replays the frames. A frame is one checksummed write to the
- * journal (see docs/format.md).
+ * journal. Its *records* are batches and changes to the state of logs, not a stream's records (see docs/format.md).
  * @module
  */
 
@@ -135,8 +135,9 @@ export async function checkJournal(
 }
 
 /**
- * Call this where frames are lost. A lost frame may have recorded that a truncation was finished. The segments may have
- * received acknowledged batches since then, and repeating the truncation would remove them.
+ * Treats all unfinished truncations as finished. Call this when frames are lost, because a lost frame may have recorded
+ * the end of a truncation. The segments may have received acknowledged batches since then, and repeating the truncation
+ * would remove those batches.
  */
 export function forgetOpenTruncations(groups: CheckedJournal["groups"]): void {
   for (const { state } of groups.values()) state.openTruncation = undefined;

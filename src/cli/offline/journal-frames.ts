@@ -9,7 +9,7 @@ import { frameHeader, recordHeader } from "../../log/format.ts";
 import { type Frame, FrameReader, type FrameRecord } from "../../log/frame-reader.ts";
 import { endOf, type RingPlace, type Run, replay, type SurveyedRing } from "../../log/ring-scan.ts";
 
-/** A frame with its location and its records. */
+/** A frame (one checksummed write to the journal), with its location and the journal records that it contains. */
 export interface PlacedFrame {
   readonly frame: Frame;
   /** Path within the data folder. */
@@ -50,7 +50,7 @@ async function* salvage({ owner, hash }: RingPlace, ring: SurveyedRing, fileByte
   }
   found.sort((a, b) => a.number - b.number);
   const freed = found.at(-1)?.freed ?? 0;
-  // A file's first frame is a snapshot, so a replay that begins there needs no older frame.
+  // A file's first frame is a snapshot of every log's state, so a replay that begins there needs no older frame.
   const first = ring.runs.filter(({ last }) => last > freed).map((run) => run.first);
   const from = Math.min(freed + 1, ...first);
   for (const { reader, slot, position, number } of found) {

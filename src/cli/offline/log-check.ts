@@ -62,7 +62,7 @@ export interface CheckedLog {
   readonly end: LogPosition | undefined;
   /** Like `end`, but without the batches that exist only in the journal; `undefined` if that leaves no batch. */
   readonly inSegments: SegmentPosition | undefined;
-  /** End of the log before the loss, as far as the segments and the journal show. */
+  /** Where the log would end if no batch were lost, as far as the segments and the journal show. */
   readonly knownEnd: { readonly index: number; readonly offset: number };
   readonly excess: readonly Excess[];
 }
@@ -169,7 +169,7 @@ class LogCheck {
       listed.sizeBytes = position + batchBytes(batch);
       const { intactEnd: end, isIntact } = this.#found;
       if (end && isIntact) this.#intactInSegments = { ...flushed, end, segment: first, position: listed.sizeBytes };
-      // The walk pauses at the flushed position, so that the loop below can compare it with the journal.
+      // Pause the walk at the flushed position, so that the loop below can compare the chain's end with the journal.
       return this.#found.end.index !== flushed.end.index && !this.#isAtRecordedEnd;
     };
     for (let position = 0; ; ) {

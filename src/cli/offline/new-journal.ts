@@ -1,5 +1,6 @@
 /**
- * Writes a new `id` file and a new journal with one snapshot, for a folder that gets a new disk id.
+ * Writes a new `id` file and a new journal, for a folder that gets a new disk id. The journal contains only a
+ * *snapshot*: one frame with the state of every log.
  * @module
  */
 

@@ -59,7 +59,7 @@ export interface RepairPlan {
   readonly isNewDisk: boolean;
   /**
    * The folder's previous disk ids. If a log's only voter is on one of these disks, the current disk replaces it as
-   * voter. Empty for a copied folder.
+   * voter. Empty with `--new-disk-id`: the folder is then a copy, and the previous ids belong to the original.
    */
   readonly formerDisks: readonly Uint8Array[];
   /**
@@ -97,8 +97,9 @@ export function planRepair(checked: CheckedFolder, request: RepairRequest, forme
   const isJournalLost = journal?.isCorrupt === true;
   const own = [...(id.id ? [id.id.diskId] : []), ...former];
   const isShared = votersOf(checked).some(({ diskId }) => !own.some((disk) => sameBytes(disk, diskId)));
-  // The node whose folder was copied may still be running. If it is the only voter, the copy must start a new cluster.
-  // Otherwise the copy stays in the cluster, but doesn't inherit the original's role as a voter.
+  // `newDiskId` is for a copy of a node's folder, and the original node may still be running. If the original is the
+  // only voter, the copy must start a new cluster. Otherwise the copy stays in the cluster, but doesn't inherit the
+  // original's role as a voter.
   const alone = request.alone === true || (request.newDiskId === true && !isShared);
   const formerDisks = request.newDiskId ? [] : isJournalLost ? own : former;
   const takesOver = !isJournalLost && journal !== undefined && hasVoterOf(journal, formerDisks);
@@ -114,14 +115,16 @@ export function planRepair(checked: CheckedFolder, request: RepairRequest, forme
   const all = checked.logs.map((log) => {
     const { group } = log.known;
     const name = names.of(group);
-    // A rebuilt catalogue can't list a log without a name. Of two logs with the same name, the older one was deleted.
+    // If the catalogue is corrupt, two kinds of log are orphans: a nameless log, which a rebuilt catalogue can't list,
+    // and the older of two logs with the same name, because its stream was deleted.
     const isNamed = name !== undefined && newestOf.get(name) === group;
     const isOrphan = isCatalogueCorrupt && group !== metaGroup && !isNamed;
     return planLog(log, isOrphan);
   });
   const kept = new Set(all.filter(({ end }) => end !== undefined).map(({ log }) => log.known.group));
   const there = new Set(checked.logs.map(({ known }) => known.group));
-  // A stream that an intact journal doesn't mention was deleted, or never created on this node.
+  // A listed stream with no log here is recreated empty only if the folder gets a new journal and is the only voter.
+  // If the journal is intact and doesn't mention the stream, the stream was deleted, or never created on this node.
   const emptied = [...listed.keys()].filter((group) => {
     return !kept.has(group) && !deleted.has(group) && ((isNewDisk && (alone || !isShared)) || there.has(group));
   });

@@ -10,8 +10,8 @@
  * - Logs whose only voter was the folder's old disk get the new disk as voter. With `--alone`, this applies to all
  *   logs.
  *
- * If the folder is a copy, the original node may still be running. So the copy doesn't inherit the original's role as a
- * voter. If the original was the only voter, the copy starts a new cluster.
+ * `--new-disk-id` is for a copy of a node's folder. The original node may still be running, so the copy doesn't inherit
+ * the original's role as a voter. If the original was the only voter, the copy starts a new cluster.
  * @module
  */
 
@@ -61,7 +61,7 @@ export interface RepairOptions extends RepairRequest {
   readonly dryRun?: boolean;
   /** With `newDiskId`: the new node id. */
   readonly nodeId?: string;
-  /** Treat a folder that was marked as a copy as the original. */
+  /** Make this folder the original, even though it is marked as a copy of another node's folder. */
   readonly keepDiskId?: boolean;
   readonly json?: boolean;
 }

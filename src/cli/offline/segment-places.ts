@@ -130,7 +130,7 @@ async function filesIn(
     try {
       start = await readFileStart(disk, `${path}/${file}`);
     } catch (error) {
-      // An entry that is not named like a segment may be unreadable, for example because it is a folder.
+      // Ignore a disk error unless the name is a segment's name: any other name may belong to a folder, for example.
       if (named !== undefined || !(error instanceof DiskError)) throw error;
     }
     if (!start) continue;

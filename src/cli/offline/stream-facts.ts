@@ -38,8 +38,9 @@ export class StreamFacts {
   readonly checkpoints: CheckpointPlace[] = [];
   /** The number of batches of each kind. */
   readonly kinds: Record<string, number> = {};
-  /** The last checkpoint. The control batches after it are kept, too. */
+  /** The last checkpoint. */
   #checkpoint: StoredBatch | undefined;
+  /** The control batches after the last checkpoint. */
   #later: StoredBatch[] = [];
   #producers = new Map<string, ProducerPlace>();
   lastMicros = 0;

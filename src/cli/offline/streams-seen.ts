@@ -19,8 +19,9 @@ export class StreamsSeen {
   readonly #seen = new Map<number, StoredStream>();
   /** Streams whose deletion was seen. Ids are never reused. */
   readonly deleted = new Set<number>();
-  /** Cluster id and settings from the last checkpoint of the catalogue's log. */
+  /** From the last checkpoint of the catalogue's log. */
   clusterId: Uint8Array | undefined;
+  /** The catalogue's own stream settings, from the last checkpoint of its log. */
   settings: VersionedSettings | undefined;
   /** The last voters of the catalogue's log. */
   voters: readonly StoredReplica[] = [];

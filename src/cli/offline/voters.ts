@@ -52,7 +52,7 @@ export class VotersSeen {
  * Makes the folder's disk the only voter of the selected logs, by starting a new term and appending a voters batch in
  * each. Returns the number of logs that were changed.
  * @param former Selects the logs whose only voter is one of these disks.
- * @param alone Selects all logs instead.
+ * @param alone If true, `former` is ignored: all logs are selected, unless this disk is already their only voter.
  */
 export async function takeOver(folder: DataFolder, former: readonly Uint8Array[], alone: boolean): Promise<number> {
   const self = { diskId: folder.diskId, generation: 0 };

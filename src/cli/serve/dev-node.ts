@@ -33,8 +33,8 @@ const stableUptimeMs = 10_000;
 const readyPollMs = 50;
 
 /**
- * Keeps the node running until it is stopped. Resolves with true after a clean stop, and with false if the node failed
- * to start.
+ * Keeps the node running until it is stopped. Resolves with false if the node failed to start or didn't stop cleanly,
+ * and with true otherwise.
  */
 export async function runDevNode(options: DevNodeOptions): Promise<boolean> {
   const { url, stop, log, pidFile, onReady } = options;

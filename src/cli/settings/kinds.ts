@@ -154,7 +154,7 @@ export function parseHeader(text: string): [name: string, value: string] {
   }
 }
 
-/** A node can listen on a wildcard address, but nobody can connect to it. */
+/** A wildcard address is valid for listening, but not as an address that others connect to. */
 function isWildcard(host: string): boolean {
   return host === "0.0.0.0" || host === "::";
 }

@@ -36,7 +36,7 @@ export function givenSettings(options: SettingsOptions): MessageInitShape<typeof
   return Object.fromEntries(given);
 }
 
-/** For JSON output: numbers under their API names, with 0 for no limit. */
+/** For JSON output: numbers under their API names. 0 stands for `none`, as in the flags. */
 export function jsonOfSettings(message: StreamSettings | undefined): Record<string, number> {
   return Object.fromEntries(settings.map(({ name }) => [name, Number(message?.[name] ?? 0n)]));
 }

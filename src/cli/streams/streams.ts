@@ -131,7 +131,8 @@ function aligned([records = "", stored = "", last = "", name = ""]: readonly str
 }
 
 /**
- * Append times never decrease, so after a node ran with a wrong clock, the last append time may be years in the future.
+ * Returns a note if the time is in the future. Append times never decrease, so if a node once ran with a wrong clock,
+ * the last append time may be years ahead.
  */
 function aheadOfClock({ seconds }: Timestamp): string {
   const isAhead = Number(seconds) * 1e6 > systemClock.nowMicros() + clockToleranceMicros;

@@ -7,8 +7,9 @@ import { counted, formatBytes, formatCount, formatDuration, formatRate } from ".
 import type { LaggingConsumer, LaggingFollower, NodeView, SlowStream, View } from "./view.ts";
 
 export interface Window {
-  /** `Infinity` if the output is a pipe. The same goes for `rows`. */
+  /** `Infinity` if the output is not a terminal. */
   readonly columns: number;
+  /** `Infinity` if the updates are printed one after another, and not redrawn. */
   readonly rows: number;
   readonly hasColor: boolean;
 }

@@ -37,12 +37,13 @@ export interface ClientOptions extends Http2Options {
 const defaultOptions: ClientOptions = { ...defaultHttp2Options, streamIdMax: max31Bits };
 
 export class ClientConnection extends Http2Connection<ResponseEvents> {
-  /** The debug data and the error code of the server's GOAWAY, if there was one. */
+  /** The debug data of the server's GOAWAY, if there was one. */
   goAwayMessage = "";
+  /** The error code of the server's GOAWAY, if there was one. */
   goAwayCode: number = ErrorCode.noError;
   protected readonly events: ClientEvents;
   protected readonly peer = "server";
-  /** A server can't open streams. */
+  /** Always 0, because a server can't open streams. */
   protected readonly acceptedStreamId = 0;
   readonly #encoder = new RequestEncoder();
   #isPrefaceDue = true;

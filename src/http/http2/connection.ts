@@ -55,8 +55,9 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   readonly #frames = new FrameReader(frameMinMaxBytes);
   readonly #headers: HeaderReader;
   #hasSettings = false;
-  /** The connection's remaining receive window, and the bytes that were processed since it was last extended. */
+  /** The connection's remaining receive window. */
   #receiveWindow: number;
+  /** Bytes that the next WINDOW_UPDATE will return to the connection's receive window. */
   #consumedBytes = 0;
   /** Control frames queued in reply to the other side since the last `take`. Flow control doesn't limit them. */
   protected replyCount = 0;

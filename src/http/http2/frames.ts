@@ -36,7 +36,7 @@ const noBytes: Uint8Array = new Uint8Array(0);
  * chunks is assembled in a new array, which is never reused. So views of a payload stay valid.
  */
 export class FrameReader {
-  /** The frame that `next` found. Its payload is `bytes[start, end)`. */
+  // The public fields describe the frame that `next` found. Its payload is `bytes[start, end)`.
   type = 0;
   flags = 0;
   streamId = 0;
@@ -47,9 +47,10 @@ export class FrameReader {
   readonly #payloadMaxBytes: number;
   #input = noBytes;
   #at = 0;
-  /** The beginning of a split frame: its header, then its payload. */
+  /** Collects the header of a frame that is split across chunks. */
   readonly #header = new Uint8Array(frameHeaderBytes);
   #headerFilled = 0;
+  /** Collects the payload of a frame that is split across chunks. */
   #payload = noBytes;
   #payloadFilled = 0;
 

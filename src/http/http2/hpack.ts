@@ -1,9 +1,9 @@
 /**
  * HPACK header compression (RFC 7541).
- * - Requests use all HPACK features. Their fields stay in the dynamic table, so that most fields of later requests need
- *   only one byte.
- * - Responses use only the static table. So a header block doesn't depend on the connection, and constant blocks are
- *   encoded once. A dynamic table would save about 50 bytes per response, but would take more CPU time than all the
+ * - The decoder supports all HPACK features.
+ * - Our requests add their fields to the dynamic table, so that most fields of later requests need only one byte.
+ * - Our responses use only the static table. So a header block doesn't depend on the connection, and constant blocks
+ *   are encoded once. A dynamic table would save about 50 bytes per response, but would take more CPU time than all the
  *   rest of the encoding.
  * @module
  */
@@ -102,7 +102,7 @@ export class HeaderDecoder {
     }
     const start = this.#at;
     const nameIndex = this.#integer(0x0f);
-    // The bit 0x10 marks a sensitive field ("never indexed").
+    // The bit 0x10 marks a sensitive field ("never indexed"), which is not cached.
     if (nameIndex === 0 || nameIndex > staticFields.length || first >= 0x10) return this.#newField(nameIndex);
     const last = this.#literals[nameIndex];
     if (last !== undefined && beginsWith(this.#from, start, this.#end, last.encoded)) {

@@ -41,11 +41,9 @@ const longMaxBits = 30;
 const shortCodes = new Uint16Array(1 << shortMaxBits);
 /** All bytes, in the order of their codes. */
 const byCode = new Uint8Array(256);
-/**
- * For each code length: `codesEnd` is the first 32-bit value above all left-aligned codes of that length. `codesFrom`
- * is the number to add to a code of that length to get its position in `byCode`.
- */
+/** For each code length: the first 32-bit value above all left-aligned codes of that length. */
 const codesEnd = new Float64Array(longMaxBits + 1);
+/** For each code length: the number to add to a code of that length to get its position in `byCode`. */
 const codesFrom = new Float64Array(longMaxBits + 1);
 
 let code = 0;

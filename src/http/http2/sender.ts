@@ -100,7 +100,7 @@ export class Sender<Events extends StreamEvents> {
       leftBytes -= sentBytes;
       if (sentBytes < chunk.length) {
         chunks[0] = chunk.subarray(sentBytes);
-        // If its window is empty, the stream continues after the next WINDOW_UPDATE.
+        // A stream that has used up its own window is not queued: it continues after its next WINDOW_UPDATE.
         if (stream.sendWindow > 0) this.#waiting.add(stream);
         return false;
       }

@@ -57,7 +57,7 @@ export class Stream<Events extends StreamEvents = StreamEvents> {
   isOutputOver = false;
   /** All output has been handed over for writing. */
   isSent = false;
-  /** Queued output. */
+  // Queued output, in the order in which it is sent.
   headers: HeaderBlock | undefined;
   readonly chunks: Uint8Array[] = [];
   trailers: HeaderBlock | undefined;

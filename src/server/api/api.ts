@@ -92,8 +92,8 @@ export interface CloseOptions {
   /** How long the last responses may take after `giveUp`, in milliseconds; at least 200. */
   readonly answerMaxMs?: number;
   /**
-   * How long connections may take to close after that, in milliseconds. Capped at 2,500, or at 10,000 for a client that
-   * is still reading.
+   * How long connections may take to close once the wait for calls is over, in milliseconds. Capped at 2,500, or at
+   * 10,000 for a client that is still reading.
    */
   readonly closeMaxMs?: () => number;
   /** Called if calls are still open after `drainMaxMs`. It must end their waits, so that they get a response. */
@@ -113,7 +113,7 @@ export interface Api {
   peerDenied(exchange: Exchange, failure: ConnectError): void;
   /**
    * Rejects new calls, sends the last frame of each tail, waits for the other calls, then closes all connections.
-   * Resolves when that is done, at the latest shortly after `drainMaxMs` plus `answerMaxMs` have passed.
+   * Resolves when that is done, at the latest shortly after the time limits in `CloseOptions` have passed in turn.
    */
   close(how?: CloseOptions): Promise<void>;
 }

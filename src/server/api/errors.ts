@@ -147,7 +147,8 @@ export function reasonOf({ reason }: Pick<ErrorDetail, "reason">): Reason | unde
 const fates = { nothing_written: Fate.NOTHING_WRITTEN, unknown: Fate.UNKNOWN };
 
 /**
- * The connect-es handlers reject some requests without a detail, and report messages that they can't parse as INTERNAL.
+ * Adds a detail to an error from the connect-es handlers. Those handlers report an unparsable message as INTERNAL, so
+ * that code is changed to INVALID_ARGUMENT.
  */
 function fromConnect({ code, rawMessage }: ConnectError, context: ErrorContext, requestMaxBytes: number): ConnectError {
   if (code === Code.ResourceExhausted) {
@@ -169,7 +170,8 @@ export function rejectionOf(error: TailraceError): ConnectError {
 
 function fromTailraceError(error: TailraceError, context: ErrorContext): ConnectError {
   const { facts } = error;
-  // A rejection that doesn't state an outcome had no effect, even if the context says that the outcome is unknown.
+  // If the error has no `fate` of its own, the append was rejected and nothing was written, even if the context's
+  // `fate` is `unknown`. For the exception, see `endsCall`.
   const fate = context.fate && (context.endsCall ? context.fate : (facts.fate ?? "nothing_written"));
   // A client that sends too slowly should get DEADLINE_EXCEEDED, because RESOURCE_EXHAUSTED would blame the node.
   const isTimeout = facts.limit?.name === bodyTimeoutName;

@@ -82,7 +82,8 @@ function exchangeOf(c: Context, api: ApiContext, url: string): Exchange | undefi
   const { incoming, outgoing } = bindings;
   const contentType = c.req.header("content-type") ?? "";
   const isGrpc = /^application\/grpc($|[+;])/i.test(contentType) && !url.startsWith("/v1/");
-  // A `Response` passes through the host's middleware, but has no trailers and can't stream in both directions.
+  // Prefer to answer with a `Response`, which passes through the host's middleware. But a `Response` has no trailers
+  // and can't stream in both directions, so calls that may need either feature use the socket directly.
   const needsSocket = isGrpc || (incoming?.httpVersionMajor === 2 && contentType.startsWith("application/connect+"));
   const options = { clock: api.clock, answerStallMaxMs: api.limits.answerStallMaxMs, proxies: api.proxies, url };
   if (needsSocket) return incoming && outgoing && new NodeExchange(incoming, outgoing, options);

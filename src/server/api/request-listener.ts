@@ -1,5 +1,5 @@
 /**
- * Routes the requests to the API port: rejects calls from disallowed origins, and passes RPCs to their handlers and
+ * Dispatches the API port's requests: rejects calls from disallowed origins, and passes RPCs to their handlers and
  * everything else to Hono.
  * @module
  */

@@ -10,7 +10,7 @@ export interface ApiSettings extends PortSettings {
    * allows only loopback origins, and any other node allows all.
    */
   readonly corsOrigins?: readonly string[] | undefined;
-  /** Time limit for receiving the body of a unary request, or one message of a stream. */
+  /** Time limit for receiving the body of a unary request, or one message of a streaming call. */
   readonly bodyTimeoutMs: number;
   /** Limit for the bytes of all requests that are being received. */
   readonly requestBodiesMaxBytes: number;

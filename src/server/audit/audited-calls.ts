@@ -34,7 +34,7 @@ export interface EndedCall extends RequestIds {
 /** The method name that audit entries use for a request that the peer port rejected. */
 const peerRequest = "request to the peer port";
 
-/** Operations that are not audited when they succeed. */
+/** Operations that are audited only when they are denied. */
 const quietOperations: readonly string[] = ["append", "read", "observe"];
 
 const changingPaths = apiServices
@@ -87,7 +87,7 @@ export class CallAudit {
   /** @param code The Connect code of the outcome, or `ok`. */
   ended(call: EndedCall, code: string): void {
     const { rpc, exchange, caller, stream, target, failure } = call;
-    // After too many failed logins, the node rejects requests without authenticating them.
+    // After too many failed logins, the node rejects requests without authenticating them. Audit these as denials.
     const isLoginLimited = failure?.code === Code.ResourceExhausted && caller === undefined && !exchange.isExcess;
     const isDenied =
       failure?.code === Code.Unauthenticated || failure?.code === Code.PermissionDenied || isLoginLimited;
@@ -97,7 +97,7 @@ export class CallAudit {
     const detail = failure && detailOf(failure);
     const remote = exchange.clientAddress;
     const network = networkOf(remote);
-    // An IPv4 address may arrive mapped to IPv6.
+    // Record an IPv6 address in full. For IPv4 use `network`, the plain address: `remote` may be mapped to IPv6.
     const address = network.includes(":") ? remote : network;
     const { name: subject = "", roles = [], serialNumber: serial = "" } = caller?.subject ?? {};
     const facts = {

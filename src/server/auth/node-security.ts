@@ -94,7 +94,7 @@ export class NodeSecurity {
 
   /**
    * Called once the node knows whether an access policy exists. Until then, the node can't tell what anonymous callers
-   * may do, so it logs no exposures.
+   * may do, so it logs no exposures (ways in which the node is open to anyone who can reach its ports).
    */
   policyKnown(): void {
     this.#isPolicyKnown = true;

@@ -1,7 +1,7 @@
 /**
- * Decides which web pages may call a port. A loopback port serves only pages from the same machine. Otherwise, any page
- * that the user visits could read and delete streams. For the same reason, a page of another origin may use the
- * browser's client certificate only if that origin is in the list of allowed origins.
+ * Decides which web pages may call a port. By default, a loopback port serves only pages from the same machine. Without
+ * this rule, any page that the user visits could read and delete streams. For the same reason, a page of another origin
+ * may use the browser's client certificate only if that origin is in the list of allowed origins.
  *
  * Browsers send origin headers that a page can't change. Other programs send none of them, and are always served.
  * @module

@@ -15,7 +15,7 @@ import { callPeer, type Peers, type UnaryMethod } from "./peers.ts";
 
 /** The leader responds when the change is complete, which may take seconds. */
 const changeMaxMs = 15_000;
-/** Recovering streams gets more time, because it makes several changes. */
+/** RecoverStreams gets more time, because it makes several changes. */
 const recoveryMaxMs = 60_000;
 
 /** Returns operations that run on `node`. They throw the errors of `Peers.call`. */

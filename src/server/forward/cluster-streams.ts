@@ -293,8 +293,8 @@ export class ClusterStreams implements Streams<ServedStream> {
 }
 
 /**
- * The client identity for lookups that this node makes while it serves a request. Such lookups are forwarded even if
- * the request itself must not be.
+ * Returns a `Client` with this node's own identity, for lookups that the node makes while it serves a request. These
+ * lookups may be forwarded, even if the request may not be (for example, because it was already forwarded once).
  */
 function asItself({ address, trace, remainingMs }: Client): Client {
   return { ...itself, address, trace, remainingMs };

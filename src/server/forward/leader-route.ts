@@ -56,7 +56,7 @@ export interface LeaderWork<T> {
 
 /** The outcome of a failed attempt. */
 export type Failure =
-  /** `leader` is the node that the error suggests instead. */
+  /** `leader` is the leader hint in the error, if any. */
   | { readonly kind: "no effect"; readonly leader?: string | undefined }
   | { readonly kind: "unknown" }
   | { readonly kind: "rejected" };
@@ -121,7 +121,7 @@ export class LeaderRoute {
     }
   }
 
-  /** Runs the work on this node. `explain` converts its errors for the client. */
+  /** Runs the work on this node. The caller should pass any error to `explain` before the client sees it. */
   async here<T>(work: () => Promise<T>): Promise<T> {
     try {
       return await this.#unlessDeposed(work());
@@ -280,8 +280,8 @@ export class LeaderRoute {
   }
 
   /**
-   * Caches a leader. This node isn't notified when a stream is deleted, so the cache evicts its least recently used
-   * entry instead.
+   * Caches a leader. Deleting a stream doesn't remove its entry, so a full cache evicts the least recently used
+   * entry.
    */
   #remember(node: string): void {
     const { leaders, limits } = this.#context;

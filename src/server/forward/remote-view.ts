@@ -76,7 +76,7 @@ export class RemoteView {
     return this.#isKnown;
   }
 
-  /** Records positions that clients may have seen. The view never falls behind them. */
+  /** Advances the view to offsets that clients may have seen. The view never moves backward. */
   advance({ logStart, highWatermark }: { readonly logStart: number; readonly highWatermark: number }): void {
     this.#logStart = Math.max(this.#logStart, logStart);
     this.#highWatermark = Math.max(this.#highWatermark, highWatermark);
@@ -207,7 +207,7 @@ export class RemoteView {
   }
 }
 
-/** Whether the cached records from `startOffset` on satisfy a read. */
+/** Whether the cached records, which begin at `startOffset`, satisfy a read. */
 function isAnsweredBy(
   { startOffset, answer }: { readonly startOffset: number; readonly answer: PeerReadAnswer },
   { start, endOffset, maxRecords = Number.POSITIVE_INFINITY, maxBytes, controlBatches }: PeerRead,

@@ -112,7 +112,7 @@ function checkNotLockedOut(subject: Subject, policy: Policy): void {
 
 /**
  * Rejects a policy that blocks this node's certificate, or blocks so many voters that no majority remains: the cluster
- * would stop, and nobody could undo the block. Several nodes can share a certificate.
+ * would stop, and nobody could undo the block. One block can affect several nodes, if they share a certificate.
  */
 function checkNodesNotBlocked({ voters, servers }: ClusterStatus, policy: Policy): void {
   const access = new Access(policy);
@@ -124,7 +124,7 @@ function checkNodesNotBlocked({ voters, servers }: ClusterStatus, policy: Policy
   const isMajority = (count: number) => count > voters.length / 2;
   const hasMajority = isMajority(left.length);
   if (blocked.length === 0 || (hasMajority && !blocked.some(({ isSelf }) => isSelf))) return;
-  // Exclude voters that an earlier policy already blocks: they don't respond either, but waiting won't bring them back.
+  // The voters that did not respond, except those that an earlier policy blocks: waiting won't bring them back.
   const silent = others.filter(({ health, blockedSerialNumber }) => !health && blockedSerialNumber === undefined);
   const missed = !hasMajority && isMajority(left.length + silent.length) ? silent.map(({ id }) => id).join(", ") : "";
   const because = missed === "" ? "" : `, because ${missed} did not respond`;

@@ -1,5 +1,5 @@
 /**
- * The handlers of ConsumerService for groups, except ReceiveRecords (`receive.ts`).
+ * The handlers of ConsumerService for consumer groups, except ReceiveRecords (`receive.ts`).
  * @module
  */
 import { create } from "@bufbuild/protobuf";

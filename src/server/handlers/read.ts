@@ -120,8 +120,8 @@ async function readOnce(
   const nextOffset = batches === found.batches ? found.nextOffset : endOf(batches, startOffset);
   const { id, logStart, highWatermark, lagMs } = stream;
   // A range is immutable only if all of it was committed before the read: the response may lack batches that were
-  // committed later. So compare `endOffset` with the earlier high watermark. Also compare it with `nextOffset`: if
-  // another node served the read, this node may have learned the high watermark only from the response.
+  // committed later. So `endOffset` is compared with the high watermark from before the read. That value may be stale
+  // if another node served the read, so a response that reaches `endOffset` also counts as complete.
   const isBounded = query.start.at === "offset" && endOffset !== undefined;
   const isWhole = isBounded && (endOffset <= seenBefore || endOffset <= nextOffset);
   // The response to a linearizable read is never immutable, because it also reports the current end of the stream.

@@ -1,7 +1,7 @@
 /**
- * The handler of ReceiveRecords. The node that the client called reads the next records that have never been leased
- * (the "window"), and sends their key hashes and sizes to the leader of `_consumers`. The leader decides which records
- * to lease.
+ * The handler of ReceiveRecords, which leases records to a worker (a client) of a consumer group. The node that the
+ * worker called reads the next records that have never been leased (the "window"), and sends their key hashes and sizes
+ * to the leader of `_consumers`. The leader decides which records to lease.
  * @module
  */
 import { createHash } from "node:crypto";
@@ -397,7 +397,7 @@ class Receiver {
       };
       if (isMissing()) await read();
       if (!isMissing()) continue;
-      // The record was first leased through another node, and this node lags.
+      // The record was first leased through another node, and this node lags. Catch up, then read again.
       await call.race(stream.confirm());
       await read();
       if (isMissing()) {

@@ -13,11 +13,13 @@ import type { ResponseForm } from "./requests.ts";
 const clientMaxBytes = 4 << 20;
 /** Reserved for the other fields of a response. */
 const responseFieldsMaxBytes = 16 << 10;
-/** Upper bound for the fields of a batch without its payload. The form STORED adds the stored header. */
+/** Upper bound for the fields of a batch without its payload. */
 const batchFieldsMaxBytes = 128;
+/** Upper bound for the stored header, which a batch includes only in the form STORED. */
 const storedHeaderMaxBytes = 136;
 /**
- * The cost of decoding one record, in bytes: it takes at least as long as encoding this many bytes of stored batches.
+ * The cost of decoding one record. Costs are expressed in bytes: decoding a record takes at least as long as encoding
+ * this many bytes of stored batches.
  */
 const recordBytes = 256;
 
@@ -29,7 +31,10 @@ export function responseMaxBytes(maxBytes: number): number {
   return Math.max(maxBytes, clientMaxBytes) - responseFieldsMaxBytes;
 }
 
-/** The cost of decoding these batches, for `EventLoopTurns`. Each record adds a fixed cost, however small it is. */
+/**
+ * The cost of decoding these batches, for `EventLoopTurns`, which limits the work per turn of the event loop. Each
+ * record, however small, adds a fixed cost.
+ */
 export function decodingCost(slices: readonly BatchSlice[]): number {
   return slices.reduce((sum, { batch, take }) => sum + batch.payload.length + take * recordBytes, 0);
 }

@@ -156,7 +156,7 @@ class ReadMemory {
     this.#call = call;
     this.#waker = waker;
     const { exchange } = call;
-    // A client may stop reading only while no other response waits for the memory that this tail holds.
+    // A client that stops reading stays connected only while no other response waits for this tail's memory.
     exchange.mayPause = () => !memory.isWanted(exchange);
   }
 

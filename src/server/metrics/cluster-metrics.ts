@@ -27,9 +27,9 @@ export type GroupRole = "leader" | "follower" | "observer" | "candidate" | "stop
 /** A follower. Its lags are undefined until it has reported its position. */
 export interface FollowerMetrics {
   readonly node: string;
-  /** Batches of the leader's log that it hasn't stored durably. */
+  /** Batches of the leader's log that the follower hasn't stored durably. */
   readonly logLag: number | undefined;
-  /** Committed batches that it hasn't stored durably. */
+  /** Committed batches that the follower hasn't stored durably. */
   readonly commitLag: number | undefined;
 }
 
@@ -42,14 +42,14 @@ export interface ClusterFacts {
   readonly self: string;
   /** The nodes of the cluster, including this one. Nodes that have left permanently are absent. */
   nodes(): ReadonlyMap<string, NodeState>;
-  /** All groups of this node, by id: `_meta` first. */
+  /** All groups of this node, in order of id, so `_meta` is first. */
   groups(): Iterable<GroupMetrics>;
   /** The number of streams that have no replica on this node, and whose nodes are all down. */
   unreachable(): number;
   /** Streams that this node leads, and that have fewer voters than they should. */
   underReplicated(): Promise<number>;
   counts(): ClusterCounts;
-  /** Voters and nodes known by gossip, including this one, by state. */
+  /** The number of nodes in each gossip state, including this node. A voter unknown to gossip counts as dead. */
   members(): { readonly [state in "alive" | "suspect" | "dead" | "left"]: number };
 }
 
@@ -90,7 +90,7 @@ export function registerClusterMetrics(registry: Registry, facts: ClusterFacts):
   const roundTrips = new Map<string, Distribution>();
   const infoHelp = "Always 1. The label is the id of this node";
   gauges("tailrace_node_info", infoHelp, ["node"], () => [[{ node: facts.self }, 1]]);
-  // prom-client collects in order of registration, so this metric drops departed nodes before the others are read.
+  // prom-client collects in order of registration, so this metric drops departed nodes before later metrics are read.
   gauges("tailrace_node_state", "Always 1. Each node's state, as this node sees it", ["node", "state"], () => {
     const states = facts.nodes();
     for (const node of nodes.keepOnly(states)) roundTrips.delete(node);

@@ -35,7 +35,7 @@ export interface ConsumerSources {
   readonly cursors: Pick<Cursors, "list">;
   readonly groups: Pick<Groups, "list">;
   readonly local: Pick<LocalStreams, "byId" | "list">;
-  /** The same streams, including those whose logs are on other nodes. */
+  /** Unlike `local`, this can also query streams whose logs are on other nodes. */
   readonly served: Pick<Streams<ServedStream>, "get">;
   readonly clock: Pick<Clock, "after">;
   readonly logger: Logger;
@@ -54,14 +54,14 @@ export function registerConsumerMetrics(registry: Registry, sources: ConsumerSou
   );
 }
 
-/** A cursor or a group. */
+/** A cursor or a consumer group. */
 interface Consumer {
   readonly streamId: number;
   readonly stream: string;
   readonly name: string;
   /** The first offset that the consumer has not read or leased. */
   readonly offset: number;
-  /** Unacknowledged records below that offset. */
+  /** The number of unacknowledged records below `offset`. */
   readonly open: number;
 }
 
@@ -166,7 +166,7 @@ class ConsumerLags {
     const log = this.#sources.local.byId(streamId)?.log;
     if (log === undefined) return undefined;
     if (log.replica === undefined) return this.#remote.get(streamId);
-    // A log that isn't loaded knows only where its files begin. It doesn't know about a trim within its first segment.
+    // If the log isn't loaded, use the offset where its files begin. That offset misses a trim in the first segment.
     return { logStart: log.isLoaded ? log.logStart : log.replica.base.offset, highWatermark: log.highWatermark };
   }
 

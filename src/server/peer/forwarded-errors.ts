@@ -27,7 +27,7 @@ export function forwardedError(error: unknown): unknown {
   }
   const reason = reasonOf(detail);
   if (reason !== undefined) return rejectionFrom(reason, failure.rawMessage, detail);
-  // The deadline passed on the other node, or it had an internal error.
+  // The error has no reason. A timeout, a cancellation or an internal error of unknown outcome counts as no response.
   const isOver = failure.code === Code.DeadlineExceeded || failure.code === Code.Canceled;
   return isOver || detail.fate === Fate.UNKNOWN ? new NoResponseError(failure.rawMessage) : failure;
 }

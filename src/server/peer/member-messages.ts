@@ -84,7 +84,10 @@ export function handshakeRequest(
   return claim ? { ...message, claim: { diskId: claim.disk, instance: claim.instance } } : message;
 }
 
-/** Returns undefined if the request is not a callback. @throws {TailraceError} if it is invalid. */
+/**
+ * Returns undefined unless the request is a callback: a handshake that only checks which process listens at an address.
+ * @throws {TailraceError} if the request is invalid.
+ */
 export function readCallback({ isCallback, claim }: GreetRequest): Callback | undefined {
   if (!isCallback) return undefined;
   if (!claim) return { claim: undefined };

@@ -70,7 +70,7 @@ export class Outbox<T> implements AsyncIterable<readonly T[]> {
 
   /**
    * Takes all small messages, and as many large ones as fit within `combinedMaxBytes`. Below that size, the overhead of
-   * sending a message separately outweighs the cost of its content.
+   * sending a message separately outweighs the cost of its content. A message above that size is taken alone.
    */
   #take(): readonly T[] {
     const messages = this.#small;

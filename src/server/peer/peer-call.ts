@@ -93,7 +93,10 @@ const protocolErrorCodes: ReadonlySet<Code> = new Set([
   Code.Unauthenticated,
 ]);
 
-/** Whether a session failed because the peer belongs to another cluster or has an incompatible version. */
+/**
+ * Whether a session failed because a message was invalid or a node was rejected. For example, the peer belongs to
+ * another cluster, has an incompatible version, or doesn't accept this node's certificate.
+ */
 export function isProtocolError(error: unknown): boolean {
   return error instanceof TailraceError || (error instanceof ConnectError && protocolErrorCodes.has(error.code));
 }

@@ -12,7 +12,7 @@ import type { NodeId } from "../../raft/types.ts";
 import { type PeerConnection, peerTransport } from "./peer-transport.ts";
 
 const transportsMax = 256;
-/** Limit for a response. The largest is a range of batches. */
+/** Limit for a response: the same as for any message between nodes. */
 const responseMaxBytes = 17 << 20;
 
 interface Open {

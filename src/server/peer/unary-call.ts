@@ -1,6 +1,6 @@
 /**
  * A unary call for forwarded requests. It speaks the Connect protocol without the library's transport, which takes
- * several times as long as the call itself. It supports the same deadlines, cancellation and error details.
+ * several times as long as the call itself. Deadlines, cancellation and error details work as in the library.
  * @module
  */
 import { Code, ConnectError } from "@connectrpc/connect";
@@ -25,7 +25,7 @@ const statusOk = 200;
  * Calls a method with a serialized request, and returns the serialized response.
  * @param path `/package.Service/Method`.
  * @throws {ConnectError} The other node's error. After `canceled` or `deadline_exceeded` the outcome is unknown.
- * @throws {Error} A connection error: the connection could not be opened, or the request was not sent in time.
+ * @throws {Error} The connection failed, the request was not sent in time, or the response may be incomplete.
  */
 export async function unaryBytes(
   connection: Pick<PeerConnection, "request">,
@@ -88,7 +88,7 @@ function responseOf(
       onEnd() {
         settle();
         // Older versions of tailrace use the server of node:http2. On Bun, that server ends an aborted response as if
-        // it were complete.
+        // it were complete. So a response counts as complete only if it has a content-length.
         if (!hasLength) {
           reject(new Error(`the response has no content-length, so it may be incomplete (${length} bytes arrived)`));
           return;

@@ -73,7 +73,7 @@ export async function* bodyBatches(
     else bodyMemory.release(heldBytes - bytes);
     heldBytes = bytes;
   };
-  /** When the request times out, unless a batch is sealed first. */
+  /** The time at which the request times out, unless a batch is sealed first. */
   let timeoutAtMs = never;
   let next = chunks.next();
   try {

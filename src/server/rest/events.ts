@@ -1,7 +1,7 @@
 /**
  * Follows streams by Server-Sent Events. A browser's EventSource reconnects whenever a response ends, gives up on any
  * status but 200, and exposes neither the status nor the body to its page. So temporary errors are sent with status
- * 200, and a permanent error is sent as an event.
+ * 200. A permanent error is sent as an event, unless it rejects the first request or the credentials of a reconnect.
  * @module
  */
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
@@ -105,7 +105,7 @@ async function follow(
   const lastId = c.req.header("last-event-id") || query.get("last_event_id");
   const resumed = lastId ? parseEventId(lastId, asked.streams.length) : [];
   const followed = asked.streams.flatMap((stream, at) => continued(stream, resumed[at]) ?? []);
-  // This status tells a browser not to reconnect.
+  // All streams have ended. Status 204 tells a browser not to reconnect.
   if (followed.length === 0) return noContent();
   const frames = tail(api, () => ({ ...asked, streams: followed }), call);
   const first: TailFrame[] = [];

@@ -43,7 +43,7 @@ export async function listAll(c: RequestContext, api: ApiContext, call: Call): P
   return json(JSON.stringify({ ...page, nextPageToken }), { ...uncached, link: `<?${next}>; rel="next"` });
 }
 
-/** Creates the stream with the settings in the body, if there is one. */
+/** Creates the stream. The body is optional, and holds the stream's settings. */
 export async function createOne(c: RequestContext, api: ApiContext, call: Call): Promise<Response> {
   const name = streamOf(c);
   queryOf(c, []);

@@ -51,7 +51,7 @@ export async function serveByConnect(
 ): Promise<string> {
   const { methodKind } = handler.method;
   const isOneMessage = methodKind === "unary" || methodKind === "server_streaming" || isHalfDuplex;
-  // The connect-es handler rejects gRPC-Web text for calls that stream requests.
+  // gRPC-Web text is not decoded for calls that stream requests, so the connect-es handler rejects those calls.
   const isText = isOneMessage && isWebText(exchange.contentType);
   const explain = (reason: unknown): ConnectError => api.mapError(reason, call.context);
   const abort = new AbortController();

@@ -181,7 +181,7 @@ function decodedBy(create: Streaming["create"], windowBytes: number): Pick<Encod
   return { decompress, streaming: { create, windowBytes, isComplete } };
 }
 
-/** Some clients send `deflate` without the header that the standard requires. */
+/** Accepts `deflate` with or without the zlib header. The standard requires that header, but some clients omit it. */
 function createInflate([first = 0, second = 0]: Uint8Array): Decoder {
   const hasHeader = (first & 0x0f) === 8 && first >> 4 <= 7 && ((first << 8) | second) % 31 === 0;
   return hasHeader ? zlib.createInflate(options) : zlib.createInflateRaw(options);

@@ -1,7 +1,7 @@
 import { Envelopes } from "./envelopes.ts";
 import { messageTruncated } from "./message-body.ts";
 
-/** The messages of a request's body. */
+/** The length-prefixed messages of a request or response body. */
 export class EnvelopedMessages implements AsyncIterableIterator<Uint8Array> {
   readonly #body: AsyncIterator<Uint8Array>;
   readonly #envelopes: Envelopes;

@@ -21,7 +21,7 @@ export class Envelopes {
     this.#endFlag = endFlag;
   }
 
-  /** Whether the buffered bytes end within a message. */
+  /** Whether part of a message is left in the buffer. Meaningful only after `take` has returned undefined. */
   get isWithin(): boolean {
     return this.#bytes > 0;
   }

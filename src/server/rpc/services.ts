@@ -157,7 +157,7 @@ export function addStandardServices(router: ConnectRouter, api: ApiContext): voi
  */
 function addAppends(router: ConnectRouter, api: ApiContext, encoding: Encoding): void {
   const isJson = encoding === "json";
-  // Validation is deferred, so that an invalid request in a streaming call fails only after the requests before it.
+  // Validation is deferred, so that a streaming call answers the earlier requests before it fails on an invalid one.
   const commandOf = (request: Message) => (): AppendCommand => {
     const isAppend = isMessage(request, AppendRequestSchema) || isMessage(request, AppendStreamRequestSchema);
     assert(isAppend, "the request is an append");

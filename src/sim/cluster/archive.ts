@@ -1,6 +1,6 @@
 /**
- * All committed batches of a run, read before their files are deleted. The clients' histories are checked against this
- * archive.
+ * An archive of all committed batches of a run. Each batch is added before its file is deleted. The clients' histories
+ * are checked against this archive.
  * @module
  */
 import { BatchKind, type ProducerPosition } from "../../base/batch.ts";

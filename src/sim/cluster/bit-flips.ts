@@ -60,7 +60,7 @@ function sealedOf(node: SimNode, group: number, fromIndex: number): Sealed[] {
   const all = node.disk.files().flatMap(({ path, node: file }) => {
     return path.startsWith(`/data/groups/${group}/`) && path.endsWith(".log") ? [{ node, group, path, file }] : [];
   });
-  // The last segment is still being written. Files of a replaced log are about to be removed.
+  // Skip the last segment, which is still being written, and the files of a replaced log, which will soon be removed.
   const last = all.at(-1)?.path;
   const folder = last?.slice(0, last.lastIndexOf("/") + 1);
   return all.filter(({ path, file }) => {

@@ -11,8 +11,9 @@ import { count, type GroupRecord, sleep, type World } from "./world.ts";
 /** Maximum number of groups in a run. */
 const groupsMax = 5;
 
-/** Timeout of one attempt to close a group, and the pause before the next, in virtual milliseconds. */
+/** Timeout of one attempt to close a group's log to appends, in virtual milliseconds. */
 const closeTryMs = 2000;
+/** Pause between two such attempts, in virtual milliseconds. */
 const closeGapMs = 100;
 
 export class Changes {
@@ -45,7 +46,7 @@ export class Changes {
     for (const node of this.#nodes) node.learn(record);
   }
 
-  /** Deletes a group. Its log is closed first, however long that takes. Then all nodes remove the log. */
+  /** Deletes a group. Its log is first closed to appends, however long that takes. Then all nodes remove the log. */
   async remove(random: SimRandom): Promise<void> {
     const { groups } = this.#world;
     const here = [...groups.values()].filter(({ isDeleting }) => !isDeleting);
@@ -74,8 +75,8 @@ export class Changes {
       const add = outside.length > 0 && random.chance(0.6);
       const others = voters.filter((voter) => voter !== state.self);
       const stale = others.filter((voter) => !present.includes(voter));
-      // A voter is certainly lost if its node now has a different replica. A voter that is merely down may still be
-      // needed.
+      // Force a removal only if the voter is certainly lost, because its node now has a different replica. A voter that
+      // is merely down may still be needed.
       const lost = stale.find((voter) => present.some((replica) => nodeOf(replica) === nodeOf(voter)));
       const gone = lost ?? stale[0] ?? others[random.between(0, Math.max(others.length - 1, 0))];
       if (!add && (gone === undefined || voters.length < 2)) continue;

@@ -118,8 +118,8 @@ export class SimClient {
       if (this.#world.groups.get(group)?.isDeleting) return;
       if (outcome.kind === "refused")
         throw new Error(`batch ${producer.sequence} of producer ${this.#client} was rejected`);
-      // Some producers give up: a new epoch fences off the appends that may still be in flight.
       if (isOver()) return;
+      // Some producers give up: a new epoch fences off the appends that may still be in flight.
       if (this.#random.chance(0.1)) {
         producer.epoch += 1;
         producer.sequence = 0;

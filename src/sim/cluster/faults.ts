@@ -107,7 +107,7 @@ export class Faults {
         for (let i = random.between(1, 4); i > 0; i--) this.#world.network.breakSession();
         return;
       case "wipe":
-        // The loss of a majority of disks would inevitably lose data.
+        // Skip the fault if the other nodes lack a majority: losing a majority of disks would inevitably lose data.
         if (!mayWipe(this.#world, this.#nodes, node)) return;
         count(this.#world, "a disk was lost");
         node.wipe();

@@ -104,8 +104,8 @@ export class Invariants {
   started(node: NodeId): void {
     for (const [key, { group, savedTerm, durable, digests }] of this.#watched) {
       if (!key.startsWith(`${node}/`)) continue;
-      // A sole voter becomes leader before its term is saved. After a power cut, it may lead the same term again, with
-      // different batches.
+      // Forget the batches of unsaved terms. A sole voter becomes leader before its term is saved, so after a power cut
+      // it may lead the same term again, with different batches.
       this.#factsOf(group).chain.forget(digests.slice(durable), savedTerm);
       this.#watched.delete(key);
       this.#closed.set(key, digests.slice(0, durable));

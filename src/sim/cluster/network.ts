@@ -1,6 +1,8 @@
 /**
- * The network between simulated nodes: ordered sessions, unordered calls, and links that can fail in one or both
- * directions. Messages on a failed link arrive when it works again, as with TCP, or are lost with their session.
+ * The network between simulated nodes. A session is an ordered message stream between a follower's node and a leader's
+ * node. A call is an unordered message outside sessions, such as a vote request. Links can fail in one or both
+ * directions. A session's messages on a failed link arrive when the link works again, as with TCP, or are lost with
+ * the session.
  * @module
  */
 import type { Hello } from "../../raft/inputs.ts";
@@ -42,7 +44,7 @@ class Lane {
   lastMs = 0;
   readonly inFlight: { readonly arrive: () => void; readonly after: number }[] = [];
   arrived = 0;
-  /** Messages that wait on a failed link. */
+  /** Number of messages that wait: for a failed link, or, in the lane of batches, for earlier small messages. */
   held = 0;
 
   /** Number of messages sent so far. */
@@ -335,7 +337,7 @@ export class SimNetwork {
   }
 
   #send(session: Session, lane: Lane, arrive: () => void): void {
-    // Small messages have a lane of their own, and may overtake batches.
+    // Batches wait for the small messages that were sent before them. Small messages may overtake batches.
     lane.inFlight.push({ arrive, after: lane === session.data ? session.down.sent : 0 });
     this.#plan(session, lane);
   }

@@ -30,12 +30,11 @@ export const folderPath = "/data";
 /** Size of each node's disk. */
 export const volumeBytes = 64 << 20;
 
-/**
- * For a replica that was moved away: the maximum number of attempts to remove it, the maximum pause between attempts,
- * and the maximum time until the node opens the group again.
- */
+/** Maximum number of attempts to remove a replica that was moved away. */
 const leaveTriesMax = 30;
+/** Maximum pause before each of these attempts. */
 const leaveGapMs = 400;
+/** Maximum time from the removal of a replica until the node opens the group again. */
 const awayMaxMs = 3000;
 
 /** The usual maximum delay until a node learns of a created or deleted group, in milliseconds. */
@@ -336,8 +335,8 @@ export class SimNode {
   }
 
   /**
-   * Periodically gives each replica a hint about where to look for its leader, if none of the voters in its log can
-   * help.
+   * Periodically tells a replica which node to ask for its leader, if the replica is not a voter, or if the voters
+   * listed in its log don't answer.
    */
   #hint(process: Process, hints: LeaderHints): void {
     const { driver, clock, known } = process;

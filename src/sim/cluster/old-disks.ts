@@ -41,12 +41,13 @@ export function othersHaveMajority(
   group: number,
 ): boolean {
   const leader = leaderOf(nodes, group);
-  // The leader can't know yet that this node is gone, so it may be about to remove a voter that the majority would then
-  // need.
+  // Return false during a change of voters. The leader wouldn't know yet that `node` is gone, so it might remove a
+  // voter that the majority then needs.
   if (leader?.role.kind !== "leader" || leader.role.change !== undefined) return false;
   const { log } = leader;
   if (!log.votersAreCommitted) return false;
-  // A lagging replica may hold a change of voters that was never committed, and would depend on exactly those voters.
+  // Also return false if any replica holds an uncommitted change of voters. A lagging replica would need a majority of
+  // the voters in that change, even if the change is never committed.
   if (nodes.some((other) => other.group(group)?.log.votersAreCommitted === false)) return false;
   const whole = log.voters.filter((voter) => {
     const g = groupAt(nodes, nodeOf(voter), group);
@@ -88,7 +89,7 @@ function restoreCopy(
   node.start();
 }
 
-/** The node's promises in each group. Undefined if some are not durable yet. */
+/** The node's term and vote in each group. Undefined unless it is a follower in every group, and has saved both. */
 function promisesOf({ groups }: World, node: SimNode): Map<number, Promised> | undefined {
   const promised = new Map<number, Promised>();
   for (const group of groups.keys()) {

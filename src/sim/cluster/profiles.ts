@@ -23,7 +23,7 @@ export type ClusterProfile = (typeof profileNames)[number];
 interface Steering {
   /** Replaces the usual weights. */
   readonly weights?: FaultWeights;
-  /** Average time between two faults, in milliseconds. */
+  /** Average time between two faults in the runs with the most faults, in milliseconds. */
   readonly faultGapMs: number;
   /** Returns overrides for the random plan. */
   readonly steer: (random: SimRandom, plan: ClusterPlan) => Partial<ClusterPlan>;
@@ -52,7 +52,7 @@ export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
     }),
   },
   // Durability: failed syncs, and disks that are full, slow, lost or restored from an old copy. Small segments, so that
-  // followers often restart from a checkpoint.
+  // a follower's log is often replaced by a checkpoint.
   disks: {
     weights: {
       "power cut": 8,
@@ -85,7 +85,7 @@ export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
     faultGapMs: 250,
     steer: (random) => ({ segmentBytes: random.pick([1200, 8000, 1 << 20]) }),
   },
-  // Nodes restart with both synced and unsynced votes, terms and batches. They also crash during startup.
+  // Nodes crash and restart while only some votes, terms and batches are synced. They also crash during startup.
   crashes: {
     weights: {
       kill: 8,

@@ -1,6 +1,6 @@
 /**
- * Checks that each node accepts at most one session from each other node (invariant 16). Messages from sessions that
- * were replaced or arrived too late must have no effect.
+ * Checks that each node accepts at most one session (a follower's message stream to a leader) from each other node
+ * (invariant 16). A session's messages must have no effect if it was replaced, or was already outdated when it opened.
  * @module
  */
 

@@ -32,7 +32,7 @@ export interface World {
   readonly groups: Map<number, GroupRecord>;
   /** Maps each group that has a corrupted replica to that replica's node, until the replica is repaired. */
   readonly corrupted: Map<number, NodeId>;
-  /** Committed batches, read before files were dropped. */
+  /** All committed batches, including those whose files have been deleted. */
   readonly archive: Archive;
   /** Whether retention may begin to drop records. Turned off before the final comparison of the replicas. */
   retains: boolean;

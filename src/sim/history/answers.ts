@@ -1,5 +1,5 @@
 /**
- * Finds the states of the log in which an operation could have received its answer.
+ * Finds the states of the log in which an operation could have received its answer. In state n, the log has n batches.
  * - An operation that writes the batch at index n moves the log from state n to state n + 1.
  * - All other operations only report a state. Each answer is possible in a range of consecutive states, or in none.
  * - Answers contain committed data only. A local read may lag, but proves that its batches are committed.

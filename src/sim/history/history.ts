@@ -67,7 +67,7 @@ export type AppendOutcome =
       readonly returned: Moment;
       readonly first?: BatchPlace;
     }
-  /** Rejected because of the reported state. */
+  /** Rejected because a condition of the append did not hold. `shown` is what the error reported about the log. */
   | { readonly kind: "refused"; readonly returned: Moment; readonly shown: Shown }
   | Failed
   | Unknown;

@@ -1,6 +1,6 @@
 /**
  * Checks linearizability without a known order of writes: tries all orders that real time allows, until the sequential
- * log gives every answer. For small histories only.
+ * log of `model.ts` gives every recorded answer. For small histories only.
  * The algorithm is from Wing and Gong, "Testing and verifying concurrent objects" (1993), with the cache of visited
  * states from Lowe, "Testing for linearizability" (2017).
  * @module

@@ -38,7 +38,7 @@ describe("the id file", () => {
   test("is rejected with any flipped bit or missing byte, by an error that names the remedy", () => {
     const file = writeId(makeId(systemRandom), systemHash);
     const isCorruption = (error: unknown) =>
-      error instanceof DataFolderError && /^\/data\/id is corrupt/.test(error.message) && /backup/.test(error.todo);
+      error instanceof DataFolderError && /^\/data\/id is corrupt/.test(error.message) && /a copy/.test(error.todo);
     for (let at = 0; at < file.length; at++) {
       const flipped = file.slice();
       flipped[at] = (flipped[at] ?? 0) ^ 1;

@@ -14,7 +14,7 @@ function warnings(...checks: readonly { atS: number; voters: string | undefined 
 }
 
 const four = "The cluster has 4 voters, a, b, c, d: it survives no more failures than a cluster with 3";
-const two = "The cluster has two voters, a, b: while one of them is down, nothing can be appended";
+const two = "The cluster has two voters, a, b: if either goes down, nothing can be appended";
 
 describe("an even number of voters", () => {
   const cases = [

@@ -7,7 +7,7 @@ import { withCluster } from "./support/cluster.ts";
 import { lead, untilReported } from "./support/servers.ts";
 
 const warning =
-  /"voters":\["a","b"\],"msg":"The cluster has two voters, a, b: while one of them is down, nothing can be appended\. /g;
+  /"voters":\["a","b"\],"msg":"The cluster has two voters, a, b: if either goes down, nothing can be appended\. /g;
 
 test("when one of three voters is removed, the leader's log and the status warn of the even number of voters", {
   timeout: 120_000,

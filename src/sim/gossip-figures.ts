@@ -97,6 +97,7 @@ export function falsePositives(of: {
   const { members, paused, loss, settings, forMs, seed } = of;
   const random = SimRandom.of(seed, 1);
   const declared = new Set<string>();
+  const sick = new Set<Process>();
   const net = new GossipNet({
     ...newWorld(seed),
     settings,
@@ -109,7 +110,7 @@ export function falsePositives(of: {
   });
   formCluster(net, members);
   net.conditions = { ...networks.lan, loss };
-  const sick = new Set<Process>(net.living.slice(0, paused));
+  for (const process of net.living.slice(0, paused)) sick.add(process);
   for (const process of sick) pauseRepeatedly(net, process, random);
   declared.clear();
   net.run(forMs);

@@ -8,7 +8,7 @@
  */
 
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { open, readFile, stat } from "node:fs/promises";
+import { readFile, realpath, stat } from "node:fs/promises";
 import { createSecureContext } from "node:tls";
 import { extensionItems } from "../base/der.ts";
 import { HintedError } from "../base/hinted-error.ts";
@@ -16,6 +16,7 @@ import { decodeText } from "../base/text-file.ts";
 import { errorMessageOf } from "../base/thrown.ts";
 import type { TlsPaths } from "../base/tls-options.ts";
 import type { Clock, Timer } from "./clock.ts";
+import { mountOf } from "./mounts.ts";
 
 /** Contents of the files, as `node:tls` takes them. */
 export interface TlsKeys {
@@ -215,12 +216,7 @@ async function exposedKeysIn({ key, ca }: TlsPaths): Promise<ExposedKeys> {
  * the file, so a warning that it is world-readable would be pointless.
  */
 async function isReadOnlyVolume(path: string): Promise<boolean> {
-  // Try to open the file for writing, because Deno's `access` doesn't detect a read-only volume.
-  const failure = await open(path, "r+").then(
-    (file) => file.close(),
-    (error) => error,
-  );
-  return failure?.code === "EROFS";
+  return mountOf(await realpath(path).catch(() => path))?.isReadOnly === true;
 }
 
 /** Checks that the runtime accepts the keys: some runtimes reject weak ones. @throws {TlsFileError} */

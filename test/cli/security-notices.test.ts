@@ -182,8 +182,10 @@ describe("a private key", () => {
       const args = ["--tls-cert", cert, "--tls-key", path.join(secrets, "tls.key")];
       fs.copyFileSync(key, path.join(secrets, "tls.key"));
       fs.chmodSync(path.join(secrets, "tls.key"), 0o644);
+      // As in a container, the node's user may read the key, but not write it.
+      fs.chownSync(path.join(secrets, "tls.key"), 65534, 65534);
       const mount = `mount --bind ${secrets} ${secrets} && mount -o remount,bind,ro ${secrets} && exec "$@"`;
-      const wrapper = ["unshare", "--mount", "sh", "-c", mount, "sh"];
+      const wrapper = ["unshare", "--mount", "sh", "-c", mount, "sh", "setpriv", "--bounding-set=-dac_override"];
       const data = path.join(folder, `mounted-${runtime}`);
       const node = await startNode({ data, args, wrapper, program, ca: authority.pem });
       assert.deepEqual(noticesOf(node), []);

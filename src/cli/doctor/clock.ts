@@ -5,9 +5,9 @@
  */
 import * as fs from "node:fs";
 import { clockToleranceMicros } from "../../base/clock-tolerance.ts";
+import { readSystemFile } from "../../host/mounts.ts";
 import { formatDuration } from "../units.ts";
 import type { Finding } from "./finding.ts";
-import { readSystemFile } from "./volume.ts";
 
 /** The clock of another machine. */
 export interface OtherClock {

@@ -9,6 +9,7 @@ import { DataFolderError } from "../../base/disk-errors.ts";
 import type { DiskFile } from "../../host/disk.ts";
 import { lockFolderToRead } from "../../host/folder-lock.ts";
 import { systemHash } from "../../host/hash.ts";
+import { mountOf } from "../../host/mounts.ts";
 import { nodeDisk } from "../../host/node-disk.ts";
 import { readOnlyDisk } from "../../host/read-only-disk.ts";
 import { codeOf, diskFailure } from "../../host/system-errors.ts";
@@ -22,7 +23,7 @@ import { explainStart } from "../../start-checks.ts";
 import { formatBytes } from "../units.ts";
 import { measureDisk } from "./disk-speed.ts";
 import { type Finding, problemOf } from "./finding.ts";
-import { checkFileSystem, mountOf } from "./volume.ts";
+import { checkFileSystem } from "./volume.ts";
 
 /** With less space, the journal and a few segments would fill the volume. */
 const availableMinBytes = 1e9;

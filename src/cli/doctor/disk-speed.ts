@@ -4,9 +4,10 @@
  */
 import { randomBytes } from "node:crypto";
 import type { DiskFile } from "../../host/disk.ts";
+import type { Mount } from "../../host/mounts.ts";
 import { formatBytes } from "../units.ts";
 import type { Finding } from "./finding.ts";
-import { deviceWrites, type Mount } from "./volume.ts";
+import { deviceWrites } from "./volume.ts";
 
 const pageBytes = 4096;
 const chunkBytes = 1 << 20;

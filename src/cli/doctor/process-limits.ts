@@ -5,13 +5,13 @@
  */
 import { diskAdvice } from "../../base/disk-advice.ts";
 import { memoryLimitBytes } from "../../host/memory-limit.ts";
+import { readSystemFile } from "../../host/mounts.ts";
 import { logSettings } from "../../log/settings.ts";
 import { defaultApiSettings } from "../../server/api/settings.ts";
 import { fewThreads } from "../../start-checks.ts";
 import type { Settings } from "../settings/schema.ts";
 import { formatBytes, formatCount } from "../units.ts";
 import type { Finding } from "./finding.ts";
-import { readSystemFile } from "./volume.ts";
 
 /** File descriptors for the journal, the runtime and peer connections. */
 const otherFiles = 2_000;

@@ -2,39 +2,12 @@
  * Inspects the volume of a folder on Linux: its file system, its mount options and the counters of its device.
  * @module
  */
-import * as fs from "node:fs";
 import { costlyFileSystem } from "../../host/file-system.ts";
+import { type Mount, readSystemFile } from "../../host/mounts.ts";
 import type { Finding } from "./finding.ts";
-
-export interface Mount {
-  /** `MAJOR:MINOR`. */
-  readonly device: string;
-  readonly type: string;
-  readonly options: readonly string[];
-}
 
 /** Mount options with which a sync returns before the data is durable. */
 const unsafeOptions = ["nobarrier", "barrier=0", "volatile", "fsync=volatile", "fsync_mode=nobarrier", "nostrictsync"];
-
-/**
- * Finds the mount that contains a folder (see proc_pid_mountinfo(5)). The path must not contain symbolic links.
- * Undefined on systems other than Linux.
- */
-export function mountOf(folder: string): Mount | undefined {
-  let found: { mount: Mount; point: string } | undefined;
-  for (const line of readSystemFile("/proc/self/mountinfo")?.trim().split("\n") ?? []) {
-    const [own = "", ofFileSystem = ""] = line.split(" - ");
-    const [, , device = "", , escaped = ""] = own.split(" ");
-    const [type = "", , options = ""] = ofFileSystem.split(" ");
-    const point = escaped.replace(/\\(\d{3})/g, (_, octal: string) => String.fromCharCode(Number.parseInt(octal, 8)));
-    const isBelow = `${folder}/`.startsWith(point === "/" ? point : `${point}/`);
-    // A later mount hides an earlier one at the same point.
-    if (isBelow && point.length >= (found?.point.length ?? 0)) {
-      found = { mount: { device, type, options: options.split(",") }, point };
-    }
-  }
-  return found?.mount;
-}
 
 export function checkFileSystem(folder: string, mount: Mount | undefined): Finding {
   const check = "file-system";
@@ -74,13 +47,4 @@ export function deviceWrites(mount: Mount | undefined): number | undefined {
   );
   if (stat === undefined || !counts.includes("1\n")) return undefined;
   return Number(stat.trim().split(/\s+/)[4]);
-}
-
-/** A file of /proc or /sys. Undefined if this system lacks or hides it. */
-export function readSystemFile(file: string): string | undefined {
-  try {
-    return fs.readFileSync(file, "utf8");
-  } catch {
-    return undefined;
-  }
 }

@@ -353,13 +353,13 @@ export const cluster: Mutants = {
       broken: "the batches in flight to a node have no shared flow-control window",
       rule: "limit-session-bytes",
       instead: "return true;",
-      fails: "src/raft/scripts.test.ts > flow-control",
+      fails: "src/raft/scripts.test.ts > flow-control:",
     },
     {
       broken: "a group that waited for the flow-control window is never resumed",
       rule: "resume-when-window-opens",
       instead: "",
-      fails: "src/raft/scripts.test.ts > flow-control",
+      fails: "src/raft/scripts.test.ts > flow-control:",
     },
     {
       broken: "an older session replaces a newer one",

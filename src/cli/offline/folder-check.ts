@@ -21,7 +21,7 @@ import type { BatchPlace } from "./log-findings.ts";
 import { filesOf, findingOf, type Misplaced, misplacedOf, withStrayFiles } from "./misplaced.ts";
 import { checkAge } from "./older-journal.ts";
 import type { ReadFolder } from "./open-folder.ts";
-import { SegmentPlaces } from "./segment-places.ts";
+import { SegmentPlaces, segmentPath } from "./segment-places.ts";
 import { StreamsSeen } from "./streams-seen.ts";
 
 /** Number of logs that are checked concurrently: while one log waits for the disk, another is hashed. */
@@ -87,13 +87,15 @@ export async function checkFolder<T>(
   try {
     const places = await SegmentPlaces.find(disk, path, options.hash);
     const journal = checkAge(opened, places);
-    const checked = await checkLogs(folder, { journal, names, places }, options);
+    const known = await knownLogs(folder, { journal, places }, options.hash);
+    const checked = await checkLogs(folder, { journal, names, places, known }, options);
     const misplaced = misplacedOf(checked, places);
     const moved = filesOf(misplaced);
     const logs = checked.map((log) => withStrayFiles(log, places, moved));
     const findings = [
       ...(id.finding ? [id.finding] : []),
       ...journal.findings,
+      ...known.flatMap((log) => missingPrefix(journal, log)),
       ...misplaced.map(findingOf),
       ...logs.flatMap((log) => log.findings),
       ...(await leftovers(disk, path, logs, moved)),
@@ -107,11 +109,16 @@ export async function checkFolder<T>(
 
 async function checkLogs(
   { disk, path }: ReadFolder,
-  { journal, names, places }: { journal: CheckedJournal; names: StreamsSeen; places: SegmentPlaces },
+  {
+    journal,
+    names,
+    places,
+    known,
+  }: { journal: CheckedJournal; names: StreamsSeen; places: SegmentPlaces; known: readonly KnownLog[] },
   options: CheckOptions,
 ): Promise<CheckedLog[]> {
   const { hash, visit, progress } = options;
-  const [meta, ...others] = await knownLogs({ disk, path }, { journal, places }, hash);
+  const [meta, ...others] = known;
   const context = {
     disk,
     hash,
@@ -153,9 +160,10 @@ async function knownLogs(
   if (journal.isCorrupt) {
     for (const name of await numberedNames(disk, `${path}/groups`)) {
       const group = Number(name);
-      if (known.has(group)) continue;
+      const recorded = known.get(group);
+      if (recorded && places.segmentsOf(recorded).has(recorded.base.index)) continue;
       const log = await adoptedLog({ disk, path }, group, { places, hash });
-      if (log) known.set(group, log);
+      if (log) known.set(group, recorded ? withLaterBase(recorded, log) : log);
     }
   }
   return [...known.values()].sort((a, b) => a.group - b.group);
@@ -182,6 +190,24 @@ async function adoptedLog(
   const base = { index: first, offset: header.baseOffset };
   const flushed = nothingFlushed(base);
   return { group, logNumber, base, flushed, hasOpenTruncation: false, journaled: { endIndex: 0, at: async () => [] } };
+}
+
+/**
+ * Lets a log begin at its first existing segment. The lost frames of the journal may have recorded a trim that removed
+ * the earlier segments.
+ */
+function withLaterBase(recorded: KnownLog, { logNumber, base, flushed }: KnownLog): KnownLog {
+  if (logNumber !== recorded.logNumber || base.index < recorded.base.index) return recorded;
+  return { ...recorded, base, flushed: recorded.flushed.segment >= base.index ? recorded.flushed : flushed };
+}
+
+/** Reports the segments that `withLaterBase` has skipped. */
+function missingPrefix(journal: CheckedJournal, log: KnownLog): Finding[] {
+  const { group, base } = log;
+  const recordedIndex = journal.groups.get(group)?.state.base.index ?? base.index;
+  if (recordedIndex === base.index) return [];
+  const what = `the file is missing, so the stream begins at offset ${base.offset}. Earlier records were trimmed, or are lost`;
+  return [{ kind: "damage", file: segmentPath(log, recordedIndex), position: 0, group, what }];
 }
 
 function segmentBytes(places: SegmentPlaces, known: readonly KnownLog[]): number {

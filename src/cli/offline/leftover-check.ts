@@ -14,7 +14,7 @@ const ours = new Set(["id", "lock", "journal", "groups", "bootstrap", "bootstrap
 const removedAtStart = "left over from a crash. The next start removes it";
 /** Descriptions of the other top-level names that tailrace creates. */
 const explanations = new Map([
-  ["leftover", removedAtStart],
+  ["leftover", "used for deleting streams. The next start removes it"],
   ["id.new", removedAtStart],
   [draftName, "from an interrupted repair. Run the repair again"],
   ["aside", "files that a repair moved aside"],

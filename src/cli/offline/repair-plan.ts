@@ -126,6 +126,8 @@ export function planRepair(checked: CheckedFolder, request: RepairRequest, forme
   // A listed stream with no log here is recreated empty only if the folder gets a new journal and is the only voter.
   // If the journal is intact and doesn't mention the stream, the stream was deleted, or never created on this node.
   const emptied = [...listed.keys()].filter((group) => {
+    // If a newer stream has its name, this stream was deleted.
+    if ((newestOf.get(names.of(group)) ?? group) > group) return false;
     return !kept.has(group) && !deleted.has(group) && ((isNewDisk && (alone || !isShared)) || there.has(group));
   });
   const metaPlan = all.find(({ log }) => log === meta);
@@ -239,7 +241,7 @@ export function planLines(plan: RepairPlan): string[] {
   if (checked.journal?.isCorrupt) {
     lines.push(
       "journal: rebuilt from the intact data. The content of the lost frames is gone: terms and votes, creations and " +
-        "deletions of streams, and any batches that are not in segments",
+        "deletions of streams, trims, and any batches that are not in segments",
     );
   }
   if (isNewDisk) lines.push("disk id: replaced, so that no node mistakes this folder for the old one");

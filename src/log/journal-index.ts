@@ -10,10 +10,10 @@
  */
 
 import { putU32, putU64, readU32, readU64, roundUp } from "../base/bytes.ts";
-import type { Disk, DiskFile } from "../host/disk.ts";
-import { isDiskFailure, withFile } from "./files.ts";
+import type { Disk } from "../host/disk.ts";
 import { journalIndexFile as at, FrameKind, frameHeader } from "./format.ts";
 import { FrameReader } from "./frame-reader.ts";
+import { ignoringDiskErrors, indexPathIn, readIndexFile } from "./journal-index-file.ts";
 import { JournalReplay } from "./journal-replay.ts";
 import { type FoundJournal, type JournalFile, openJournalFiles, type RingPlace } from "./ring-scan.ts";
 import { UnflushedBatches } from "./unflushed.ts";
@@ -63,7 +63,7 @@ export async function writeJournalIndex(
       for (const { file } of files) await file.close();
     }
     putU32(bytes, at.crcAt, place.hash.crc32(bytes.subarray(at.magicAt), place.owner.crcKey));
-    const file = await place.disk.open(pathIn(place.folder), { create: true });
+    const file = await place.disk.open(indexPathIn(place.folder), { create: true });
     await file?.write([bytes], 0).finally(() => file.close());
   });
 }
@@ -78,12 +78,9 @@ export async function readJournalIndex(
   files: readonly JournalFile[],
   fileBytes: number,
 ): Promise<FoundJournal | undefined> {
-  const bytes = await ignoringDiskErrors(() =>
-    withFile(place.disk, pathIn(place.folder), (file) => readValid(place, file)),
-  );
-  if (!bytes || readU32(bytes, at.journalFileBytesAt) !== fileBytes) return undefined;
-  const slot = readU32(bytes, at.slotAt);
-  const position = readU32(bytes, at.positionAt);
+  const index = await readIndexFile(place);
+  if (!index || readU32(index.bytes, at.journalFileBytesAt) !== fileBytes) return undefined;
+  const { bytes, slot, position, firstFrames, logsAt } = index;
   const file = files.find((candidate) => candidate.slot === slot)?.file;
   const frame = file && (await new FrameReader(file, place.owner, place.hash).frameAt(position));
   if (!file || frame?.kind !== FrameKind.clean) return undefined;
@@ -92,11 +89,6 @@ export async function readJournalIndex(
   // place, and appends to the journal
   if (fingerprint !== readU32(bytes, at.fingerprintAt)) return undefined;
 
-  const firstFrames = new Map<number, number>();
-  const logsAt = at.headerBytes + readU32(bytes, at.filesAt) * at.fileBytes;
-  for (let next: number = at.headerBytes; next < logsAt; next += at.fileBytes) {
-    firstFrames.set(readU64(bytes, next), readU64(bytes, next + at.firstFrameAt));
-  }
   const replayed = new JournalReplay(place.hash);
   replayed.apply(frame);
   if (!restoreUnflushed(replayed, bytes.subarray(logsAt))) return undefined;
@@ -109,22 +101,10 @@ export async function readJournalIndex(
 /** Removes the index durably, if there is one. Returns the number of syncs. */
 export async function removeJournalIndex(disk: Disk, folder: string): Promise<number> {
   if (!(await disk.list(folder))?.includes(at.name)) return 0;
-  await disk.remove(pathIn(folder));
+  await disk.remove(indexPathIn(folder));
   // rule sync-removed-index
   await disk.syncFolder(folder);
   return 1;
-}
-
-async function readValid({ hash, owner }: RingPlace, file: DiskFile): Promise<Uint8Array | undefined> {
-  const sizeBytes = await file.size();
-  if (sizeBytes < at.headerBytes || sizeBytes > at.maxBytes) return undefined;
-  const bytes = new Uint8Array(sizeBytes);
-  await file.read(bytes, 0);
-  const isValid =
-    readU32(bytes, at.magicAt) === at.magic &&
-    readU32(bytes, at.versionAt) === at.version &&
-    readU32(bytes, at.crcAt) === hash.crc32(bytes.subarray(at.magicAt), owner.crcKey);
-  return isValid ? bytes : undefined;
 }
 
 /** Restores the unflushed batches of each group. Returns false unless they match the clean frame exactly. */
@@ -167,18 +147,4 @@ async function fingerprintOf(
     await add(clean.position + roundUp(clean.bytes, frameHeader.border), at.behindBytes);
   }
   return crc;
-}
-
-function pathIn(folder: string): string {
-  return `${folder}/${at.name}`;
-}
-
-/** Returns `undefined` after a disk error, so that the index is treated as missing. */
-async function ignoringDiskErrors<T>(work: () => Promise<T>): Promise<T | undefined> {
-  try {
-    return await work();
-  } catch (error) {
-    if (!isDiskFailure(error)) throw error;
-    return undefined;
-  }
 }

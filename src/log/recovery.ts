@@ -59,6 +59,7 @@ const atOnce = 16;
  */
 export async function recoverLogs(input: RecoveryInput): Promise<RecoveredLogs> {
   const names = new Set(await numberedNames(input.disk, input.groupsFolder));
+  await rejectNewerGroups(input, names);
   const waiting = [...input.replayed.groups];
   const all = waiting.length;
   const logs: FoundLog[] = [];
@@ -79,7 +80,10 @@ export async function recoverLogs(input: RecoveryInput): Promise<RecoveredLogs> 
   };
   await Promise.all(Array.from({ length: atOnce }, work));
   if (input.clean) {
-    await rejectOlderJournal(input, names, stopped);
+    // After a clean stop, the journal refers to all segments of its logs.
+    for (const { folder, beyond } of stopped) {
+      if (beyond !== undefined) throw olderJournal(`${folder}/${segmentName(beyond)}`);
+    }
     for (const log of stopped) sums.syncs += await removeOldFiles(input, log);
   }
   return { logs, ...sums };
@@ -95,19 +99,27 @@ interface StoppedLog {
 }
 
 /**
- * After a clean stop, the journal refers to all segments. If a segment exists that the journal doesn't refer to, the
- * journal is outdated, for example because a backup copied it before the segments. Startup must then fail, because
- * recovery would otherwise remove those segments.
+ * The lowest group id that was still unused when the journal was written; `undefined` if the journal doesn't show it. A
+ * group gets its files only after the journal has recorded its creation. So the files of an unknown group with such an
+ * id prove that the journal is outdated, for example because a backup copied it before the segments.
+ * @param idsFrom See `DataFolderOptions`.
  */
-async function rejectOlderJournal(
-  { disk, hash, groupsFolder, replayed, idsFrom }: RecoveryInput,
+export function firstUnusedId(
+  groups: ReadonlyMap<number, ReplayedGroup>,
+  { idsFrom, clean }: { idsFrom: number; clean: boolean },
+): number | undefined {
+  const catalogue = groups.get(idsFrom);
+  if (catalogue === undefined) return groups.size === 0 ? idsFrom : undefined;
+  // A rebuilt catalogue may still be catching up, and a crash can leave the files of a removed group with a higher id.
+  return clean || catalogue.state.generation === 0 ? catalogue.end.index : undefined;
+}
+
+/** Fails if a group with segments is newer than the journal, because startup would otherwise remove those segments. */
+async function rejectNewerGroups(
+  { disk, hash, groupsFolder, replayed, idsFrom, clean }: RecoveryInput,
   names: ReadonlySet<string>,
-  stopped: readonly StoppedLog[],
 ): Promise<void> {
-  for (const { folder, beyond } of stopped) {
-    if (beyond !== undefined) throw olderJournal(`${folder}/${segmentName(beyond)}`);
-  }
-  const nextId = idsFrom === undefined ? undefined : replayed.groups.get(idsFrom)?.end.index;
+  const nextId = idsFrom === undefined ? undefined : firstUnusedId(replayed.groups, { idsFrom, clean });
   if (nextId === undefined) return;
   for (const name of names) {
     const group = Number(name);

@@ -19,6 +19,7 @@ import type { Hash } from "../host/hash.ts";
 import { numberedNames } from "./files.ts";
 import { FrameKind, frameHeader } from "./format.ts";
 import { type Frame, type FrameOwner, FrameReader } from "./frame-reader.ts";
+import { readIndexFile } from "./journal-index-file.ts";
 import { JournalReplay } from "./journal-replay.ts";
 
 /** An open journal file. */
@@ -167,7 +168,23 @@ export async function surveyRing(place: RingPlace, files?: readonly JournalFile[
     const why = `the frames ${newest.freed + 1} to ${oldest.first - 1} are missing`;
     corruptions.push({ path: oldest.path, position: 0, why });
   }
+  // rule index-proves-later-frames
+  if (corruptions.length === 0) corruptions.push(...(await lostBeforeStop(place, newest)));
   return { runs, live, newest, corruptions };
+}
+
+/**
+ * An index is written after the last frame of a clean stop was synced. If the journal ends earlier, frames are lost.
+ * Losing only that last frame is harmless: it repeats what the earlier frames say.
+ */
+async function lostBeforeStop(place: RingPlace, newest: Run): Promise<RingCorruption[]> {
+  const index = await readIndexFile(place);
+  if (!index) return [];
+  const first = index.firstFrames.get(index.slot) ?? 0;
+  const end = newest.first === first ? endOf(newest) : 0;
+  if (newest.first > first || end >= index.position) return [];
+  const why = `the frames from there on are missing: the last clean stop wrote a frame at byte ${index.position}`;
+  return [{ path: `${place.folder}/${index.slot}`, position: end, why, mayHideNewest: true }];
 }
 
 /**

@@ -12,7 +12,7 @@ import { fingerprint, nowhere } from "./folders.ts";
 
 const timeout = 120_000;
 
-for (const { what, grow } of [
+for (const { what, signal = "SIGTERM", grow } of [
   {
     what: "a stream has grown since",
     grow: async (node: RestartedNode) => {
@@ -25,13 +25,34 @@ for (const { what, grow } of [
       await node.createLarge("new", 8);
     },
   },
+  {
+    what: "it is from a killed node, and a stream was created since",
+    signal: "SIGKILL" as const,
+    grow: async (node: RestartedNode) => {
+      await node.createLarge("new", 8);
+    },
+  },
+  {
+    what: "a stream was deleted and created again since",
+    grow: async (node: RestartedNode) => {
+      await node.client.streams.deleteStream({ name: "old" });
+      await node.createLarge("old", 7);
+    },
+  },
+  {
+    what: "a stream was trimmed since",
+    grow: async (node: RestartedNode) => {
+      await node.trim("old", 6n);
+      await node.createLarge("new", 8);
+    },
+  },
 ]) {
   test(`an older journal is not taken for the newest one: ${what}`, { timeout }, async () => {
     const node = new RestartedNode();
     await node.start();
     await node.createLarge("old", 8);
     const journal = path.join(node.data, "journal");
-    await node.stop("SIGTERM");
+    await node.stop(signal);
     fs.cpSync(journal, `${node.data}-journal`, { recursive: true });
     await node.start();
     await grow(node);
@@ -51,13 +72,17 @@ for (const { what, grow } of [
     assert.equal(verified.code, 1);
     assert.match(verified.stdout.toString(), /^damage {2}journal, .*older than the streams/m);
 
-    assert.equal((await runCli(nowhere, ["repair", node.data, "--accept-loss"])).code, 0);
+    const repaired = await runCli(nowhere, ["repair", node.data, "--accept-loss"]);
+    assert.equal(repaired.code, 0);
+    assert.doesNotMatch(repaired.stdout.toString(), /will be empty/);
     await node.start();
     const left = (await node.client.streams.listStreams({})).streams;
     assert.deepEqual(
       left.map(({ name, highWatermark }) => `${name} ${highWatermark}`),
       grown,
     );
+    const [logStart = 0n] = await node.ends("old");
+    assert.ok(logStart <= 6n && (await node.read("old", logStart)).nextOffset > logStart);
     await node.stop("SIGTERM");
   });
 }

@@ -9,6 +9,22 @@ import { fingerprint, nowhere } from "./folders.ts";
 
 const timeout = 120_000;
 
+test("a journal that has only zeros after its first frame deletes nothing", { timeout }, async () => {
+  const node = new RestartedNode();
+  await node.start();
+  await node.createLarge("large", 8);
+  await node.stop("SIGKILL");
+  const file = path.join(node.data, "journal/0");
+  fs.writeFileSync(file, fs.readFileSync(file).fill(0, 4096));
+  assert.equal((await runCli(nowhere, ["verify", node.data])).code, 1);
+  const started = await runCli(nowhere, ["serve", "--data", node.data, "--listen", "127.0.0.1:0"]);
+  assert.match(started.stderr, /is older than its streams/);
+  assert.equal((await runCli(nowhere, ["repair", node.data, "--accept-loss"])).code, 0);
+  await node.start();
+  assert.deepEqual(await node.ends("large"), [0n, 8n]);
+  await node.stop("SIGTERM");
+});
+
 test("the hint to repair quotes a path with a space", { timeout }, async () => {
   const node = new RestartedNode();
   await node.start();

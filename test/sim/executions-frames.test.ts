@@ -173,6 +173,22 @@ describe("corruption of the journal", () => {
     { variants: [0, 100, 4096, 4200, 8192, 32 * kibibyte] },
   );
 
+  execution(
+    "a journal whose end was zeroed after a clean stop fails the start",
+    async (machine, fromBytes) => {
+      const { folder, log } = await machine.open();
+      // These frames fill the first file, and begin the second.
+      await appendAll(log, [..."abcdefghijklmnopqrst"]);
+      await folder.close();
+      const process = machine.disk.attach();
+      const newest = await process.open(journal(1), { create: false });
+      await newest?.write([new Uint8Array(64 * kibibyte - fromBytes)], fromBytes);
+      process.kill();
+      await assert.rejects(machine.open(), isStartupError(/^The journal is corrupt: .*\/1, .*the last clean stop/));
+    },
+    { variants: [0, 4096, 8192] },
+  );
+
   execution("a journal file whose size a kill left unsynced is not taken for a truncated one", async (machine) => {
     const { folder, disk } = await machine.open();
     const { held } = disk.hold(calls("sync", journal(1)));

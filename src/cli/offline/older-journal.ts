@@ -1,3 +1,4 @@
+import { firstUnusedId } from "../../log/recovery.ts";
 import { whyIncomplete } from "../../log/segment-files.ts";
 import { type CheckedJournal, forgetOpenTruncations } from "./journal-check.ts";
 import { asSegmentFile, logFolderPath, type PlacedFile, type SegmentPlaces } from "./segment-places.ts";
@@ -5,7 +6,7 @@ import { metaGroup } from "./streams-seen.ts";
 
 /** Returns the journal, marked as corrupt if it is older than a segment. */
 export function checkAge(journal: CheckedJournal, places: SegmentPlaces): CheckedJournal {
-  const newer = journal.isClean ? places.all().find((file) => isNewer(journal, file, places)) : undefined;
+  const newer = journal.isCorrupt ? undefined : places.all().find((file) => isNewer(journal, file, places));
   if (!newer) return journal;
   forgetOpenTruncations(journal.groups);
   const what = `the journal is older than the streams: it does not refer to ${newer.file}. It may be from an earlier copy`;
@@ -13,11 +14,13 @@ export function checkAge(journal: CheckedJournal, places: SegmentPlaces): Checke
   return { ...journal, isClean: false, isCorrupt: true, findings: [...journal.findings, finding] };
 }
 
-/** Whether a segment file was written after the clean stop that the journal records. */
+/** Whether a segment file is certainly newer than the journal. */
 function isNewer(journal: CheckedJournal, { folder, segment, misnamed }: PlacedFile, places: SegmentPlaces): boolean {
   if (!segment || misnamed !== undefined || segment.group !== folder.group) return false;
   const log = journal.groups.get(folder.group);
   if (log) {
+    // After a crash, segments may extend beyond the journal's end of the log.
+    if (!journal.isClean) return false;
     if (folder.logNumber !== log.logNumber || segment.firstIndex <= log.end.index) return false;
     const { base, flushed, openTruncation } = log.state;
     // An unfinished truncation leaves segments beyond the end of the log.
@@ -30,8 +33,6 @@ function isNewer(journal: CheckedJournal, { folder, segment, misnamed }: PlacedF
     // outdated.
     return whyIncomplete(files, expected) === undefined;
   }
-  // A stream's id is the index of the catalogue batch that created it. So a stream with an id at or beyond the end of
-  // the catalogue was created after the journal was written.
-  const catalogue = journal.groups.get(metaGroup);
-  return catalogue !== undefined && folder.group >= catalogue.end.index;
+  const unusedId = firstUnusedId(journal.groups, { idsFrom: metaGroup, clean: journal.isClean });
+  return unusedId !== undefined && folder.group >= unusedId;
 }

@@ -219,6 +219,12 @@ export const log: Mutants = {
         "test/sim/executions-frames.test.ts > a journal file whose size a kill left unsynced is not taken for a truncated one",
     },
     {
+      broken: "startup takes a journal that lost its end after a clean stop for a crash",
+      rule: "index-proves-later-frames",
+      instead: "",
+      fails: "test/sim/executions-frames.test.ts > a journal whose end was zeroed after a clean stop fails the start",
+    },
+    {
       broken: "startup does not detect lost frames",
       rule: "find-missing-frames",
       instead: "",

@@ -1,7 +1,7 @@
 /**
  * A Connect transport that uses `fetch` and binary protobuf. It supports unary and server-streaming calls on every
- * runtime. It replaces Connect's own browser transport, whose JSON support makes a bundle a third larger. With HTTP/2
- * in place of `fetch`, this transport supports request streams too.
+ * runtime. It replaces Connect's own browser transport, whose JSON support makes a bundle a third larger. If the option
+ * `post` supplies an HTTP/2 client to use instead of `fetch`, request streams work too.
  * @module
  */
 import {

@@ -1,6 +1,6 @@
 /**
- * Exchanges on servers that map a `Request` to a `Response`, such as `Bun.serve` and `Deno.serve`. They can't send
- * trailers.
+ * Implements `Exchange` (one request and its response) for servers with a fetch-style handler, such as `Bun.serve` and
+ * `Deno.serve`. These servers can't send trailers.
  * @module
  */
 import { plainBytes } from "../base/bytes.ts";

@@ -56,7 +56,7 @@ export interface JournalHost {
    */
   reclaimFile(slot: number): Promise<void>;
   frameWritten(): void;
-  /** Pending flushed positions, which the journal adds to its frames. */
+  /** The flushed positions (how far each log's segments are synced) that the journal has yet to record. */
   readonly flushedPositions: FlushedPositions;
 }
 
@@ -117,7 +117,7 @@ export class Journal {
     return this.#ring.usedBytes;
   }
 
-  /** Calls `contribute` for the next frame. Contributors submitted by the same callback share a frame. */
+  /** Calls `contribute` for the next frame. Contributors that are submitted synchronously share a frame. */
   submit(contributor: Contributor): void {
     this.#ready.add(contributor);
     if (contributor.urgent) this.#onUrgent?.();

@@ -1,9 +1,9 @@
 /**
  * Repairs corrupt bytes in a log's segments with batches from another replica.
  *
- * - Batches are accepted only if the digest chain proves that they are the lost ones. The first of them must follow the
- *   preceding stored batch. The last must be followed by the next stored batch, or match the digest that the journal
- *   recorded for the end of the segments (the flushed position).
+ * - Batches are accepted only if the digest chain proves that they are the lost ones. The first digest must chain from
+ *   the stored batch before the corrupt range. The next stored batch must chain from the last digest, or that digest
+ *   must match the one that the journal recorded for the end of the segments (the flushed position).
  * - Accepted batches therefore have the same length as the corrupt bytes. They are written in place, and need no
  *   journal record. A crash during the repair leaves each sector either corrupt or repaired.
  * @module

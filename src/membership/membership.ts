@@ -328,7 +328,7 @@ export class Membership implements MemberList, MemberService {
     else logger.error({ original }, sentences(error));
   }
 
-  /** The replicas of this node and of the reachable peers that want to bootstrap a cluster of the same size. */
+  /** One replica id for this node, and one for each reachable peer that wants to bootstrap a cluster of equal size. */
   #bootstrapCandidates(): ReplicaId[] {
     const { nodeId, diskId } = this.#options;
     const peers = this.#discovery

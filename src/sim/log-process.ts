@@ -237,7 +237,7 @@ export class LogProcess {
   }
 }
 
-/** Returns a function that decides for each disk call whether it counts toward the end of the process. */
+/** The process crashes after a planned number of disk calls. Returns a function that says whether a call counts. */
 function counterOf(counted: Counted): (what: string, path: string) => boolean {
   switch (counted) {
     case "all":

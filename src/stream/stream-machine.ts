@@ -47,7 +47,7 @@ export class StreamMachine {
   #committed: StreamFacts;
   #latest: StreamFacts;
   #limits: Limits;
-  /** Append time of the batch before the last snapshot. */
+  /** Append time of the log's last batch when `snapshot()` last built a checkpoint. */
   #checkpointTimeMicros = 0;
 
   /** @param limits Limits of the node. @param recentBatches Shared by all streams of the node. */

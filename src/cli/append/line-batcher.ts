@@ -126,8 +126,7 @@ export class LineBatcher {
   }
 
   /**
-   * Resumes in the middle of an input, after an earlier run's last batch, which was not full. All further batches get a
-   * position header.
+   * Resumes in the middle of an input, after an earlier run's last batch. All further batches get a position header.
    */
   resumeAt(start: InputPosition, isRestOfLine: boolean): void {
     this.#start = start;

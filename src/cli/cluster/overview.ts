@@ -47,7 +47,7 @@ export interface Overview {
 }
 
 export const metaName = "_meta";
-/** Maximum number of stream names to request for each list. */
+/** Maximum number of stream names in each list of a GetServers response, such as the leaderless streams. */
 export const namesMax = 1000;
 /** Problems with a node's certificate that connecting at another URL would not solve. */
 const serverCertificateProblems: readonly TlsProblem[] = ["untrusted", "expired", "not valid yet", "not for servers"];

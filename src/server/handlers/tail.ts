@@ -83,8 +83,8 @@ interface TailContext {
 /**
  * Yields frames until all streams have ended, the node stops, or the call ends. Fails with a ConnectError.
  * The tail begins with one frame for each stream, in the order of the request.
- * @param onSent For a caller that sends payloads without encoding them. Called with the batches of each read, once the
- *   caller has consumed their last frame and requests the next one.
+ * @param onSent Called with the batches of a read after the caller has consumed all their frames, so that it can
+ *   recycle their buffers. Pass it only if payloads are sent without being re-encoded.
  */
 export async function* tail(
   api: ApiContext,
@@ -156,7 +156,7 @@ class ReadMemory {
     this.#call = call;
     this.#waker = waker;
     const { exchange } = call;
-    // A client that stops reading stays connected only while no other response waits for this tail's memory.
+    // A client that has stopped reading may stay connected, unless another response is waiting for this tail's memory.
     exchange.mayPause = () => !memory.isWanted(exchange);
   }
 

@@ -163,7 +163,7 @@ const messageEncodingHeaders = [
  * The request's headers, adjusted for the connect-es handlers.
  * - The deadline is removed. `Call` enforces it instead, because the connect-es timer can't handle a long deadline.
  * - Responses are compressed only for clients that compress their requests. Most libraries advertise compression in
- *   every call, so otherwise the same records would be compressed separately for every tail of a stream.
+ *   every call. Honouring that would compress the same records once for every tail of a stream.
  */
 function handlerHeaders(api: AdapterContext, exchange: Exchange, { protocol }: RequestKind, call: Call): Headers {
   const headers = headersOf(exchange);

@@ -165,7 +165,7 @@ export function tooSlow(timeoutMs: number): TailraceError {
   return limitExceeded("Cannot wait any longer for the request body", limit, todo, { fate: "nothing_written" });
 }
 
-/** Like `joinBytes`, but returns a single chunk without a copy. */
+/** Like `joinBytes`, but if there is only one chunk, returns it without copying. */
 export function joined(chunks: readonly Uint8Array[]): Uint8Array {
   const [only] = chunks;
   return only !== undefined && chunks.length === 1 ? only : joinBytes(chunks);

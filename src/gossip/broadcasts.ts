@@ -58,7 +58,7 @@ export class Broadcasts {
     }
     for (const { id, waiting, sends } of taken) {
       this.#remove(id);
-      // rule limit-rumor-sends
+      // rule limit-rumor-sends: without a limit, every rumor would be sent forever
       if (sends + 1 < sendsMax) this.#insert(id, waiting, sends + 1);
     }
     return taken.map(({ waiting }) => waiting.rumor);

@@ -26,7 +26,7 @@ export function join(g: Gossip): void {
   if (g.sync.kind === "asking") return;
   const seeds = g.seeds.filter((address) => address !== g.self.peerAddress);
   const seed = seeds[Math.floor(g.random() * seeds.length)];
-  // rule join-by-seed
+  // rule join-by-seed: a new member knows no other members, so it needs a seed to find the cluster
   if (seed !== undefined) startSync(g, seed);
 }
 

@@ -18,6 +18,6 @@ export function improveHealth(g: Gossip): void {
 
 /** Scales a probe interval or timeout by the health score. */
 export function scaleByHealth(g: Gossip, ms: number): number {
-  // rule patience-in-bad-health
+  // rule patience-in-bad-health: otherwise a slow member would suspect healthy ones because of its own delays
   return ms * (g.health + 1);
 }

@@ -13,7 +13,7 @@ export function leave(g: Gossip): void {
       }
       const { id, instance } = g.self;
       g.standing = { kind: "leaving", deadlineMs: g.nowMs + g.settings.leaveMs };
-      // rule announce-leaving
+      // rule announce-leaving: otherwise the other members would report this member as failed
       broadcast(g, { kind: "left", id, instance, incarnation: g.incarnation });
       return;
     }

@@ -86,15 +86,14 @@ export function onRivalAck(g: Gossip, ack: MessageOf<"ack">): boolean {
   const { sender } = ack;
   const incarnation = Math.max(standing.rival.incarnation, sender.incarnation);
   const hasName = sender.incarnation > g.incarnation || (standing.wasDisplaced && sender.incarnation === g.incarnation);
-  // The rival measured its uptime at some point during the ping's round trip. If the two start times differ by less
-  // than that round trip, neither process can tell which is older. In that case, a rival that holds the name keeps it.
-  // rule holder-wins-ties
+  // rule holder-wins-ties: the rival measured its uptime at some point during the ping's round trip. If the two start
+  // times differ by less than that, both processes could count as the older one. So the current holder keeps the name
   const comparedMs = hasName ? standing.sentMs : g.nowMs;
   const upMs = comparedMs - g.startedMs;
-  // rule elder-keeps-name
+  // rule elder-keeps-name: otherwise a new process with a duplicate id could displace a running member
   const isOlder = upMs > ack.upMs || (upMs === ack.upMs && g.self.instance > sender.instance);
   const isYielded = ack.rumors.some((rumor) => rumor.kind === "alive" && rumor.info.instance === g.self.instance);
-  // rule take-yielded-names
+  // rule take-yielded-names: otherwise two processes that displaced each other could both keep waiting for the name
   const isHolder = isOlder || isYielded;
   reportConflict(g, sender.address, isHolder ? "self" : "other");
   if (isHolder) takeOver(g, { instance: sender.instance, incarnation });
@@ -140,7 +139,7 @@ function refute(g: Gossip, incarnation: number): void {
   // incarnation, and would ignore the refutation.
   if (g.standing.kind !== "member") return;
   worsenHealth(g, 1);
-  // rule refute-suspicion
+  // rule refute-suspicion: otherwise the other members would consider this live member dead
   announceSelf(g, incarnation);
 }
 
@@ -156,7 +155,7 @@ function onRivalAlive(g: Gossip, rival: Rival): void {
     // Only one process can listen on an address, so the rival is gone.
     takeOver(g, { instance: info.instance, incarnation });
   } else {
-    // rule ask-rival-first
+    // rule ask-rival-first: the rival may be alive, and two live processes would keep taking the name from each other
     contend(g, rival, triesMax);
   }
 }
@@ -182,7 +181,7 @@ function displacedBy(g: Gossip, rival: Rival): Standing {
 }
 
 function reportConflict(g: Gossip, otherAddress: string, heldBy: Conflict["heldBy"]): void {
-  // rule report-conflicts-rarely
+  // rule report-conflicts-rarely: otherwise every ping or ack from the rival would report the same conflict again
   if (!shouldReport(g, "conflict", g.settings.conflictIntervalMs)) return;
   const { id, peerAddress } = g.self;
   g.effects.push({ kind: "conflict", conflict: { id, ownAddress: peerAddress, otherAddress, heldBy } });

@@ -60,7 +60,7 @@ export function probeDueMs(probe: Probe): number {
  */
 export function detectPause(g: Gossip): void {
   const lateMs = g.nowMs - probeDueMs(g.probe);
-  // rule notice-pauses
+  // rule notice-pauses: unless a pause is noticed here, this process would blame live members for its own delay
   if (lateMs < g.settings.pauseMs) return;
   worsenHealth(g, 1);
   g.probe = { kind: "idle", nextMs: g.nowMs };
@@ -69,14 +69,14 @@ export function detectPause(g: Gossip): void {
 
 /** Answers a ping, unless it is meant for a previous owner of this address. */
 export function onPing(g: Gossip, { sender, sequence, target }: MessageOf<"ping">): void {
-  // rule pings-name-their-target
+  // rule pings-name-their-target: an ack from the new owner of an address would make the previous owner seem alive
   if (target !== g.self.id) {
     g.counters.misdirected += 1;
     return;
   }
   if (sender.id === g.self.id) onRivalPing(g, sender.address);
   const upMs = g.nowMs - g.startedMs;
-  // rule tell-the-dead
+  // rule tell-the-dead: a sender that was declared dead can't refute that until it is told
   const rumors = sender.id === g.self.id ? yieldTo(g, sender) : claimsFor(g, sender);
   sendPacket(g, sender.address, { kind: "ack", sequence, upMs, rumors });
   requestInfo(g, sender);
@@ -157,7 +157,7 @@ function probeNext(g: Gossip): void {
 function probeIndirectly(g: Gossip, { target, sequence, endMs }: Probe & { kind: "direct" }): void {
   const member = g.view.members.get(target);
   const isHelper = ({ info, standing }: Readonly<Member>) => info.id !== target && standing.kind === "alive";
-  // rule probe-indirectly
+  // rule probe-indirectly: otherwise one lost packet or one bad link would make a live member a suspect
   const helpers = member ? g.view.pick(g.settings.indirectProbes, isHelper) : [];
   for (const { info } of helpers) {
     const address = member?.info.peerAddress ?? "";
@@ -212,13 +212,10 @@ function sendClaims(g: Gossip, sender: Sender): void {
   if (rumors.length > 0) send(g, sender.address, { kind: "gossip", rumors });
 }
 
-/**
- * Asks a sender for its member info if the view doesn't have the sender's current incarnation. That can happen because
- * rumors don't always reach every member.
- */
+/** Asks a sender for its member info if the view doesn't have the sender's current incarnation. */
 function requestInfo(g: Gossip, { id, incarnation, address }: Sender): void {
   const known = g.view.members.get(id) ?? g.view.tombstones.get(id);
-  // rule ask-unknown-members
+  // rule ask-unknown-members: rumors don't always reach every member, so the view may have missed this sender
   if (id === g.self.id || (known && known.incarnation >= incarnation)) return;
   send(g, address, { kind: "who" });
 }
@@ -226,7 +223,7 @@ function requestInfo(g: Gossip, { id, incarnation, address }: Sender): void {
 /** Returns the `suspect` rumor to include in a ping to a suspected member (Lifeguard, Buddy System). */
 function suspicionOf(g: Gossip, id: NodeId): readonly Rumor[] {
   const member = g.view.members.get(id);
-  // rule tell-suspects
+  // rule tell-suspects: otherwise a live suspect might learn of the suspicion too late to refute it
   if (!member || member.standing.kind === "alive" || !g.settings.tellsSuspects) return [];
   const { info, incarnation } = member;
   return [{ kind: "suspect", id, instance: info.instance, incarnation, by: g.self.id }];

@@ -83,7 +83,7 @@ function applyAlive(g: Gossip, claim: AliveClaim, shouldBroadcast: boolean): voi
     return;
   }
   const member = g.view.members.get(info.id);
-  // rule old-rumor-revives-no-member
+  // rule old-rumor-revives-no-member: check tombstones too, or a late `alive` rumor would revive a dead member
   const known = member ?? g.view.tombstones.get(info.id);
   if (known && incarnation <= known.incarnation) return;
   if (isTooLarge(g, info)) return;
@@ -149,7 +149,7 @@ function overridesKnown(g: Gossip, { id, incarnation }: Claim, how: "dead" | "le
   const member = g.view.members.get(id);
   if (member) return incarnation >= member.incarnation;
   const tombstone = g.view.tombstones.get(id);
-  // rule remember-newest-death
+  // rule remember-newest-death: if the tombstone kept its old incarnation, a late `alive` rumor could revive the member
   if (!tombstone || incarnation > tombstone.incarnation) return true;
   return incarnation === tombstone.incarnation && how === "left" && tombstone.how === "dead";
 }

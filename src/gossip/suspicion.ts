@@ -71,7 +71,7 @@ function confirm(suspicion: Suspicion, by: NodeId): boolean {
   if (suspicion.by.has(by) || suspicion.by.size > suspicion.confirmationsMax) return false;
   suspicion.by.add(by);
   const shortened = suspicion.sinceMs + suspicionMs(suspicion, suspicion.by.size - 1);
-  // rule confirmations-shorten-suspicion
+  // rule confirmations-shorten-suspicion: otherwise declaring a member dead would always take the longest timeout
   suspicion.deadlineMs = Math.min(suspicion.deadlineMs, shortened);
   return true;
 }

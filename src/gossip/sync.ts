@@ -141,7 +141,7 @@ function entriesWithin(
     if (of.upTo !== undefined && compareIds(id, of.upTo) > 0) break;
     const entry = entryOf(g, id);
     if (entry && of.fits(entry)) {
-      // rule sync-in-pages
+      // rule sync-in-pages: otherwise a large view would be sent as one message that exceeds `pageMaxBytes`
       freeBytes -= entryBytes(entry);
       if (freeBytes < 0) return { entries, upTo: last };
       entries.push(entry);
@@ -187,11 +187,10 @@ function selfEntry(g: Gossip): Entry | undefined {
   switch (g.standing.kind) {
     case "member":
       return { ...own, is: "alive" };
-    // Another process holds the name, or may hold it. Send no entry: members that don't know the other process would
-    // accept this process as the holder.
     case "contending":
     case "displaced":
-      // rule only-holders-claim-names
+      // rule only-holders-claim-names: another process holds the name, or may hold it. If this process sent an entry,
+      // members that don't know the other process would accept this one as the holder
       return undefined;
     case "leaving":
     case "gone":

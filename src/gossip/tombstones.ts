@@ -18,7 +18,7 @@ export function bury(
 ): void {
   const { info, incarnation, how } = tombstone;
   const member = g.view.members.get(info.id);
-  // rule record-tombstone
+  // rule record-tombstone: without a tombstone, a late `alive` rumor would bring the member back
   g.view.bury(tombstone);
   if (member)
     g.effects.push({
@@ -38,7 +38,7 @@ export function reap(g: Gossip): void {
   if (g.nowMs < g.nextReapMs) return;
   g.nextReapMs = g.nowMs + reapIntervalMs(g.settings);
   for (const [id, { sinceMs }] of g.view.tombstones) {
-    // rule tombstones-expire
+    // rule tombstones-expire: otherwise tombstones would pile up, and dead members would be contacted forever
     if (g.nowMs - sinceMs >= g.settings.tombstoneMs) g.view.forget(id);
   }
 }

@@ -102,7 +102,7 @@ export class View {
     const member = this.#member(info.id);
     assert(incarnation > member.incarnation, "an update raises the incarnation");
     this.#toggleDigest(member.info, member.incarnation, "alive");
-    // rule newest-address-counts
+    // rule newest-address-counts: otherwise messages would still go to the old address of a member that moved
     member.info = info;
     member.incarnation = incarnation;
     member.standing = alive;

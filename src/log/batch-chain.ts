@@ -22,7 +22,7 @@ export function whyNotAfter(end: ChainEnd, batch: StoredBatch, hash: Hash): stri
   if (isNext ? baseOffset !== end.offset : baseOffset < end.offset) {
     return `batch ${index} starts at offset ${baseOffset}, not at ${end.offset}`;
   }
-  // rule recovered-batches-chain
+  // rule recovered-batches-chain: a stale batch from another history can have the right index and offset
   return whyOtherHistory(end, batch, hash);
 }
 

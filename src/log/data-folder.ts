@@ -280,7 +280,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
     const todo = "Create it again if you still need it";
     try {
       await log.close(new TailraceError("stream_not_found", { what, why, todo }));
-      // rule record-deletion-before-removal
+      // rule record-deletion-before-removal: if the files went first, a crash could leave a group without its data
       await this.#writeDeletion(log);
     } catch (error) {
       log.reopen();
@@ -430,14 +430,11 @@ class OpenFolder implements RepairableFolder, JournalHost {
     );
   }
 
-  /**
-   * Records the deletion of a group. The group is dropped from memory before any other code runs. Otherwise the
-   * journal's next snapshot would contain it again.
-   */
+  /** Records the deletion of a group, and drops the group from memory before any other code runs. */
   #writeDeletion(log: JournaledLog): Promise<void> {
     const add = (frame: FrameBuilder) => addRecords(frame, log.state, [{ kind: RecordKind.gone, bodyBytes: 0 }]);
     return writeUrgent(this.#journal, add, () => {
-      // rule drop-group-at-once
+      // rule drop-group-at-once: if the drop came any later, the journal's next snapshot could bring the group back
       this.#drop(log);
     });
   }
@@ -467,7 +464,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
     if (this.#failure) return;
     this.#failure = error;
     this.#fail(error);
-    // rule failure-ends-journal
+    // rule failure-ends-journal: later frames could record state that never reached the failed disk
     this.#journal.fail(error);
     for (const log of this.#logs.values()) log.fail(error);
   }
@@ -478,9 +475,8 @@ class OpenFolder implements RepairableFolder, JournalHost {
       await this.#reclamation.stop();
       for (const log of logs) await log.idle();
       for (const log of logs) await log.segments.close();
-      // If recovery found corruption, don't record a clean stop. After a clean stop, the next startup would not read
-      // the segments, and would miss corruption beyond the flushed position.
-      // rule corruption-is-no-clean-stop
+      // rule corruption-is-no-clean-stop: after a clean stop, the next startup would not scan the segments, and would
+      // miss corruption that recovery found beyond the flushed position
       const isClean = !logs.some(({ isIncomplete }) => isIncomplete);
       // rule failure-is-no-clean-stop: after a failure, recovery must read the segments at the next startup
       if (!this.#failure) await this.#writeIndex(await this.#journal.close({ isClean }));
@@ -493,12 +489,9 @@ class OpenFolder implements RepairableFolder, JournalHost {
     }
   }
 
-  /**
-   * Writes the index that lets the next startup skip the replay. Skipped if a log is corrupt: the corruption may be in
-   * the journal, where only a replay finds all of it.
-   */
+  /** Writes the index that lets the next startup skip the replay, unless a log is corrupt. */
   async #writeIndex(stopped: StoppedJournal | undefined): Promise<void> {
-    // rule no-index-with-corruption
+    // rule no-index-with-corruption: the corruption may be in the journal, where only a replay finds all of it
     if (!stopped || this.#countCorruptLogs() > 0) return;
     const logs = [...this.#logs.values()].map(({ state }) => state);
     await writeJournalIndex(this.#ring.place, stopped, logs);
@@ -522,9 +515,9 @@ function stopping(): TailraceError {
 /** Number of a group's first log. */
 const firstLogNumber = 1;
 
-/** Whether the files of a log must be kept, because the journal refers to them or a repair may need them. */
+/** Whether the files of a log must be kept, because the journal refers to them or the log is corrupt. */
 function needsFiles(log: JournaledLog | undefined): boolean {
-  // rule keep-corrupt-logs
+  // rule keep-corrupt-logs: a repair may need the files of a corrupt log, even if no flush was ever recorded
   return log !== undefined && (isFlushed(log.state) || log.corruption !== undefined);
 }
 

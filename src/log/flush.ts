@@ -113,7 +113,7 @@ export class Flusher {
 
   /** Whether small appends must wait, because a direct write before them is not durable or is being rolled back. */
   get holdsJournal(): boolean {
-    // rule small-batches-wait
+    // rule small-batches-wait: a crash could lose the direct write, and recovery would drop the batches after it
     return this.#isStopped || this.#flushes.some(({ direct }) => direct);
   }
 
@@ -154,7 +154,7 @@ export class Flusher {
 
   /** Runs a change of the log. No flush may be running, and new ones wait until the change is complete. */
   async hold(change: () => Promise<void>): Promise<void> {
-    // rule no-flush-during-change
+    // rule no-flush-during-change: a running flush could write back batches that the change removes
     assert(!this.isBusy && !this.#held, `group ${this.#log.group} is changed while it is flushed`);
     const held = change();
     this.#held = held.catch(() => {});
@@ -262,7 +262,7 @@ export class Flusher {
       await Promise.all(before.map(({ settled }) => settled));
       await slot.acquire();
     }
-    // rule flush-needs-earlier-ones
+    // rule flush-needs-earlier-ones: a failed flush leaves a gap, so the batches after it must not count as durable
     return !this.#isStopped;
   }
 
@@ -288,7 +288,7 @@ export class Flusher {
   async #take(flush: Flush, before: readonly Flush[], begins: boolean): Promise<FlushContents | undefined> {
     const { unflushed } = this.#log;
     const startIndex = this.#nextIndex(before);
-    // rule flush-ends-before-checkpoint
+    // rule flush-ends-before-checkpoint: recovery accepts a checkpoint only at the start of a segment
     const stopIndex = Math.min(unflushed.checkpointFrom(startIndex + 1) ?? unflushed.endIndex, unflushed.endIndex);
     const active = this.#segments.active;
     const beginsWithUnflushed = startIndex < unflushed.endIndex && unflushed.isCheckpoint(startIndex);
@@ -322,7 +322,7 @@ export class Flusher {
 
     const unflushedBytes = new Uint8Array(bytes);
     await readRing(this.#context.journal, entries, unflushedBytes);
-    // rule check-flushed-headers
+    // rule check-flushed-headers: a corrupt header would yield a wrong flushed position and segment index
     this.#checkHeaders(entries, unflushedBytes, startIndex);
     const segment = flush.begins || !active ? startIndex : active.firstIndex;
     const { group, flushed } = this.#log;

@@ -115,7 +115,7 @@ export class FrameReader {
     if (!header) return undefined;
     const view = viewOf(header);
     if (view.getUint32(frameHeader.magicAt, true) !== frameHeader.magic) return undefined;
-    // rule frames-name-their-disk
+    // rule frames-name-their-disk: otherwise the journal of another disk could pass for this disk's
     if (!sameBytes(header.subarray(frameHeader.diskIdAt, frameHeader.diskIdAt + 16), this.#owner.diskId))
       return undefined;
     return view;

@@ -35,7 +35,7 @@ export function setNote(state: LogState, context: LogContext, note: Uint8Array):
 /** Asserts that the term doesn't decrease, and that the vote in a term doesn't change. */
 function checkVote({ group, vote: known }: LogState, vote: Vote): void {
   assert(vote.term >= known.term, `group ${group} votes in term ${vote.term}, below its current term ${known.term}`);
-  // rule one-vote-on-disk
+  // rule one-vote-on-disk: a second vote in the same term could elect a second leader
   const isOther = vote.term === known.term && known.votedFor !== undefined && !sameVote(known, vote);
   assert(!isOther, `group ${group} votes twice in term ${vote.term}`);
 }

@@ -102,7 +102,7 @@ export async function readJournalIndex(
 export async function removeJournalIndex(disk: Disk, folder: string): Promise<number> {
   if (!(await disk.list(folder))?.includes(at.name)) return 0;
   await disk.remove(indexPathIn(folder));
-  // rule sync-removed-index
+  // rule sync-removed-index: a power failure could bring the old index back, and it could hide newer frames
   await disk.syncFolder(folder);
   return 1;
 }

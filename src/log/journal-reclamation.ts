@@ -101,7 +101,7 @@ export class JournalReclamation {
 
   #begin(slot: number): FileReclamation {
     const { journal, settings } = this.#context;
-    // rule flush-largest-logs-first
+    // rule flush-largest-logs-first: each flush costs a sync, and the largest logs free the most space per sync
     const all = this.#pinning(slot).sort((a, b) => b.state.unflushed.bytes - a.state.unflushed.bytes);
     const small: JournaledLog[] = [];
     const pinning = all.filter(({ state }) => state.corruption === undefined);
@@ -109,7 +109,7 @@ export class JournalReclamation {
     let smallBytes = 0;
     for (let last = pinning.at(-1); last; last = pinning.at(-1)) {
       const { bytes } = last.state.unflushed;
-      // rule relocate-small-logs
+      // rule relocate-small-logs: relocating a log saves a sync, but relocating too much would refill the journal
       if (bytes >= settings.relocateMaxBytes || smallBytes + bytes > settings.journalFileBytes / 8) break;
       small.push(last);
       smallBytes += bytes;
@@ -161,9 +161,9 @@ export class JournalReclamation {
     if (this.#current !== reclamation) return;
     this.#current = undefined;
     const { journal } = this.#context;
-    // A log may still have batches in this file if it was being flushed or has grown. Those batches wait for the next
-    // reclamation, which begins after the next frame. Beginning it at once could loop without progress.
-    // rule free-files-without-unflushed-batches
+    // rule free-files-without-unflushed-batches: reusing the file would destroy the unflushed batches still in it. A
+    // log may have some if it was being flushed or has grown. They wait for the next reclamation, which begins after
+    // the next frame. Beginning it at once could loop without progress
     if (journal.oldestSlot !== reclamation.slot || this.#pinning(reclamation.slot).length > 0) return;
     journal.free(reclamation.slot);
     this.step();

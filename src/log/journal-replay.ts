@@ -115,7 +115,7 @@ export class JournalReplay {
     const flags = record.flags & ~(recordHeader.carried | recordHeader.cutsSegments);
     if (flags !== 0) throw newerVersion(`A journal record of kind ${record.kind} with the flags ${record.flags}`);
     if (!group) return;
-    // rule forget-deleted-groups
+    // rule forget-deleted-groups: otherwise the group's earlier records would bring it back after a restart
     if (record.kind === RecordKind.gone) this.groups.delete(record.group);
     else if (record.kind === RecordKind.log) replaceLog(group, record);
     else if (!applyHardState(group, record) && group.logNumber === record.logNumber) this.#changeLog(group, record);
@@ -152,10 +152,9 @@ export class JournalReplay {
   #batch(group: ReplayedGroup, record: FrameRecord): void {
     const batch = batchIn(record);
     const isRelocated = (record.flags & recordHeader.carried) !== 0;
-    // rule relocated-tail-begins-anew
+    // rule relocated-tail-begins-anew: if the files with the originals are gone, the relocated copies would be skipped
+    // and lost. So the list of unflushed batches begins again with the copies, which start at the flushed position
     if (isRelocated && batch.index === group.state.flushed.end.index && batch.index < group.unflushed.startIndex) {
-      // Unflushed batches are relocated together, from the flushed position on. If the files with the originals are
-      // gone, the list of unflushed batches begins with the copies.
       group.unflushed = new UnflushedBatches(batch.index);
       group.end = group.state.flushed.end;
     }
@@ -167,7 +166,7 @@ export class JournalReplay {
       return;
     }
     const { index, digest } = group.end;
-    // rule journaled-batches-chain
+    // rule journaled-batches-chain: a batch from another history can have the right index, so check its digest too
     const isNext = batch.index === index && digestInFrameFollows(record.body, batch, digest, this.#hash);
     if (isNext) push(group, batch, record.position);
     else group.orphans.push(batch.index);

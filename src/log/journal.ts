@@ -388,7 +388,7 @@ export class Journal {
     const contributors: Contributor[] = [];
     for (const contributor of ready) {
       const records = frame.records;
-      // rule share-frames
+      // rule share-frames: all waiting logs write to the same frame, or each would need a sync of its own
       const all = contributor.contribute(frame);
       if (frame.records > records) contributors.push(contributor);
       if (!all) break;
@@ -465,7 +465,7 @@ export class Journal {
   }
 
   async #continueIn(next: RingFile): Promise<void> {
-    // rule file-begins-with-snapshot
+    // rule file-begins-with-snapshot: otherwise votes and other group state would be lost when older files are reused
     const frame = this.#snapshot(FrameKind.snapshot, next);
     await this.#ring.continueIn(next, frame, this.#nextNumber);
     this.#count(frame);

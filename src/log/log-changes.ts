@@ -113,9 +113,8 @@ export async function finishTruncation({ state, segments, context }: Omit<Change
   const place = state.openTruncation;
   if (!place) return;
   const hasSegment = await truncateFiles(context.disk, segments.folder, place);
-  // Close the cached file handles. A read may have opened a file just before its removal, and later writes through that
-  // handle would be lost.
-  // rule close-truncated-segments
+  // rule close-truncated-segments: a read may have opened a file just before its removal, and later writes through that
+  // cached handle would be lost
   await context.handles.closeBelow(segments.folder);
   if (!hasSegment)
     throw new DiskError(`Cannot truncate the log in ${segments.folder}: segment ${place.segment} is missing`);
@@ -131,7 +130,7 @@ export async function finishTruncation({ state, segments, context }: Omit<Change
  */
 export async function truncatePrefix(log: ChangedLog, checkpointIndex: number): Promise<void> {
   const { state, segments, reader } = log;
-  // rule log-starts-below-commit
+  // rule log-starts-below-commit: a new leader may replace an uncommitted checkpoint, but the base can't be truncated
   assert(checkpointIndex < state.committed, `the checkpoint at ${checkpointIndex} is not committed`);
   if (checkpointIndex <= state.base.index) return;
   const segment = segments.beginningAt(checkpointIndex);
@@ -141,7 +140,7 @@ export async function truncatePrefix(log: ChangedLog, checkpointIndex: number): 
   assert(segment !== undefined, `no segment of group ${state.group} begins at ${checkpointIndex}`);
   const base = { index: checkpointIndex, offset: (await segment.first()).baseOffset };
   const write = (into: Uint8Array, at: number) => writeBase(into, at, base);
-  // rule record-base-before-removal
+  // rule record-base-before-removal: if the files went first, a crash could leave a log that looks corrupt
   await writeRecords(log, [{ kind: RecordKind.base, bodyBytes: baseBody.bytes, write }], () => {
     state.base = base;
     if (state.commit.index < base.index) state.commit = base;
@@ -170,7 +169,7 @@ export async function installLog(log: ChangedLog, checkpoint: Uint8Array): Promi
     await disk.makeFolder(folder);
     await writeFile(disk, `${folder}/${segmentName(batch.index)}`, checkpoint);
     counters.syncs.other += 1;
-    // rule sync-new-log-name
+    // rule sync-new-log-name: after a power failure, the journal could refer to a file that doesn't exist
     await folderSyncs.sync(folder);
     await folderSyncs.sync(`${groupsFolder}/${state.group}`);
     await folderSyncs.sync(groupsFolder);
@@ -206,7 +205,7 @@ async function writeFile(disk: Disk, path: string, bytes: Uint8Array): Promise<v
   try {
     await file.write([bytes], 0);
     await file.truncate(bytes.length);
-    // rule sync-new-log-file
+    // rule sync-new-log-file: after a power failure, the journal could refer to a file whose contents were lost
     await file.sync();
   } finally {
     await file.close();

@@ -63,10 +63,10 @@ export class LogReader {
         return [];
       });
       if (request.unsynced && more.length === 0) {
-        // The batches may have become durable during the search.
         const before = belowIndex;
         belowIndex = durableBelow();
-        // rule read-again-after-sync
+        // rule read-again-after-sync: batches that became durable during the search have left the write queue, so the
+        // read would miss them
         if (belowIndex > before) continue;
         const limit = { belowIndex: request.belowIndex, maxBytes, isFirst: batches.length === 0 };
         more = this.#readUnsynced(wanted, limit);

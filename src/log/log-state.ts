@@ -90,7 +90,7 @@ export function groupStateOf(log: LogState): GroupState {
     flushed: flushedPositionOf(log),
     end: log.durable,
     note: log.note,
-    // rule snapshot-has-open-truncation
+    // rule snapshot-has-open-truncation: otherwise recovery would not know that the files must still be truncated
     openTruncation: log.openTruncation,
   };
 }

@@ -45,7 +45,7 @@ export class PositionAssigner {
 
   /** The error if a replicated batch doesn't continue a log that ends at `end`. */
   mismatch(stored: VerifiedBatch, end: LogPosition): BatchRejectedError | undefined {
-    // rule stored-batch-fits-end
+    // rule stored-batch-fits-end: a batch stored after the wrong predecessor would make the replicas diverge
     if (stored.fits(end)) return undefined;
     const { index } = stored.batch;
     const why =

@@ -31,11 +31,10 @@ export function writeRebuiltLog<T>(
   created: (state: LogState) => T,
 ): Promise<T> {
   assert(note.length <= noteMaxBytes, `the note of group ${group} is too long`);
-  // The lost log's files and journal records must not be mistaken for this log's. So this log gets a new number. One
-  // number is skipped, because a failed `installLog` may have left files under that number.
-  // rule new-log-number
+  // rule new-log-number: the lost log's files and journal records must not be mistaken for this log's. One number is
+  // skipped, because a failed `installLog` may have left files under it
   const logNumber = old.logNumber + 2;
-  // rule new-replica-generation
+  // rule new-replica-generation: otherwise peers would take this replica for the lost one, and count on its batches
   const generation = old.generation + 1;
   const batch0 = firstCheckpoint({ group, index: 0, baseOffset, term: 0, appendTimeMicros }, checkpointState, hash);
   let ringPosition = 0;

@@ -141,7 +141,7 @@ function olderJournal(file: string): DataFolderError {
 
 async function removeOldFiles({ disk, groupsFolder }: RecoveryInput, log: StoppedLog): Promise<number> {
   await removeOtherLogs(disk, `${groupsFolder}/${log.group}`, log.logNumber);
-  // rule remove-leftovers-after-clean-stop
+  // rule remove-leftovers-after-clean-stop: a power failure can bring removed files back, even after a clean stop
   return await removeLeftovers(disk, log.folder, log.leftovers);
 }
 
@@ -151,7 +151,8 @@ async function recoverLog(input: RecoveryInput, group: number, replayed: Replaye
   const folder = `${input.groupsFolder}/${group}/${logNumber}`;
   const hasSegments = state.flushed.end.index > state.base.index;
   const files = { group, folder, flushed: state.flushed, baseIndex: state.base.index };
-  // rule clean-stop-saves-reading
+  // rule clean-stop-saves-reading: a scan would only slow down startup if the journal already shows where the segments
+  // end. It doesn't show that while a truncation is unfinished
   const isKnown = !state.openTruncation && (clean || !(hasFolder || state.hasFiles || hasSegments));
   if (isKnown) {
     const { segments, corruption, leftovers, beyond } =
@@ -171,18 +172,16 @@ async function recoverLog(input: RecoveryInput, group: number, replayed: Replaye
     return [header.slice(batchHeader.digestAt, batchHeader.bytes)];
   };
   await removeOtherLogs(disk, `${input.groupsFolder}/${group}`, logNumber);
-  // Repeat a truncation that a crash may have interrupted: truncating twice is harmless. If a file is missing, the scan
-  // below reports it.
-  // rule finish-truncation
+  // rule finish-truncation: a crash may have interrupted the truncation, and the scan below would bring the truncated
+  // batches back. Truncating twice is harmless. If a file is missing, the scan reports it
   if (state.openTruncation) await truncateFiles(disk, folder, state.openTruncation);
   const recovered = await scanSegments(disk, hash, { ...files, journaled });
   const syncs = await recoverSegments(disk, files, recovered);
   const log = logStateOf(group, logNumber, { ...state, flushed: recovered.flushed }, unflushed);
   log.corruption = recovered.corruption;
   const moved = recovered.flushed.end.index > state.flushed.end.index;
-  // The recovered batches are in segments, so they are no longer unflushed. If the unflushed batches begin after the
-  // end of the segments, the batches in between are lost, and `recoverEnd` reports corruption.
-  // rule recovered-batches-leave-tail
+  // rule recovered-batches-leave-tail: the recovered batches are in segments now. If they stayed in the unflushed list,
+  // `recoverEnd` would report an intact log as corrupt
   if (moved) unflushed.removeBefore(recovered.flushed.end.index);
   const { keptBytes, truncatedBytes, segments } = recovered;
   recoverEnd(log, replayed);
@@ -193,7 +192,7 @@ async function recoverLog(input: RecoveryInput, group: number, replayed: Replaye
 /** Removes the files of replaced logs, and of unfinished replacements. */
 async function removeOtherLogs(disk: Disk, groupFolder: string, logNumber: number): Promise<void> {
   for (const name of await numberedNames(disk, groupFolder)) {
-    // rule remove-replaced-logs
+    // rule remove-replaced-logs: a crash can leave the files of another log behind, and they would waste disk space
     if (name !== String(logNumber)) await disk.remove(`${groupFolder}/${name}`);
   }
 }

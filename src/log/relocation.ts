@@ -140,8 +140,7 @@ export class Relocation implements Contributor {
    */
   #copy(log: JournaledLog, batches: readonly Uint8Array[], frame: FrameBuilder): boolean {
     const { group, logNumber, unflushed, corruption } = log.state;
-    // Recovery needs the flushed position first, because the unflushed batches begin there.
-    // rule relocate-tail-after-position
+    // rule relocate-tail-after-position: recovery needs the flushed position first, because the copies begin there
     if (!this.#context.flushedPositions.writeOne(group, frame)) return false;
     const begun = this.#copies.find((copy) => copy.log === log);
     if (!begun && corruption === undefined && !frame.fits(...batches.map(({ length }) => length))) return false;

@@ -79,7 +79,7 @@ async function createRing(input: RingOptions): Promise<OpenedRing> {
   const fields = { kind: FrameKind.snapshot, files: 1, number: 1, incarnation: 1, freed: 0, ...owner };
   const header = frame.finish({ ...fields, allocatedBytes: filledBytes }, hash);
   await first.write([header, new Uint8Array(filledBytes - frameHeader.border)], 0);
-  // rule sync-first-journal-file
+  // rule sync-first-journal-file: otherwise a power failure could leave an id file with an empty journal
   await first.sync();
   syncs.journalFill += 1;
   await disk.makeFolder(`${path}/groups`, { isPrivate: true });
@@ -104,16 +104,16 @@ async function syncNamesAbove(disk: Disk, path: string): Promise<void> {
 /** Commits the creation of the data folder. */
 async function writeIdFile(input: RingOptions, id: FolderId): Promise<void> {
   const { disk, path, hash, syncs } = input;
-  // rule sync-first-journal-name
+  // rule sync-first-journal-name: otherwise a power failure could leave an id file without a journal file
   await disk.syncFolder(`${path}/journal`);
   const draft = await createFile(disk, `${path}/id.new`);
   await draft.write([writeId(id, hash)], 0);
-  // rule sync-id-file
+  // rule sync-id-file: otherwise a power failure after the rename could leave an empty or torn id file
   await draft.sync();
   await draft.close();
-  // rule sync-id-name
+  // rule sync-id-name: otherwise a power failure could keep the id file, but lose `journal` or `groups`
   await disk.syncFolder(path);
-  // rule sync-names-above
+  // rule sync-names-above: otherwise a power failure could lose the whole data folder
   await syncNamesAbove(disk, path);
   await disk.rename(`${path}/id.new`, `${path}/id`);
   await disk.syncFolder(path);
@@ -127,7 +127,7 @@ async function findRing(input: RingOptions, id: FolderId): Promise<OpenedRing> {
   const files = await openJournalFiles(place);
   const settings = logSettings(await fittedTo(input, files));
   const fileBytes = settings.journalFileBytes;
-  // rule index-saves-replay
+  // rule index-saves-replay: without the index, startup would read the whole journal even after a clean stop
   const indexed = await readJournalIndex(place, files, fileBytes);
   const found = indexed ?? (await replayJournal(place, files, fileBytes));
   const { newest, firstFrames, replayed } = found;
@@ -166,7 +166,7 @@ async function rewriteNewestFrame({ newest }: FoundJournal): Promise<void> {
   const { file, lastPosition, lastBytes } = newest;
   const bytes = new Uint8Array(lastBytes);
   await file.read(bytes, lastPosition);
-  // rule rewrite-last-frame
+  // rule rewrite-last-frame: a failed sync may have marked the frame's pages clean, so a sync alone would skip them
   await file.write([bytes], lastPosition);
   await file.sync();
 }

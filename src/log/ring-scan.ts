@@ -156,19 +156,19 @@ export async function surveyRing(place: RingPlace, files?: readonly JournalFile[
   }
   for (const run of runs) {
     const expectedBytes = await minSizeOf(place, run, newest);
-    // rule find-truncated-files
+    // rule find-truncated-files: a truncated file may have lost the newest frames, and only its size shows that
     if (run.sizeBytes >= expectedBytes) continue;
     const why = `the file is truncated (it has ${run.sizeBytes} bytes, but had at least ${expectedBytes})`;
     corruptions.push({ path: run.path, position: run.sizeBytes, why, mayHideNewest: true });
   }
   // If all frames of a file are gone, that file can't be identified, so the oldest live file is reported.
   const [oldest] = live;
-  // rule find-missing-frames
+  // rule find-missing-frames: losing the oldest frames leaves no gap between files, so the checks above miss it
   if (corruptions.length === 0 && oldest && oldest.first > newest.freed + 1) {
     const why = `the frames ${newest.freed + 1} to ${oldest.first - 1} are missing`;
     corruptions.push({ path: oldest.path, position: 0, why });
   }
-  // rule index-proves-later-frames
+  // rule index-proves-later-frames: otherwise frames lost after a clean stop would pass for an ordinary crash
   if (corruptions.length === 0) corruptions.push(...(await lostBeforeStop(place, newest)));
   return { runs, live, newest, corruptions };
 }
@@ -195,7 +195,7 @@ async function lostBeforeStop(place: RingPlace, newest: Run): Promise<RingCorrup
  * the old frame.
  */
 function isSuperseded({ first, incarnation }: Run, runs: readonly Run[]): boolean {
-  // rule ignore-superseded-frames
+  // rule ignore-superseded-frames: otherwise recovery could take the stale frame for the journal's end
   return runs.some((run) => run.first <= first && first <= run.last && run.incarnation > incarnation);
 }
 
@@ -203,7 +203,7 @@ function missingFiles(place: RingPlace, runs: readonly Run[], newest: Run): Ring
   // Files are created in the order of their numbers. A file may have been created after the last valid frame was
   // written.
   const made = Math.max(newest.files, ...runs.map(({ slot }) => slot + 1));
-  // rule find-missing-journal-files
+  // rule find-missing-journal-files: a lost file may have held the newest frames, and no gap would reveal that
   if (made <= runs.length) return [];
   const why = `it should have ${made} files, but has ${runs.length}`;
   return [{ path: place.folder, position: 0, why, mayHideNewest: true }];

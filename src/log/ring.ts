@@ -105,7 +105,7 @@ export class Ring {
 
   /** Space for the next frame, in multiples of 4 KiB. Leaves `reservedBytes` free at the end of the file. */
   frameCapacity(reservedBytes: number): number {
-    // rule frame-fits-file
+    // rule frame-fits-file: bytes beyond the end of a file would have the ring positions of the next file
     const bytes = this.#context.settings.journalFileBytes - reservedBytes - this.#head;
     return Math.max(bytes - (bytes % frameHeader.border), 0);
   }
@@ -183,7 +183,7 @@ export class Ring {
    */
   async append(frame: Uint8Array, reserveBytes: number, onSync?: () => void): Promise<void> {
     const end = this.#head + frame.length;
-    // rule reserve-journal-space
+    // rule reserve-journal-space: without space allocated in advance, the node could not restart on a full disk
     await this.#fill(this.#current, Math.min(end + reserveBytes, this.#context.settings.journalFileBytes));
     await this.#write(this.#current, frame, this.#head, onSync);
     this.#head = end;
@@ -224,7 +224,7 @@ export class Ring {
     try {
       await this.#fill(made, filledBytes);
       syncs.folder += 1;
-      // rule sync-journal-file-name
+      // rule sync-journal-file-name: otherwise a power failure could lose the file and its acknowledged frames
       await disk.syncFolder(folder);
     } catch (error) {
       await opened.close();
@@ -249,14 +249,14 @@ export class Ring {
     try {
       await file.file.write([frame], position);
     } catch (error) {
-      // rule roll-back-rejected-frame
+      // rule roll-back-rejected-frame: otherwise recovery could accept a frame whose appends were rejected
       if (error instanceof NoSpaceError) await this.#rollBack(file, frame, position);
       throw error;
     }
     const filledBytes = await this.#zeroAhead(file, end, Math.max(frame.length, zeros.length));
     this.#context.syncs.journal += 1;
     onSync?.();
-    // rule acknowledge-after-journal-sync
+    // rule acknowledge-after-journal-sync: until the sync returns, a power failure can still lose the frame
     await file.file.sync();
     file.filledBytes = filledBytes;
   }
@@ -276,7 +276,7 @@ export class Ring {
       throw new DiskError(`A rejected frame of the journal can't be rolled back: ${error.message}`, error.code);
     }
     this.#context.syncs.other += 1;
-    // rule sync-rolled-back-frame
+    // rule sync-rolled-back-frame: otherwise the rejected frame could reappear after a power failure
     await file.file.sync();
   }
 

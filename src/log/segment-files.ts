@@ -150,7 +150,7 @@ function misnamedIn(files: readonly SegmentFile[]): string | undefined {
 /** Describes the fault if the file that contains the flushed position is missing or too short. */
 export function whyShort(path: string, sizeBytes: number | undefined, position: number): string | undefined {
   if (sizeBytes === undefined) return `${inDataFolder(path)} is missing`;
-  // rule find-lost-batches
+  // rule find-lost-batches: a file that ends below the flushed position has lost synced batches
   return sizeBytes < position ? `${inDataFolder(path)} has ${sizeBytes} bytes, but ${position} were synced` : undefined;
 }
 

@@ -24,7 +24,7 @@ export async function recoverSegments(
   if (end.position > 0 && (end.segment > flushed.segment || flushed.position === 0)) {
     syncs += await syncNames(disk, folder);
   }
-  // rule remove-leftovers
+  // rule remove-leftovers: files outside the log would waste space, and could later be mistaken for its segments
   syncs += await removeLeftovers(disk, folder, scanned.leftovers);
   return syncs;
 }
@@ -35,7 +35,7 @@ async function syncSegment(disk: Disk, { path, from, to, sizeBytes }: UnsyncedSe
     // rule rewrite-recovered-batches: a failed sync may have marked unwritten pages clean, so another sync alone would
     // skip them
     await rewrite(file, from, to);
-    // rule shorten-recovered-segment
+    // rule shorten-recovered-segment: later appends could make stale batches beyond the end valid again
     if (sizeBytes > to) await file.truncate(to);
     await file.sync();
   } finally {

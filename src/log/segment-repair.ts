@@ -54,7 +54,7 @@ export async function repairLog(log: ChangedLog, index: number, bytes: Uint8Arra
       throw missingIn(segments.folder, `batch ${batch.index}`, state.group);
     repaired.push({ place, batch });
     place = { ...place, position: endOf({ place, batch }) };
-    // rule repair-fits-chain
+    // rule repair-fits-chain: without this proof, a repair could write valid batches from another history
     const isProven = await isFollowed(log, verified, place);
     if (isProven) {
       await write(log, repaired);

@@ -81,7 +81,7 @@ export async function scanSegments(
         break;
       }
       const segment = { file, group, firstIndex, sizeBytes, hash, journaled };
-      // rule read-from-flushed-position
+      // rule read-from-flushed-position: earlier bytes are already synced, and reading them would slow down startup
       const read = await new ChainReader(segment).walk(from, current.end);
       const proof = await proofOfCorruption(segment, read, files);
       // rule find-corrupt-batches: this segment and later ones stay as they are, because a repair may need them

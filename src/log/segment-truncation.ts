@@ -19,16 +19,17 @@ export async function truncateFiles(
     const firstIndex = parseSegmentName(name);
     if (firstIndex === undefined || firstIndex < place.segment) continue;
     await disk.remove(`${folder}/${indexName(firstIndex)}`);
-    // rule remove-truncated-segments
+    // rule remove-truncated-segments: recovery could take a later segment for the continuation of the log
     if (firstIndex > place.segment) await disk.remove(`${folder}/${name}`);
   }
   // rule sync-truncated-folder: if a removed segment reappeared after a power failure, recovery could take it for the
   // continuation of the log
   await disk.syncFolder(folder);
   const exists = await withFile(disk, `${folder}/${segmentName(place.segment)}`, async (file) => {
-    // rule shorten-truncated-segment
+    // rule shorten-truncated-segment: otherwise recovery would bring the truncated batches back. Zeroing them is not
+    // enough: after a failed sync, the zeros may be in the page cache only
     if ((await file.size()) > place.position) await file.truncate(place.position);
-    // rule sync-truncated-segment
+    // rule sync-truncated-segment: otherwise a power failure could restore the file's old length and batches
     await file.sync();
     return true;
   });

@@ -48,10 +48,10 @@ export class SegmentWriter {
     const sealed = this.#segments.active;
     if (sealed) {
       await handles.use(sealed.path, false, async (file) => {
-        // rule sealed-segment-size
+        // rule sealed-segment-size: after a restart, the file's size is taken as the end of the segment's batches
         await existing(file, sealed.path).truncate(sealed.sizeBytes);
         counters.syncs.seal += 1;
-        // rule sync-sealed-segment
+        // rule sync-sealed-segment: recovery trusts a sealed segment's size, so that size must be durable
         await file?.sync();
       });
       // Save the index only if it is in memory. An evicted index is completed by the next read, because scanning the
@@ -83,12 +83,13 @@ export class SegmentWriter {
         if (!(await waitToSync())) return false;
         counters.syncs.flush += 1;
         taken.direct?.syncing();
-        // rule acknowledge-after-flush-sync
+        // rule acknowledge-after-flush-sync: until the sync returns, a power failure can still lose the batches. A sync
+        // through another handle could miss a failed write
         await file?.sync();
         if (!isNew) this.#unsynced -= 1;
         return true;
       });
-      // rule sync-new-segment-name
+      // rule sync-new-segment-name: otherwise a power failure could lose the new file and its acknowledged batches
       if (synced && isNew) await this.#syncFolders();
       return synced;
     } catch (error) {
@@ -110,8 +111,7 @@ export class SegmentWriter {
   }
 
   /**
-   * Removes the bytes of rejected flushes, and syncs the removal: otherwise the bytes could reappear after a power
-   * failure.
+   * Removes the bytes of rejected flushes, and syncs the removal.
    * @throws {NoSpaceError} The rollback must be retried before anything else is written.
    */
   async rollBack(): Promise<void> {
@@ -120,20 +120,20 @@ export class SegmentWriter {
     if (active && this.#unsynced > 0) {
       await handles.use(active.path, false, async (file) => {
         if (!file) return;
-        // rule roll-back-rejected-flush
+        // rule roll-back-rejected-flush: otherwise recovery could accept batches whose appends were rejected
         await file.truncate(active.sizeBytes);
         counters.syncs.other += 1;
-        // rule sync-rolled-back-flush
+        // rule sync-rolled-back-flush: otherwise the rejected bytes could reappear after a power failure
         await file.sync();
       });
       this.#unsynced = 0;
     }
     if (this.#abandoned.size === 0) return;
     for (const path of this.#abandoned) {
-      // rule remove-rejected-segment
+      // rule remove-rejected-segment: otherwise recovery could accept the rejected batches in this file
       await handles.remove(path);
     }
-    // rule sync-removed-segment
+    // rule sync-removed-segment: otherwise the removed files could reappear after a power failure
     await folderSyncs.sync(this.#segments.folder);
     this.#abandoned.clear();
   }

@@ -24,11 +24,11 @@ export class StartRecords implements Contributor {
       if (!frame.fits(segmentPositionBody.bytes, segmentPositionBody.bytes, 0)) return false;
       const flushed = flushedPositionOf(state);
       const records: LogRecord[] = [];
-      // rule record-recovered-position
+      // rule record-recovered-position: otherwise the next recovery would see a gap, and drop the batches after it
       if (found.moved) records.push(positionRecord(RecordKind.mark, flushed));
-      // rule record-truncation-done
+      // rule record-truncation-done: otherwise the next recovery would truncate again, and destroy newer batches
       if (state.openTruncation) records.push({ kind: RecordKind.cutDone, bodyBytes: 0 });
-      // rule record-dropped-batches
+      // rule record-dropped-batches: dropped batches stay in the journal, so the next recovery would find them again
       if (dropped > 0) records.push(positionRecord(RecordKind.cut, { ...flushed, end: state.durable }));
       addRecords(frame, state, records);
       this.#logs.shift();

@@ -157,12 +157,9 @@ export class WriteQueue implements Contributor, FlushSource {
     this.#holds += 1;
   }
 
-  /**
-   * Resumes writing after a log change, such as a truncation. The end of the log may have moved, so a checkpoint that
-   * was prepared for the old end is dropped.
-   */
+  /** Resumes writing after a log change, such as a truncation. */
   release(): void {
-    // rule drop-prepared-checkpoint
+    // rule drop-prepared-checkpoint: the checkpoint was prepared for the old end of the log, which may have moved
     this.#dropDueCheckpoint();
     this.rolling.changed();
     this.#holds -= 1;
@@ -206,7 +203,7 @@ export class WriteQueue implements Contributor, FlushSource {
   }
 
   contribute(frame: FrameBuilder): boolean {
-    // rule no-appends-during-change
+    // rule no-appends-during-change: a change may move the end of the log, and new batches would follow the old end
     if (this.flusher.holdsJournal || this.#holds > 0 || this.#queued.isEmpty) return true;
     // rule batch-after-position: the journal must record earlier direct writes before the batches that follow them
     if (!this.#context.flushedPositions.writeOne(this.#state.group, frame)) return false;
@@ -357,7 +354,7 @@ export class WriteQueue implements Contributor, FlushSource {
     // later batches, so the queue must not accept any.
     if (rejected.some(({ made }) => made !== undefined)) this.#closedBy = error;
     this.#rejectWaiters(error);
-    // rule report-rolled-back-batches
+    // rule report-rolled-back-batches: replication may have sent these batches, and must learn that they are gone
     if (this.end.index < end.index) this.#events.rolledBack();
     for (const pending of rejected) {
       this.#reject([pending], pending.appended ? new RolledBackError(error, pending.appended) : error);
@@ -420,7 +417,7 @@ export class WriteQueue implements Contributor, FlushSource {
   #enqueueDueCheckpoint(): void {
     for (;;) {
       const { first } = this.#queued;
-      // rule leader-places-checkpoints
+      // rule leader-places-checkpoints: a follower's own checkpoint would take the index of the leader's next batch
       if (!first || first.stored || first.batch.kind === BatchKind.checkpoint) return;
       if (!this.rolling.isDue && !(first.batch.startsSegment && this.rolling.isBegun)) return;
       // Add the checkpoint only if the batch after it is accepted. The snapshot can't be taken any earlier, because it
@@ -451,7 +448,7 @@ export class WriteQueue implements Contributor, FlushSource {
   #admits(next: PendingAppend): boolean {
     const rejection = this.#positions.errorOf(next);
     if (!rejection) return true;
-    // rule reject-later-stored-batches
+    // rule reject-later-stored-batches: the leader's later batches follow the rejected one, so they can't fit either
     if (next.stored) this.#rejectStored();
     else this.#reject([this.#queued.takeFirst(next)], rejection);
     return false;

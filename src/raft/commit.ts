@@ -15,9 +15,9 @@ import { changeAfterCommit } from "./voters.ts";
 export function advanceCommit(g: Group, role: LeaderRole, context: StepContext): void {
   const { log } = g;
   const end = Math.min(
-    // rule majority-of-newest-voters
+    // rule majority-of-newest-voters: a majority of an older set of voters may not overlap the next leader's majority
     majorityValue(log.voters, (voter) => durableEndOf(g, role, voter)),
-    // rule commit-only-synced
+    // rule commit-only-synced: followers may sync first, but the commit index must not pass this log's durable end
     log.durable,
   );
   const isDiskBehind = log.durable < log.end && isMajority(log.voters, (v) => durableEndOf(g, role, v) > log.durable);

@@ -28,7 +28,7 @@ const responseHeartbeats = 5;
  */
 export function mayCampaign(g: Group): boolean {
   const { log, self, repairing } = g;
-  // rule only-voters-campaign
+  // rule only-voters-campaign: otherwise an observer or a removed replica could disrupt the group with elections
   return !repairing && (log.voters.includes(self) || log.committedVoters.includes(self)) && isAtFloor(g, log.last);
 }
 
@@ -39,7 +39,7 @@ export function campaign(g: Group, context: StepContext): void {
   const retryAtMs = context.nowMs + electionTimeout(context);
   g.role = { kind: "prospective", upstream: upstreamOf(g), granted: new Set([g.self]), countsUntilMs, retryAtMs };
   emitEvent(g, context, "requested pre-votes");
-  // rule ask-before-new-term
+  // rule ask-before-new-term: without pre-votes, a replica that can't win would raise the term and depose the leader
   if (isMajority(g.log.voters, (voter) => voter === g.self)) startElection(g, context);
   else requestVotes(g, true, context);
 }
@@ -74,20 +74,19 @@ export function startElection(g: Group, context: StepContext): void {
 
 /** Answers a request for a vote or a pre-vote. */
 export function onVoteRequest(g: Group, request: VoteRequest, context: StepContext): void {
-  // rule vote-is-for-one-replica
+  // rule vote-is-for-one-replica: the addressed replica lost its disk or its log. This replica doesn't know the votes
+  // of its predecessor, so it must not vote in its place
   if (request.to !== g.self) {
-    // The addressed replica lost its disk or its log. This replica doesn't know the votes of its predecessor, so it
-    // must not vote in its place.
     emitEvent(g, context, "rejected a vote: addressed to another replica");
     // Still answer a pre-vote with a leader hint: if all other voters were rebuilt, the candidate has no other way to
     // find the leader.
     if (request.pre && leaderHintOf(g) !== null) respond(g, request, false, context);
     return;
   }
-  // rule learn-term-from-candidate
+  // rule learn-term-from-candidate: a vote belongs to the candidate's term, and the old leader must lose this follower
   adoptTerm(g, request.term, context);
   const rejection = request.pre ? preVoteRejection(g, request) : voteRejection(g, request);
-  // rule vote-once
+  // rule vote-once: save the vote and never overwrite it, or this replica could vote twice in one term
   if (!rejection && !request.pre && g.votedFor === null) grantVote(g, request.from, context);
   if (!rejection && request.pre) yieldTo(g, request.from, context);
   emitEvent(g, context, rejection ?? (request.pre ? "granted a pre-vote" : "granted a vote"));
@@ -97,7 +96,7 @@ export function onVoteRequest(g: Group, request: VoteRequest, context: StepConte
 function respond(g: Group, request: VoteRequest, granted: boolean, context: StepContext): void {
   const { group, term, self } = g;
   const { pre, from } = request;
-  // rule voter-names-itself
+  // rule voter-names-itself: otherwise the candidate could count a rebuilt replica's vote as its predecessor's
   const header = { group, term, from: self, to: from };
   sendCall(g, context, { kind: "voted", ...header, pre, asked: request.term, granted, leader: leaderHintOf(g) });
 }
@@ -114,14 +113,14 @@ function leaderHintOf(g: Group): ReplicaId | null {
 /** Handles the response to a request for a vote or a pre-vote. */
 export function onVoteResponse(g: Group, response: VoteResponse, context: StepContext): void {
   if (response.to !== g.self) return;
-  // rule learn-term-from-answers
+  // rule learn-term-from-answers: otherwise a candidate with the best log but an old term might never win
   adoptTerm(g, response.term, context);
   const { role } = g;
   if (response.asked !== g.term) return;
   if (response.granted) {
     if (response.pre && role.kind === "prospective" && mayCampaign(g)) {
       role.granted.add(response.from);
-      // rule majority-of-pre-votes
+      // rule majority-of-pre-votes: an election that a majority of the voters doesn't back would only disrupt the group
       if (isMajority(g.log.voters, (voter) => role.granted.has(voter))) startElection(g, context);
     } else if (!response.pre && role.kind === "candidate") {
       role.granted.add(response.from);
@@ -201,17 +200,17 @@ function requestVotes(g: Group, pre: boolean, context: StepContext): void {
 
 function preVoteRejection(g: Group, { term, last }: VoteRequest): RaftEvent | undefined {
   if (g.role.kind === "stopped" || term < g.term) return "rejected a pre-vote: the term is old";
-  // rule pre-vote-for-complete-log
+  // rule pre-vote-for-complete-log: otherwise a candidate that lacks batches would raise the term and then lose
   if (!isUpToDate(g, last) || !isAtFloor(g, last)) return "rejected a pre-vote: the log is behind";
-  // rule live-leader-stays
+  // rule live-leader-stays: otherwise a replica that was cut off could depose a working leader when it returns
   return knowsLiveLeader(g) ? "rejected a pre-vote: a leader is alive" : undefined;
 }
 
 function voteRejection(g: Group, { term, last, from }: VoteRequest): RaftEvent | undefined {
   if (g.role.kind === "stopped" || term < g.term) return "rejected a vote: the term is old";
-  // rule one-vote-a-term
+  // rule one-vote-a-term: a second vote could give one term two leaders
   if (g.votedFor !== null && g.votedFor !== from) return "rejected a vote: given to another candidate";
-  // rule vote-for-complete-log
+  // rule vote-for-complete-log: otherwise a candidate that lacks committed batches could win, and they would be lost
   if (!isUpToDate(g, last)) return "rejected a vote: the log is behind";
   return isAtFloor(g, last) ? undefined : "rejected a vote: below the floor";
 }
@@ -238,6 +237,7 @@ function isUpToDate({ log }: Group, last: LogEnd): boolean {
  * (see `LogFloor`).
  */
 function isAtFloor({ floor }: Group, last: LogEnd): boolean {
-  // rule discarded-batches-bound-votes
+  // rule discarded-batches-bound-votes: this replica may have acknowledged the discarded batches, so it must not help
+  // elect a leader that lacks them
   return last.term > floor.term || (last.term === floor.term && last.end > floor.index);
 }

@@ -46,14 +46,14 @@ export function onFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: Ste
     checkQuorum(g, role, context);
     return;
   }
-  // rule forgetful-leader-stops
+  // rule forgetful-leader-stops: the follower's last batch is from this term, so this leader created it and then lost
+  // it. If the leader continued, it would write a different batch with the same index and term
   if (next > log.end && before.term === g.term) {
-    // The follower's last batch is from this term, so only this leader can have created it. But the batch is no longer
-    // in this leader's log.
     stop(g, "stopped: the leader lost data", context);
     return;
   }
-  // rule find-contradictions
+  // rule find-contradictions: two different batches with the same index and term mean that one log is corrupt. Treating
+  // that as a divergence could discard the good copy
   if (next <= log.end && log.contradicts(next, before)) {
     verifyOwnLog(g, { kind: "follower", node, index: next - 1, otherLogIsValid: false }, context);
     return;
@@ -268,10 +268,10 @@ function updateProgress(g: Group, role: LeaderRole, replica: ReplicaId, durable:
   const progress = progressOf(role, replica);
   if (durable >= progress.durable) {
     progress.durable = durable;
-    // rule recovered-voter-needs-new-term
+    // rule recovered-voter-needs-new-term: otherwise the replica would not count for as long as this term lasts
     if (progress.hasLostData) role.needsNewTerm = true;
   } else if (!progress.hasLostData) {
-    // rule forgetful-voter-does-not-count
+    // rule forgetful-voter-does-not-count: otherwise a commit could rely on batches that the replica no longer has
     progress.hasLostData = true;
     emitEvent(g, context, "a follower lost data");
   }
@@ -279,7 +279,7 @@ function updateProgress(g: Group, role: LeaderRole, replica: ReplicaId, durable:
 
 /** Returns the index below which batches may be sent to a replica. */
 function sendLimitOf(g: Group, replica: ReplicaId): number {
-  // rule new-voter-gets-all
+  // rule new-voter-gets-all: a new voter's acknowledgement may be needed to commit the very batch that adds it
   const getsAll = g.role.kind === "leader" && g.log.voters.includes(replica);
   return getsAll ? g.log.end : g.log.commit;
 }

@@ -76,7 +76,7 @@ export class FollowerSessions {
   addInFlight(node: NodeId, bytes: number): void {
     const session = this.#sessions.get(node);
     session?.flowControl.addInFlight(bytes);
-    // rule resume-when-window-opens
+    // rule resume-when-window-opens: otherwise groups that wait for the flow-control window would wait forever
     if (session?.flowControl.canResume) this.#resumable.add(session);
   }
 
@@ -115,7 +115,7 @@ export class FollowerSessions {
 
   accepted(hello: Hello): void {
     const known = this.#sessions.get(hello.from);
-    // rule newest-session-counts
+    // rule newest-session-counts: otherwise an old session that arrives late would replace the follower's current one
     if (known && !isLater(hello, known.hello)) {
       this.#node.effect({ kind: "endSession", hello });
       return;
@@ -127,7 +127,8 @@ export class FollowerSessions {
     }
     const contactAtMs = this.#node.nowMs;
     const flowControl = new FlowControl(this.#node.settings.sessionCreditBytes);
-    // rule new-session-has-no-fetches
+    // rule new-session-has-no-fetches: the follower may have voted for a new leader since its old session, so an
+    // inherited fetch could confirm a stale read
     const groups = new Set<number>();
     const session = { hello, groups, contactAtMs, lastAcked: 0, isSilent: false, flowControl, queue: [] };
     this.#sessions.set(hello.from, session);
@@ -218,14 +219,14 @@ export class FollowerSessions {
     const { group } = message;
     const isOpen = this.#node.inGroup(group, (found) => stepFollowerMessage(found, message, hello.from, this.#node));
     if (isOpen || message.kind !== "fetch") return;
-    // rule tell-of-deletion
+    // rule tell-of-deletion: `notYet` alone would not tell the follower that the group was deleted
     this.#queue(session, { kind: this.#node.isGone(group) ? "gone" : "notYet", group });
   }
 
   #heartbeatAcked(session: FollowerSession, n: number): void {
     session.lastAcked = Math.max(session.lastAcked, n);
     for (const group of [...this.#node.readers]) {
-      // rule heartbeat-response-needs-fetch
+      // rule heartbeat-response-needs-fetch: a node that doesn't fetch this group may already follow a newer leader
       if (!session.groups.has(group)) continue;
       this.#node.inGroup(group, (found) => onHeartbeatResponse(found, session.hello.from, n, this.#node));
     }
@@ -312,7 +313,7 @@ class FlowControl {
   }
 
   get #isOpen(): boolean {
-    // rule limit-session-bytes
+    // rule limit-session-bytes: without a shared limit, many lagging groups could exhaust the memory of both nodes
     return this.#bytes < this.#maxBytes;
   }
 }

@@ -175,7 +175,7 @@ export function retryFetch(g: Group, context: StepContext): void {
 
 /** The fetch is accepted: all of this log matches the upstream's log. */
 export function onFollowing(g: Group, upstream: Upstream, message: Of<"following">, context: StepContext): void {
-  // rule follow-newest-fetch
+  // rule follow-newest-fetch: a response to an earlier fetch doesn't prove that this log matches now
   if (upstream.id !== message.id) return;
   upstream.isAccepted = true;
   if (upstream.requiresLeader) g.leaderHint = upstream.replica;
@@ -193,7 +193,7 @@ export function onFollowing(g: Group, upstream: Upstream, message: Of<"following
 
 /** Appends the upstream's batches. */
 export function onBatches(g: Group, upstream: Upstream, message: Of<"batches">, context: StepContext): void {
-  // rule batches-of-newest-fetch
+  // rule batches-of-newest-fetch: batches that were sent for an earlier fetch may not continue this log
   if (!upstream.isAccepted || upstream.id !== message.id) return;
   const { batches } = message;
   const [first] = batches;
@@ -215,7 +215,7 @@ export function onBatches(g: Group, upstream: Upstream, message: Of<"batches">, 
 
 /** The upstream reported its commit index. */
 export function onCommit(g: Group, upstream: Upstream, commit: number, context: StepContext): void {
-  // rule commit-after-answer
+  // rule commit-after-answer: until the fetch is accepted, this log may have batches that the leader doesn't have
   if (upstream.isAccepted) updateCommit(g, upstream, commit, context);
 }
 
@@ -228,9 +228,10 @@ export function onDiverged(g: Group, upstream: Upstream, message: Of<"diverged">
   if (upstream.id !== message.id) return;
   emitEvent(g, context, "diverged");
   const ownTerm = g.log.endOfTermAtOrBelow(message.atTerm);
-  // rule truncate-to-common-end
+  // rule truncate-to-common-end: truncating more could drop committed batches, and truncating less would keep batches
+  // that the leader lacks
   const end = Math.min(message.end, ownTerm?.end ?? g.log.base.index);
-  // rule keep-committed
+  // rule keep-committed: committed batches must never be lost, and truncating nothing would repeat this fetch forever
   if (end < g.log.commit || end >= g.log.end) {
     stop(g, "stopped: asked to truncate committed batches", context);
     return;
@@ -248,7 +249,7 @@ export function onDiverged(g: Group, upstream: Upstream, message: Of<"diverged">
 export function onRestart(g: Group, upstream: Upstream, message: Of<"restart">, context: StepContext): void {
   if (upstream.id !== message.id) return;
   emitEvent(g, context, "must restart at a checkpoint");
-  // rule restart-keeps-committed
+  // rule restart-keeps-committed: replacing the log would discard the batches committed after that checkpoint
   if (message.base + 1 < g.log.commit) {
     stop(g, "stopped: asked to truncate committed batches", context);
     return;
@@ -299,7 +300,7 @@ function acknowledge(g: Group, upstream: Upstream, context: StepContext): void {
     kind: "ack",
     group: g.group,
     term: g.term,
-    // rule acknowledge-only-synced
+    // rule acknowledge-only-synced: otherwise the leader could commit batches that a power failure would erase here
     durable: g.log.durable,
     credit: context.settings.creditBytes,
   });
@@ -423,7 +424,7 @@ function installCheckpoint(g: Group, checkpoint: Batch, upstream: Upstream, cont
 function updateCommit(g: Group, upstream: Upstream, reported: number, context: StepContext): void {
   // Remember the reported commit index, because it may arrive before the batches that it covers.
   upstream.reportedCommit = Math.max(upstream.reportedCommit, reported);
-  // rule commit-only-matched
+  // rule commit-only-matched: batches beyond `matched` may differ from the ones that the leader committed
   const commit = Math.min(upstream.reportedCommit, upstream.matched, g.log.durable);
   const isBehind = Math.max(commit, g.log.commit) < upstream.reportedCommit;
   upstream.behindSinceMs = isBehind ? (upstream.behindSinceMs ?? context.nowMs) : undefined;

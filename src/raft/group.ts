@@ -239,9 +239,9 @@ export function openGroup(opened: OpenedGroup, campaignAtMs: number): Group {
     pendingSaves: 0,
     unsent: new UnsentMessages(),
     term: isNewer ? log.last.term : hardState.term,
-    // rule restart-keeps-vote
+    // rule restart-keeps-vote: a replica that forgot its vote could vote twice in one term
     votedFor: isNewer ? null : hardState.votedFor,
-    // rule restart-as-follower
+    // rule restart-as-follower: a leader may have lost batches that it sent before a crash, so it can't resume its term
     role: {
       kind: "follower",
       upstream: undefined,

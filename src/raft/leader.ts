@@ -19,7 +19,7 @@ import { continueChange } from "./voters.ts";
  * nothing to the log.
  */
 export function becomeLeader(g: Group, context: StepContext): void {
-  // rule confirm-commit-first
+  // rule confirm-commit-first: batches above the commit index may already be committed, and a read would miss them
   const confirmed = g.log.end === g.log.commit;
   const role: LeaderRole = {
     kind: "leader",
@@ -42,7 +42,7 @@ export function becomeLeader(g: Group, context: StepContext): void {
   emitEvent(g, context, confirmed ? "became leader without a batch" : "became leader");
   announce(g, role, context);
   checkQuorum(g, role, context);
-  // rule begin-term-with-a-batch
+  // rule begin-term-with-a-batch: otherwise batches of earlier terms would stay uncommitted until the next append
   if (!confirmed) proposeLeaderChange(g, role, context);
 }
 
@@ -56,7 +56,7 @@ export function proposeLeaderChange(g: Group, role: LeaderRole, context: StepCon
 
 /** Whether the replica accepts appends now: it leads, and isn't transferring leadership. */
 export function takesAppends({ role }: Group): boolean {
-  // rule no-appends-during-transfer
+  // rule no-appends-during-transfer: otherwise the target of the transfer might never catch up with the log
   return role.kind === "leader" && role.transfer === undefined;
 }
 
@@ -99,7 +99,7 @@ export function leaderSynced(g: Group, role: LeaderRole, context: StepContext): 
 /** Announces this leader with a `lead` message to each voter that isn't fetching. Repeats at growing intervals. */
 function announce(g: Group, role: LeaderRole, context: StepContext): void {
   const missing = announceTo(g, g.log.voters, context);
-  // rule call-voters-again
+  // rule call-voters-again: a `lead` message can be lost, and its voter would not learn who leads
   role.announceAtMs = missing > 0 ? context.nowMs + role.announceGapMs : Number.POSITIVE_INFINITY;
   role.announceGapMs = Math.min(role.announceGapMs * 2, context.settings.electionMinMs);
 }
@@ -108,7 +108,7 @@ function announce(g: Group, role: LeaderRole, context: StepContext): void {
 export function announceTo(g: Group, replicas: readonly ReplicaId[], context: StepContext): number {
   const { group, term, self } = g;
   const missing = replicas.filter((replica) => replica !== self && !g.pendingFetches.has(replica));
-  // rule call-voters
+  // rule call-voters: followers open the sessions, so they must be told which replica to fetch from
   for (const to of missing) sendCall(g, context, { kind: "lead", group, term, from: self, to });
   return missing.length;
 }
@@ -133,7 +133,7 @@ export function checkQuorum(g: Group, role: LeaderRole, context: StepContext, si
   if (hasQuorum) role.quorumLostAtMs = undefined;
   else role.quorumLostAtMs ??= sinceMs;
   const isMissing = g.log.voters.some((voter) => voter !== g.self && !g.pendingFetches.has(voter));
-  // rule call-lost-voters
+  // rule call-lost-voters: a voter whose fetch has ended may no longer know who leads, so resume the announcements
   if (isMissing && role.announceAtMs === Number.POSITIVE_INFINITY) {
     role.announceGapMs = context.settings.heartbeatMs;
     role.announceAtMs = context.nowMs + role.announceGapMs;
@@ -167,7 +167,7 @@ export function quorumContactAtMs(
 export function voterLeft(g: Group, role: LeaderRole, replica: ReplicaId, context: StepContext): void {
   progressOf(role, replica).hasLeft = true;
   const hasNotLeft = (voter: ReplicaId) => voter === g.self || role.progress.get(voter)?.hasLeft !== true;
-  // rule step-down-if-left
+  // rule step-down-if-left: a leader that a majority has left can't commit, and would only keep its clients waiting
   if (isMajority(g.log.voters, hasNotLeft)) checkQuorum(g, role, context);
   else stepDown(g, "stepped down: a majority left", context);
 }
@@ -181,7 +181,7 @@ export function onLeaderTime(g: Group, role: LeaderRole, context: StepContext): 
   }
   checkQuorum(g, role, context);
   if (role.quorumLostAtMs !== undefined && nowMs >= role.quorumLostAtMs + settings.electionMaxMs) {
-    // rule check-quorum
+    // rule check-quorum: otherwise a leader that is cut off would keep accepting appends that it can't commit
     stepDown(g, "stepped down: no majority follows", context);
     return;
   }

@@ -142,7 +142,7 @@ export class LogView {
    * Records that batches below `end` are durable. Returns false if the log has been truncated since they were written.
    */
   synced(generation: number, end: number): boolean {
-    // rule sync-of-this-generation
+    // rule sync-of-this-generation: otherwise a sync from before a truncation would mark unsynced batches as durable
     if (generation !== this.generation) return false;
     this.durable = Math.max(this.durable, Math.min(end, this.end));
     return true;
@@ -150,7 +150,7 @@ export class LogView {
 
   /** Sets the commit index. All batches below it must be durable on this node. */
   commitTo(index: number): void {
-    // rule committed-is-synced
+    // rule committed-is-synced: otherwise a crash could erase batches that this replica has reported as committed
     assert(
       index >= this.commit && index <= this.durable,
       `the commit index moves from ${this.commit} to ${index}, and the durable end is ${this.durable}`,
@@ -167,7 +167,7 @@ export class LogView {
 
   /** Removes the batches from `index` on. */
   truncate(index: number): void {
-    // rule truncate-above-commit
+    // rule truncate-above-commit: clients may have seen the committed batches, so these must never be removed
     assert(
       index > this.base.index && index >= this.commit,
       `the log is truncated to ${index}, and the commit index is ${this.commit}`,
@@ -177,7 +177,7 @@ export class LogView {
     this.reportedEnd = Math.min(this.reportedEnd, index);
     this.generation += 1;
     this.#terms = this.#terms.filter((start) => start.index < index);
-    // rule truncation-restores-voters
+    // rule truncation-restores-voters: otherwise a change of voters would stay in force after its batch was truncated
     this.#sets = this.#sets.filter((set) => set.index < index);
     this.#digests.length = index - this.#digestsFrom;
   }
@@ -210,7 +210,7 @@ export class LogView {
   /** Trims the log up to a committed checkpoint. */
   moveBase(index: number, before: PreviousBatch): void {
     if (index <= this.base.index) return;
-    // rule base-below-commit
+    // rule base-below-commit: an uncommitted checkpoint may still be truncated, which would leave the log with no base
     assert(index < this.commit, `the base moves to ${index}, and the commit index is ${this.commit}`);
     const term = present(this.termAt(index), "the base has a term");
     this.base = { index, before };

@@ -23,7 +23,7 @@ export function onLinearize(g: Group, read: number, context: StepContext): void 
     rejectRead(g, read, `too many linearizable reads are pending: the limit reads_max is ${readsMax}`, context);
     return;
   }
-  // rule read-needs-later-heartbeat
+  // rule read-needs-later-heartbeat: an earlier heartbeat doesn't prove that this replica still led when the read began
   role.reads.push({ read, index: undefined, heartbeat: isOnlyVoter(g) ? 0 : context.followers.nextHeartbeat() });
   answerReads(g, role, context);
 }
@@ -31,7 +31,7 @@ export function onLinearize(g: Group, read: number, context: StepContext): void 
 /** A node acknowledged a heartbeat. This counts for the group if the node has a pending fetch. */
 export function onHeartbeatResponse(g: Group, node: NodeId, n: number, context: StepContext): void {
   const { role } = g;
-  // rule heartbeat-response-of-follower
+  // rule heartbeat-response-of-follower: a node without a pending fetch may already have voted for a newer leader
   const found = pendingFetchOf(g, node);
   if (role.kind !== "leader" || !found) return;
   const progress = progressOf(role, found.replica);

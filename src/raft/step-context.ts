@@ -63,7 +63,7 @@ export function sendCall(g: Group, context: StepContext, message: Call): void {
 
 /** Sends a message as soon as all earlier saves are durable. A group's messages stay in order. */
 function send(g: Group, context: StepContext, message: OutgoingMessage): void {
-  // rule promises-before-messages
+  // rule promises-before-messages: otherwise a crash could make this replica forget a vote or term that it has sent
   if (g.pendingSaves > 0) g.unsent.push(message);
   else context.send(message);
 }

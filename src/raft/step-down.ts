@@ -78,7 +78,7 @@ export function unfetch(g: Group, context: StepContext): void {
 export function rejectAllFetches(g: Group, context: StepContext): void {
   for (const pending of g.pendingFetches.values()) {
     releaseInFlight(pending, context);
-    // rule tell-followers
+    // rule tell-followers: otherwise the follower would keep waiting, because this node's heartbeats may continue
     rejectFetch(g, pending.node, context);
     context.followers.removeFetch(g.group, pending.node);
   }

@@ -97,7 +97,7 @@ export function stepInput(g: Group, input: GroupInput, context: StepContext): vo
       onLeave(g, input.kind === "leave", context);
       return;
     case "cannotWrite":
-      // rule full-disk-ends-leadership
+      // rule full-disk-ends-leadership: a leader that can't write blocks the group, and another voter may have space
       stepDown(g, "stepped down: cannot write", context);
       return;
     case "baseMoved":

@@ -21,7 +21,7 @@ export function onChange(g: Group, voters: readonly ReplicaId[], force: boolean,
     rejectChange(g, "this replica is not the leader", context);
     return;
   }
-  // rule one-request-at-a-time
+  // rule one-request-at-a-time: otherwise a second request would overwrite the change in progress
   const why = busyRejection(role) ?? changeRejection(g, voters);
   if (why !== undefined) {
     rejectChange(g, why, context);
@@ -55,7 +55,7 @@ export function continueChange(g: Group, role: LeaderRole, context: StepContext)
   // rule change-voters-after-own-commit: wait for a commit in this term, because until then a change by an earlier
   // leader can still be committed
   if (!hasCommittedInTerm(g, role)) return;
-  // rule one-change-at-a-time
+  // rule one-change-at-a-time: two uncommitted changes could allow two majorities that have no voter in common
   if (!log.votersAreCommitted) return;
   const why = changeRejection(g, change.voters) ?? readinessRejection(g, role, change, context);
   if (why !== undefined) {
@@ -85,7 +85,7 @@ function changeRejection({ log, self }: Group, requested: readonly ReplicaId[]):
   const removed = log.voters.filter((voter) => !requested.includes(voter));
   if (added.length + removed.length !== 1) return "only one voter can be added or removed at a time";
   if (new Set(requested).size !== requested.length) return "a voter is listed twice";
-  // rule leader-stays-voter
+  // rule leader-stays-voter: a leader that crashed while removing itself could leave the group unable to elect another
   return removed.includes(self) ? "a leader cannot remove itself: transfer leadership first" : undefined;
 }
 

@@ -114,7 +114,7 @@ export class MachineLoader {
       this.#machine.restoreProducers(decodeStoredCheckpoint(checkpoint).producers);
       for await (const header of this.#log.headers(checkpoint.index + 1)) {
         check();
-        // rule restore-producers
+        // rule restore-producers: otherwise a retry of a batch since the checkpoint would not be seen as a duplicate
         if (header.producer) this.#machine.addProduced(header);
         // Commit along the way: the machine keeps an undo entry for each uncommitted change, and a segment may have
         // millions of batches.

@@ -277,7 +277,7 @@ export class RaftDriver {
     if (!replica) return;
     switch (effect.kind) {
       case "commit":
-        // rule commit-reaches-log
+        // rule commit-reaches-log: readers use the log's commit index, so they would not see the new batches otherwise
         replica.log.setCommit(effect.index);
         replica.answerCommitted();
         replica.applyTrims();

@@ -248,7 +248,7 @@ export class Replica implements ReplicaMachine {
    * Index of the newest checkpoint at which the stored log could start without losing any offset from `logStart` on.
    */
   baseIndexFor(logStart: number): Promise<number> {
-    // rule trim-only-committed
+    // rule trim-only-committed: an uncommitted checkpoint may still be truncated, so the log must not start there
     return this.#log.segmentBelow(Math.min(logStart, this.commit.offset));
   }
 

@@ -135,7 +135,7 @@ async function resolveFailure(log: StreamLog, error: unknown, options: AppendOpt
 async function resolveDenial(log: StreamLog, { denial, basis }: NotAdmitted): Promise<AppendResult> {
   const { name, stored, replica } = log;
   try {
-    // rule answer-from-committed-state
+    // rule answer-from-committed-state: otherwise a retry could be acknowledged, and its first copy then be lost
     await basis;
     // rule rejection-is-a-read: a rejection reports the stream's state, so confirm that no other node leads by now
     if (denial.kind === "rejected") await replica?.confirm();

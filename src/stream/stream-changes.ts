@@ -67,7 +67,7 @@ export class StreamChanges {
     const changed = (this.#last ?? Promise.resolve()).then(async () => {
       await this.#log.ready();
       if (needsConfirmation) {
-        // rule confirm-before-change
+        // rule confirm-before-change: otherwise a deposed leader could answer from stale state
         await this.#log.replica?.confirm();
         await this.#log.ready();
       }

@@ -265,7 +265,7 @@ export class SimNode {
     const { hash, plan, invariants, network, groups } = this.#world;
     const random = this.#random.fork();
     const folder = await openDataFolder({ path: folderPath, disk, clock, hash, settings: plan.log, random });
-    // rule new-disk-new-replica
+    // rule new-disk-new-replica: with the old id, a node with an empty disk would count as the voter whose data it lost
     const diskId = hexOf(folder.diskId);
     const streams = new Map<number, SimStream>();
     const driver: RaftDriver = new RaftDriver({

@@ -74,6 +74,11 @@ describe("the end of the journal", () => {
       files: [[...frames(11, 12, 10), ...frames(3, 9)]],
       last: 12,
     },
+    {
+      name: "where old bytes imitate the header of a frame that would end beyond the file",
+      files: [[...frames(1, 3), frame(4).fill(255, 8, 12)]],
+      last: 3,
+    },
     { name: "where the next file was not begun", files: [frames(1, 9), [nothing]], last: 9 },
     { name: "where the next file's first frame is torn", files: [frames(1, 9), [torn(10)]], last: 9 },
     {
@@ -138,11 +143,6 @@ describe("corruption is distinguished from a torn end, and reported with file, p
       name: "an invalid first frame in the oldest file that was not reclaimed",
       files: [frames(5, 6), [torn(3), frame(4)]],
       says: /\/journal\/1, from byte 0: the frame there is invalid, but frame 4 at 4096 is valid/,
-    },
-    {
-      name: "a file that ends within the next frame, even if no frame states the file's size",
-      files: [[...frames(1, 2), frame(3).subarray(0, 70)]],
-      says: /\/journal\/0, from byte 8262: the file is truncated/,
     },
     {
       name: "a file that ends within its first frame",

@@ -211,15 +211,14 @@ function missingFiles(place: RingPlace, runs: readonly Run[], newest: Run): Ring
 
 /** The size that a file is known to have reached. A shorter file was truncated, and may have lost the newest frames. */
 async function minSizeOf(place: RingPlace, run: Run, newest: Run): Promise<number> {
-  // The next frame was written either after the newest one, or at the start of another file.
-  const position = run === newest ? endOf(run) : 0;
-  const next = await reader(place, run.file).headerAt(position);
-  const nextEnd = next?.number === newest.last + 1 ? position + next.length : 0;
-  if (run === newest) return Math.max(run.allocatedBytes, nextEnd);
+  // Bytes after the newest frame prove nothing: they may be old record values that imitate a frame header.
+  if (run === newest) return run.allocatedBytes;
+  const first = await reader(place, run.file).headerAt(0);
+  if (first?.number === newest.last + 1) return first.length;
   // A file that is included in `newest.files` has a synced size above 0. That doesn't hold for frames of version 0.1.0,
   // which records no sizes (`allocatedBytes` is 0).
   const isAllocated = run.slot < newest.files && newest.allocatedBytes > 0;
-  return Math.max(isAllocated ? frameHeader.border : 0, nextEnd);
+  return isAllocated ? frameHeader.border : 0;
 }
 
 /** Missing frames between files. */

@@ -191,14 +191,11 @@ def is_superseded(run, other):
 def least_size(data, file_number, has_newest, newest, folder_id):
     """The size that a journal file has unless it is truncated."""
     if has_newest:
-        at, size = newest.end, newest.allocated
-    else:
-        at, size = 0, BORDER if newest.allocated and file_number < newest.files else 0
-    header = data[at : at + 64]
-    is_frame = len(header) == 64 and header[4:8] == b"TRJF" and header[40:56] == folder_id.disk_id
-    if is_frame and number(header, 16) == newest.number + 1:
-        return max(size, at + number(header, 8, 4))
-    return size
+        return newest.allocated
+    is_frame = len(data) >= 64 and data[4:8] == b"TRJF" and data[40:56] == folder_id.disk_id
+    if is_frame and number(data, 16) == newest.number + 1:
+        return number(data, 8, 4)
+    return BORDER if newest.allocated and file_number < newest.files else 0
 
 
 def frames_that_count(folder, folder_id):

@@ -82,6 +82,10 @@ for (const { what, signal = "SIGTERM", grow } of [
       grown,
     );
     const [logStart = 0n] = await node.ends("old");
+    assert.equal(
+      repaired.stdout.toString().includes(`offsets 0 to ${logStart - 1n} were trimmed, or are lost`),
+      logStart > 0n,
+    );
     assert.ok(logStart <= 6n && (await node.read("old", logStart)).nextOffset > logStart);
     await node.stop("SIGTERM");
   });

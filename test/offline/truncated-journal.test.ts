@@ -5,7 +5,7 @@ import * as path from "node:path";
 import { describe, test } from "node:test";
 import { runCli } from "../support/cli.ts";
 import { RestartedNode } from "../support/restarted-node.ts";
-import { fingerprint, nowhere } from "./folders.ts";
+import { copied, fingerprint, nowhere, oneOfThree, segmentsOf, stoppedFolder } from "./folders.ts";
 
 const timeout = 120_000;
 
@@ -23,6 +23,18 @@ test("a journal that has only zeros after its first frame deletes nothing", { ti
   await node.start();
   assert.deepEqual(await node.ends("large"), [0n, 8n]);
   await node.stop("SIGTERM");
+});
+
+test("a replica that also lacks its first segment is dropped, unless it leaves its cluster", { timeout }, async () => {
+  const { data, large } = await stoppedFolder("SIGTERM");
+  await oneOfThree(data);
+  fs.rmSync(path.join(data, segmentsOf(data, large)[0] ?? ""));
+  const file = path.join(data, "journal/0");
+  fs.truncateSync(file, fs.statSync(file).size - 4096);
+  const planOf = async (...flags: string[]) =>
+    (await runCli(nowhere, ["repair", copied(data), "--accept-loss", ...flags])).stdout.toString();
+  assert.match(await planOf(), /"large".*: nothing is kept/);
+  assert.match(await planOf("--alone"), /"large".*: offsets 0 to \d+ were trimmed, or are lost/);
 });
 
 test("the hint to repair quotes a path with a space", { timeout }, async () => {

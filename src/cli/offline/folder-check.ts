@@ -23,6 +23,7 @@ import { checkAge } from "./older-journal.ts";
 import type { ReadFolder } from "./open-folder.ts";
 import { SegmentPlaces, segmentPath } from "./segment-places.ts";
 import { StreamsSeen } from "./streams-seen.ts";
+import { votersIn } from "./voters.ts";
 
 /** Number of logs that are checked concurrently: while one log waits for the disk, another is hashed. */
 const atOnce = 4;
@@ -30,6 +31,8 @@ const atOnce = 4;
 /** The hash implementation, and the callbacks that are called during the check. */
 export interface CheckOptions {
   readonly hash: Hash;
+  /** The folder is leaving its cluster, so no other replica will supply what it lacks. */
+  readonly alone?: boolean | undefined;
   readonly visit?: (batch: StoredBatch, place: BatchPlace) => void;
   readonly visitFrame?: (frame: PlacedFrame) => void;
   /** Selects the logs to check; by default all. The catalogue is always checked. */
@@ -87,7 +90,7 @@ export async function checkFolder<T>(
   try {
     const places = await SegmentPlaces.find(disk, path, options.hash);
     const journal = checkAge(opened, places);
-    const known = await knownLogs(folder, { journal, places }, options.hash);
+    const known = await knownLogs(folder, { journal, places }, options);
     const checked = await checkLogs(folder, { journal, names, places, known }, options);
     const misplaced = misplacedOf(checked, places);
     const moved = filesOf(misplaced);
@@ -95,7 +98,7 @@ export async function checkFolder<T>(
     const findings = [
       ...(id.finding ? [id.finding] : []),
       ...journal.findings,
-      ...known.flatMap((log) => missingPrefix(journal, log)),
+      ...known.flatMap(missingPrefix),
       ...misplaced.map(findingOf),
       ...logs.flatMap((log) => log.findings),
       ...(await leftovers(disk, path, logs, moved)),
@@ -150,7 +153,7 @@ async function checkLogs(
 async function knownLogs(
   { disk, path }: ReadFolder,
   { journal, places }: { journal: CheckedJournal; places: SegmentPlaces },
-  hash: Hash,
+  { hash, alone }: CheckOptions,
 ): Promise<KnownLog[]> {
   const known = new Map<number, KnownLog>();
   for (const group of journal.groups.keys()) {
@@ -162,6 +165,9 @@ async function knownLogs(
       const group = Number(name);
       const recorded = known.get(group);
       if (recorded && places.segmentsOf(recorded).has(recorded.base.index)) continue;
+      // A replica with a later base could make its peers trim records that they still have. It must be copied again.
+      const note = journal.groups.get(group)?.state.note;
+      if (note && votersIn(note).length > 1 && !alone) continue;
       const log = await adoptedLog({ disk, path }, group, { places, hash });
       if (log) known.set(group, recorded ? withLaterBase(recorded, log) : log);
     }
@@ -198,16 +204,16 @@ async function adoptedLog(
  */
 function withLaterBase(recorded: KnownLog, { logNumber, base, flushed }: KnownLog): KnownLog {
   if (logNumber !== recorded.logNumber || base.index < recorded.base.index) return recorded;
-  return { ...recorded, base, flushed: recorded.flushed.segment >= base.index ? recorded.flushed : flushed };
+  const isFlushedKept = recorded.flushed.segment >= base.index;
+  return { ...recorded, base, recordedBase: recorded.base, flushed: isFlushedKept ? recorded.flushed : flushed };
 }
 
 /** Reports the segments that `withLaterBase` has skipped. */
-function missingPrefix(journal: CheckedJournal, log: KnownLog): Finding[] {
-  const { group, base } = log;
-  const recordedIndex = journal.groups.get(group)?.state.base.index ?? base.index;
-  if (recordedIndex === base.index) return [];
+function missingPrefix(log: KnownLog): Finding[] {
+  const { group, base, recordedBase } = log;
+  if (recordedBase === undefined) return [];
   const what = `the file is missing, so the stream begins at offset ${base.offset}. Earlier records were trimmed, or are lost`;
-  return [{ kind: "damage", file: segmentPath(log, recordedIndex), position: 0, group, what }];
+  return [{ kind: "damage", file: segmentPath(log, recordedBase.index), position: 0, group, what }];
 }
 
 function segmentBytes(places: SegmentPlaces, known: readonly KnownLog[]): number {

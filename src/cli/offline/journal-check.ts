@@ -49,6 +49,8 @@ export interface KnownLog {
   /** A truncation may not have been applied to the files yet. If so, bytes above the flushed position are obsolete. */
   readonly hasOpenTruncation: boolean;
   readonly journaled: JournaledBatches;
+  /** The base according to a corrupt journal, if the segments from there up to `base` are missing. */
+  readonly recordedBase?: KnownLog["base"];
 }
 
 /** The result of the journal's check. */

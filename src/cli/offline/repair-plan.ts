@@ -127,7 +127,8 @@ export function planRepair(checked: CheckedFolder, request: RepairRequest, forme
   // If the journal is intact and doesn't mention the stream, the stream was deleted, or never created on this node.
   const emptied = [...listed.keys()].filter((group) => {
     // If a newer stream has its name, this stream was deleted.
-    if ((newestOf.get(names.of(group)) ?? group) > group) return false;
+    const newest = newestOf.get(names.of(group)) ?? group;
+    if (newest > group && kept.has(newest)) return false;
     return !kept.has(group) && !deleted.has(group) && ((isNewDisk && (alone || !isShared)) || there.has(group));
   });
   const metaPlan = all.find(({ log }) => log === meta);
@@ -254,6 +255,11 @@ export function planLines(plan: RepairPlan): string[] {
         "Access tokens are not kept" +
         (isIntact ? "" : ". Deleted streams may reappear, and streams that have no log here may be missing"),
     );
+  }
+  for (const { group, base, recordedBase } of logs.map(({ log }) => log.known)) {
+    if (recordedBase === undefined || recordedBase.offset === base.offset) continue;
+    const offsets = `offsets ${recordedBase.offset} to ${base.offset - 1}`;
+    lines.push(`${describeStream(checked, group)}: ${offsets} were trimmed, or are lost`);
   }
   for (const log of logs.filter(isChanged)) lines.push(logLine(checked, log));
   for (const group of [...emptied, ...bare])

@@ -126,7 +126,7 @@ async function showPlan(folder: string, options: RepairOptions, report: Report):
       await print(["a repair of this folder was interrupted. Run it again with --accept-loss"]);
       return exitCodes.failed;
     }
-    return await checkFolder(read, { hash: systemHash }, async (checked) => {
+    return await checkFolder(read, { hash: systemHash, alone: options.alone }, async (checked) => {
       requireId(checked);
       report.check = jsonOfCheck(checked, systemClock.monotonicMs() - beginMs);
       const plan = planRepair(checked, options, await formerOf(checked, read.disk));
@@ -198,25 +198,29 @@ type Step =
 async function nextStep(disk: Disk, folder: string, options: RepairOptions, print: Print): Promise<Step> {
   const voters = new VotersSeen();
   const visit = voters.visit.bind(voters);
-  return await checkFolder({ path: folder, disk }, { hash: systemHash, visit }, async (checked): Promise<Step> => {
-    requireId(checked);
-    const plan = planRepair(checked, options, await formerOf(checked, disk));
-    if (!isNeeded(plan)) return { kind: "intact" };
-    if (!options.acceptLoss && isCorrupt(checked)) {
-      throw new CommandError(
-        `${folder} is corrupt. Run "tailrace repair ${shellWord(folder)}" to see what a repair would lose, then add --accept-loss to this command.`,
-      );
-    }
-    if (plan.misplaced.length > 0) {
-      await print(renameLines(plan));
-      return { kind: "renamed", quarantines: await renameSegments(disk, folder, systemHash, plan.misplaced) };
-    }
-    await print(planLines(plan));
-    const id = plan.isNewDisk ? newId(checked, options) : undefined;
-    const quarantine = await prepare(disk, folder, plan, voters, id);
-    if (id && options.newDiskId) await print([`node id: ${id.nodeId}`]);
-    return { kind: "prepared", plan, quarantine };
-  });
+  return await checkFolder(
+    { path: folder, disk },
+    { hash: systemHash, visit, alone: options.alone },
+    async (checked): Promise<Step> => {
+      requireId(checked);
+      const plan = planRepair(checked, options, await formerOf(checked, disk));
+      if (!isNeeded(plan)) return { kind: "intact" };
+      if (!options.acceptLoss && isCorrupt(checked)) {
+        throw new CommandError(
+          `${folder} is corrupt. Run "tailrace repair ${shellWord(folder)}" to see what a repair would lose, then add --accept-loss to this command.`,
+        );
+      }
+      if (plan.misplaced.length > 0) {
+        await print(renameLines(plan));
+        return { kind: "renamed", quarantines: await renameSegments(disk, folder, systemHash, plan.misplaced) };
+      }
+      await print(planLines(plan));
+      const id = plan.isNewDisk ? newId(checked, options) : undefined;
+      const quarantine = await prepare(disk, folder, plan, voters, id);
+      if (id && options.newDiskId) await print([`node id: ${id.nodeId}`]);
+      return { kind: "prepared", plan, quarantine };
+    },
+  );
 }
 
 /** The steps before the commit point: quarantines the dropped data, and writes the new journal if one is needed. */

@@ -17,6 +17,8 @@ export class StreamsSeen {
    * All streams found so far: in their own checkpoints, or in any valid batch of the catalogue's log, even after a gap.
    */
   readonly #seen = new Map<number, StoredStream>();
+  /** For each name, the id that `catalogue` last listed under it. */
+  readonly #lastIdOf = new Map<string, number>();
   /** Streams whose deletion was seen. Ids are never reused. */
   readonly deleted = new Set<number>();
   /** From the last checkpoint of the catalogue's log. */
@@ -83,6 +85,8 @@ export class StreamsSeen {
     switch (change?.kind) {
       case "created": {
         const { creation, nodes } = change;
+        // Around a leader change, a name can be created twice. As in a node, only the first creation counts.
+        if (isConnected && this.catalogue.has(this.#lastIdOf.get(creation.name) ?? -1)) return;
         const { index: id, appendTimeMicros: createdMicros } = batch;
         this.#note({ id, createdMicros, creation, nodes, isDeleting: false }, isConnected);
         return;
@@ -123,6 +127,7 @@ export class StreamsSeen {
     // Copy the checkpoint, so that the large read buffer is not retained.
     const stream = { ...found, creation: { ...creation, checkpoint: creation.checkpoint.slice() } };
     this.#seen.set(id, stream);
+    if (isConnected) this.#lastIdOf.set(creation.name, id);
     if (isConnected) this.catalogue.set(id, stream);
   }
 }

@@ -97,6 +97,13 @@ export const heavy = [
  */
 export const apart = ["test/browser/"];
 
+/** Files whose nodes listen on all interfaces. They run in their own network namespace, out of other machines' reach. */
+export const isolated = [
+  "test/cli/open-nodes.test.ts",
+  "test/cluster/open-peer-ports.test.ts",
+  "test/transport/origins.test.ts",
+];
+
 /**
  * Files that start no processes, and are never rerun: a failure is a bug, even if another random input doesn't
  * reproduce it.

@@ -6,6 +6,7 @@ import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { report, run, testTimeout } from "./run.mjs";
+import { isolated } from "./suite.mjs";
 
 /** A file that takes longer is killed and counts as failed. */
 const fileTimeoutMs = 15 * 60_000;
@@ -47,12 +48,21 @@ export async function runTestFiles(files, { isHeavy, isApart, isRepeatable, isLo
   return results;
 }
 
+/** An isolated file gets a network namespace with only a loopback interface, if this machine can create one. */
+async function runBun(file, args, timeoutMs) {
+  const inNamespace = ["--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"];
+  const isIsolated = isolated.includes(file) && (await run("unshare", [...inNamespace, "true"])).status === 0;
+  return await (isIsolated
+    ? run("unshare", [...inNamespace, "bun", ...args], { timeoutMs })
+    : run("bun", args, { timeoutMs }));
+}
+
 /** Runs one file. The counts come from the report that `bun test` writes, never from the tests' output. */
 async function runFile(file, reports, timeoutMs) {
   const junit = join(reports, `${file.replaceAll("/", "_")}.xml`);
   await rm(junit, { force: true });
   const args = ["test", `./${file}`, testTimeout, "--reporter=junit", `--reporter-outfile=${junit}`];
-  const { status, output, seconds } = await run("bun", args, { timeoutMs });
+  const { status, output, seconds } = await runBun(file, args, timeoutMs);
   const xml = await readFile(junit, "utf8").catch(() => "");
   const [, head = ""] = /<testsuites ([^>]*)>/.exec(xml) ?? [];
   const count = (attribute) => Number(new RegExp(`\\b${attribute}="(\\d+)"`).exec(head)?.[1] ?? 0);

@@ -11,7 +11,7 @@ import { isAbsolute, join, relative, sep } from "node:path";
 import { staticChecks } from "./checks.mjs";
 import { buildExecutable } from "./executable.mjs";
 import { report, root } from "./run.mjs";
-import { apart, heavy, inProcess, long, longer } from "./suite.mjs";
+import { apart, heavy, inProcess, isolated, long, longer } from "./suite.mjs";
 import { runTestFiles } from "./test-files.mjs";
 import { printSummary } from "./test-summary.mjs";
 import { installTools } from "./tools.mjs";
@@ -64,7 +64,7 @@ async function runStaticChecks() {
 
 async function suiteFiles(isLong) {
   const files = await filesAt(["src", "test"]);
-  const gone = [...long, ...longer, ...heavy, ...apart, ...inProcess].filter(
+  const gone = [...long, ...longer, ...heavy, ...apart, ...inProcess, ...isolated].filter(
     (start) => !files.some((file) => file.startsWith(start)),
   );
   if (gone.length > 0) throw new Error(`scripts/suite.mjs lists paths that match no test file: ${gone.join(", ")}`);

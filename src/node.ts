@@ -101,7 +101,7 @@ export interface NodeOptions {
   /** Returns the number of log lines that were dropped, for `/metrics`. Without it, dropped lines aren't counted. */
   readonly lostLogLines?: () => number;
   /**
-   * Data sources of DebugService, which `tailrace serve` provides. Without them the service shows no settings or log
+   * Data sources for DebugService. `tailrace serve` provides them. Without them the service shows no settings or log
    * lines, and a request to change the log level applies to `logger`.
    */
   readonly debug?: Pick<DebugContext, "logLevel" | "recentLog" | "settings">;

@@ -97,8 +97,8 @@ export const restRpcs: ReadonlyMap<string, string> = new Map([
 ]);
 
 /**
- * The operation that each HTTP page requires. A page marked `everybody` needs no credential. Health probes need such
- * pages: they can't authenticate, and get only the status code.
+ * The operation that each HTTP page requires. A page marked `everybody` needs no credential. Such pages exist for
+ * health probes, which can't authenticate and get only the status code.
  */
 export const pageOperations: ReadonlyMap<string, ClusterOperation | "everybody"> = new Map([
   ["/", "observe"],

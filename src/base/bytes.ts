@@ -48,7 +48,7 @@ export function readU64(bytes: Uint8Array, at: number): number {
 }
 
 /**
- * The same bytes as a plain array. Sockets and decompressors return a `Buffer`, whose `slice` is a view instead of a
+ * Returns a plain `Uint8Array` view. Sockets and decompressors return a `Buffer`, whose `slice` is a view instead of a
  * copy. Changing that "copy" would change the original, and keeping it would retain the whole underlying buffer.
  */
 export function plainBytes({ buffer, byteOffset, byteLength }: Uint8Array): Uint8Array {

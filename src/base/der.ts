@@ -11,7 +11,7 @@ export interface DerElement {
 /** Tags in a certificate (RFC 5280, section 4.1). */
 const tags = { version: 0xa0, octetString: 4, extensions: 0xa3 };
 
-/** A certificate's fields, except the version: serial number, algorithm, issuer, validity, subject and more. */
+/** A certificate's fields after the version, in order: serial number, algorithm, issuer, validity, subject and more. */
 export function certificateFields(certificate: Uint8Array): DerElement[] {
   const [whole] = elementsOf(certificate);
   const [body] = elementsOf(whole?.content);

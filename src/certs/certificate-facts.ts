@@ -34,7 +34,7 @@ export interface CertificateFacts {
   readonly names: readonly string[];
   /** IP addresses. */
   readonly addresses: readonly string[];
-  /** URIs, including those of the node and the roles, and email addresses. */
+  /** Email addresses and URIs, including the URIs that encode `nodeId` and `roles`. */
   readonly otherNames: readonly string[];
   readonly nodeId: string | undefined;
   readonly roles: readonly string[];

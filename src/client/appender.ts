@@ -187,7 +187,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
   }
 
   /**
-   * Stops sending, and resolves when all batches are durable.
+   * Sends any remaining batches, ends the call, and resolves when all batches are durable.
    * @throws {AppendError} if a batch was not acknowledged.
    */
   async finish(): Promise<void> {

@@ -35,8 +35,9 @@ export interface ClusterTransportOptions {
 const nodesMax = 100;
 /** Maximum number of streams whose routing state (`KnownStream`) is cached. */
 const streamsMax = 1_000;
-/** The resolver runs again after `resolveAgainMs`, or after `resolveSoonMs` if a call has failed. */
+/** The normal interval between runs of the resolver. */
 const resolveAgainMs = 10_000;
+/** After a failed call, the resolver runs again within this time. */
 const resolveSoonMs = 1_000;
 /** Timeout for checking a node that is no longer listed. Shorter than `checkMaxMs`. */
 const unlistedCheckMaxMs = 3_000;

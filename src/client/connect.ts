@@ -85,7 +85,7 @@ export class Tailrace {
       throw new TypeError(`Cannot send the token to ${exposed}: without TLS, others on the network can read it`);
     }
     const protocols = addresses.map((each) => new URL(each).protocol);
-    // On a public page, skip discovered addresses in the local network: the browser would prompt the user about them.
+    // On a public web page, skip discovered addresses in the local network: the browser would ask for permission.
     const isPublicPage = isPage() && !addresses.some(isLocal);
     const mayCall = (found: string) =>
       isHttp(found) &&

@@ -35,7 +35,7 @@ export type Conflict =
   | { readonly kind: "staleEpoch"; readonly expected: ProducerPlace }
   /** Batches before this one are missing, or a new epoch didn't begin at 0. */
   | { readonly kind: "sequenceGap"; readonly expected: ProducerPlace }
-  /** The stream doesn't know the producer, and this is not its first batch, or is a very late retry of that batch. */
+  /** The stream doesn't know the producer, and the request is a very late retry of batch 0, or a later batch. */
   | { readonly kind: "unknownProducer"; readonly expected: ProducerPlace };
 
 /** A request failed. The message is one sentence without a full stop. */

@@ -44,7 +44,7 @@ export function payloadOf<In>(
   };
   for (const { value } of records) {
     const encoded = codec.encode(value);
-    // Copy the array, because the caller may reuse it while the codec is working.
+    // Copy `records`, because the caller may reuse it while the codec is working.
     if (!(encoded instanceof Uint8Array)) return finish([...records], encoded);
     values.push(encoded);
   }

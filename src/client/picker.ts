@@ -27,7 +27,7 @@ export interface PickedCall {
  */
 export type Picker = (call: PickedCall, nodes: readonly ReachableNode[]) => ReachableNode | undefined;
 
-/** A node counts as equally fast if its latency is at most twice the lowest latency, plus this margin. */
+/** A node counts as one of the fastest if its latency is at most twice the lowest latency, plus this margin. */
 const latencySlackMs = 5;
 
 /**

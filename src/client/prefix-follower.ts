@@ -3,8 +3,8 @@
  * - The most recently active streams share one open tail. The other streams are polled with `ListStreams` (a
  *   *listing*). Those that have new records are then read, a hundred per call. So thousands of streams need only one
  *   open call, plus a saved position for each stream.
- * - A watch triggers a listing as soon as a stream is created. Without the watch, as on a node of version 0.1, the next
- *   periodic listing finds the stream.
+ * - A `Watch` call triggers a listing as soon as a stream is created. If the node lacks that RPC (version 0.1), the
+ *   next periodic listing finds the stream.
  * - No matter how a call ends, the next call continues at the saved positions, so no record is skipped or repeated.
  * @module
  */

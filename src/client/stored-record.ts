@@ -33,8 +33,8 @@ export class RecordReader<Out> {
   }
 
   /**
-   * Yields the records of a part, until the signal aborts. Yields promises only if the codec is asynchronous, because
-   * awaiting each record would dominate the cost.
+   * Yields the records of one part of a read, until the signal aborts. Yields promises only if the codec is
+   * asynchronous, because awaiting each record would dominate the cost.
    * @param done Called when the caller has finished with a record and asks for the next. Receives the next record's
    *   offset.
    */

@@ -19,7 +19,7 @@ import { dateOf, RecordReader, type StoredRecord } from "./stored-record.ts";
 import type { Token } from "./token.ts";
 import { runWorker, type WorkOptions } from "./worker.ts";
 
-/** A record that is leased to this worker of a group. */
+/** A record that is leased to this worker of a consumer group. */
 export interface LeasedRecord<Out> extends StoredRecord<Out> {
   /** Number of deliveries, including this one. If it is above 1, another worker may have started on the record. */
   readonly deliveries: number;
@@ -226,9 +226,9 @@ export class Stream<In, Out = In> {
   }
 
   /**
-   * Shares the stream's records with the other workers of the group, until the signal aborts. Each record is delivered
-   * at least once. Records with the same key are delivered in order, one at a time. A record is acknowledged when
-   * `work` resolves. If `work` throws, the record is delivered again after a growing delay.
+   * Shares the stream's records with the other workers of the consumer group, until the signal aborts. Each record is
+   * delivered at least once. Records with the same key are delivered in order, one at a time. A record is acknowledged
+   * when `work` resolves. If `work` throws, the record is delivered again after a growing delay.
    * @throws {RequestError}
    */
   async work(group: string, work: (record: LeasedRecord<Out>) => unknown, options: WorkOptions = {}): Promise<void> {

@@ -165,7 +165,7 @@ class Lease {
     if (this.#open.size === 0) this.#ended.abort();
   }
 
-  /** Records that finish at about the same time are acknowledged in one call. */
+  /** Acknowledges a record. One call to the node covers all records that finish at about the same time. */
   acknowledge(offset: bigint): Promise<void> {
     this.#done.push(offset);
     this.#acknowledging ??= this.#acknowledge();

@@ -30,8 +30,8 @@ export interface LostMajority {
   /** Nodes that hold another copy of the stream but don't respond. */
   readonly missing: readonly NodeId[];
   /**
-   * True if recovery has to wait: the copy that a recovery has already chosen has not resumed yet, a copy is being
-   * opened or is on a node that doesn't respond, or a copy still reports a leader.
+   * True if recovery has to wait, because a copy is still being opened, is on a node that doesn't respond, still
+   * reports a leader, or was chosen by an earlier recovery and hasn't resumed yet.
    */
   readonly isPending: boolean;
 }
@@ -97,9 +97,8 @@ function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: Copie
 }
 
 /**
- * Whether all reported copies are new replicas that found nothing to copy from. The voters in their logs are outdated:
- * the stream has since moved away from those nodes. The stream's current voters must therefore be on nodes that don't
- * respond.
+ * Whether all reported copies are new replicas that found nothing to copy from. Their logs list outdated voters,
+ * on nodes that the stream has since left. So the current voters must be on nodes that don't respond.
  */
 function isStranded({ nodes }: StoredStream, copies: readonly StreamCopy[], voters: readonly ReplicaId[]): boolean {
   if (copies.some(({ replica, voters: own }) => own.includes(replica))) return false;

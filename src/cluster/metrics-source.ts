@@ -16,7 +16,7 @@ export interface MetricsDependencies {
   readonly driver: RaftDriver;
   readonly streams: Pick<LocalStreams, "stored">;
   readonly watch: ReplicationWatch;
-  /** Names of the streams that this node leads and that lack replicas. */
+  /** Names of the streams that this node leads and that have too few replicas. */
   readonly underReplicated: () => Promise<readonly string[]>;
   readonly members: () => readonly Member[];
 }

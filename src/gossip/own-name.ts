@@ -128,7 +128,7 @@ export function announceSelf(g: Gossip, above: number): void {
   broadcast(g, { kind: "alive", info: g.self, incarnation: g.incarnation });
 }
 
-/** Answers a `who` message with this member's info. */
+/** Answers a `who` message, in which a peer asks for this member's `alive` rumor. */
 export function onWho(g: Gossip, { address }: Sender): void {
   if (g.standing.kind !== "member") return;
   send(g, address, { kind: "gossip", rumors: [{ kind: "alive", info: g.self, incarnation: g.incarnation }] });

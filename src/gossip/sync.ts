@@ -189,8 +189,8 @@ function selfEntry(g: Gossip): Entry | undefined {
       return { ...own, is: "alive" };
     case "contending":
     case "displaced":
-      // rule only-holders-claim-names: another process holds the name, or may hold it. If this process sent an entry,
-      // members that don't know the other process would accept this one as the holder
+      // rule only-holders-claim-names: another process holds this node id, or may hold it. If this process sent an
+      // entry, members that don't know the other process would accept this one as the holder
       return undefined;
     case "leaving":
     case "gone":

@@ -39,8 +39,8 @@ export interface Claim {
 }
 
 /**
- * One member of a view, as sent when two members exchange their views (a sync, see `sync.ts`). `ageMs` is the age of a
- * tombstone, and 0 for a live member.
+ * One entry of a view (a node's list of members), as sent when two nodes exchange their views (a sync, see `sync.ts`).
+ * `ageMs` is the time since the member left or was declared dead, and 0 for a live member.
  */
 export interface Entry {
   readonly info: MemberInfo;
@@ -125,7 +125,7 @@ export type Effect =
   | { readonly kind: "event"; readonly event: MemberEvent }
   /** Another process uses this member's id. Each side reports it at most once per `conflictIntervalMs`. */
   | { readonly kind: "conflict"; readonly conflict: Conflict }
-  /** A member, rumor, probe request or seed was dropped because of a limit. Reported at most once a minute for each limit. */
+  /** A member, rumor, probe request or seed was dropped at a limit. Each limit is reported at most once a minute. */
   | { readonly kind: "limitReached"; readonly reached: ReachedLimit }
   /** This member has left, and ignores all further inputs. */
   | { readonly kind: "gone" };

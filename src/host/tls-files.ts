@@ -243,7 +243,7 @@ function hasOnlyAuthorities(pem: string): boolean {
 /** Object identifiers of extended key usages (RFC 5280, section 4.2.1.12). */
 const usages = { extension: "85,29,37", any: "85,29,37,0", server: "43,6,1,5,5,7,3,1", client: "43,6,1,5,5,7,3,2" };
 
-/** With the wrong key usage, the other side would reject every connection. @throws {TlsFileError} */
+/** Checks the key usage: if it is wrong, the other side would reject every connection. @throws {TlsFileError} */
 function checkUse(cert: string, use: CertificateUse, path: string): void {
   // Without the extension, a certificate is valid for any use.
   const allowed = extensionItems(new X509Certificate(cert).raw, usages.extension)?.map(({ content }) => content.join());

@@ -39,7 +39,7 @@ export class FetchExchange extends Exchange {
   #isResponseOver = false;
   #reader: BodyReader | undefined;
   #isReceived: boolean;
-  /** Bytes that a paced reader has received but not processed. */
+  /** Bytes that the reader has received but not processed. Counted only if the reader sets `isPaced`. */
   #heldBytes = 0;
   #resume = () => {};
 

@@ -43,7 +43,7 @@ export class Http2Exchange extends Exchange implements CallEvents {
   /** Whether the request was passed to a handler. */
   #isServed = false;
   #reader: BodyReader | undefined;
-  /** Bytes that a paced reader has received but not processed. */
+  /** Bytes delivered to a paced reader (one that reports its progress with `taken`), but not yet processed. */
   #heldBytes = 0;
   /** Chunks that arrived before there was a reader. The connection's flow-control window limits their total size. */
   #unread: Uint8Array[] = [];

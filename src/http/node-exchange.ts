@@ -1,5 +1,5 @@
 /**
- * Exchanges on the runtime's own HTTP servers.
+ * Implements `Exchange` (one request and its response) for the servers of `node:http` and `node:http2`.
  * @module
  */
 import type * as http from "node:http";
@@ -31,7 +31,7 @@ export class NodeExchange extends Exchange {
   readonly #incoming: Incoming;
   readonly #outgoing: Outgoing;
   #reader: BodyReader | undefined;
-  /** Bytes that the reader has received, but not yet reported as processed with `taken`. Only if it sets `isPaced`. */
+  /** Bytes that the reader has received, but not yet reported with `taken`. Always 0 unless the reader `isPaced`. */
   #heldBytes = 0;
   #isSocketPaused = false;
 

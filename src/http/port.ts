@@ -1,6 +1,6 @@
 /**
  * One port for HTTP/1.1 and HTTP/2, with or without TLS. The first bytes of a connection select the server that handles
- * it. This class counts, checks and closes the connections.
+ * it. `Port` counts, checks and closes the connections.
  * @module
  */
 
@@ -414,9 +414,9 @@ export class Port {
 
   /**
    * Asks a client to reconnect, to reach another node or to present a renewed certificate. The notice (GOAWAY or
-   * `connection: close`) is sent with the next response. Many clients lose calls if the notice arrives while they are
-   * sending a request, or while other calls are open. If this method runs again for the same connection, the client is
-   * notified at once, and an idle HTTP/1.1 connection is destroyed.
+   * `connection: close`) is sent with the next response, because many clients lose calls if the notice arrives while
+   * they are sending a request, or while other calls are open. If this method runs again for the same connection, the
+   * client is notified at once, and an idle HTTP/1.1 connection is destroyed.
    */
   #askToReconnect(connection: Connection): void {
     const isOverdue = connection.isLeaving;

@@ -166,7 +166,7 @@ function identityIn(
 
 /** Whether the batch's digest continues the chain after `previousDigest`. */
 export function digestFollows(batch: StoredBatch, previousDigest: Uint8Array, hash: Hash): boolean {
-  // Not `slice`: on a Buffer it returns a view.
+  // Copy the header before changing it. `slice` would not copy a Buffer.
   const covered = new Uint8Array(batch.header.subarray(at.magicAt));
   covered.set(previousDigest, at.digestAt - at.magicAt);
   const computed = new Uint8Array(digestBytes);
@@ -191,7 +191,7 @@ export function digestInFrameFollows(
   return sameBytes(computed, batch.digest);
 }
 
-/** Term and digest of the batch before a checkpoint, from its payload; `undefined` if the payload is too short. */
+/** Reads the previous batch's term and digest from a checkpoint's payload; `undefined` if the payload is too short. */
 export function checkpointPrefix(payload: Uint8Array): { term: number; digest: Uint8Array } | undefined {
   if (payload.length < checkpointPrefixBytes) return undefined;
   return { term: readU64(payload, 0), digest: payload.subarray(8, checkpointPrefixBytes) };

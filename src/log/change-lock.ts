@@ -70,7 +70,7 @@ export class ChangeLock {
         if (this.#queue.closedBy) throw this.#queue.closedBy;
         if (changesBegun === this.#changesBegun) return found;
       } catch (error) {
-        // Report a removed log or a closing folder instead of the read error that it caused.
+        // If the log was removed or the data folder has failed or is closing, report that instead of the read error.
         const rejection = this.#queue.closedBy ?? this.#context.rejection(1);
         if (rejection) throw rejection;
         if (changesBegun === this.#changesBegun) {

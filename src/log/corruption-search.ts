@@ -47,7 +47,7 @@ export async function proofOfCorruption(
   if (later.some(({ firstIndex }) => firstIndex === index)) return undefined;
   const next = later.find(({ firstIndex, hasValidStart }) => hasValidStart && firstIndex > index);
   if (next === undefined) return undefined;
-  // The journal has the missing batches.
+  // A gap before the next segment is not corruption if the journal has the missing batches.
   if ((await segment.journaled(index)).length > 0) return undefined;
   return `the next segment begins with batch ${next.firstIndex}, not ${index}`;
 }

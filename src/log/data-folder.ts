@@ -2,6 +2,7 @@
  * The data folder of a node: the journal, and the logs that share it (docs/format.md, "The data folder").
  *
  * - A lock ensures that only one process has the folder open.
+ * - The journal is written in *frames* of records. Each journal file begins with a *snapshot* of all groups.
  * - A change is committed by its journal record, and then applied to the files. Files that no record refers to are
  *   leftovers.
  * @module

@@ -97,7 +97,7 @@ export class Flusher {
   #rejectsDirectWrite = false;
   /** The running rollback, which removes the bytes of rejected flushes. */
   #rollingBack: Promise<void> | undefined;
-  /** A running change of the log. No flush begins during it. */
+  /** A running change of the log, such as a truncation. No flush begins during it. */
   #held: Promise<unknown> | undefined;
   /** Permanent failure of a write or sync. */
   #broken: Error | undefined;
@@ -201,7 +201,7 @@ export class Flusher {
 
   async #run(flush: Flush, before: readonly Flush[], isTaken: () => void): Promise<void> {
     while (this.#held) await this.#held;
-    // After a failed change, the state of the files is unknown.
+    // Don't flush after a failed change, because the state of the files is unknown.
     this.#broken ??= this.#context.failure();
     const slot = new Slot(this.#context.flushSlots);
     try {

@@ -222,7 +222,7 @@ export const journalIndexFile = {
   firstFrameAt: 8,
   /** Size of the group id that precedes each log's unflushed batches. */
   groupBytes: 8,
-  /** The fingerprint covers this many bytes after the frame that a clean stop wrote. */
+  /** The fingerprint (a CRC of parts of the journal) covers this many bytes after the frame of a clean stop. */
   behindBytes: 64 << 10,
 } as const;
 

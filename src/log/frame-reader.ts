@@ -102,7 +102,7 @@ export class FrameReader {
     }
   }
 
-  /** The number and length that the frame header at a position states, without checking the frame's checksum. */
+  /** Reads a frame's number and length from the header at `position`. Doesn't verify the frame's checksum. */
   async headerAt(position: number): Promise<{ number: number; length: number } | undefined> {
     const header = await this.#ownHeaderAt(new FileWindow(this.#file, await this.#file.size(), 0), position);
     return (

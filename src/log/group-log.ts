@@ -251,7 +251,7 @@ export class JournaledLog implements GroupLog {
     const { changeLock, queue } = this.#active;
     return changeLock.change(async () => {
       await truncateSuffix(this.#parts, index, note);
-      // rule truncate-queued-batches: otherwise they would be appended at the new end
+      // rule truncate-queued-batches: otherwise queued batches from `index` on would be appended at the new end
       queue.truncate(index);
     });
   }

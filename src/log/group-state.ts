@@ -32,7 +32,7 @@ export interface SegmentPosition {
   readonly commitIndex: number;
 }
 
-/** The state of a group in a snapshot. */
+/** The state of a group, as stored in the snapshot at the start of each journal file. */
 export interface GroupState {
   readonly vote: Vote;
   readonly generation: number;
@@ -41,8 +41,8 @@ export interface GroupState {
   readonly hasFiles: boolean;
   readonly flushed: SegmentPosition;
   /**
-   * End of the journaled batches. If older frames hold batches beyond this end, those batches were dropped and must be
-   * ignored.
+   * End of the journaled batches. If older journal frames hold batches beyond this end, those batches were dropped and
+   * must be ignored.
    */
   readonly end: LogPosition;
   readonly note: Uint8Array;
@@ -113,7 +113,7 @@ export function readSegmentPosition(body: Uint8Array, at = 0, view = viewOf(body
   };
 }
 
-/** First batch of a log, and its offset. */
+/** Index and offset of a log's first batch. */
 type Base = GroupState["base"];
 
 export function writeBase(into: Uint8Array, at: number, base: Base): void {

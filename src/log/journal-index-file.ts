@@ -10,12 +10,13 @@ import type { RingPlace } from "./ring-scan.ts";
 
 export interface IndexFile {
   readonly bytes: Uint8Array;
-  /** File and position of the frame that recorded the clean stop. */
+  /** The journal file with the frame (one journal write) that recorded the clean stop. */
   readonly slot: number;
+  /** Position of that frame in its file. */
   readonly position: number;
   /** Maps each file's number to the number of its first frame, or to 0 if the file is free. */
   readonly firstFrames: ReadonlyMap<number, number>;
-  /** Position of the logs' unflushed batches in `bytes`. */
+  /** Position in `bytes` at which the logs' lists of unflushed batches begin. */
   readonly logsAt: number;
 }
 

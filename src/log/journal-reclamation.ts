@@ -50,7 +50,10 @@ export class JournalReclamation {
     this.#context = context;
   }
 
-  /** Called after each frame. Begins a reclamation once half of the journal is used, or paces the current one. */
+  /**
+   * Called after each frame (journal write). Begins a reclamation once half of the journal is used, or paces the
+   * current one.
+   */
   step(): void {
     const { journal, settings, clock } = this.#context;
     if (this.#stopped) return;

@@ -3,7 +3,8 @@
  *
  * A log's *flushed position* is the point up to which its segments are synced. Later batches are *unflushed*: they are
  * only in the journal. A *relocation* copies them to the newest journal file, so that an old file can be reused. A
- * *ring position* is the number of a journal file times the file size, plus the position in that file.
+ * *ring position* is the number of a journal file times the file size, plus the position in that file. A *snapshot* is
+ * a frame that records the state of every group.
  * @module
  */
 

@@ -1,6 +1,7 @@
 /**
- * The journal: a ring of files shared by all logs of a data folder. It is written in *frames*, each a checksummed group
- * of records. A batch is *unflushed* until it has been copied from the journal to its log's segments.
+ * The journal: a ring of files shared by all logs of a data folder. It is written in checksummed *frames*, whose
+ * *records* are batches and changes to the state of logs. A batch is *unflushed* until it has been copied from the
+ * journal to its log's segments.
  *
  * - Group commit: all records that arrive during a sync go into the next frame.
  * - A frame is written only after the previous one was synced. So a valid frame proves that all earlier ones were
@@ -249,7 +250,7 @@ export class Journal {
 
   #scheduleWrite(): void {
     if (this.#running || this.#stopped) return;
-    // Deferred, so that further appends of the same callback share the frame.
+    // Defer the write to a microtask, so that contributors submitted synchronously share a frame.
     this.#run(() => Promise.resolve().then(() => this.#writeAll()));
   }
 
@@ -433,7 +434,7 @@ export class Journal {
     return roundUp(frameHeader.bytes + this.#context.host.snapshotBytes(), frameHeader.border);
   }
 
-  /** Moves to the next file if possible, so that repeated restarts don't use up the reserved space. */
+  /** Tries to switch files if only reserved space is left, so that repeated restarts don't use that space up. */
   async #restoreReserve(): Promise<void> {
     if (this.#ring.freeFile || this.#ring.frameCapacity(this.#context.settings.reservedBytes) >= frameHeader.border)
       return;

@@ -65,8 +65,8 @@ export class LogReader {
       if (request.unsynced && more.length === 0) {
         const before = belowIndex;
         belowIndex = durableBelow();
-        // rule read-again-after-sync: batches that became durable during the search have left the write queue, so the
-        // read would miss them
+        // rule read-again-after-sync: batches that became durable during the search have left the write queue, so
+        // search again, or the read would miss them
         if (belowIndex > before) continue;
         const limit = { belowIndex: request.belowIndex, maxBytes, isFirst: batches.length === 0 };
         more = this.#readUnsynced(wanted, limit);
@@ -79,7 +79,7 @@ export class LogReader {
         batches.push(batch);
         bytes += batchBytes(batch);
       }
-      // The next batch is probably just as large, so it would be read and checked only to be dropped.
+      // Stop early: the next batch is probably just as large, and would be read and checked only to be dropped.
       if (batchBytes(last) >= largeBatchBytes && bytes + batchBytes(last) > request.maxBytes) break;
       wanted = wantedFrom({ index: last.index + 1 });
     }
@@ -232,8 +232,8 @@ export class LogReader {
   }
 
   /**
-   * Returns `undefined` if the read failed while the log's prefix was truncated, because the segment may have been
-   * removed. The caller then tries again.
+   * Returns `undefined` if the read failed during a prefix truncation, which may have removed the segment. The caller
+   * then tries again.
    */
   async #readSegments(wanted: Wanted, limit: ReadLimit): Promise<StoredBatch[] | undefined> {
     const { index } = this.#log.base;

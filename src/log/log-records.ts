@@ -1,5 +1,5 @@
 /**
- * A log's journal records that are not batches, such as truncations and votes. They may use the journal's reserved
+ * Writes a log's non-batch records, such as truncations and votes, to the journal. They may use the journal's reserved
  * space, because some of them release disk space.
  * @module
  */
@@ -106,8 +106,8 @@ export async function writeUrgent<T>(
         return isInFrame;
       },
       written: () => {
-        // rule position-is-not-the-record: the frame may have had space for the flushed position, but not for the
-        // records
+        // rule position-is-not-the-record: the frame may hold only the flushed position that `writeRecords` adds first.
+        // Then wait for the frame that holds the records
         if (!isInFrame) return;
         resolve(written());
       },

@@ -55,7 +55,7 @@ export class PositionAssigner {
     return new BatchRejectedError(this.#state.group, { index, why });
   }
 
-  /** Whether a frame (one write to the journal) has space for the batch, and for its vote and note, if any. */
+  /** Whether a frame (one journal write) has space for the batch, and any vote or note (voter list) saved with it. */
   fits(pending: PendingAppend, frame: FrameBuilder): boolean {
     const vote = pending.batch.begins ? [voteBody.bytes] : [];
     const note = this.#noteOf(pending);

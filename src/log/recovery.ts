@@ -110,7 +110,8 @@ export function firstUnusedId(
 ): number | undefined {
   const catalogue = groups.get(idsFrom);
   if (catalogue === undefined) return groups.size === 0 ? idsFrom : undefined;
-  // A rebuilt catalogue may still be catching up, and a crash can leave the files of a removed group with a higher id.
+  // A group's id is the index of the catalogue batch that created it. But the end of a rebuilt catalogue proves nothing
+  // after a crash: the catalogue may still be catching up, and a removed group with a higher id may have left files.
   return clean || catalogue.state.generation === 0 ? catalogue.end.index : undefined;
 }
 

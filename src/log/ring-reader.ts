@@ -6,7 +6,7 @@ const gapBytes = 4096;
 const windowBytes = 256 << 10;
 
 /**
- * Copies batches from the journal into contiguous memory. Reads from files are merged into few calls.
+ * Copies batches from the journal into contiguous memory. Nearby batches in a file share one read.
  * @param into Must have the total length of the batches.
  */
 export async function readRing(

@@ -174,8 +174,8 @@ export async function surveyRing(place: RingPlace, files?: readonly JournalFile[
 }
 
 /**
- * An index is written after the last frame of a clean stop was synced. If the journal ends earlier, frames are lost.
- * Losing only that last frame is harmless: it repeats what the earlier frames say.
+ * A clean stop syncs a last frame, then records its position in the journal's index file. If the journal ends before
+ * that position, frames were lost. Losing only that last frame is harmless: it repeats what the earlier frames say.
  */
 async function lostBeforeStop(place: RingPlace, newest: Run): Promise<RingCorruption[]> {
   const index = await readIndexFile(place);
@@ -200,8 +200,8 @@ function isSuperseded({ first, incarnation }: Run, runs: readonly Run[]): boolea
 }
 
 function missingFiles(place: RingPlace, runs: readonly Run[], newest: Run): RingCorruption[] {
-  // Files are created in the order of their numbers. A file may have been created after the last valid frame was
-  // written.
+  // `newest.files` omits files created after that frame. Files are created in the order of their numbers, so the
+  // highest number also shows how many must exist.
   const made = Math.max(newest.files, ...runs.map(({ slot }) => slot + 1));
   // rule find-missing-journal-files: a lost file may have held the newest frames, and no gap would reveal that
   if (made <= runs.length) return [];

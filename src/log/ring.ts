@@ -57,7 +57,10 @@ export interface RingContext {
   readonly syncs: SyncCounts;
 }
 
-/** Zeros that are written ahead with one frame. Kept small, because the frame's sync must flush them too. */
+/**
+ * The zeros written ahead with one frame; a frame larger than this buffer gets more. Kept small, because the frame's
+ * sync must flush the zeros too.
+ */
 const zeros = new Uint8Array(256 << 10);
 
 /** The journal's files, and the position of the next frame. */
@@ -103,7 +106,7 @@ export class Ring {
     return this.#head;
   }
 
-  /** Space for the next frame, in multiples of 4 KiB. Leaves `reservedBytes` free at the end of the file. */
+  /** Bytes available for the next frame, rounded down to 4 KiB. Leaves `reservedBytes` free at the end of the file. */
   frameCapacity(reservedBytes: number): number {
     // rule frame-fits-file: bytes beyond the end of a file would have the ring positions of the next file
     const bytes = this.#context.settings.journalFileBytes - reservedBytes - this.#head;

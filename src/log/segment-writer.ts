@@ -27,7 +27,7 @@ export class SegmentWriter {
   readonly #context: WriterContext;
   /** New files whose first write was rejected. */
   readonly #abandoned = new Set<string>();
-  /** Writes to the active segment that are not synced. */
+  /** Number of unsynced writes to the active segment. */
   #unsynced = 0;
   #foldersMade: boolean;
 

@@ -221,7 +221,7 @@ export class Segment {
     for (let time = 1; ; time++) {
       const { controls } = await this.index();
       if (this.#indexedBytes >= this.#sizeBytes) return controls;
-      // The segment may have grown while the index was built. Then build it again.
+      // The index is incomplete. The segment may have grown during the load, so retry before reporting corruption.
       if (time === loadsMax) this.#corrupt(this.#indexedBytes);
       this.forgetIndex();
     }
@@ -236,7 +236,7 @@ export class Segment {
         await this.#walkHeaders(start, scanBytes, (header, endsChunk) => {
           if (header.index >= belowIndex) return true;
           if (header.index >= index) headers.push(header);
-          // The batches before `index` may fill a whole chunk.
+          // Stop at the end of a chunk, unless all batches so far were before `index`.
           return endsChunk && headers.length > 0;
         });
         return headers;

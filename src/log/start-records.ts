@@ -8,7 +8,7 @@ import type { FoundLog } from "./recovery.ts";
 
 /**
  * Records the results of recovery in the first journal writes (frames) after startup: new flushed positions, completed
- * truncations and dropped batches.
+ * truncations, and batches that were dropped because their predecessor was missing.
  */
 export class StartRecords implements Contributor {
   readonly #logs: FoundLog[];

@@ -125,7 +125,7 @@ function headerIn(bytes: Uint8Array, group: number, hash: Hash): BatchHeader | s
 function whyNotFromLeader(end: LogPosition, batch: StoredBatch): string | undefined {
   const { kind, term } = batch;
   if (term > end.term && kind !== BatchKind.leaderChange) return `it begins term ${term}, but is not a leader change`;
-  // A checkpoint's payload must hold the previous batch's term and digest, because a log may later begin with it.
+  // A checkpoint may later become the log's first batch, so it must hold the previous batch's term and digest.
   if (kind === BatchKind.checkpoint && !predecessorOf(batch)) return "it is a checkpoint, but its payload is too short";
   return undefined;
 }

@@ -252,9 +252,9 @@ export interface GroupLog {
    */
   selfCheck(checkpointIndex?: number): Promise<{ readonly index: number } | undefined>;
   /**
-   * Repairs corrupt bytes in segments with batches from another replica. They are accepted only if the digest chain of
-   * this log, on both sides of the corruption, proves that they are the lost ones. Clears `corruption` if it was set by
-   * a read.
+   * Uses batches from another replica to repair corrupt segments. The batches are accepted only if this log's digest
+   * chain, on both sides of the corruption, proves that they are the lost ones. Clears `corruption` if it was set by a
+   * read.
    * @param bytes Stored batches, beginning with the one at `index`. Only as many as needed are used.
    * @returns End of the repaired batches.
    * @throws {BatchRejectedError} The batches don't match the digest chain, or there are too few. Nothing was written.

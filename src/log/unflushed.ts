@@ -1,5 +1,5 @@
 /**
- * Index of a log's unflushed batches: those that are only in the journal. It takes 16 bytes of memory for each batch.
+ * Locates a log's unflushed batches: those that are only in the journal. Takes 16 bytes of memory for each batch.
  *
  * - Entries are in index order without gaps, from `startIndex` on.
  * - A ring position is the number of the journal file times the file size, plus the position in the file.

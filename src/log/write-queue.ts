@@ -117,7 +117,7 @@ export class WriteQueue implements Contributor, FlushSource {
     return Promise.reject(rejection);
   }
 
-  /** Batches from `fromIndex` on that have a position and are not durable, in order. */
+  /** Batches that have a position but are not durable, in order, starting at `fromIndex`. */
   *unsynced(fromIndex: number): Generator<StoredBatch> {
     const waiting = this.#holds > 0 ? [] : this.#queued.positioned();
     for (const pendings of [this.#flushing, this.#journaling, waiting]) {

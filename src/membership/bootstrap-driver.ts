@@ -68,7 +68,7 @@ export class BootstrapDriver {
     this.#step({ kind: "message", message });
   }
 
-  /** Reports that a member of this cluster was found. */
+  /** Reports that a member of the cluster `clusterId` was found. */
   memberFound(clusterId: string): void {
     this.#step({ kind: "exists", clusterId });
   }

@@ -24,7 +24,7 @@ export interface CopyRecord {
 
 interface Contents {
   readonly agreement: BootstrapState;
-  /** The instance ids of other processes that were started with this folder's disk id, oldest first. */
+  /** Each claim is the random instance id of another process that started with this folder's disk id. Oldest first. */
   readonly claims: readonly string[];
   readonly copy: CopyRecord | undefined;
 }

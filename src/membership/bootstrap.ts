@@ -70,7 +70,7 @@ export interface BootstrapOptions {
 
 /** Interval at which the proposal is resent to replicas that haven't answered. */
 const proposeAgainMs = 500;
-/** Random delay after a failed proposal, in milliseconds. */
+/** Bounds of the random delay after a failed proposal. */
 const retryMinMs = 500;
 const retryMaxMs = 3_000;
 /** Maximum number of failed proposals that a node stores. */
@@ -241,7 +241,7 @@ export class Bootstrap {
   }
 
   #checkAccepted(accepted: Proposal): void {
-    // This node's own acceptance counts once it is durable.
+    // This node's own acceptance doesn't count until it is durable.
     if (this.#exists || this.#saving > 0 || !accepted.replicas.every((replica) => this.#acceptedBy.has(replica)))
       return;
     this.#exists = true;

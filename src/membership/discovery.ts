@@ -72,7 +72,7 @@ export interface DiscoveryOptions {
 /** Clock skew above this limit is logged. */
 const clockSkewMaxMicros = 1_000_000;
 const copiesMax = 256;
-/** The cluster status reports a copy for this long after its last handshake. */
+/** A process that runs on a copied data folder stays in the cluster status for this long after its last handshake. */
 const copyRememberedMs = 10 * 60_000;
 /** Nodes usually start together, so a peer that doesn't answer is not logged this soon after the start. */
 const startGraceMs = 3_000;

@@ -22,7 +22,7 @@ export interface FolderCluster {
   /** As hexadecimal digits. */
   readonly clusterId: string;
   /**
-   * The first batch of `_meta` for a joining node. A cluster never trims `_meta`, but after an offline repair it starts
+   * The first batch of `_meta` for a joining node. `_meta` is never trimmed, but after an offline repair it starts
    * above index 0 on every node. In that case, this field holds a placeholder batch 0, which the leader's first
    * checkpoint replaces.
    */

@@ -13,7 +13,7 @@ export interface ProberOptions {
   readonly intervalMs: () => number;
   /** Sends a handshake and handles the response. Resolves with false if no peer answers. Never rejects. */
   readonly probe: (address: string) => Promise<boolean>;
-  /** Called before each round. */
+  /** Called before each round, and when `hasProbedSeeds` becomes true. */
   readonly onRound: () => void;
 }
 

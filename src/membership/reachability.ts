@@ -39,7 +39,7 @@ export class ReachabilityChecks {
   readonly #callBack: (handshake: Handshake) => Promise<HandshakeResponse>;
   readonly #checks = new Map<string, Check>();
 
-  /** @param callBack Calls the node at its peer address, with a claim for its disk id. */
+  /** @param callBack Calls the handshake's sender at its peer address, and includes that sender's `DiskClaim`. */
   constructor(clock: Clock, callBack: (handshake: Handshake) => Promise<HandshakeResponse>) {
     this.#clock = clock;
     this.#callBack = callBack;
@@ -78,8 +78,7 @@ export class ReachabilityChecks {
 }
 
 /**
- * Returns the process that answered if it is a rival of the peer `of`, that is, if it has the same node id but a
- * different instance.
+ * If the responder is a rival of the peer `of` (same node id, different process), returns that rival.
  */
 export function rivalIn({ handshake, original }: HandshakeResponse, of: Handshake, address: string): Rival | undefined {
   const isRival = handshake.node === of.node && handshake.instance !== of.instance;

@@ -1,6 +1,6 @@
 /**
- * The types of membership: the handshake (`Greet`) that nodes exchange before they share a cluster, the result of
- * finding a cluster, and the network interfaces.
+ * Types for cluster membership: the handshake (the RPC `Greet`) that nodes exchange before they share a cluster, the
+ * result of finding a cluster, and the interfaces for sending and serving requests.
  * @module
  */
 import type { Member } from "../base/member.ts";
@@ -52,16 +52,16 @@ export interface HandshakeResponse {
   /** Why the caller is rejected. Empty if it is accepted. */
   readonly rejection: string;
   /**
-   * Peer address of an active member that has the caller's disk id and has confirmed the caller's claim. In the
-   * response to a callback, this refers to the claim that the callback carried. See `disk-claims.ts`. Empty if there is
-   * no such member.
+   * Peer address of an active member that has the caller's disk id and has confirmed the caller's `DiskClaim` (see
+   * `disk-claims.ts`). Empty if there is no such member. In the response to a callback, the disk id and the claim are
+   * those in `Callback.claim`.
    */
   readonly original: string;
   /** Whether the caller's disk was declared lost. */
   readonly isLost: boolean;
 }
 
-/** States that a process was started on a data folder with this disk id. */
+/** A process's statement that it was started on a data folder with this disk id. */
 export interface DiskClaim {
   /** The disk id, hexadecimal. */
   readonly disk: string;

@@ -21,7 +21,7 @@ interface LeaderState {
   readonly triedAtMs: Map<ReplicaId, number>;
 }
 
-/** Minimum time between two attempts to transfer leadership to the same replica, because the first may have failed. */
+/** Minimum time between attempts to transfer leadership to one replica, so a failed transfer isn't retried at once. */
 const transferPauseMs = 10_000;
 
 /** Facts from the catalogue and from gossip. */

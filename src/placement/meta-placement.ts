@@ -23,7 +23,8 @@ export interface MetaView {
 }
 
 /**
- * Returns the placement of `_meta`. It has no preferred leader, so the current leader comes first and keeps leading.
+ * Returns the nodes that should hold `_meta`. Leadership moves to the first node of a placement, so the current leader
+ * is listed first and keeps leading.
  */
 export function metaPlacement(view: MetaView): readonly NodeId[] {
   const { self, voters, members, wanted, added, removed } = view;

@@ -49,7 +49,7 @@ export function confirmCommit(g: Group, role: LeaderRole): void {
  * majority.
  */
 export function durableEndOf(g: Group, role: LeaderRole, voter: ReplicaId): number {
-  // rule leader-counts-synced: the leader counts as one voter, like the others
+  // rule leader-counts-synced: like any other voter, the leader counts only for the batches that it has synced
   if (voter === g.self) return g.log.durable;
   return countsForQuorum(g, role, voter) ? (role.progress.get(voter)?.durable ?? 0) : 0;
 }

@@ -60,7 +60,7 @@ export type RaftEvent = (typeof raftEvents)[number];
 
 /** Effects of a step. The driver executes them in order. */
 export type Effect =
-  /** Persists term, vote and floor (see `LogFloor`). The group sends nothing until `saved` confirms it. */
+  /** Persists term, vote and floor (see `LogFloor`). The group sends nothing until the input `saved` arrives. */
   | {
       readonly kind: "save";
       readonly group: number;
@@ -116,7 +116,7 @@ export type Effect =
    */
   | { readonly kind: "repair"; readonly group: number; readonly index: number }
   | { readonly kind: "event"; readonly group: number; readonly event: RaftEvent; readonly term: number }
-  // Effects on sessions, and messages to send.
+  // Effects on sessions, and messages to send. A follower's node opens a session to exchange messages with a leader.
   | { readonly kind: "openSession"; readonly to: NodeId; readonly number: number }
   | { readonly kind: "closeSession"; readonly to: NodeId; readonly number: number }
   | { readonly kind: "endSession"; readonly hello: Hello }

@@ -233,8 +233,8 @@ function isUpToDate({ log }: Group, last: LogEnd): boolean {
 }
 
 /**
- * Whether a log that ends at `last` is at least as up to date as the log that this replica discarded for a checkpoint
- * (see `LogFloor`).
+ * Whether a log that ends at `last` is at least as up to date as the log that this replica discarded when it
+ * installed a checkpoint (see `LogFloor`).
  */
 function isAtFloor({ floor }: Group, last: LogEnd): boolean {
   // rule discarded-batches-bound-votes: this replica may have acknowledged the discarded batches, so it must not help

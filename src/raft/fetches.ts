@@ -34,20 +34,21 @@ export function onFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: Ste
     // rule only-leader-finds-divergence: only the leader may report a divergence. Another voter can merely tell the
     // observer to restart at this log's base (its first checkpoint), which is committed
     if (next < log.base.index) sendToFollower(g, context, node, restartMessage(g, id));
-    // rule serve-committed-logs: the observer's batches beyond this replica's commit index might never be committed
+    // rule serve-committed-logs: reject an observer that is past this replica's commit index, because its extra batches
+    // might never be committed
     else if (next > log.commit || !log.holds(next, before)) rejectFetch(g, node, context);
     else acceptFetch(g, fetch, node, context);
     return;
   }
-  // rule leaving-replica-asks-leader: if the replica can't be deleted yet, it gets `notYet`, and fetches again without
-  // `leaving`
+  // rule leaving-replica-asks-leader: a `leaving` fetch asks whether the node may delete its replica. If it may not, it
+  // gets `notYet`, and fetches again without `leaving`
   if (fetch.leaving && !mayLeave(g, role, replica, context)) {
     sendToFollower(g, context, node, { kind: "notYet", group: g.group });
     checkQuorum(g, role, context);
     return;
   }
-  // rule forgetful-leader-stops: the follower's last batch is from this term, so this leader created it and then lost
-  // it. If the leader continued, it would write a different batch with the same index and term
+  // rule forgetful-leader-stops: the follower's last batch is from this term but missing here, so this leader created
+  // it and then lost it. If the leader continued, it would write a different batch with the same index and term
   if (next > log.end && before.term === g.term) {
     stop(g, "stopped: the leader lost data", context);
     return;

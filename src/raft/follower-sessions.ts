@@ -14,7 +14,7 @@ import { diskOf, type FollowerMessage, type LeaderMessage, type NodeId } from ".
 /** A session that a follower opened to this node. */
 interface FollowerSession {
   readonly hello: Hello;
-  /** Groups with a pending fetch. Updated in the order of the session's messages. */
+  /** Groups with a pending fetch (the follower's open request for batches). Updated in message order. */
   readonly groups: Set<number>;
   /** When the last message arrived. */
   contactAtMs: number;
@@ -219,7 +219,7 @@ export class FollowerSessions {
     const { group } = message;
     const isOpen = this.#node.inGroup(group, (found) => stepFollowerMessage(found, message, hello.from, this.#node));
     if (isOpen || message.kind !== "fetch") return;
-    // rule tell-of-deletion: `notYet` alone would not tell the follower that the group was deleted
+    // rule tell-of-deletion: `notYet`: the group may still open here. `gone`: it was deleted, or is placed elsewhere
     this.#queue(session, { kind: this.#node.isGone(group) ? "gone" : "notYet", group });
   }
 

@@ -127,8 +127,8 @@ export function sessionClosed(g: Group, node: NodeId): void {
 }
 
 /**
- * The upstream is silent, or no longer leads. Campaigns after `delayMs`, plus a delay that depends on this replica's
- * rank.
+ * The upstream is silent, or no longer leads. Campaigns after `delayMs`, plus a delay that differs between the voters
+ * (see `rank`), so that votes are seldom split.
  */
 export function upstreamLost(g: Group, delayMs: number, context: StepContext): void {
   const { role } = g;

@@ -121,11 +121,11 @@ export interface LeaderRole {
   readonly progress: Map<ReplicaId, Progress>;
   /** The commit index covers everything that earlier leaders committed, so reads can be answered. */
   confirmed: boolean;
-  /** The `leaderChange` batch of this term: not proposed, proposed, or its index once it has been appended. */
+  /** The first batch of this term (Raft's no-op): not proposed, proposed, or its index once it has been appended. */
   leaderChange: "none" | "proposed" | number;
   /** The index after the highest batch that was sent to any replica. */
   sentEnd: number;
-  /** The time at which the leader resends `lead` to voters that aren't fetching. */
+  /** The time at which the leader next announces itself, with a `lead` message, to voters that aren't fetching. */
   announceAtMs: number;
   /** The interval between repeated `lead` messages. It doubles each time. */
   announceGapMs: number;
@@ -193,7 +193,7 @@ export interface Group {
   askedVoter: ReplicaId | undefined;
   readonly pendingFetches: Map<ReplicaId, PendingFetch>;
   lastFetchId: number;
-  /** Number of `save` effects that aren't durable yet. The messages in `unsent` wait for them. */
+  /** Number of writes of term, vote and floor that aren't durable yet. The messages in `unsent` wait for them. */
   pendingSaves: number;
   readonly unsent: UnsentMessages;
   /** A mismatch between this log and another one. It is set while this replica verifies its own log. */

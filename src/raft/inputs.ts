@@ -27,7 +27,7 @@ export interface Hello {
 
 /** Inputs for one group. */
 export type GroupInput =
-  /** The oldest pending `save` is durable. */
+  /** The oldest pending `save` effect is durable. */
   | { readonly kind: "saved" }
   /** The leader's log assigned positions to these batches. They are written to disk together, in one journal frame. */
   | { readonly kind: "appended"; readonly batches: BatchInfo[] }
@@ -88,7 +88,7 @@ export type Input =
   | { readonly kind: "close"; readonly group: number }
   /**
    * This node knows the catalogue up to the group number `below`, and has opened all its groups with lower numbers. So
-   * a missing group with a lower number was deleted, whereas any other missing group may still be created.
+   * a missing group with a lower number was deleted or is placed elsewhere. Any other one may still be created.
    */
   | { readonly kind: "known"; readonly below: number }
   | { readonly kind: "group"; readonly group: number; readonly input: GroupInput }

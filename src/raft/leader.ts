@@ -99,7 +99,7 @@ export function leaderSynced(g: Group, role: LeaderRole, context: StepContext): 
 /** Announces this leader with a `lead` message to each voter that isn't fetching. Repeats at growing intervals. */
 function announce(g: Group, role: LeaderRole, context: StepContext): void {
   const missing = announceTo(g, g.log.voters, context);
-  // rule call-voters-again: a `lead` message can be lost, and its voter would not learn who leads
+  // rule call-voters-again: a `lead` message can be lost, and its recipient would not learn who leads
   role.announceAtMs = missing > 0 ? context.nowMs + role.announceGapMs : Number.POSITIVE_INFINITY;
   role.announceGapMs = Math.min(role.announceGapMs * 2, context.settings.electionMinMs);
 }
@@ -162,7 +162,8 @@ export function quorumContactAtMs(
 }
 
 /**
- * A voter ended its fetch. If a majority has done so, the leader steps down without waiting for the election timeout.
+ * A voter ended its fetch. If the remaining voters are not a majority, the leader steps down without waiting for the
+ * election timeout.
  */
 export function voterLeft(g: Group, role: LeaderRole, replica: ReplicaId, context: StepContext): void {
   progressOf(role, replica).hasLeft = true;
@@ -242,7 +243,7 @@ export function continueTransfer(g: Group, role: LeaderRole, context: StepContex
 
 /**
  * Called when this node's disk hangs while the disks of other voters work. The leader steps down if the other voters
- * form a majority by themselves. An idle group steps down too, because its next append would hang.
+ * form a majority by themselves. It does so even in an idle group, because the next append would hang.
  */
 export function stepDownForDisk(g: Group, context: StepContext): void {
   if (isMajority(g.log.voters, (voter) => voter !== g.self)) stepDown(g, "stepped down: cannot write", context);

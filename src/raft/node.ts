@@ -35,7 +35,7 @@ export class RaftNode implements NodeContext {
   readonly #campaigning = new Set<number>();
   readonly #calls = new Map<NodeId, Call[]>();
   #effects: Effect[] = [];
-  /** Groups below this number that aren't open were deleted. */
+  /** If a group has a lower number and isn't open, it was deleted or is placed on other nodes. */
   #knownBelow = 0;
   #wakeAtMs = Number.POSITIVE_INFINITY;
 
@@ -51,7 +51,7 @@ export class RaftNode implements NodeContext {
 
   /**
    * Returns how long ago a replica last had all committed batches, in milliseconds. For a leader that is the time since
-   * it last heard from a majority. Undefined for a follower that isn't connected to an upstream.
+   * it last heard from a majority. Undefined for a follower that isn't connected to a node to fetch from.
    */
   lagMs(group: number, nowMs: number): number | undefined {
     const found = this.#groups.get(group);

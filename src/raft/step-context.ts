@@ -18,7 +18,7 @@ import {
 import type { OutgoingMessage } from "./unsent-messages.ts";
 import type { UpstreamSessions } from "./upstream-sessions.ts";
 
-/** The context for groups. */
+/** The context for a step of one group. */
 export interface StepContext {
   readonly nowMs: number;
   readonly settings: RaftSettings;
@@ -39,7 +39,7 @@ export interface StepContext {
   effect(effect: Effect): void;
 }
 
-/** The context for sessions. */
+/** The context for replication sessions between nodes. All groups share these sessions. */
 export interface NodeContext extends StepContext {
   /** The groups that this node leads and that have pending linearizable reads. */
   readonly readers: ReadonlySet<number>;

@@ -143,7 +143,7 @@ export function stepFollowerMessage(
   }
 }
 
-/** Handles a message from the upstream. */
+/** Handles a message from the upstream: the node from which this replica fetches, usually the leader. */
 export function stepLeaderMessage(
   g: Group,
   message: Exclude<LeaderMessage, { kind: "heartbeat" }>,
@@ -183,7 +183,7 @@ export function stepLeaderMessage(
   }
 }
 
-/** Handles a call from another node. */
+/** Handles a call: a message, such as a vote request, that is sent outside replication sessions. */
 export function stepCall(g: Group, call: Call, context: StepContext): void {
   switch (call.kind) {
     case "vote":

@@ -1,6 +1,7 @@
 /**
  * Types of the replication core: replica names, batches, messages and settings.
  * - A batch is an entry of the Raft log. Indexes and terms are numbers below 2^53, and ends are exclusive.
+ * - A session is a two-way channel that a follower's node opens to a leader's node. All their groups share it.
  * - Times are milliseconds of a monotonic clock.
  * @module
  */

@@ -76,7 +76,10 @@ function isSupersededToFollower(earlier: LeaderMessage, later: LeaderMessage): b
   }
 }
 
-/** Only the latest call of each kind is kept: it carries the current state, and calls may be lost anyway. */
+/**
+ * A call is a message outside any session, such as a vote request. Only the latest call of each kind is kept: it
+ * carries the current state, and calls may be lost anyway.
+ */
 function isSupersededCall(earlier: Call, later: Call): boolean {
   if (earlier.kind !== later.kind || earlier.to !== later.to) return false;
   const isVote = earlier.kind === "vote" || earlier.kind === "voted";

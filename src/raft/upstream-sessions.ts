@@ -22,7 +22,7 @@ interface UpstreamSession {
   timeoutMs: number;
   /** When to open the session again. */
   reopenAtMs: number;
-  /** Number of failed attempts to open the session since it was last open. */
+  /** How many times the session has closed or failed to open. Reset when it opens. */
   failures: number;
   /** Number of the latest heartbeat response that the other node has confirmed. */
   lastAcked: number;

@@ -13,7 +13,7 @@ import type { ReplicaId } from "./types.ts";
 
 /**
  * Starts a change of voters.
- * @param force For a removal, skips the check that a majority of the new voters follows. Used to remove dead replicas.
+ * @param force Allows a removal even if no majority of the new voters is caught up. Used to remove dead replicas.
  */
 export function onChange(g: Group, voters: readonly ReplicaId[], force: boolean, context: StepContext): void {
   const { role } = g;

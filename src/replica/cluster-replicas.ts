@@ -335,7 +335,10 @@ export class ClusterReplicas implements Replicas {
     if (folder.log(group) !== undefined) await folder.remove(group);
   }
 
-  /** Tells the core how far the catalogue is known. A group that is not open yet must not count as deleted. */
+  /**
+   * Tells the core the group number below which a missing group counts as deleted. That number is never above a group
+   * that is still being opened.
+   */
   #reportKnown(): void {
     let below = this.#known;
     for (const group of this.#opening) below = Math.min(below, group);

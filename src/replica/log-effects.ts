@@ -1,5 +1,5 @@
 /**
- * Runs the core's effects on a group's log.
+ * Runs the Raft core's effects on a group's log.
  * @module
  */
 import { isBug } from "../base/assert.ts";
@@ -245,7 +245,7 @@ async function repair(replica: ReplicaGroup, index: number): Promise<void> {
         replica.submit({ kind: "repaired", isWhole, ...known });
         return;
       }
-      // A batch that arrived before the repair is not durable yet.
+      // Wait for a batch that arrived before the repair to become durable.
       await driver.sleep(retryMs);
     }
   };

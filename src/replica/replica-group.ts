@@ -387,7 +387,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
    */
   answerCommitted(): void {
     const { state } = this;
-    // While the log is being replaced, it still has the old batches.
+    // Answer nothing during a truncation or replacement, because the log still has the old batches.
     if (!state || this.changing > 0) return;
     const { commit } = state.log;
     while (this.#waiting[0] && this.#waiting[0].appended.index < commit) {
@@ -429,13 +429,13 @@ export class ReplicaGroup implements StateMachine, Consensus {
     try {
       return await this.log.append(proposal);
     } catch (error) {
-      // A corrupt log rejects appends, so this replica can't lead until it is repaired.
+      // Start a repair if the log is corrupt: such a log rejects appends, so this replica can't lead.
       this.logFailed(error);
       // If the disk is full, transfer leadership, unless the append has a producer. Such an append may be a duplicate,
       // so the caller first checks it once more on this node, and then transfers leadership itself.
       if (error instanceof NoSpaceError && proposal.producer === undefined) this.transferAway();
       if (!(error instanceof RolledBackError)) throw error;
-      // The batch may have been sent to followers before the disk rejected it, and they may keep it.
+      // If the batch was sent to followers before the disk rejected it, they may keep it, so the outcome is unknown.
       const { index, term } = error.batch;
       const { state } = this;
       const isUnsent = state?.role.kind === "leader" && state.term === term && state.role.sentEnd <= index;
@@ -446,7 +446,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
   transferAway(): void {
     const { state } = this;
     if (this.#transfer || state?.role.kind !== "leader" || state.log.voters.length === 1) return;
-    // If no voter has caught up, the next append that finds no space tries again.
+    // The transfer fails if no voter has caught up. The next append that finds the disk full tries again.
     this.transfer().catch(() => {});
   }
 

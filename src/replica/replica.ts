@@ -159,7 +159,7 @@ export class Replica implements ReplicaMachine {
     return this.#log.base;
   }
 
-  /** Whether the state machine has applied the whole log. */
+  /** Whether the state machine has applied the whole log, or the readable part of a log that can't be repaired. */
   get isLoaded(): boolean {
     return this.#isPartlyLoaded || this.#loader.isLoaded;
   }
@@ -205,7 +205,7 @@ export class Replica implements ReplicaMachine {
 
   /**
    * Resolves once the batch at `index` is committed.
-   * @throws {NotLeaderError} This node has stopped leading: another batch may get the position.
+   * @throws {NotLeaderError} This node has stopped leading: a different batch may be committed at `index`.
    * @throws {NoSpaceError} The disk rejected the batch.
    */
   async whenCommitted(index: number): Promise<void> {
@@ -393,7 +393,7 @@ export class Replica implements ReplicaMachine {
     }
     const begin = () => this.#consensus.begin(this.#loader.voters);
     for (let begun = begin(); begun; begun = begin()) {
-      // Submit the waiting appends now, so that they share a journal frame with the `leaderChange` batch.
+      // Submit the waiting appends now, so that they share a journal frame with the batch that begins the term.
       this.#appendWaiting(term);
       const isBegun = await begun.then(
         () => true,

@@ -2,7 +2,7 @@
  * Replicas of a standalone node, the only voter of all its groups.
  * - Batches are committed once they are durable on the node's disk.
  * - A group begins a new term with its first append after a restart. The term's `leaderChange` batch shares a journal
- *   frame with that append, so a restart writes nothing for idle groups.
+ *   write with that append, so a restart writes nothing for idle groups.
  * @module
  */
 import { type BatchHeader, BatchKind } from "../base/batch.ts";

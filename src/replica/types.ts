@@ -169,7 +169,7 @@ export interface Replicas {
   forceSoleVoter(stream: StoredStream): Promise<void>;
   /**
    * Reports that this node knows the catalogue (`_meta`) below this index. A group's id is the index of the catalogue
-   * batch that created it. So if a group with a lower id has no log on this node, it will never get one.
+   * batch that created it. So if a group with a lower id has no log here, it was deleted or is placed on other nodes.
    */
   known(belowIndex: number): void;
 }

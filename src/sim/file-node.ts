@@ -320,7 +320,7 @@ function sectorOf(bytes: Uint8Array, sector: number): Uint8Array {
   return bytes.slice(sector * sectorBytes, (sector + 1) * sectorBytes);
 }
 
-/** A copy of at least `length` bytes. Its length is a multiple of the sector size. */
+/** A copy of `bytes`, enlarged to at least `length` and to a multiple of the sector size. */
 function grown(bytes: Uint8Array<ArrayBuffer>, length: number): Uint8Array<ArrayBuffer> {
   const larger = new Uint8Array(Math.ceil(Math.max(length, bytes.length * 2, 4096) / sectorBytes) * sectorBytes);
   larger.set(bytes);

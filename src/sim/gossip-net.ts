@@ -42,7 +42,7 @@ export interface Traffic {
   bytes: number;
 }
 
-/** Observers of the network. */
+/** Callbacks that report what happens in the network. */
 export interface NetWatch {
   readonly trace?: ((line: string) => void) | undefined;
   readonly onEvent?: (process: Process, event: MemberEvent) => void;

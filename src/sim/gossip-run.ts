@@ -68,7 +68,7 @@ export function runGossip(seed: number, options: SimulationOptions<GossipScript>
   }
 }
 
-/** @param isScripted Returns whether the script contains the next fault. */
+/** @param isScripted Returns whether to inject the next fault: true if the script lists it, or there is no script. */
 function injectFaults(world: GossipWorld, isScripted: () => boolean): void {
   const { random, net } = world;
   let untilMs = world.nowMs;

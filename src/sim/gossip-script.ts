@@ -9,7 +9,7 @@ import { withoutParts } from "./shrink.ts";
 
 export interface GossipScript {
   readonly nodes: number;
-  /** Numbers of the faults, in the order in which the seed draws them. */
+  /** The faults to inject. Faults are numbered from 0, in the order in which the seed generates them. */
   readonly faults: readonly number[];
 }
 

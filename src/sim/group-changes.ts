@@ -19,7 +19,7 @@ import { checkpointState, noFold } from "./state-fold.ts";
 
 /**
  * Starts a random change of a log, if the log allows it now. Resolves as soon as the change has started.
- * @param onRebuilt Called when the replica was rebuilt, so that the log of its next generation replaces this log.
+ * @param onRebuilt Called after a rebuild of the replica. The caller must then switch to the replica's new log.
  */
 export async function changeLog(
   load: GroupLoad,

@@ -1,6 +1,6 @@
 /**
- * The workload of one process on one log: it appends as a leader does, tracks the log's state (that of its state
- * machine: see `state-fold.ts`), and saves the hard state (vote, floor and note: see `HardState`).
+ * The workload of one process on one log: it appends as a leader does, tracks the log's state machine (see
+ * `state-fold.ts`), and saves the hard state (vote, floor and note: see `HardState`).
  * @module
  */
 import { BatchKind } from "../base/batch.ts";

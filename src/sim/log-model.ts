@@ -76,7 +76,7 @@ export class GroupModel {
   readonly #hash: Hash;
   /** The durable end may never be below this index. */
   #leastEnd = 0;
-  /** States that were computed from a checkpoint, by index, for positions that were not read yet. */
+  /** State machine states computed from a checkpoint, by index. Each is checked once the batch before it is read. */
   readonly #expectedFolds = new Map<number, Fold>();
 
   constructor(
@@ -200,7 +200,7 @@ export class GroupModel {
     this.changes += 1;
   }
 
-  /** Records batches that were read from index `from` on. Those already known must be unchanged. */
+  /** Adds the batches of a read that began at index `from`. Batches that are already known must be unchanged. */
   take(from: number, read: readonly StoredBatch[]): void {
     for (const [i, batch] of read.entries()) {
       must(batch.index === from + i, `group ${this.group}: read batch ${batch.index}, expected ${from + i}`);

@@ -61,7 +61,7 @@ export interface EndingPlan {
    */
   readonly countedOnly: Exclude<Counted, "all">;
   readonly countsSome: number;
-  /** The probability that a process that counts all disk calls ends early. */
+  /** The probability that a process ends early if all its disk calls count. If only some count, it always does. */
   readonly soon: number;
   /** A process that ends early does so after `soonFrom` to `soonMax` counted disk calls. */
   readonly soonFrom: number;

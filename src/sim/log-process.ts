@@ -176,7 +176,7 @@ export class LogProcess {
   }
 
   /**
-   * Whether the disk may fail permanently. On a copy-on-write disk, where overwriting needs space, a journal write
+   * Whether the disk may fail permanently. A copy-on-write disk may: overwriting needs space there, so a journal write
    * that was rejected for lack of space can't always be rolled back.
    */
   get #mayFail(): boolean {

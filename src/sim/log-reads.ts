@@ -111,7 +111,7 @@ export class LogReads {
     const { changes } = model;
     const from = { index: this.#next };
     const batches = await log.read({ from, belowIndex, maxBytes: this.#context.random.skewed(1, 100_000) });
-    // A change began or ended meanwhile, so ignore the batches: they may be from before or after the change.
+    // The log's truncation or replacement began or ended meanwhile. Ignore the batches, which may be old or new.
     if (changes !== model.changes) {
       if (!model.change) this.#next = Math.min(this.#next, model.end);
       return;

@@ -124,7 +124,7 @@ async function plantInIndex(world: LogWorld, random: SimRandom): Promise<Planted
   return corrupt(world, random, { path, from: 0, to: node.size, failsStart: false });
 }
 
-/** Corrupts a live frame, but not the newest: its loss would look like a torn write. */
+/** Corrupts a frame that is still needed, but not the newest: its loss would look like a torn write. */
 async function plantInJournal(world: LogWorld, random: SimRandom): Promise<PlantedCorruption | undefined> {
   if (!isJournalSynced(world)) return undefined;
   // Remove the index to force a replay of the journal at startup. Only a replay finds every corrupt frame.

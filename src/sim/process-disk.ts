@@ -182,7 +182,7 @@ export class SimFile implements DiskFile {
     node.handles.add(this);
   }
 
-  /** The process was killed. */
+  /** Releases the handle, when the file is closed or its process is killed. */
   forget(): void {
     this.#isOpen = false;
     this.#node.handles.delete(this);

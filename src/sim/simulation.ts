@@ -1,5 +1,6 @@
 /**
- * The interface of the three simulators. `campaign.ts` runs any of them.
+ * The interface of the three simulators. `campaign.ts` runs any of them. A *script* lists the parts of a run, such as
+ * its steps or faults. Shrinking omits parts from the script of a failed run, as long as the run still fails.
  * @module
  */
 import type { Tally } from "./disk.ts";

@@ -1,6 +1,6 @@
 /**
  * The state machine of simulated logs: the number of batches before an index, and a running checksum of them. This
- * state is called a fold. Each checkpoint contains the fold, so it can be compared with the batches before it.
+ * state is called a fold. Each checkpoint contains a fold, which can be checked against the preceding batches.
  * @module
  */
 import { BatchKind, type StoredBatch } from "../base/batch.ts";

@@ -116,8 +116,8 @@ export class RetentionSchedule {
       if (loadingMs >= turnLoadingMs || tookMs === checkMaxMs) break;
     }
     this.#isRunning = false;
-    // Removing files syncs the disk. Pause at least as long as the checks took, to leave half of the time for the syncs
-    // of appends.
+    // A check that removes files also syncs the disk. Pause at least as long as the checks took, to leave half of the
+    // time for the syncs of appends.
     const pauseMs = Math.max(turnPauseMs, loadingPauses * loadingMs, checkingMs);
     const isOver = this.#round.length === 0 && this.#withNewSegment.size === 0;
     this.#schedule(isOver ? Math.max(this.#roundAtMs - clock.monotonicMs(), pauseMs) : pauseMs);

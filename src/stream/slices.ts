@@ -40,7 +40,7 @@ export async function readSlices(replica: Pick<Replica, "commit" | "read">, requ
     }
     const last = stored.at(-1);
     if (last === undefined) break;
-    // There were only control batches, which were not requested. Records may follow.
+    // If this read found only control batches that were not requested, the loop looks for records after them.
     from = { index: last.index + 1 };
   }
   return { batches, nextOffset };

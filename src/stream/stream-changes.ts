@@ -1,6 +1,6 @@
 /**
- * Trims, retention, settings and fences of one stream. They run one at a time, in the order of the calls, so that each
- * sees the result of the one before it.
+ * Applies one stream's trims, retention, settings changes and fences. They run one at a time, in the order of the
+ * calls, so that each sees the result of the one before it.
  * @module
  */
 import { BatchKind } from "../base/batch.ts";

@@ -87,7 +87,7 @@ export interface ReadRequest {
   /** Exclusive. */
   readonly endOffset?: number | undefined;
   readonly maxRecords?: number | undefined;
-  /** Soft limit for stored batches. A larger first batch is returned alone. */
+  /** Soft limit on the stored size of the returned batches. A larger first batch is returned alone. */
   readonly maxBytes: number;
   /** Whether to return control batches too. Without `endOffset`, that includes those after the last record. */
   readonly controlBatches: boolean;

@@ -1,6 +1,6 @@
 /**
  * The size of all streams on a node, and its limit. Each stream reports the size of its log from time to time. Between
- * reports, each append is counted as soon as it begins, so that many concurrent appends can't exceed the limit.
+ * reports, each append is counted as soon as it begins, so concurrent appends can't together exceed the limit.
  * @module
  */
 import { batchHeaderBytes } from "../base/batch.ts";

@@ -129,7 +129,7 @@ function writeFields({ batch, skip, take }: Slice, form: Form): number {
   return writeNumber(tags.take, skip + take === batch.recordCount ? 0 : take, fields, at);
 }
 
-/** Writes a field without explicit presence, so the value 0 is omitted. */
+/** Writes a field unless its value is 0, as protobuf does for fields with implicit presence. */
 function writeNumber(tag: number, value: number, into: Uint8Array, at: number): number {
   return value === 0 ? at : writeField(tag, value, into, at);
 }

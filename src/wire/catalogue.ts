@@ -50,8 +50,8 @@ export interface StoredStream {
 
 /**
  * A replica that must become the only voter of its stream, because a majority is permanently lost. Once that replica
- * leads, this decision is superseded by one whose `replica` is empty. Otherwise a node whose data folder is restored
- * from an older copy would apply the decision again.
+ * leads, this decision is superseded by one whose `replica` is empty. Without that step, a node whose data folder is
+ * restored from an older copy would apply the decision again.
  */
 export interface SoleVoter {
   /** `NODE/DISK/GENERATION`. Empty if there is nothing to do. */

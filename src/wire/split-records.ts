@@ -41,7 +41,7 @@ export function splitRecords(request: Uint8Array): SplitRequest {
 function skipField(bytes: Uint8Array, at: number, end: number): number {
   const tagEnd = varintEnd(bytes, at, end);
   const tag = tagEnd < 0 ? -1 : varint32(bytes, at, tagEnd);
-  // Other fields are only skipped here. protobuf-es decodes and validates them.
+  // Only find the field's end. protobuf-es later decodes and validates the fields other than the records.
   const next = tag < 0 ? -1 : skipValue(bytes, tagEnd, end, tag & 7);
   if (next < 0 || next > end) throw malformedRequest(`the field at byte ${at} is truncated or malformed`);
   return next;

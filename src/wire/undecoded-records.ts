@@ -25,8 +25,8 @@ export const appendMethod = { ...LogService.method.append, input: messageOf(Appe
 export const appendStreamMethod = { ...LogService.method.appendStream, input: messageOf(AppendStreamRequestSchema) };
 
 /**
- * Returns the records of a request to `appendMethod` or `appendStreamMethod` as a serialized Records, not validated.
- * The result is a view if the records are contiguous, which is how every protobuf library writes them.
+ * Returns the records of a request to `appendMethod` or `appendStreamMethod` as a serialized `Records` message, without
+ * validating them. They aren't copied if they are contiguous, which is how every protobuf library writes them.
  * @throws {TailraceError} `invalid_field` if field 1 has another wire type.
  */
 export function undecodedRecords(request: Message): Uint8Array {

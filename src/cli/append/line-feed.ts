@@ -258,7 +258,7 @@ export class LineFeed {
 
   /**
    * Starts comparing the input with the earlier run's last batch, as soon as that batch's position in the input is
-   * known: either the batch comes next, or it has a position header.
+   * known: either the batch comes next, or a header of its first record stores the position.
    */
   #beginLastBatch(): void {
     const { batches = 0, last } = this.#earlier ?? {};

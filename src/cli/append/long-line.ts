@@ -14,7 +14,7 @@ export class LongLineError extends CommandError {
   }
 }
 
-/** The line that made a batch too large, and the lines before it. */
+/** The error for a line that is too long, and the batch's lines before that line. */
 export interface LongLine {
   readonly error: LongLineError;
   readonly before: LineBatch;

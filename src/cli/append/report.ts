@@ -151,7 +151,7 @@ export function partialAppendError(error: AppendError, place: string | undefined
   return new CommandError(message, exitCodes.outcomeUnknown);
 }
 
-/** The error for a run with `--producer` that a signal stopped while the node was unreachable. */
+/** The error if a signal stops a run with `--producer` while the node is unreachable. */
 export function stoppedWhileDisconnected(tally: Tally, exitCode: number | undefined): CommandError {
   const soFar = tally.records === 0 ? "" : tally.soFar();
   const outcome = "Records that the node has not acknowledged may or may not be stored";

@@ -1,6 +1,6 @@
 /**
- * The manifest of a backup lists its logs and their pieces (docs/format.md, "Backups"). It is written last: a backup is
- * complete only once its manifest exists.
+ * The manifest of a backup lists its logs and their *pieces*: the stored objects that hold a log's batches
+ * (docs/format.md, "Backups"). The manifest is written last: a backup is complete only once its manifest exists.
  * @module
  */
 import { createHash } from "node:crypto";

@@ -20,7 +20,7 @@ export interface Piece {
   readonly endIndex: number;
   /** A prefix of the digest of the batch before the piece, in hexadecimal. */
   readonly startDigest: string;
-  /** The digest of its last batch, in hexadecimal. */
+  /** The digest of the piece's last batch, in hexadecimal. */
   readonly endDigest: string;
   readonly bytes: number;
 }

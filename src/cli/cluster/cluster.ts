@@ -56,7 +56,7 @@ export async function recoverStreams(
   return !acceptLoss || streams.every(({ recovered }) => recovered) ? exitCodes.ok : exitCodes.failed;
 }
 
-/** Without a stream or `from`, this spreads the leaders. The exit code is `failed` if a transfer failed. */
+/** Without a stream or `from`, spreads the leaders evenly over the nodes. Exits with `failed` if a transfer failed. */
 export async function transferLeadership(
   stream: string | undefined,
   options: ClientOptions & { from?: string; to?: string },

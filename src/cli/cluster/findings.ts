@@ -186,7 +186,7 @@ function leaderless(overview: Overview): Finding[] {
   // An empty voter id dates from when the stream was on a standalone or restored node. It means that the reporting
   // replica is still catching up, so its list of voters is outdated.
   const mayBeTemporary = streams.every(({ voters }) => voters.includes("") || !isDown(voters));
-  // Any removed node that is down may hold the only copy: only that node knows which streams have not moved away yet.
+  // Any removed node that is down may hold a stream's only copy: no other node knows which streams it still holds.
   const removed = overview.servers.flatMap(({ id, role, isVoter }) =>
     role === ServerRole.VOTER && !isVoter && !up.has(id) ? id : [],
   );

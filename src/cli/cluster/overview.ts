@@ -49,7 +49,7 @@ export interface Overview {
 export const metaName = "_meta";
 /** Maximum number of stream names in each list of a GetServers response, such as the leaderless streams. */
 export const namesMax = 1000;
-/** Problems with a node's certificate that connecting at another URL would not solve. */
+/** Problems with a node's certificate that occur regardless of the URL used to reach the node. */
 const serverCertificateProblems: readonly TlsProblem[] = ["untrusted", "expired", "not valid yet", "not for servers"];
 /** A healthy node answers well within this time. */
 const askTimeoutMs = 2000;

@@ -63,7 +63,7 @@ export async function collectParts({ targets, answer }: Discovery, options: Part
       addFile(parts, `${folderOf(target)}/cpu.cpuprofile`, "a CPU profile", cpuProfileOf(target, durationMs));
     await Promise.all(reached.map(profile));
   }
-  // One node at a time, because a node pauses while it takes the snapshot.
+  // One node at a time, because a node pauses while it takes a heap snapshot.
   for (const target of options.heap ? reached : []) {
     await addFile(parts, `${folderOf(target)}/heap.txt`, "objects on the heap, by type", heapOf(target).then(heapText));
   }

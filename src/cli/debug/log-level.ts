@@ -1,5 +1,5 @@
 /**
- * `tailrace debug log-level`: shows or changes the level of each node's log.
+ * `tailrace debug log-level`: shows or changes each node's logging level.
  * @module
  */
 import { RequestError } from "../../client/index.ts";

@@ -24,7 +24,7 @@ export type Check =
 
 export interface Finding {
   readonly check: Check;
-  /** `problem`: the node would not start, or would fail its clients. `unknown`: it can't be checked from here. */
+  /** `problem`: the node would not start, or would fail its clients. `unknown`: the check was inconclusive. */
   readonly status: "ok" | "unknown" | "warning" | "problem";
   readonly message: string;
   /** What to change, or how to find out. */

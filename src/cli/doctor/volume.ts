@@ -41,7 +41,7 @@ export function checkFileSystem(folder: string, mount: Mount | undefined): Findi
 export function deviceWrites(mount: Mount | undefined): number | undefined {
   if (mount === undefined) return undefined;
   const stat = readSystemFile(`/sys/dev/block/${mount.device}/stat`);
-  // A partition uses the queue of its parent disk.
+  // `queue/iostats` is 1 if the device counts its writes. For a partition, that file belongs to the parent disk.
   const counts = ["queue", "../queue"].map((queue) =>
     readSystemFile(`/sys/dev/block/${mount.device}/${queue}/iostats`),
   );

@@ -24,8 +24,8 @@ import { metaGroup } from "./streams-seen.ts";
 import type { VotersSeen } from "./voters.ts";
 
 /**
- * Flushes the batches that the repair keeps to their logs' segments. Returns the state of each log, for the snapshot
- * that begins a new journal. The old journal remains valid throughout.
+ * Flushes each log to its segments, up to the last batch that the repair keeps. Returns the state of each log, for the
+ * snapshot that begins a new journal. The old journal remains valid throughout.
  */
 export async function flushLogs(
   disk: Disk,

@@ -165,7 +165,8 @@ async function knownLogs(
       const group = Number(name);
       const recorded = known.get(group);
       if (recorded && places.segmentsOf(recorded).has(recorded.base.index)) continue;
-      // A replica with a later base could make its peers trim records that they still have. It must be copied again.
+      // Don't let a replicated log begin at a later segment: its peers might then trim records that they still have.
+      // This replica must be copied from them again.
       const note = journal.groups.get(group)?.state.note;
       if (note && votersIn(note).length > 1 && !alone) continue;
       const log = await adoptedLog({ disk, path }, group, { places, hash });

@@ -7,7 +7,7 @@ import type { Finding } from "./finding.ts";
 
 /** The segment whose index file is checked. */
 export interface IndexedSegment {
-  /** The segment's correct path within the data folder. */
+  /** The path that the segment should have within the data folder, even if its file is misnamed. */
   readonly name: string;
   readonly group: number;
   readonly first: number;

@@ -82,7 +82,7 @@ class LogCheck {
   readonly #segmentFiles: readonly SegmentFile[];
   #intactInSegments: SegmentPosition | undefined;
   #tailBatches = 0;
-  /** Corruption was found above the flushed position, so the check must not resume at that position after a gap. */
+  /** Corruption was found above the flushed position, so the check must not go back to the flushed position. */
   #isCorruptAboveFlushed = false;
 
   constructor(known: KnownLog, context: CheckContext) {
@@ -217,7 +217,7 @@ class LogCheck {
     const { name, firstIndex: first, sizeBytes } = segment;
     const { flushed, hasOpenTruncation } = this.#known;
     if (this.#isAboveFlushed) {
-      // Any later segments are leftovers of the truncation.
+      // Any later segments are leftovers of an unfinished truncation.
       if (hasOpenTruncation) return undefined;
       if (await this.#wasSynced(segment, sizeBytes)) {
         this.#isCorruptAboveFlushed = true;
@@ -274,8 +274,8 @@ class LogCheck {
   }
 
   /**
-   * Returns the first index of the next segment, up to the one that contains the flushed position. If there is no such
-   * segment, the check continues at the flushed position.
+   * Returns the first index of the next segment after corruption. The search ends with the segment that contains the
+   * flushed position. If it finds no segment, the check continues at the flushed position.
    */
   #fileAfter(first: number): number | undefined {
     const { flushed } = this.#known;

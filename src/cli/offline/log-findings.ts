@@ -1,6 +1,6 @@
 /**
- * The state of one log's check: the end of the chain so far, the findings, and the losses. Corruption opens a *gap*,
- * and the next valid batch closes it.
+ * The state of one log's check: how far it has come, its findings, and the batches that are lost. Corruption opens a
+ * *gap*, and the next valid batch closes it.
  * @module
  */
 import type { StoredBatch } from "../../base/batch.ts";
@@ -44,7 +44,7 @@ export class LogFindings {
   /** Valid batches, before and after corruption. */
   readonly counts = { batches: 0, records: 0, bytes: 0 };
   readonly excess: Excess[] = [];
-  /** End of the chain so far. */
+  /** The log position that the check has reached. The next batch should continue from here. */
   end: ChainEnd;
   /** End of the intact prefix; `undefined` if it is empty. */
   intactEnd: LogPosition | undefined;

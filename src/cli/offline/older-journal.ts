@@ -19,7 +19,7 @@ function isNewer(journal: CheckedJournal, { folder, segment, misnamed }: PlacedF
   if (!segment || misnamed !== undefined || segment.group !== folder.group) return false;
   const log = journal.groups.get(folder.group);
   if (log) {
-    // After a crash, segments may extend beyond the journal's end of the log.
+    // After a crash, segments may extend beyond the log end that the journal has recorded.
     if (!journal.isClean) return false;
     if (folder.logNumber !== log.logNumber || segment.firstIndex <= log.end.index) return false;
     const { base, flushed, openTruncation } = log.state;

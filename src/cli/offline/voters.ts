@@ -38,7 +38,7 @@ export class VotersSeen {
     try {
       this.#voters.set(group, decodeCheckpoint(payload.subarray(checkpointPrefixBytes)).voters);
     } catch {
-      // A checkpoint that can't be decoded names no voters.
+      // Ignore a checkpoint that can't be decoded, and keep the voters seen so far.
     }
   }
 

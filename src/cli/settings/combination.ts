@@ -6,7 +6,7 @@ import type { ResolvedSettings } from "./resolve.ts";
 import { settings } from "./schema.ts";
 import { sourceText } from "./values.ts";
 
-/** @throws {CommandError} The settings conflict. The message names the variables and file positions involved. */
+/** @throws {CommandError} if settings conflict. The message names any environment variable or file that set them. */
 export function checkCombination(resolved: ResolvedSettings): void {
   const { values, sources } = resolved;
   try {

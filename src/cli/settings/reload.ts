@@ -15,7 +15,7 @@ import { formatValue, sourceText } from "./values.ts";
 export interface ReloadOptions {
   /** The settings with which the node started. */
   readonly started: ResolvedSettings;
-  /** Reads the file again. */
+  /** Reads the settings file again. */
   readonly read: () => Promise<ResolvedSettings>;
   readonly logLevel: LogLevel;
   readonly logger: { warn(message: string): void; error(message: string): void };

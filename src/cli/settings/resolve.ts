@@ -1,5 +1,6 @@
 /**
- * Resolves each setting from its sources, in order of precedence: flag, variable, config file, default.
+ * Resolves each setting from its sources, in order of precedence: flag, variable, config file, standard
+ * OpenTelemetry variable, default.
  * @module
  */
 

@@ -101,7 +101,7 @@ export function isUnavailable({ state }: Stream): boolean {
   return state === StreamState.UNAVAILABLE;
 }
 
-/** The caller may not read the stream, so the response omits its state and settings. */
+/** Whether the response omits the stream's state and settings, because the caller has no permission to read it. */
 function isHidden({ settingsVersion }: Stream): boolean {
   return settingsVersion === 0n;
 }

@@ -29,7 +29,7 @@ export class Sampler {
     this.#server = server;
   }
 
-  /** @throws {RequestError} No node answers. The first node's error is thrown. */
+  /** @throws {RequestError} No node answers. If several nodes fail, the first such error is thrown. */
   async sample(): Promise<Sample> {
     const { url, answer } = await this.#firstAnswer();
     const known = answer.servers.map(({ apiUrl }) => apiUrl).filter((each) => URL.canParse(each));

@@ -1,6 +1,6 @@
 /**
  * The HTTP/2 protocol logic that the client and the server share (RFC 9113). It turns received frames into events, and
- * produces the bytes to write. It has no socket and no clock.
+ * produces the bytes to write. It has no socket and no clock. A *call* is one HTTP/2 stream.
  *
  * The owner (the code that holds the socket) passes received bytes to `receive`. The owner also flushes the output, by
  * calling `take` and writing the result until `take` returns nothing. A flush is due at the end of each event loop turn
@@ -134,7 +134,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   }
 
   /**
-   * Sends a part of the body. Like the methods below, it does nothing if the call is over.
+   * Sends a part of the body. Like `reset`, it does nothing if the call is over.
    * @param chunk Must not change afterwards: it stays queued until flow control lets it be sent.
    * @returns Whether more can be sent immediately. If not, wait for `onWritable`.
    */

@@ -68,7 +68,7 @@ export class FrameWriter {
     this.block.set(text, writeUint32(this.block, codeAt, errorCode));
   }
 
-  /** Returns the written bytes, in order. Call `recycle` for a part once it is sent. */
+  /** Returns the written bytes, in order. Once an array is sent, pass it to the buffer pool's `recycle`. */
   take(): Uint8Array[] {
     const taken = this.#full;
     if (this.#end > this.#start) taken.push(this.block.subarray(this.#start, this.#end));

@@ -12,7 +12,7 @@ export class HeaderField {
   /** The value as it was sent. Surrounding whitespace is trimmed when the role is determined. */
   value: string;
   /**
-   * Size of the field as it was sent. It counts toward the table size and toward the size limit of a request's headers.
+   * HPACK's size of the untrimmed field. It counts toward the table size and the size limit of a request's headers.
    */
   readonly bytes: number;
   /** The meaning of the field; see `message-head.ts`. */

@@ -48,7 +48,7 @@ export class Sender<Events extends StreamEvents> {
     return this.#writer.bytes >= this.#outputMaxBytes;
   }
 
-  /** Sends the output of `stream`, or queues the stream if the output is full. */
+  /** Sends the output of `stream`, or queues the stream if the output buffer is full. */
   send(stream: Stream<Events>, maxBytes = Number.POSITIVE_INFINITY): void {
     // An event of another stream may have closed this stream.
     if (stream.isClosed) return;

@@ -89,7 +89,7 @@ export class AnswerMemory {
 
   /** Whether `bytes` can be reserved. A client that holds no memory yet may take all the memory that is left. */
   #fits(client: ClientUsage | undefined, bytes: number): boolean {
-    // A single response always fits, even if it is larger than the limit.
+    // If no memory is reserved, any response fits, even one that is larger than the limit.
     if (this.#bytes === 0) return true;
     const freeBytes = this.#maxBytes - this.#bytes - bytes;
     const heldBytes = client?.answerBytes ?? 0;
@@ -109,7 +109,7 @@ export class AnswerMemory {
       const fail = (reason: Error) => {
         leave();
         reject(reason);
-        // Other reads may have been waiting only behind this large one.
+        // This read may have been blocking smaller reads behind it.
         this.#wake();
       };
       const begin = () => {

@@ -103,7 +103,7 @@ export interface CloseOptions {
 export interface Api {
   /** For mounting in another server. */
   readonly app: Hono;
-  /** The cursors and groups that this node serves while it leads `_consumers`. */
+  /** The cursors and consumer groups that this node serves while it leads `_consumers`. */
   readonly consumers: Pick<ApiContext, "cursors" | "groups">;
   /** Opens the port; 0 picks a free one. @throws {ListenError} */
   listen(address: { host: string; port: number }): Promise<Address>;

@@ -20,7 +20,7 @@ export interface ClusterStatus {
   readonly leader: string | undefined;
   /** The term of that leader. */
   readonly term: number;
-  /** Voters of `_meta`, in order. */
+  /** Voters of `_meta`, sorted by id. */
   readonly voters: readonly string[];
   readonly votersWanted: number;
   /** The number of streams, excluding system streams. */

@@ -45,14 +45,14 @@ export interface ErrorContext {
   readonly field?: string;
   /** The number of the failed request in an AppendStream call. */
   readonly requestNumber?: number;
-  /** The message limit of the RPC, if it differs from the default limit. */
+  /** The RPC's limit on the size of a request, if it differs from the default limit. */
   readonly requestMaxBytes?: number;
 }
 
 /** Converts anything that a handler throws to an error for the client. Logs each internal error once. */
 export type ErrorMapper = (error: unknown, context: ErrorContext) => ConnectError;
 
-/** @param requestMaxBytes The message limit of the connect-es handlers. */
+/** @param requestMaxBytes The largest request that the connect-es handlers accept. */
 export function errorMapper(logger: Logger, requestMaxBytes: number): ErrorMapper {
   return (error, context) => {
     if (error instanceof ConnectError) {

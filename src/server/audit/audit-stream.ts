@@ -92,7 +92,7 @@ export class AuditStream {
       while (outcome === "failed") {
         if (this.#isClosed) return;
         await this.#pause();
-        // Retries with the same entries, because the failed append may have stored them.
+        // Retry with the same entries, because the failed append may have stored them.
         outcome = await this.#append(entries);
       }
       if (outcome === "too large" && entries.length > 1) {
@@ -121,7 +121,7 @@ export class AuditStream {
     } catch (error) {
       const isTooLarge = isOverSize(error);
       if (isTooLarge && entries.length > 1) return "too large";
-      // The producer has expired, because the node had nothing to audit for a long time.
+      // The stream forgets the producer if the node has nothing to audit for a long time. Switch to a new producer.
       if (error instanceof TailraceError && error.reason === "unknown_producer") this.#producer = this.#newProducer();
       else if (!this.#isFailing) {
         this.#isFailing = true;

@@ -1,6 +1,6 @@
 /**
  * Decides which calls are audited: all denied calls, and all attempts to change something, whether or not they succeed.
- * Appending records doesn't count as a change. The node that the client called records the call when it ends.
+ * Appending records doesn't count as a change. A call is audited when it ends, on the node that the client called.
  * @module
  */
 import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";

@@ -1,8 +1,8 @@
 /**
- * Aggregates repeated calls, so that a client can't fill the disk. The first few calls of a kind (see `Kind`) get an
- * entry each, and later calls share one entry per interval. The table of kinds is bounded. When it is full, failed
- * calls of new kinds are counted together, but successful calls still get an entry each, so a flood of denials can't
- * hide a change.
+ * Aggregates repeated calls in the audit log, so that a client can't fill the disk. The first few calls of a kind (see
+ * `Kind`) get an entry each, and later calls share one entry per interval. The table of kinds is bounded. When it is
+ * full, failed calls of new kinds are counted together, but successful calls still get an entry each, so a flood of
+ * denials can't hide a change.
  * @module
  */
 import { type AuditEntry, type AuditedFacts, type CountedCalls, othersOutcome } from "./entry.ts";

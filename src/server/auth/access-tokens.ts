@@ -44,7 +44,7 @@ export class AccessTokens {
   readonly #onRevoked: () => void;
   #find: () => ClusterTokens | undefined = () => undefined;
   #followed: ClusterTokens | undefined;
-  /** The tokens that open calls were last checked against. */
+  /** The set of tokens against which the open calls were last checked. */
   #seen: StoredTokens | undefined;
   /** The catalogue reflects every change that was acknowledged before this time. */
   #currentAtMs = Number.NEGATIVE_INFINITY;

@@ -135,8 +135,8 @@ export class Callers {
     const header = credentials.header("authorization");
     const bearer = authorizationOf(credentials);
     if (bearer !== undefined && (tokens !== undefined || namesAccessToken(bearer))) return this.#fromToken(bearer);
-    // Reject the request even if it has a certificate. A gateway forwards the headers of its users, and those users
-    // must not get the permissions of the gateway's certificate.
+    // Reject any other `authorization` header, even if the request has a certificate. A gateway forwards the headers of
+    // its users, and those users must not get the permissions of the gateway's certificate.
     if (header !== undefined && acceptsCertificates) {
       const todo = 'Omit the authorization header, or send a token from "tailrace tokens create"';
       throw unauthenticated("the only tokens that this node accepts are the cluster's access tokens", todo);

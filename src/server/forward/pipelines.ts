@@ -39,7 +39,8 @@ export function forwardedPipeline(options: ForwardedPipelineOptions): Pipeline {
   /** Unanswered appends that must not be sent twice. */
   let unrepeatable = 0;
   let stops: readonly (() => void)[] = [];
-  // Idempotent appends don't wait for responses that may never come: they are retried at the next leader.
+  // A former leader may never respond. Stop waiting if all unanswered appends are idempotent: they are retried at the
+  // next leader.
   const check = () => {
     if (unrepeatable === 0 && unanswered > 0 && route.hasLeft(node)) call.abandon();
   };

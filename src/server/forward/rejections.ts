@@ -17,7 +17,7 @@ export interface RequestLabel {
   readonly isLookup?: boolean;
 }
 
-/** How long a client should wait before it retries: about as long as an election takes. */
+/** How long a client should wait before it retries: about as long as an election takes once it has begun. */
 const retryAfterMs = 200;
 
 /** The error for a request that must not be forwarded, if this node is not the leader. */

@@ -124,7 +124,7 @@ function checkNodesNotBlocked({ voters, servers }: ClusterStatus, policy: Policy
   const isMajority = (count: number) => count > voters.length / 2;
   const hasMajority = isMajority(left.length);
   if (blocked.length === 0 || (hasMajority && !blocked.some(({ isSelf }) => isSelf))) return;
-  // The voters that did not respond, except those that an earlier policy blocks: waiting won't bring them back.
+  // The voters that did not respond. A voter that an earlier policy blocks is left out: waiting won't bring it back.
   const silent = others.filter(({ health, blockedSerialNumber }) => !health && blockedSerialNumber === undefined);
   const missed = !hasMajority && isMajority(left.length + silent.length) ? silent.map(({ id }) => id).join(", ") : "";
   const because = missed === "" ? "" : `, because ${missed} did not respond`;

@@ -122,7 +122,7 @@ async function move<T>(
   checkConsumerName("cursor", request.cursor);
   const offset = toPosition(request.offset, "offset");
   return await withNamedStream(api, request, call, async (stream) => {
-    // Checked before forwarding, because the leader of `_consumers` may not have the stream.
+    // Check before forwarding: the leader of `_consumers`, which stores the cursors, may have no copy of this stream.
     if (call.routing !== "forwarded") await call.race(checkEnd(api, stream, offset, "the cursor"));
     const moved = { stream: stream.name, streamId: stream.id, name: request.cursor, offset };
     return await atConsumersLeader(api, call, moving(moved));

@@ -72,8 +72,8 @@ export async function getActivity(
   call: Call,
 ): Promise<GetActivityResponse> {
   const { started, registry, inspection } = debugContext(api, request, call, "observe");
-  // Read the lags first, because that may wait for other nodes, and the counters and uptime below must be read at the
-  // same moment.
+  // Reading the lags may wait for other nodes. Do it first, so that no wait separates the counters below from the
+  // uptime.
   const laggingConsumers = await laggingConsumersIn(registry);
   const samples = (name: string) => samplesOf(registry, name);
   const sum = (some: readonly { value: number }[]) => some.reduce((total, { value }) => total + value, 0);

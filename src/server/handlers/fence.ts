@@ -26,7 +26,7 @@ export async function fence(api: ApiContext, request: FenceRequest, call: Call):
       return create(FenceResponseSchema, { streamId: fromPosition(stream.id), nextOffset: fromPosition(nextOffset) });
     },
     there: forwarded(LogService.method.fence, request),
-    // A retry could replace a fence that another writer set in between.
+    // Don't retry after an unknown outcome: a retry could replace a fence that another writer set in between.
     repeats: false,
   };
   return await withStream(api, { name: request.stream, streamId }, call, (stream) =>

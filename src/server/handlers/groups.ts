@@ -247,7 +247,10 @@ interface LeaseRequest {
   readonly leaseMs?: number;
 }
 
-/** Changes leases on the leader of `_consumers`. Resolves with undefined if that stream doesn't exist. */
+/**
+ * Changes leases on the leader of `_consumers`, the system stream that stores consumer groups. Resolves with undefined
+ * if `_consumers` doesn't exist.
+ */
 async function changeLease<T>(
   api: ApiContext,
   request: LeaseRequest,

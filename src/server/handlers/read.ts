@@ -15,7 +15,7 @@ export interface ReadOutput {
   readonly batches: readonly BatchSlice[];
   /**
    * A serialized ReadResponse from another node. If it is present, it holds the batches and `batches` is empty. Only
-   * queries with a `message` get such a response.
+   * queries that set `ReadQuery.message` get such a response.
    */
   readonly response?: Uint8Array | undefined;
   readonly streamId: number;

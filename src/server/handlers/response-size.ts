@@ -24,7 +24,7 @@ const storedHeaderMaxBytes = 136;
 const recordBytes = 256;
 
 /**
- * Upper bound for the batches in one response, fields included.
+ * Maximum total size of the batches in one response, counting their payloads and their other fields.
  * @param maxBytes The request's `max_bytes`: a client that asks for more than 4 MiB accepts larger responses.
  */
 export function responseMaxBytes(maxBytes: number): number {

@@ -13,7 +13,7 @@ import type { ServedStream } from "../forward/served-stream.ts";
 
 /**
  * Runs `work` on the named stream. If that stream was deleted and the work had no effect, retries with the new stream
- * of the same name.
+ * of the same name, unless `streamId` is given.
  */
 export async function withStream<T>(
   api: ApiContext,
@@ -33,7 +33,7 @@ export async function withStream<T>(
 /**
  * Finds the stream that now has the name of a deleted stream.
  * @param error The error from the deleted stream. Rethrown if its cause is not the deletion, if the request may have
- *   had an effect, or if no other stream has the name.
+ *   had an effect, or if the name still maps to the same stream.
  * @param find Finds the stream by its name.
  */
 export async function findSuccessor(

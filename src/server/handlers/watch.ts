@@ -28,7 +28,7 @@ import { heartbeatMsOf } from "./requests.ts";
 
 /** Limit on the changes that are queued for a client. */
 const watchMaxChanges = 10_000;
-/** Limit on the streams that are checked for one frame: a policy decision can take 0.1 ms. */
+/** Limit on the streams that are checked for one frame (a WatchResponse): a policy decision can take 0.1 ms. */
 const frameMaxChanges = 100;
 /**
  * A watch remembers the streams that it has sent, which takes memory. So it counts against the client's limit on tails,

@@ -69,8 +69,8 @@ export function registerProcessMetrics(registry: Registry, lostLogLines: () => n
 const delaySampleMs = 50;
 
 /**
- * Registers the process metrics that prom-client lacks. The event loop lag metric of prom-client resets at each scrape,
- * so two scrapers steal each other's samples, and each runtime measures it differently.
+ * Registers the memory limit and the event loop delay. prom-client's own lag metric won't do: each runtime measures it
+ * differently, and it resets at each scrape, so two scrapers steal each other's samples.
  * @returns A function that stops sampling.
  */
 export function registerRuntimeMetrics(registry: Registry, clock: Clock, memoryLimitBytes: () => number): () => void {

@@ -18,7 +18,7 @@ export interface StreamCopy {
   readonly term: number;
   readonly endIndex: number;
   readonly endOffset: number;
-  /** Whether the replica is a voter, and either leads or follows a leader. */
+  /** Whether the replica is a voter and knows a current leader, which may be itself. */
   readonly isLed: boolean;
 }
 

@@ -8,7 +8,7 @@ import { createClient, type ServiceImpl, type Transport } from "@connectrpc/conn
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { type Caller, decodeCaller, encodeCaller } from "../auth/caller.ts";
 
-/** Short, because the open calls end if the response is late. */
+/** Short, because the lookup waits for every node, and must finish before the old token expires and ends the calls. */
 const timeoutMs = 1_000;
 
 export function latestCallersService(

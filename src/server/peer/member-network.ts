@@ -62,7 +62,7 @@ export class MemberNetwork implements MemberNet {
       return response;
     } catch (error) {
       if (!(error instanceof ConnectError)) throw error;
-      // The connect timeout is shorter than this deadline, so the node must be connected but slow.
+      // The connect timeout is shorter than `handshakeTimeoutMs`, so treat the node as connected but slow.
       if (error.code === Code.DeadlineExceeded) {
         throw new LateResponseError(`the node at ${address} did not respond within ${timeoutMs} ms`, { cause: error });
       }

@@ -19,8 +19,8 @@ interface Open {
   readonly transport: Transport;
   readonly connection: PeerConnection;
   /**
-   * The node id in the server's certificate, or the wildcard `anyNode`. Undefined without TLS, and before the first
-   * request.
+   * The node id in the server's certificate, or the wildcard `anyNode`. Undefined before the first request, and
+   * always if TLS is off or optional.
    */
   certified: NodeId | undefined;
 }

@@ -84,8 +84,8 @@ export class BodyUpload {
   }
 
   /**
-   * Appends a batch. If the body has several batches, waits and retries when it hits a temporary limit, because the
-   * client can't simply resend a partly stored body.
+   * Appends a batch. If the body has several batches, an append that hits a temporary limit waits and is retried,
+   * because the client can't simply resend a partly stored body.
    */
   async #appendThrottled(batch: BodyBatch): Promise<Uint8Array> {
     const api = this.#api;

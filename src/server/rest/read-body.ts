@@ -27,8 +27,8 @@ const gzipMinBytes = 16 << 10;
 /** The fastest level. The next levels take two to four times as long, and make responses only a third smaller. */
 const gzipLevel = 1;
 /**
- * Fields to skip when a batch's JSON is completed after its records. `records` has been written already, and the other
- * fields are used only by reads in the forms PAYLOAD and STORED.
+ * Fields to skip when writing the rest of a batch's JSON. `records` has been written already, and the other fields
+ * listed here are used only by reads in the forms PAYLOAD and STORED.
  */
 const notInRecordsForm = ["records", "payload", "header", "codec", "kind", "skip", "take"];
 type HeaderFields = { readonly [name: string]: string };

@@ -20,10 +20,10 @@ import { fromMicros } from "../../wire/timestamp.ts";
  */
 export type ValueForm = "text" | "json" | "base64";
 
-/** JSON allows these characters in strings, but Python treats them as line breaks. */
+/** JSON allows these characters in strings, but they are escaped because Python treats them as line breaks. */
 const otherLineBreaks = /[\u0085\u2028\u2029]/g;
 
-/** Yields the members of each record's object, without the braces. Decodes records lazily. */
+/** Yields the members of each record's JSON object, without the braces. Decodes records lazily. */
 export function* recordMembers({ batch, skip, take }: BatchSlice, form: ValueForm): Generator<string> {
   const payload = sliceRecords(batch.payload, skip, take);
   const bounds: number[] = [];
@@ -61,7 +61,8 @@ function member(name: string, bytes: Uint8Array, form: ValueForm): string {
   const text = buffer.toString();
   if (form === "text") return `"${name}":${JSON.stringify(text)}`;
   if (!isJson(text)) return `"${name}Text":${JSON.stringify(text)}`;
-  // Embeds the original text, so that no number is rounded. In valid JSON, line breaks occur only between tokens.
+  // Embed the original text, so that no number is rounded. Line breaks occur only between tokens, so spaces can
+  // replace them.
   return `"${name}":${text.replace(/[\r\n]/g, " ")}`;
 }
 

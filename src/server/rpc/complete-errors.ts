@@ -1,6 +1,6 @@
 /**
  * The connect-es handlers reject some requests themselves, before they call our handlers. Such errors have no
- * `tailrace.v1.ErrorDetail`, and messages that can't be parsed are reported as INTERNAL. This module finds such an
+ * `tailrace.v1.ErrorDetail`. Also, an unparsable request gets the wrong code, INTERNAL. This module finds such an
  * error at the end of a response, and "completes" it: it adds the detail and corrects the code.
  * @module
  */

@@ -33,7 +33,7 @@ interface Encoding {
   readonly isRepeatable: boolean;
   /** Decompresses the first body in `compressed`, and resolves with its compressed size. */
   readonly decompress: (compressed: Uint8Array, output: Output) => Promise<number>;
-  /** Undefined if this runtime can't decompress it chunk by chunk. */
+  /** Undefined if this runtime can't decompress this encoding chunk by chunk. */
   readonly streaming: Streaming | undefined;
   readonly compress: (bytes: Uint8Array, done: (error: Error | null, compressed: Uint8Array) => void) => void;
 }

@@ -77,7 +77,7 @@ function textOf(bytes: Uint8Array | undefined): string {
 }
 
 /**
- * Checks each string and number as a value of the field that the preceding key names. Syntax errors are left to the
+ * Checks each string and number as a value of the field named by the preceding key. Syntax errors are left to the
  * parser.
  */
 function checkValues(json: string, checks: Checks): void {

@@ -26,7 +26,7 @@ export async function* reflect(
   requests: AsyncIterable<ServerReflectionRequest>,
   call: Call,
 ): AsyncGenerator<ServerReflectionResponse> {
-  // Tools keep this call open for as long as they run.
+  // End this call when the node stops, because tools keep it open for as long as they run.
   const stop = api.drain.onDrain(() => {
     call.exchange.shortenStallLimit(lastResponsesMaxMs);
     call.end(stopping());

@@ -70,7 +70,7 @@ export interface RpcServer {
 
 /**
  * The value of `request_max_bytes` for the health and reflection services. It is low, so that unauthenticated clients
- * can't fill the memory for request bodies.
+ * can't use up the memory that is available to request bodies.
  */
 const standardRequestMaxBytes = 16 << 10;
 

@@ -1,7 +1,8 @@
 /**
  * Audits the durable state of a cluster, as it would be after a power cut of all nodes that loses every unsynced write.
- * Each data folder is opened from a copy of its disk. Each node must have kept its promises (see `promise-watch.ts`),
- * and a majority of each group's voters must have the acknowledged batches.
+ * Each data folder is opened from a copy of its disk. Each replica must have kept its promises: its term, its vote and
+ * the batches that it reported as durable (`promise-watch.ts`). A majority of each group's voters must have the
+ * acknowledged batches.
  * @module
  */
 import type { Clock } from "../../host/clock.ts";

@@ -30,7 +30,7 @@ class GroupFacts {
   readonly chain: Chain;
   readonly promises = new PromiseWatch();
   readonly leaders = new Map<number, ReplicaId>();
-  /** All batches below this index were acknowledged to a client. */
+  /** One past the highest index that was acknowledged to a client. */
   acknowledgedEnd = 0;
   /** For each replica whose disk was restored from an old copy, the position that it had acknowledged to its leader. */
   readonly forgot = new Map<ReplicaId, Counted>();
@@ -72,7 +72,7 @@ interface Watched {
 /** Maximum number of replicas of a group in one run. Each new disk of a node adds one. */
 const replicasMax = 32;
 
-/** Maximum number of fetches per group and second. A follower must pause after a rejected or unanswered fetch. */
+/** Maximum number of fetches per replica and second. A follower must pause after a rejected or unanswered fetch. */
 const fetchesMax = 40;
 
 /** Looks up a group in the process whose step is being checked. */
@@ -190,12 +190,12 @@ export class Invariants {
     facts.acknowledgedEnd = Math.max(facts.acknowledgedEnd, index + 1);
   }
 
-  /** The first index of a group that was not acknowledged to any client. */
+  /** One past the group's highest index that was acknowledged to a client. */
   acknowledgedEnd(group: number): number {
     return this.#factsOf(group).acknowledgedEnd;
   }
 
-  /** Whether a replica of a group has lost data because of an old copy of its disk. */
+  /** Whether a replica of a group has lost data because its disk was restored from an old copy. */
   hasForgotten(group: number): boolean {
     return this.#factsOf(group).forgot.size > 0;
   }
@@ -205,7 +205,7 @@ export class Invariants {
     return this.#factsOf(group).chain.committedAt(index);
   }
 
-  /** First index of a group that is not known to be committed. */
+  /** The group's first index that is not known to be committed. */
   committedEnd(group: number): number {
     return this.#factsOf(group).chain.committedEnd;
   }
@@ -325,8 +325,8 @@ export class Invariants {
     const { promises } = this.#factsOf(call.group);
     must(call.from === g.self, `invariant 14: ${g.self} sends calls as ${call.from}`);
     promises.term(g.self, call.term);
-    // A candidate's own vote counts as promised when it requests other votes. Before that, a power cut may undo it
-    // unnoticed.
+    // A candidate's vote for itself counts as promised once the candidate requests votes. Before that, a power cut may
+    // undo the vote unnoticed.
     if (call.kind === "vote" && !call.pre) promises.vote(g.self, call.group, call.term, g.self);
     if (call.kind === "voted" && !call.pre && call.granted) promises.vote(call.from, call.group, call.asked, call.to);
   }
@@ -398,8 +398,8 @@ export class Invariants {
   }
 
   /**
-   * Checks that committed batches are on the disks of a majority of the leader's voters. Disks that were restored from
-   * an old copy don't count.
+   * Checks that committed batches are on the disks of a majority of the leader's voters. A voter doesn't count if a
+   * restore from an old copy made it lose batches that it had acknowledged in this term.
    */
   #checkHeld(name: string, { group, term, log }: Group, digests: readonly (string | undefined)[]): void {
     const { forgot, promises } = this.#factsOf(group);
@@ -435,7 +435,7 @@ export class Invariants {
 
 /**
  * Checks that no replica grants a pre-vote to a candidate whose log is behind its own (Ongaro's thesis, section 9.6).
- * Otherwise terms would be wasted on elections that can't succeed. Only responses of the same step are checked.
+ * Otherwise terms would be wasted on elections that can't succeed. Only immediate responses are checked.
  */
 function checkPreVotes(node: NodeId, calls: readonly Call[], effects: readonly Effect[], groupOf: GroupOf): void {
   const sent = effects.flatMap((effect) => (effect.kind === "call" ? effect.calls : []));

@@ -44,7 +44,7 @@ class Lane {
   lastMs = 0;
   readonly inFlight: { readonly arrive: () => void; readonly after: number }[] = [];
   arrived = 0;
-  /** Number of messages that wait: for a failed link, or, in the lane of batches, for earlier small messages. */
+  /** Number of messages that are held up, either by a failed link or (batches only) by earlier small messages. */
   held = 0;
 
   /** Number of messages sent so far. */
@@ -89,7 +89,7 @@ export const messageNames: Readonly<Record<(FollowerMessage | LeaderMessage | Ca
   outdated: "call: outdated",
 };
 
-/** Time after which an unanswered request for a session fails. */
+/** Time after which an unanswered request for a session, or for a range of batches, fails. */
 const openTimeoutMs = 1000;
 
 export class SimNetwork {

@@ -59,7 +59,7 @@ export class NodeGroups {
 
   /**
    * Removes the log of a group that was moved to other nodes. An empty replica of the next generation remains.
-   * @returns False if the move is not complete, or if the leader has not agreed yet.
+   * @returns False if the move is not complete, or if the leader has not yet agreed to the removal.
    */
   async leave(process: Process, record: GroupRecord): Promise<boolean> {
     const { group } = record;

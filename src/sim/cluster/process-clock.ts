@@ -57,7 +57,7 @@ export class ProcessClock implements Clock {
     else work();
   }
 
-  /** Resolves when the process resumes. Undefined if it runs. */
+  /** Resolves when the process resumes. Undefined if it is not paused. */
   running(): Promise<void> | undefined {
     return this.#isPaused ? new Promise((resolve) => this.#waiting.push(resolve)) : undefined;
   }

@@ -11,7 +11,7 @@ import { must } from "../must.ts";
 interface Promises {
   /** The highest term in its messages. */
   term: number;
-  /** The candidate that got its vote, by term. */
+  /** The candidate that the replica voted for, by term. */
   readonly votes: Map<number, ReplicaId>;
   /** The durable end that the replica last reported, and the digest of the last batch before that end. */
   durable: { end: number; digest: string | undefined } | undefined;

@@ -42,7 +42,7 @@ export function readScript(text: string): RunScript {
   return { busyMs: Number(busyMs), clients: Number(clients), groups: Number(groups), faults: numbersIn(faults) };
 }
 
-/** Slightly shorter variants of `script`. The variants that omit the most come first. */
+/** Variants of `script` with fewer faults, groups or clients, or less time. Of each kind, the shortest comes first. */
 export function* shorterScripts(script: RunScript): Generator<RunScript> {
   const { busyMs, clients, groups, faults } = script;
   for (const fewer of withoutParts(faults)) yield { ...script, faults: fewer };

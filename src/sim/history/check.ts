@@ -9,8 +9,8 @@
  *   batches that the log lacks or has in another order.
  * - Reads at a replica may lag, but return only committed batches. A later linearizable read must include those
  *   batches.
- * - The model never forgets a producer and never trims a batch. So runs stay within the limits beyond which a stream
- *   forgets producers, and save a copy of each batch before it is trimmed.
+ * - The model never forgets a producer and never trims a batch. So a simulation must not make a stream forget
+ *   producers, and must save a copy of each batch before it is trimmed.
  * @module
  */
 import { effectOf } from "./answers.ts";

@@ -103,7 +103,7 @@ interface Unknown {
 /** Sets the fence token. After an empty token is set, only appends without a token are accepted. */
 export interface FenceOperation extends Call {
   readonly kind: "fence";
-  /** Identifies its control batch. */
+  /** Identifies the control batch that this operation writes. */
   readonly value: string;
   readonly token: string;
   readonly outcome: { readonly kind: "ok"; readonly returned: Moment; readonly nextOffset: number } | Failed | Unknown;

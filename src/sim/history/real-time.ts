@@ -1,8 +1,8 @@
 /**
  * Checks the order of the log against real time: an operation that ended before another one began must take effect
- * before it. The check goes through all calls and returns in time order, and lets each operation take effect in the
- * earliest possible state. A later state would only restrict later operations. So a valid order exists if and only if
- * every operation finds a state. A *state* is identified by the number of batches in the log (see `final-log.ts`).
+ * before it. A *state* is identified by the number of batches in the log (see `final-log.ts`). The check visits each
+ * operation's call and return in time order, and lets the operation take effect in the earliest possible state. A later
+ * state would only restrict later operations. So a valid order exists if and only if every operation finds a state.
  * @module
  */
 import { assert, present } from "../../base/assert.ts";

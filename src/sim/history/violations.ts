@@ -10,7 +10,7 @@ export type Rule =
   | "invariant 6"
   /** Reads return committed batches, and later reads return them again. */
   | "invariant 7"
-  /** Linearizable reads, and rejections that report a state, include all operations that ended before them. */
+  /** Linearizable reads, and rejections that report the stream's state, reflect all operations that ended earlier. */
   | "invariant 8"
   /** A producer's batches are accepted once each, in order. */
   | "invariant 9"

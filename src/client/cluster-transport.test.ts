@@ -157,6 +157,15 @@ async function clientOf(cluster: FakeCluster) {
   return { tailrace, append, read };
 }
 
+/** Stops these nodes, and waits until the client has received a list without them and has checked them. */
+async function unlistDead(cluster: FakeCluster, ...ids: string[]): Promise<void> {
+  for (const id of ids) cluster.dead.add(id);
+  cluster.ids = cluster.ids.filter((id) => !ids.includes(id));
+  const { discoveries } = cluster;
+  cluster.changed();
+  await cluster.discovered(discoveries + ids.length - 1);
+}
+
 describe("a client of a cluster", () => {
   test("sends appends to the leader, also after the leader changes", async () => {
     const cluster = new FakeCluster();
@@ -316,6 +325,30 @@ describe("a client of a cluster", () => {
     cluster.dead.add("b");
     for (const call of [append, read]) await call();
     assert.equal((await tailrace.services.cluster.getServers({})).servers.length, 3);
+  });
+
+  test("fails over to a node that was down when the nodes were last listed", async () => {
+    const cluster = new FakeCluster();
+    const { tailrace } = await clientOf(cluster);
+    await unlistDead(cluster, "a", "c");
+    cluster.dead.delete("a");
+    cluster.dead.add("b");
+    cluster.ids = ["a"];
+    await tailrace.stream("s").append(new Uint8Array(1), { signal: AbortSignal.timeout(20_000) });
+    assert.deepEqual(cluster.taken(), ["a Append"]);
+  });
+
+  test("checks a node at once when it is listed again", async () => {
+    const cluster = new FakeCluster();
+    const { append } = await clientOf(cluster);
+    await unlistDead(cluster, "a");
+    cluster.dead.clear();
+    cluster.ids = ["a", "b", "c"];
+    const { discoveries } = cluster;
+    cluster.changed();
+    await cluster.discovered(discoveries);
+    await append();
+    assert.deepEqual(cluster.taken(), ["a Append"]);
   });
 
   test("abandons calls to a silent leader when the other nodes declare it dead", async () => {

@@ -41,6 +41,8 @@ const resolveAgainMs = 10_000;
 const resolveSoonMs = 1_000;
 /** Timeout for checking a node that is no longer listed. Shorter than `checkMaxMs`. */
 const unlistedCheckMaxMs = 3_000;
+/** How long the client keeps trying a node that is down and no longer listed. */
+const unlistedMaxAgeMs = 600_000;
 /** The delay between checks of an address starts at one second, and doubles up to this limit. */
 const checkAgainMaxMs = 60_000;
 /**
@@ -73,6 +75,8 @@ class Node implements ReachableNode {
   readonly calls = new Set<AbortController>();
   failedChecks = 0;
   checkAtMs = 0;
+  /** From this time on, the node is forgotten if it is down. 0 while the resolver lists it. */
+  forgetAtMs = 0;
 
   constructor(url: string, transport: Transport, isConfigured: boolean) {
     this.url = url;
@@ -356,15 +360,21 @@ export class ClusterTransport implements Transport {
   async #updateNodes(found: readonly FoundNode[]): Promise<void> {
     const listed = new Map(found.slice(0, nodesMax).map((node) => [trimmed(node.url), node]));
     for (const [url, node] of this.#nodes) {
-      const { found } = node;
-      if (found !== undefined && !listed.has(url)) {
+      if (node.found === undefined || listed.has(url)) {
+        if (node.forgetAtMs) node.checkAtMs = node.forgetAtMs = 0;
+        node.found = listed.get(url);
+        continue;
+      }
+      // Keep an unlisted node for a while: it may be restarting, or be partitioned from the node that sent the list. If
+      // all listed nodes fail, it is the only way back to the cluster.
+      node.forgetAtMs ||= Date.now() + unlistedMaxAgeMs;
+      const isStale = Date.now() > node.forgetAtMs || this.#nodes.size > nodesMax;
+      if (isStale && !node.isUp && !node.isConfigured) this.#nodes.delete(url);
+      else {
         node.isUp = false;
         node.checkAtMs = 0;
-        // Check the missing node before removing it: it may just be partitioned from the node that sent the list.
-        void this.#check(node, unlistedCheckMaxMs).then(() => {
-          if (!node.isUp && !node.isConfigured && node.found === found) this.#nodes.delete(url);
-        });
-      } else node.found = listed.get(url);
+        void this.#check(node, unlistedCheckMaxMs);
+      }
     }
     for (const [url, node] of listed) {
       if (!this.#nodes.has(url) && this.#options.mayCall(url)) this.#add(url, false).found = node;

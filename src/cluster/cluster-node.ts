@@ -78,7 +78,10 @@ export interface ClusterNodeOptions {
   readonly tls?: { readonly files: TlsFiles; readonly isRequired: boolean } | undefined;
   /** Whether the access policy blocks a certificate, by its serial number. */
   readonly isBlocked: (serialNumber: string) => boolean;
-  /** Returns, for each subject, the caller with the latest token expiry that this node has seen. */
+  /**
+   * For each subject (a client's name), returns the identity from that client's token. If this node has seen several
+   * tokens of the client, it uses the one that expires last.
+   */
   readonly latestCallers: (subjects: readonly string[]) => readonly Caller[];
   readonly logger: Logger;
   /** Undefined if tracing is off. */
@@ -445,7 +448,8 @@ export class ClusterNode {
       if (!g || !log || !g.log.voters.some((voter) => nodes.includes(nodeOf(voter)))) return [];
       const { term, end: endIndex } = g.log.last;
       const { offset: endOffset } = log.durableEnd;
-      // Only a voter can tell whether there is a leader: a non-voter may be following a replica that has none.
+      // Only a voter can tell whether there is a leader. A non-voter may be fetching from another follower, even when
+      // that follower has no leader.
       const hasLeader = g.log.voters.includes(g.self) && leaderOf(g) !== undefined;
       return [{ group: id, replica: g.self, voters: g.log.voters, term, endIndex, endOffset, isLed: hasLeader }];
     });
@@ -475,8 +479,8 @@ export class ClusterNode {
   }
 
   /**
-   * Asks every other node for the caller with the latest token expiry that it has seen for each subject.
-   * Never rejects.
+   * Asks the other nodes about these clients' tokens, to learn whether a client has renewed its token elsewhere. For
+   * each subject (a client's name), a node returns the identity from the token that expires last. Never rejects.
    */
   async latestCallers(subjects: readonly string[]): Promise<readonly Caller[]> {
     const others = (this.#membership?.members() ?? []).filter((member) => !member.isSelf && mayBeUp(member));

@@ -97,8 +97,9 @@ function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: Copie
 }
 
 /**
- * Whether all reported copies are new replicas that found nothing to copy from. Their logs list outdated voters,
- * on nodes that the stream has since left. So the current voters must be on nodes that don't respond.
+ * Whether every reported copy is a new replica that found no other replica to fetch the log from. Its list of voters
+ * is then outdated: it names replicas that the stream no longer has. None of the current voters was reported, so they
+ * must be on nodes that don't respond.
  */
 function isStranded({ nodes }: StoredStream, copies: readonly StreamCopy[], voters: readonly ReplicaId[]): boolean {
   if (copies.some(({ replica, voters: own }) => own.includes(replica))) return false;

@@ -71,8 +71,8 @@ export class PeerHealthCache {
 /**
  * Whether a node with this health can take leadership. A starting node can't. Nor can a stopping node, which has just
  * handed its leadership over, or a node with a full disk, which would reject appends.
- * @param health Undefined if the node didn't answer in time. Such a node can still lead: callers ask only about
- *   nodes that are fetching from the leader, so it is slow, not down.
+ * @param health Undefined if the node didn't answer in time. Such a node can still lead, because it is slow, not down:
+ *   this function is called only for nodes that are fetching from the leader.
  */
 export function canLead(health: ServerHealth | undefined): boolean {
   if (health === undefined || health.kind === "serving") return true;

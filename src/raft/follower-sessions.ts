@@ -219,7 +219,7 @@ export class FollowerSessions {
     const { group } = message;
     const isOpen = this.#node.inGroup(group, (found) => stepFollowerMessage(found, message, hello.from, this.#node));
     if (isOpen || message.kind !== "fetch") return;
-    // rule tell-of-deletion: `notYet`: the group may still open here. `gone`: it was deleted, or is placed elsewhere
+    // rule tell-of-deletion: send `gone` if the group was deleted or is placed elsewhere, `notYet` if it may open later
     this.#queue(session, { kind: this.#node.isGone(group) ? "gone" : "notYet", group });
   }
 
@@ -273,7 +273,7 @@ class FlowControl {
   readonly #busy = new Set<number>();
   #isBusyNext = false;
 
-  /** @param maxBytes No read starts at or above this limit. Reads in progress may exceed it. */
+  /** @param maxBytes While this many bytes are in flight, no new read starts. Reads in progress may exceed this. */
   constructor(maxBytes: number) {
     this.#maxBytes = maxBytes;
   }

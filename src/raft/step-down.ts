@@ -64,7 +64,7 @@ export function stop(g: Group, why: RaftEvent, context: StepContext): void {
   g.role = { kind: "stopped", why };
 }
 
-/** Ends the current fetch, and tells the upstream. */
+/** Ends this replica's fetch (its open request for batches), and tells the node it was fetching from (its upstream). */
 export function unfetch(g: Group, context: StepContext): void {
   const { role, group, term } = g;
   if ((role.kind !== "follower" && role.kind !== "prospective") || !role.upstream) return;

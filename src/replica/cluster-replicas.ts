@@ -140,8 +140,8 @@ export class ClusterReplicas implements Replicas {
   create(log: NewLog, machine: GroupMachine): { replica: Replica; made: Promise<void> } {
     const { folder, driver } = this.#options;
     const { log: created, made } = folder.create(newGroup(log));
-    // The new log counts as complete only if the stream itself is new. A stream that was moved here, or created while
-    // this node was down, may have records on other nodes.
+    // The new log has nothing to catch up on (it is complete) only if the stream itself is new. A stream that was moved
+    // here, or created while this node was down, may have records on other nodes.
     const isComplete = created.generation === 0 && this.#isFirstVoter(log.creation) && this.#isCatalogueKnown();
     const state = decodeCheckpoint(createdStateBytes(log.creation));
     const { group, replica } = this.#add(created, machine, { created: state, isComplete });
@@ -258,10 +258,10 @@ export class ClusterReplicas implements Replicas {
   }
 
   /**
-   * Whether the local log has only batch 0, and exists only to preserve the replica's generation. That is the case if
-   * the stream moved away from this node, or the log is being rebuilt. Batch 0 lists only the stream's initial voters,
-   * and this replica, being of a later generation, is not one of them. So the replica stays out of replication until
-   * the stream is known to be placed on this node.
+   * Whether the local log is an empty replacement that must stay out of replication. A log is replaced when its stream
+   * moves away from this node, or when it is rebuilt. The replacement stores the generation, a counter in the replica
+   * id, so that no id is reused. Its only batch is the initial checkpoint, which lists the stream's initial voters, and
+   * the new id is not among them. So the replica stays out until the stream is known to be placed on this node.
    */
   #isPlaceholder({ id, nodes }: Pick<StoredStream, "id" | "nodes">): boolean {
     const log = this.#options.folder.log(id);
@@ -336,8 +336,8 @@ export class ClusterReplicas implements Replicas {
   }
 
   /**
-   * Tells the core the group number below which a missing group counts as deleted. That number is never above a group
-   * that is still being opened.
+   * Sends the Raft core a bound: a group that has a lower number and isn't open here was deleted, or is placed
+   * elsewhere. The bound is lowered if necessary, so that no group that is still being opened falls below it.
    */
   #reportKnown(): void {
     let below = this.#known;

@@ -1,5 +1,6 @@
 /**
- * The hot path of `tailrace read`: prints records that have nothing but a value, as nearly all lines do.
+ * The hot path of `tailrace read`: prints records that have only a value, and no key, headers or time. Nearly all
+ * records that were appended as lines of text are like that.
  * @module
  */
 import { recordsTag } from "../../base/records.ts";

@@ -106,7 +106,7 @@ export class EnvelopedBody implements MessageBody {
 /**
  * The length of the message whose prefix is at the beginning of `start`.
  * @param start At least the whole prefix.
- * @param endFlag Flags that are allowed besides 0.
+ * @param endFlag The flags byte that marks the end of a streaming body. Apart from this value, only 0 is accepted.
  * @throws {TailraceError | ConnectError} The message is too large, or compressed.
  */
 export function messageLength(start: Uint8Array, maxBytes: number, endFlag = 0): number {

@@ -18,11 +18,12 @@ interface Times {
   heal(ms: number, work: () => void): void;
 }
 
-/** A replica's term and vote at the time its disk was copied. */
+/** A replica's term, vote and voters at the time its disk was copied. */
 interface Promised {
   readonly self: ReplicaId;
   readonly term: number;
   readonly votedFor: string | null;
+  readonly voters: readonly ReplicaId[];
 }
 
 /** Whether a node may lose its disk: each group has a leader on another node, and a majority without this node. */
@@ -96,7 +97,7 @@ function promisesOf({ groups }: World, node: SimNode): Map<number, Promised> | u
     const g = node.group(group);
     const vote = node.process?.folder.log(group)?.vote;
     if (!g || g.pendingSaves > 0 || vote?.term !== g.term || g.role.kind !== "follower") return undefined;
-    promised.set(group, { self: g.self, term: g.term, votedFor: g.votedFor });
+    promised.set(group, { self: g.self, term: g.term, votedFor: g.votedFor, voters: [...g.log.voters] });
   }
   return promised;
 }
@@ -122,12 +123,13 @@ function othersHold(
 ): boolean {
   return [...groups.keys()].every((group) => {
     const leader = leaderOf(nodes, group);
-    const term = promised.get(group)?.term;
+    const { term, voters: oldVoters = [] } = promised.get(group) ?? {};
     if (!leader || leader.term !== term || !leader.log.votersAreCommitted) return false;
     if ([...leader.pendingFetches.values()].some((pending) => pending.node === node.id)) return false;
     const self = leader.log.voters.find((voter) => nodeOf(voter) === node.id);
     const needed = Math.max(invariants.committedEnd(group), self ? invariants.promisesOf(group).durableEnd(self) : 0);
-    return leader.log.voters.every((voter) => {
+    // The copy brings back its own list of voters. It could form a majority with a voter that was removed since.
+    return [...leader.log.voters, ...oldVoters.filter((voter) => nodeOf(voter) !== node.id)].every((voter) => {
       if (voter === self) return true;
       const g = groupAt(nodes, nodeOf(voter), group);
       return g?.self === voter && g.term === term && g.log.durable >= needed;

@@ -16,6 +16,7 @@ import {
   journal,
   kibibyte,
   labels,
+  type Machine,
   nothingSurvives,
   watch,
 } from "./support/machine.ts";
@@ -159,11 +160,7 @@ describe("corruption of the journal", () => {
   execution(
     "a truncated journal file fails the start",
     async (machine, sizeBytes) => {
-      const { folder, disk } = await machine.open();
-      disk.hold(calls("write", `${dataFolder}/groups/`));
-      watch(busy(machine.logOf(folder, 2), 120).done);
-      await machine.until("the journal is full", () => folder.metrics.ringWaits > 0);
-      machine.kill();
+      await killWithFullJournal(machine);
       const process = machine.disk.attach();
       const newest = await process.open(journal(2), { create: false });
       await newest?.truncate(sizeBytes);
@@ -201,11 +198,7 @@ describe("corruption of the journal", () => {
   });
 
   execution("a journal file with a corrupt beginning fails the start", async (machine) => {
-    const { folder, disk } = await machine.open();
-    disk.hold(calls("write", `${dataFolder}/groups/`));
-    watch(busy(machine.logOf(folder, 2), 120).done);
-    await machine.until("the journal is full", () => folder.metrics.ringWaits > 0);
-    machine.kill();
+    await killWithFullJournal(machine);
     for (const slot of [0, 1, 2]) {
       await flip(machine, journal(slot), frameHeader.numberAt);
       await assert.rejects(machine.open(), isStartupError(/^The journal is corrupt: .* (missing|valid)$/));
@@ -217,11 +210,7 @@ describe("corruption of the journal", () => {
   execution(
     "a journal file that has lost all its content fails the start",
     async (machine, slot) => {
-      const { folder, disk } = await machine.open();
-      disk.hold(calls("write", `${dataFolder}/groups/`));
-      watch(busy(machine.logOf(folder, 2), 120).done);
-      await machine.until("the journal is full", () => folder.metrics.ringWaits > 0);
-      machine.kill();
+      await killWithFullJournal(machine);
       const process = machine.disk.attach();
       const file = await process.open(journal(slot), { create: false });
       await file?.write([new Uint8Array(64 * kibibyte)], 0);
@@ -244,3 +233,12 @@ describe("corruption of the journal", () => {
     await assert.rejects(machine.open(), isStartupError(/^The journal is corrupt: .*it holds no valid frame/));
   });
 });
+
+/** Blocks all flushes, so that every journal file stays in use, and kills the process when the journal is full. */
+async function killWithFullJournal(machine: Machine): Promise<void> {
+  const { folder, disk } = await machine.open();
+  disk.hold(calls("write", `${dataFolder}/groups/`));
+  watch(busy(machine.logOf(folder, 2), 120).done);
+  await machine.until("the journal is full", () => folder.metrics.ringWaits > 0);
+  machine.kill();
+}

@@ -1,4 +1,5 @@
 # Recording and alert rules for Prometheus. docs/runbook.md has an entry for each alert.
+# Edit this file in deploy/helm/tailrace/. "npm run generate" copies it to deploy/observability/.
 #
 # - The nodes of one cluster are the targets that share the labels "job" and, if there is one, "namespace".
 # - One cause fires one alert: each "unless" suppresses a symptom while another alert reports its cause.

@@ -74,3 +74,11 @@ test("nodes have certificates, and the platform's proxy passes TLS on to their a
     [[443, undefined]],
   );
 });
+
+test("deploy/ has no symlink, which a copy of the chart would break and npm would omit", () => {
+  const entries = fs.readdirSync(new URL("../../deploy", import.meta.url), { recursive: true, withFileTypes: true });
+  assert.deepEqual(
+    entries.filter((entry) => entry.isSymbolicLink()).map((entry) => entry.name),
+    [],
+  );
+});

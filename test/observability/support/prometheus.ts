@@ -10,7 +10,7 @@ import { parse } from "yaml";
 import { ServerProcess } from "../../support/node-process.ts";
 import { unless } from "../../support/skip.ts";
 
-export const rulesFile = fileURLToPath(new URL("../../../deploy/observability/rules.yaml", import.meta.url));
+export const rulesFile = fileURLToPath(new URL("../../../deploy/helm/tailrace/rules.yaml", import.meta.url));
 
 export const needsPrometheus = unless(spawnSync("promtool", ["--version"]).status === 0, "Prometheus is not installed");
 

@@ -7,6 +7,7 @@ import { join, relative } from "node:path";
 import { root, run } from "./run.mjs";
 
 const generatedFolder = join("src", "wire", "gen");
+const generatedFiles = ["docs/client-reference.md", "docs/settings.md", "deploy/observability/rules.yaml"];
 
 /** `findProblems` resolves with a description of the problems, or with an empty string. */
 export const staticChecks = [
@@ -30,6 +31,7 @@ async function generatedIsStale() {
       tool("buf", ["generate", "--output", folder]),
       tool("node", [join("scripts", "reference.mjs"), folder]),
       tool("bun", [join("scripts", "settings-page.ts"), folder]),
+      tool("node", [join("scripts", "alert-rules.mjs"), folder]),
     ]);
     if (problems.join("") !== "") return problems.join("\n");
     const [fresh, committed] = await Promise.all([generatedBelow(folder), generatedBelow(root)]);
@@ -49,7 +51,7 @@ async function generatedIsStale() {
 async function generatedBelow(folder) {
   const entries = await readdir(join(folder, generatedFolder), { recursive: true, withFileTypes: true });
   const code = entries.filter((entry) => entry.isFile()).map((entry) => join(entry.parentPath, entry.name));
-  const files = [...code, join(folder, "docs", "client-reference.md"), join(folder, "docs", "settings.md")];
+  const files = [...code, ...generatedFiles.map((file) => join(folder, file))];
   const texts = files.map(async (file) => [relative(folder, file), await readFile(file, "utf8")]);
   return new Map(await Promise.all(texts));
 }

@@ -6,13 +6,11 @@
 // Provides the types for `await using` to projects whose own `lib` setting lacks them.
 /// <reference lib="esnext.disposable" preserve="true" />
 
-import * as fs from "node:fs";
 import * as path from "node:path";
 import type { Hono } from "hono";
 import { type Logger, pino } from "pino";
 import { Registry } from "prom-client";
 import type { JwtSettings } from "./access/jwt.ts";
-import { noPolicy, parsePolicy } from "./access/policy.ts";
 import { present } from "./base/assert.ts";
 import type { ClusterOptions } from "./base/cluster-options.ts";
 import { diskAdvice, freeSpaceReserve } from "./base/disk-advice.ts";
@@ -50,6 +48,7 @@ import { type AuditAppend, AuditStream } from "./server/audit/audit-stream.ts";
 import { NodeSecurity } from "./server/auth/node-security.ts";
 import { OpenCalls } from "./server/auth/open-calls.ts";
 import { Permissions } from "./server/auth/permissions.ts";
+import { PolicyWatch } from "./server/auth/policy-watch.ts";
 import type { ServedStream } from "./server/forward/served-stream.ts";
 import type { DebugContext } from "./server/handlers/debug.ts";
 import { registerConsumerMetrics } from "./server/metrics/consumer-metrics.ts";
@@ -213,9 +212,9 @@ async function startNode(
     certificates: options.tls?.ca !== undefined,
     tokens: tokens !== undefined,
   });
-  permissions.isStarting = true;
+  const isSecured = options.tls?.ca !== undefined || tokens !== undefined || peerTls !== undefined;
+  const policy = new PolicyWatch({ dataFolder, isSecured, permissions, clock: systemClock, logger });
   const openCalls = new OpenCalls(systemClock, permissions);
-  const policyMarker = path.join(dataFolder, "policy");
   const audit = openAudit(logger, registry, () => folder?.nodeId ?? "");
   const health = () => {
     const own = healthOf(state, folder, isStopping, streams && nearLimit(streams, limits));
@@ -234,9 +233,6 @@ async function startNode(
     settings: listen ? (options.api ?? {}) : { ...options.api, corsOrigins: options.api?.corsOrigins ?? [] },
     tls,
     tokens,
-    // Expect a policy if the node had one before, or if it may get one from its cluster. The latter requires that the
-    // peer ports use certificates.
-    expectsPolicy: fs.existsSync(policyMarker) || peerTls !== undefined,
     permissions,
     openCalls,
     proxies,
@@ -317,6 +313,7 @@ async function startNode(
       onCorruption: (id, why) => logCorruption(logger, streams, id, why),
     });
     tracer?.start(folder.nodeId);
+    if (cluster && folder.log(metaGroup) === undefined) await policy.joining();
     const logs = cluster ? await cluster.join(folder) : new StandaloneReplicas(folder, limits);
     streams = await openStreams({
       logs,
@@ -330,14 +327,7 @@ async function startNode(
       clusterId: () => systemRandom.bytes(16),
       nowMicros: systemClock.nowMicros,
     });
-    followPolicy(streams, permissions, logger, () => {
-      cluster?.endBlocked();
-      // At its next startup, the node finds this marker file, and rejects anonymous callers until it has read the
-      // policy.
-      fs.writeFile(policyMarker, "", (error) => {
-        if (error) logger.warn({ err: error }, `Cannot write ${policyMarker}`);
-      });
-    });
+    policy.follow(streams, () => cluster?.endBlocked());
     keepHeapDense(streams);
     security.policyKnown();
     const checkPeerPort = () => {
@@ -349,9 +339,11 @@ async function startNode(
     // A node that joins a cluster gets the policy from that cluster, so check again.
     checkPeerPort();
     served = routed ?? streams;
+    void policy.confirm(routed && (() => routed.caughtUp()));
     audit.begin(routed ? (...entries) => routed.appendToAudit(...entries) : localAuditAppend(streams));
   } catch (error) {
     state = { kind: "failed", why: "the node could not start" };
+    policy.stop();
     security.close();
     credentials.close();
     await api.close();
@@ -386,8 +378,11 @@ async function startNode(
     cluster?.view() ?? new StandaloneCluster({ id: folder.nodeId, clusterId, apiUrl: url, version, streams, health });
   const missingCluster = cluster ? undefined : whyNotStandalone(folder);
   if (missingCluster !== undefined) logger.error(`Appends and linearizable reads are rejected: ${missingCluster}`);
-  const notReadyFor = () => (isStopping ? "the node is stopping" : (missingCluster ?? cluster?.notReadyFor));
-  permissions.isStarting = false;
+  const notReadyFor = () => {
+    if (isStopping) return "the node is stopping";
+    const behind = permissions.knowledge === "current" ? undefined : "the node is catching up with the catalogue";
+    return missingCluster ?? cluster?.notReadyFor ?? behind;
+  };
   const degradedFor = () => {
     const own = healthOf(state, folder, false, nearLimit(streams, limits));
     return own.kind === "degraded" ? own.why : undefined;
@@ -398,7 +393,7 @@ async function startNode(
   // A node that belongs to a cluster but was started standalone never becomes ready.
   const ready =
     missingCluster === undefined
-      ? (cluster?.ready ?? Promise.resolve()).then(() => security.checkAdministrators(view))
+      ? Promise.all([cluster?.ready, policy.current]).then(() => security.checkAdministrators(view))
       : new Promise<void>(() => {});
   const failed = Promise.race([
     folder.failed.then((error) => {
@@ -426,6 +421,7 @@ async function startNode(
     diskWatch.stop();
     stopMeasuring();
     journalCheck?.cancel();
+    policy.stop();
     security.close();
     credentials.close();
     const graceMs = options.shutdownGraceMs ?? 25_000;
@@ -532,25 +528,6 @@ function keepHeapDense(streams: LocalStreams): void {
   streams.onChange((events) => {
     for (const { kind } of events) if (kind === "created") created();
   });
-}
-
-/** Enforces the catalogue's access policy, now and after each change. */
-function followPolicy(streams: LocalStreams, permissions: Permissions, logger: Logger, changed: () => void): void {
-  let version = 0;
-  const enforce = () => {
-    const { policy } = streams;
-    if (policy === undefined || policy.version === version) return;
-    version = policy.version;
-    try {
-      permissions.use(parsePolicy(policy.text));
-    } catch (error) {
-      permissions.use(noPolicy);
-      logger.error({ err: error, version }, "This node can't read the access policy: it serves only administrators");
-    }
-    changed();
-  };
-  enforce();
-  streams.onChange(enforce);
 }
 
 /** How long a node that failed to start may take to announce that it is leaving. */

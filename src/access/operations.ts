@@ -15,6 +15,9 @@ export type Operation = StreamOperation | ClusterOperation;
 
 export const operations: readonly Operation[] = [...streamOperations, ...clusterOperations];
 
+/** Operations that change no stream. */
+export const readingOperations: readonly Operation[] = ["read", "observe"];
+
 export function isClusterOperation(operation: Operation): operation is ClusterOperation {
   return (clusterOperations as readonly Operation[]).includes(operation);
 }

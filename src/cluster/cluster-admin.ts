@@ -117,11 +117,13 @@ export class ClusterAdmin implements ClusterChanges {
     const context = this.#context;
     const leader = leaderOf(context.meta(what));
     const { self } = context;
+    client.authorize?.();
     if (leader === self) return await local();
     if (client.routing === "forwarded") throw notLeader(leader);
     const voters = context.voters().filter((node) => context.isUp(node));
     const candidates = [...new Set([...(leader === undefined ? [] : [leader]), ...voters])];
     for (const node of candidates.filter((candidate) => candidate !== self)) {
+      client.authorize?.();
       try {
         const { address, identity, trace, remainingMs } = client;
         return await remote(this.#at(node), { address, identity, trace, remainingMs, routing: "forwarded" });

@@ -82,6 +82,14 @@ export class Catalogue {
     return last?.kind === "chosen" ? last : this.chosen;
   }
 
+  /** Like `policy`, but including uncommitted changes. */
+  get lastPolicy(): StoredPolicy | undefined {
+    let last = this.policy;
+    for (const { change } of this.#uncommitted)
+      if (change?.kind === "policySet") last = policyAfter(last, change.policy);
+    return last;
+  }
+
   /** Adds a change that is not committed yet. */
   add(change: ReadChange): void {
     this.#uncommitted.push(change);
@@ -146,8 +154,7 @@ export class Catalogue {
         this.chosen = { added: change.added, removed: change.removed, lostDisks: change.lostDisks };
         return [];
       case "policySet":
-        // Of two concurrent changes, the first wins, because the second was made without knowledge of the first.
-        if (change.policy.version === (this.policy?.version ?? 0) + 1) this.policy = change.policy;
+        this.policy = policyAfter(this.policy, change.policy);
         return [];
       case "tokenCreated": {
         const { token } = change;
@@ -181,6 +188,11 @@ export class Catalogue {
     this.streamBytes += bytesOf(stream) - bytesOf(before);
     return [{ kind: "changed", stream }];
   }
+}
+
+/** Of two concurrent changes, the first wins, because the second was made without knowledge of the first. */
+function policyAfter(before: StoredPolicy | undefined, set: StoredPolicy): StoredPolicy | undefined {
+  return set.version === (before?.version ?? 0) + 1 ? set : before;
 }
 
 function requireKnown({ change, ...position }: ReadChange): PositionedChange {

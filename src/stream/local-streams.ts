@@ -210,6 +210,11 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     return this.#meta.catalogue.policy;
   }
 
+  /** The newest access policy in this node's log, whether or not it is known to be committed. */
+  get lastPolicy(): StoredPolicy | undefined {
+    return this.#meta.catalogue.lastPolicy;
+  }
+
   /**
    * Replaces the access policy.
    * @throws {TailraceError} `policy_changed`: the new version is not the next one.

@@ -27,7 +27,7 @@ export interface FirstStart {
 
 /** Receives the changes of the catalogue. */
 export interface MetaListener {
-  /** Changes were committed, in this order. */
+  /** Changes were committed, in this order. Also called, without events, when `lastPolicy` may have changed. */
   changed(events: readonly CatalogueEvent[]): void;
   /** The catalogue can't be read now, because the process is out of file handles. Call `retry` after a delay. */
   delayed(retry: () => void): void;
@@ -172,11 +172,14 @@ class MetaMachine implements GroupMachine {
 
   apply({ kind, index, appendTimeMicros }: BatchHeader, payload: Uint8Array): void {
     if (kind !== BatchKind.records) return;
-    this.catalogue.add({ change: decodeMetaChange(payload), index, micros: appendTimeMicros });
+    const change = decodeMetaChange(payload);
+    this.catalogue.add({ change, index, micros: appendTimeMicros });
+    if (change?.kind === "policySet") this.listener?.changed([]);
   }
 
   truncate(index: number): void {
     this.catalogue.truncate(index);
+    this.listener?.changed([]);
   }
 
   committed(index: number): void {

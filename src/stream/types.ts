@@ -235,6 +235,8 @@ export interface Client {
   readonly routing?: Routing;
   /** Time left until the request's deadline. */
   readonly remainingMs?: number | undefined;
+  /** Throws if the client may no longer make the request. Called before each attempt to carry it out. */
+  authorize?(): void;
 }
 
 /** All streams of a node. System streams can only be read. */

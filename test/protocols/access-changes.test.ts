@@ -337,7 +337,7 @@ async function assertStillOpen(tail: OpenCall, at: TestNode = node): Promise<voi
 
 test("a node that may not know the policy yet tells callers to try again", { timeout: 30_000 }, async () => {
   node.permissions.use({ roles: new Map(), rules: [] });
-  node.permissions.isStarting = true;
+  node.permissions.know("none");
   const read = { method: "GET", path: "/v1/streams/kept/records" };
   for (const credential of [await known.certificate("a"), known.none]) {
     const { status, body } = await ask(node.url, read, credential);
@@ -349,7 +349,7 @@ test("a node that may not know the policy yet tells callers to try again", { tim
     assert.match((await ask(node.url, read, credential)).body, /the node cannot join its cluster/);
   }
   node.permissions.isOnCopy = false;
-  node.permissions.isStarting = false;
+  node.permissions.know("current");
   assert.equal((await ask(node.url, read, await known.certificate("a"))).status, 403);
 });
 

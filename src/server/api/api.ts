@@ -73,8 +73,6 @@ export interface ApiOptions {
   readonly openCalls?: OpenCalls;
   /** If absent, the node accepts no JWTs. */
   readonly tokens?: JwtVerifier | undefined;
-  /** Whether the node may have a stored access policy, which is unknown until startup has loaded it. Default: false. */
-  readonly expectsPolicy?: boolean;
   /** If absent, calls are not audited. */
   readonly audit?: AuditLog;
   /** If absent, tracing is off. */
@@ -145,7 +143,6 @@ export function createApi(options: ApiOptions): Api {
     clock,
     acceptsCertificates: options.tls?.files.keys.ca !== undefined,
     tokens: options.tokens,
-    expectsPolicy: options.expectsPolicy,
     permissions,
     openCalls,
   });

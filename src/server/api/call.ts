@@ -1,4 +1,5 @@
 import type { ConnectError } from "@connectrpc/connect";
+import { type Operation, readingOperations } from "../../access/operations.ts";
 import { clientOf } from "../../access/subject.ts";
 import type { Span, TracedRequest } from "../../base/trace.ts";
 import { parseTraceparent } from "../../base/traceparent.ts";
@@ -7,6 +8,7 @@ import type { Exchange } from "../../http/exchange.ts";
 import type { Client, Routing } from "../../stream/types.ts";
 import { type Caller, encodeCaller } from "../auth/caller.ts";
 import { networkOf } from "../auth/client-address.ts";
+import type { OpenCalls } from "../auth/open-calls.ts";
 import type { ApiContext } from "./context.ts";
 import { CallEndedError, type ErrorContext } from "./errors.ts";
 
@@ -35,6 +37,16 @@ export const forwardedSampledHeader = "tailrace-forwarded-sampled";
 /** A `traceparent` or `tracestate` header is forwarded only if its value matches this pattern. */
 const traceValue = /^[\x20-\x7e]{1,512}$/;
 
+/** A permission that a call relies on. */
+interface Need {
+  readonly operation: Operation;
+  readonly stream: string | undefined;
+  /** The action to name in an error, if it differs from the operation. */
+  readonly verb?: string | undefined;
+  /** The value of `Permissions.changes` at the last check. */
+  checkedAt: number;
+}
+
 /** One call of a client, from its first byte to its response. */
 export class Call implements Client {
   /** Identifies the call in its error and in the log. */
@@ -54,6 +66,10 @@ export class Call implements Client {
   failure: ConnectError | undefined;
   /** Set if the call is traced. */
   span: Span | undefined;
+  readonly needs: Need[] = [];
+  /** Whether `OpenCalls` ends the call as soon as its caller loses a permission. */
+  isFollowed = false;
+  readonly #guard: Pick<OpenCalls, "requireCaller"> | undefined;
   #routing: Routing;
   readonly exchange: Exchange;
   #caller: Caller | undefined;
@@ -62,7 +78,8 @@ export class Call implements Client {
   #deadline: Timer | undefined;
   #leftMs: (() => number) | undefined;
 
-  constructor(id: string, rpc: string, exchange: Exchange, caller?: Caller) {
+  constructor(id: string, rpc: string, exchange: Exchange, caller?: Caller, guard?: Pick<OpenCalls, "requireCaller">) {
+    this.#guard = guard;
     this.id = id;
     this.rpc = rpc;
     this.exchange = exchange;
@@ -78,6 +95,14 @@ export class Call implements Client {
   /** Replaces the caller after the client has presented a newer credential for the same subject. */
   renew(caller: Caller): void {
     this.#caller = caller;
+  }
+
+  /**
+   * Checks the caller and its permissions again. A call that has waited does this before it changes or reveals anything.
+   * @throws {TailraceError} `denied`, `unauthenticated` or `not_ready`.
+   */
+  authorize(): void {
+    this.#guard?.requireCaller(this);
   }
 
   /** The context for errors of this call. */
@@ -185,14 +210,22 @@ export class Call implements Client {
     return this.#deadline === undefined && this.#ended === undefined ? work : this.race(work);
   }
 
-  /** Resolves with the outcome of `work`, unless the call ends first. */
+  /**
+   * Resolves with the outcome of `work`, unless the call ends first. A call that only reads is then authorized again.
+   * Other calls are not, because `work` may have made their change.
+   */
   race<T>(work: Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       const stop = this.onEnd(reject);
       work.then(
         (value) => {
           stop();
-          resolve(value);
+          try {
+            if (this.#onlyReads) this.authorize();
+            resolve(value);
+          } catch (error) {
+            reject(error);
+          }
         },
         (error: unknown) => {
           stop();
@@ -201,11 +234,16 @@ export class Call implements Client {
       );
     });
   }
+
+  get #onlyReads(): boolean {
+    const { needs, isFollowed } = this;
+    return !isFollowed && needs.length > 0 && needs.every(({ operation }) => readingOperations.includes(operation));
+  }
 }
 
 /** Begins the call for an admitted request. A stopping node waits for the call until its HTTP exchange is closed. */
 export function beginCall(api: ApiContext, rpc: string, exchange: Exchange): Call {
-  const call = new Call(api.nextCallId(exchange), rpc, exchange, api.callers.of(exchange));
+  const call = new Call(api.nextCallId(exchange), rpc, exchange, api.callers.of(exchange), api.openCalls);
   api.reports.begin(call);
   api.drain.enter();
   exchange.whenClosed((isComplete) => {

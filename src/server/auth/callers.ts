@@ -30,12 +30,7 @@ export interface CallersOptions {
   readonly acceptsCertificates: boolean;
   /** If absent, the node accepts only the cluster's access tokens. */
   readonly tokens?: JwtVerifier | undefined;
-  /**
-   * If true, the node assumes during startup that an access policy exists, even before it has loaded one. Default:
-   * false.
-   */
-  readonly expectsPolicy?: boolean | undefined;
-  readonly permissions: Pick<Permissions, "hasPolicy" | "servesAnonymous" | "isStarting" | "isOnCopy" | "whyBlocked">;
+  readonly permissions: Pick<Permissions, "hasPolicy" | "servesAnonymous" | "knowledge" | "isOnCopy" | "whyBlocked">;
   readonly openCalls: Pick<OpenCalls, "renewals" | "accessTokens">;
 }
 
@@ -59,8 +54,8 @@ export class Callers {
 
   /** Whether the node is open: it can't authenticate callers and has no policy, so it allows everything. */
   get isOpen(): boolean {
-    const { acceptsCertificates, tokens, permissions, expectsPolicy } = this.#options;
-    const hasPolicy = permissions.hasPolicy || (expectsPolicy === true && permissions.isStarting);
+    const { acceptsCertificates, tokens, permissions } = this.#options;
+    const hasPolicy = permissions.hasPolicy || permissions.knowledge === "none";
     return !acceptsCertificates && tokens === undefined && !hasPolicy;
   }
 
@@ -88,7 +83,8 @@ export class Callers {
       const { certificate, isForwarded } = request;
       // Close the connection if its certificate was rejected, because the client can present a renewed certificate only
       // on a new connection.
-      if (certificate !== undefined && !isForwarded && authorizationOf(request) === undefined)
+      const isFinal = !(error instanceof TailraceError && error.reason === "not_ready");
+      if (isFinal && certificate !== undefined && !isForwarded && authorizationOf(request) === undefined)
         request.closeConnection?.();
       reject(error);
     };
@@ -150,8 +146,8 @@ export class Callers {
         "Use a page of the node's origin and a current browser, or send the token in the authorization header",
       );
     }
-    const { isStarting, isOnCopy } = this.#options.permissions;
-    throw isStarting
+    const { knowledge, isOnCopy } = this.#options.permissions;
+    throw knowledge !== "current"
       ? policyUnknown(isOnCopy)
       : noCredential({ certificates: acceptsCertificates, tokens: tokens !== undefined });
   }
@@ -319,7 +315,10 @@ export function policyUnknown(isOnCopy: boolean): TailraceError {
         why: "the node cannot join its cluster",
         todo: "Call another node. This node's log gives the reason and the remedy",
       }
-    : { why: "the node is starting, and may not know the access policy yet", todo: "Try again in a moment" };
+    : {
+        why: "the node is starting or has found no leader, and may not know the access policy yet",
+        todo: "Try again in a moment, or call another node. If this persists, see the node's log",
+      };
   return new TailraceError("not_ready", { what: cannot, ...words }, { retryAfterMs });
 }
 

@@ -64,6 +64,7 @@ export class OpenCalls {
    * began.
    */
   follow(call: Call, operation: Operation, stream?: string): Promise<void> {
+    call.needs.push({ operation, stream, checkedAt: this.#permissions.changes });
     return this.#follow(call, () => this.#permissions.whyNot(call, operation, stream));
   }
 
@@ -80,6 +81,7 @@ export class OpenCalls {
   }
 
   async #follow(call: Call, whyNot: Use["whyNot"]): Promise<void> {
+    call.isFollowed = true;
     if (call.caller !== undefined && this.#hasExpired(call.caller)) {
       call.renew(await call.race(this.#latest(call.caller)));
     }
@@ -96,13 +98,22 @@ export class OpenCalls {
   }
 
   /**
-   * Checks the caller again once a request body has arrived, which can take a long time.
-   * @throws {TailraceError} The credential has expired, or was revoked or blocked, since the call began.
+   * Checks a call again after it has waited, for its body, a leader or anything else.
+   * @throws {TailraceError} Since the call began, its credential has expired, or was revoked or blocked, or the caller
+   * has lost a permission that the call needs.
    */
   requireCaller(call: Call): void {
+    const permissions = this.#permissions;
+    for (const need of call.needs) {
+      if (need.checkedAt === permissions.changes) continue;
+      const why = permissions.whyNot(call, need.operation, need.stream, need.verb);
+      if (why !== undefined) throw why;
+      need.checkedAt = permissions.changes;
+    }
     const { caller, exchange } = call;
     if (caller === undefined || exchange.isForwarded) return;
-    const why = this.#hasExpired(caller) ? expired() : (this.#whyRevoked(call) ?? this.#permissions.whyBlocked(caller));
+    const latest = (call.isFollowed && this.renewals.after(caller)) || caller;
+    const why = this.#hasExpired(latest) ? expired() : (this.#whyRevoked(call) ?? permissions.whyBlocked(caller));
     if (why !== undefined) throw why;
   }
 

@@ -6,7 +6,7 @@ import { Access, isWithin } from "../../access/access.ts";
 import type { Operation } from "../../access/operations.ts";
 import { noPolicy, operationsOf, type Policy } from "../../access/policy.ts";
 import { serialNumberOf, serialPrefix } from "../../access/serial-number.ts";
-import { anonymous, type Subject } from "../../access/subject.ts";
+import { anonymous, nodeItself, type Subject } from "../../access/subject.ts";
 import { TailraceError } from "../../base/errors.ts";
 import type { Call } from "../api/call.ts";
 import type { Caller } from "./caller.ts";
@@ -14,13 +14,24 @@ import { anonymousCaller, type CheckedCredentials, noCredential, policyUnknown }
 
 type Called = Pick<Call, "caller">;
 
+/**
+ * What a node knows of its cluster's policy. Until it is `current`, every denial is an error that clients retry.
+ * - `none`: there may be a policy that the node can't read yet. Nothing is allowed.
+ * - `stored`: the node has the last policy on its disk, but may have missed changes. Operators need the status of a
+ *   cluster that has no leader, so that policy decides who may `observe`. Everything else must wait.
+ * - `current`: the node has caught up with a leader, and follows its changes.
+ */
+export type PolicyKnowledge = "none" | "stored" | "current";
+
 export class Permissions {
   readonly checkedCredentials: CheckedCredentials;
-  /** True during startup. The node may not have the latest policy yet, so denials are reported as retryable. */
-  isStarting = false;
   /** True if the node doesn't join its cluster, because its data folder is a copy. */
   isOnCopy = false;
   #access = new Access(noPolicy);
+  /** A newer policy that is in the node's log, and not known to be committed. */
+  #pending: Access | undefined;
+  #knowledge: PolicyKnowledge = "current";
+  #changes = 0;
   #anonymousMay: readonly Operation[] | undefined;
   #namesAdministrators = false;
   /** Called after each change of the policy. */
@@ -28,6 +39,15 @@ export class Permissions {
 
   constructor(checked: CheckedCredentials = { certificates: true, tokens: true }) {
     this.checkedCredentials = checked;
+  }
+
+  get knowledge(): PolicyKnowledge {
+    return this.#knowledge;
+  }
+
+  /** Increases whenever a decision may have changed. */
+  get changes(): number {
+    return this.#changes;
   }
 
   /** Whether a policy has been set. */
@@ -57,8 +77,10 @@ export class Permissions {
 
   /** The error for a caller that the policy blocks, regardless of the operation. */
   whyBlocked({ subject }: Caller): TailraceError | undefined {
+    if (this.#knowledge === "none") return policyUnknown(this.isOnCopy);
     const entry = this.blockOf(subject);
     if (entry === undefined) return undefined;
+    if (this.#knowledge === "stored") return policyUnknown(this.isOnCopy);
     if (subject.name === anonymous.name) return noCredential(this.checkedCredentials);
     const who = entry.startsWith(serialPrefix)
       ? `the certificate with the serial number ${entry.slice(serialPrefix.length)}`
@@ -75,16 +97,57 @@ export class Permissions {
     return this.#access.blocksCertificate(serialNumberOf(serialNumber) ?? "");
   }
 
-  use(policy: Policy): void {
-    this.#access = new Access(policy);
-    this.#anonymousMay = operationsOf(anonymous.name, policy);
-    this.#namesAdministrators = policy.rules.some(({ allow }) => allow.includes("administer"));
+  /** @param policy Undefined if there is none. */
+  use(policy: Policy | undefined): void {
+    this.#access = new Access(policy ?? noPolicy);
+    this.#anonymousMay = policy && operationsOf(anonymous.name, policy);
+    this.#namesAdministrators = policy?.rules.some(({ allow }) => allow.includes("administer")) ?? false;
+    this.#changes++;
     this.onChange();
+  }
+
+  /**
+   * Sets or clears the pending policy. Calls that it would deny are told to try again: a leader that failed may have
+   * committed and acknowledged it.
+   */
+  expect(policy: Policy | undefined): void {
+    this.#pending = policy && new Access(policy);
+    this.#changes++;
+    // Open watches have left out the streams that it denied.
+    if (policy === undefined) this.onChange();
+  }
+
+  know(knowledge: PolicyKnowledge): void {
+    if (knowledge === this.#knowledge) return;
+    this.#knowledge = knowledge;
+    this.#changes++;
   }
 
   allows(call: Called, operation: Operation, stream?: string): boolean {
     const caller = this.#callerOf(call);
-    return caller === undefined || this.#access.decide(caller.subject, operation, stream);
+    if (caller !== undefined && !this.#access.decide(caller.subject, operation, stream)) return false;
+    return this.#isCertain(caller?.subject ?? anonymous, operation, stream);
+  }
+
+  /** Whether the node knows enough to carry out an operation that its policy allows. */
+  #isCertain(subject: Subject, operation: Operation, stream: string | undefined): boolean {
+    switch (this.#knowledge) {
+      case "none":
+        return false;
+      case "stored":
+        if (operation === "observe" || subject.name === nodeItself.name) return true;
+        return operation === "administer" && !this.hasPolicy;
+      case "current":
+        return this.#pending?.decide(subject, operation, stream) ?? true;
+    }
+  }
+
+  /**
+   * For a list that leaves out what the caller may not see. Otherwise it would be empty, with no sign of why.
+   * @throws {TailraceError} `not_ready`
+   */
+  requireCurrent(): void {
+    if (this.#knowledge !== "current") throw policyUnknown(this.isOnCopy);
   }
 
   /**
@@ -98,19 +161,22 @@ export class Permissions {
   }
 
   /**
+   * Checks a permission now, and again whenever the call has waited: see `Call.authorize`.
    * @param verb The action to name in the error, if it differs from the operation.
    * @throws {TailraceError} `denied`
    */
-  require(call: Called, operation: Operation, stream?: string, verb?: string): void {
+  require(call: Call, operation: Operation, stream?: string, verb?: string): void {
     const why = this.whyNot(call, operation, stream, verb);
     if (why !== undefined) throw why;
+    if (!call.isFollowed) call.needs.push({ operation, stream, verb, checkedAt: this.#changes });
   }
 
   /** The error if the caller lacks the permission. */
   whyNot(call: Called, operation: Operation, stream: string | undefined, asked?: string): TailraceError | undefined {
+    if (this.allows(call, operation, stream)) return undefined;
     const caller = this.#callerOf(call);
-    if (caller === undefined || this.allows(call, operation, stream)) return undefined;
-    if (this.isStarting) return policyUnknown(this.isOnCopy);
+    const isDenied = caller !== undefined && !this.#access.decide(caller.subject, operation, stream);
+    if (!isDenied || this.#knowledge !== "current") return policyUnknown(this.isOnCopy);
     const blocked = this.whyBlocked(caller);
     if (blocked !== undefined) return blocked;
     const { name, creator, limits } = caller.subject;

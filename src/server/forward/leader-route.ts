@@ -150,6 +150,7 @@ export class LeaderRoute {
   async #hereOnly<T>(work: LeaderWork<T>): Promise<T> {
     if (!this.isHere) throw this.#notLeader(work.label, undefined);
     try {
+      this.#client.authorize?.();
       return await this.here(work.here);
     } catch (error) {
       throw this.explain(work.label, error);
@@ -166,6 +167,7 @@ export class LeaderRoute {
       hinted = undefined;
       if (node === undefined) break;
       try {
+        this.#client.authorize?.();
         return await (node === peers.self ? this.here(work.here) : this.#there(node, work));
       } catch (error) {
         const failure = node === peers.self ? failureHere(error) : failureThere(error);

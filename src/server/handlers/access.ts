@@ -40,6 +40,7 @@ import { subjectOfToken, tokenPrefix } from "../auth/access-tokens.ts";
 export async function getPolicy(api: ApiContext, call: Call): Promise<GetPolicyResponse> {
   api.permissions.require(call, "administer");
   const policy = await call.race(openCluster(api).policy(call));
+  call.authorize();
   return create(GetPolicyResponseSchema, { policy: policy && policyMessage(policy) });
 }
 
@@ -76,6 +77,7 @@ export async function checkAccess(
     throw invalidField("serial_number", "it is not hexadecimal", 'Use the format that "tailrace certs show" prints');
   }
   const policy = await call.race(openCluster(api).policy(call));
+  call.authorize();
   if (policy === undefined) {
     const todo = 'Set a policy first, for example with "tailrace acl allow"';
     throw new TailraceError("cluster_refused", { what: "Cannot check access", why: "there is no access policy", todo });

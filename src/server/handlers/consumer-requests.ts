@@ -105,6 +105,7 @@ export async function listConsumers<T>(
   call: Call,
   list: (page: PageRequest) => ConsumerRequest<T>,
 ): Promise<T | undefined> {
+  api.permissions.requireCurrent();
   const isShown = (stream: string) => api.permissions.allows(call, "read", stream);
   const page = { after: request.pageToken, limit: pageSizeOf(request), isShown };
   if (request.stream === "") return await atConsumersLeaderIfExists(api, call, list(page));

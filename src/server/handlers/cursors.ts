@@ -91,8 +91,9 @@ export async function listCursors(
     }),
   );
   const { cursors = [], nextPageToken = "" } = response ?? {};
+  await addLag(api, cursors, call, progressOf);
+  call.authorize();
   const shown = cursors.filter(({ stream }) => api.permissions.allows(call, "read", stream));
-  await addLag(api, shown, call, progressOf);
   return create(method.listCursors.output, { cursors: shown, nextPageToken });
 }
 

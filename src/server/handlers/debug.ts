@@ -213,12 +213,14 @@ export async function profile(api: ApiContext, request: ProfileRequest, call: Ca
       call.target = `CPU profile of ${kind.value} ms`;
       const cpuProfile = await inspection.profileCpu(() => sleep(api, kind.value, call));
       if (call.ended !== undefined) throw call.ended;
+      call.authorize();
       return create(ProfileResponseSchema, { cpuProfile });
     }
     case "heap": {
       if (!kind.value) throw invalidField("heap", "it is false", "Set it to true, or set cpu_ms");
       call.target = "heap summary";
       const types = await inspection.summarizeHeap();
+      call.authorize();
       const heapTypes = types.map(({ name, count, bytes }) => ({
         name,
         count: toUint64(count),

@@ -177,8 +177,9 @@ export async function listGroups(api: ApiContext, request: ListGroupsRequest, ca
     }),
   );
   const { groups = [], nextPageToken = "" } = response ?? {};
+  await addLag(api, groups, call, (group) => group);
+  call.authorize();
   const shown = groups.filter(({ stream }) => api.permissions.allows(call, "read", stream));
-  await addLag(api, shown, call, (group) => group);
   return create(method.listGroups.output, { groups: shown, nextPageToken });
 }
 

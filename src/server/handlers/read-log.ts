@@ -53,8 +53,10 @@ export async function readLog(api: ApiContext, request: ReadLogRequest, call: Ca
   const there = forwarded(StreamService.method.readLog, request);
   return await withStream(api, { name: request.name, streamId }, call, async (stream) => {
     if (endIndex > 0) await reserveMemory(api, call, responseMaxBytes);
-    return await call.race(
+    const response = await call.race(
       atLeader(stream, { verb: "read the log of stream", here, there, repeats: true, isRead: true }),
     );
+    call.authorize();
+    return response;
   });
 }

@@ -25,7 +25,8 @@ export function knownStream(
   if (call.ended !== undefined || isSystemName(stream)) return undefined;
   try {
     const known = openStreams(api).get(stream, streamId, call);
-    return api.permissions.allows(call, "append", stream) ? known : undefined;
+    api.permissions.require(call, "append", stream);
+    return known;
   } catch {
     return undefined;
   }
@@ -47,7 +48,11 @@ export async function streamForAppend(api: ApiContext, command: AppendCommand, c
   }
   const rejection =
     api.permissions.whyNot(call, "create", name) ?? rejectionByNewStream(command, api.newStreamSettings, api.limits);
-  if (rejection === undefined) return await streams.getForAppend(name, undefined, call);
+  if (rejection === undefined) {
+    // The call needs `create` only until the stream exists.
+    const at = call.needs.push({ operation: "create", stream: name, checkedAt: api.permissions.changes }) - 1;
+    return await streams.getForAppend(name, undefined, call).finally(() => call.needs.splice(at, 1));
+  }
   try {
     // The stream may have been created through another node.
     return await streams.find(name, undefined, call);

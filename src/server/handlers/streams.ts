@@ -60,26 +60,26 @@ export async function createStream(
   const settings = givenSettings(request.settings);
   return await changeStream(api, request.name, call, async (mayRead) => {
     const { stream, created } = await call.race(openStreams(api).create(request.name, settings, call));
-    const described = mayRead ? await call.race(describe(stream)) : givenStream(request, stream.id);
+    const described = mayRead() ? await call.race(describe(stream)) : givenStream(request, stream.id);
     return create(CreateStreamResponseSchema, { stream: described, created });
   });
 }
 
 /**
  * Runs a change to a stream. If the caller may not read the stream, errors don't reveal its state.
- * @param change Must leave the stream's state out of its result unless `mayRead` is true.
+ * @param change Must leave the stream's state out of its result unless `mayRead` returns true.
  */
 export async function changeStream<T>(
   { permissions }: ApiContext,
   name: string,
   call: Call,
-  change: (mayRead: boolean) => Promise<T>,
+  change: (mayRead: () => boolean) => Promise<T>,
 ): Promise<T> {
-  const mayRead = permissions.allows(call, "read", name);
+  const mayRead = () => permissions.allows(call, "read", name);
   try {
     return await change(mayRead);
   } catch (error) {
-    throw mayRead || !(error instanceof TailraceError) ? error : withoutState(error);
+    throw mayRead() || !(error instanceof TailraceError) ? error : withoutState(error);
   }
 }
 
@@ -117,7 +117,7 @@ export async function updateStream(
       const response = await call.race(atLeader(stream, updating));
       // Waits until the change is visible on this node. If the wait fails, the change has still been made.
       await call.race(stream.confirm()).catch(() => {});
-      if (mayRead) return response;
+      if (mayRead()) return response;
       return create(UpdateStreamResponseSchema, { stream: givenStream(request, stream.id) });
     }),
   );
@@ -139,9 +139,12 @@ export async function listStreams(
   const prefix = request.prefix.replace(/\*$/, "");
   const limit = pageSizeOf(request);
   const client = pageClient(api, call);
+  api.permissions.requireCurrent();
   await call.race(openStreams(api).listable(client));
   const page = await readablePage(api, { prefix, after: request.pageToken, limit }, client, call);
-  const streams = await describeAll(page.streams, call);
+  const described = await describeAll(page.streams, call);
+  call.authorize();
+  const streams = described.filter(({ name }) => api.permissions.allows(call, "read", name));
   return create(ListStreamsResponseSchema, { streams, nextPageToken: page.next ?? "" });
 }
 
@@ -228,7 +231,7 @@ export async function trimStream(api: ApiContext, request: TrimStreamRequest, ca
   return await changeStream(api, request.name, call, (mayRead) =>
     withStream(api, { name: request.name, streamId }, call, async (stream) => {
       const { streamId: id, logStart } = await call.race(atLeader(stream, trimming));
-      return create(TrimStreamResponseSchema, { streamId: id, logStart: mayRead ? logStart : request.logStart });
+      return create(TrimStreamResponseSchema, { streamId: id, logStart: mayRead() ? logStart : request.logStart });
     }),
   );
 }

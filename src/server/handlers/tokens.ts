@@ -43,6 +43,8 @@ export async function createToken(
   requireAuthenticated(api, call);
   // The catalogue's leader doesn't check the caller's permissions again, so this node's catalogue must be current.
   await call.race(openCluster(api).tokens.caughtUp());
+  api.permissions.requireCurrent();
+  call.authorize();
   const rights = rightsIn(request);
   const caller = creatorOf(call);
   checkOwnRights(api, call, rights);
@@ -88,6 +90,8 @@ export async function revokeToken(
 async function tokensOf(api: ApiContext, call: Call): Promise<readonly StoredToken[]> {
   const { tokens } = openCluster(api);
   await tokens.caughtUp();
+  api.permissions.requireCurrent();
+  call.authorize();
   const nowMicros = api.clock.nowMicros();
   const seesAll = api.permissions.allows(call, "administer");
   const own = call.caller?.subject.name;

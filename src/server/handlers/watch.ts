@@ -50,6 +50,7 @@ export async function* watch(api: ApiContext, request: WatchRequest, call: Call)
   try {
     const heartbeatMs = heartbeatMsOf(request, api.limits);
     const watched = new WatchedStreams(api, call, request.prefix.replace(/\*$/, ""), waker);
+    api.permissions.requireCurrent();
     await api.openCalls.followCaller(call, () => watched.listAgain());
     stops.push(api.clients.tailing(call));
     await call.race(openStreams(api).listable(call));

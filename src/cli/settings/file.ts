@@ -14,11 +14,11 @@ import {
   parseDocument,
   type YAMLError,
 } from "yaml";
+import { nearestName } from "../../base/nearest-name.ts";
 import { codeOf } from "../../host/system-errors.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { onOneLine } from "../one-line.ts";
 import { type Kind, kinds } from "./kinds.ts";
-import { nearestName } from "./nearest.ts";
 import { type Setting, settings } from "./schema.ts";
 import { type FilePlace, type Given, placeText } from "./values.ts";
 

@@ -2,7 +2,7 @@
  * StreamService over REST: list, create, describe, configure, trim and delete.
  * @module
  */
-import { create, fromJson, type JsonValue, toJson, toJsonString } from "@bufbuild/protobuf";
+import { create, fromJsonString, toJson, toJsonString } from "@bufbuild/protobuf";
 import { invalidField } from "../../base/errors.ts";
 import {
   CreateStreamRequestSchema,
@@ -23,6 +23,7 @@ import { noStore } from "../api/caching.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
 import { createStream, deleteStream, getStream, listStreams, trimStream, updateStream } from "../handlers/streams.ts";
+import { checkedJsonText } from "../rpc/json-text.ts";
 import { bigintOf, numberOf, type Query, queryOf } from "./query.ts";
 import { allFields, bodyOf, json, streamOf } from "./request.ts";
 
@@ -108,8 +109,7 @@ function conditionalQuery(c: RequestContext, known: readonly string[]): Query {
 
 function settingsIn(body: Uint8Array): StreamSettings {
   try {
-    const value: JsonValue = JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(body));
-    return fromJson(StreamSettingsSchema, value);
+    return fromJsonString(StreamSettingsSchema, checkedJsonText(StreamSettingsSchema, body, "reject"));
   } catch (error) {
     const why = error instanceof Error ? error.message.slice(0, 200) : "it can't be parsed";
     const todo =

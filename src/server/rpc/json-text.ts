@@ -3,31 +3,35 @@
  * - Bytes that are not UTF-8 would become U+FFFD.
  * - `JSON.parse` rounds 9007199254740993, and `BigInt` parses " " as 0.
  * - `Date.parse` parses 30 February as 2 March.
+ * - A misspelt field or enum value would be dropped, so a change would be made without its condition.
  * @module
  */
-import { type DescField, type DescMessage, type DescService, ScalarType } from "@bufbuild/protobuf";
-import { TimestampSchema } from "@bufbuild/protobuf/wkt";
+import { type DescEnum, type DescField, type DescMessage, type DescMethod, ScalarType } from "@bufbuild/protobuf";
+import { MethodOptions_IdempotencyLevel, TimestampSchema } from "@bufbuild/protobuf/wkt";
 import { invalidField, TailraceError } from "../../base/errors.ts";
 import { parseIsoTime } from "../../base/iso-time.ts";
+import { nearestName } from "../../base/nearest-name.ts";
+import { withoutTokenSecrets } from "../../base/token-secrets.ts";
 import { rejectionOf } from "../api/errors.ts";
-
-/** Fields whose values are checked. */
-type Checks = ReadonlyMap<string, { readonly field: string; readonly kind: "integer" | "time" }>;
 
 const utf8 = new TextDecoder("utf-8", { fatal: true });
 const decimal = /^-?(\d+)(?:\.(\d+))?(?:e([+-]?\d+))?$/i;
 /** Maximum length of a number, and of the part of a value that an error message quotes. */
 const valueMaxChars = 64;
+const notIntegers = [ScalarType.STRING, ScalarType.BYTES, ScalarType.BOOL, ScalarType.FLOAT, ScalarType.DOUBLE];
 
-/** The decoder for the connect-es handlers, which call it with each whole message after decompression. */
-export function jsonTextDecoder(services: readonly DescService[]): { decode(bytes?: Uint8Array): string } {
-  const checks = checksOf(requestFields(services));
+/**
+ * The decoder for a connect-es handler, which calls it with each whole message after decompression. Methods that only
+ * read accept unknown names, so that newer clients can read from older nodes.
+ */
+export function jsonTextDecoder({ input, idempotency, methodKind }: DescMethod): {
+  decode(bytes?: Uint8Array): string;
+} {
+  const isRead = idempotency === MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS || methodKind === "server_streaming";
   return {
     decode(bytes) {
       try {
-        const text = textOf(bytes);
-        checkValues(text, checks);
-        return text;
+        return checkedJsonText(input, bytes, isRead ? "ignore" : "reject");
       } catch (error) {
         throw error instanceof TailraceError ? rejectionOf(error) : error;
       }
@@ -35,37 +39,42 @@ export function jsonTextDecoder(services: readonly DescService[]): { decode(byte
   };
 }
 
-/** All fields that requests can have, at any depth. */
-export function requestFields(services: readonly DescService[]): DescField[] {
-  const messages = new Set<DescMessage>(services.flatMap(({ methods }) => methods.map(({ input }) => input)));
-  // The loop also visits the messages that it adds.
-  for (const { fields } of messages) {
-    for (const { message } of fields) if (message !== undefined && !isTime(message)) messages.add(message);
-  }
-  return [...messages].flatMap(({ fields }) => fields);
-}
-
 /**
- * Returns the kind of check that a field's values need. Fields are looked up by name only, so fields with the same name
- * must have the same kind.
+ * Returns the text of a message in JSON, after checking each name and value. Syntax errors are left to the parser.
+ * @throws {TailraceError} `invalid_field`
  */
-export function kindOf({ scalar, message }: DescField): "integer" | "time" | undefined {
-  if (message !== undefined) return isTime(message) ? "time" : undefined;
-  const others = [undefined, ScalarType.STRING, ScalarType.BYTES, ScalarType.BOOL, ScalarType.FLOAT, ScalarType.DOUBLE];
-  return others.includes(scalar) ? undefined : "integer";
-}
-
-function isTime({ typeName }: DescMessage): boolean {
-  return typeName === TimestampSchema.typeName;
-}
-
-function checksOf(fields: readonly DescField[]): Checks {
-  return new Map(
-    fields.flatMap((field) => {
-      const kind = kindOf(field);
-      return kind === undefined ? [] : [field.name, field.jsonName].map((key) => [key, { field: field.name, kind }]);
-    }),
-  );
+export function checkedJsonText(
+  schema: DescMessage,
+  bytes: Uint8Array | undefined,
+  unknownNames: "ignore" | "reject",
+): string {
+  const json = textOf(bytes);
+  const rejects = unknownNames === "reject";
+  const token = /["{}]|-?\d[\d.e+-]*/gi;
+  const colon = /\s*:/y;
+  /** The fields whose objects are open, outermost first. The root and unknown fields are undefined. */
+  const parents: (DescField | undefined)[] = [];
+  /** The field that the next value belongs to. */
+  let field: DescField | undefined;
+  for (let found = token.exec(json); found !== null; found = token.exec(json)) {
+    if (found[0] === "{") parents.push(field);
+    else if (found[0] === "}") field = parents.pop();
+    else {
+      const isString = found[0] === '"';
+      if (isString) token.lastIndex = endOfString(json, found.index);
+      const text = isString ? json.slice(found.index + 1, token.lastIndex - 1) : found[0];
+      colon.lastIndex = token.lastIndex;
+      if (colon.test(json)) {
+        const parent = parents.at(-1);
+        const message = parents.length === 1 ? schema : parent?.fieldKind === "map" ? undefined : parent?.message;
+        field = message && fieldOf(message, unescaped(text), rejects);
+      } else if (field?.scalar !== undefined) {
+        if (!notIntegers.includes(field.scalar)) checkInteger(field.name, unescaped(text), isString);
+      } else if (field?.message?.typeName === TimestampSchema.typeName) checkTime(field.name, unescaped(text));
+      else if (field?.enum !== undefined && isString && rejects) checkEnum(field.name, field.enum, unescaped(text));
+    }
+  }
+  return json;
 }
 
 function textOf(bytes: Uint8Array | undefined): string {
@@ -76,23 +85,28 @@ function textOf(bytes: Uint8Array | undefined): string {
   }
 }
 
-/**
- * Checks each string and number as a value of the field named by the preceding key. Syntax errors are left to the
- * parser.
- */
-function checkValues(json: string, checks: Checks): void {
-  const token = /"|-?\d[\d.e+-]*/gi;
-  const colon = /\s*:/y;
-  let check: ReturnType<Checks["get"]>;
-  for (let found = token.exec(json); found !== null; found = token.exec(json)) {
-    const isString = found[0] === '"';
-    if (isString) token.lastIndex = endOfString(json, found.index);
-    const value = isString ? json.slice(found.index + 1, token.lastIndex - 1) : found[0];
-    colon.lastIndex = token.lastIndex;
-    if (colon.test(json)) check = checks.get(unescaped(value));
-    else if (check?.kind === "integer") checkInteger(check.field, unescaped(value), isString);
-    else if (check?.kind === "time") checkTime(check.field, unescaped(value));
-  }
+function fieldOf({ fields, name: message }: DescMessage, key: string, rejects: boolean): DescField | undefined {
+  const field = fields.find(({ name, jsonName }) => key === jsonName || key === name);
+  if (field !== undefined || !rejects) return field;
+  const names = fields.map(({ name, jsonName }) => (key.includes("_") ? name : jsonName));
+  throw unknownName(excerpt(key), `${message} has no such field`, key, names);
+}
+
+function checkEnum(field: string, { values }: DescEnum, value: string): void {
+  const names = values.map(({ name }) => name);
+  if (names.includes(value)) return;
+  throw unknownName(field, `${JSON.stringify(excerpt(value))} is not a known value`, value, names);
+}
+
+/** The nearest name is part of the message, because a Connect error shows its hint only in Base64. */
+function unknownName(field: string, why: string, given: string, names: readonly string[]): TailraceError {
+  const nearest = nearestName(excerpt(given), names);
+  const hint = names.length === 0 ? "Leave it out" : `Use one of ${names.join(", ")}`;
+  return invalidField(field, nearest === undefined ? why : `${why}. Did you mean ${nearest}?`, hint);
+}
+
+function excerpt(text: string): string {
+  return withoutTokenSecrets(text.slice(0, 4 * valueMaxChars)).slice(0, valueMaxChars);
 }
 
 /** The position after the quote that ends the string. */

@@ -2,7 +2,7 @@
  * The RPCs of the API port: finds the method, begins and ends the call, and chooses its handler.
  * @module
  */
-import type { DescService } from "@bufbuild/protobuf";
+import type { DescMethod } from "@bufbuild/protobuf";
 import { Code, type ConnectError, type ConnectRouter, createConnectRouter } from "@connectrpc/connect";
 import type { UniversalHandler } from "@connectrpc/connect/protocol";
 import { codeToHttpStatus, codeToString, errorToJsonBytes } from "@connectrpc/connect/protocol-connect";
@@ -34,7 +34,6 @@ import { endStreamFrame, hotStreamProtocol, serveHotStream } from "./hot-stream.
 import { grpcHeaders, hotProtocol, sendGrpcError, serveHot } from "./hot-unary.ts";
 import { jsonTextDecoder } from "./json-text.ts";
 import { type RequestKind, type RpcProtocol, requestKind } from "./protocols.ts";
-import { apiServices, standardServices } from "./public-services.ts";
 import { addServices, addStandardServices } from "./services.ts";
 
 /** A method and its handler. */
@@ -197,9 +196,9 @@ function reportWhenDone(
 /** All RPCs, by path. */
 function methods(api: ApiContext): Map<string, Rpc> {
   const { requestMaxBytes } = api.limits;
-  const json = handlers(requestMaxBytes, apiServices, (router) => addServices(router, api, "json"));
-  const protobuf = handlers(requestMaxBytes, [], (router) => addServices(router, api, "protobuf"));
-  const standard = handlers(standardRequestMaxBytes, standardServices, (router) => addStandardServices(router, api));
+  const json = handlers(requestMaxBytes, (router) => addServices(router, api, "json"));
+  const protobuf = handlers(requestMaxBytes, (router) => addServices(router, api, "protobuf"));
+  const standard = handlers(standardRequestMaxBytes, (router) => addStandardServices(router, api));
   const hot: Record<string, HotHandler> = { "LogService/Append": hotAppend(api), "LogService/Read": hotRead(api) };
   const hotStreams: Record<string, HotStreamHandler> = {
     "LogService/AppendStream": hotAppendStream(api),
@@ -227,19 +226,24 @@ function methods(api: ApiContext): Map<string, Rpc> {
   return rpcs;
 }
 
-/**
- * The connect-es handlers for the RPCs that `add` registers, by path.
- * @param jsonServices The services whose JSON requests are checked.
- */
-function handlers(
-  readMaxBytes: number,
-  jsonServices: readonly DescService[],
-  add: (router: ConnectRouter) => void,
-): Map<string, UniversalHandler> {
-  // The connect-es serialization accepts `textDecoder`, although the router's option type doesn't declare it.
-  const jsonOptions = { ignoreUnknownFields: true, textDecoder: jsonTextDecoder(jsonServices) };
-  const router = createConnectRouter({ acceptCompression: [...compressions], readMaxBytes, jsonOptions });
-  add(router);
+/** The connect-es handlers for the RPCs that `add` registers, by path. Each checks JSON against its own request type. */
+function handlers(readMaxBytes: number, add: (router: ConnectRouter) => void): Map<string, UniversalHandler> {
+  const router = createConnectRouter({ acceptCompression: [...compressions], readMaxBytes });
+  const optionsOf = (method: DescMethod) => {
+    // The connect-es serialization accepts `textDecoder`, although the router's option type doesn't declare it.
+    const jsonOptions = { ignoreUnknownFields: true, textDecoder: jsonTextDecoder(method) };
+    return { jsonOptions };
+  };
+  add({
+    handlers: router.handlers,
+    rpc: (method, implementation) => router.rpc(method, implementation, optionsOf(method)),
+    service(service, implementation) {
+      for (const method of service.methods) {
+        router.service({ ...service, methods: [method] }, implementation, optionsOf(method));
+      }
+      return router;
+    },
+  });
   return new Map(router.handlers.map((handler) => [handler.requestPath, handler]));
 }
 

@@ -27,10 +27,13 @@ export interface RequestIds {
 export class AuditLog {
   readonly #options: AuditLogOptions;
   readonly #repetitions = new Repetitions();
+  /** Has its own level, so that a quieter log keeps its audit lines. */
+  readonly #lines: Logger;
   #timer: Timer | undefined;
 
   constructor(options: AuditLogOptions) {
     this.#options = options;
+    this.#lines = options.logger.child({}, { level: "info" });
   }
 
   /** @param client The subject or network that the call is attributed to. */
@@ -56,7 +59,7 @@ export class AuditLog {
   #write(entry: AuditEntry, ids?: RequestIds): void {
     const { logger, node, store } = this.#options;
     const fields = entryFields(entry, node());
-    logger.info({ ...ids, audit: fields }, entryMessage(entry));
+    if (logger.level !== "silent") this.#lines.info({ ...ids, audit: fields }, entryMessage(entry));
     store(JSON.stringify(fields));
   }
 }

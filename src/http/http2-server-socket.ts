@@ -15,6 +15,8 @@ import { Http2Socket } from "./http2-socket.ts";
 const coalescedMax = 64;
 /** Maximum number of unanswered pings. A ping may be queued behind megabytes that a slow client has yet to read. */
 const silentPingsMax = 3;
+/** A call that is opened and reset costs about 15 µs, so a flooding connection takes half a millisecond of each turn. */
+const overheadPerTurnMax = 32;
 /** Delay before pinging a client that has half-closed the connection. */
 const endedCheckMs = 1_000;
 
@@ -47,11 +49,12 @@ export class Http2ServerSocket implements ServerEvents {
     this.#socket = new Http2Socket(socket, this.#connection, {
       coalescedMax,
       silentPingsMax,
+      overheadPerTurnMax,
       onReceived: () => this.#serve(),
+      onInputEnd: () => this.#onInputEnd(),
       onSilence: () => this.#abort(`no response to ${silentPingsMax} pings (silentPingsMax)`),
     });
     socket.allowHalfOpen = true;
-    socket.on("end", () => this.#onInputEnd());
     this.#exchangeOptions = {
       clock: options.clock,
       answerStallMaxMs: options.answerStallMaxMs,

@@ -8,7 +8,10 @@ import { recycle } from "../base/buffer-pool.ts";
 import { plainBytes } from "../base/bytes.ts";
 import type { Http2Connection } from "./http2/connection.ts";
 
-type Connection = Pick<Http2Connection, "receive" | "hasReplies" | "take" | "ping" | "disconnected">;
+type Connection = Pick<
+  Http2Connection,
+  "receive" | "receiveBacklog" | "hasBacklog" | "hasReplies" | "take" | "ping" | "disconnected"
+>;
 
 export interface Http2SocketOptions {
   /**
@@ -17,8 +20,15 @@ export interface Http2SocketOptions {
   readonly coalescedMax: number;
   /** Maximum number of consecutive pings during which the other side neither sends nor reads anything. */
   readonly silentPingsMax: number;
+  /**
+   * Maximum number of frames that bring no call forward, such as resets and pings, in one turn of the event loop. The
+   * rest waits for the next turn, so a flood of them delays only its own connection. Default: no limit.
+   */
+  readonly overheadPerTurnMax?: number;
   /** Called after received data was processed. */
   readonly onReceived: () => void;
+  /** Called when the other side has half-closed the connection, and all its data was processed. */
+  readonly onInputEnd?: () => void;
   /**
    * Called in place of the next ping once `silentPingsMax` is reached. If the connection has already ended, the socket
    * is destroyed and this is not called.
@@ -37,6 +47,7 @@ export class Http2Socket {
   #unwritten = 0;
   #isWritable = true;
   #isOver = false;
+  #hasInputEnded = false;
   /** Pings since the last sign of life. */
   #silentPings = 0;
 
@@ -47,14 +58,11 @@ export class Http2Socket {
     this.#options = options;
     socket.on("data", (bytes: Uint8Array) => {
       if (!this.#isOver) this.#silentPings = 0;
-      // Several chunks may arrive in one turn. Write pending replies first, so that they don't accumulate and exceed
-      // `controlFramesMax`.
-      if (connection.hasReplies) this.#flush();
-      this.#isBusy = true;
-      connection.receive(plainBytes(bytes));
-      this.#isBusy = false;
-      options.onReceived();
-      this.flushSoon();
+      this.#receive(plainBytes(bytes));
+    });
+    socket.on("end", () => {
+      this.#hasInputEnded = true;
+      if (!connection.hasBacklog) options.onInputEnd?.();
     });
     socket.on("drain", () => {
       // The other side is reading, which counts as a sign of life: a slow reader sees the ping only after all earlier
@@ -97,6 +105,28 @@ export class Http2Socket {
   /** Writes the connection's output now, unless the connection is busy. */
   flushNow(): void {
     if (!this.#isBusy) this.#flush();
+  }
+
+  /** @param bytes Undefined to continue with the connection's backlog. */
+  #receive(bytes: Uint8Array | undefined): void {
+    const connection = this.#connection;
+    const { overheadPerTurnMax = Number.POSITIVE_INFINITY, onReceived, onInputEnd } = this.#options;
+    // Several chunks may arrive in one turn. Write pending replies first, so that they don't accumulate and exceed
+    // `controlFramesMax`.
+    if (connection.hasReplies) this.#flush();
+    this.#isBusy = true;
+    if (bytes === undefined) connection.receiveBacklog(overheadPerTurnMax);
+    else connection.receive(bytes, overheadPerTurnMax);
+    this.#isBusy = false;
+    onReceived();
+    this.flushSoon();
+    if (connection.hasBacklog) {
+      this.#socket.pause();
+      setImmediate(() => this.#receive(undefined));
+    } else if (bytes === undefined) {
+      this.#socket.resume();
+      if (this.#hasInputEnded) onInputEnd?.();
+    }
   }
 
   #flush(): void {

@@ -11,6 +11,7 @@ import { sleep } from "../base/sleep.ts";
 import { errorCodeOf } from "../base/thrown.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { ClientCertificate, Exchange, ExchangeOptions } from "./exchange.ts";
+import { canBeUnread, unreadWithoutUpgrade } from "./http1-upgrade.ts";
 import { headersTooLarge } from "./http2/errors.ts";
 import { Http2ServerSocket } from "./http2-server-socket.ts";
 import { openServers } from "./listen.ts";
@@ -68,6 +69,8 @@ interface Connection {
   calls: number;
   /** The connection closes after the next response; HTTP/1.1 only. */
   isClosing: boolean;
+  /** Runs when the open calls have ended; HTTP/1.1 only. */
+  onIdle?: (() => void) | undefined;
   /** The client was asked to reconnect: see `#askToReconnect`. */
   isLeaving: boolean;
   /** `bytesRead` of the socket when the last call ended; HTTP/1.1 only. */
@@ -365,7 +368,8 @@ export class Port {
 
   #createHttp1(): http.Server {
     const { headersMaxBytes } = this.#settings;
-    const server = http.createServer({
+    const options = {
+      shouldUpgradeCallback: canBeUnread,
       maxHeaderSize: headersMaxBytes,
       // Some load balancers send no Host header in their health checks.
       requireHostHeader: false,
@@ -373,7 +377,9 @@ export class Port {
       requestTimeout: 0,
       headersTimeout: 0,
       keepAliveTimeout: 0,
-    });
+    };
+    const server = http.createServer(options);
+    server.on("upgrade", (incoming, socket: net.Socket, rest) => this.#declineUpgrade(incoming, socket, rest));
     server.on("request", (incoming, outgoing) => this.#serveHttp1(incoming, outgoing));
     // Unknown `Expect` headers are ignored, as over HTTP/2.
     server.on("checkExpectation", (incoming, outgoing) => this.#serveHttp1(incoming, outgoing));
@@ -388,8 +394,22 @@ export class Port {
     return server;
   }
 
+  #declineUpgrade(incoming: http.IncomingMessage, socket: net.Socket, rest: Uint8Array): void {
+    unreadWithoutUpgrade(incoming, socket, rest);
+    const connection = this.#bySocket.get(socket);
+    // The new parser doesn't know the responses that are still open, so it starts after them.
+    const parseAgain = () => void this.#http1.emit("connection", socket);
+    if (connection === undefined || connection.calls === 0) parseAgain();
+    else {
+      connection.onIdle = () => {
+        connection.onIdle = undefined;
+        parseAgain();
+      };
+    }
+  }
+
   #serveHttp1(incoming: http.IncomingMessage, outgoing: http.ServerResponse): void {
-    if (closesAfterResponse) outgoing.setHeader("connection", "close");
+    if (closesAfterResponse || incoming.headers.upgrade !== undefined) outgoing.setHeader("connection", "close");
     const { socket } = incoming;
     const connection = this.#bySocket.get(socket);
     if (connection !== undefined) {
@@ -399,6 +419,7 @@ export class Port {
         connection.bytesRead = socket.bytesRead;
         connection.idleSinceMs = this.#clock.monotonicMs();
         if (connection.isClosing) connection.close();
+        else if (connection.calls === 0) connection.onIdle?.();
       });
     }
     const exchange = new NodeExchange(incoming, outgoing, {

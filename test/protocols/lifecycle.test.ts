@@ -9,7 +9,7 @@ import { createClient } from "../../src/client/index.ts";
 import { Flag, FrameType } from "../../src/http/http2/frames.ts";
 import { ListenError } from "../../src/http/listen.ts";
 import { ErrorDetailSchema, Fate, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
-import { TailRequestSchema } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { AppendRequestSchema, TailRequestSchema } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { frame, headers, settings } from "../support/http2-frames.ts";
 import { Http2Session } from "../support/http2-session.ts";
 import { payloadOf } from "../support/streams.ts";
@@ -261,13 +261,25 @@ describe("a stopping node", () => {
   });
 
   test("a session finishes its open calls after GOAWAY", { timeout: 60_000 }, async () => {
-    const node = await startTestNode();
-    const sessionManager = new Http2Session(node.url);
-    const client = createClient(createConnectTransport({ baseUrl: node.url, httpVersion: "2", sessionManager }));
-    await client.log.append({ stream: "a", records });
-    await node.close();
-    await assert.rejects(client.log.append({ stream: "a", records }));
-    sessionManager.close();
+    const { node, release } = await startHoldingNode();
+    const session = new Http2Socket(node.url);
+    const request = toBinary(AppendRequestSchema, create(AppendRequestSchema, { stream: "a", records }));
+    const fields = [
+      [":method", "POST"],
+      [":scheme", "http"],
+      [":path", "/tailrace.v1.LogService/Append"],
+      [":authority", "here"],
+      ["content-type", "application/grpc"],
+    ] as const;
+    session.send(headers(1, fields), frame(FrameType.data, Flag.endStream, 1, envelope(request)));
+    await until(async () => (await openCalls(node)) === 1);
+    const closed = node.close();
+    await until(() => session.goAway !== undefined);
+    assert.deepEqual([session.ended.has(1), session.isClosed], [false, false]);
+    release();
+    await until(() => session.ended.has(1));
+    assert.equal(session.answers.get(1)?.fields["grpc-status"], "0");
+    await closed;
   });
 });
 

@@ -61,6 +61,8 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   #consumedBytes = 0;
   /** Control frames queued in reply to the other side since the last `take`. Flow control doesn't limit them. */
   protected replyCount = 0;
+  /** Whether `receive` stopped before the end of its bytes. */
+  hasBacklog = false;
   /** Streams for which `write` returned false, and which are waiting for `onWritable`. */
   readonly #writers = new Set<Stream<Events>>();
 
@@ -108,8 +110,10 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
    * Processes received bytes. They must not change afterwards: `onData` passes on views of them. If `hasReplies` is
    * true, write the pending output before this call. Otherwise the unsent replies accumulate, and may exceed
    * `controlFramesMax` although the other side is reading.
+   * @param overheadMax Stops after this many frames that bring no call forward, such as resets, pings and rejected
+   * requests. Then `hasBacklog` is true, and `receiveBacklog` must finish before more bytes are passed.
    */
-  receive(bytes: Uint8Array): void {
+  receive(bytes: Uint8Array, overheadMax = Number.POSITIVE_INFINITY): void {
     if (this.isClosed) return;
     const { controlFramesMax } = this.options;
     if (this.replyCount > controlFramesMax) {
@@ -118,7 +122,20 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
       return;
     }
     this.#frames.push(bytes);
-    while (!this.isClosed && this.#receiveFrame()) {}
+    this.receiveBacklog(overheadMax);
+  }
+
+  /** Continues where `receive` stopped. */
+  receiveBacklog(overheadMax: number): void {
+    const frame = this.#frames;
+    let overhead = 0;
+    while (!this.isClosed && overhead < overheadMax) {
+      const { replyCount } = this;
+      if (!this.#receiveFrame()) break;
+      const isUseful = frame.type === FrameType.headers || (frame.type === FrameType.data && frame.end > frame.start);
+      if (!isUseful || this.replyCount > replyCount) overhead++;
+    }
+    this.hasBacklog = overhead === overheadMax && !this.isClosed;
     this.#notifyWriters();
   }
 

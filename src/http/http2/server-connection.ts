@@ -107,9 +107,9 @@ export class ServerConnection extends Http2Connection<CallEvents> {
     return this.#isDraining && !this.#hasCaughtUp && !this.isClosed;
   }
 
-  override receive(bytes: Uint8Array): void {
+  override receive(bytes: Uint8Array, overheadMax?: number): void {
     if (this.#prefaceBytes === preface.length || this.isClosed) {
-      super.receive(bytes);
+      super.receive(bytes, overheadMax);
       return;
     }
     const expected = preface.subarray(this.#prefaceBytes, this.#prefaceBytes + bytes.length);
@@ -118,7 +118,7 @@ export class ServerConnection extends Http2Connection<CallEvents> {
       return;
     }
     this.#prefaceBytes += expected.length;
-    super.receive(bytes.subarray(expected.length));
+    super.receive(bytes.subarray(expected.length), overheadMax);
   }
 
   /**

@@ -23,6 +23,7 @@ import { RawPrinter } from "./raw-printer.ts";
 import { partsOf, type ReadRange } from "./read-parts.ts";
 import type { RecordPrinter } from "./record-printer.ts";
 import { endOf, notBeforeOf, startOf } from "./start-position.ts";
+import { TerminalText } from "./terminal-text.ts";
 
 interface ReadCommandOptions extends ClientOptions {
   /** The flag's value, not parsed yet. */
@@ -58,9 +59,10 @@ export async function read(stream: string, options: ReadCommandOptions): Promise
     if (output !== undefined && output !== "-") return await readToFile(connection, range, output, options);
     exitOnSignals();
     const stdout = standardOutput();
+    const terminal = process.stdout.isTTY ? new TerminalText() : undefined;
     await print(partsOf(connection, range), range, printerOf(options), {
       async write(pieces) {
-        for (const piece of pieces) await stdout.write(piece);
+        for (const piece of terminal ? [terminal.of(pieces)] : pieces) await stdout.write(piece);
       },
     });
     return exitCodes.ok;

@@ -17,7 +17,8 @@ import { printResult } from "../output.ts";
 import { openBar } from "../progress.ts";
 import { stopSignal } from "../stop-signal.ts";
 import { findEarlierRun, OtherInputError } from "./earlier-run.ts";
-import { LineFeed, type SentBatch } from "./line-feed.ts";
+import type { SentBatch } from "./fitting-appender.ts";
+import { LineFeed } from "./line-feed.ts";
 import { type LineSource, openSources } from "./line-source.ts";
 import { findLongLine, LongLineError, placeOf } from "./long-line.ts";
 import type { Rate } from "./rate.ts";
@@ -79,6 +80,7 @@ export async function append(stream: string, files: readonly string[], options: 
       triesMax,
       refuseElsewhere: options.routing === "refuse",
       format: { isWhole: options.whole, fields },
+      onWarning: notice,
       rate: options.rate,
       hasNewCredential: connection.hasNewCredential,
       onThrottled: notices?.onThrottled,

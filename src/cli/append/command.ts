@@ -13,7 +13,8 @@ export function addAppend(program: Command, ended: Ended): void {
 
       A record is the line without its newline, byte for byte: a \\r, a byte-order mark and the encoding are preserved.
       UTF-16 and UTF-32 text is rejected, because its newlines have several bytes: convert it with iconv. Lines are sent
-      in batches, and each batch is appended atomically. A line from a slow input is sent within 5 ms.
+      in batches that fit the stream's limits, and each batch is appended atomically. A line from a slow input is sent
+      within 5 ms.
 
       Ctrl-C or SIGTERM stops reading the input, and waits until the lines that were read are durable, unless the node
       is unreachable. A second Ctrl-C ends the command at once.`,
@@ -22,6 +23,7 @@ export function addAppend(program: Command, ended: Ended): void {
   - A key may be a string, a number or a boolean, of up to 4096 bytes. Numbers and booleans are taken as written.
   - A time may be RFC 3339 with a zone, or a number of seconds, milliseconds, microseconds or nanoseconds since 1970.
   - A line that is not a JSON object, or lacks the field, gets no key or time. The summary counts such lines.
+  - A JSON array, indented JSON and lines that end with CR are rejected. Without these flags they get a warning.
 
 With --producer, it is safe to run the same command again, after a crash or when the input has grown: it appends only
 the lines that are missing. If the connection breaks, the command reconnects and resends the unacknowledged batches.

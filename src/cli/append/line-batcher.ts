@@ -52,12 +52,19 @@ export function readPosition(value: Uint8Array): InputPosition | undefined {
   return bytes === undefined ? undefined : { bytes: Number(bytes), records: Number(records) };
 }
 
+export function positionHeader({ bytes, records }: InputPosition): Uint8Array {
+  return encodeHeader(positionHeaderName, new TextEncoder().encode(`${bytes} bytes, ${records} records`));
+}
+
 export function isFullBatch(payloadBytes: number, records: number): boolean {
   return payloadBytes >= batchFullBytes || records >= batchFullRecords;
 }
 
 /** A batch, and where it came from. */
 export interface LineBatch extends AppendBatch {
+  readonly start: InputPosition;
+  /** Whether the first record stores `start` in a header. */
+  readonly hasPosition: boolean;
   /** Number of input bytes that the batch covers, including newlines. */
   readonly inputBytes: number;
   /** The origin of the batch's first record, and of the first record from each further input. */
@@ -126,11 +133,13 @@ export class LineBatcher {
   }
 
   /**
-   * Resumes in the middle of an input, after an earlier run's last batch. All further batches get a position header.
+   * Resumes in the middle of an input, after an earlier run's last batch.
+   * @param options.isAligned A fresh split of the input has a boundary here. Otherwise all further batches get a
+   *   position header.
    */
-  resumeAt(start: InputPosition, isRestOfLine: boolean): void {
+  resumeAt(start: InputPosition, { isAligned = false, isRestOfLine = false } = {}): void {
     this.#start = start;
-    this.#writesPosition = true;
+    this.#writesPosition = !isAligned;
     this.#isRest = isRestOfLine;
   }
 
@@ -184,7 +193,14 @@ export class LineBatcher {
   takeBatch(): LineBatch {
     const records = this.#records.count;
     const payload = this.#records.take(borrowBytes(this.#records.byteLength));
-    const batch = { records, payload, inputBytes: this.#inputBytes, origins: this.#origins };
+    const batch = {
+      records,
+      payload,
+      start: this.#start,
+      hasPosition: this.#writesPosition,
+      inputBytes: this.#inputBytes,
+      origins: this.#origins,
+    };
     this.#origins = [];
     this.#start = { bytes: this.#start.bytes + this.#inputBytes, records: this.#start.records + records };
     this.#inputBytes = 0;
@@ -206,11 +222,9 @@ export class LineBatcher {
   }
 
   #withPosition(headers: Uint8Array = new Uint8Array(0)): Uint8Array {
-    const { bytes, records } = this.#start;
-    const position = encodeHeader(positionHeaderName, new TextEncoder().encode(`${bytes} bytes, ${records} records`));
     const rest = this.#isRest ? restOfLine : new Uint8Array(0);
     this.#isRest = false;
-    return Buffer.concat([headers, rest, position]);
+    return Buffer.concat([headers, rest, positionHeader(this.#start)]);
   }
 
   #addWithRest(tail: Uint8Array): void {

@@ -5,16 +5,15 @@
  * - With a producer, a partial batch is sent only at the end, so that a later run gets the same batch boundaries. Lines
  *   that an earlier run appended are skipped.
  *
- * `line-batcher.ts` builds the batches, and the client's `Appender` pipelines them.
+ * `line-batcher.ts` builds the batches, and `fitting-appender.ts` pipelines them.
  * @module
  */
 
-import { recycle } from "../../base/buffer-pool.ts";
-import { wideEncoding } from "../../base/text-file.ts";
-import { Appender, type AppenderOptions, type TailraceClient } from "../../client/index.ts";
+import type { AppenderOptions, TailraceClient } from "../../client/index.ts";
 import type { AppendResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { CommandError } from "../exit.ts";
 import { type EarlierRun, lastLinesGone, otherInput } from "./earlier-run.ts";
+import { FittingAppender, type SentBatch } from "./fitting-appender.ts";
+import { checkShape } from "./input-shape.ts";
 import { type LineBatch, LineBatcher, type RecordFormat } from "./line-batcher.ts";
 import type { LineSource } from "./line-source.ts";
 import { type Amount, Pacer, type Rate } from "./rate.ts";
@@ -26,6 +25,8 @@ const lineMaxWaitMs = 5;
 
 export interface LineFeedOptions extends Omit<AppenderOptions<LineBatch>, "producer" | "onAppended"> {
   readonly format: RecordFormat;
+  /** Called if an input's lines are probably not the records that the user wants. */
+  readonly onWarning?: ((text: string) => void) | undefined;
   /** Default: as fast as the node accepts. */
   readonly rate?: Rate | undefined;
   /** The batches that the producer appended in earlier runs. Undefined without a producer. */
@@ -42,27 +43,15 @@ export interface LineFeedOptions extends Omit<AppenderOptions<LineBatch>, "produ
   readonly onAppended: (batch: LineBatch, appended: AppendResponse | undefined, wasThere: boolean) => void;
 }
 
-/** A batch and its sequence number. */
-export interface SentBatch {
-  readonly batch: LineBatch;
-  readonly number: number;
-}
-
-/** UTF-16 and UTF-32 have newlines of several bytes, so records would begin or end in the middle of a character. */
-function wideInput(name: string, encoding: string): CommandError {
-  const hint = `Convert it first: iconv -f ${encoding} -t UTF-8 FILE | tailrace append STREAM`;
-  return new CommandError(`cannot split ${name} into lines: it is ${encoding} text. ${hint}.`);
-}
-
 export class LineFeed {
   readonly #batcher: LineBatcher;
   readonly #isWhole: boolean;
   readonly #pacer: Pacer | undefined;
-  readonly #appender: Appender<LineBatch>;
+  readonly #appender: FittingAppender;
+  readonly #hasFields: boolean;
+  readonly #onWarning: LineFeedOptions["onWarning"];
   readonly #earlier: EarlierRun | undefined;
   readonly #onAppended: LineFeedOptions["onAppended"];
-  /** Batches that are sent and not acknowledged. */
-  readonly #sent: SentBatch[] = [];
   /** Number of batches that were sent or skipped. */
   #batches = 0;
   /** Number of input bytes that were skipped. */
@@ -86,22 +75,22 @@ export class LineFeed {
 
   constructor(
     client: TailraceClient,
-    { format, rate, earlier, expectedOffset, onAppended, ...options }: LineFeedOptions,
+    { format, rate, earlier, expectedOffset, onAppended, onWarning, ...options }: LineFeedOptions,
   ) {
     this.#batcher = new LineBatcher(format);
     this.#isWhole = format.isWhole === true;
+    this.#hasFields = format.fields !== undefined;
+    this.#onWarning = onWarning;
     this.#pacer = rate && new Pacer(rate);
     this.#earlier = earlier;
     this.#beginLastBatch();
     this.#expectedOffset = expectedOffset;
     this.#onAppended = onAppended;
-    this.#appender = new Appender(client, {
+    this.#appender = new FittingAppender(client, {
       ...options,
       ...(earlier === undefined ? {} : { producer: { ...earlier.producer, sequence: earlier.batches } }),
       onAppended: (batch: LineBatch, appended, wasThere) => {
-        this.#sent.shift();
         onAppended(batch, appended, wasThere);
-        recycle(batch.payload);
         if (this.#isDue) this.#sendDue();
       },
     });
@@ -114,7 +103,7 @@ export class LineFeed {
 
   /** The first batch that was sent and not acknowledged. */
   get firstUnacknowledged(): SentBatch | undefined {
-    return this.#sent[0];
+    return this.#appender.firstUnacknowledged;
   }
 
   /** Whether an input was not read to its end. */
@@ -150,8 +139,8 @@ export class LineFeed {
           else this.#sendSoon();
           break;
         }
-        const encoding = isFirst && !this.#isWhole ? wideEncoding(chunk.value) : undefined;
-        if (encoding) throw wideInput(source.name, encoding);
+        const warning = isFirst && !this.#isWhole ? checkShape(source.name, chunk.value, this.#hasFields) : undefined;
+        if (warning !== undefined) this.#onWarning?.(warning);
         isFirst = false;
         if (this.#pacer === undefined) await this.#takeChunk(chunk.value);
         else await this.#takePaced(chunk.value, this.#pacer, signal);
@@ -241,9 +230,7 @@ export class LineFeed {
       this.#skipBatch(this.#earlier, batch, number);
       return Promise.resolve();
     }
-    const sent = expectedOffset === undefined ? batch : { ...batch, expectedOffset };
-    this.#sent.push({ batch: sent, number });
-    return this.#appender.send(sent);
+    return this.#appender.send({ ...batch, expectedOffset });
   }
 
   /** Skips a batch that an earlier run appended. */
@@ -290,9 +277,11 @@ export class LineFeed {
     this.#skippedRecords += records;
     if (this.#expectedOffset !== undefined) this.#expectedOffset += records;
     this.#isInLine = skipper.endsInLine;
-    this.#onAppended({ records, inputBytes, payload: new Uint8Array(0), origins: [] }, last.appended, true);
     const end = { bytes: this.#skippedBytes, records: this.#skippedRecords };
-    if (!last.isFull || last.start !== undefined) this.#batcher.resumeAt(end, false);
+    const start = { bytes: end.bytes - inputBytes, records: end.records - records };
+    const skipped = { records, start, hasPosition: false, inputBytes, payload: new Uint8Array(0), origins: [] };
+    this.#onAppended(skipped, last.appended, true);
+    this.#batcher.resumeAt(end, { isAligned: last.isFull && last.start === undefined });
   }
 
   /** Continues a line that an earlier run appended in part. Any text before its newline becomes a separate record. */
@@ -302,7 +291,7 @@ export class LineFeed {
     this.#hasOnlyNewline = isEnd;
     if (isEnd) this.#batcher.skip(chunk.subarray(at, at + 1));
     const bytes = this.#skippedBytes + (isEnd ? 1 : 0);
-    this.#batcher.resumeAt({ bytes, records: this.#skippedRecords }, !isEnd);
+    this.#batcher.resumeAt({ bytes, records: this.#skippedRecords }, { isRestOfLine: !isEnd });
     return isEnd ? at + 1 : at;
   }
 
@@ -311,7 +300,7 @@ export class LineFeed {
    * another record follows.
    */
   #appendNewline(): void {
-    this.#batcher.resumeAt({ bytes: this.#skippedBytes, records: this.#skippedRecords }, true);
+    this.#batcher.resumeAt({ bytes: this.#skippedBytes, records: this.#skippedRecords }, { isRestOfLine: true });
     this.#batcher.take(Uint8Array.of(newline), 0);
   }
 

@@ -9,8 +9,8 @@ import type { LineBatch } from "./line-batcher.ts";
 
 /** A line is too long. The lines before it can be appended. */
 export class LongLineError extends CommandError {
-  constructor(place: string, maxBytes: number) {
-    super(`${place} exceeds the maximum record size (record_max_bytes is ${maxBytes})`);
+  constructor(place: string, maxBytes: number, limitName = "record_max_bytes") {
+    super(`${place} exceeds the maximum record size (${limitName} is ${maxBytes})`);
   }
 }
 
@@ -23,6 +23,10 @@ export interface LongLine {
 /** Finds the first line that is too long, if the batch was rejected for that reason. */
 export function findLongLine({ cause }: AppendError, batch: LineBatch): LongLine | undefined {
   const limit = cause.detail?.limit;
+  if (limit?.name === "batch_max_bytes" && batch.records === 1) {
+    const error = new LongLineError(placeOf(batch, 0), Number(limit.value), limit.name);
+    return { error, before: { ...batch, records: 0 } };
+  }
   if (limit?.name !== "record_max_bytes") return undefined;
   let records = 0;
   let inputBytes = 0;

@@ -9,7 +9,7 @@ import type { RecordFields } from "../../base/record-fields.ts";
 import { RecordsWriter } from "../../base/records-writer.ts";
 import { type ApiContext, stopping } from "../api/context.ts";
 import { tooSlow } from "../rpc/message-body.ts";
-import { type OnValue, type SplitFormat, splitterFor } from "./body-splitters.ts";
+import { type BodyFormat, type OnValue, splitterFor } from "./body-splitters.ts";
 
 /** In a `live` body (see `Pace`), how long a partly filled batch waits for more records. */
 const lingerMs = 100;
@@ -28,11 +28,6 @@ export interface BodyBatch {
   readonly isLast: boolean;
 }
 
-export interface BodyFormat {
-  readonly split: SplitFormat;
-  readonly fields: RecordFields | undefined;
-}
-
 /**
  * Determines when a partly filled batch is sealed and appended if the body arrives slowly.
  * - `sized`: never. The request fails after `body_timeout_ms`.
@@ -42,10 +37,10 @@ export interface BodyFormat {
 export type Pace = "sized" | "patient" | "live";
 
 /** All records of a body as one payload. The stream checks the size limits later. */
-export function wholePayload(body: Uint8Array, { split, fields }: BodyFormat): Uint8Array {
+export function wholePayload(body: Uint8Array, format: BodyFormat): Uint8Array {
   const writer = new RecordsWriter(body.length + 16);
-  const splitter = splitterFor(split, Number.POSITIVE_INFINITY, (bytes, start, end) =>
-    writer.add(bytes, start, end, fields?.encode(bytes.subarray(start, end))),
+  const splitter = splitterFor(format, Number.POSITIVE_INFINITY, (bytes, start, end) =>
+    writer.add(bytes, start, end, format.fields?.encode(bytes.subarray(start, end))),
   );
   splitter.add(body);
   splitter.finish();
@@ -64,7 +59,7 @@ export async function* bodyBatches(
 ): AsyncGenerator<BodyBatch, void> {
   const { clock, bodyMemory, bodyTimeoutMs } = api;
   const batcher = new Batcher(api, format.fields);
-  const splitter = splitterFor(format.split, api.limits.recordMaxBytes, batcher.add);
+  const splitter = splitterFor(format, api.limits.recordMaxBytes, batcher.add);
   let waitMaxMs = pace === "live" ? lingerMs : bodyTimeoutMs;
   let heldBytes = 0;
   const reserve = () => {

@@ -5,7 +5,7 @@ import { type SplitFormat, splitterFor } from "./body-splitters.ts";
 
 function split(format: SplitFormat, body: Uint8Array, chunkBytes: number): string[] {
   const values: string[] = [];
-  const splitter = splitterFor(format, 1 << 20, (bytes, start, end) => {
+  const splitter = splitterFor({ split: format, fields: undefined }, 1 << 20, (bytes, start, end) => {
     values.push(Buffer.from(bytes.subarray(start, end)).toString());
   });
   for (let at = 0; at < body.length; at += chunkBytes) splitter.add(body.subarray(at, at + chunkBytes));

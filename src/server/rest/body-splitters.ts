@@ -6,6 +6,8 @@
 import { joinBytes } from "../../base/bytes.ts";
 import { invalidField, limitExceeded, type TailraceError } from "../../base/errors.ts";
 import * as json from "../../base/json-field.ts";
+import { jsonMisshape, type Misshape, misshapeTexts } from "../../base/line-shape.ts";
+import type { RecordFields } from "../../base/record-fields.ts";
 import { wideEncoding } from "../../base/text-file.ts";
 
 /**
@@ -20,9 +22,15 @@ export type SplitFormat = "lines" | "ndjson" | "array";
  */
 export type OnValue = (bytes: Uint8Array, start: number, end: number, bodyBytes: number) => void;
 
-export function splitterFor(format: SplitFormat, valueMaxBytes: number, onValue: OnValue): Splitter {
-  if (format === "array") return new ArraySplitter("element", valueMaxBytes, withoutTrailingSpace(onValue));
-  return new LineSplitter("line", valueMaxBytes, format === "ndjson" ? asNdjson(onValue) : onValue);
+export interface BodyFormat {
+  readonly split: SplitFormat;
+  readonly fields: RecordFields | undefined;
+}
+
+export function splitterFor({ split, fields }: BodyFormat, valueMaxBytes: number, onValue: OnValue): Splitter {
+  if (split === "array") return new ArraySplitter("element", valueMaxBytes, withoutTrailingSpace(onValue));
+  const expects = fields !== undefined ? "objects" : split === "ndjson" ? "json" : "text";
+  return new LineSplitter(expects, valueMaxBytes, split === "ndjson" ? asNdjson(onValue) : onValue);
 }
 
 function asNdjson(onValue: OnValue): OnValue {
@@ -45,6 +53,8 @@ const carriageReturn = 0x0d;
 const noBytes = new Uint8Array(0);
 /** This many leading bytes are enough to recognize UTF-16 and UTF-32. */
 const headBytes = 8;
+/** This many leading bytes are examined for JSON that is not one value per line. */
+const shapeMaxBytes = 4 << 10;
 
 /** Joins the pieces of values that span chunks. `add` and `finish` throw as soon as the body is known to be invalid. */
 abstract class Splitter {
@@ -104,13 +114,30 @@ abstract class Splitter {
   }
 }
 
+const misshapeHints: Readonly<Record<Misshape, string>> = {
+  array: "Add split=array to store its elements",
+  indented: "Put each value on one line, as jq -c does",
+  "carriage returns": "End each line with LF or CRLF",
+};
+
 class LineSplitter extends Splitter {
+  readonly #expects: "text" | "json" | "objects";
   #head: Uint8Array = noBytes;
+  /** The start of the body, until its shape is known. */
+  #shapeHead: Uint8Array | undefined;
   /** Bytes of the body before the current chunk. */
   #position = 0;
 
+  /** @param expects What each line should be. */
+  constructor(expects: "text" | "json" | "objects", maxBytes: number, onValue: OnValue) {
+    super("line", maxBytes, onValue);
+    this.#expects = expects;
+    this.#shapeHead = expects === "text" ? undefined : noBytes;
+  }
+
   add(chunk: Uint8Array): void {
     if (this.#position < headBytes) this.#checkEncoding(chunk);
+    if (this.#shapeHead !== undefined) this.#checkShape(this.#shapeHead, chunk);
     let start = 0;
     for (let end = chunk.indexOf(newline); end >= 0; end = chunk.indexOf(newline, start)) {
       this.complete(chunk, start, end, this.#position + end + 1);
@@ -122,6 +149,13 @@ class LineSplitter extends Splitter {
 
   finish(): void {
     if (this.partialBytes > 0) this.complete(noBytes, 0, 0, this.#position);
+  }
+
+  #checkShape(before: Uint8Array, chunk: Uint8Array): void {
+    const head = joinBytes([before, chunk.subarray(0, shapeMaxBytes - before.length)]);
+    const shape = jsonMisshape(head, this.#expects === "objects");
+    if (shape !== undefined) throw invalidField("body", `it ${misshapeTexts[shape]}`, misshapeHints[shape]);
+    this.#shapeHead = head.length < shapeMaxBytes ? head.slice() : undefined;
   }
 
   /** Rejects UTF-16 and UTF-32, whose line breaks are longer than one byte. */

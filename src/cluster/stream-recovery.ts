@@ -233,11 +233,13 @@ async function place(context: AdminContext, placements: readonly Placement[]): P
 
 /**
  * Completes pending deletions. A deletion waits for the stream's leader to stop appends, but these streams will never
- * have a leader again.
+ * have a leader again. A stream without a placement may be among them: the catalogue doesn't say which node had it.
  */
 async function completeDeletions(context: AdminContext, losses: readonly LostMajority[]): Promise<void> {
   const stuck = losses.filter(({ stream, missing }) => stream.isDeleting && missing.length === 0);
-  await Promise.all(stuck.map(({ stream }) => context.committed(what, context.streams.endDeletion(stream.id))));
+  const unplaced = [...context.streams.stored()].filter(({ isDeleting, nodes }) => isDeleting && nodes.length === 0);
+  const ids = new Set([...stuck.map(({ stream }) => stream), ...unplaced].map(({ id }) => id));
+  await Promise.all([...ids].map((id) => context.committed(what, context.streams.endDeletion(id))));
 }
 
 function recovered(loss: LostMajority, isRecovered: boolean): RecoveredStream {

@@ -62,8 +62,11 @@ export class ClusterReplicas implements Replicas {
   /** Groups whose logs can't be repaired in place and must be rebuilt. */
   readonly #beyondRepair = new Set<number>();
   readonly #slots = new Semaphore(openingMax);
+  /** Caches `#isFirstVoter`, which each round of the reconciler asks for all streams that have no log here. */
+  readonly #firstVoterOf = new WeakMap<StoredCreation, boolean>();
   #known = 0;
-  #wasCatalogueKnown = false;
+  /** The end of the catalogue when this node had caught up with it. Undefined until then. */
+  #caughtUpAt: number | undefined;
 
   constructor(options: ClusterReplicasOptions) {
     this.#options = options;
@@ -130,11 +133,15 @@ export class ClusterReplicas implements Replicas {
 
   holds({ id, nodes, creation }: Pick<StoredStream, "id" | "nodes" | "creation">): boolean {
     const { folder } = this.#options;
-    if (this.#isPlacedHere(nodes)) return true;
-    if (folder.log(id) !== undefined) return !this.#isPlaceholder({ id, nodes });
-    if (nodes.length > 0) return false;
-    // The stream has no placement, so a standalone node created it.
-    return this.#isFirstVoter(creation);
+    if (folder.log(id) !== undefined) return this.#isPlacedHere(nodes) || !this.#isPlaceholder({ id, nodes });
+    // An outdated catalogue may list a stream whose log this node has already removed. A new log would have the old
+    // replica's id, but not the batch that closed the stream.
+    // rule create-after-catch-up: otherwise a deleted stream could accept appends again
+    if (!this.#isCatalogueKnown()) return false;
+    // A first voter is needed even if the placement doesn't name it: a standalone node created the stream, or the stream
+    // was placed elsewhere before this node had its log. Only its voters can move it there.
+    // rule first-voter-creates-log: otherwise such a stream would never have a leader
+    return this.#isPlacedHere(nodes) || this.#isFirstVoter(creation);
   }
 
   create(log: NewLog, machine: GroupMachine): { replica: Replica; made: Promise<void> } {
@@ -142,7 +149,8 @@ export class ClusterReplicas implements Replicas {
     const { log: created, made } = folder.create(newGroup(log));
     // The new log has nothing to catch up on (it is complete) only if the stream itself is new. A stream that was moved
     // here, or created while this node was down, may have records on other nodes.
-    const isComplete = created.generation === 0 && this.#isFirstVoter(log.creation) && this.#isCatalogueKnown();
+    const isNew = this.#caughtUpAt !== undefined && log.group >= this.#caughtUpAt;
+    const isComplete = isNew && created.generation === 0 && this.#isFirstVoter(log.creation);
     const state = decodeCheckpoint(createdStateBytes(log.creation));
     const { group, replica } = this.#add(created, machine, { created: state, isComplete });
     const opened = this.#start(group, made);
@@ -232,7 +240,11 @@ export class ClusterReplicas implements Replicas {
 
   /** Whether one of the stream's initial voters was on this disk. */
   #isFirstVoter(creation: StoredCreation): boolean {
-    return firstVotersOf(creation).some(({ diskId }) => sameBytes(diskId, this.#options.folder.diskId));
+    const isFirst =
+      this.#firstVoterOf.get(creation) ??
+      firstVotersOf(creation).some(({ diskId }) => sameBytes(diskId, this.#options.folder.diskId));
+    this.#firstVoterOf.set(creation, isFirst);
+    return isFirst;
   }
 
   /**
@@ -271,9 +283,16 @@ export class ClusterReplicas implements Replicas {
 
   /** Whether this node has caught up with the catalogue since it started. Until then, placements may be outdated. */
   #isCatalogueKnown(): boolean {
-    const meta = this.#options.driver.core.group(metaGroup);
-    this.#wasCatalogueKnown ||= meta?.commitIsCurrent === true && this.#known >= meta.log.commit;
-    return this.#wasCatalogueKnown;
+    if (this.#caughtUpAt !== undefined) return true;
+    const { driver, folder, isObserver } = this.#options;
+    const meta = driver.core.group(metaGroup);
+    if (meta?.commitIsCurrent !== true || this.#known < meta.log.commit) return false;
+    // A rebuilt `_meta` may have been copied from a node that is behind. Only a leader can make it a voter again.
+    const isRebuilt = !isObserver && folder.log(metaGroup)?.generation !== 0;
+    // rule rebuilt-catalogue-awaits-vote: the copy may lack a deletion that this node had carried out
+    if (isRebuilt && !meta.log.committedVoters.includes(meta.self)) return false;
+    this.#caughtUpAt = this.#known;
+    return true;
   }
 
   #self({ generation }: GroupLog): ReplicaId {

@@ -144,7 +144,7 @@ export interface Replicas {
   open(stream: Pick<StoredStream, "id" | "nodes">, machine: GroupMachine): Replica | undefined;
   /** Chooses the voters of a new stream. */
   describeNew(state: GroupState, startOffset: number): NewStream;
-  /** Whether this node should hold the stream's log. */
+  /** Whether this node should hold the stream's log. False for a missing log while the catalogue may be outdated. */
   holds(stream: Pick<StoredStream, "id" | "nodes" | "creation">): boolean;
   /**
    * Creates a group. The group accepts appends at once, and they share a journal frame with its creation. `made`

@@ -1,5 +1,5 @@
 /**
- * `npm run sim -- [log|cluster|gossip]`: simulates one part of tailrace, `cluster` by default. `--help` lists the
+ * `npm run sim -- [log|cluster|catalogue|gossip]`: simulates one part of tailrace, `cluster` by default. `--help` lists the
  * options.
  * @module
  */
@@ -19,7 +19,7 @@ interface Flags {
 }
 
 const simulations = await Promise.all(simulationNames.map(loadSimulation));
-const profiles = simulations.map(({ name, profiles }) => `  ${name.padEnd(9)}${profiles.join(", ") || "none"}`);
+const profiles = simulations.map(({ name, profiles }) => `  ${name.padEnd(11)}${profiles.join(", ") || "none"}`);
 
 const program = new Command("npm run sim --")
   .description("Runs a part of tailrace in virtual time, with faults. A seed determines the whole run.")

@@ -1,5 +1,5 @@
 /**
- * The interface of the three simulators. `campaign.ts` runs any of them. A *script* lists the parts of a run, such as
+ * The interface of the simulators. `campaign.ts` runs any of them. A *script* lists the parts of a run, such as
  * its steps or faults. Shrinking omits parts from the script of a failed run, as long as the run still fails.
  * @module
  */
@@ -24,7 +24,7 @@ export interface Simulation<Script, Profile extends string = string> {
 }
 
 /** The simulators, by what they simulate. */
-export const simulationNames = ["log", "cluster", "gossip"] as const;
+export const simulationNames = ["log", "cluster", "catalogue", "gossip"] as const;
 
 export type SimulationName = (typeof simulationNames)[number];
 
@@ -48,13 +48,15 @@ export interface SimulationReport<Script> {
   readonly tally: Tally;
 }
 
-/** Loads one simulator, without loading the other two. */
+/** Loads one simulator, without loading the others. */
 export async function loadSimulation(name: SimulationName): Promise<Simulation<unknown>> {
   switch (name) {
     case "log":
       return (await import("./log-simulation.ts")).logSimulation;
     case "cluster":
       return (await import("./cluster/simulation.ts")).clusterSimulation;
+    case "catalogue":
+      return (await import("./catalogue/simulation.ts")).catalogueSimulation;
     case "gossip":
       return (await import("./gossip-simulation.ts")).gossipSimulation;
   }

@@ -2,7 +2,7 @@
  * The streams of a node by name, kept in sync with the catalogue.
  * - A creation or deletion takes effect when its record in `_meta` is committed, whichever node appended it. The logs
  *   are created and removed afterwards: `reconcile`, which also runs at startup, removes logs that are not in the
- *   catalogue, and creates the missing ones.
+ *   catalogue, and creates the missing ones. In a cluster, no log is created until the catalogue has caught up.
  * - Concurrent requests to create or delete the same stream share one record in `_meta`.
  * @module
  */
@@ -251,18 +251,20 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       (group) => group !== metaGroup && isKnown(group) && catalogue.stream(group) === undefined,
     );
     await Promise.all(leftovers.map((group) => logs.remove(group).catch(leaveForLater)));
-    const closed = [...this.#byName.values()].filter(({ log }) => log.replica === undefined && logs.holds(log.stored));
-    const here = closed.filter(({ id }) => logs.isHere(id));
+    const closed = [...this.#byName.values()].filter(({ log }) => log.replica === undefined);
+    const here = closed.filter(({ id, log }) => logs.isHere(id) && logs.holds(log.stored));
     await logs.prepare(here.map(({ log }) => log.stored)).catch(leaveForLater);
     for (const { log } of here) if (log.replica === undefined && !log.isDeleted) log.open();
-    const missing = closed.filter(({ id }) => !logs.isHere(id));
-    await Promise.all(missing.map(({ log }) => log.createLog().catch(leaveForLater)));
     logs.known(catalogue.end);
+    const missing = closed.filter(({ id, log }) => !log.isDeleted && !logs.isHere(id) && logs.holds(log.stored));
+    await Promise.all(missing.map(({ log }) => log.createLog().catch(leaveForLater)));
   }
 
   changed(events: readonly CatalogueEvent[]): void {
     for (const event of events) this.#apply(event);
     this.#options.logs.known(this.#meta.catalogue.end);
+    // Create logs only now: a later event may have deleted the stream, or moved it away.
+    for (const { stream } of events) this.#createLogIfPlaced(stream.id);
     for (const listener of [...this.#changeListeners]) listener(events);
   }
 
@@ -449,9 +451,11 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     const { id, name } = stream;
     const { logs } = this.#options;
     try {
-      // If the stream is placed on nodes of a cluster, close its log first, so that no node can append. Otherwise the
+      // In a cluster, close the log first: its leader may learn of the deletion late. On a standalone node, the
       // deletion in the catalogue is enough.
-      if (stream.log.stored.nodes.length > 0) {
+      // rule close-in-every-cluster: a stream without a placement has a leader, too
+      const mustClose = !logs.isStandalone || stream.log.stored.nodes.length > 0;
+      if (mustClose) {
         // Append this only once: a deletion is retried for as long as some of the stream's nodes are down.
         if (!stream.log.stored.isDeleting) await this.#meta.append({ kind: "deleting", id });
         await logs.close(id);
@@ -474,14 +478,12 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
         this.#names.add(name);
         // Open the log if it exists. It may exist if the node restarted before it knew that the creation was committed.
         stream.log.open();
-        this.#createLogIfPlaced(stream);
         return;
       }
       case "changed": {
         const stream = this.#byName.get(name);
         if (stream?.id !== stored.id) return;
         stream.log.changed(stored);
-        this.#createLogIfPlaced(stream);
         return;
       }
       case "deleted": {
@@ -505,8 +507,10 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
    * In a cluster a log is created at once, because other nodes depend on it. A standalone node leaves that to `create`
    * or to the first append.
    */
-  #createLogIfPlaced({ log }: LocalStream): void {
+  #createLogIfPlaced(id: number): void {
     const { logs } = this.#options;
+    const log = this.byId(id)?.log;
+    if (log === undefined) return;
     const needsLog = log.stored.nodes.length > 0 && log.replica === undefined && logs.holds(log.stored);
     // If the log exists but could not be opened yet, leave it to `reconcile`.
     if (!needsLog || logs.isHere(log.stored.id)) return;

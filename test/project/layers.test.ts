@@ -180,7 +180,7 @@ const layers: readonly Layer[] = [
     imports: ["cli", "cli/settings", "membership", "replica", "log", "host", "wire", "base"],
     packages: ["commander", "node:*"],
   },
-  { part: "sim", imports: "all", packages: ["commander", "node:*"], touchesWorld: true },
+  { part: "sim", imports: "all", packages: ["commander", "pino", "node:*"], touchesWorld: true },
   { part: "sim/history", imports: ["base"] },
   { part: "start-checks.ts", imports: "all", packages: ["pino"] },
   { part: "node.ts", imports: "all", packages: ["hono", "pino", "pino-pretty", "prom-client", "node:*"] },

@@ -156,7 +156,7 @@ function retentionOf(random: SimRandom): RetentionPlan | undefined {
 }
 
 /** Small journals and buffers, because many data folders are open at the same time. */
-const logOptions: LogOptions = {
+export const logOptions: LogOptions = {
   journalFiles: 4,
   journalFileBytes: 256 * 1024,
   journalUnitBytes: 64 * 1024,

@@ -1,5 +1,5 @@
 /**
- * `npm run mutants -- [log|cluster|gossip] [part of a name]`: runs mutants and prints which tests detected them.
+ * `npm run mutants -- [log|cluster|catalogue|gossip] [part of a name]`: runs mutants and prints which tests detected them.
  * @module
  */
 import { lists } from "./lists.ts";

@@ -1,0 +1,68 @@
+/**
+ * How a simulated cluster's `_meta` begins.
+ * @module
+ */
+import { newClusterId } from "../../base/cluster-id.ts";
+import { systemHash } from "../../host/hash.ts";
+import { firstCheckpoint } from "../../log/batch-writer.ts";
+import { firstBatchOf } from "../../membership/meta-creation.ts";
+import type { FirstMetaBatch } from "../../membership/types.ts";
+import { nodeOf, type ReplicaId } from "../../raft/types.ts";
+import { creationOf } from "../../replica/checkpoints.ts";
+import { bytesOf, replicaOf } from "../../replica/core-batch.ts";
+import { emptyState } from "../../replica/types.ts";
+import { metaGroup, metaName } from "../../stream/meta-log.ts";
+import { builtInSettings } from "../../stream/settings.ts";
+import { noneChosen } from "../../wire/catalogue.ts";
+import { encodeCheckpoint } from "../../wire/checkpoint.ts";
+import type { SimRandom } from "../random.ts";
+
+export interface Founding {
+  readonly firstBatch: FirstMetaBatch;
+  /** A stored checkpoint that replaces the first batch and lists streams, as after a restore or an offline repair. */
+  readonly checkpoint: Uint8Array | undefined;
+}
+
+const foundedMicros = 1_800_000_000_000_000;
+
+/**
+ * Returns a function that each starting node calls. It resolves once all nodes have reported their replicas.
+ * @param names The streams that exist from the beginning.
+ */
+export function founder(
+  nodeCount: number,
+  names: readonly string[],
+  random: SimRandom,
+): (self: ReplicaId) => Promise<Founding> {
+  const voters = new Set<ReplicaId>();
+  let found: (founding: Founding) => void = () => {};
+  const founding = new Promise<Founding>((resolve) => {
+    found = resolve;
+  });
+  return (self) => {
+    if (!voters.has(self) && voters.add(self).size === nodeCount) found(foundingOf([...voters], names, random));
+    return founding;
+  };
+}
+
+function foundingOf(voters: readonly ReplicaId[], names: readonly string[], random: SimRandom): Founding {
+  const clusterId = newClusterId(foundedMicros, random.bytes(16));
+  const firstBatch = firstBatchOf(clusterId, voters);
+  if (names.length === 0) return { firstBatch, checkpoint: undefined };
+  const streams = names.map((name, i) => {
+    const holders = voters.slice(0, random.pick([1, 3]));
+    const settings = { ...builtInSettings, version: 1, replicationFactor: holders.length };
+    const creation = creationOf({ ...emptyState, name, settings }, 0, holders.map(replicaOf));
+    return { id: i + 1, createdMicros: foundedMicros, creation, nodes: holders.map(nodeOf), isDeleting: false };
+  });
+  const state = encodeCheckpoint({
+    ...emptyState,
+    name: metaName,
+    settings: { ...builtInSettings, version: 1 },
+    voters: voters.map(replicaOf),
+    termStarts: [],
+    catalogue: { clusterId: bytesOf(clusterId), streams, chosen: noneChosen },
+  });
+  const fields = { group: metaGroup, index: names.length + 1, baseOffset: 0, term: 0, appendTimeMicros: foundedMicros };
+  return { firstBatch, checkpoint: firstCheckpoint(fields, state, systemHash) };
+}

@@ -1,0 +1,35 @@
+import type { Mutants } from "./runner.ts";
+
+const cameBack = /an append to the deleted stream/;
+
+/** Mutants of the creation and deletion of logs in a cluster. Each breaks one rule. */
+export const catalogue: Mutants = {
+  simulator: "catalogue",
+  calm: "src/raft/scripts.test.ts > only-voter",
+  mutants: [
+    {
+      broken: "a starting node creates missing logs from an outdated catalogue",
+      rule: "create-after-catch-up",
+      instead: "",
+      runs: { seeds: 40, says: cameBack },
+    },
+    {
+      broken: "a rebuilt catalogue counts as current once it has caught up with any node",
+      rule: "rebuilt-catalogue-awaits-vote",
+      instead: "",
+      runs: { seeds: 60, says: cameBack },
+    },
+    {
+      broken: "a stream without a placement is deleted without closing its log",
+      rule: "close-in-every-cluster",
+      instead: "const mustClose = stream.log.stored.nodes.length > 0;",
+      runs: { seeds: 60, says: cameBack },
+    },
+    {
+      broken: "a first voter creates no log once the stream is placed elsewhere",
+      rule: "first-voter-creates-log",
+      instead: "return this.#isPlacedHere(nodes) || (nodes.length === 0 && this.#isFirstVoter(creation));",
+      runs: { seeds: 300, says: /accepts no append/ },
+    },
+  ],
+};

@@ -38,8 +38,27 @@ test("no alert fires for a default node: at its start, idle and with appends", s
   });
 });
 
+test("an outage fires one alert, even if its target disappears or changes", scenes.options, async () => {
+  const node = await launchStandalone(scenes.folder());
+  const replaced = { ...node, id: "b" };
+  const outages = [() => [], () => [replaced], (minute: number) => (minute % 4 < 2 ? [node] : [])].map((targetsAt) => {
+    return { targetsAt, recording: new Recording([node]) };
+  });
+  await withNodes([node], async () => {
+    await untilAll([node], /^tailrace_streams_max/m);
+    for (const { recording } of outages) await recording.scrape();
+  });
+  for (const { recording, targetsAt } of outages) {
+    while (recording.minute < 20) {
+      recording.targets = targetsAt(recording.minute);
+      await recording.scrape();
+    }
+    assert.deepEqual([...recording.alerts()], [["TailraceNoMetrics", 7]]);
+  }
+});
+
 test("each alert has a fault in the matrix", () => {
-  const matrix = read("./alerts.test.ts") + read("./limits.test.ts");
+  const matrix = read("./alerts.test.ts") + read("./limits.test.ts") + read("./rules.test.ts");
   const expected = new Set(matrix.match(/\bTailrace[A-Z]\w+/g));
   assert.deepEqual(
     [...expected].sort(),

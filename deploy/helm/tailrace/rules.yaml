@@ -103,6 +103,19 @@ groups:
           summary: "{{ $labels.instance }} returns no metrics"
           runbook: docs/runbook.md#tailracescrapefails
 
+      # Service discovery drops the target of a node that is gone, and a new pod or machine may have another "instance".
+      # The longer delay lets TailraceScrapeFails fire first, if that alert applies.
+      - alert: TailraceNoMetrics
+        expr: |-
+          count by (job, namespace) (last_over_time(tailrace_streams_max[7d]))
+            unless on (job, namespace) tailrace_streams_max
+            unless on (job, namespace) ALERTS{alertname="TailraceScrapeFails", alertstate="firing"}
+        for: 6m
+        labels: { severity: critical }
+        annotations:
+          summary: "No node of the job {{ $labels.job }} returns metrics"
+          runbook: docs/runbook.md#tailracenometrics
+
       - alert: TailraceFollowerLags
         expr: |-
           (

@@ -22,14 +22,17 @@ const pauseMs = 100;
 const electionMaxMs = 15_000;
 const usedNames = new Set(fs.readFileSync(rulesFile, "utf8").match(/\b(tailrace|process)_\w+/g));
 
+type Target = Pick<LoopbackNode, "id" | "url" | "ca">;
+
 export class Recording {
-  readonly #nodes: readonly LoopbackNode[];
+  /** The targets of Prometheus. A test may change them, as service discovery would. */
+  targets: readonly Target[];
   readonly #startSeconds = Math.floor(Date.now() / 1000);
   /** Values by series, for each minute. */
   readonly #scrapes: Map<string, number>[] = [];
 
   constructor(nodes: readonly LoopbackNode[]) {
-    this.#nodes = nodes;
+    this.targets = nodes;
   }
 
   /** The minute of the next scrape. */
@@ -50,7 +53,7 @@ export class Recording {
 
   async #read(): Promise<Map<string, number>> {
     const values = new Map<string, number>();
-    const scrapeOne = async (node: LoopbackNode) => {
+    const scrapeOne = async (node: Target) => {
       const target = `job="tailrace",instance="${node.id}"`;
       const text = await metricsOf(node).catch(() => undefined);
       values.set(`up{${target}}`, Number(text !== undefined));
@@ -61,7 +64,7 @@ export class Recording {
         values.set(`${name}{${target}${labels ? `,${labels}` : ""}}`, Number(value) - shift);
       }
     };
-    await Promise.all(this.#nodes.map(scrapeOne));
+    await Promise.all(this.targets.map(scrapeOne));
     return values;
   }
 
@@ -101,7 +104,7 @@ export class Recording {
 }
 
 /** @throws {Error} if the node doesn't return its metrics. */
-export async function metricsOf({ url, ca }: LoopbackNode): Promise<string> {
+export async function metricsOf({ url, ca }: Target): Promise<string> {
   const page = `${url}/metrics`;
   const answer = ca === undefined ? await fetch(page) : await getSecurely(page, { ca });
   const text = answer instanceof Response ? await answer.text() : answer.body;

@@ -18,6 +18,9 @@ spec:
       path: /metrics
       scheme: https
       interval: {{ .Values.serviceMonitor.interval }}
+      # By default, "instance" is the pod's address. Alerts must recognize a node after its pod was replaced.
+      relabelings:
+        - { action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance }
       tlsConfig:
         # Prometheus calls a pod by its address, which is not in the certificate.
         serverName: {{ include "tailrace.clientHost" . }}

@@ -41,6 +41,8 @@ export interface AppendOptions {
   readonly refuseElsewhere?: boolean | undefined;
   /** Maximum number of tries with a producer. Default: 10. Without a producer, only a throttled batch is retried. */
   readonly triesMax?: number | undefined;
+  /** When the batch was first sent (`Date.now()`), if an earlier call has sent it and the outcome is unknown. */
+  readonly sentAtMs?: number | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -69,8 +71,8 @@ export async function appendBatch(client: TailraceClient, options: AppendOptions
     streamId,
     ...(options.refuseElsewhere ? { routing: Routing.REFUSE } : {}),
   };
-  let mayBeStored = false;
-  const firstTryAtMs = Date.now();
+  let mayBeStored = options.sentAtMs !== undefined;
+  const firstTryAtMs = options.sentAtMs ?? Date.now();
   const send = () => {
     const identity = producer && producerMessage(producer, producer.sequence, mayBeStored ? firstTryAtMs : undefined);
     return client.log.append({ ...request, producer: identity }, callOptions);

@@ -6,6 +6,8 @@
  * - A client reads its own appends, whichever node answers.
  * - A call is retried only if it is a read, if it never reached a node, or if it is an append that stored nothing.
  * - An idle client stops discovery and checks, so it doesn't keep its process alive.
+ * - In Cloudflare Workers, no work outlives a request (see `sharing.ts`). There, a call starts one round of discovery when
+ *   that is due, and any round or check may be dropped midway.
  * @module
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
@@ -18,6 +20,7 @@ import { isCopyFailure, type RequestError, toRequestError } from "./errors.ts";
 import type { PickedCall, Picker, ReachableNode } from "./picker.ts";
 import { checkMaxMs, type FoundNode, identityAt, type Resolver } from "./resolver.ts";
 import { pause, unref } from "./retry.ts";
+import { isWorkerd, type SharedAbort } from "./sharing.ts";
 
 export interface ClusterTransportOptions {
   /** The configured addresses, at least one. */
@@ -28,7 +31,7 @@ export interface ClusterTransportOptions {
   readonly resolver: Resolver;
   readonly picker: Picker;
   /** Aborts when the client is closed. */
-  readonly closed: AbortSignal;
+  readonly closed: SharedAbort;
 }
 
 /** Maximum number of discovered nodes. */
@@ -119,8 +122,8 @@ export class ClusterTransport implements Transport {
   #calls = 0;
   #openCalls = 0;
   #idleTimer: ReturnType<typeof setTimeout> | undefined;
-  /** Ends the resolver and the checks. */
-  #background = new AbortController();
+  /** Ends the resolver and the checks. Undefined in Cloudflare Workers. */
+  #background = isWorkerd ? undefined : new AbortController();
   #isResolving = false;
   /**
    * Counts how often any node has become reachable. Such a node may be better for reads, so each increment makes the
@@ -138,7 +141,7 @@ export class ClusterTransport implements Transport {
     this.#discovered = new Promise((resolve) => {
       this.#onDiscovered = resolve;
     });
-    options.closed.addEventListener("abort", () => this.#background.abort());
+    if (!isWorkerd) options.closed.listen().signal.addEventListener("abort", () => this.#background?.abort());
   }
 
   unary: Transport["unary"] = async (method, signal, timeoutMs, header, input, contextValues) => {
@@ -173,7 +176,7 @@ export class ClusterTransport implements Transport {
         throw error;
       }
     };
-    await Promise.race([this.#discovered, pause(nodesMaxWaitMs, signal)]);
+    if (!isWorkerd) await Promise.race([this.#discovered, pause(nodesMaxWaitMs, signal)]);
     const requests = input[Symbol.asyncIterator]();
     const first = await requests.next();
     if (method.methodKind === "server_streaming" && !first.done) {
@@ -300,6 +303,7 @@ export class ClusterTransport implements Transport {
   /** Registers a call at a node. The call aborts with the caller's signal, or when the node stops responding. */
   #enter(node: Node, callerSignal: AbortSignal | undefined): { signal: AbortSignal; leave: () => void } {
     const call = new AbortController();
+    if (isWorkerd) return { signal: callerSignal ?? call.signal, leave: () => {} };
     // Avoid AbortSignal.any(): a long-lived signal shared by all calls to a node would keep every call in memory.
     const abort = () => call.abort(callerSignal?.reason);
     callerSignal?.addEventListener("abort", abort);
@@ -312,7 +316,7 @@ export class ClusterTransport implements Transport {
       node.calls.delete(call);
       this.#openCalls -= 1;
       if (this.#openCalls > 0) return;
-      this.#idleTimer = setTimeout(() => this.#background.abort(), idleMs);
+      this.#idleTimer = setTimeout(() => this.#background?.abort(), idleMs);
       unref(this.#idleTimer);
     };
     return { signal: call.signal, leave };
@@ -321,40 +325,49 @@ export class ClusterTransport implements Transport {
   /** Starts discovery and checks, if they are due. */
   #maintain(): void {
     if (this.#options.closed.aborted) return;
-    if (this.#background.signal.aborted) this.#background = new AbortController();
+    if (this.#background?.signal.aborted) this.#background = new AbortController();
     if (!this.#isResolving) void this.#resolve();
     if (this.#nodes.size > 1) for (const node of this.#nodes.values()) void this.#check(node);
   }
 
   /** Keeps the list of nodes up to date until the client is idle. */
   async #resolve(): Promise<void> {
+    if (this.#background === undefined) {
+      if (Date.now() < this.#resolveAtMs) return;
+      const round = new AbortController();
+      return await this.#runResolver(round.signal).finally(() => round.abort());
+    }
     const { signal } = this.#background;
     this.#isResolving = true;
     while (!signal.aborted) {
-      if (Date.now() < this.#resolveAtMs) {
-        await pause(resolveSoonMs, signal, true);
-        continue;
-      }
-      const anyNode = this.#anyNode();
-      this.#resolveAtMs = Date.now() + resolveSoonMs;
-      try {
-        for await (const nodes of this.#options.resolver(anyNode.client, signal)) {
-          this.#resolveAtMs = Date.now() + resolveAgainMs;
-          void this.#updateNodes(nodes)
-            .catch(() => {})
-            .then(this.#onDiscovered);
-        }
-      } catch (error) {
-        const failure = toRequestError(error, signal);
-        if (this.#failed(anyNode, failure)) void this.#check(anyNode);
-        // The caller is not allowed to list the nodes, so don't retry soon.
-        if (failure.kind === "refused") this.#resolveAtMs = Date.now() + resolveAgainMs;
-        this.#onDiscovered();
-      }
+      if (Date.now() < this.#resolveAtMs) await pause(resolveSoonMs, signal, true);
+      else await this.#runResolver(signal);
     }
     this.#isResolving = false;
     // A call may have begun in the meantime.
     if (this.#openCalls > 0) this.#maintain();
+  }
+
+  /** Never rejects. */
+  async #runResolver(signal: AbortSignal): Promise<void> {
+    const anyNode = this.#anyNode();
+    const onDiscovered = isWorkerd ? () => {} : this.#onDiscovered;
+    this.#resolveAtMs = Date.now() + resolveSoonMs;
+    try {
+      for await (const nodes of this.#options.resolver(anyNode.client, signal)) {
+        this.#resolveAtMs = Date.now() + resolveAgainMs;
+        void this.#updateNodes(nodes)
+          .catch(() => {})
+          .then(onDiscovered);
+        if (isWorkerd) return;
+      }
+    } catch (error) {
+      const failure = toRequestError(error, signal);
+      if (this.#failed(anyNode, failure)) void this.#check(anyNode);
+      // The caller is not allowed to list the nodes, so don't retry soon.
+      if (failure.kind === "refused") this.#resolveAtMs = Date.now() + resolveAgainMs;
+      onDiscovered();
+    }
   }
 
   async #updateNodes(found: readonly FoundNode[]): Promise<void> {
@@ -390,8 +403,8 @@ export class ClusterTransport implements Transport {
   async #check(node: Node, maxMs = checkMaxMs): Promise<void> {
     const beginMs = Date.now();
     if (beginMs < node.checkAtMs || node.isReachable || (node.isUp && node.found === undefined)) return;
-    const { signal } = this.#background;
-    node.checkAtMs = Number.POSITIVE_INFINITY;
+    const { signal } = this.#background ?? new AbortController();
+    node.checkAtMs = isWorkerd ? beginMs + resolveSoonMs : Number.POSITIVE_INFINITY;
     let delayMs = 0;
     try {
       const identity = await identityAt(node.client, signal, maxMs);

@@ -12,7 +12,7 @@ import { Outbox, type Pipeline } from "./outbox.ts";
 import { nearest, type Picker } from "./picker.ts";
 import { PrefixFollower, type PrefixReadOptions } from "./prefix-follower.ts";
 import { clusterNodes, isPage, type Resolver } from "./resolver.ts";
-import { either } from "./retry.ts";
+import { PendingWork, SharedAbort } from "./sharing.ts";
 import { RecordReader, type StoredRecord } from "./stored-record.ts";
 import { Stream } from "./stream.ts";
 import { Token, type TokenSource } from "./token.ts";
@@ -64,10 +64,10 @@ export class Tailrace {
   readonly services: NodeClient;
   readonly #token: Token | undefined;
   readonly #pipeline: Pipeline | undefined;
-  readonly #closed = new AbortController();
-  readonly #appending = new Set<Promise<unknown>>();
-  readonly #committing = new Set<Committer>();
-  readonly #outboxes = new RecentValues<Outbox>(outboxesMax, ({ openCalls }) => openCalls > 0);
+  readonly #closed = new SharedAbort();
+  readonly #appending = new PendingWork();
+  readonly #committing = new PendingWork();
+  readonly #outboxes = new RecentValues<Outbox>(outboxesMax, ({ calls }) => !calls.isEmpty);
 
   /** @throws {TypeError} The connection would expose the token to others on the network. */
   constructor(address: Address | readonly Address[], options: ConnectOptions = {}) {
@@ -92,7 +92,7 @@ export class Tailrace {
       protocols.includes(new URL(found).protocol) &&
       (token === undefined || isPrivate(found)) &&
       !(isPublicPage && isLocal(found));
-    const closed = this.#closed.signal;
+    const closed = this.#closed;
     this.services = createClient(
       typeof transport === "function"
         ? new ClusterTransport({ addresses, transportOf: transport, mayCall, resolver, picker, closed })
@@ -105,7 +105,7 @@ export class Tailrace {
   stream<In, Out>(name: string, options: { readonly codec: Codec<In, Out> }): Stream<In, Out>;
   stream(name: string, { codec = bytes }: { readonly codec?: Codec<never, unknown> } = {}): Stream<never, unknown> {
     if ("~standard" in codec) throw new TypeError("A validator is not a codec: pass json(validator)");
-    const [client, closed, token] = [this.services, this.#closed.signal, this.#token];
+    const [client, closed, token] = [this.services, this.#closed, this.#token];
     const [appending, committing, pipeline] = [this.#appending, this.#committing, this.#pipeline];
     const outbox = () => {
       const kept = this.#outboxes.get(name) ?? new Outbox({ client, stream: name, closed, token, pipeline });
@@ -129,16 +129,16 @@ export class Tailrace {
     prefix: string,
     { codec = bytes, ...options }: PrefixReadOptions & { readonly codec?: Codec<never, unknown> } = {},
   ): AsyncGenerator<RecordOfStream<unknown>, void> {
-    const closed = this.#closed.signal;
-    checkOpen(closed, `follow "${prefix}"`);
-    const signal = either(options.signal, closed);
+    checkOpen(this.#closed, `follow "${prefix}"`);
+    const { signal, stop } = this.#closed.listen(options.signal);
+    const context = { committing: this.#committing, signal };
     const follower = new PrefixFollower(this.services, { ...options, prefix, signal });
     /** Has an entry only for the streams that have an offset to commit. */
     const committers = new Map<bigint, Committer>();
     const committerOf = (stream: string, streamId: bigint) => {
       const send = (offset: number) => follower.commit({ stream, streamId }, offset);
       const onIdle = () => committers.delete(streamId);
-      const committer = committers.get(streamId) ?? new Committer(send, this.#committing, onIdle);
+      const committer = committers.get(streamId) ?? new Committer(send, context, onIdle);
       committers.set(streamId, committer);
       return committer;
     };
@@ -151,6 +151,7 @@ export class Tailrace {
         for (const record of records) yield { ...(record instanceof Promise ? await record : record), stream };
       }
     } finally {
+      stop();
       const ends = [...committers.values()].map((committer) => committer.end());
       await Promise.allSettled(ends);
       await Promise.all(ends);
@@ -162,10 +163,10 @@ export class Tailrace {
    * them first.
    */
   async close(): Promise<void> {
-    while (this.#appending.size > 0) await Promise.allSettled(this.#appending);
+    await this.#appending.ended();
     this.#closed.abort();
     // A failed commit is reported to its reader, so `close` ignores it.
-    await Promise.allSettled([...this.#committing].map((committer) => committer.end()));
+    await this.#committing.ended();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -7,6 +7,7 @@ import { checkWhole } from "./arguments.ts";
 import type { NodeClient } from "./client.ts";
 import { toRequestError } from "./errors.ts";
 import { pause, responseMaxMs, whenAnswered } from "./retry.ts";
+import type { PendingWork } from "./sharing.ts";
 
 /** A named position in a stream. It moves only forward. */
 export class Cursor {
@@ -48,10 +49,18 @@ export class Cursor {
 /** Minimum interval between the commits of a reader. A reader also commits when it ends. */
 const commitEveryMs = 3_000;
 
+/** What the committers of a reader share. */
+export interface CommitContext {
+  /** Has a committer's work while it has an offset to commit. Closing the client waits for that work. */
+  readonly committing: PendingWork;
+  /** The reader's signal. When it aborts, the offset is committed at once. */
+  readonly signal: AbortSignal;
+}
+
 /** Commits a reader's position in the background. */
 export class Committer {
   readonly #send: (offset: number, streamId: bigint) => Promise<void>;
-  readonly #committing: Set<Committer>;
+  readonly #context: CommitContext;
   readonly #onIdle: () => void;
   readonly #ended = new AbortController();
   #committed = 0;
@@ -63,16 +72,11 @@ export class Committer {
 
   /**
    * @param send Commits an offset.
-   * @param committing A shared set. This committer is in the set while it has an offset to commit.
    * @param onIdle Called when the commits have caught up with the processed records.
    */
-  constructor(
-    send: (offset: number, streamId: bigint) => Promise<void>,
-    committing: Set<Committer>,
-    onIdle = () => {},
-  ) {
+  constructor(send: (offset: number, streamId: bigint) => Promise<void>, context: CommitContext, onIdle = () => {}) {
     this.#send = send;
-    this.#committing = committing;
+    this.#context = context;
     this.#onIdle = onIdle;
   }
 
@@ -81,7 +85,7 @@ export class Committer {
     if (this.#failure !== undefined) throw this.#failure;
     this.#done = offset;
     this.#streamId = streamId;
-    if (!this.#isCommitting) this.#loop = this.#commit();
+    if (!this.#isCommitting) this.#loop = this.#context.committing.add(this.#commit());
   }
 
   /** Commits the final offset, and resolves when it is durable. @throws {RequestError} The commit failed. */
@@ -94,10 +98,10 @@ export class Committer {
   /** Never rejects. */
   async #commit(): Promise<void> {
     this.#isCommitting = true;
-    this.#committing.add(this);
+    const ended = AbortSignal.any([this.#context.signal, this.#ended.signal]);
     while (this.#committed !== this.#done && this.#failure === undefined) {
-      await pause(commitEveryMs, this.#ended.signal, true);
-      const [offset, { aborted: isLast }] = [this.#done, this.#ended.signal];
+      await pause(commitEveryMs, ended, true);
+      const [offset, { aborted: isLast }] = [this.#done, ended];
       try {
         await this.#send(offset, this.#streamId);
         this.#committed = offset;
@@ -107,7 +111,6 @@ export class Committer {
       }
     }
     this.#isCommitting = false;
-    this.#committing.delete(this);
     if (this.#failure === undefined) this.#onIdle();
   }
 }

@@ -160,7 +160,7 @@ function conflictOf({ reason, nextOffset, fence, producer }: ErrorDetail): Confl
 }
 
 /** @throws {RequestError} The client was closed before the call. Calls in progress end without an error. */
-export function checkOpen(closed: AbortSignal, call: string): void {
+export function checkOpen(closed: { readonly aborted: boolean }, call: string): void {
   if (closed.aborted) throw new RequestError("unreachable", Code.Canceled, `Cannot ${call}: the client is closed`);
 }
 

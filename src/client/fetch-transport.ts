@@ -20,6 +20,7 @@ import { joinBytes } from "../base/bytes.ts";
 import { varintBytes, writeVarint } from "../base/varint.ts";
 import { ErrorDetailSchema, Fate, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { NotConnectedError } from "./errors.ts";
+import { isPage } from "./resolver.ts";
 import type { Token } from "./token.ts";
 
 export interface FetchTransportOptions {
@@ -167,7 +168,8 @@ async function open(call: Call, post: Post, token: Token | undefined): Promise<P
     await bytesOf(response).catch(() => {});
     throw tooLarge(url, body.length);
   }
-  const received = status === 200 ? `content type ${contentType}` : `status ${status}`;
+  // Browsers report a redirect as status 0.
+  const received = status === 200 ? `content type ${contentType}` : status === 0 ? "a redirect" : `status ${status}`;
   const message = `the response from ${new URL(url).origin} (${received}) is not from a tailrace node`;
   const fallback = new ConnectError(message, codeFromHttpStatus(status), response.headers);
   throw errorFromJsonBytes(await bytesOf(response), response.headers, fallback);
@@ -185,13 +187,29 @@ function tooLarge(url: string, bytes: number): ConnectError {
   return new ConnectError(message, Code.ResourceExhausted, undefined, [{ desc: ErrorDetailSchema, value }]);
 }
 
+/**
+ * Some frameworks, such as Next.js, replace `fetch` with one that caches POSTs too. Browsers never cache them, and with
+ * this mode some would repeat the CORS preflight for each call.
+ */
+const noCache: RequestInit = !isPage() && supportsNoStore() ? { cache: "no-store" } : {};
+
+/** workerd rejects the option at older compatibility dates. */
+function supportsNoStore(): boolean {
+  try {
+    return new Request("http://localhost", { cache: "no-store" }).cache === "no-store";
+  } catch {
+    return false;
+  }
+}
+
 async function postByFetch(url: string, { headers, body, signal }: PostRequest): Promise<Response> {
   if (Symbol.asyncIterator in body) {
     const why = new NotConnectedError("fetch does not support request streams");
     throw new ConnectError(why.message, Code.Unimplemented, undefined, undefined, why);
   }
   try {
-    return await fetch(url, { method: "POST", headers, body, signal, redirect: "error" });
+    // Redirects are never followed. workerd rejects the mode "error".
+    return await fetch(url, { method: "POST", headers, body, signal, redirect: "manual", ...noCache });
   } catch (error) {
     if (!isWithoutServer(error)) throw error;
     throw new NotConnectedError(`${new URL(url).origin} can't be reached`, { cause: error });

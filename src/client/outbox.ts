@@ -4,6 +4,7 @@
  *   batch and the transport supports pipelining, large batches are sent without waiting for earlier responses.
  * - A batch whose outcome is unknown is retried, up to `patientTriesMax` tries. If the outcome is still unknown, the
  *   next batch starts a new producer epoch, so that the failed batch can't be stored after it.
+ * - In Cloudflare Workers, the callers take turns to send the batches (see `sharing.ts`).
  * @module
  */
 import { Code } from "@connectrpc/connect";
@@ -15,7 +16,9 @@ import type { AppendBatch } from "./appender.ts";
 import type { TailraceClient } from "./client.ts";
 import { RequestError } from "./errors.ts";
 import type { AppendQueue, sendPipelined } from "./pipeline.ts";
+import { type PooledProducer, releaseProducer, takeProducer } from "./producer-pool.ts";
 import { patientTriesMax } from "./retry.ts";
+import { isWorkerd, nextPoll, PendingWork, SharedAbort, SharedWork } from "./sharing.ts";
 import type { Appended } from "./stream.ts";
 import type { Token } from "./token.ts";
 
@@ -32,6 +35,13 @@ interface Waiting extends AppendBatch {
   readonly reject: (error: unknown) => void;
 }
 
+/** Appends that are stored together. */
+interface Batch {
+  readonly appends: readonly Waiting[];
+  /** When the batch was first sent. */
+  sentAtMs?: number;
+}
+
 export type Pipeline = typeof sendPipelined;
 
 /** Limits of a batch. By default a node accepts 10,000 records and 3.9 MiB. */
@@ -46,7 +56,7 @@ export interface OutboxOptions {
   readonly client: TailraceClient;
   readonly stream: string;
   /** Aborts when the client is closed. Later appends are rejected. */
-  readonly closed: AbortSignal;
+  readonly closed: SharedAbort;
   readonly token: Token | undefined;
   readonly pipeline: Pipeline | undefined;
 }
@@ -57,28 +67,31 @@ export class Outbox {
   /** Appends that are neither settled nor aborted. */
   readonly #awaited = new Set<Waiting>();
   /** Aborts the retries of the batches in flight. */
-  #abandoned = new AbortController();
+  #abandoned = new SharedAbort();
   /** Callers of `ready` that wait for unacknowledged bytes to drain. */
   readonly #readyWaiters: (() => void)[] = [];
-  readonly #id = crypto.getRandomValues(new Uint8Array(16));
-  #epoch = 0;
-  #sequence = 0;
+  /** The producer of the latest batch. It is in the pool while there is nothing to send. */
+  #lastProducer: PooledProducer | undefined;
+  #hasProducer = false;
   #waitingBytes = 0;
   #unacknowledgedBytes = 0;
   #onAdded: (() => void) | undefined;
   /** Limits of a batch. They are lowered to the node's limits when the node rejects a batch as too large. */
   #maxRecords = batchMaxRecords;
   #maxBytes = batchMaxBytes;
-  #isSending = false;
-  /** Batches of a failed pipeline that were certainly not stored. They are sent again first. */
-  #toResend: Waiting[][] = [];
+  /** Defined while a caller is sending. */
+  #sender: SharedWork | undefined;
+  /** Counts the calls of `#send`. Only the latest call may act on its result. */
+  #sends = 0;
+  /** Batches that are sent before the waiting appends. The first one stays here while it is in flight. */
+  #batches: Batch[] = [];
   /**
    * Settles when the latest append has been queued. Defined only while that append is being encoded, or is waiting for
    * an earlier append to be encoded.
    */
-  #encoding: Promise<unknown> | undefined;
-  /** Number of pending `append` calls, including those whose values are being encoded. */
-  openCalls = 0;
+  #encoding: SharedWork | undefined;
+  /** The pending `append` calls, including those whose values are being encoded. */
+  readonly calls = new PendingWork();
 
   constructor(options: OutboxOptions) {
     this.#options = options;
@@ -92,12 +105,14 @@ export class Outbox {
   async append(outgoing: OutgoingAppend): Promise<Appended> {
     const { payload } = outgoing;
     if (this.#encoding === undefined && payload instanceof Uint8Array) return this.#enqueue(outgoing, payload);
-    const queued = Promise.allSettled([this.#encoding, payload]).then(async () => {
+    const before = this.#encoding;
+    const queued = Promise.allSettled([before?.outcome(), payload]).then(async () => {
       return { response: this.#enqueue(outgoing, await payload) };
     });
-    this.#encoding = queued;
+    const encoding = new SharedWork(queued, before);
+    this.#encoding = encoding;
     const { response } = await queued.finally(() => {
-      if (this.#encoding === queued) this.#encoding = undefined;
+      if (this.#encoding === encoding) this.#encoding = undefined;
     });
     return response;
   }
@@ -106,7 +121,11 @@ export class Outbox {
   async ready(): Promise<void> {
     while (this.#encoding !== undefined || this.#unacknowledgedBytes > unacknowledgedMaxBytes / 2) {
       // Values that are being encoded aren't counted in `#unacknowledgedBytes` yet, so wait for them first.
-      if (this.#encoding !== undefined) await this.#encoding.catch(() => {});
+      const encoding = this.#encoding;
+      if (encoding !== undefined) {
+        await encoding.outcome();
+        if (this.#encoding === encoding) this.#encoding = undefined;
+      } else if (isWorkerd) await (this.#takeTurn() ?? nextPoll());
       else await new Promise<void>((resolve) => this.#readyWaiters.push(resolve));
     }
   }
@@ -122,7 +141,7 @@ export class Outbox {
     let abort = () => {};
     // Listen on a derived signal, because Node prints a warning if one signal has many listeners.
     const own = signal && AbortSignal.any([signal]);
-    const response = new Promise<Appended>((resolve, reject) => {
+    const add = (resolve: Waiting["resolve"], reject: Waiting["reject"]) => {
       const waiting = { payload, records, expectedOffset, bytes, resolve, reject };
       abort = () => this.#abort(waiting);
       own?.addEventListener("abort", abort);
@@ -131,8 +150,9 @@ export class Outbox {
       this.#waitingBytes += bytes;
       this.#unacknowledgedBytes += bytes;
       this.#onAdded?.();
-      if (!this.#isSending) void this.#sendAll();
-    });
+      if (!isWorkerd) this.#sender ??= new SharedWork(this.#sendAll());
+    };
+    const response = isWorkerd ? this.#sendInTurns(add) : new Promise<Appended>(add);
     return own === undefined ? response : response.finally(() => own.removeEventListener("abort", abort));
   }
 
@@ -145,7 +165,7 @@ export class Outbox {
     this.#awaited.delete(waiting);
     if (this.#awaited.size === 0) {
       this.#abandoned.abort();
-      this.#abandoned = new AbortController();
+      this.#abandoned = new SharedAbort();
     }
     const at = this.#waiting.indexOf(waiting);
     if (at < 0) {
@@ -159,15 +179,67 @@ export class Outbox {
   }
 
   async #sendAll(): Promise<void> {
-    const { pipeline } = this.#options;
-    this.#isSending = true;
     // Appends made in the same tick share the first batch.
     await Promise.resolve();
-    while (this.#waiting.length + this.#toResend.length > 0) {
-      if (pipeline !== undefined && this.#toResend.length === 0 && this.#isFull) await this.#sendPipelined(pipeline);
-      else await this.#send(this.#toResend.shift() ?? this.#takeBatch());
+    while (this.#hasUnsent) await this.#sendNext();
+    this.#sender = undefined;
+  }
+
+  /** Adds an append, and sends batches whenever no other caller does, until that append has a result. */
+  async #sendInTurns(add: (resolve: Waiting["resolve"], reject: Waiting["reject"]) => void): Promise<Appended> {
+    const results: PromiseSettledResult<Appended>[] = [];
+    add(
+      (value) => results.push({ status: "fulfilled", value }),
+      (reason) => results.push({ status: "rejected", reason }),
+    );
+    await Promise.resolve();
+    let wake = () => {};
+    while (results[0] === undefined) {
+      void this.#takeTurn()?.then(() => wake());
+      // The sender polls too, because its signal may abort.
+      await new Promise<void>((resolve) => {
+        wake = resolve;
+        void nextPoll().then(resolve);
+      });
     }
-    this.#isSending = false;
+    if (results[0].status === "rejected") throw results[0].reason;
+    return results[0].value;
+  }
+
+  /**
+   * Sends the next batch, unless another caller is sending. If a sender's request has ended, its batch is sent again
+   * with the same sequence number, so it is stored once.
+   */
+  #takeTurn(): Promise<void> | undefined {
+    if (!this.#hasUnsent || this.#sender?.isLost === false) return undefined;
+    const sending = this.#sendNext().then(() => {
+      if (this.#sender === sender) this.#sender = undefined;
+    });
+    const sender = new SharedWork(sending);
+    this.#sender = sender;
+    return sending;
+  }
+
+  get #hasUnsent(): boolean {
+    return this.#waiting.length + this.#batches.length > 0;
+  }
+
+  /** Never rejects. */
+  async #sendNext(): Promise<void> {
+    const { pipeline, stream } = this.#options;
+    const producer = (this.#hasProducer && this.#lastProducer) || takeProducer(stream, this.#lastProducer);
+    [this.#lastProducer, this.#hasProducer] = [producer, true];
+    const { signal, stop } = this.#abandoned.listen();
+    if (pipeline !== undefined && this.#batches.length === 0 && this.#isFull) {
+      await this.#sendPipelined(pipeline, producer, signal);
+    } else {
+      this.#batches[0] ??= { appends: this.#takeBatch() };
+      await this.#send(this.#batches[0], producer, signal);
+    }
+    stop();
+    if (this.#hasUnsent || !this.#hasProducer) return;
+    this.#hasProducer = false;
+    releaseProducer(stream, this.#lastProducer);
   }
 
   /** Whether more appends are waiting than fit into a batch. */
@@ -196,20 +268,20 @@ export class Outbox {
   }
 
   /** Never rejects. */
-  async #sendPipelined(pipeline: Pipeline): Promise<void> {
+  async #sendPipelined(pipeline: Pipeline, producer: PooledProducer, abandoned: AbortSignal): Promise<void> {
     const { client, stream, token } = this.#options;
     const queue: AppendQueue<Waiting> = {
       bytes: () => this.#waitingBytes,
       take: () => this.#takeBatch(),
-      abandoned: this.#abandoned.signal,
+      abandoned,
       watch: (wake) => {
         this.#onAdded = wake;
       },
-      stored: (batch, response) => this.#stored(batch, response),
+      stored: (batch, response) => this.#stored(batch, producer, response),
     };
     const failure = await pipeline(client, queue, {
       stream,
-      producer: { id: this.#id, epoch: this.#epoch, sequence: this.#sequence },
+      producer: { ...producer },
       triesMax: patientTriesMax,
       // Without a token, assume that the credential is renewable: the transport may reload a client certificate.
       renewsCredential: () => token?.isRenewable ?? true,
@@ -217,64 +289,59 @@ export class Outbox {
     if (failure === undefined) return;
     const { error, batches } = failure;
     // Resend the batches one at a time, so that each gets its own outcome.
-    if (error.nothingWritten) this.#toResend = batches;
+    if (error.nothingWritten) this.#batches = batches.map((appends) => ({ appends }));
     else {
-      this.#beginEpoch();
+      beginEpoch(producer);
       for (const batch of batches) this.#settle(batch, ({ reject }) => reject(error.cause));
     }
   }
 
-  /** Never rejects. */
-  async #send(batch: readonly Waiting[]): Promise<void> {
-    if (!batch.some((waiting) => this.#awaited.has(waiting))) return this.#settle(batch, () => {});
-    try {
-      this.#stored(batch, await this.#store(batch));
-    } catch (error) {
-      const isRejected = error instanceof RequestError && error.kind === "refused" && error.nothingWritten;
-      if (!isRejected) this.#beginEpoch();
-      // Split the batch, so that one bad append, such as an oversized record, doesn't fail the others.
-      if (isRejected && batch.length > 1 && isAboutRecords(error)) {
-        const { name, value } = error.detail?.limit ?? {};
-        if (name === "batch_max_records") this.#maxRecords = Number(value);
-        if (name === "batch_max_bytes") this.#maxBytes = Number(value);
-        const half = batch.length >> 1;
-        await this.#send(batch.slice(0, half));
-        await this.#send(batch.slice(half));
-      } else this.#settle(batch, ({ reject }) => reject(error));
-    }
-  }
-
-  async #store(batch: readonly Waiting[]): Promise<AppendResponse> {
+  /** Sends the first of `#batches`, and removes it. Never rejects. */
+  async #send(batch: Batch, producer: PooledProducer, signal: AbortSignal): Promise<void> {
     const { client, stream } = this.#options;
-    const payload = joinBytes(batch.map((waiting) => waiting.payload));
-    const send = () =>
-      appendBatch(client, {
-        stream,
-        payload,
-        producer: { id: this.#id, epoch: this.#epoch, sequence: this.#sequence },
-        triesMax: patientTriesMax,
-        expectedOffset: batch[0]?.expectedOffset,
-        signal: this.#abandoned.signal,
-      });
+    const { appends, sentAtMs } = batch;
+    const send = ++this.#sends;
+    if (!appends.some((waiting) => this.#awaited.has(waiting))) {
+      if (sentAtMs !== undefined) beginEpoch(producer);
+      this.#batches.shift();
+      return this.#settle(appends, () => {});
+    }
+    batch.sentAtMs ??= Date.now();
+    const payload = joinBytes(appends.map((waiting) => waiting.payload));
+    const request = { stream, payload, sentAtMs, signal, triesMax: patientTriesMax };
+    const store = () =>
+      appendBatch(client, { ...request, producer: { ...producer }, expectedOffset: appends[0]?.expectedOffset });
     try {
-      return await send();
+      const response = await store().catch((error: unknown) => {
+        if (send !== this.#sends || !isForgotten(error)) throw error;
+        beginEpoch(producer);
+        return store();
+      });
+      if (send !== this.#sends) return;
+      this.#batches.shift();
+      this.#stored(appends, producer, response);
     } catch (error) {
-      const conflict = error instanceof RequestError && error.nothingWritten ? error.conflict?.kind : undefined;
-      if (conflict !== "unknownProducer" && conflict !== "sequenceGap") throw error;
-      // The stream has forgotten this producer after days of inactivity, or has lost its latest batches in a disk
-      // failure. Start again with a new epoch.
-      this.#beginEpoch();
-      return await send();
+      if (send !== this.#sends) return;
+      this.#batches.shift();
+      this.#failed(appends, producer, error);
     }
   }
 
-  #beginEpoch(): void {
-    this.#epoch += 1;
-    this.#sequence = 0;
+  #failed(batch: readonly Waiting[], producer: PooledProducer, error: unknown): void {
+    const isRejected = error instanceof RequestError && error.kind === "refused" && error.nothingWritten;
+    if (!isRejected) beginEpoch(producer);
+    // Split the batch, so that one bad append, such as an oversized record, doesn't fail the others.
+    if (isRejected && batch.length > 1 && isAboutRecords(error)) {
+      const { name, value } = error.detail?.limit ?? {};
+      if (name === "batch_max_records") this.#maxRecords = Number(value);
+      if (name === "batch_max_bytes") this.#maxBytes = Number(value);
+      const half = batch.length >> 1;
+      this.#batches.unshift({ appends: batch.slice(0, half) }, { appends: batch.slice(half) });
+    } else this.#settle(batch, ({ reject }) => reject(error));
   }
 
-  #stored(batch: readonly Waiting[], response: AppendResponse): void {
-    this.#sequence += 1;
+  #stored(batch: readonly Waiting[], producer: PooledProducer, response: AppendResponse): void {
+    producer.sequence += 1;
     this.#settle(batch, ({ records, resolve, reject }, before) => {
       try {
         resolve(rangeOf(response, before, records));
@@ -294,6 +361,20 @@ export class Outbox {
     }
     for (const wake of this.#readyWaiters.splice(0)) wake();
   }
+}
+
+function beginEpoch(producer: PooledProducer): void {
+  producer.epoch += 1;
+  producer.sequence = 0;
+}
+
+/**
+ * Whether the stream has forgotten the producer after days of inactivity, or has lost its latest batches in a disk
+ * failure. The producer can then start again in a new epoch.
+ */
+function isForgotten(error: unknown): boolean {
+  const conflict = error instanceof RequestError && error.nothingWritten ? error.conflict?.kind : undefined;
+  return conflict === "unknownProducer" || conflict === "sequenceGap";
 }
 
 function isAboutRecords({ code, detail }: RequestError): boolean {

@@ -14,7 +14,8 @@ import { followParts } from "./follower.ts";
 import { type NewRecord, payloadOf, type RecordFields } from "./new-record.ts";
 import type { Outbox } from "./outbox.ts";
 import { atOffset, type ReadPart, readParts, type StartPosition } from "./reader.ts";
-import { either, whenAnswered } from "./retry.ts";
+import { whenAnswered } from "./retry.ts";
+import type { PendingWork, SharedAbort } from "./sharing.ts";
 import { dateOf, RecordReader, type StoredRecord } from "./stored-record.ts";
 import type { Token } from "./token.ts";
 import { runWorker, type WorkOptions } from "./worker.ts";
@@ -85,11 +86,11 @@ export interface StreamContext<In, Out> {
   readonly codec: Codec<In, Out>;
   readonly token: Token | undefined;
   /** Pending appends. Closing the client waits for them. */
-  readonly appending: Set<Promise<unknown>>;
+  readonly appending: PendingWork;
   /** Cursors with uncommitted progress. Closing the client commits that progress. */
-  readonly committing: Set<Committer>;
+  readonly committing: PendingWork;
   /** Aborts when the client is closed. */
-  readonly closed: AbortSignal;
+  readonly closed: SharedAbort;
   /** The outbox that all appends of the client to this stream share. */
   readonly outbox: () => Outbox;
 }
@@ -127,14 +128,7 @@ export class Stream<In, Out = In> {
       expectedOffset,
       signal,
     });
-    appending.add(pending);
-    outbox.openCalls += 1;
-    try {
-      return await pending;
-    } finally {
-      appending.delete(pending);
-      outbox.openCalls -= 1;
-    }
+    return await appending.add(pending, outbox.calls);
   }
 
   /**
@@ -161,15 +155,10 @@ export class Stream<In, Out = In> {
     const pending = Promise.resolve(payloadOf(records, codec)).then((payload) =>
       appendNumbered(client, { ...batch, payload }),
     );
-    appending.add(pending);
-    try {
-      const { startOffset, streamId } = await pending;
-      if (startOffset === undefined) return undefined;
-      const offset = toPosition(startOffset, "start_offset");
-      return { offset, nextOffset: offset + batch.records, streamId };
-    } finally {
-      appending.delete(pending);
-    }
+    const { startOffset, streamId } = await appending.add(pending);
+    if (startOffset === undefined) return undefined;
+    const offset = toPosition(startOffset, "start_offset");
+    return { offset, nextOffset: offset + batch.records, streamId };
   }
 
   /**
@@ -179,9 +168,10 @@ export class Stream<In, Out = In> {
   async *read(options: StreamReadOptions = {}): AsyncGenerator<StoredRecord<Out>, void> {
     const { closed, committing } = this.#context;
     checkOpen(closed, `read "${this.name}"`);
-    const signal = either(options.signal, closed);
+    const { signal, stop } = closed.listen(options.signal);
     const cursor = options.cursor === undefined ? undefined : this.cursor(options.cursor);
-    const committer = cursor && new Committer((offset, streamId) => cursor.commit(offset, { streamId }), committing);
+    const committer =
+      cursor && new Committer((offset, streamId) => cursor.commit(offset, { streamId }), { committing, signal });
     try {
       const position = await cursor?.find(signal);
       const origin =
@@ -203,6 +193,7 @@ export class Stream<In, Out = In> {
     } catch (error) {
       if (!signal.aborted) throw error;
     } finally {
+      stop();
       await committer?.end();
     }
   }
@@ -234,18 +225,19 @@ export class Stream<In, Out = In> {
   async work(group: string, work: (record: LeasedRecord<Out>) => unknown, options: WorkOptions = {}): Promise<void> {
     const { client, name, closed } = this.#context;
     checkOpen(closed, `work on "${name}"`);
+    const { signal, stop } = closed.listen(options.signal);
     await runWorker({
       ...options,
       client,
       group,
       stream: name,
-      signal: either(options.signal, closed),
+      signal,
       work: async ({ record, offset, deliveries, appendTime }, signal) => {
         if (record === undefined) throw new TypeError("the node sent no record");
         const stored = await this.#records.recordOf(record, Number(offset), dateOf(appendTime));
         await work({ ...stored, deliveries, signal });
       },
-    });
+    }).finally(stop);
   }
 
   async *#parts(first: ReadStart, options: StreamReadOptions, signal: AbortSignal): AsyncGenerator<ReadPart, void> {

@@ -2,6 +2,7 @@
  * A client's token, given as a string or as a function that fetches a fresh token.
  * @module
  */
+import { SharedWork } from "./sharing.ts";
 
 /**
  * A token, or a function that returns one. The function is called again before a JWT expires, and when a node rejects a
@@ -27,7 +28,7 @@ export class Token {
   #rejected: string | undefined;
   /** Whether the token function has returned the rejected token again. */
   #isExhausted = false;
-  #asking: Promise<string> | undefined;
+  #asking: SharedWork<string> | undefined;
   #askedAtMs = 0;
 
   constructor(source: TokenSource) {
@@ -47,17 +48,22 @@ export class Token {
     const [nowMs, text] = [Date.now(), this.#text];
     const isGood = text !== undefined && text !== this.#rejected;
     if (isGood && nowMs < this.#renewAtMs) return text;
-    if (this.#asking === undefined || nowMs > this.#askedAtMs + askMaxMs) {
+    let own: Promise<string> | undefined;
+    if (this.#asking === undefined || this.#asking.isLost || nowMs > this.#askedAtMs + askMaxMs) {
       this.#askedAtMs = nowMs;
-      const asking = this.#ask().finally(() => {
+      own = this.#ask().finally(() => {
         if (this.#asking === asking) this.#asking = undefined;
       });
+      own.catch(() => {});
+      const asking = new SharedWork(own);
       this.#asking = asking;
     }
-    if (!isGood || expiryMs(text) <= nowMs) return await this.#asking;
-    // The old token is still valid, so don't wait for the new one.
-    this.#asking.catch(() => {});
-    return text;
+    // If the old token is still valid, don't wait for the new one.
+    if (isGood && expiryMs(text) > nowMs) return text;
+    if (own !== undefined) return await own;
+    const outcome = await this.#asking.outcome();
+    if (outcome?.status === "rejected") throw outcome.reason;
+    return outcome?.value ?? (await this.forCall());
   }
 
   /** Records that a node has rejected this token. */

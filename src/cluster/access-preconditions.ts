@@ -4,9 +4,9 @@
  */
 import type { Exposure } from "../base/exposure.ts";
 import { mayBeUp } from "../base/member.ts";
-import type { NodeId } from "../raft/types.ts";
 import type { CatalogueNeed } from "../wire/catalogue.ts";
 import { type AdminContext, listed, rejected } from "./admin-context.ts";
+import { askNodes } from "./node-support.ts";
 
 /** Maximum number of nodes listed in an error. */
 const namesMax = 10;
@@ -19,26 +19,13 @@ const namesMax = 10;
  */
 export async function checkReaders(context: AdminContext, what: string, need: CatalogueNeed): Promise<void> {
   const versions = new Map(context.members().map(({ id, version }) => [id, version]));
-  const nodes = catalogueReaders(context).filter((node) => node !== context.self);
-  const answers = await Promise.all(nodes.map((node) => context.dependencies.askWhetherReads(node, need)));
-  const unable = nodes.flatMap((node, at) => {
-    if (answers[at] === undefined) return [`${node} (doesn't answer)`];
-    return answers[at] ? [] : [`${node} (version ${versions.get(node) ?? "unknown"})`];
+  const unable = [...(await askNodes(context, need))].flatMap(([node, answer]) => {
+    if (answer === undefined) return [`${node} (doesn't answer)`];
+    return answer ? [] : [`${node} (version ${versions.get(node) ?? "unknown"})`];
   });
   if (unable.length === 0) return;
   const why = `all nodes must confirm support for this feature, and these nodes can't: ${listed(unable, namesMax)}`;
   throw rejected(what, why, "Upgrade or start them. If a node is permanently gone, run tailrace cluster remove NODE");
-}
-
-/** All nodes that replicate the catalogue, including those that are down and may start again. */
-function catalogueReaders(context: AdminContext): readonly NodeId[] {
-  const { streams } = context;
-  const holders = [...streams.stored()].flatMap(({ nodes }) => nodes);
-  const needed = new Set([...context.voters(), ...holders]);
-  const removed = new Set(streams.chosenVoters.removed);
-  const isGone = (node: NodeId) => removed.has(node) && !needed.has(node) && !context.isUp(node);
-  const members = context.members().map(({ id }) => id);
-  return [...new Set([...members, ...needed])].filter((node) => !isGone(node)).sort();
 }
 
 /**

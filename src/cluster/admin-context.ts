@@ -14,9 +14,9 @@ import type { RaftDriver } from "../replica/raft-driver.ts";
 import { NotLeaderError, OutcomeUnknownError, RejectedError } from "../replica/replica-errors.ts";
 import type { ServerHealth } from "../server/api/cluster-view.ts";
 import type { NodeCopies } from "../server/peer/copies.ts";
+import type { NodeFeature } from "../server/peer/health.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
-import type { CatalogueNeed } from "../wire/catalogue.ts";
 import { nodesOf } from "./group-status.ts";
 
 export interface AdminDependencies {
@@ -31,11 +31,8 @@ export interface AdminDependencies {
   readonly leadersChosen: () => void;
   /** Asks a node for its copies of the streams that have a voter on one of `nodes`. Undefined if it doesn't answer. */
   readonly copiesOf: (node: NodeId, nodes: readonly NodeId[]) => Promise<NodeCopies | undefined>;
-  /**
-   * Asks another node whether its version supports a feature of the catalogue. Undefined if it doesn't answer. Never
-   * rejects.
-   */
-  readonly askWhetherReads: (node: NodeId, need: CatalogueNeed) => Promise<boolean | undefined>;
+  /** Asks another node whether its version supports a feature. Undefined if it doesn't answer. Never rejects. */
+  readonly askWhetherReads: (node: NodeId, need: NodeFeature) => Promise<boolean | undefined>;
   /** This node's health. */
   readonly health: () => ServerHealth;
   /** Asks another node for its health. Undefined if it doesn't answer. Never rejects. */

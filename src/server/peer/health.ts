@@ -14,6 +14,11 @@ export interface NodeHealth {
   readonly health: ServerHealth;
 }
 
+/** What a node reports in `HealthResponse.reads`. */
+export type NodeFeature = CatalogueNeed;
+
+/** Long enough for a distant node. */
+const featuresTimeoutMs = 3_000;
 /** Short, because requests for the cluster's status wait for the response. */
 const timeoutMs = 500;
 /** Longer reasons are truncated. */
@@ -65,14 +70,18 @@ export async function askHealth(transport: Transport, node: string): Promise<Ser
 export async function askWhetherReads(
   transport: Transport,
   node: string,
-  need: CatalogueNeed,
+  need: NodeFeature,
 ): Promise<boolean | undefined> {
-  return (await requestHealth(transport, node))?.reads.includes(need);
+  return (await requestHealth(transport, node, featuresTimeoutMs))?.reads.includes(need);
 }
 
 /** Undefined if the node doesn't respond, or if another node has its address now. */
-async function requestHealth(transport: Transport, node: string): Promise<HealthResponse | undefined> {
+async function requestHealth(
+  transport: Transport,
+  node: string,
+  maxMs = timeoutMs,
+): Promise<HealthResponse | undefined> {
   const client = createClient(PeerService, transport);
-  const response = await client.health({}, { timeoutMs }).catch(() => undefined);
+  const response = await client.health({}, { timeoutMs: maxMs }).catch(() => undefined);
   return response?.nodeId === node ? response : undefined;
 }

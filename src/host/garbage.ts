@@ -1,17 +1,17 @@
 /**
- * Keeps the heap dense while many long-lived objects are created.
- *
- * Bun's collector never moves objects, and lets garbage grow as large as the live heap. Long-lived objects that are
- * created between requests are then scattered over all the heap blocks that hold this garbage, so none of the blocks
- * can be returned to the system. V8 compacts its heap, and needs no help.
+ * Asks Bun's collector to run earlier than it would. V8 needs no such help.
  * @module
  */
 
-declare const Bun: { gc(isSynchronous: boolean): void } | undefined;
+declare const Bun: { gc(isSynchronous: boolean): number } | undefined;
 
 /**
  * Returns a function to call for each long-lived object that is created. Every `count` calls it requests a background
  * collection, so that later objects fill the gaps.
+ *
+ * The collector never moves objects, and lets garbage grow as large as the live heap. Long-lived objects that are
+ * created between requests are then scattered over all the heap blocks that hold this garbage, so none of the blocks
+ * can be returned to the system.
  */
 export function collectAfterEach(count: number): () => void {
   let left = count;
@@ -19,5 +19,23 @@ export function collectAfterEach(count: number): () => void {
     if (--left > 0) return;
     left = count;
     if (typeof Bun !== "undefined") Bun.gc(false);
+  };
+}
+
+/**
+ * Returns a function to call with the size of large buffers that will soon be garbage. It runs a full collection after
+ * each `minBytes`.
+ *
+ * Buffers that wait for a socket survive into the old generation, where the collector lets hundreds of megabytes pile
+ * up, and a background collection doesn't free them. A full collection takes time in proportion to the live heap, so a
+ * larger heap is collected less often.
+ */
+export function collectAfterBytes(minBytes: number): (bytes: number) => void {
+  let leftBytes = minBytes;
+  return (bytes) => {
+    leftBytes -= bytes;
+    if (leftBytes > 0 || typeof Bun === "undefined") return;
+    const liveBytes = Bun.gc(true);
+    leftBytes = Math.max(minBytes, liveBytes);
   };
 }

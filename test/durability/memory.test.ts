@@ -71,6 +71,35 @@ test("memory stays flat while slow readers follow a fast stream", options, async
   });
 });
 
+const wholeReads: Record<string, (url: string) => Promise<Response>> = {
+  NDJSON: (url) =>
+    fetch(`${url}/v1/streams/${stream}/records?from=0&max_bytes=4194304&format=ndjson`, {
+      headers: { "accept-encoding": "identity" },
+    }),
+  "Server-Sent Events": (url) => fetch(`${url}/v1/streams/${stream}/records?from=0&end=400&follow=true`),
+  "RPCs in JSON": (url) =>
+    fetch(`${url}/tailrace.v1.LogService/Read`, {
+      method: "POST",
+      headers: { "content-type": "application/json", "accept-encoding": "identity" },
+      body: JSON.stringify({ stream, start: { offset: "0" }, maxBytes: 4194304 }),
+    }),
+};
+
+for (const [name, readWhole] of Object.entries(wholeReads)) {
+  test(`100 readers of 4 MB by ${name} take a fraction of the memory that they read`, options, async () => {
+    await serving(async (node, { client }) => {
+      await client.streams.createStream({ name: stream });
+      await append(client, 4 * megabyte);
+      const readAll = async () => {
+        let bytes = 0;
+        for await (const chunk of (await readWhole(node.url)).body ?? []) bytes += chunk.length;
+        assert.ok(bytes > 4 * megabyte, `a reader got ${bytes} bytes`);
+      };
+      await staysFlat(node, () => Promise.all(Array.from({ length: 100 }, readAll)), 220 * megabyte);
+    });
+  });
+}
+
 async function serving(work: (node: NodeProcess, connection: Connection) => Promise<void>): Promise<void> {
   const node = await startNode({ data: temporaryFolder() });
   const connection = connectTo(node.url);
@@ -92,7 +121,7 @@ async function append(client: Connection["client"], bytes: number): Promise<bigi
   return (await client.streams.getStream({ name: stream })).stream?.highWatermark ?? 0n;
 }
 
-async function staysFlat(node: NodeProcess, work: () => Promise<unknown>): Promise<void> {
+async function staysFlat(node: NodeProcess, work: () => Promise<unknown>, maxBytes = growthMaxBytes): Promise<void> {
   const peakBytes = () =>
     1024 * Number(/^VmHWM:\s+(\d+) kB$/m.exec(fs.readFileSync(`/proc/${node.pid}/status`, "utf8"))?.[1]);
   const before = peakBytes();
@@ -100,7 +129,7 @@ async function staysFlat(node: NodeProcess, work: () => Promise<unknown>): Promi
   const after = peakBytes();
   const summary = `the peak was ${Math.round(before / megabyte)} MB after the warm-up, and ${Math.round(after / megabyte)} MB at the end`;
   console.log(summary);
-  assert.ok(after - before < growthMaxBytes, summary);
+  assert.ok(after - before < maxBytes, summary);
 }
 
 /** A reader that consumes less than 0.5 MB a second. */

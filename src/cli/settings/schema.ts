@@ -274,6 +274,7 @@ const entries = {
       help: "maximum size of the responses that clients have not received yet; further reads wait",
       docs:
         "maximum size of the batches in responses that clients have not received yet; further reads wait. " +
+        "A batch counts four times while it is encoded as JSON or text. " +
         "Concurrent responses to [one client](security.md#limits-for-each-client) may use at most three quarters. " +
         "Tails share a second budget of the same size, in which a batch counts four times while it is sent. " +
         "A tail that waits for memory keeps sending heartbeats",

@@ -6,6 +6,7 @@ import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import type { ServedReadResult } from "../forward/peers.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
+import { countEncoded, memoryPerByte } from "./encoding-memory.ts";
 import type { ReadQuery } from "./requests.ts";
 import { fittingBatches, responseMaxBytes } from "./response-size.ts";
 import { findSuccessor } from "./stream-by-name.ts";
@@ -33,8 +34,14 @@ export interface ReadOutput {
 /**
  * Reads committed records once. Waits up to the query's `waitMs` for the first record. Fails with a ConnectError.
  * @param request Returns the query, or throws if the request is invalid.
+ * @param sending Whether the response has the batches as they are stored, or encodes their records.
  */
-export async function read(api: ApiContext, request: () => ReadQuery, call: Call): Promise<ReadOutput> {
+export async function read(
+  api: ApiContext,
+  request: () => ReadQuery,
+  call: Call,
+  sending: "stored" | "encoded",
+): Promise<ReadOutput> {
   try {
     const query = request();
     if (query.waitMs > 0) await api.openCalls.follow(call, "read", query.stream);
@@ -57,10 +64,12 @@ export async function read(api: ApiContext, request: () => ReadQuery, call: Call
     if (query.waitMs > 0 && stream.deleted) throw deleted(stream);
     // The response to a forwarded read is not limited here: the forwarding node shortens it for its client.
     const fits = call.routing === "forwarded" ? Number.POSITIVE_INFINITY : responseMaxBytes(query.maxBytes);
-    await reserveMemory(api, call, Math.min(query.maxBytes, fits));
+    const copies = sending === "encoded" ? memoryPerByte : 1;
+    await reserveMemory(api, call, copies * Math.min(query.maxBytes, fits));
     const answer = await call.race(readOnce(stream, startOffset, query, fits));
     const bytes = answer.response?.length ?? answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
-    api.answerMemory.correct(call.exchange, Math.max(bytes, retainedBytes(answer)));
+    api.answerMemory.correct(call.exchange, Math.max(bytes, retainedBytes(answer)) + (copies - 1) * bytes);
+    if (sending === "encoded") countEncoded(bytes);
     api.metrics.read(call, answer.nextOffset - startOffset, bytes);
     call.span?.set({
       "tailrace.start_offset": startOffset,

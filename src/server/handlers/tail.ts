@@ -17,6 +17,7 @@ import type { AnswerMemory } from "../api/answer-memory.ts";
 import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
+import { countEncoded, memoryPerByte } from "./encoding-memory.ts";
 import type { TailedStream, TailQuery } from "./requests.ts";
 import { partsOf, responseMaxBytes } from "./response-size.ts";
 import { withStream } from "./stream-by-name.ts";
@@ -55,8 +56,6 @@ const lastFramesStallMaxMs = 2_000;
  * keep those bytes in memory for a long time.
  */
 const readMaxBytes = 256 << 10;
-/** A batch that is being sent is in memory several times: as stored, as a message, and encoded. */
-const memoryPerByte = 4;
 /** Large batches that are sent without a copy are in memory only once, so the same memory allows a larger read. */
 const bulkReadMaxBytes = memoryPerByte * readMaxBytes;
 const bulkBatchMinBytes = 16 << 10;
@@ -261,6 +260,7 @@ class FollowedStream {
     const bytes = slices.reduce((sum, { batch }) => sum + batch.payload.length, 0);
     this.#isBulk = onSent !== undefined && bytes >= slices.length * bulkBatchMinBytes;
     memory.correct(this.#isBulk ? bytes : memoryPerByte * bytes);
+    if (onSent === undefined) countEncoded(bytes);
     for (const slice of slices) {
       api.metrics.read(call, slice.take, slice.batch.payload.length);
       for (const part of partsOf(slice, query.form, responseMaxBytes(query.maxBytes))) {

@@ -46,7 +46,7 @@ export async function readRecords(c: RequestContext, api: ApiContext, call: Call
     atLeastOffset: bigintOf(query, "at_least_offset"),
     consistency: consistencyOf(query),
   });
-  const answer = await read(api, () => readQuery(request, api.limits), call);
+  const answer = await read(api, () => readQuery(request, api.limits), call, "encoded");
   const headers = positionHeaders(answer, query);
   headers["cache-control"] = cacheControl(api, answer, { stream, streamId });
   // Send the same `vary` header for all formats. Otherwise nginx replaces one cached format with another.
@@ -59,7 +59,11 @@ export async function readRecords(c: RequestContext, api: ApiContext, call: Call
     if (matchesTag(c.req.header("if-none-match"), tag)) return new Response(null, { status: 304, headers });
   }
   const acceptsGzip = acceptedIn(c.req.header("accept-encoding")).includes("gzip");
-  return await recordsResponse(answer, representation, { turns: api.turns, headers, acceptsGzip });
+  const response = await recordsResponse(answer, representation, { turns: api.turns, headers, acceptsGzip });
+  // Only the body is left, and each part of it is released when it is sent.
+  const length = response.headers.get("content-length");
+  if (length !== null) api.answerMemory.correct(call.exchange, Number(length));
+  return response;
 }
 
 function representationOf(c: RequestContext, query: Query): Representation {

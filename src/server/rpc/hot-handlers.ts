@@ -92,7 +92,7 @@ export function hotRead(api: ApiContext): HotHandler {
       form = checked.form;
       return { ...checked, message };
     };
-    const answer = await read(api, query, call);
+    const answer = await read(api, query, call, "stored");
     const { exchange } = call;
     if (exchange.copiesChunks && !exchange.isClosed) exchange.whenClosed(() => recycleBatches(answer.batches));
     return answer.response ?? readResponseParts(answer, form);

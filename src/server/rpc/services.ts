@@ -189,7 +189,7 @@ async function readOnce(
     if (encoding !== "json" || checked.form !== "records") return checked;
     return { ...checked, maxRecords: Math.min(checked.maxRecords ?? jsonMaxRecords, jsonMaxRecords) };
   };
-  const answer = await read(api, query, callOf(context));
+  const answer = await read(api, query, callOf(context), "encoded");
   if (encoding === "json") await api.turns.take(decodingCost(answer.batches));
   if (context.requestMethod === "GET") {
     const streamId = requestedStreamId(request);

@@ -12,6 +12,7 @@ import { type Logger, pino } from "pino";
 import { Registry } from "prom-client";
 import type { JwtSettings } from "./access/jwt.ts";
 import { present } from "./base/assert.ts";
+import { readU32 } from "./base/bytes.ts";
 import type { ClusterOptions } from "./base/cluster-options.ts";
 import { diskAdvice, freeSpaceReserve } from "./base/disk-advice.ts";
 import { DataFolderError, DiskError } from "./base/disk-errors.ts";
@@ -23,7 +24,7 @@ import type { TlsOptions } from "./base/tls-options.ts";
 import type { TracingOptions } from "./base/trace.ts";
 import { version } from "./base/version.ts";
 import { ClusterNode } from "./cluster/cluster-node.ts";
-import { holdProcess, systemClock, type Timer } from "./host/clock.ts";
+import { holdProcess, systemClock } from "./host/clock.ts";
 import { costlyFileSystem } from "./host/file-system.ts";
 import { collectAfterEach } from "./host/garbage.ts";
 import { systemHash } from "./host/hash.ts";
@@ -35,6 +36,7 @@ import { isOutOfMemory, outOfMemoryMessage } from "./host/out-of-memory.ts";
 import { systemRandom } from "./host/random.ts";
 import { openDataFolder } from "./log/data-folder.ts";
 import { FullDiskWatch } from "./log/full-disk-watch.ts";
+import { Scrubber } from "./log/scrubber.ts";
 import type { LogOptions } from "./log/settings.ts";
 import type { DataFolder } from "./log/types.ts";
 import { hasOtherVoters, StandaloneReplicas } from "./replica/standalone.ts";
@@ -116,6 +118,8 @@ export interface NodeOptions {
   readonly streamDefaults?: Partial<StreamSettings>;
   /** Minimum time between two retention checks of a stream. Default: 10,000. */
   readonly retentionIntervalMs?: number;
+  /** Rate at which the node checks its stored data for corruption; 0 turns that off. Default: 8 MiB. */
+  readonly scrubBytesPerS?: number;
   /** Settings of the journal, memory and file handles. */
   readonly log?: Omit<LogOptions, "appendQueueMaxBytes">;
   readonly api?: Partial<Omit<ApiSettings, "drainGraceMs">>;
@@ -311,6 +315,7 @@ async function startNode(
       settings: { ...options.log, appendQueueMaxBytes: limits.appendQueueMaxBytes },
       progress: (done, all) => progress(`${done} of ${all} streams recovered`),
       onCorruption: (id, why) => logCorruption(logger, streams, id, why),
+      onDiscarded: (id, range) => logDiscarded(logger, streams, id, range),
     });
     tracer?.start(folder.nodeId);
     if (cluster && folder.log(metaGroup) === undefined) await policy.joining();
@@ -353,12 +358,12 @@ async function startNode(
     await tracer?.close(0);
     throw explainStart(error, dataFolder);
   }
-  registerLogMetrics(registry, { folder, streams, limits, syncSeconds });
+  const scrubber = startScrubber(folder, streams, options);
+  registerLogMetrics(registry, { folder, streams, limits, syncSeconds, scrubber });
   registerConsumerMetrics(registry, { ...api.consumers, local: streams, served, clock: systemClock, logger });
   const stopMeasuring = registerRuntimeMetrics(registry, systemClock, memoryLimitBytes);
   warnOfFileSystem(dataFolder, logger);
   logStart(folder, streams, logger);
-  const journalCheck = checkJournalLater(folder, logger);
   const clockWatch = new ClockWatch({
     clock: systemClock,
     streams: () => lastTimes(folder, streams),
@@ -420,7 +425,7 @@ async function startNode(
     clockWatch.stop();
     diskWatch.stop();
     stopMeasuring();
-    journalCheck?.cancel();
+    scrubber.stop();
     policy.stop();
     security.close();
     credentials.close();
@@ -539,21 +544,26 @@ const failedLeaveMaxMs = 1_000;
  */
 const stopping = { handedOver: 0.7, drained: 0.35, answered: 0.25, left: 0.15, exported: 0.05 };
 
-/** Delay before the journal is checked, because waiting clients keep a restarted node busy for its first seconds. */
-const journalCheckDelayMs = 5_000;
-
 const corruptJournalAdvice =
   "The node serves the batches that it can verify, but would not start after a crash. " +
   'Run "tailrace backup" now. If other nodes have all its streams, restart it with an empty data folder instead';
 
-/** Checks the journal for corruption in the background, if startup didn't need to replay it. */
-function checkJournalLater(folder: DataFolder, logger: Logger): Timer | undefined {
-  if (!folder.report.isIndexed) return undefined;
-  const report = (place: string | undefined) => {
-    if (place !== undefined) logger.error(`The journal is corrupt: ${place}. ${corruptJournalAdvice}`);
-  };
-  return systemClock.after(journalCheckDelayMs, () => {
-    folder.checkJournal().then(report, (error) => logger.warn({ err: error }, "Cannot check the journal"));
+/** Checks the journal and the logs for corruption in the background. */
+function startScrubber(
+  folder: DataFolder,
+  streams: LocalStreams,
+  { logger, scrubBytesPerS }: NodeOptions & { logger: Logger },
+): Scrubber {
+  return new Scrubber({
+    folder,
+    clock: systemClock,
+    bytesPerS: scrubBytesPerS,
+    startAt: readU32(systemRandom.bytes(4), 0) / 2 ** 32,
+    corruptJournal: (place) => logger.error(`The journal is corrupt: ${place}. ${corruptJournalAdvice}`),
+    unreadable: (err, streamId) => {
+      const what = streamId === undefined ? "The journal" : describeStream(streams, streamId);
+      logger.error({ err, streamId }, `${what} can't be read. Check the disk, and replace it if it is failing`);
+    },
   });
 }
 
@@ -577,6 +587,12 @@ function logStart(folder: DataFolder, streams: LocalStreams, logger: Logger): vo
       );
       break;
   }
+  if (!report.isEndChecked) {
+    logger.warn(
+      "Cannot check that the journal still has its newest appends: journal/synced is missing or invalid. " +
+        "That is normal if an older version wrote this data folder. Otherwise check the disk, and verify your latest receipts",
+    );
+  }
   for (const group of folder.groups()) {
     const damage = folder.log(group)?.corruption;
     if (damage !== undefined) logCorruption(logger, streams, group, damage);
@@ -584,9 +600,26 @@ function logStart(folder: DataFolder, streams: LocalStreams, logger: Logger): vo
 }
 
 /** @param streams Undefined until the catalogue is open. */
-function logCorruption(logger: Logger, streams: LocalStreams | undefined, id: number, damage: string): void {
+function describeStream(streams: LocalStreams | undefined, id: number): string {
   const name = [...(streams?.stored() ?? [])].find((stored) => stored.id === id)?.creation.name;
-  const stream = name === undefined ? `The stream with id ${id}` : `Stream ${JSON.stringify(name)} (id ${id})`;
+  return name === undefined ? `The stream with id ${id}` : `Stream ${JSON.stringify(name)} (id ${id})`;
+}
+
+function logDiscarded(
+  logger: Logger,
+  streams: LocalStreams | undefined,
+  id: number,
+  range: { readonly startOffset: number; readonly endOffset: number },
+): void {
+  logger.warn(
+    { streamId: id, ...range },
+    `${describeStream(streams, id)}: this node discarded its records at offsets ${range.startOffset} to ${range.endOffset - 1}, ` +
+      "because the new leader doesn't have them. They were never acknowledged, unless another node has lost data",
+  );
+}
+
+function logCorruption(logger: Logger, streams: LocalStreams | undefined, id: number, damage: string): void {
+  const stream = describeStream(streams, id);
   logger.error({ streamId: id, damage }, `${stream} is corrupt and accepts no appends: ${damage}`);
 }
 

@@ -154,6 +154,9 @@ groups:
       - alert: TailraceCorruption
         expr: |-
           tailrace_logs_corrupt > 0
+            or tailrace_journal_corrupt > 0
+            or increase(tailrace_scrub_corruptions_total[1h]) > 0
+            or (tailrace_scrub_corruptions_total > 0 unless tailrace_scrub_corruptions_total offset 1h)
             or increase(tailrace_replicas_repaired_total[1h]) > 0
             or increase(tailrace_replicas_renewed_total[1h]) > 0
             or (tailrace_replicas_repaired_total > 0 unless tailrace_replicas_repaired_total offset 1h)

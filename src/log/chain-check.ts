@@ -1,45 +1,92 @@
-import { present } from "../base/assert.ts";
-import type { StoredBatch } from "../base/batch.ts";
+/**
+ * Verifies the digest chain of a log that is in use.
+ * @module
+ */
+import { BatchKind, type StoredBatch } from "../base/batch.ts";
 import { sameBytes } from "../base/bytes.ts";
+import type { TailraceError } from "../base/errors.ts";
 import { type ChainEnd, predecessorOf, whyNotAfter } from "./batch-chain.ts";
+import { batchBytes } from "./batch-reader.ts";
 import type { LogContext } from "./context.ts";
 import { isCorruption } from "./corruption-errors.ts";
 import type { LogReader } from "./log-reader.ts";
 import type { LogState } from "./log-state.ts";
 import { positionAfter } from "./stored-batch.ts";
+import type { LogPosition } from "./types.ts";
 
-/** Number of bytes to read at a time. */
-const pieceBytes = 1 << 20;
+/** Number of bytes to read at a time. Small enough that hashing them doesn't delay requests. */
+const pieceBytes = 256 << 10;
 
-/**
- * Reads all bytes of a log from a checkpoint on, and verifies the digest chain up to the last durable batch. Returns
- * the index of the first corrupt batch; `undefined` if there is none.
- */
-export async function firstCorruptBatch(
-  { state, reader, context }: { state: LogState; reader: LogReader; context: LogContext },
-  checkpointIndex: number,
-): Promise<number | undefined> {
-  const { durable } = state;
-  let end: ChainEnd = { index: checkpointIndex, offset: 0, term: 0, appendTimeMicros: 0, digest: undefined };
-  while (end.index < durable.index) {
-    const batches = await readOrNothing(reader, end.index, durable.index);
-    if (batches.length === 0) return end.index;
-    for (const batch of batches) {
-      // The first batch can be verified only if it is the checkpoint, which contains the previous digest.
-      const isAnchored = end.digest !== undefined || (batch.index === end.index && predecessorOf(batch) !== undefined);
-      if (!isAnchored || whyNotAfter(end, batch, context.hash) !== undefined) return end.index;
-      end = positionAfter(batch);
-    }
-  }
-  return sameBytes(present(end.digest, "the log has no batch"), durable.digest) ? undefined : durable.index - 1;
+interface CheckedLog {
+  readonly state: LogState;
+  readonly reader: LogReader;
+  readonly context: LogContext;
 }
 
-/** Reads batches from `index` on; empty if the first one is corrupt. */
-async function readOrNothing(reader: LogReader, index: number, belowIndex: number): Promise<StoredBatch[]> {
-  try {
-    return await reader.read({ from: { index }, belowIndex, maxBytes: pieceBytes });
-  } catch (error) {
-    if (!isCorruption(error)) throw error;
-    return [];
+export interface CorruptBatch {
+  readonly index: number;
+  /** Why the batch can't be read. Undefined if only the chain shows the corruption. */
+  readonly error?: TailraceError;
+}
+
+/** Reads all bytes of a log from a checkpoint on, and verifies the digest chain up to the last durable batch. */
+export async function firstCorruptBatch(log: CheckedLog, checkpointIndex: number): Promise<CorruptBatch | undefined> {
+  const check = new ChainCheck(log, checkpointIndex, { isOneSegment: false });
+  while (!check.isDone) await check.next();
+  return check.corrupt;
+}
+
+/** Verifies a chain piece by piece, from a checkpoint to the batch that was the last durable one at the beginning. */
+export class ChainCheck {
+  isDone = false;
+  /** The first corrupt batch. */
+  corrupt: CorruptBatch | undefined;
+  readonly #log: CheckedLog;
+  readonly #durable: LogPosition;
+  readonly #isOneSegment: boolean;
+  #end: ChainEnd;
+
+  /** @param options.isOneSegment Stop after the next checkpoint, which confirms the digest of the batch before it. */
+  constructor(log: CheckedLog, checkpointIndex: number, options: { isOneSegment: boolean }) {
+    this.#log = log;
+    this.#durable = log.state.durable;
+    this.#isOneSegment = options.isOneSegment;
+    this.#end = { index: checkpointIndex, offset: 0, term: 0, appendTimeMicros: 0, digest: undefined };
+  }
+
+  /** Verifies the next piece. Returns the number of bytes that were read. */
+  async next(): Promise<number> {
+    const { index } = this.#end;
+    let batches: StoredBatch[];
+    try {
+      batches = await this.#log.reader.read({ from: { index }, belowIndex: this.#durable.index, maxBytes: pieceBytes });
+    } catch (error) {
+      if (!isCorruption(error)) throw error;
+      this.#finish({ index, error });
+      return 0;
+    }
+    if (batches.length === 0) this.#finish({ index });
+    for (const batch of batches) if (!this.isDone) this.#verify(batch);
+    return batches.reduce((sum, batch) => sum + batchBytes(batch), 0);
+  }
+
+  #verify(batch: StoredBatch): void {
+    const end = this.#end;
+    const isFirst = end.digest === undefined;
+    // The first batch can be verified only if it is the checkpoint, which contains the previous digest.
+    const isAnchored = !isFirst || (batch.index === end.index && predecessorOf(batch) !== undefined);
+    this.#end = positionAfter(batch);
+    if (!isAnchored || whyNotAfter(end, batch, this.#log.context.hash) !== undefined) {
+      this.#finish({ index: end.index });
+    } else if (this.#end.index === this.#durable.index) {
+      this.#finish(sameBytes(batch.digest, this.#durable.digest) ? undefined : { index: batch.index });
+    } else if (this.#isOneSegment && !isFirst && batch.kind === BatchKind.checkpoint) {
+      this.#finish(undefined);
+    }
+  }
+
+  #finish(corrupt: CorruptBatch | undefined): void {
+    this.isDone = true;
+    this.corrupt = corrupt;
   }
 }

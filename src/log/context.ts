@@ -39,8 +39,10 @@ export interface LogContext extends WriterContext {
   flushedPositionMoved(group: number): void;
   /** Reports that a log's entry in the journal's snapshots grew by `bytes`, or shrank if `bytes` is negative. */
   snapshotGrew(bytes: number): void;
-  /** A read found that a log is corrupt. */
+  /** A read or a check found that a log is corrupt. */
   corrupted(group: number, why: string): void;
+  /** A truncation removed durable records. */
+  discarded(group: number, range: { readonly startOffset: number; readonly endOffset: number }): void;
   /** A write or sync has failed permanently. */
   failed(error: Error): void;
   /** The permanent failure, if any. Nothing is written after it. */

@@ -155,6 +155,7 @@ describe("a data folder", () => {
       {
         kind: "clean",
         isIndexed: true,
+        isEndChecked: true,
         groups: 1,
         unflushedBatches: 0,
         keptBytes: 0,

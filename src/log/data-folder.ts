@@ -62,8 +62,10 @@ export interface DataFolderOptions {
   readonly idsFrom?: number;
   /** Called during recovery with the number of groups recovered so far and the total. */
   readonly progress?: (done: number, all: number) => void;
-  /** Called when a read finds that a log is corrupt. The log rejects appends from then on. */
+  /** Called when a read or a check finds that a log is corrupt. The log rejects appends from then on. */
   readonly onCorruption?: (group: number, why: string) => void;
+  /** Called when `truncateSuffix` has removed durable records. */
+  readonly onDiscarded?: LogContext["discarded"];
 }
 
 /** A data folder with the operations of `tailrace repair`. */
@@ -188,6 +190,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
         this.#snapshotBytes += bytes;
       },
       corrupted: (group, why) => options.onCorruption?.(group, why),
+      discarded: (group, range) => options.onDiscarded?.(group, range),
     };
     this.#reclamation = new JournalReclamation(this.#context, this.#logs);
     this.report = {
@@ -198,6 +201,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
       truncatedBytes: 0,
       droppedBatches: 0,
       isIndexed: ring.isIndexed,
+      isEndChecked: ring.isEndChecked,
       durationMs: 0,
     };
   }
@@ -321,9 +325,10 @@ class OpenFolder implements RepairableFolder, JournalHost {
     return this.#corruptFrame?.isNeeded() ? this.#corruptFrame.location : undefined;
   }
 
-  async checkJournal(): Promise<string | undefined> {
+  async checkJournal(pace?: (bytes: number) => Promise<void>): Promise<string | undefined> {
     this.#corruptFrame = await findCorruptFrame(this.#ring.place, {
-      endFrame: this.#ring.ring.nextNumber,
+      endFrame: this.#journal.nextNumber,
+      pace,
       firstFrames: () => this.#journal.firstFrames,
       isClosing: () => this.#closing !== undefined,
     });

@@ -199,6 +199,18 @@ export const indexFile = {
   controlBytes: 8,
 } as const;
 
+/** The file with the number of the journal's newest synced frame. */
+export const syncedFrameFile = {
+  /** File name within the journal's folder. */
+  name: "synced",
+  bytes: 16,
+  crcAt: 0,
+  magicAt: 4,
+  numberAt: 8,
+  /** "TRJS". */
+  magic: 0x534a5254,
+} as const;
+
 /** The journal's index: a header, an entry per journal file, then each log's unflushed batches, if any. */
 export const journalIndexFile = {
   /** File name within the journal's folder. */

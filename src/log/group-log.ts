@@ -7,11 +7,12 @@
 import { type BatchHeader, BatchKind, type StoredBatch } from "../base/batch.ts";
 import type { TailraceError } from "../base/errors.ts";
 import { Listeners } from "../base/listeners.ts";
-import { firstCorruptBatch } from "./chain-check.ts";
+import { ChainCheck, type CorruptBatch, firstCorruptBatch } from "./chain-check.ts";
 import { ChangeLock } from "./change-lock.ts";
 import { CommitIndex } from "./commit-index.ts";
 import type { LogContext } from "./context.ts";
-import { corruptLog } from "./corruption-errors.ts";
+import { corruptLog, unreadable } from "./corruption-errors.ts";
+import { inDataFolder } from "./format.ts";
 import type { SegmentPosition } from "./group-state.ts";
 import { saveHardState } from "./hard-state.ts";
 import { installLog, truncateCorrupt, truncatePrefix, truncateSuffix } from "./log-changes.ts";
@@ -57,6 +58,10 @@ export class JournaledLog implements GroupLog {
   #activeParts: ActiveParts | undefined;
   /** Corruption found by a read. Unlike corruption found by recovery, it can be repaired while the node runs. */
   #corruptionFromRead: string | undefined;
+  /** Index of the batch at which a check found the digest chain broken. Its checksums may be right. */
+  #brokenAt: number | undefined;
+  /** How often the log's end was truncated, or the whole log replaced. */
+  #truncations = 0;
   /** Resolves when the pending removal has succeeded or failed. */
   #removal: Promise<void> | undefined;
   #endRemoval: (() => void) | undefined;
@@ -65,6 +70,7 @@ export class JournaledLog implements GroupLog {
   #durableListeners: Listeners | undefined;
   #rolledBackListeners: Listeners | undefined;
   #commitListeners: Listeners | undefined;
+  #corruptionListeners: Listeners | undefined;
 
   constructor(state: LogState, segments: Segments, context: LogContext) {
     this.state = state;
@@ -202,8 +208,29 @@ export class JournaledLog implements GroupLog {
     return this.#commitListeners.add(listener);
   }
 
+  onCorruption(listener: () => void): () => void {
+    this.#corruptionListeners ??= new Listeners();
+    return this.#corruptionListeners.add(listener);
+  }
+
   read(request: LogReadRequest): Promise<StoredBatch[]> {
-    return this.#read(({ reader }) => reader.read(request));
+    return this.#read(({ reader }) => {
+      const brokenAt = this.#brokenAt;
+      if (brokenAt === undefined) return reader.read(request);
+      return reader.read(request).then((batches) => this.#before(brokenAt, batches));
+    });
+  }
+
+  /** The batches before the one at `brokenAt`. @throws {TailraceError} `damaged`: that batch is the first. */
+  #before(brokenAt: number, batches: StoredBatch[]): StoredBatch[] {
+    const at = batches.findIndex(({ index }) => index === brokenAt);
+    if (at === 0) throw this.#brokenChain(brokenAt);
+    return at < 0 ? batches : batches.slice(0, at);
+  }
+
+  #brokenChain(index: number): TailraceError {
+    const { folder } = this.segments;
+    return unreadable(this.group, `batch ${index} of ${inDataFolder(folder)} does not match the chain of digests`);
   }
 
   findTime(micros: number, belowIndex: number): Promise<{ index: number; offset: number }> {
@@ -250,9 +277,14 @@ export class JournaledLog implements GroupLog {
   truncateSuffix(index: number, note?: Uint8Array): Promise<void> {
     const { changeLock, queue } = this.#active;
     return changeLock.change(async () => {
+      const endOffset = this.durableEnd.offset;
+      this.#truncations += 1;
       await truncateSuffix(this.#parts, index, note);
+      const startOffset = this.durableEnd.offset;
+      if (startOffset < endOffset) this.#context.discarded(this.group, { startOffset, endOffset });
       // rule truncate-queued-batches: otherwise queued batches from `index` on would be appended at the new end
       queue.truncate(index);
+      if (index <= (this.#brokenAt ?? -1)) this.#brokenAt = undefined;
     });
   }
 
@@ -265,11 +297,45 @@ export class JournaledLog implements GroupLog {
   }
 
   async selfCheck(checkpointIndex?: number): Promise<{ index: number } | undefined> {
-    const index = await this.#read(() => firstCorruptBatch(this.#parts, checkpointIndex ?? this.base.index));
-    if (index !== undefined) return { index };
+    const from = () => checkpointIndex ?? this.base.index;
+    // Don't read up to a batch that is known to be corrupt: in a long log, that would delay the repair by minutes.
+    const known = this.#brokenAt;
+    if (known !== undefined && known >= from() && known < this.durableEnd.index) return { index: known };
+    const found = await this.#read(() => firstCorruptBatch(this.#parts, from()));
+    if (found !== undefined) {
+      // Reads detect all other corruption by themselves.
+      if (found.error === undefined) this.#chainBroken(found);
+      return { index: found.index };
+    }
     // The whole log is intact. If a read found corruption earlier, those bytes were trimmed or the error was temporary.
     if (checkpointIndex === undefined && this.state.corruption === this.#corruptionFromRead) this.ignoreCorruption();
     return undefined;
+  }
+
+  async *scrub(checkpointIndex: number): AsyncGenerator<number, boolean> {
+    const { check, truncations } = await this.#read(async () => ({
+      check: this.segmentSizes().some(({ firstIndex }) => firstIndex === checkpointIndex)
+        ? new ChainCheck(this.#parts, checkpointIndex, { isOneSegment: true })
+        : undefined,
+      truncations: this.#truncations,
+    }));
+    const isObsolete = () =>
+      truncations !== this.#truncations || checkpointIndex < this.base.index || this.corruption !== undefined;
+    while (check && !check.isDone) {
+      const bytes = await this.#read(async () => (isObsolete() ? 0 : await check.next()));
+      if (isObsolete()) return false;
+      if (check.corrupt !== undefined) {
+        this.#chainBroken(check.corrupt);
+        return true;
+      }
+      yield bytes;
+    }
+    return false;
+  }
+
+  #chainBroken({ index, error }: CorruptBatch): void {
+    this.#brokenAt = index;
+    this.corrupted(error ?? this.#brokenChain(index));
   }
 
   async repair(index: number, bytes: Uint8Array): Promise<{ belowIndex: number }> {
@@ -287,6 +353,7 @@ export class JournaledLog implements GroupLog {
     this.#rejectIfIncomplete("resume appends to");
     this.state.corruption = undefined;
     this.#corruptionFromRead = undefined;
+    this.#brokenAt = undefined;
   }
 
   /** @throws {TailraceError} `damaged`: recovery found the log incomplete, which can't be repaired in place. */
@@ -324,7 +391,11 @@ export class JournaledLog implements GroupLog {
   }
 
   install(checkpoint: Uint8Array): Promise<void> {
-    return this.#active.changeLock.change(() => installLog(this.#parts, checkpoint));
+    return this.#active.changeLock.change(async () => {
+      this.#truncations += 1;
+      await installLog(this.#parts, checkpoint);
+      this.#brokenAt = undefined;
+    });
   }
 
   /** Rejects queued and future appends with `reason`. Resolves when nothing is being written. */
@@ -418,6 +489,7 @@ export class JournaledLog implements GroupLog {
     state.corruption = why;
     this.#corruptionFromRead = why;
     this.#context.corrupted(state.group, why);
+    this.#corruptionListeners?.call();
   }
 
   offsetAt(index: number): Promise<number> {

@@ -1,5 +1,5 @@
 /**
- * Checks the journal frames that were not read at startup, because the journal's index made a replay unnecessary.
+ * Checks the frames of a journal that is in use.
  * Ordinary reads verify only the batches, not the frames around them. So without this check, a corrupt frame would stay
  * hidden until recovery needs it after a crash.
  * @module
@@ -12,11 +12,13 @@ const windowBytes = 256 << 10;
 
 /** A journal that is in use. */
 export interface CheckedJournal {
-  /** Frames from this number on were written by this process, and are not checked. */
+  /** Frames from this number on may not be synced yet, and are not checked. */
   readonly endFrame: number;
   /** Maps each file's number to the number of the frame that the file now begins with, or to 0 if the file is free. */
   firstFrames(): ReadonlyMap<number, number>;
   isClosing(): boolean;
+  /** Gets the size of each frame, and may delay the check. */
+  readonly pace: ((bytes: number) => Promise<void>) | undefined;
 }
 
 export interface CorruptFrame {
@@ -41,6 +43,7 @@ export async function findCorruptFrame(place: RingPlace, journal: CheckedJournal
         if (journal.isClosing()) return undefined;
         if (frame.number !== next || ++next === end) break;
         position = endOf({ lastPosition: frame.position, lastBytes: frame.bytes.length });
+        await journal.pace?.(position - frame.position);
       }
       const isNeeded = () => journal.firstFrames().get(slot) === first;
       // The file may have been reclaimed and overwritten during the check.

@@ -23,6 +23,7 @@ import type { FrameOwner } from "./frame-reader.ts";
 import { FrameArena, FrameBuilder } from "./frame-writer.ts";
 import type { StoppedJournal } from "./journal-index.ts";
 import { Ring, type RingContext, type RingFile, type RingState } from "./ring.ts";
+import { SyncedFrame } from "./synced-frame.ts";
 
 /** A source of records for the next frame. */
 export interface Contributor {
@@ -76,6 +77,7 @@ export class Journal {
   readonly #context: JournalContext;
   readonly #arena: FrameArena;
   readonly #ring: Ring;
+  readonly #synced: SyncedFrame;
   #nextNumber: number;
   #freed: number;
   readonly #incarnation: number;
@@ -100,6 +102,7 @@ export class Journal {
   constructor(context: JournalContext, found: RingState) {
     this.#context = context;
     this.#ring = new Ring(context, found);
+    this.#synced = new SyncedFrame(context);
     this.#nextNumber = found.nextNumber;
     this.#freed = found.freed;
     this.#incarnation = found.incarnation;
@@ -129,6 +132,11 @@ export class Journal {
   submitFirst(contributor: Contributor): void {
     this.#readyFirst.add(contributor);
     this.#scheduleWrite();
+  }
+
+  /** All frames below this number are synced. */
+  get nextNumber(): number {
+    return this.#nextNumber;
   }
 
   /** Maps each file's number to the number of its first frame, or to 0 if the file is free. */
@@ -241,10 +249,12 @@ export class Journal {
   fail(error: Error): void {
     this.#stopped = true;
     this.#failure ??= error;
+    this.#synced.stop();
   }
 
   async closeFiles(): Promise<void> {
     this.#stopped = true;
+    await this.#synced.close();
     await this.#ring.close();
   }
 
@@ -405,10 +415,11 @@ export class Journal {
     await this.#ring.append(bytes, reserveBytes, onSync);
     this.#ring.release(freed);
     this.#arena.end(bytes.length);
-    this.#count(bytes);
+    await this.#frameSynced(bytes);
   }
 
-  #count(frame: Uint8Array): void {
+  async #frameSynced(frame: Uint8Array): Promise<void> {
+    await this.#synced.record(this.#nextNumber);
     this.#nextNumber += 1;
     this.frames += 1;
     this.frameBytes += frame.length;
@@ -469,7 +480,7 @@ export class Journal {
     // rule file-begins-with-snapshot: otherwise votes and other group state would be lost when older files are reused
     const frame = this.#snapshot(FrameKind.snapshot, next);
     await this.#ring.continueIn(next, frame, this.#nextNumber);
-    this.#count(frame);
+    await this.#frameSynced(frame);
   }
 
   /**

@@ -11,7 +11,7 @@ import type { Hash } from "../host/hash.ts";
 import type { Random } from "../host/random.ts";
 import { createFile, readAt, withFile } from "./files.ts";
 import { checkNode, type FolderId, loadId, makeId, writeId } from "./folder-id.ts";
-import { FrameKind, frameHeader, journalIndexFile, restoreDraftName } from "./format.ts";
+import { FrameKind, frameHeader, journalIndexFile, restoreDraftName, syncedFrameFile } from "./format.ts";
 import { FrameBuilder } from "./frame-writer.ts";
 import { readJournalIndex } from "./journal-index.ts";
 import { JournalReplay } from "./journal-replay.ts";
@@ -25,6 +25,7 @@ import {
   replayJournal,
 } from "./ring-scan.ts";
 import { type LogOptions, type LogSettings, logSettings } from "./settings.ts";
+import { readSyncedFrame } from "./synced-frame.ts";
 import type { SyncCounts } from "./types.ts";
 import { isVolumeEntry } from "./volume-entries.ts";
 
@@ -38,6 +39,8 @@ export interface OpenedRing {
   readonly kind: "created" | "clean" | "recovered";
   /** Whether the journal's index made a replay unnecessary. */
   readonly isIndexed: boolean;
+  /** See `RecoveryReport`. */
+  readonly isEndChecked: boolean;
 }
 
 /** Dependencies for opening the journal. */
@@ -87,7 +90,16 @@ async function createRing(input: RingOptions): Promise<OpenedRing> {
   const files = [{ slot: 0, file: first, filledBytes, firstFrame: 1 }];
   const ring = { files, slot: 0, head: frameHeader.border, nextNumber: 2, freed: 0, incarnation: 1 };
   const place = { folder, owner, disk, hash };
-  return { id, place, ring, settings, replayed: new JournalReplay(hash), kind: "created", isIndexed: false };
+  return {
+    id,
+    place,
+    ring,
+    settings,
+    replayed: new JournalReplay(hash),
+    kind: "created",
+    isIndexed: false,
+    isEndChecked: true,
+  };
 }
 
 /** Syncs the parent folders, which may have been created by this startup or by an earlier, interrupted one. */
@@ -158,7 +170,10 @@ async function findRing(input: RingOptions, id: FolderId): Promise<OpenedRing> {
     freed: newest.freed,
     incarnation: newest.incarnation + 1,
   };
-  return { id, place, ring, settings, replayed, kind: clean ? "clean" : "recovered", isIndexed: indexed !== undefined };
+  const kind = clean ? "clean" : "recovered";
+  // The first frame of a journal is written before that number is recorded.
+  const isEndChecked = clean || newest.last === 1 || (await readSyncedFrame(place)) !== undefined;
+  return { id, place, ring, settings, replayed, kind, isIndexed: indexed !== undefined, isEndChecked };
 }
 
 /** Writes the newest frame again and syncs it: it may be in the page cache only. */
@@ -177,6 +192,7 @@ async function rewriteNewestFrame({ newest }: FoundJournal): Promise<void> {
  */
 export async function rejectForeignFiles(disk: DiskReads, path: string): Promise<void> {
   const ours = new Set(["lock", "journal", "groups", "id.new"]);
+  const oursInJournal = new Set(["0", journalIndexFile.name, syncedFrameFile.name]);
   const namesIn = async (folder: string) => ((await disk.list(folder)) ?? []).filter((name) => !isVolumeEntry(name));
   const names = await namesIn(path);
   if (names.includes(restoreDraftName)) {
@@ -187,7 +203,7 @@ export async function rejectForeignFiles(disk: DiskReads, path: string): Promise
   const isUsed = journal.includes("0") && (await withFile(disk, `${path}/journal/0`, isUsedJournal));
   const foreign =
     names.find((name) => !ours.has(name)) ??
-    journal.filter((name) => name !== "0" && name !== journalIndexFile.name).map((name) => `journal/${name}`)[0] ??
+    journal.filter((name) => !oursInJournal.has(name)).map((name) => `journal/${name}`)[0] ??
     groups.map((name) => `groups/${name}`)[0] ??
     (isUsed ? "a journal" : undefined);
   if (foreign === undefined) return;

@@ -8,6 +8,8 @@
  *   the previous one was synced. Otherwise it is corrupt.
  * - If a truncated file has lost the newest frames, no later frame reveals the loss. So truncation is detected by the
  *   file's size. A crash can't explain a short file: frames overwrite only space that was already allocated and synced.
+ * - If the newest frames were overwritten, for example with zeros, only a record outside the ring reveals the loss:
+ *   the number of the newest synced frame, or the index of a clean stop.
  * @module
  */
 
@@ -21,6 +23,7 @@ import { FrameKind, frameHeader } from "./format.ts";
 import { type Frame, type FrameOwner, FrameReader } from "./frame-reader.ts";
 import { readIndexFile } from "./journal-index-file.ts";
 import { JournalReplay } from "./journal-replay.ts";
+import { readSyncedFrame } from "./synced-frame.ts";
 
 /** An open journal file. */
 export interface JournalFile {
@@ -170,7 +173,16 @@ export async function surveyRing(place: RingPlace, files?: readonly JournalFile[
   }
   // rule index-proves-later-frames: otherwise frames lost after a clean stop would pass for an ordinary crash
   if (corruptions.length === 0) corruptions.push(...(await lostBeforeStop(place, newest)));
+  // rule find-lost-end: otherwise acknowledged frames that were overwritten would pass for frames never written
+  if (corruptions.length === 0) corruptions.push(...(await lostAtEnd(place, newest)));
   return { runs, live, newest, corruptions };
+}
+
+async function lostAtEnd(place: RingPlace, newest: Run): Promise<RingCorruption[]> {
+  const synced = await readSyncedFrame(place);
+  if (synced === undefined || synced <= newest.last) return [];
+  const why = `the journal ends with frame ${newest.last}, but it was synced up to frame ${synced}. Acknowledged appends may be missing`;
+  return [{ path: newest.path, position: endOf(newest), why, mayHideNewest: true }];
 }
 
 /**

@@ -29,6 +29,8 @@ export interface LogSettings {
   readonly arenaBytes: number;
   /** Longest delay before flushed positions are written to the journal. */
   readonly flushedPositionDelayMs: number;
+  /** Longest delay before the number of the newest synced frame is synced itself. */
+  readonly syncedFrameDelayMs: number;
   /** Maximum number of open segment and index files. */
   readonly segmentHandles: number;
   /** Memory for the indexes of segments. */
@@ -70,6 +72,7 @@ export function logSettings(options: LogOptions = {}): LogSettings {
     unflushedMaxBytes: options.unflushedMaxBytes ?? 2 * mebibyte,
     arenaBytes: Math.max(options.arenaBytes ?? 16 * mebibyte, 4 * frameMaxBytes),
     flushedPositionDelayMs: options.flushedPositionDelayMs ?? 100,
+    syncedFrameDelayMs: options.syncedFrameDelayMs ?? 1000,
     segmentHandles: options.segmentHandles ?? 1024,
     indexMemoryBytes: options.indexMemoryBytes ?? 64 * mebibyte,
     appendQueueMaxBytes: options.appendQueueMaxBytes ?? 256 * mebibyte,

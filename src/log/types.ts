@@ -238,6 +238,8 @@ export interface GroupLog {
    * that already sent a rolled-back batch to a follower must step down.
    */
   onRolledBack(listener: () => void): () => void;
+  /** Calls `listener` whenever a read or a check has set `corruption`, until the returned function is called. */
+  onCorruption(listener: () => void): () => void;
   /** Calls `listener` whenever `commit` has advanced, until the returned function is called. */
   onCommit(listener: () => void): () => void;
   /**
@@ -246,11 +248,19 @@ export interface GroupLog {
    */
   read(request: LogReadRequest): Promise<StoredBatch[]>;
   /**
-   * Reads all bytes of the log from a checkpoint on, and verifies the digest chain.
+   * Reads all bytes of the log from a checkpoint on, and verifies the digest chain. If `scrub` has found a corrupt
+   * batch that is still unrepaired, returns that batch at once.
    * @param checkpointIndex Index of the checkpoint to start from, by default the base.
    * @returns The first corrupt batch; `undefined` if there is none.
    */
   selfCheck(checkpointIndex?: number): Promise<{ readonly index: number } | undefined>;
+  /**
+   * Verifies the digest chain from a checkpoint to the next one, or to the end of the log. Yields the number of bytes
+   * after each read, so that the caller can pause. Ends early if the log is truncated or replaced, or is known to be
+   * corrupt. A corrupt batch sets `corruption`, and reads stop at that batch even if its checksums are right.
+   * @returns Whether it found corruption.
+   */
+  scrub(checkpointIndex: number): AsyncGenerator<number, boolean>;
   /**
    * Uses batches from another replica to repair corrupt segments. The batches are accepted only if this log's digest
    * chain, on both sides of the corruption, proves that they are the lost ones. Clears `corruption` if it was set by a
@@ -335,6 +345,8 @@ export interface RecoveryReport {
   readonly kind: "created" | "clean" | "recovered";
   /** Whether the journal's index, which a clean stop writes, made a replay unnecessary. */
   readonly isIndexed: boolean;
+  /** False if nothing recorded how far the journal was synced before a crash. A lost end then goes unnoticed. */
+  readonly isEndChecked: boolean;
   readonly groups: number;
   /** Batches that are only in the journal. */
   readonly unflushedBatches: number;
@@ -394,6 +406,13 @@ export interface LogMetrics {
   readonly availableBytes: number;
 }
 
+/** Counters of the background scrub since the node started. */
+export interface ScrubMetrics {
+  bytes: number;
+  passes: number;
+  corruptions: number;
+}
+
 /** All logs of a node, and the journal that they share. */
 export interface DataFolder {
   readonly nodeId: string;
@@ -432,10 +451,11 @@ export interface DataFolder {
   /** Deletes a group and its files. Resolves when the deletion is durable and the files are removed. */
   remove(group: number): Promise<void>;
   /**
-   * Checks the frames of the journal that were written before this startup, while the folder is in use.
+   * Checks the synced frames of the journal while the folder is in use.
+   * @param pace Gets the size of each frame, and may delay the check.
    * @returns The location of the first corrupt frame; `undefined` if there is none.
    */
-  checkJournal(): Promise<string | undefined>;
+  checkJournal(pace?: (bytes: number) => Promise<void>): Promise<string | undefined>;
   /** The location that `checkJournal` found, until the journal has reclaimed that file. */
   readonly journalCorruption: string | undefined;
   /** Completes pending appends, records a clean stop and releases the lock. */

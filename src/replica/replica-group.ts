@@ -84,6 +84,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     log.attach(this);
     this.#subscriptions = [
       log.onDurable(() => this.reportDurable()),
+      log.onCorruption(() => driver.submitLater(log.group, { kind: "corruptionFound" })),
       log.onRolledBack(() => driver.submitLater(log.group, { kind: "rolledBack", end: log.end.index })),
     ];
   }

@@ -17,6 +17,7 @@ export type {
   LogPosition,
   LogReadRequest,
   Proposal,
+  ScrubMetrics,
   SegmentSize,
 } from "../log/types.ts";
 

@@ -304,7 +304,8 @@ export class FileNode {
     const whole = Math.ceil(bytes / sectorBytes) * sectorBytes;
     if (this.#cache.length >= whole) return;
     this.#cache = grown(this.#cache, whole);
-    this.#dirty = grown(this.#dirty, this.#cache.length / sectorBytes);
+    const sectors = this.#cache.length / sectorBytes;
+    if (this.#dirty.length < sectors) this.#dirty = grown(this.#dirty, sectors);
   }
 }
 

@@ -247,7 +247,7 @@ function counterOf(counted: Counted): (what: string, path: string) => boolean {
     case "rotations": {
       let last: string | undefined;
       return (what, path) => {
-        if (what !== "write" || !path.startsWith(`${folderPath}/journal/`)) return false;
+        if (what !== "write" || !/\/journal\/\d+$/.test(path)) return false;
         const isTurn = last !== undefined && path !== last;
         last = path;
         return isTurn;

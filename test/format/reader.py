@@ -227,7 +227,17 @@ def frames_that_count(folder, folder_id):
             beyond = frame_at(data, at, folder_id)
             if beyond and beyond.number > newest.number:
                 raise Corruption("journal/%s has frame %d after an invalid one" % (name, beyond.number))
+    if synced_frame(journal, folder_id) > newest.number:
+        raise Corruption("the journal has lost the frames after frame %d" % newest.number)
     return frames
+
+
+def synced_frame(journal, folder_id):
+    """The number of the newest frame that is known to have been synced, or 0."""
+    path = os.path.join(journal, "synced")
+    data = read_file(path)[:16] if os.path.exists(path) else b""
+    is_valid = len(data) == 16 and data[4:8] == b"TRJS" and number(data, 0, 4) == zlib.crc32(data[4:], folder_id.crc_key)
+    return number(data, 8) if is_valid else 0
 
 
 class Mark:

@@ -32,7 +32,11 @@ describe("reader.py agrees with recovery when", () => {
     { name: "nothing is wrong", corrupt: () => {}, cuts: false },
     {
       name: "the newest frame is torn",
-      corrupt: (folder) => flip(newestFrame(folder).path, newestFrame(folder).end - 1),
+      corrupt: (folder) => {
+        flip(newestFrame(folder).path, newestFrame(folder).end - 1);
+        // A torn frame is never recorded as synced.
+        fs.rmSync(path.join(folder, "journal/synced"));
+      },
       cuts: false,
     },
     { name: "a segment ends within a payload", corrupt: (folder) => cutOff(newestSegment(folder), 100), cuts: true },
@@ -121,6 +125,12 @@ describe("reader.py and the log reject", () => {
     {
       name: "a journal whose newest file has a bad first frame",
       corrupt: (folder) => flip(newestFrame(folder).path, 100),
+      status: 1,
+      says: /corrupt/,
+    },
+    {
+      name: "a journal whose newest frame was synced, and is bad now",
+      corrupt: (folder) => flip(newestFrame(folder).path, newestFrame(folder).end - 1),
       status: 1,
       says: /corrupt/,
     },

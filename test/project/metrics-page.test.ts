@@ -45,7 +45,13 @@ test("docs/metrics.md has all metrics, with their labels", () => {
   registerCertificateMetric(registry, never);
   registerKeySetMetrics(registry, never);
   registerAuditMetric(registry, never);
-  registerLogMetrics(registry, { folder: unused, streams: unused, limits: unused, syncSeconds: unused });
+  registerLogMetrics(registry, {
+    folder: unused,
+    streams: unused,
+    limits: unused,
+    syncSeconds: unused,
+    scrubber: unused,
+  });
   registerConsumerMetrics(registry, unused);
   registerRuntimeMetrics(registry, systemClock, never)();
   registerClusterMetrics(registry, unused);

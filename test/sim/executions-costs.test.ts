@@ -21,6 +21,7 @@ import {
   mebibyte,
   type OpenProcess,
   segmentPath,
+  syncedFrame,
   watch,
 } from "./support/machine.ts";
 import { calls, type DiskCall } from "./support/scripted-disk.ts";
@@ -220,7 +221,7 @@ describe("the cost of starts, appends and streams", () => {
     );
   });
 
-  execution("appends to 25 streams are one write and one sync", async (machine) => {
+  execution("appends to 25 streams are one frame and one sync", async (machine) => {
     const { folder, disk } = await machine.open();
     const logs = Array.from({ length: 25 }, (_, i) => machine.logOf(folder, i + 1));
     await Promise.all(logs.map((log) => append(log, "first")));
@@ -228,7 +229,7 @@ describe("the cost of starts, appends and streams", () => {
     await Promise.all(logs.map((log) => append(log, "second")));
     assert.deepEqual(
       disk.calls.slice(before).map(({ name, path }) => `${name} ${path}`),
-      [`write ${journal(0)}`, `sync ${journal(0)}`],
+      [`write ${journal(0)}`, `sync ${journal(0)}`, `write ${syncedFrame}`],
     );
   });
 
@@ -263,7 +264,7 @@ describe("the cost of starts, appends and streams", () => {
     await append(machine.logOf(folder, 2), "with its first batch");
     assert.deepEqual(
       disk.calls.slice(before).map(({ name, path }) => `${name} ${path}`),
-      [`write ${journal(0)}`, `sync ${journal(0)}`],
+      [`write ${journal(0)}`, `sync ${journal(0)}`, `write ${syncedFrame}`],
     );
   });
 });

@@ -18,6 +18,7 @@ import {
   labels,
   type Machine,
   nothingSurvives,
+  syncedFrame,
   watch,
 } from "./support/machine.ts";
 import { flip } from "./support/planted.ts";
@@ -144,8 +145,13 @@ describe("corruption of the journal", () => {
   });
 
   execution("a missing journal file fails the start", async (machine) => {
-    const { folder } = await machine.open();
-    await busy(machine.logOf(folder, 2), 40).done;
+    const { folder, disk } = await machine.open();
+    // Slow flushes keep the first file in use, so the journal needs all three.
+    const flushes = disk.hold(calls("sync", `${dataFolder}/groups/`));
+    const { done } = busy(machine.logOf(folder, 2), 40);
+    await machine.until("the third file is in use", () => disk.calls.some(calls("sync", journal(2))));
+    flushes.release();
+    await done;
     await folder.close();
     for (const slot of [0, 1, 2]) {
       const process = machine.disk.attach();
@@ -185,6 +191,49 @@ describe("corruption of the journal", () => {
     },
     { variants: [0, 4096, 8192] },
   );
+
+  execution(
+    "a journal whose end was zeroed after a kill fails the start",
+    async (machine, lostFrames) => {
+      const { disk, log } = await machine.open();
+      // These frames fill the first file, and begin the second.
+      await appendAll(log, [..."abcdefghijklmnopqrst"]);
+      machine.kill();
+      const frames = disk.calls.filter(({ name, bytes }) => name === "write" && bytes === frameHeader.border);
+      for (const { path, at, bytes } of frames.slice(-lostFrames)) await zero(machine, path, at, bytes);
+      await assert.rejects(machine.open(), isStartupError(/^The journal is corrupt: .*it was synced up to frame/));
+    },
+    { variants: [1, 2, 12] },
+  );
+
+  execution(
+    "a journal whose end was zeroed after a power cut fails the start, if a second had passed",
+    async (machine) => {
+      const { disk, log } = await machine.open();
+      for (const label of ["a", "b"]) {
+        await append(log, label);
+        await machine.pass(1100);
+      }
+      machine.powerCut(nothingSurvives);
+      await zero(machine, journal(0), disk.calls.findLast(calls("write", journal(0)))?.at ?? 0, frameHeader.border);
+      await assert.rejects(machine.open(), isStartupError(/^The journal is corrupt: .*it was synced up to frame/));
+    },
+  );
+
+  execution("appends don't wait for a sync of the newest frame's number, and need no space for it", async (machine) => {
+    const { disk, log } = await machine.open();
+    const { held } = disk.hold(calls("sync", syncedFrame));
+    await append(log, "a");
+    await machine.pass(1100);
+    await append(log, "b");
+    disk.reject(calls("write", syncedFrame));
+    await append(log, "c");
+    assert.equal(held.length, 1);
+    machine.powerCut(nothingSurvives);
+    const again = await machine.open();
+    assert.deepEqual(await labels(again.log), ["a", "b", "c"]);
+    assert.equal(again.folder.report.isEndChecked, false);
+  });
 
   execution("a journal file whose size a kill left unsynced is not taken for a truncated one", async (machine) => {
     const { folder, disk } = await machine.open();
@@ -241,4 +290,11 @@ async function killWithFullJournal(machine: Machine): Promise<void> {
   watch(busy(machine.logOf(folder, 2), 120).done);
   await machine.until("the journal is full", () => folder.metrics.ringWaits > 0);
   machine.kill();
+}
+
+async function zero(machine: Machine, path: string, at: number, bytes: number): Promise<void> {
+  const process = machine.disk.attach();
+  const file = await process.open(path, { create: false });
+  await file?.write([new Uint8Array(bytes)], at);
+  process.kill();
 }

@@ -82,6 +82,7 @@ export class MemoryFolder implements DataFolder {
       truncatedBytes: 0,
       droppedBatches: 0,
       isIndexed: false,
+      isEndChecked: true,
       durationMs: 0,
     };
     for (const [group, { batches, vote, baseIndex }] of stored) {
@@ -245,6 +246,15 @@ class MemoryLog implements GroupLog {
   }
 
   async selfCheck(): Promise<undefined> {}
+
+  async *scrub(): AsyncGenerator<number, boolean> {
+    yield 0;
+    return false;
+  }
+
+  onCorruption(): () => void {
+    return () => {};
+  }
 
   ignoreCorruption(): void {}
 

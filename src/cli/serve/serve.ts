@@ -83,6 +83,7 @@ export function nodeOptions(options: Settings, cluster: ClusterOptions | undefin
     limits: limitsOf(options),
     streamDefaults: { segmentMaxBytes, segmentMaxAgeS: segmentMaxAge, retentionBytes, retentionAgeS: retentionAge },
     retentionIntervalMs: retentionInterval * 1000,
+    scrubBytesPerS: options.scrubBytesPerS,
     log: { journalFiles, journalFileBytes },
     shutdownGraceMs: shutdownGrace * 1000,
     ...(tls === undefined ? {} : { tls }),

@@ -107,6 +107,13 @@ const entries = {
     help: "size of a journal file, a multiple of 1 MiB",
     docs: "size of a journal file, a multiple of 1 MiB; at most 4 GiB for all files together",
   },
+  scrubBytesPerS: {
+    group: "node",
+    kind: "size",
+    default: "8MiB",
+    takesNone: true,
+    help: "bytes per second that the node reads to check its stored data for corruption",
+  },
   shutdownGrace: { group: "node", kind: "time", default: "25s", help: "time limit for a clean stop" },
   nodeId: {
     group: "node",

@@ -4,19 +4,20 @@
  */
 import type { Registry } from "prom-client";
 import type { Limits } from "../../base/limits.ts";
-import type { LogMetrics } from "../../replica/types.ts";
+import type { LogMetrics, ScrubMetrics } from "../../replica/types.ts";
 import { type Distribution, scrapedMetrics } from "./scraped-metrics.ts";
 
 /** The sources of a data folder's metrics. */
 export interface LogSources {
-  readonly folder: { readonly metrics: LogMetrics };
+  readonly folder: { readonly metrics: LogMetrics; readonly journalCorruption: string | undefined };
+  readonly scrubber: { readonly metrics: ScrubMetrics };
   readonly streams: { readonly count: number; readonly storedBytes: number };
   readonly limits: Pick<Limits, "streamsMax" | "storedMaxBytes" | "appendQueueMaxBytes">;
   readonly syncSeconds: Distribution;
 }
 
 export function registerLogMetrics(registry: Registry, sources: LogSources): void {
-  const { streams, limits, syncSeconds } = sources;
+  const { streams, limits, syncSeconds, scrubber } = sources;
   // Reading the metrics visits every log. prom-client collects in order of registration, so the first metric reads all
   // values, and the later metrics reuse them.
   let metrics: LogMetrics | undefined;
@@ -63,6 +64,13 @@ export function registerLogMetrics(registry: Registry, sources: LogSources): voi
     () => log().unflushedBytes,
   );
   gauge("tailrace_logs_corrupt", "Logs with unrepaired corruption", () => log().corruptLogs);
+  gauge("tailrace_journal_corrupt", "1 while a journal frame that recovery would need is corrupt; otherwise 0", () =>
+    Number(sources.folder.journalCorruption !== undefined),
+  );
+  counter("tailrace_scrub_bytes_total", "Bytes that the background scrub has checked", () => scrubber.metrics.bytes);
+  counter("tailrace_scrub_passes_total", "Scrubs of all logs and the journal", () => scrubber.metrics.passes);
+  const foundHelp = "Times that the scrub found a log or the journal corrupt or unreadable";
+  counter("tailrace_scrub_corruptions_total", foundHelp, () => scrubber.metrics.corruptions);
   gauge("tailrace_disk_full", "1 while the disk is too full for some or all appends; otherwise 0", () =>
     Number(log().isFull),
   );

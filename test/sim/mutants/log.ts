@@ -225,6 +225,12 @@ export const log: Mutants = {
       fails: "test/sim/executions-frames.test.ts > a journal whose end was zeroed after a clean stop fails the start",
     },
     {
+      broken: "startup takes a journal that lost its end after a kill for one that was never written further",
+      rule: "find-lost-end",
+      instead: "",
+      fails: "test/sim/executions-frames.test.ts > a journal whose end was zeroed after a kill fails the start",
+    },
+    {
       broken: "startup does not detect lost frames",
       rule: "find-missing-frames",
       instead: "",
@@ -279,7 +285,7 @@ export const log: Mutants = {
       broken: "each log gets a frame of its own",
       rule: "share-frames",
       before: "if (contributors.length > 0) break;",
-      fails: "test/sim/executions-costs.test.ts > appends to 25 streams are one write and one sync",
+      fails: "test/sim/executions-costs.test.ts > appends to 25 streams are one frame and one sync",
     },
     {
       broken: "a frame that did not fit on the disk is not rolled back",

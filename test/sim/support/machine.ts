@@ -23,6 +23,8 @@ export const mebibyte = 1 << 20;
 /** Size of a volume that never fills up. */
 export const ampleBytes = 1 << 30;
 export const dataFolder = "/where/data";
+/** The file with the number of the newest synced frame. */
+export const syncedFrame = `${dataFolder}/journal/synced`;
 /** With the settings below, an append of this size goes directly to its segment. */
 export const large = 5000;
 

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { frameHeader } from "../../../src/log/format.ts";
 import type { DataFolder, GroupLog } from "../../../src/log/types.ts";
 import { FileNode } from "../../../src/sim/file-node.ts";
-import { append, dataFolder, type Machine } from "./machine.ts";
+import { append, dataFolder, type Machine, syncedFrame } from "./machine.ts";
 import type { DiskCall, ScriptedDisk } from "./scripted-disk.ts";
 
 /** Size of an append whose frame takes exactly 4 KiB. */
@@ -51,7 +51,7 @@ export function bytesOf(machine: Machine, path: string, at: number, length: numb
 /** Fails if the journal is written during another of its writes or syncs, or if acknowledged data is overwritten. */
 export function watchJournal(disk: ScriptedDisk, fileBytes: number): void {
   const ends = new Map<string, number>();
-  const isJournal = ({ path }: DiskCall) => path.startsWith(`${dataFolder}/journal/`);
+  const isJournal = ({ path }: DiskCall) => path.startsWith(`${dataFolder}/journal/`) && path !== syncedFrame;
   disk.hold((call) => {
     if (!isJournal(call) || call.name !== "write" || call.bytes === fileBytes) return false;
     const others = disk.inProgress.filter((other) => other !== call && isJournal(other) && other.name !== "read");

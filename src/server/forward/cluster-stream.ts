@@ -3,26 +3,27 @@
  * by another node if this node has no complete copy.
  * The stream's log may move to or from this node at any time. While the local copy is behind the offsets that clients
  * have already seen, reads go to other nodes. If the log moves away during a request, the request is retried on another
- * node.
+ * node. So is a read that finds the local copy corrupt.
  * See also `leader-route.ts` (finding the leader), `remote-view.ts` (copies on other nodes), `pipelined-appends.ts`
  * (AppendStream) and `cluster-streams.ts` (all streams).
  * @module
  */
 import { TailraceError } from "../../base/errors.ts";
+import { sleep } from "../../base/sleep.ts";
 import type { VersionedSettings } from "../../base/stream-settings.ts";
 import type { Replica } from "../../replica/replica.ts";
-import { NotLeaderError, RejectedError } from "../../replica/replica-errors.ts";
+import { isCorruption, NotLeaderError, RejectedError } from "../../replica/replica-errors.ts";
 import type { LocalStream } from "../../stream/local-stream.ts";
 import { pastEnd } from "../../stream/stream-errors.ts";
 import type { AppendOptions, AppendResult, Client, PipelineState, Receipt, Start, Stream } from "../../stream/types.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { appendMessage, appendPath, readAppendResponse, withStreamId } from "./append-messages.ts";
-import { groupOf, LeaderRoute, type RouteContext, withinDeadline } from "./leader-route.ts";
+import { groupOf, LeaderRoute, otherHolders, type RouteContext, withinDeadline } from "./leader-route.ts";
 import { callPeer, type PeerCallOptions, type ServedRead, type ServedReadResult } from "./peers.ts";
 import { PipelinedAppends } from "./pipelined-appends.ts";
 import { forwardedPipeline, localPipeline } from "./pipelines.ts";
-import { hasReason, noHolder, noLeader, notHereYet, type RequestLabel } from "./rejections.ts";
+import { hasReason, noHolder, noIntactCopy, noLeader, notHereYet, type RequestLabel } from "./rejections.ts";
 import { RemoteView } from "./remote-view.ts";
 import type { ForwardedRequest, LeaderRequest, StreamRequest } from "./served-stream.ts";
 
@@ -34,6 +35,10 @@ export interface ClusterStreamOptions {
   readonly views: WeakMap<LocalStream, RemoteView>;
   readonly client: Client;
 }
+
+/** How long a forwarded read waits for the repair of the local copy, and how often it tries again. */
+const repairMaxWaitMs = 1_000;
+const repairPollMs = 50;
 
 export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" | "describe" | "extent" | "readLog"> {
   readonly #context: RouteContext;
@@ -110,7 +115,8 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
         return 0;
       },
       there: async (node, callOptions) => {
-        replica = this.#replica;
+        // A corrupt replica catches up only after its repair, so reads don't wait for it.
+        replica = this.#replica?.isCorrupt && !this.#local.log.isCatalogue ? undefined : this.#replica;
         if (replica !== undefined) return await this.#readIndexAt(node, callOptions);
         await this.#view().confirmAt(node, callOptions);
         return 0;
@@ -280,20 +286,42 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
 
   /**
    * Runs `here` on the local log. Runs `there` instead if this node has no usable replica, or if the log moves to
-   * another node meanwhile.
+   * another node meanwhile. A corrupt replica is used only if no other node can serve the request.
    */
   async #hereOrThere<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
     const replica = this.#replica;
     if (replica === undefined) return await this.#there(label, here, there);
     // Only the catalogue's replica can be incomplete here. It must catch up with the leader before it is read.
     if (replica.isIncomplete) await this.confirm();
+    if (replica.isCorrupt) return await this.#avoidCorruption(label, here, there);
     try {
       const answer = await here();
       if (this.#local.log.replica === replica) return answer;
     } catch (error) {
+      if (isCorruption(error) && !this.deleted) return await this.#avoidCorruption(label, here, there);
       if (this.#local.log.replica === replica || this.deleted) throw this.#explain(label, error);
     }
     return await this.#there(label, here, there);
+  }
+
+  /** Serves a request although the local copy is corrupt. */
+  async #avoidCorruption<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
+    const { clock } = this.#context;
+    const isOnlyCopy = otherHolders(this.#context, this.id).length === 0;
+    if (!isOnlyCopy && this.#client.routing !== "forwarded") {
+      this.#view().advance(this.#local);
+      return await this.#thereOrHere(label, here, there);
+    }
+    // A forwarded request can't go to a third node, and the other copies may be corrupt, too. So give the repair time.
+    const endMs = clock.monotonicMs() + (isOnlyCopy ? 0 : withinDeadline(this.#client, repairMaxWaitMs));
+    for (const { replica } = this.#local.log; ; await sleep(clock, repairPollMs)) {
+      const outcome = here();
+      const isCorrupt = await outcome.then(() => false, isCorruption);
+      // A log that is beyond repair is closed, and then copied again.
+      if (this.#local.log.replica !== replica && !this.deleted) throw noHolder(label);
+      if (isCorrupt && clock.monotonicMs() < endMs) continue;
+      return await outcome.catch((error: unknown) => Promise.reject(this.#explain(label, error)));
+    }
   }
 
   /**
@@ -305,19 +333,30 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     const isFirst = this.#client.routing !== "forwarded" && !this.#view().isKnown;
     const leaderless = isFirst ? await this.#syncWithLeader() : undefined;
     // The log may have been moved here meanwhile.
-    if (!isFirst || this.#replica === undefined) {
-      try {
-        return await there();
-      } catch (error) {
-        if (!isUnavailable(error)) throw error;
-        const { replica } = this.#local.log;
-        if (replica === undefined || replica.isIncomplete) throw leaderless ?? error;
-      }
+    if (isFirst && this.#replica !== undefined) return await this.#hereOrThere(label, here, there);
+    return await this.#thereOrHere(label, here, there, leaderless);
+  }
+
+  /** @param leaderless The error to report if no node can serve the request, and the stream has no leader. */
+  async #thereOrHere<T>(
+    label: RequestLabel,
+    here: () => Promise<T>,
+    there: () => Promise<T>,
+    leaderless?: unknown,
+  ): Promise<T> {
+    let isCorruptThere: boolean;
+    try {
+      return await there();
+    } catch (error) {
+      isCorruptThere = isCorruption(error);
+      if (!isUnavailable(error) && !isCorruptThere) throw error;
+      const { replica } = this.#local.log;
+      if (replica === undefined || replica.isIncomplete) throw leaderless ?? error;
     }
     try {
       return await here();
     } catch (error) {
-      throw this.#explain(label, error);
+      throw isCorruption(error) && !isCorruptThere ? noIntactCopy(label, error) : this.#explain(label, error);
     }
   }
 
@@ -334,10 +373,10 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
 
   /** Converts the errors of a replica that knows no leader, or is corrupt. */
   #explain(label: RequestLabel, error: unknown): unknown {
-    if (error instanceof TailraceError && error.reason === "damaged") {
+    if (isCorruption(error)) {
       const todo =
-        "Try again, or use another node while this one repairs its replica. " +
-        '"tailrace cluster status" lists the replicas that cannot be repaired';
+        'No other node could serve these records. "tailrace cluster status" lists the corrupt replicas. ' +
+        'If none is intact, restore a backup, or stop the node and run "tailrace repair" on its data folder';
       return new TailraceError("damaged", { what: label.what, why: error.why, todo }, error.facts);
     }
     const isLeaderless = error instanceof NotLeaderError || error instanceof RejectedError;

@@ -51,6 +51,20 @@ const redirectTo = (to: string | undefined) =>
   fail(notLeader(label, to === undefined ? undefined : { nodeId: to, url: "" }));
 
 describe("a request for a leader", () => {
+  test("waits for the next leader if the leader's log is corrupt, unless that is the only replica", {
+    timeout,
+  }, async () => {
+    const corrupt = fail(new TailraceError("damaged", { what: "Cannot append", why: "bit rot", todo: "Repair it" }));
+    const replicated = setUp(["a", "b", "c"]);
+    replicated.group.lead();
+    const attempts = [corrupt, say("done")];
+    assert.equal(await replicated.lead({ repeats: false, here: () => (attempts.shift() ?? corrupt)() }), "done");
+    await assert.rejects(replicated.lead({ here: corrupt }), { reason: "not_ready", message: /bit rot/ });
+    const single = setUp(["a"]);
+    single.group.lead();
+    await assert.rejects(single.lead({ here: corrupt }), { reason: "damaged" });
+  });
+
   test("is served locally if this node leads", { timeout }, async () => {
     const { group, answers, lead } = setUp();
     group.lead();

@@ -12,12 +12,25 @@ import { TailraceError } from "../../base/errors.ts";
 import type { Limits } from "../../base/limits.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
 import type { Replica } from "../../replica/replica.ts";
-import { ClosedError, NotLeaderError, OutcomeUnknownError, RejectedError } from "../../replica/replica-errors.ts";
+import {
+  ClosedError,
+  isCorruption,
+  NotLeaderError,
+  OutcomeUnknownError,
+  RejectedError,
+} from "../../replica/replica-errors.ts";
 import type { Leadership } from "../../replica/types.ts";
 import type { LocalStream } from "../../stream/local-stream.ts";
 import type { Client } from "../../stream/types.ts";
 import { NoResponseError, type PeerCallOptions, type Peers, UnreachableError } from "./peers.ts";
-import { afterUnknownOutcome, noLeader, notLeader, outcomeUnknown, type RequestLabel } from "./rejections.ts";
+import {
+  afterUnknownOutcome,
+  noIntactCopy,
+  noLeader,
+  notLeader,
+  outcomeUnknown,
+  type RequestLabel,
+} from "./rejections.ts";
 import type { Events, Waits } from "./waits.ts";
 
 /** Shared by the routes of a node. */
@@ -134,6 +147,13 @@ export class LeaderRoute {
     }
   }
 
+  /** Classifies the error of an attempt at the leader. */
+  failure(error: unknown, at: "here" | "there"): Failure {
+    // A corrupt log accepts no writes, and its leader steps down. So the next leader can do the work.
+    if (isCorruption(error) && this.#context.holders(this.#group.id).length > 1) return { kind: "no effect" };
+    return at === "here" ? failureHere(error) : failureThere(error);
+  }
+
   /** Converts the error of a local attempt into the error for the client. */
   explain(label: RequestLabel, error: unknown): unknown {
     const failure = failureHere(error);
@@ -161,6 +181,7 @@ export class LeaderRoute {
     const { clock, limits, peers, waits } = this.#context;
     const endMs = clock.monotonicMs() + this.#leaderWaitMs;
     let mayBeDone = false;
+    let corruption: TailraceError | undefined;
     let hinted: string | undefined;
     for (let attempt = 0; ; attempt++) {
       const node = hinted ?? this.#known() ?? (await this.#find(endMs, attempt));
@@ -170,7 +191,8 @@ export class LeaderRoute {
         this.#client.authorize?.();
         return await (node === peers.self ? this.here(work.here) : this.#there(node, work));
       } catch (error) {
-        const failure = node === peers.self ? failureHere(error) : failureThere(error);
+        const failure = this.failure(error, node === peers.self ? "here" : "there");
+        corruption = isCorruption(error) ? error : corruption;
         if (failure.kind === "rejected") throw mayBeDone ? afterUnknownOutcome(work.label, error) : error;
         if (failure.kind === "unknown") {
           if (!work.repeats) throw outcomeUnknown(work.label);
@@ -186,7 +208,8 @@ export class LeaderRoute {
       // don't know the leader yet.
       if (hinted === undefined || attempt > 0) await this.#backOff(node, attempt);
     }
-    throw mayBeDone ? outcomeUnknown(work.label) : noLeader(work.label, limits);
+    if (mayBeDone) throw outcomeUnknown(work.label);
+    throw corruption ? noIntactCopy(work.label, corruption) : noLeader(work.label, limits);
   }
 
   /** The node to ask next; undefined if no node is found in time. */

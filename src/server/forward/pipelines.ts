@@ -5,7 +5,7 @@
 import { TailraceError } from "../../base/errors.ts";
 import type { LocalStream } from "../../stream/local-stream.ts";
 import type { Client, PipelineState } from "../../stream/types.ts";
-import { failureHere, failureThere, type LeaderRoute, type RouteContext } from "./leader-route.ts";
+import type { LeaderRoute, RouteContext } from "./leader-route.ts";
 import { NoResponseError, UnreachableError } from "./peers.ts";
 import type { Pipeline } from "./pipelined-appends.ts";
 import { noLeader, outcomeUnknown, type RequestLabel } from "./rejections.ts";
@@ -17,7 +17,7 @@ export function localPipeline(local: LocalStream, route: LeaderRoute, label: Req
       return route.isHere && !pipeline.isBroken;
     },
     append: (payload, options) => route.here(() => local.append(payload, { ...options, pipeline })),
-    failure: (error) => failureHere(error).kind,
+    failure: (error) => route.failure(error, "here").kind,
     explain: (error) => route.explain(label, error),
     end() {},
   };
@@ -67,7 +67,7 @@ export function forwardedPipeline(options: ForwardedPipelineOptions): Pipeline {
       // to this node, so a retry may succeed.
       const isExpired = error instanceof TailraceError && error.reason === "unauthenticated";
       if (isExpired) return error.facts.fate === "unknown" ? "unknown" : "no effect";
-      return failureThere(error).kind;
+      return route.failure(error, "there").kind;
     },
     explain(error) {
       if (error instanceof NoResponseError) return outcomeUnknown(label);

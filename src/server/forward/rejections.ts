@@ -44,6 +44,12 @@ export function noHolder(label: RequestLabel): TailraceError {
   return notReady(label, why, "Try again. If that doesn't help, check that the stream's nodes are running");
 }
 
+/** The copies that could be read are corrupt, but a node that didn't respond may have an intact one. */
+export function noIntactCopy(label: RequestLabel, corruption: TailraceError): TailraceError {
+  const why = `a replica is corrupt (${corruption.why}), and no node with an intact replica is responding`;
+  return notReady(label, why, "Try again. If that doesn't help, check that the stream's nodes are running");
+}
+
 /** The stream was created, but this node didn't learn of it in time. */
 export function notKnownYet(label: RequestLabel, limits: Limits): TailraceError {
   const why = `the stream was created, but this node did not learn of it within ${leaderWait(limits)}`;

@@ -6,6 +6,7 @@
 
 import { TailraceError } from "../../base/errors.ts";
 import { sleep } from "../../base/sleep.ts";
+import { isCorruption } from "../../replica/replica-errors.ts";
 import type { Client } from "../../stream/types.ts";
 import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { isDown, otherHolders, type RouteContext, withinDeadline } from "./leader-route.ts";
@@ -20,7 +21,7 @@ import {
   UnreachableError,
 } from "./peers.ts";
 import { readBatches, readEnds, readRequest } from "./read-messages.ts";
-import { hasReason, noHolder, type RequestLabel } from "./rejections.ts";
+import { hasReason, noHolder, noIntactCopy, type RequestLabel } from "./rejections.ts";
 
 const readPath = pathOf(LogService.method.read);
 /** A read that returns no records, only the stream's log start and high watermark. */
@@ -133,7 +134,10 @@ export class RemoteView {
     }
   }
 
-  /** Tries the nodes that have a copy in turn, until one responds. Gives up on a node when gossip reports it down. */
+  /**
+   * Tries the nodes that have a copy in turn, until one responds. Gives up on a node when gossip reports it down.
+   * @throws {TailraceError} `damaged` only if all their copies are corrupt.
+   */
   async ask<T>(
     label: RequestLabel,
     ask: (node: string, callOptions: PeerCallOptions) => Promise<T>,
@@ -145,6 +149,7 @@ export class RemoteView {
     const preferred = holders.filter((node) => node === this.#node && isAlive(node));
     const nodes = new Set([...preferred, ...holders]);
     let last: unknown = noHolder(label);
+    const corruptions: TailraceError[] = [];
     for (const node of nodes) {
       const timeoutMs = withinDeadline(client, limits.forwardMaxMs);
       const abort = new AbortController();
@@ -156,13 +161,16 @@ export class RemoteView {
         return await ask(node, { client, timeoutMs, signal: abort.signal });
       } catch (error) {
         this.#checkDeleted(error);
-        if (!isWorthAnotherNode(error)) throw error;
-        if (error instanceof TailraceError) last = error;
+        if (isCorruption(error)) corruptions.push(error);
+        else if (!isWorthAnotherNode(error)) throw error;
+        else if (error instanceof TailraceError) last = error;
       } finally {
         stop();
       }
     }
-    throw last;
+    const [corruption] = corruptions;
+    if (corruption === undefined) throw last;
+    throw corruptions.length === nodes.size ? corruption : noIntactCopy(label, corruption);
   }
 
   /** Calls `listener` when there are new records or the stream is deleted. Returns a function that unsubscribes. */

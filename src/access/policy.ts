@@ -3,6 +3,7 @@
  * @module
  */
 import { invalidField, limitExceeded } from "../base/errors.ts";
+import { findJsonSyntaxError } from "../base/json-syntax.ts";
 import { checkStreamPattern } from "../base/stream-pattern.ts";
 import { accessTokenId } from "./access-token.ts";
 import { clusterOperations, isClusterOperation, type Operation, operations, streamOperations } from "./operations.ts";
@@ -155,12 +156,12 @@ export function checkOperation(name: string, field: string): asserts name is Ope
 }
 
 function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text.replace(/^\uFEFF/, ""));
-  } catch (error) {
-    const why = error instanceof Error ? error.message.slice(0, 200) : "it can't be parsed";
-    throw invalidField("policy", `it is not JSON: ${why}`, 'Write it as {"roles": {...}, "rules": [...]}');
-  }
+  const json = text.replace(/^\uFEFF/, "");
+  const error = findJsonSyntaxError(json);
+  if (error === undefined) return JSON.parse(json);
+  const why = `it is not JSON: expected ${error.expected} at line ${error.line}, column ${error.column}`;
+  const todo = 'Write it as {"roles": {...}, "rules": [...]}, without comments or trailing commas';
+  throw invalidField("policy", why, todo);
 }
 
 function blockedIn(value: unknown): readonly string[] {

@@ -183,3 +183,34 @@ test("mistakes are reported, and change nothing", { timeout }, async () => {
   }
   assert.deepEqual(await acl(["show", "--json"]), before);
 });
+
+test("a change warns of rules and blocks that stay, and of blocks that are lifted", { timeout }, async () => {
+  const rules = [
+    { subject: "anonymous", allow: ["administer"] },
+    { subject: "cert:ana", allow: ["append"], streams: ["orders/eu"] },
+    { subject: "role:shop", allow: ["append", "create"], streams: ["orders/*", "prices"] },
+    { subject: "cert:bo", allow: ["append"], streams: ["orders/*"] },
+    { subject: "*", allow: ["append"], streams: ["news"] },
+  ];
+  const policy = { roles: { shop: ["cert:a*"] }, rules };
+  await acl(["set", "-"], JSON.stringify({ ...policy, blocked: ["cert:x", "cert:x*", "serial:a1"] }));
+  const removal = ["remove", "cert:ana", "append", "orders/eu"];
+  const granted = "tailrace: rules[1] still allows role:shop to append orders/*, and overlaps with cert:ana.\n";
+  assert.equal((await acl(removal)).stderr, granted);
+  assert.ok((await acl(removal)).stderr.startsWith(granted));
+  assert.equal(
+    (await acl(["unblock", "cert:x"])).stderr,
+    "tailrace: cert:x is still rejected, because the policy blocks cert:x*.\n",
+  );
+  assert.equal(
+    (await acl(["set", "-", "--json"], JSON.stringify({ ...policy, blocked: ["cert:*"] }))).stderr,
+    "tailrace: serial:a1 is no longer blocked, because the new policy lacks this block. " +
+      'If this is not intended, run "tailrace acl block serial:a1".\n',
+  );
+});
+
+test("a syntax error names its line", { timeout }, async () => {
+  const { code, stderr } = await acl(["set", "-"], '{\n  "rules": [\n    {},\n  ]\n}\n');
+  assert.equal(code, 1);
+  assert.match(stderr, /expected a value at line 4, column 3/);
+});

@@ -73,7 +73,7 @@ function addSet(acl: Command, ended: Ended): void {
     .summary("replace the policy")
     .description(
       [
-        "Replaces the whole policy, and prints which roles and rules changed.",
+        "Replaces the whole policy, and prints which roles and rules changed. Warns if the file lifts a block.",
         "",
         "If the cluster has no policy yet, all its nodes must run a version that supports access policies.",
       ].join("\n"),
@@ -134,8 +134,8 @@ function addRemove(acl: Command, ended: Ended): void {
       [
         "Removes operations from the rules of a subject, for the given streams or for all streams.",
         "",
-        "Spell subjects and streams exactly as tailrace acl show prints them. Another rule, such as a rule for a " +
-          "role, may still allow the operation: use tailrace acl check to find out.",
+        "Spell subjects and streams exactly as tailrace acl show prints them. The command names other rules that " +
+          "still allow the operation. It can't know the roles in a credential: use tailrace acl check --role.",
       ].join("\n"),
     )
     .argument("<subject>", "the subject, as spelled in the rule")

@@ -24,7 +24,7 @@ import { CommandError, exitCodes } from "../exit.ts";
 import { notice } from "../notice.ts";
 import { standardOutput } from "../output.ts";
 import { differenceOf, withBlocked, withoutBlocked, withoutPermission, withPermission } from "./policy-changes.ts";
-import { policyHints } from "./policy-hints.ts";
+import { liftedBlocks, policyHints, remainingBlocks, remainingGrants } from "./policy-hints.ts";
 
 export interface AclOptions {
   readonly server: string;
@@ -59,7 +59,7 @@ export async function showPolicy({ server, json }: AclOptions): Promise<number> 
 /** `tailrace acl set`; resolves with the exit code. */
 export async function setPolicy(file: string, options: SetPolicyOptions): Promise<number> {
   const json = await textOf(file);
-  return await changePolicy(options, () => json, options.expectVersion);
+  return await changePolicy(options, () => json, liftedBlocks, options.expectVersion);
 }
 
 /** `tailrace acl allow`; resolves with the exit code. */
@@ -73,7 +73,7 @@ export async function allow(given: GivenPermission, options: AclOptions): Promis
     throw new CommandError(message, exitCodes.usage);
   }
   const rule = { subject, allow: operations, streams };
-  return await changePolicy(options, (policy) => formatPolicy(withPermission(policy, rule)));
+  return await changePolicy(options, (policy) => formatPolicy(withPermission(policy, rule)), (_, after) => remainingBlocks(after, subject));
 }
 
 /** `tailrace acl remove`; resolves with the exit code. */
@@ -85,11 +85,13 @@ export async function remove(given: GivenPermission, options: AclOptions): Promi
     allow: operations.length === 0 ? undefined : operations,
     streams: given.streams.length === 0 ? undefined : given.streams,
   };
-  return await changePolicy(options, (policy) => {
+  const change = (policy: Policy) => {
     const changed = withoutPermission(policy, removal);
     if (changed !== policy) return formatPolicy(changed);
+    for (const grant of remainingGrants(policy, removal)) notice(grant);
     throw new CommandError(`no rule for ${subject} has this permission. "tailrace acl show" prints the rules.`);
-  });
+  };
+  return await changePolicy(options, change, (_, after) => remainingGrants(after, removal));
 }
 
 /** `tailrace acl block`; resolves with the exit code. */
@@ -101,11 +103,13 @@ export async function block(caller: string, options: AclOptions): Promise<number
 /** `tailrace acl unblock`; resolves with the exit code. */
 export async function unblock(caller: string, options: AclOptions): Promise<number> {
   const entry = blockedCaller(caller, "caller");
-  return await changePolicy(options, (policy) => {
+  const change = (policy: Policy) => {
     const changed = withoutBlocked(policy, entry);
     if (changed !== policy) return formatPolicy(changed);
+    for (const block of remainingBlocks(policy, entry)) notice(block);
     throw new CommandError(`${entry} is not blocked. "tailrace acl show" lists the blocked callers.`);
-  });
+  };
+  return await changePolicy(options, change, (_, after) => remainingBlocks(after, entry));
 }
 
 /** `tailrace acl check`; resolves with the exit code, which is `failed` if the operation is denied. */
@@ -130,10 +134,14 @@ export async function checkAccess(
   return allowed ? exitCodes.ok : exitCodes.failed;
 }
 
-/** Reads, changes and writes the policy, then prints the difference. Fails if someone else changes it in between. */
+/**
+ * Reads, changes and writes the policy, then prints the difference. Fails if someone else changes it in between.
+ * @param warningsOf Names the effects that the user may not expect from this command.
+ */
 async function changePolicy(
   { server, json }: AclOptions,
   changed: (policy: Policy) => string,
+  warningsOf: (before: Policy, after: Policy) => readonly string[] = () => [],
   expectVersion?: number,
 ): Promise<number> {
   const { before, after } = await withClient(server, async ({ access }) => {
@@ -144,16 +152,14 @@ async function changePolicy(
     const { policy: after } = await access.setPolicy({ policy: text, expectedVersion });
     return { before, after };
   });
-  if (json) {
-    await standardOutput().write(`${jsonOf(after)}\n`);
-    return exitCodes.ok;
-  }
-  const difference = differenceOf(policyOf(before), policyOf(after));
+  const [old, now] = [policyOf(before), policyOf(after)];
+  const difference = differenceOf(old, now);
   const version = `the access policy has version ${after?.version}`;
   const lines = difference.length === 0 ? [`nothing changed: ${version}`] : [...difference, version];
-  await standardOutput().write(`${lines.join("\n")}\n`);
-  const known = policyHints(policyOf(before));
-  for (const hint of policyHints(policyOf(after))) if (!known.includes(hint)) notice(hint);
+  await standardOutput().write(`${json ? jsonOf(after) : lines.join("\n")}\n`);
+  const known = policyHints(old);
+  const hints = policyHints(now).filter((hint) => !known.includes(hint));
+  for (const warning of [...warningsOf(old, now), ...hints]) notice(warning);
   return exitCodes.ok;
 }
 

@@ -1,5 +1,10 @@
-import { operationsOf, type Policy, rolePrefix } from "../../access/policy.ts";
+import { coversSubject, operationsOf, type Policy, rolePrefix } from "../../access/policy.ts";
 import { shellWord } from "../../base/shell-word.ts";
+import { coversStream } from "../../base/stream-pattern.ts";
+import type { Removal } from "./policy-changes.ts";
+
+/** Limit on the rules or blocks that the warnings about one change name. */
+const namedMax = 10;
 
 /** Returns a warning for each part of a policy that is ineffective or dangerous, judging by the policy alone. */
 export function policyHints(policy: Policy): readonly string[] {
@@ -20,6 +25,56 @@ export function policyHints(policy: Policy): readonly string[] {
     ...tooPermissive(policy, "anonymous", "Everybody who can reach a node, even without a credential,"),
     ...tooPermissive(policy, "*", "Everybody with any valid certificate or token"),
   ];
+}
+
+/** Warns of each rule that still grants some of what was removed, to some of the same callers. */
+export function remainingGrants({ roles, rules }: Policy, { subject, allow, streams }: Removal): readonly string[] {
+  const callersOf = (name: string) =>
+    name.startsWith(rolePrefix) ? [name, ...(roles.get(name.slice(rolePrefix.length)) ?? [])] : [name];
+  const callers = callersOf(subject);
+  const isRemoved = (operation: string) => allow?.includes(operation) ?? true;
+  const isNamed = (pattern: string) =>
+    streams?.some((named) => coversStream(pattern, named) || coversStream(named, pattern)) ?? true;
+  const warnings = rules.flatMap((rule, at) => {
+    const operations = rule.allow.filter(isRemoved);
+    const patterns = rule.streams.filter(isNamed);
+    if (operations.length === 0 || (patterns.length === 0 && (rule.streams.length > 0 || streams))) return [];
+    if (!callersOf(rule.subject).some((one) => callers.some((other) => overlap(one, other)))) return [];
+    const on = patterns.length === 0 ? "the cluster" : patterns.join(", ");
+    const whom = rule.subject === subject ? "" : `, and overlaps with ${subject}`;
+    return [`rules[${at}] still allows ${rule.subject} to ${operations.join(", ")} ${on}${whom}.`];
+  });
+  return limited(warnings);
+}
+
+/** Warns of each entry of `blocked` that applies to the subject. */
+export function remainingBlocks({ blocked = [] }: Policy, subject: string): readonly string[] {
+  const entries = blocked.filter((entry) => covers(entry, subject));
+  return limited(entries.map((entry) => `${subject} is still rejected, because the policy blocks ${entry}.`));
+}
+
+/** Warns of each block that a new policy lacks, for example because its file is older than the block. */
+export function liftedBlocks({ blocked = [] }: Policy, { blocked: kept = [] }: Policy): readonly string[] {
+  const lifted = blocked.filter((entry) => !kept.includes(entry) && !kept.some((other) => covers(other, entry)));
+  const warning = (entry: string) =>
+    `${entry} is no longer blocked, because the new policy lacks this block. ` +
+    `If this is not intended, run "tailrace acl block ${shellWord(entry)}".`;
+  return limited(lifted.map(warning));
+}
+
+/** Whether a subject pattern matches every caller that another one matches. */
+function covers(pattern: string, other: string): boolean {
+  if (pattern === other) return true;
+  return pattern.endsWith("*") && !other.startsWith("serial:") && coversSubject(pattern, other.replaceAll("[*]", "*"));
+}
+
+function overlap(one: string, other: string): boolean {
+  return covers(one, other) || covers(other, one);
+}
+
+function limited(warnings: readonly string[]): readonly string[] {
+  const more = warnings.length - namedMax;
+  return more > 0 ? [...warnings.slice(0, namedMax), `The same applies to ${more} more entries of the policy.`] : warnings;
 }
 
 /** Warns if a broad subject has operations that only a few callers should have. */

@@ -1,0 +1,33 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import fc from "fast-check";
+import { findJsonSyntaxError } from "./json-syntax.ts";
+
+test("an error has its line and column", () => {
+  const cases = {
+    "": [1, 1, "a value"],
+    '{\n  "a": [1,\n  ]\n}': [3, 3, "a value"],
+    '{\r\n  "a": 1\r\n  "b": 2\r\n}': [3, 3, "a comma or }"],
+    "{\r  // why\r}": [2, 3, "a name in double quotes"],
+    '{\n"a" 1}': [2, 5, "a colon"],
+    '["a\n"]': [1, 4, "a closing quote, or a valid escape"],
+    "{}\n}": [2, 1, "the end of the text"],
+    ["[".repeat(200_000)]: [1, 200_001, "a value"],
+  };
+  for (const [text, [line, column, expected]] of Object.entries(cases)) {
+    assert.deepEqual(findJsonSyntaxError(text), { line, column, expected });
+  }
+});
+
+test("exactly the texts that JSON.parse rejects have an error", () => {
+  const inserted = fc.constantFrom("", ...'{}[]",:\\0-.e \n\tu');
+  fc.assert(
+    fc.property(fc.json(), fc.nat(), fc.nat(1), inserted, (json, position, removed, character) => {
+      const at = position % json.length;
+      const text = json.slice(0, at) + character + json.slice(at + removed);
+      if (findJsonSyntaxError(text) === undefined) JSON.parse(text);
+      else assert.throws(() => JSON.parse(text));
+    }),
+    { seed: 1, numRuns: 2_000 },
+  );
+});

@@ -5,72 +5,20 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
-import { after, before, describe, test } from "node:test";
+import { before, describe, test } from "node:test";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { connect, type Tailrace, text } from "../../src/client/index.ts";
+import { backUp, backupScene, filesIn, fill, flipBit, run, runOk, valuesOf } from "../support/backups.ts";
 import { TestAuthority } from "../support/certificates.ts";
-import { runCli, startCli } from "../support/cli.ts";
+import { startCli } from "../support/cli.ts";
 import { check, stepsIn } from "../support/console-steps.ts";
 import { openFolder, temporaryFolder } from "../support/data-folder.ts";
-import { cliCommand, type NodeProcess, ServerProcess, startNode } from "../support/node-process.ts";
+import { cliCommand, type NodeProcess, ServerProcess } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 import { toolPath } from "../support/tools.ts";
 import { until } from "../support/until.ts";
 
-const folder = temporaryFolder();
-const running: ServerProcess[] = [];
-after(() => Promise.all(running.map((server) => server.end("SIGKILL"))));
-
-let count = 0;
-const newPath = () => path.join(folder, `${count++}`);
-const filesIn = (at: string) =>
-  fs
-    .readdirSync(at, { recursive: true, encoding: "utf8" })
-    .map((name) => path.join(at, name))
-    .filter((file) => fs.statSync(file).isFile());
-
-async function start(data = newPath(), args: string[] = [], ca?: string): Promise<NodeProcess> {
-  const node = await startNode({ data, args, ...(ca && { ca }) });
-  running.push(node);
-  return node;
-}
-
-async function run(server: string, args: readonly string[], program = cliCommand as readonly string[]) {
-  const { code, stdout, stderr } = await runCli(server || "http://127.0.0.1:1", args, undefined, program);
-  return { code, stdout: stdout.toString(), stderr };
-}
-
-async function runOk(server: string, args: readonly string[], program?: readonly string[]): Promise<string> {
-  const { code, stdout, stderr } = await run(server, args, program);
-  assert.equal(code, 0, stderr);
-  return stdout;
-}
-
-const backUp = async ({ url }: NodeProcess, ...args: string[]) =>
-  JSON.parse(await runOk(url, ["backup", "--json", ...args]));
-
-/** Verifies a restored folder, and starts a node on it. */
-async function restored(location: string, ...args: string[]): Promise<Tailrace & { url: string }> {
-  const data = newPath();
-  await runOk("", ["restore", location, data, ...args]);
-  await runOk("", ["verify", data]);
-  const { url } = await start(data);
-  return Object.assign(connect(url), { url });
-}
-
-/** The records of a stream as `OFFSET:VALUE`, without padding. */
-async function valuesOf(client: Tailrace, stream: string): Promise<string[]> {
-  const values: string[] = [];
-  for await (const { offset, value } of client.stream(stream, { codec: text }).read())
-    values.push(`${offset}:${value.trimEnd()}`);
-  return values;
-}
-
-/** Appends records of 300 KB to a stream whose segments hold four of them. */
-async function fill(client: Tailrace, name: string, records: number): Promise<void> {
-  await client.services.streams.createStream({ name, settings: { segmentMaxBytes: 1n << 20n } });
-  for (let i = 0; i < records; i++) await client.stream(name, { codec: text }).append(`${name} ${i}`.padEnd(300_000));
-}
+const { newPath, start, restored, running } = backupScene();
 
 test("a restored node has the records, ids, settings, fences, producers, cursors and groups of the backup, and nothing later", async () => {
   const node = await start();
@@ -251,22 +199,15 @@ describe("a backup of 30 segments", () => {
   test("is rejected if any of its files is changed, truncated or missing, and the error names the file", async () => {
     assert.match(await runOk("", ["restore", location, "--check"]), /is intact: 1 stream, /);
     const files = filesIn(location).filter((file) => !file.includes("draft"));
-    const flip = (file: string) => {
-      const bytes = fs.readFileSync(file);
-      fs.writeFileSync(
-        file,
-        bytes.fill(bytes.readUInt8(bytes.length >> 1) ^ 1, bytes.length >> 1, (bytes.length >> 1) + 1),
-      );
-    };
     const [manifest, meta, piece, other] = [
       files.find((file) => file.endsWith(".json")),
       files.find((file) => file.includes("/logs/0/")),
       ...files.filter(isLarge),
     ];
     const changes = [
-      [manifest, flip],
-      [meta, flip],
-      [piece, flip],
+      [manifest, flipBit],
+      [meta, flipBit],
+      [piece, flipBit],
       [piece, (file: string) => fs.truncateSync(file, 1 << 19)],
       [piece, (file: string) => fs.copyFileSync(other ?? "", file)],
       [piece, fs.rmSync],
@@ -375,12 +316,13 @@ test(
     const node = await start();
     const client = connect(node.url);
     await fill(client, "s", 5);
-    const location = "s3://backups/of/tailrace/";
+    const prefix = "env=prod/a b+c&ü(1)%20";
+    const location = `s3://backups/${prefix}/`;
     const backup = async (...args: string[]) =>
       JSON.parse(await runOk(node.url, ["backup", location, "--json", ...args], withKey("secret")));
     // A listing has 1,000 keys on a page, and these come first.
-    fs.mkdirSync(path.join(root, "backups/of/tailrace/logs"), { recursive: true });
-    for (let i = 0; i < 1_000; i++) fs.writeFileSync(path.join(root, `backups/of/tailrace/logs/-${i}`), "");
+    fs.mkdirSync(path.join(root, `backups/${prefix}/logs`), { recursive: true });
+    for (let i = 0; i < 1_000; i++) fs.writeFileSync(path.join(root, `backups/${prefix}/logs/-${i}`), "");
     const first = await backup();
     const second = await backup("--keep", "1");
     assert.deepEqual([second.copiedBytes, second.removed], [0, [first.name]]);

@@ -160,7 +160,7 @@ const layers: readonly Layer[] = [
   {
     part: "cli/backup",
     imports: ["cli", "cli/offline", "cli/settings", "client", "log", "host", "wire", "base"],
-    packages: ["aws4fetch", "commander", "node:*"],
+    packages: ["@connectrpc/connect", "aws4fetch", "commander", "node:*"],
     touchesWorld: true,
   },
   {

@@ -6,6 +6,7 @@
  */
 import { existsSync } from "node:fs";
 import { present } from "../../base/assert.ts";
+import type { StoredStream } from "../../wire/catalogue.ts";
 import { withClient } from "../connection.ts";
 import type { ClientOptions } from "../declare.ts";
 import { CommandError, exitCodes } from "../exit.ts";
@@ -13,34 +14,50 @@ import { notice } from "../notice.ts";
 import { printResults, standardOutput } from "../output.ts";
 import { openBar } from "../progress.ts";
 import { columns } from "../table.ts";
-import { formatBytes, hex } from "../units.ts";
+import { counted, formatBytes, hex } from "../units.ts";
 import { readCatalogue } from "./catalogue.ts";
 import { concurrently } from "./concurrently.ts";
-import { LogCopier } from "./log-copier.ts";
+import { noteDamage, takeInventory } from "./inventory.ts";
+import { LogCopier, type LogRange, NoLeaderError } from "./log-copier.ts";
 import {
   backupNames,
   countOf,
+  isStored,
+  jsonOf,
   type Manifest,
   nameAt,
   noBackup,
+  piecesOf,
   readManifest,
   removeManifest,
   streamsOf,
   writeManifest,
 } from "./manifest.ts";
-import { keyOf, pieceOf, piecesFolder } from "./pieces.ts";
-import { isDraft, openStore, type Store } from "./store.ts";
+import { recordStart, recordSuccess } from "./metrics-file.ts";
+import { keyOf } from "./pieces.ts";
+import { prune } from "./prune.ts";
+import { checkMatches, consumersName, flagsOf, isChosen, metaName, type Selection, selectionOf } from "./selection.ts";
+import { openStore, type Store } from "./store.ts";
 
-interface BackupOptions extends ClientOptions {
+interface BackupOptions extends ClientOptions, Partial<Selection> {
   /** Number of the cluster's backups to keep; by default all. */
   readonly keep?: number;
+  readonly metricsFile?: string;
 }
 
-const consumersName = "_consumers";
+/** A backup that has no name yet. */
+type Copied = Omit<Manifest, "name">;
+
 const rangesAtOnce = 32;
 const copiesAtOnce = 4;
+/** Maximum number of passes over the logs. A further pass is needed if a piece is removed or found damaged meanwhile. */
+const passesMax = 5;
 
-export async function backUp(place: string, { server, keep, json }: BackupOptions): Promise<void> {
+export async function backUp(place: string, options: BackupOptions): Promise<void> {
+  const { server, keep, json, metricsFile } = options;
+  const selection = selectionOf(options);
+  const labels = { place, server: new URL(server).origin, selection: flagsOf(selection) };
+  if (metricsFile !== undefined) await recordStart(metricsFile, labels);
   const store = openStore(place);
   if (["id", "journal"].every((name) => existsSync(`${place}/${name}`))) {
     const hint = "Give the folder or bucket where the backups should be kept, preferably on another disk";
@@ -49,29 +66,27 @@ export async function backUp(place: string, { server, keep, json }: BackupOption
       exitCodes.usage,
     );
   }
-  const name = nameAt(new Date());
-  // Find the pieces (see `pieces.ts`) that the store already has. Ignore a piece with the wrong size, so that it is
-  // copied again: it may have been truncated while someone was copying the store.
-  const stored = (await store.list(piecesFolder)).flatMap(({ key, bytes }) =>
-    [pieceOf(key) ?? []].flat().filter((piece) => piece.bytes === bytes),
-  );
-  const { manifest, copiedBytes } = await withClient(server, async (client) => {
+  const earlier = await backupNames(store);
+  const { manifest, copiedBytes, replaced } = await withClient(server, async (client) => {
     const progress = await openBar(Number.NaN, json === true);
-    const copier = new LogCopier(client, store, stored, () =>
-      progress.update(copier.copiedBytes, copier.copiedRecords),
-    );
+    const copier = new LogCopier(client, store, () => progress.update(copier.copiedBytes, copier.copiedRecords));
     try {
-      return { manifest: { name, ...(await copyLogs(copier, store)) }, copiedBytes: copier.copiedBytes };
+      const manifest = await createBackup(copier, store, selection);
+      return { manifest, copiedBytes: copier.copiedBytes, replaced: [...copier.replaced] };
     } finally {
       progress.stop();
     }
   });
-  await writeManifest(store, manifest);
+  if (metricsFile !== undefined) await recordSuccess(metricsFile, labels, new Date());
   const print = (line: string) => standardOutput().write(`${line}\n`);
-  if (!json)
-    await print(`created backup ${name} in ${place}: ${countOf(manifest)}, ${formatBytes(copiedBytes)} copied`);
-  const removed = keep === undefined ? [] : await prune(store, manifest, keep);
-  if (json) await print(JSON.stringify({ ...jsonOf(manifest), copiedBytes, removed }));
+  if (!json) {
+    await print(
+      `created backup ${manifest.name} in ${place}: ${contentOf(manifest)}, ${formatBytes(copiedBytes)} copied`,
+    );
+    if (replaced.length > 0) await print(`replaced ${counted(replaced.length, "damaged file")}`);
+  }
+  const removed = keep === undefined ? [] : await prune(store, { newest: manifest, earlier, keep });
+  if (json) await print(JSON.stringify({ ...jsonOf(manifest), copiedBytes, replaced, removed }));
   else for (const old of removed) await print(`removed backup ${old}`);
 }
 
@@ -82,61 +97,89 @@ export async function listBackups(place: string, options: BackupOptions): Promis
   if (names.length === 0) throw noBackup(store);
   const facts: object[] = [];
   const rows = [["BACKUP", "CLUSTER", "STREAMS"]];
+  let exitCode: number = exitCodes.ok;
   for (const name of names) {
     try {
       const manifest = await readManifest(store, name);
+      if (manifest === undefined) continue;
       facts.push(jsonOf(manifest));
-      rows.push([name, manifest.clusterId, String(streamsOf(manifest).length)]);
+      rows.push([name, manifest.clusterId, `${streamsOf(manifest).length} ${flagsOf(manifest.selection)}`.trim()]);
     } catch (error) {
       if (!(error instanceof CommandError)) throw error;
       notice(error.message);
+      exitCode = exitCodes.failed;
     }
   }
   await printResults(options, facts, columns(rows));
-  return facts.length === names.length ? exitCodes.ok : exitCodes.failed;
+  return exitCode;
 }
 
-async function copyLogs(copier: LogCopier, store: Store): Promise<Omit<Manifest, "name">> {
-  const consumers = await copier.copy(await copier.rangeOf(consumersName));
-  const meta = present(await copier.copy(await copier.rangeOf("_meta")), "the cluster has no catalogue");
+/** Copies the logs, and writes the manifest. `prune.ts` explains why the pieces are checked after that. */
+async function createBackup(copier: LogCopier, store: Store, selection: Selection | undefined): Promise<Manifest> {
+  const hasPieces = async (copied: Copied) => {
+    const { usable } = await takeInventory(store, copier.replaced);
+    return piecesOf(copied).every((piece) => usable.has(keyOf(piece)));
+  };
+  for (let pass = 0; pass < passesMax; pass++) {
+    const name = nameAt(new Date());
+    copier.use(await takeInventory(store, copier.replaced));
+    const copied = await copyLogs(copier, store, selection);
+    // The first check only keeps a manifest that is bound to be withdrawn from ever being visible.
+    if (copied === undefined || !(await hasPieces(copied)) || (await backupNames(store)).includes(name)) continue;
+    const manifest = { name, ...copied };
+    await writeManifest(store, manifest);
+    if (!(await hasPieces(manifest))) await removeManifest(store, name);
+    else if (await isStored(store, manifest)) return manifest;
+  }
+  const why = `files that it had written were missing or damaged afterwards, ${passesMax} times in a row`;
+  const hint = "Check the destination's disk, and that nothing else deletes files there. Then run the command again";
+  throw new CommandError(`Cannot complete a backup in ${store.name}: ${why}. ${hint}.`);
+}
+
+/** Undefined if the store's copy of the catalogue is damaged. The next pass replaces it. */
+async function copyLogs(
+  copier: LogCopier,
+  store: Store,
+  selection: Selection | undefined,
+): Promise<Copied | undefined> {
+  const consumers = isChosen(selection, consumersName)
+    ? await copier.copy(await copier.rangeOf(consumersName))
+    : undefined;
+  const meta = present(await copier.copy(await copier.rangeOf(metaName)), "the cluster has no catalogue");
   // Take the list of streams from the copied catalogue. ListStreams could be answered by a lagging node, and the backup
   // would then silently omit streams.
-  const { seen } = await readCatalogue(store, meta);
-  const streams = [...seen.catalogue.values()].filter(
-    ({ isDeleting, creation }) => !isDeleting && creation.name !== consumersName,
-  );
-  const ranges = await concurrently(streams, rangesAtOnce, ({ id, creation }) => copier.rangeOf(creation.name, id));
-  const copies = await concurrently(ranges, copiesAtOnce, (range) => copier.copy(range));
-  const logs = [meta, consumers, ...copies].filter((log) => log !== undefined);
-  return { clusterId: hex(present(seen.clusterId, "the catalogue has no cluster id")), logs };
+  const { seen, damage } = await readCatalogue(store, meta);
+  for (const { piece, fault } of damage) await noteDamage(store, piece, fault);
+  if (damage.length > 0) return undefined;
+  const all = [...seen.catalogue.values()].filter(({ isDeleting }) => !isDeleting);
+  const names = all.map(({ creation }) => creation.name);
+  checkMatches(selection, names, "the cluster");
+  const streams = all.filter(({ creation: { name } }) => name !== consumersName && isChosen(selection, name));
+  const copies = await concurrently(await rangesOf(copier, streams), copiesAtOnce, (range) => copier.copy(range));
+  return {
+    clusterId: hex(present(seen.clusterId, "the catalogue has no cluster id")),
+    logs: [meta, consumers, ...copies].filter((log) => log !== undefined),
+    selection,
+    policy: seen.policy ?? null,
+  };
 }
 
-/**
- * Removes the oldest backups of the same cluster, and then all unused pieces. Returns the names of the removed backups.
- */
-async function prune(store: Store, newest: Manifest, keep: number): Promise<string[]> {
-  const needed = new Set<string>();
-  const removed: string[] = [];
-  let kept = 0;
-  // Always keep the new backup, even if a wrong clock gave an older backup a name that sorts later.
-  const others = (await backupNames(store)).filter((name) => name !== newest.name).reverse();
-  for (const name of [newest.name, ...others]) {
-    const { clusterId, logs } = await readManifest(store, name);
-    if (clusterId === newest.clusterId && ++kept > keep) removed.unshift(name);
-    else for (const piece of logs.flatMap(({ pieces }) => pieces)) needed.add(keyOf(piece));
-  }
-  for (const name of removed) await removeManifest(store, name);
-  const unneeded = (await store.list(piecesFolder))
-    .map(({ key }) => key)
-    .filter((key) => (pieceOf(key) !== undefined || isDraft(key)) && !needed.has(key));
-  await concurrently(unneeded, copiesAtOnce, (key) => store.remove(key));
-  return removed;
-}
-
-export function jsonOf(manifest: Manifest): object {
-  const streams = streamsOf(manifest).map(({ name, id, nextOffset, pieces }) => {
-    const last = pieces.at(-1);
-    return { name, streamId: id, nextOffset, ...(last && { index: last.endIndex - 1, digest: last.endDigest }) };
+/** @throws {NoLeaderError} Names all streams without a leader, so that one `--exclude` is enough. */
+async function rangesOf(copier: LogCopier, streams: readonly StoredStream[]): Promise<(LogRange | undefined)[]> {
+  const leaderless: string[] = [];
+  const ranges = await concurrently(streams, rangesAtOnce, async ({ id, creation: { name } }) => {
+    try {
+      return await copier.rangeOf(name, id, leaderless.length === 0);
+    } catch (error) {
+      if (!(error instanceof NoLeaderError)) throw error;
+      leaderless.push(name);
+      return undefined;
+    }
   });
-  return { name: manifest.name, clusterId: manifest.clusterId, streams };
+  if (leaderless.length > 0) throw new NoLeaderError(leaderless.sort());
+  return ranges;
+}
+
+function contentOf(manifest: Manifest): string {
+  return manifest.selection === undefined ? countOf(manifest) : `${countOf(manifest)} (${flagsOf(manifest.selection)})`;
 }

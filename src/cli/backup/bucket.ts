@@ -5,19 +5,20 @@
  */
 import { createHash } from "node:crypto";
 import { AwsV4Signer } from "aws4fetch";
+import { errorMessageOf } from "../../base/thrown.ts";
 import { backoffMs, defaultTriesMax, pause } from "../../client/retry.ts";
+import { codeOf } from "../../host/system-errors.ts";
 import { CommandError, exitCodes } from "../exit.ts";
+import { bucketAddress, escaped, variableIn } from "./bucket-address.ts";
+import { type Answer, BucketConnection } from "./bucket-connection.ts";
 import type { Listed, Store } from "./store.ts";
 
-/** Timeout of one request. It is long enough for the largest object, 24 MiB. */
-const requestMaxMs = 300_000;
+/** Retrying stops once this much time has passed since a request's first failure. */
+const retryingMaxMs = 30_000;
 /** Statuses after which a retry may succeed. */
 const retryableStatuses = [408, 429, 500, 502, 503, 504];
-
-interface Answer {
-  readonly status: number;
-  readonly body: Uint8Array;
-}
+/** S3 reports these transient failures with status 400 or 409. */
+const retryableCodes = ["RequestTimeout", "IncompleteBody", "BadDigest", "OperationAborted"];
 
 export class Bucket implements Store {
   readonly name: string;
@@ -26,123 +27,140 @@ export class Bucket implements Store {
   /** Empty, or ends with a slash. */
   readonly #prefix: string;
   readonly #credentials: { accessKeyId: string; secretAccessKey: string; region: string; sessionToken?: string };
+  readonly #connection: BucketConnection;
 
   /** @param place `s3://BUCKET/PREFIX`. */
   constructor(place: string, environment: NodeJS.ProcessEnv) {
     this.name = place;
-    const variable = (...names: string[]) => names.map((name) => environment[name]?.trim()).find(Boolean);
-    const [bucket = "", ...parts] = place.slice("s3://".length).split("/").filter(Boolean);
-    // Keys that consist of these characters need no escaping in URLs, signatures or XML.
-    if (![bucket, ...parts].every((part) => /^[\w-][\w.-]*$/.test(part))) {
-      throw usage(`Cannot use ${place}. Give s3://BUCKET/PREFIX, with names of a-z A-Z 0-9 . _ -`);
-    }
-    this.#prefix = parts.map((part) => `${part}/`).join("");
-    const [accessKeyId, secretAccessKey] = [variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY")];
+    const { url, prefix, region } = bucketAddress(place, environment);
+    this.#url = url;
+    this.#prefix = prefix;
+    const accessKeyId = variableIn(environment, "AWS_ACCESS_KEY_ID");
+    const secretAccessKey = variableIn(environment, "AWS_SECRET_ACCESS_KEY");
     if (accessKeyId === undefined || secretAccessKey === undefined) {
-      throw usage(`Cannot use ${place} without credentials. Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY`);
+      const hint = "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
+      throw new CommandError(`Cannot use ${place} without credentials. ${hint}.`, exitCodes.usage);
     }
-    const region = variable("AWS_REGION", "AWS_DEFAULT_REGION") ?? "us-east-1";
-    const sessionToken = variable("AWS_SESSION_TOKEN");
+    const sessionToken = variableIn(environment, "AWS_SESSION_TOKEN");
     this.#credentials = { accessKeyId, secretAccessKey, region, ...(sessionToken && { sessionToken }) };
-    const endpoint = variable("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL") ?? `https://s3.${region}.amazonaws.com`;
-    if (!/^https?:\/\//.test(endpoint) || !URL.canParse(endpoint)) {
-      throw usage(
-        `Cannot use ${place}: the endpoint "${endpoint}" is not a URL. Set AWS_ENDPOINT_URL to a URL that begins with https:// or http://`,
-      );
-    }
-    this.#url = `${endpoint.replace(/\/+$/, "")}/${bucket}/`;
+    this.#connection = new BucketConnection(url, environment);
   }
 
   async list(folder: string): Promise<Listed[]> {
     const listed: Listed[] = [];
-    const query = new URLSearchParams({ "list-type": "2", prefix: this.#prefix + folder });
-    for (;;) {
-      const answer = await this.#request("GET", `?${query}`);
+    for (let from = ""; ; ) {
+      const answer = await this.#request("GET", `?${from}list-type=2&prefix=${escaped(this.#prefix + folder)}`);
       const page = new TextDecoder().decode(answer.body);
-      if (answer.status !== 200 || !page.includes("<ListBucketResult")) throw this.#rejected("list", folder, answer);
+      if (answer.status !== 200 || !page.includes("</ListBucketResult>")) throw this.#rejected("list", folder, answer);
       for (const object of page.split("<Contents>").slice(1)) {
-        const [[key = ""], [size]] = [elements(object, "Key"), elements(object, "Size")];
-        listed.push({ key: key.slice(this.#prefix.length), bytes: Number(size) });
+        listed.push({
+          key: (textOf(object, "Key") ?? "").slice(this.#prefix.length),
+          bytes: Number(textOf(object, "Size")),
+          modifiedMs: Date.parse(textOf(object, "LastModified") ?? ""),
+        });
       }
-      const [token] = elements(page, "NextContinuationToken");
-      if (token === undefined || elements(page, "IsTruncated")[0] !== "true") return listed;
-      query.set("continuation-token", token);
+      const token = textOf(page, "NextContinuationToken");
+      if (token === undefined || textOf(page, "IsTruncated") !== "true") return listed;
+      from = `continuation-token=${escaped(token)}&`;
     }
   }
 
   async get(key: string): Promise<Uint8Array | undefined> {
-    const answer = await this.#request("GET", this.#prefix + key);
+    const answer = await this.#request("GET", this.#pathOf(key));
     if (answer.status === 200) return answer.body;
     if (codeIn(answer) === "NoSuchKey") return undefined;
     throw this.#rejected("read", key, answer);
   }
 
-  async put(key: string, bytes: Uint8Array<ArrayBuffer>): Promise<void> {
-    const answer = await this.#request("PUT", this.#prefix + key, bytes);
+  async put(key: string, bytes: Uint8Array): Promise<void> {
+    const answer = await this.#request("PUT", this.#pathOf(key), bytes);
     if (answer.status !== 200) throw this.#rejected("write", key, answer);
   }
 
   async remove(key: string): Promise<void> {
-    const answer = await this.#request("DELETE", this.#prefix + key);
+    const answer = await this.#request("DELETE", this.#pathOf(key));
     if (answer.status >= 300 && answer.status !== 404) throw this.#rejected("remove", key, answer);
   }
 
+  #pathOf(key: string): string {
+    return (this.#prefix + key).split("/").map(escaped).join("/");
+  }
+
   /** Retries while the connection fails or the server is busy. */
-  async #request(method: string, path: string, body?: Uint8Array<ArrayBuffer>): Promise<Answer> {
+  async #request(method: string, path: string, body?: Uint8Array): Promise<Answer> {
     const url = this.#url + path;
-    // With this header, the server rejects a body that was corrupted in transit. Buckets with object lock require it.
-    const headers = body === undefined ? {} : { "content-md5": createHash("md5").update(body).digest("base64") };
+    const headers = {
+      // Not every server accepts an unsigned body.
+      "x-amz-content-sha256": createHash("sha256")
+        .update(body ?? "")
+        .digest("hex"),
+      // Buckets with object lock require this header.
+      ...(body && { "content-md5": createHash("md5").update(body).digest("base64") }),
+      "user-agent": "tailrace",
+    };
+    let lastTryAtMs = Number.POSITIVE_INFINITY;
     for (let failedTries = 0; ; failedTries++) {
-      const isLast = failedTries + 1 >= defaultTriesMax;
+      const isLast = () => failedTries + 1 >= defaultTriesMax || performance.now() >= lastTryAtMs;
       const signed = await new AwsV4Signer({ ...this.#credentials, service: "s3", method, url, headers }).sign();
       try {
-        const signal = AbortSignal.timeout(requestMaxMs);
-        const response = await fetch(signed.url, {
-          method,
-          headers: signed.headers,
-          body: body ?? null,
-          signal,
-          redirect: "manual",
-        });
-        const answer = { status: response.status, body: new Uint8Array(await response.arrayBuffer()) };
-        if (isLast || !retryableStatuses.includes(answer.status)) return answer;
+        const request = { method, headers: Object.fromEntries(signed.headers), body };
+        const answer = await this.#connection.send(signed.url, request);
+        if (!isTransient(answer) || isLast()) return answer;
       } catch (error) {
-        if (isLast) {
-          const hint = "Check AWS_ENDPOINT_URL and the network, then run the command again";
-          throw new CommandError(`Cannot reach ${this.#url}: ${reasonOf(error)}. ${hint}.`);
-        }
+        if (isUntrusted(error) || isLast()) throw this.#unreachable(error);
       }
+      if (failedTries === 0) lastTryAtMs = performance.now() + retryingMaxMs;
       await pause(backoffMs(failedTries));
     }
   }
 
+  #unreachable(error: unknown): CommandError {
+    const hint = isUntrusted(error)
+      ? "Check the server's certificate. If a private authority issued it, set AWS_CA_BUNDLE or NODE_EXTRA_CA_CERTS to that authority's certificate file"
+      : "Check AWS_ENDPOINT_URL and the network, then run the command again";
+    // The error of a host with several addresses has only a code.
+    const why = errorMessageOf(error).replace(/[.?]$/, "") || codeOf(error);
+    return new CommandError(`Cannot reach ${this.#url}: ${why}. ${hint}.`);
+  }
+
   #rejected(verb: string, key: string, answer: Answer): CommandError {
     const code = codeIn(answer);
-    const hint =
-      code === "NoSuchBucket"
-        ? "Create the bucket, or correct its name"
-        : "Check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL, and the permissions of that key";
     const why = `the server answered with status ${answer.status}${code === undefined ? "" : `, ${code}`}`;
-    return new CommandError(`Cannot ${verb} ${this.#url}${this.#prefix}${key}: ${why}. ${hint}.`);
+    return new CommandError(`Cannot ${verb} ${this.#url}${this.#prefix}${key}: ${why}. ${this.#hintFor(answer)}.`);
+  }
+
+  #hintFor(answer: Answer): string {
+    const code = codeIn(answer);
+    const region = answer.headers["x-amz-bucket-region"] ?? textOf(new TextDecoder().decode(answer.body), "Region");
+    if (region && region !== this.#credentials.region) return `The bucket is in ${region}: set AWS_REGION to that`;
+    if (code === "NoSuchBucket") return "Create the bucket, or correct its name";
+    if (code === "RequestTimeTooSkewed") return "Correct the clock of this machine";
+    if (isTransient(answer)) return "The server or the network is overloaded: run the command again";
+    return "Check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL, and the permissions of that key";
   }
 }
 
-function usage(message: string): CommandError {
-  return new CommandError(`${message}.`, exitCodes.usage);
+function isTransient(answer: Answer): boolean {
+  return retryableStatuses.includes(answer.status) || retryableCodes.includes(codeIn(answer) ?? "");
 }
 
-function codeIn({ body }: Answer): string | undefined {
-  return /<Code>(\w+)<\/Code>/.exec(new TextDecoder().decode(body))?.[1];
+/** Whether the server's certificate failed verification. */
+function isUntrusted(error: unknown): boolean {
+  return /CERT|UNABLE_TO_VERIFY/.test(codeOf(error) ?? "");
 }
 
-/** The text of each element with this name. */
-function elements(xml: string, name: string): string[] {
-  const found = xml.matchAll(new RegExp(`<${name}>([^<]*)</${name}>`, "g"));
-  return [...found].map(([, text = ""]) => text.replaceAll("&amp;", "&"));
+/** The code of an error response. */
+function codeIn({ status, body }: Answer): string | undefined {
+  return status < 300 ? undefined : /<Code>(\w+)<\/Code>/.exec(new TextDecoder().decode(body))?.[1];
 }
 
-/** The message of the innermost cause. The error that `fetch` throws doesn't say why the request failed. */
-function reasonOf(error: unknown): string {
-  if (!(error instanceof Error)) return String(error);
-  return error.cause === undefined ? error.message.replace(/[.?]$/, "") : reasonOf(error.cause);
+const entities: Readonly<Record<string, string>> = { amp: "&", lt: "<", gt: ">", quot: '"', apos: "'" };
+
+/** The text of the first element with this name. */
+function textOf(xml: string, name: string): string | undefined {
+  return new RegExp(`<${name}>([^<]*)</${name}>`)
+    .exec(xml)?.[1]
+    ?.replace(/&(?:(amp|lt|gt|quot|apos)|#(\d{1,6}|x[\da-fA-F]{1,5}));/g, (_, named: string, number: string) => {
+      return entities[named] ?? String.fromCodePoint(Number(`0${number}`));
+    });
 }

@@ -1,23 +1,13 @@
-import type { LogPosition } from "../../log/types.ts";
 import { StreamsSeen } from "../offline/streams-seen.ts";
 import type { CopiedLog } from "./manifest.ts";
-import { readPiece } from "./pieces.ts";
 import type { Store } from "./store.ts";
+import { type Survey, surveyLog } from "./survey.ts";
 
-/**
- * Reads the streams and the access policy from a copy of `_meta`.
- * @throws {CommandError} A piece of the backup (see `pieces.ts`) is missing or corrupt.
- */
-export async function readCatalogue(
-  store: Store,
-  meta: CopiedLog,
-): Promise<{ seen: StreamsSeen; end: LogPosition | undefined }> {
+/** Reads the streams and the access policy from the intact batches of a copy of `_meta`. */
+export async function readCatalogue(store: Store, meta: CopiedLog): Promise<Survey & { readonly seen: StreamsSeen }> {
   const seen = new StreamsSeen();
-  let end: LogPosition | undefined;
-  for (const piece of meta.pieces) {
-    const run = await readPiece(store, piece, end);
-    for (const batch of run.batches) seen.visit(batch, true);
-    end = run.end;
-  }
-  return { seen, end };
+  const survey = await surveyLog(store, meta, ({ batches }, isConnected) => {
+    for (const batch of batches) seen.visit(batch, isConnected);
+  });
+  return { ...survey, seen };
 }

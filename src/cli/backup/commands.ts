@@ -1,14 +1,16 @@
-import { type Command, Option } from "commander";
+import { type Command, InvalidArgumentError, Option } from "commander";
+import { TailraceError } from "../../base/errors.ts";
+import { checkStreamPattern } from "../../base/stream-pattern.ts";
 import { clientCommand, subcommand } from "../declare.ts";
 import { CommandError, exitCodes } from "../exit.ts";
-import { type Ended, parseCount, parseFolder } from "../options.ts";
+import { type Ended, parseCount, parseFile, parseFolder, parseList } from "../options.ts";
 import { parseName } from "../settings/cluster-flags.ts";
 
 const placeHelp = "where the backups are kept: a folder, or s3://BUCKET/PREFIX";
 const jsonHelp = "print JSON, with the offset and digest at which each stream ends";
 const notes = `
 A bucket needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and may need AWS_SESSION_TOKEN and AWS_REGION.
-For a server outside AWS, set AWS_ENDPOINT_URL.
+For a server outside AWS, set AWS_ENDPOINT_URL. For a private certificate authority, set AWS_CA_BUNDLE.
 `;
 
 export function addBackup(program: Command, ended: Ended): void {
@@ -21,13 +23,27 @@ export function addBackup(program: Command, ended: Ended): void {
     notes,
     examples: [
       "tailrace backup /mnt/backups/tailrace --keep 14",
-      "tailrace backup s3://backups/tailrace",
+      "tailrace backup s3://backups/tailrace --exclude 'scratch/*'",
       "tailrace backup s3://backups/tailrace --list",
     ],
   })
     .argument("<place>", placeHelp, parseFolder)
     .option("--keep <count>", "afterwards, keep only this many of the cluster's newest backups", parseCount)
-    .addOption(new Option("--list", "list the backups instead of creating one").conflicts("keep"))
+    .option("--streams <patterns>", "copy only these streams, such as 'orders/*,prices'", parsePatterns)
+    .option("--exclude <patterns>", "leave out these streams", parsePatterns)
+    .option(
+      "--metrics-file <file>",
+      "write the time of the last successful backup to a file, for Prometheus",
+      parseFile,
+    )
+    .addOption(
+      new Option("--list", "list the backups instead of creating one").conflicts([
+        "keep",
+        "streams",
+        "exclude",
+        "metricsFile",
+      ]),
+    )
     .option("--json", jsonHelp)
     .action(async (place, options) => {
       const { backUp, listBackups } = await import("./backup.ts");
@@ -50,14 +66,41 @@ export function addBackup(program: Command, ended: Ended): void {
     .argument("<place>", placeHelp, parseFolder)
     .argument("[folder]", "the data folder to restore to", parseFolder)
     .option("--backup <name>", 'name of the backup, from "tailrace backup --list" (default: the newest)')
+    .addOption(new Option("--cluster <id>", "take the newest backup of this cluster").conflicts("backup"))
+    .option("--streams <patterns>", "take only these streams, such as 'orders/*,prices'", parsePatterns)
+    .option("--exclude <patterns>", "leave out these streams", parsePatterns)
+    .option("--accept-loss", "if the backup is damaged, restore the rest; --check shows what is lost")
+    .addOption(
+      new Option("--part <part>", "which intact part a damaged stream keeps")
+        .choices(["largest", "first", "last"] as const)
+        .default("largest" as const),
+    )
+    .option("--no-retention", "turn off retention by age in the restored streams, so that old records are kept")
     .option("--node-id <name>", "id of the node that will run on the folder (default: a random id)", parseName)
-    .addOption(new Option("--check", "only verify the backup; needs no data folder").conflicts("nodeId"))
+    .addOption(
+      new Option("--check", "only verify the backup, and list its damage; needs no data folder").conflicts([
+        "nodeId",
+        "acceptLoss",
+        "retention",
+      ]),
+    )
     .option("--json", jsonHelp)
     .action(async (place, folder, options) => {
       if ((folder === undefined) !== (options.check === true)) {
         throw new CommandError("Give either the data folder to restore to, or --check.", exitCodes.usage);
       }
-      const { checkBackup, restore } = await import("./restore.ts");
-      await (folder === undefined ? checkBackup(place, options) : restore(place, folder, options));
+      if (folder === undefined) await (await import("./check.ts")).checkBackup(place, options);
+      else await (await import("./restore.ts")).restore(place, folder, options);
     });
+}
+
+/** Parses a list of patterns, and adds it to those of earlier uses of the flag. */
+function parsePatterns(text: string, earlier: readonly string[] | undefined): readonly string[] {
+  const patterns = parseList(text);
+  try {
+    for (const pattern of patterns) checkStreamPattern(pattern, "pattern");
+  } catch (error) {
+    throw error instanceof TailraceError ? new InvalidArgumentError(`${error.message}. ${error.todo}.`) : error;
+  }
+  return [...(earlier ?? []), ...patterns];
 }

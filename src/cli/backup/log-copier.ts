@@ -4,11 +4,11 @@
  * interrupted backup, and never reuses a piece whose records the cluster has since lost.
  * @module
  */
+import { Code } from "@connectrpc/connect";
 import { BatchKind } from "../../base/batch.ts";
 import { joinBytes, sameBytes } from "../../base/bytes.ts";
-import { isSystemName } from "../../base/stream-name.ts";
 import { type NodeClient, toRequestError } from "../../client/index.ts";
-import { whenAnswered } from "../../client/retry.ts";
+import { backoffMs, defaultTriesMax, pause, whenAdmitted, whenAnswered } from "../../client/retry.ts";
 import { systemHash } from "../../host/hash.ts";
 import { readBatch } from "../../log/batch-reader.ts";
 import { positionAfter } from "../../log/stored-batch.ts";
@@ -16,8 +16,10 @@ import type { LogPosition } from "../../log/types.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { hex } from "../units.ts";
+import { forgetDamage, type Inventory } from "./inventory.ts";
 import type { CopiedLog } from "./manifest.ts";
-import { keyOf, type Piece, pieceBetween, pieceBytes, verified } from "./pieces.ts";
+import { keyOf, type Piece, pieceBetween, pieceBytes, type Verified, verified } from "./pieces.ts";
+import { consumersName, metaName } from "./selection.ts";
 import type { Store } from "./store.ts";
 
 /** The range of a log's committed batches at one moment. */
@@ -32,32 +34,57 @@ export interface LogRange {
 /** Maximum number of times that a copy restarts because the oldest segments were trimmed before they were copied. */
 const overtakenMax = 10;
 const answerMaxMs = 60_000;
+/** Timeout of a request that is not retried. */
+const probeMaxMs = 5_000;
+
+/** No leader of a stream has answered. */
+export class NoLeaderError extends CommandError {
+  constructor(names: readonly string[]) {
+    const isCluster = names.includes(metaName) || names.includes(consumersName);
+    const what = isCluster ? "the cluster" : `${names.length === 1 ? "stream" : "streams"} ${quoted(names)}`;
+    const hint =
+      'Run "tailrace cluster status" to see which nodes are down or not ready. Then run the backup again: it resumes where it stopped';
+    const message = `Cannot back up ${what}: no leader has answered for about a minute. ${hint}.`;
+    super(names.includes(metaName) ? message : `${message} ${excludeHint(names)}.`, exitCodes.unreachable);
+  }
+}
 
 export class LogCopier {
   /** Total size of the pieces that this copier has written to the store. */
   copiedBytes = 0;
   /** Number of records in the pieces that this copier has written. */
   copiedRecords = 0;
+  /** Keys of the damaged pieces that this copier has written again. */
+  readonly replaced = new Set<string>();
   readonly #client: NodeClient;
   readonly #store: Store;
-  /** The pieces in the store, by their stream and their first index. */
-  readonly #stored = new Map<string, Piece[]>();
+  #stored = new PiecesByStart([]);
+  #damaged = new PiecesByStart([]);
+  #removing: ReadonlySet<string> = new Set();
   readonly #onCopied: () => void;
 
-  constructor(client: NodeClient, store: Store, stored: readonly Piece[], onCopied: () => void) {
+  constructor(client: NodeClient, store: Store, onCopied: () => void) {
     this.#client = client;
     this.#store = store;
     this.#onCopied = onCopied;
-    for (const piece of stored) this.#at(piece.streamId, piece.startIndex).push(piece);
+  }
+
+  /** Sets what the store has. */
+  use({ usable, damaged, removing }: Inventory): void {
+    this.#stored = new PiecesByStart(usable.values());
+    this.#damaged = new PiecesByStart(damaged.values());
+    this.#removing = removing;
   }
 
   /**
    * Fetches a log's range, which includes all appends that were acknowledged before the call. Undefined if the stream
    * doesn't exist.
+   * @param isPatient If false, it doesn't wait for a leader.
+   * @throws {NoLeaderError}
    */
-  async rangeOf(name: string, id?: number): Promise<LogRange | undefined> {
+  async rangeOf(name: string, id?: number, isPatient = true): Promise<LogRange | undefined> {
     const request = { name, ...(id === undefined ? {} : { streamId: fromPosition(id) }) };
-    const answer = await this.#readLog(request).catch(unlessDeleted);
+    const answer = await this.#readLog(request, isPatient).catch(unlessDeleted);
     if (answer === undefined) return undefined;
     const [baseIndex, endIndex] = [
       toPosition(answer.baseIndex, "base_index"),
@@ -115,7 +142,7 @@ export class LogCopier {
       const batch = readBatch(await this.#read(range, last.endIndex - 1, last.endIndex), range.id, systemHash);
       if (batch !== undefined && hex(batch.digest) === last.endDigest) return { pieces, end: positionAfter(batch) };
       // The last piece is from another cluster, or has batches that this cluster has lost. Search again without it.
-      const others = this.#at(range.id, last.startIndex);
+      const others = this.#stored.at(range.id, last.startIndex);
       others.splice(others.indexOf(last), 1);
     }
   }
@@ -126,7 +153,7 @@ export class LogCopier {
     for (;;) {
       const fits = (piece: Piece) =>
         piece.endIndex > index && piece.endIndex <= endIndex && (digest?.startsWith(piece.startDigest) ?? true);
-      const next = this.#at(id, index).find(fits);
+      const next = this.#stored.at(id, index).find(fits);
       if (next === undefined) return pieces;
       pieces.push(next);
       [index, digest] = [next.endIndex, next.endDigest];
@@ -137,11 +164,11 @@ export class LogCopier {
     const parts: Uint8Array[] = [];
     let [start, end, bytes] = [after, after, 0];
     for (let isOver = false; !isOver || start === undefined || end === undefined; ) {
-      const run = verified(await this.#read(range, end?.index ?? range.baseIndex, range.endIndex), range.id, end);
-      if (typeof run === "string") throw changed(range, run);
+      const run = await this.#readAfter(range, end);
       start ??= run.start;
       for (const batch of run.batches) {
-        isOver = bytes >= pieceBytes || (bytes > 0 && batch.kind === BatchKind.checkpoint);
+        const endsHere = bytes > 0 && end !== undefined && this.#isEndOfPiece(range.id, start, end);
+        isOver = bytes >= pieceBytes || (bytes > 0 && batch.kind === BatchKind.checkpoint) || endsHere;
         if (isOver) break;
         parts.push(batch.header, batch.payload);
         bytes += batch.header.length + batch.payload.length;
@@ -149,35 +176,89 @@ export class LogCopier {
       }
       isOver ||= end?.index === range.endIndex;
     }
-    const piece = pieceBetween(range.id, start, end, bytes);
-    await this.#store.put(keyOf(piece), joinBytes(parts));
-    this.#at(range.id, piece.startIndex).push(piece);
+    const piece = await this.#write(pieceBetween(range.id, start, end, bytes), joinBytes(parts));
     this.copiedBytes += bytes;
     this.copiedRecords += end.offset - start.offset;
     this.#onCopied();
     return { pieces: [piece], end };
   }
 
-  /** Reads the first batches of a range, as many as fit into one response. */
-  async #read({ name, id }: LogRange, startIndex: number, endIndex: number): Promise<Uint8Array> {
-    const indexes = { startIndex: fromPosition(startIndex), endIndex: fromPosition(endIndex) };
-    return (await this.#readLog({ name, streamId: fromPosition(id), ...indexes })).batches;
+  /**
+   * Whether the piece that began at `start` should end at `end`. A piece that replaces a damaged or missing one must
+   * end where that one did. Then it gets the same name, which repairs the earlier backups too.
+   */
+  #isEndOfPiece(streamId: number, start: LogPosition, end: LogPosition): boolean {
+    const damaged = this.#damaged.at(streamId, start.index);
+    if (damaged.length > 0) return damaged.some(({ endIndex }) => endIndex === end.index);
+    const following = [...this.#stored.at(streamId, end.index), ...this.#damaged.at(streamId, end.index)];
+    return following.some(({ startDigest }) => hex(end.digest).startsWith(startDigest));
   }
 
-  async #readLog(request: Parameters<NodeClient["streams"]["readLog"]>[0] & { name: string }) {
-    try {
-      return await whenAnswered(() => this.#client.streams.readLog(request, { timeoutMs: answerMaxMs }));
-    } catch (error) {
-      // Replace the node's error, which describes only the last of many attempts.
-      throw toRequestError(error).reason === "NOT_READY" ? noLeader(request.name) : error;
+  async #write(plain: Piece, bytes: Uint8Array): Promise<Piece> {
+    const damaged = this.#damaged.at(plain.streamId, plain.startIndex);
+    const replaced = damaged.find(({ copy, ...same }) => keyOf(same) === keyOf(plain));
+    let piece = replaced ?? plain;
+    while (this.#removing.has(keyOf(piece))) piece = { ...plain, copy: (piece.copy ?? 0) + 1 };
+    await this.#store.put(keyOf(piece), bytes);
+    this.#stored.add(piece);
+    if (piece === replaced) {
+      this.replaced.add(keyOf(piece));
+      await forgetDamage(this.#store, piece);
+    }
+    return piece;
+  }
+
+  /** Reads and verifies the next batches of a range. */
+  async #readAfter(range: LogRange, after: LogPosition | undefined): Promise<Verified> {
+    for (let failedTries = 0; ; failedTries++) {
+      const run = verified(await this.#read(range, after?.index ?? range.baseIndex, range.endIndex), range.id, after);
+      if (typeof run !== "string") return run;
+      // The replica that answered may be corrupt, and about to be repaired.
+      if (failedTries + 1 >= defaultTriesMax) throw changed(range, run);
+      await pause(backoffMs(failedTries));
     }
   }
 
-  #at(streamId: number, index: number): Piece[] {
-    const key = `${streamId}/${index}`;
-    const pieces = this.#stored.get(key) ?? [];
-    this.#stored.set(key, pieces);
-    return pieces;
+  /** Reads the first batches of a range, as many as fit into one response. */
+  async #read({ name, id }: LogRange, startIndex: number, endIndex: number): Promise<Uint8Array> {
+    const indexes = { startIndex: fromPosition(startIndex), endIndex: fromPosition(endIndex) };
+    return (await this.#readLog({ name, streamId: fromPosition(id), ...indexes }, true)).batches;
+  }
+
+  async #readLog(request: Parameters<NodeClient["streams"]["readLog"]>[0] & { name: string }, isPatient: boolean) {
+    const call = () => this.#client.streams.readLog(request, { timeoutMs: isPatient ? answerMaxMs : probeMaxMs });
+    for (let failedTries = 0; ; failedTries++) {
+      try {
+        return await (isPatient ? whenAnswered(call) : whenAdmitted(call));
+      } catch (error) {
+        const { reason, code, message } = toRequestError(error);
+        // Replace the node's error, which describes only the last of many attempts.
+        if (reason === "NOT_READY" || (!isPatient && code === Code.DeadlineExceeded))
+          throw new NoLeaderError([request.name]);
+        if (code === Code.Unimplemented) throw tooOld(message);
+        if (reason !== "DAMAGED") throw error;
+        // Nodes of earlier versions report corruption even while they repair it from another replica.
+        if (failedTries + 1 >= defaultTriesMax) throw corrupt(request.name, message);
+      }
+      await pause(backoffMs(failedTries));
+    }
+  }
+}
+
+/** Pieces by their stream and their first index. */
+class PiecesByStart {
+  readonly #pieces = new Map<string, Piece[]>();
+
+  constructor(pieces: Iterable<Piece>) {
+    for (const piece of pieces) this.add(piece);
+  }
+
+  add(piece: Piece): void {
+    this.#pieces.set(`${piece.streamId}/${piece.startIndex}`, [...this.at(piece.streamId, piece.startIndex), piece]);
+  }
+
+  at(streamId: number, index: number): Piece[] {
+    return this.#pieces.get(`${streamId}/${index}`) ?? [];
   }
 }
 
@@ -191,14 +272,26 @@ function unlessDeleted(error: unknown): undefined {
   if (reason !== "STREAM_NOT_FOUND" && reason !== "STREAM_REPLACED") throw error;
 }
 
-function noLeader(name: string): CommandError {
-  const what = isSystemName(name) ? "the cluster" : `stream "${name}"`;
+function quoted(names: readonly string[]): string {
+  return names.map((name) => `"${name}"`).join(", ");
+}
+
+function excludeHint(names: readonly string[]): string {
+  return `To back up the rest now, add --exclude ${names.join()}`;
+}
+
+function tooOld(answer: string): CommandError {
+  const why = `a node runs version 0.1.0, which has no backups, or --server is not the API port of a node (${answer})`;
   const hint =
-    'Run "tailrace cluster status" to see which nodes are down or not ready. Then run the backup again: it resumes where it stopped';
-  return new CommandError(
-    `Cannot back up ${what}: no leader has answered for about a minute. ${hint}.`,
-    exitCodes.unreachable,
-  );
+    "Upgrade all nodes, then run the backup again. To save the data before that, stop a node and copy its folder";
+  return new CommandError(`Cannot back up the cluster: ${why}. ${hint}.`);
+}
+
+function corrupt(name: string, answer: string): CommandError {
+  const hint =
+    'If the stream has other replicas, wait until "tailrace cluster status" reports no problem, then run the backup again. If it has none, its earlier backups may have the only intact copy: keep them';
+  const message = `Cannot back up stream "${name}": it is corrupt, and no replica has repaired it (${answer}). ${hint}.`;
+  return new CommandError(name === metaName ? message : `${message} ${excludeHint([name])}.`);
 }
 
 function changed({ name }: LogRange, why: string): CommandError {

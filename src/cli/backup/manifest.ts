@@ -4,10 +4,13 @@
  * @module
  */
 import { createHash } from "node:crypto";
+import { sameBytes } from "../../base/bytes.ts";
 import { isSystemName } from "../../base/stream-name.ts";
+import type { StoredPolicy } from "../../wire/catalogue.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { counted } from "../units.ts";
 import { keyOf, type Piece, pieceOf } from "./pieces.ts";
+import type { Selection } from "./selection.ts";
 import type { Store } from "./store.ts";
 
 export interface Manifest {
@@ -16,6 +19,13 @@ export interface Manifest {
   readonly clusterId: string;
   /** Includes `_meta`. */
   readonly logs: readonly CopiedLog[];
+  /** Set if the backup has only chosen streams. */
+  readonly selection?: Selection | undefined;
+  /**
+   * A second copy of the access policy, in case `_meta` gets damaged. Null if the cluster has none. Undefined in the
+   * manifests of earlier versions.
+   */
+  readonly policy?: StoredPolicy | null | undefined;
 }
 
 export interface CopiedLog {
@@ -28,7 +38,7 @@ export interface CopiedLog {
 }
 
 const folder = "backups/";
-const format = 1;
+const newestFormat = 2;
 
 export function nameAt(time: Date): string {
   return time.toISOString().replace(/[-:]/g, "");
@@ -44,30 +54,55 @@ export function countOf(manifest: Manifest): string {
   return counted(streamsOf(manifest).length, "stream");
 }
 
+export function piecesOf({ logs }: Pick<Manifest, "logs">): Piece[] {
+  return logs.flatMap(({ pieces }) => pieces);
+}
+
 /** Names of all backups, the oldest first. */
 export async function backupNames(store: Store): Promise<string[]> {
   const keys = await store.list(folder);
   return keys.flatMap(({ key }) => /^backups\/(\d{8}T\d{6}\.\d{3}Z)\.json$/.exec(key)?.[1] ?? []).sort();
 }
 
-export async function writeManifest(store: Store, { name, clusterId, logs }: Manifest): Promise<void> {
-  const content = { clusterId, logs: logs.map((log) => ({ ...log, pieces: log.pieces.map(keyOf) })) };
-  const text = JSON.stringify({ format, sha256: digestOf(content), content });
-  await store.put(keyFor(name), new TextEncoder().encode(`${text}\n`));
+/** When a backup was completed, by the store's clock. NaN if it has been removed. */
+export async function writtenAtMs(store: Store, name: string): Promise<number> {
+  return (await store.list(folder)).find(({ key }) => key === keyFor(name))?.modifiedMs ?? Number.NaN;
+}
+
+export async function writeManifest(store: Store, manifest: Manifest): Promise<void> {
+  await store.put(keyFor(manifest.name), encoded(manifest));
+}
+
+/** Whether the store has this very manifest: it may be removed, or replaced by a backup with the same name. */
+export async function isStored(store: Store, manifest: Manifest): Promise<boolean> {
+  const bytes = await store.get(keyFor(manifest.name));
+  return bytes !== undefined && sameBytes(bytes, encoded(manifest));
+}
+
+function encoded(manifest: Manifest): Uint8Array {
+  const { clusterId, selection, policy } = manifest;
+  const logs = manifest.logs.map((log) => ({ ...log, pieces: log.pieces.map(keyOf) }));
+  const content = { clusterId, logs, selection, policy };
+  // Earlier versions read only format 1. They would take chosen streams for all, and don't know numbered copies.
+  const format = selection !== undefined || piecesOf(manifest).some(({ copy }) => copy !== undefined) ? 2 : 1;
+  return new TextEncoder().encode(`${JSON.stringify({ format, sha256: digestOf(content), content })}\n`);
 }
 
 export function removeManifest(store: Store, name: string): Promise<void> {
   return store.remove(keyFor(name));
 }
 
-/** @throws {CommandError} The manifest is missing, corrupt, or was written by a newer version. */
-export async function readManifest(store: Store, name: string): Promise<Manifest> {
+/**
+ * Undefined if there is no such backup. Another process may have removed it since it was listed.
+ * @throws {CommandError} The manifest is corrupt, or was written by a newer version.
+ */
+export async function readManifest(store: Store, name: string): Promise<Manifest | undefined> {
   const bytes = await store.get(keyFor(name));
-  if (bytes === undefined) throw noBackup(store, name);
+  if (bytes === undefined) return undefined;
   const file = parsed(new TextDecoder().decode(bytes));
   const what = `${keyFor(name)} in ${store.name}`;
   const corrupt = () => new CommandError(`${what} is corrupt. Use another backup, and remove this file.`);
-  if (typeof file?.format === "number" && file.format > format) {
+  if (typeof file?.format === "number" && file.format > newestFormat) {
     throw new CommandError(`${what} was written by a newer version of tailrace. Use that version.`);
   }
   if (file?.content === undefined || file.sha256 !== digestOf(file.content)) throw corrupt();
@@ -79,7 +114,17 @@ export async function readManifest(store: Store, name: string): Promise<Manifest
       return piece;
     }),
   }));
-  return { name, clusterId: file.content.clusterId, logs };
+  const { clusterId, selection, policy } = file.content;
+  return { name, clusterId, logs, selection, policy };
+}
+
+/** The facts that `--json` prints about a backup. */
+export function jsonOf(manifest: Manifest): object {
+  const streams = streamsOf(manifest).map(({ name, id, nextOffset, pieces }) => {
+    const last = pieces.at(-1);
+    return { name, streamId: id, nextOffset, ...(last && { index: last.endIndex - 1, digest: last.endDigest }) };
+  });
+  return { name: manifest.name, clusterId: manifest.clusterId, selection: manifest.selection, streams };
 }
 
 export function noBackup(store: Store, name?: string): CommandError {
@@ -94,8 +139,7 @@ export function noBackup(store: Store, name?: string): CommandError {
 interface ManifestFile {
   readonly format?: unknown;
   readonly sha256?: unknown;
-  readonly content?: {
-    readonly clusterId: string;
+  readonly content?: Omit<Manifest, "name" | "logs"> & {
     readonly logs: readonly (Omit<CopiedLog, "pieces"> & { readonly pieces: readonly string[] })[];
   };
 }

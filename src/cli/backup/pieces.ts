@@ -10,9 +10,8 @@ import { predecessorOf } from "../../log/batch-chain.ts";
 import { readBatch } from "../../log/batch-reader.ts";
 import { verifyStored } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
-import { CommandError } from "../exit.ts";
 import { hex } from "../units.ts";
-import type { Store } from "./store.ts";
+import { type Store, UnreadableError } from "./store.ts";
 
 export interface Piece {
   readonly streamId: number;
@@ -23,6 +22,8 @@ export interface Piece {
   /** The digest of the piece's last batch, in hexadecimal. */
   readonly endDigest: string;
   readonly bytes: number;
+  /** Set if the usual name was being removed when the piece was written (see `prune.ts`). Counts from 1. */
+  readonly copy?: number;
 }
 
 /** Batches whose checksums and digests were verified. */
@@ -38,15 +39,17 @@ export const piecesFolder = "logs/";
 export const pieceBytes = 16 << 20;
 const startDigestDigits = 16;
 
-export function keyOf({ streamId, startIndex, endIndex, startDigest, endDigest, bytes }: Piece): string {
-  return `${piecesFolder}${streamId}/${startIndex}-${endIndex}-${bytes}-${startDigest}-${endDigest}`;
+export function keyOf({ streamId, startIndex, endIndex, startDigest, endDigest, bytes, copy }: Piece): string {
+  const suffix = copy === undefined ? "" : `.${copy}`;
+  return `${piecesFolder}${streamId}/${startIndex}-${endIndex}-${bytes}-${startDigest}-${endDigest}${suffix}`;
 }
 
 /** Returns `undefined` if the key is not that of a piece. */
 export function pieceOf(key: string): Piece | undefined {
-  const parts = /^logs\/(\d{1,16})\/(\d{1,16})-(\d{1,16})-(\d{1,16})-([0-9a-f]{16})-([0-9a-f]{64})$/.exec(key);
+  const parts =
+    /^logs\/(\d{1,16})\/(\d{1,16})-(\d{1,16})-(\d{1,16})-([0-9a-f]{16})-([0-9a-f]{64})(?:\.([1-9]\d{0,8}))?$/.exec(key);
   if (parts === null) return undefined;
-  const [, streamId, startIndex, endIndex, bytes, startDigest = "", endDigest = ""] = parts;
+  const [, streamId, startIndex, endIndex, bytes, startDigest = "", endDigest = "", copy] = parts;
   return {
     streamId: Number(streamId),
     startIndex: Number(startIndex),
@@ -54,6 +57,7 @@ export function pieceOf(key: string): Piece | undefined {
     bytes: Number(bytes),
     startDigest,
     endDigest,
+    ...(copy !== undefined && { copy: Number(copy) }),
   };
 }
 
@@ -75,25 +79,51 @@ export function verified(bytes: Uint8Array, group: number, after: LogPosition | 
   return batches.length === 0 ? "it is empty" : { bytes, batches: batches.map(({ batch }) => batch), start, end };
 }
 
-/** Like `verified`, but also checks that the batches match the piece's name. */
-export function verifiedAs(piece: Piece, bytes: Uint8Array, after: LogPosition | undefined): Verified | string {
-  const run = verified(bytes, piece.streamId, after);
-  if (typeof run === "string") return run;
-  return keyOf(pieceBetween(piece.streamId, run.start, run.end, bytes.length)) === keyOf(piece)
-    ? run
-    : "its batches don't match its name";
+/** The result of verifying a piece. A damaged piece may begin with intact batches. */
+export type Examined =
+  | { readonly fault: undefined; readonly intact: Verified }
+  /** `fault` continues the sentence "The file is". */
+  | { readonly fault: string; readonly intact: Verified | undefined };
+
+/** What is known of the log before a piece: its position, or only the name of a damaged piece, or nothing. */
+export type Before = LogPosition | Piece | undefined;
+
+/** Reads a piece and verifies it. */
+export async function readPiece(store: Store, piece: Piece, before: Before): Promise<Examined> {
+  try {
+    const bytes = await store.get(keyOf(piece));
+    return bytes === undefined ? { fault: "missing", intact: undefined } : examined(piece, bytes, before);
+  } catch (error) {
+    if (!(error instanceof UnreadableError)) throw error;
+    return { fault: "unreadable: its disk reports an error", intact: undefined };
+  }
 }
 
-/** @throws {CommandError} The piece is missing or corrupt. */
-export async function readPiece(store: Store, piece: Piece, after: LogPosition | undefined): Promise<Verified> {
-  const key = keyOf(piece);
-  const bytes = await store.get(key);
-  const run = bytes === undefined ? undefined : verifiedAs(piece, bytes, after);
-  if (typeof run === "object") return run;
-  const what = `${key} in ${store.name} is ${run === undefined ? "missing" : `corrupt: ${run}`}`;
-  throw new CommandError(
-    `${what}. Use another backup, or replace the file with an intact copy. To have the next backup recreate the file, delete it if it exists.`,
-  );
+/** Verifies that `bytes` are the batches that the piece's name promises. */
+export function examined(piece: Piece, bytes: Uint8Array, before: Before): Examined {
+  const corrupt = (why: string) => ({ fault: `corrupt: ${why}`, intact: undefined });
+  const group = piece.streamId;
+  const start = before && "digest" in before ? before : startAfter(before, readBatch(bytes, group, systemHash));
+  if (start === undefined) return corrupt("its first batch is invalid");
+  const run = verifyStored(bytes.subarray(0, piece.bytes), { after: start, group, hash: systemHash });
+  const { end, rejected } = run;
+  const found = pieceBetween(group, start, end, run.bytes);
+  const startsRight = found.startIndex === piece.startIndex && found.startDigest === piece.startDigest;
+  const endsRight = found.endIndex === piece.endIndex && found.endDigest === piece.endDigest;
+  const isPrefix = found.endIndex < piece.endIndex && found.bytes < piece.bytes;
+  if (!startsRight || !(endsRight || isPrefix)) return corrupt("its batches don't match its name");
+  const intact = { bytes: bytes.subarray(0, run.bytes), batches: run.batches.map(({ batch }) => batch), start, end };
+  if (endsRight && bytes.length === piece.bytes && rejected === undefined) return { fault: undefined, intact };
+  const why = rejected ? `batch ${rejected.index} is invalid: ${rejected.why}` : `it has ${bytes.length} bytes`;
+  return { fault: `corrupt: ${why}`, intact: run.bytes > 0 ? intact : undefined };
+}
+
+/** The log position just before `first`. The name of the previous piece has its digest, even if that piece is lost. */
+function startAfter(previous: Piece | undefined, first: StoredBatch | undefined): LogPosition | undefined {
+  if (previous === undefined || first === undefined) return startOf(first);
+  const { index, baseOffset: offset, term } = first;
+  const digest = Uint8Array.from(Buffer.from(previous.endDigest, "hex"));
+  return startOf(first) ?? { index, offset, term, digest, appendTimeMicros: 0 };
 }
 
 /** The log position just before `first`. Undefined unless that batch is a checkpoint. */

@@ -7,7 +7,6 @@
  * @module
  */
 import * as path from "node:path";
-import { present } from "../../base/assert.ts";
 import { newClusterId } from "../../base/cluster-id.ts";
 import { NoSpaceError } from "../../base/disk-errors.ts";
 import { systemClock } from "../../host/clock.ts";
@@ -18,44 +17,48 @@ import { systemRandom } from "../../host/random.ts";
 import { openToRepair } from "../../log/data-folder.ts";
 import { makeId } from "../../log/folder-id.ts";
 import { restoreDraftName as draftName } from "../../log/format.ts";
-import type { LogPosition } from "../../log/types.ts";
 import { isVolumeEntry } from "../../log/volume-entries.ts";
 import { CommandError } from "../exit.ts";
+import { notice } from "../notice.ts";
 import { writeCatalogue } from "../offline/flush-logs.ts";
 import { catalogueCheckpoint } from "../offline/new-catalogue.ts";
-import { exchange, type SnapshotLog, writeDraft } from "../offline/new-journal.ts";
+import { exchange, writeDraft } from "../offline/new-journal.ts";
 import { skippedIndexes } from "../offline/repair-plan.ts";
-import { metaGroup } from "../offline/streams-seen.ts";
 import { withDiskHints } from "../offline/verify.ts";
 import { takeOver } from "../offline/voters.ts";
 import { printResult } from "../output.ts";
-import { openBar } from "../progress.ts";
-import { formatBytes } from "../units.ts";
-import { jsonOf } from "./backup.ts";
-import { readCatalogue } from "./catalogue.ts";
-import { concurrently } from "./concurrently.ts";
-import { writeLog } from "./log-writer.ts";
-import { backupNames, countOf, type Manifest, noBackup, readManifest } from "./manifest.ts";
-import { readPiece, type Verified } from "./pieces.ts";
-import { openStore, type Store } from "./store.ts";
+import { counted } from "../units.ts";
+import { type CheckOptions, withProgress } from "./check.ts";
+import { chooseBackup } from "./choice.ts";
+import { damageJson, damageLines } from "./damage-report.ts";
+import { expiryWarnings } from "./expiry.ts";
+import { countOf, jsonOf } from "./manifest.ts";
+import { type RestoredLogs, restoreLogs, type Source } from "./restore-logs.ts";
+import { openStore } from "./store.ts";
 
-interface RestoreOptions {
-  /** Name of the backup. Defaults to the newest. */
-  readonly backup?: string;
+interface RestoreOptions extends CheckOptions {
   /** Defaults to a random id. */
   readonly nodeId?: string;
-  readonly json?: boolean;
+  readonly acceptLoss?: boolean;
+  /** If false, retention by age is turned off. */
+  readonly retention: boolean;
 }
 
 /** This file marks a draft as complete. Some of the draft's contents may already have been moved to the data folder. */
 const readyName = "ready";
-const logsAtOnce = 4;
+const purgeHint =
+  "Purge any CDN or caching proxy in front of the cluster: it may serve the lost records at reused offsets for a year";
 
 export async function restore(place: string, dataFolder: string, options: RestoreOptions): Promise<void> {
   const store = openStore(place);
-  const manifest = await chosen(store, options);
+  const manifest = await chooseBackup(store, options);
   const [disk, folder] = [nodeDisk(), path.resolve(dataFolder)];
-  const { hasPolicy } = await withDiskHints(async () => {
+  const {
+    manifest: restored,
+    policy,
+    damaged,
+    expiring,
+  } = await withDiskHints(async () => {
     await checkEmpty(disk, folder);
     await disk.makeFolder(folder, { isPrivate: true });
     const lock = await disk.lock(folder);
@@ -63,7 +66,8 @@ export async function restore(place: string, dataFolder: string, options: Restor
       throw new CommandError(`${folder} is in use by a node or another restore. Stop that process first.`);
     try {
       await checkEmpty(disk, folder);
-      return await restoreInto(disk, folder, { store, manifest, nodeId: options.nodeId });
+      const { nodeId, part, acceptLoss = false, retention } = options;
+      return await restoreInto(disk, folder, { store, manifest, part, acceptLoss, retention }, nodeId);
     } catch (error) {
       if (!(error instanceof NoSpaceError)) throw error;
       throw new CommandError(
@@ -73,43 +77,19 @@ export async function restore(place: string, dataFolder: string, options: Restor
       await lock.release();
     }
   });
-  const start = hasPolicy
+  for (const warning of expiryWarnings(expiring)) notice(warning);
+  const start = policy
     ? "The backup has an access policy: start a node on the folder with --tls-cert, --tls-key and --client-ca, and with --peer-cert, --peer-key and --peer-ca if it has a peer port"
     : "Start a node on the folder";
-  const next = `${start}. For a cluster, let nodes with empty folders join that node`;
-  await printResult(
-    options,
-    { ...jsonOf(manifest), folder: dataFolder },
-    `restored backup ${manifest.name} of cluster ${manifest.clusterId} to ${dataFolder}: ${countOf(manifest)}\n${next}`,
-  );
-}
-
-/** `tailrace restore --check`: reads and verifies all data of a backup. */
-export async function checkBackup(place: string, options: RestoreOptions): Promise<void> {
-  const store = openStore(place);
-  const manifest = await chosen(store, options);
-  const bytes = await withProgress((count) =>
-    concurrently(manifest.logs, logsAtOnce, async ({ pieces }) => {
-      let end: LogPosition | undefined;
-      for (const piece of pieces) {
-        const run = await readPiece(store, piece, end);
-        count(run);
-        end = run.end;
-      }
-    }),
-  );
-  await printResult(
-    options,
-    { ...jsonOf(manifest), checkedBytes: bytes },
-    `backup ${manifest.name} is intact: ${countOf(manifest)}, ${formatBytes(bytes)}`,
-  );
-}
-
-async function chosen(store: Store, { backup }: RestoreOptions): Promise<Manifest> {
-  const names = await backupNames(store);
-  const name = backup ?? names.at(-1);
-  if (name === undefined || !names.includes(name)) throw noBackup(store, name);
-  return await readManifest(store, name);
+  const loss = damaged.length === 0 ? "" : `, ${counted(damaged.length, "log")} damaged`;
+  const lines = [
+    ...damageLines(damaged, options.part),
+    `restored backup ${manifest.name} of cluster ${manifest.clusterId} to ${dataFolder}: ${countOf(restored)}${loss}`,
+    `${start}. For a cluster, let nodes with empty folders join that node`,
+  ];
+  const facts = { ...jsonOf(restored), folder: dataFolder, damaged: damageJson(damaged, options.part), expiring };
+  await printResult(options, facts, [...lines, purgeHint].join("\n"));
+  if (options.json) notice(`${purgeHint}.`);
 }
 
 async function checkEmpty(disk: Disk, folder: string): Promise<void> {
@@ -121,13 +101,12 @@ async function checkEmpty(disk: Disk, folder: string): Promise<void> {
   throw new CommandError(`Cannot restore to ${folder}: ${why}. Give an empty folder.`);
 }
 
-interface Source {
-  readonly store: Store;
-  readonly manifest: Manifest;
-  readonly nodeId: string | undefined;
-}
-
-async function restoreInto(disk: Disk, folder: string, source: Source): Promise<{ hasPolicy: boolean }> {
+async function restoreInto(
+  disk: Disk,
+  folder: string,
+  source: Source,
+  nodeId: string | undefined,
+): Promise<RestoredLogs> {
   const draft = `${folder}/${draftName}`;
   const entriesOf = async (at: string) =>
     ((await disk.list(at)) ?? []).filter((name) => name !== "lock" && !isVolumeEntry(name));
@@ -140,7 +119,7 @@ async function restoreInto(disk: Disk, folder: string, source: Source): Promise<
   // Make the logs private: the data folder itself may be the root of a volume, and readable by everyone.
   await disk.makeFolder(`${draft}/groups`, { isPrivate: true });
 
-  const written = await writeFolder(disk, draft, source);
+  const written = await writeFolder(disk, draft, source, nodeId);
   const entries = await entriesOf(draft);
   await touch(disk, `${draft}/${readyName}`);
   await disk.syncFolder(draft);
@@ -157,42 +136,25 @@ async function restoreInto(disk: Disk, folder: string, source: Source): Promise<
 async function writeFolder(
   disk: Disk,
   folder: string,
-  { store, manifest, nodeId }: Source,
-): Promise<{ hasPolicy: boolean }> {
-  const meta = present(
-    manifest.logs.find(({ id }) => id === metaGroup),
-    "the backup has no catalogue",
-  );
-  const { seen, end } = await readCatalogue(store, meta);
-  const logs = manifest.logs.filter(({ id }) => seen.catalogue.has(id));
-  const written = logs.filter(({ pieces }) => pieces.length > 0);
-  const kept = new Set(written.map(({ id }) => String(id)));
-  for (const name of (await disk.list(`${folder}/groups`)) ?? []) {
-    if (!kept.has(name)) await disk.remove(`${folder}/groups/${name}`);
-  }
-  let placed: SnapshotLog[] = [];
-  await withProgress(async (count) => {
-    placed = await concurrently(written, logsAtOnce, (log) => writeLog(disk, folder, { store, log, count }));
-  });
-
+  source: Source,
+  nodeId: string | undefined,
+): Promise<RestoredLogs> {
+  const { result: restored } = await withProgress((count) => restoreLogs(disk, folder, source, count));
+  const { placed, streams, emptied, settings, policy, catalogueEnd } = restored;
   const id = makeId(systemRandom, nodeId);
-  const { index, offset, term, appendTimeMicros } = present(end, "the catalogue has no batch");
   const catalogue = {
     old: undefined,
     // A stream's id is the index of the catalogue batch that created it. Readers may still know the ids of streams that
     // were created after the backup, so skip ahead to keep new streams from reusing those ids.
-    index: index + skippedIndexes,
-    offset,
-    term,
-    sinceMicros: appendTimeMicros,
-    streams: logs
-      .flatMap((log) => seen.stream(log.id) ?? [])
-      .map((stream) => ({ ...stream, nodes: [] }))
-      .sort((a, b) => a.id - b.id),
-    emptied: logs.filter(({ pieces }) => pieces.length === 0).map((log) => log.id),
+    index: catalogueEnd.index + skippedIndexes,
+    offset: catalogueEnd.offset,
+    term: catalogueEnd.term,
+    sinceMicros: catalogueEnd.appendTimeMicros,
+    streams,
+    emptied,
     clusterId: undefined,
-    settings: seen.settings,
-    policy: seen.policy,
+    settings,
+    policy,
   };
   const nowMicros = systemClock.nowMicros();
   const clusterId = Buffer.from(newClusterId(nowMicros, systemRandom.bytes(16)), "hex");
@@ -205,7 +167,7 @@ async function writeFolder(
   await writeDraft(disk, folder, systemHash, { id, logs: [first, ...placed] });
   await exchange(disk, folder, async () => {});
   // The empty file `policy` makes the node reject unknown callers even before it has read the access policy.
-  if (seen.policy !== undefined) await touch(disk, `${folder}/policy`);
+  if (policy !== undefined) await touch(disk, `${folder}/policy`);
 
   const opened = await openToRepair({ path: folder, disk, clock: systemClock, hash: systemHash, random: systemRandom });
   try {
@@ -213,25 +175,9 @@ async function writeFolder(
   } finally {
     await opened.close();
   }
-  return { hasPolicy: seen.policy !== undefined };
+  return restored;
 }
 
 async function touch(disk: Disk, file: string): Promise<void> {
   await (await disk.open(file, { create: true }))?.close();
-}
-
-/** Runs `work` with a progress bar. Returns the total bytes that `work` reported through `count`. */
-async function withProgress(work: (count: (run: Verified) => void) => Promise<unknown>): Promise<number> {
-  const progress = await openBar(Number.NaN, false);
-  let [bytes, records] = [0, 0];
-  try {
-    await work((run) => {
-      bytes += run.bytes.length;
-      records += run.end.offset - run.start.offset;
-      progress.update(bytes, records);
-    });
-    return bytes;
-  } finally {
-    progress.stop();
-  }
 }

@@ -14,17 +14,24 @@ export interface Store {
   readonly name: string;
   /** Lists the objects below a folder, such as `logs/`. */
   list(folder: string): Promise<Listed[]>;
-  /** Undefined if there is no such object. */
+  /** Undefined if there is no such object. @throws {UnreadableError} */
   get(key: string): Promise<Uint8Array | undefined>;
   /** Durable when it resolves. If it is interrupted, the object is complete or absent. */
-  put(key: string, bytes: Uint8Array<ArrayBuffer>): Promise<void>;
+  put(key: string, bytes: Uint8Array): Promise<void>;
   remove(key: string): Promise<void>;
 }
 
 export interface Listed {
   readonly key: string;
   readonly bytes: number;
+  /** When it was written, by the store's clock. */
+  readonly modifiedMs: number;
 }
+
+/** The disk reports that a file is corrupt. */
+export class UnreadableError extends CommandError {}
+
+const writeTriesMax = 5;
 
 /** @param place A path, or `s3://BUCKET/PREFIX`. */
 export function openStore(place: string): Store {
@@ -51,14 +58,7 @@ class Folder implements Store {
   }
 
   list(folder: string): Promise<Listed[]> {
-    return this.#attempt("list", folder, async (at) => {
-      const listed: Listed[] = [];
-      for (const name of (await fs.readdir(at, { recursive: true }).catch(ifMissing)) ?? []) {
-        const entry = await fs.stat(path.join(at, name)).catch(ifMissing);
-        if (entry?.isFile()) listed.push({ key: folder + name.replaceAll(path.sep, "/"), bytes: entry.size });
-      }
-      return listed;
-    });
+    return this.#attempt("list", folder, (at) => filesBelow(at, folder));
   }
 
   get(key: string): Promise<Uint8Array | undefined> {
@@ -67,17 +67,13 @@ class Folder implements Store {
 
   put(key: string, bytes: Uint8Array): Promise<void> {
     return this.#attempt("write", key, async (file) => {
-      const folder = path.dirname(file);
-      // Make the folder private: a backup contains all records, regardless of the access policy.
-      const made = await fs.mkdir(folder, { recursive: true, mode: 0o700 });
-      const draft = path.join(folder, `draft-${crypto.randomUUID()}`);
-      await fs.writeFile(draft, bytes, { mode: 0o600 });
-      await sync(draft);
-      await fs.rename(draft, file);
-      const top = made === undefined ? folder : path.dirname(made);
-      for (let each = folder; each.length >= top.length; each = path.dirname(each)) {
-        await sync(each);
-        if (each === path.dirname(each)) break;
+      for (let tries = 1; ; tries++) {
+        try {
+          return await writeDurably(file, bytes);
+        } catch (error) {
+          // Another process removes the file's folder if it finds it empty.
+          if (codeOf(error) !== "ENOENT" || tries === writeTriesMax) throw error;
+        }
       }
     });
   }
@@ -98,8 +94,35 @@ class Folder implements Store {
     } catch (error) {
       const code = codeOf(error);
       const hint = code === "ENOSPC" ? "Free some space" : `Check that ${this.#root} is a folder that you can access`;
-      throw new CommandError(`Cannot ${verb} ${file}: ${code ?? error}. ${hint}, then run the command again.`);
+      const Failure = ["EIO", "EBADMSG", "EUCLEAN"].includes(code ?? "") ? UnreadableError : CommandError;
+      throw new Failure(`Cannot ${verb} ${file}: ${code ?? error}. ${hint}, then run the command again.`);
     }
+  }
+}
+
+/** Reads each folder by itself: a recursive `readdir` fails as a whole if another process removes one of them. */
+async function filesBelow(folder: string, prefix: string): Promise<Listed[]> {
+  const listed: Listed[][] = [];
+  for (const name of (await fs.readdir(folder).catch(ifMissing)) ?? []) {
+    const entry = await fs.stat(path.join(folder, name)).catch(ifMissing);
+    if (entry?.isFile()) listed.push([{ key: prefix + name, bytes: entry.size, modifiedMs: entry.mtimeMs }]);
+    if (entry?.isDirectory()) listed.push(await filesBelow(path.join(folder, name), `${prefix}${name}/`));
+  }
+  return listed.flat();
+}
+
+async function writeDurably(file: string, bytes: Uint8Array): Promise<void> {
+  const folder = path.dirname(file);
+  // Make the folder private: a backup contains all records, regardless of the access policy.
+  const made = await fs.mkdir(folder, { recursive: true, mode: 0o700 });
+  const draft = path.join(folder, `draft-${crypto.randomUUID()}`);
+  await fs.writeFile(draft, bytes, { mode: 0o600 });
+  await sync(draft);
+  await fs.rename(draft, file);
+  const top = made === undefined ? folder : path.dirname(made);
+  for (let each = folder; each.length >= top.length; each = path.dirname(each)) {
+    await sync(each);
+    if (each === path.dirname(each)) break;
   }
 }
 

@@ -1,0 +1,58 @@
+/**
+ * The URL of a bucket, and the prefix of its keys.
+ * @module
+ */
+import { CommandError, exitCodes } from "../exit.ts";
+
+export interface BucketAddress {
+  /** Ends with a slash. */
+  readonly url: string;
+  /** Not escaped. Empty, or ends with a slash. */
+  readonly prefix: string;
+  readonly region: string;
+}
+
+/** The endpoints of AWS and Tigris, which want the bucket's name in the host name. */
+const virtualHosts = /^(s3([.-][a-z0-9.-]+)?\.amazonaws\.com(\.cn)?|(fly\.)?storage\.tigris\.dev|t3\.storage\.dev)$/;
+/** A name with a dot is no single label, so the endpoint's wildcard certificate would not cover it. */
+const hostLabel = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
+
+/** @param place `s3://BUCKET/PREFIX`. */
+export function bucketAddress(place: string, environment: NodeJS.ProcessEnv): BucketAddress {
+  const invalid = (why: string) => new CommandError(`Cannot use ${place}: ${why}.`, exitCodes.usage);
+  const [bucket = "", ...parts] = place.slice("s3://".length).split("/").filter(Boolean);
+  if (!/^[\w-][\w.-]*$/.test(bucket)) throw invalid("give s3://BUCKET/PREFIX, with a bucket of a-z A-Z 0-9 . _ -");
+  // A URL can't hold a dot segment, and a listing can't hold a control character.
+  if (parts.some((part) => /^\.\.?$|\p{Cc}/u.test(part))) {
+    throw invalid('its prefix has a control character, or the segment "." or "..". Choose another prefix');
+  }
+  const region = variableIn(environment, "AWS_REGION", "AWS_DEFAULT_REGION") ?? "us-east-1";
+  const endpoint =
+    variableIn(environment, "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL") ?? `https://s3.${region}.amazonaws.com`;
+  if (!/^https?:\/\//.test(endpoint) || !URL.canParse(endpoint)) {
+    throw invalid(
+      `the endpoint "${endpoint}" is not a URL. Set AWS_ENDPOINT_URL to a URL that begins with https:// or http://`,
+    );
+  }
+  const { protocol, host, hostname, pathname } = new URL(endpoint);
+  const style =
+    variableIn(environment, "AWS_S3_ADDRESSING_STYLE") ??
+    (virtualHosts.test(hostname) && hostLabel.test(bucket) ? "virtual" : "path");
+  if (style !== "virtual" && style !== "path") {
+    throw invalid(`AWS_S3_ADDRESSING_STYLE is "${style}". Set it to "virtual" or "path"`);
+  }
+  const folder = pathname.replace(/\/*$/, "/");
+  const url = style === "path" ? `${protocol}//${host}${folder}${bucket}/` : `${protocol}//${bucket}.${host}${folder}`;
+  if (!URL.canParse(url)) throw invalid(`${bucket}.${host} is not a host name. Set AWS_S3_ADDRESSING_STYLE to "path"`);
+  return { url, prefix: parts.map((part) => `${part}/`).join(""), region };
+}
+
+/** The first of these variables that is not empty. */
+export function variableIn(environment: NodeJS.ProcessEnv, ...names: string[]): string | undefined {
+  return names.map((name) => environment[name]?.trim()).find(Boolean);
+}
+
+/** Escapes text for a URL exactly as a signature does. Some servers verify the signature against the URL as sent. */
+export function escaped(text: string): string {
+  return encodeURIComponent(text).replace(/[!'()*]/g, (sign) => `%${sign.charCodeAt(0).toString(16).toUpperCase()}`);
+}

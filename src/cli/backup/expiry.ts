@@ -1,0 +1,64 @@
+/**
+ * Finds the restored records that retention by age is about to delete. Their age counts from their append, so an old
+ * backup may lose all its records as soon as a node starts.
+ * @module
+ */
+import { BatchKind, type StoredBatch } from "../../base/batch.ts";
+import type { VersionedSettings } from "../../base/stream-settings.ts";
+import { checkpointPrefixBytes, decodeCheckpoint, decodeTrim } from "../../wire/checkpoint.ts";
+import { decodeSettings } from "../../wire/settings.ts";
+import { counted, formatDuration } from "../units.ts";
+
+/** Records that expire within this time are reported too: it takes a while to start a cluster and to read from it. */
+const warningMicros = 3_600e6;
+const linesMax = 20;
+
+export interface Expiring {
+  readonly name: string;
+  readonly retentionAgeS: number;
+  readonly firstOffset: number;
+  readonly endOffset: number;
+}
+
+/** Follows the settings and the segments of one log. */
+export class ExpirySeen {
+  settings: VersionedSettings | undefined;
+  #logStart = 0;
+  /** The newest record of each segment that has one, by the segment's first index. */
+  readonly #newest = new Map<number, { readonly endOffset: number; readonly micros: number }>();
+  #segment = 0;
+
+  /** The batches must be visited in order. */
+  visit({ kind, index, payload, baseOffset, recordCount, appendTimeMicros }: StoredBatch): void {
+    if (kind === BatchKind.records) {
+      this.#newest.set(this.#segment, { endOffset: baseOffset + recordCount, micros: appendTimeMicros });
+    } else if (kind === BatchKind.checkpoint) {
+      const { settings, logStart } = decodeCheckpoint(payload.subarray(checkpointPrefixBytes));
+      this.#logStart = Math.max(this.#logStart, logStart, this.settings === undefined ? baseOffset : 0);
+      this.settings = settings;
+      this.#segment = index;
+    } else if (kind === BatchKind.settings) {
+      const settings = decodeSettings(payload);
+      if (settings.version > (this.settings?.version ?? 0)) this.settings = settings;
+    } else if (kind === BatchKind.trim) this.#logStart = Math.max(this.#logStart, decodeTrim(payload).logStart);
+  }
+
+  /** Retention deletes a segment when its newest record has expired. */
+  expiring(name: string, nowMicros: number): Expiring | undefined {
+    const retentionAgeS = this.settings?.retentionAgeS ?? 0;
+    const cutoffMicros = nowMicros + warningMicros - retentionAgeS * 1e6;
+    const endOffset = [...this.#newest.values()].findLast(({ micros }) => micros < cutoffMicros)?.endOffset ?? 0;
+    const isAffected = retentionAgeS > 0 && endOffset > this.#logStart;
+    return isAffected ? { name, retentionAgeS, firstOffset: this.#logStart, endOffset } : undefined;
+  }
+}
+
+export function expiryWarnings(expiring: readonly Expiring[]): string[] {
+  if (expiring.length === 0) return [];
+  const lines = expiring.slice(0, linesMax).map(({ name, retentionAgeS, firstOffset, endOffset }) => {
+    return `stream "${name}": offsets ${firstOffset} to ${endOffset - 1} expire, with a retention of ${formatDuration(retentionAgeS * 1000)}.`;
+  });
+  const more = expiring.length > linesMax ? " --json lists all streams." : "";
+  const what = `Retention deletes restored records of ${counted(expiring.length, "stream")} when the node starts, or within an hour`;
+  return [...lines, `${what}. To keep them, restore to an empty folder again, with --no-retention.${more}`];
+}

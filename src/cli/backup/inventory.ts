@@ -1,0 +1,68 @@
+/**
+ * Which pieces of a store a backup may use. Besides pieces and manifests, a store has two kinds of notes
+ * (docs/format.md, "Backups"): that a piece is damaged, and that pieces are being removed.
+ * @module
+ */
+import { CommandError } from "../exit.ts";
+import { keyOf, type Piece, pieceOf, piecesFolder } from "./pieces.ts";
+import { isDraft, type Listed, type Store } from "./store.ts";
+
+export interface Inventory {
+  /** By key. They exist, are not known to be damaged, and are not being removed. */
+  readonly usable: ReadonlyMap<string, Piece>;
+  /** By key. They have the wrong size, or a restore or check has found them corrupt or missing. */
+  readonly damaged: ReadonlyMap<string, Piece>;
+  /** Keys that may be removed at any time. */
+  readonly removing: ReadonlySet<string>;
+}
+
+export const damagedFolder = "damaged/";
+export const removalsFolder = "removing/";
+
+/** @param replaced Keys that this process has written again. Their notes of damage are ignored. */
+export async function takeInventory(store: Store, replaced: ReadonlySet<string>): Promise<Inventory> {
+  // Read the removals first: if one ends before it is read, the later listing shows its result.
+  const removing = await keysIn(store, await store.list(removalsFolder));
+  const [usable, damaged] = [new Map<string, Piece>(), new Map<string, Piece>()];
+  for (const note of await store.list(damagedFolder)) {
+    const key = note.key.slice(damagedFolder.length);
+    const piece = pieceOf(key);
+    if (piece !== undefined && !replaced.has(key)) damaged.set(key, piece);
+  }
+  for (const { key, bytes } of await store.list(piecesFolder)) {
+    const piece = pieceOf(key);
+    if (piece === undefined) continue;
+    if (piece.bytes !== bytes) damaged.set(key, piece);
+    else if (!damaged.has(key) && !removing.has(key)) usable.set(key, piece);
+  }
+  return { usable, damaged, removing };
+}
+
+/** Notes that pieces are about to be removed. Returns the key of the note. */
+export async function announceRemoval(store: Store, keys: readonly string[]): Promise<string> {
+  const key = removalsFolder + crypto.randomUUID();
+  await store.put(key, new TextEncoder().encode(`${keys.join("\n")}\n`));
+  return key;
+}
+
+/** The keys that these notes of removal list. */
+export async function keysIn(store: Store, removals: readonly Listed[]): Promise<Set<string>> {
+  const keys = new Set<string>();
+  for (const removal of removals.filter(({ key }) => !isDraft(key))) {
+    for (const key of new TextDecoder().decode(await store.get(removal.key)).split("\n")) keys.add(key);
+  }
+  return keys;
+}
+
+export function noteDamage(store: Store, piece: Piece, fault: string): Promise<void> {
+  return store.put(damagedFolder + keyOf(piece), new TextEncoder().encode(`${fault}\n`));
+}
+
+export async function forgetDamage(store: Store, piece: Piece): Promise<void> {
+  try {
+    await store.remove(damagedFolder + keyOf(piece));
+  } catch (error) {
+    // A backup needs no permission to delete. A note that stays only makes the next backup copy the piece again.
+    if (!(error instanceof CommandError)) throw error;
+  }
+}

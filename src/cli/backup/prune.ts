@@ -1,0 +1,96 @@
+/**
+ * `backup --keep`: removes old backups and their pieces, while other backups may be running. There is no lock, so a
+ * killed or paused process blocks nobody. Instead each side writes first, and then reads what the other has written:
+ * - A prune announces the pieces that it will remove, then reads all manifests, and spares their pieces.
+ * - A backup writes its manifest, then reads the announcements and lists the pieces. If one of its pieces is announced
+ *   or gone, it withdraws the manifest and copies those batches again, under a name that is not announced.
+ *
+ * So at least one of the two sees the other.
+ * @module
+ */
+import { CommandError } from "../exit.ts";
+import { concurrently } from "./concurrently.ts";
+import { announceRemoval, damagedFolder, keysIn, removalsFolder } from "./inventory.ts";
+import { backupNames, type Manifest, piecesOf, readManifest, removeManifest, writtenAtMs } from "./manifest.ts";
+import { keyOf, pieceOf, piecesFolder } from "./pieces.ts";
+import { flagsOf } from "./selection.ts";
+import { isDraft, type Listed, type Store } from "./store.ts";
+
+const dayMs = 86_400_000;
+/** Until this age, an announcement or a piece that no manifest lists may belong to a process that is still running. */
+const abandonedAfterMs = 7 * dayMs;
+/** A prune removes nothing after this time, which is long before its announcement counts as abandoned. */
+const pruneMaxMs = dayMs;
+const removalsAtOnce = 4;
+
+interface PruneOptions {
+  /** The backup that this process has just made. It is always kept, even if a wrong clock gave it an early name. */
+  readonly newest: Manifest;
+  /**
+   * Names of the backups that were complete before `newest` began, the oldest first. Only they may be removed.
+   * Otherwise two concurrent backups could remove each other.
+   */
+  readonly earlier: readonly string[];
+  readonly keep: number;
+}
+
+/** Removes the oldest backups of the same cluster and streams, and unused pieces. Returns the removed backups' names. */
+export async function prune(store: Store, { newest, earlier, keep }: PruneOptions): Promise<string[]> {
+  const deadlineMs = Date.now() + pruneMaxMs;
+  const removed: string[] = [];
+  const [needed, released] = [new Set<string>(), new Set<string>()];
+  let kept = 1;
+  for await (const manifest of manifestsIn(store)) {
+    const isAlike =
+      manifest.clusterId === newest.clusterId && flagsOf(manifest.selection) === flagsOf(newest.selection);
+    const isOld = isAlike && manifest.name !== newest.name && earlier.includes(manifest.name) && ++kept > keep;
+    if (isOld) removed.unshift(manifest.name);
+    for (const piece of piecesOf(manifest)) (isOld ? released : needed).add(keyOf(piece));
+  }
+
+  // Ages are measured by the store's clock, because the clocks of the machines that share the store may differ.
+  const nowMs = await writtenAtMs(store, newest.name);
+  const isAbandoned = ({ modifiedMs }: Listed) => nowMs - modifiedMs > abandonedAfterMs;
+  const removals = await store.list(removalsFolder);
+  // Finish the work of a prune that was interrupted.
+  for (const key of await keysIn(store, removals)) released.add(key);
+  const objects = await store.list(piecesFolder);
+  const unneeded = new Set(
+    objects
+      .filter(({ key }) => (pieceOf(key) !== undefined || isDraft(key)) && !needed.has(key))
+      .filter((object) => released.has(object.key) || isAbandoned(object))
+      .map(({ key }) => key),
+  );
+
+  const announcement = unneeded.size === 0 ? undefined : await announceRemoval(store, [...unneeded]);
+  for (const name of removed) await removeManifest(store, name);
+  if (announcement !== undefined) {
+    for await (const manifest of manifestsIn(store))
+      for (const piece of piecesOf(manifest)) unneeded.delete(keyOf(piece));
+    await concurrently([...unneeded], removalsAtOnce, async (key) => {
+      if (Date.now() > deadlineMs) throw tooSlow(store);
+      await store.remove(key);
+    });
+    await store.remove(announcement);
+  }
+  // The note of a damaged piece stays as long as the piece does, or a later backup would use the piece.
+  const remaining = new Set([...needed, ...objects.map(({ key }) => key).filter((key) => !unneeded.has(key))]);
+  const notes = (await store.list(damagedFolder)).filter(
+    ({ key }) => !isDraft(key) && !remaining.has(key.slice(damagedFolder.length)),
+  );
+  await concurrently([...notes, ...removals.filter(isAbandoned)], removalsAtOnce, ({ key }) => store.remove(key));
+  return removed;
+}
+
+/** All manifests, the newest first. */
+async function* manifestsIn(store: Store): AsyncGenerator<Manifest> {
+  for (const name of (await backupNames(store)).reverse()) {
+    const manifest = await readManifest(store, name);
+    if (manifest !== undefined) yield manifest;
+  }
+}
+
+function tooSlow(store: Store): CommandError {
+  const hint = "The new backup is complete, and the next one with --keep removes the rest";
+  return new CommandError(`Stopped removing old files from ${store.name}: it has taken more than a day. ${hint}.`);
+}

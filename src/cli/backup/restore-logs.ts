@@ -1,0 +1,221 @@
+/**
+ * Writes the segments of a backup's streams, and collects what the new catalogue must say about them. If loss is
+ * accepted, a damaged stream keeps one intact part (see `survey.ts`).
+ * @module
+ */
+import { present } from "../../base/assert.ts";
+import { BatchKind, type StoredBatch } from "../../base/batch.ts";
+import type { VersionedSettings } from "../../base/stream-settings.ts";
+import { systemClock } from "../../host/clock.ts";
+import type { Disk } from "../../host/disk.ts";
+import type { LogPosition } from "../../log/types.ts";
+import type { StoredPolicy, StoredStream } from "../../wire/catalogue.ts";
+import { encodeSettings } from "../../wire/settings.ts";
+import { CommandError } from "../exit.ts";
+import { notice } from "../notice.ts";
+import type { SnapshotLog } from "../offline/new-journal.ts";
+import { metaGroup, type StreamsSeen } from "../offline/streams-seen.ts";
+import { readCatalogue } from "./catalogue.ts";
+import { logsAtOnce } from "./check.ts";
+import { concurrently } from "./concurrently.ts";
+import { damageLines, reportFiles } from "./damage-report.ts";
+import { type Expiring, ExpirySeen } from "./expiry.ts";
+import { type NewBatch, writeLog } from "./log-writer.ts";
+import type { CopiedLog, Manifest } from "./manifest.ts";
+import { pieceBetween, type Verified } from "./pieces.ts";
+import { ConsumersSeen } from "./rewind.ts";
+import { consumersName } from "./selection.ts";
+import type { Store } from "./store.ts";
+import { keptPart, type Part, type PartChoice, type Survey, surveyLog } from "./survey.ts";
+
+export interface Source {
+  readonly store: Store;
+  readonly manifest: Manifest;
+  readonly acceptLoss: boolean;
+  readonly part: PartChoice;
+  /** If false, retention by age is turned off. */
+  readonly retention: boolean;
+}
+
+export interface RestoredLogs {
+  /** The backup's manifest, reduced to what was restored. */
+  readonly manifest: Manifest;
+  readonly placed: readonly SnapshotLog[];
+  /** By id. */
+  readonly streams: readonly StoredStream[];
+  /** Ids of the streams that have no log. The node creates it. */
+  readonly emptied: readonly number[];
+  readonly settings: VersionedSettings | undefined;
+  readonly policy: StoredPolicy | undefined;
+  readonly catalogueEnd: Omit<LogPosition, "digest">;
+  readonly damaged: readonly Survey[];
+  readonly expiring: readonly Expiring[];
+}
+
+interface Context extends Source {
+  readonly disk: Disk;
+  readonly folder: string;
+  readonly seen: StreamsSeen;
+  readonly count: (run: Verified) => void;
+}
+
+interface RestoredLog {
+  /** Ends where the restored batches do. Has only its last piece. */
+  readonly log: CopiedLog;
+  /** Undefined if the log has no batch. */
+  readonly placed?: SnapshotLog;
+  readonly damaged?: Survey;
+  readonly expiring?: Expiring | undefined;
+}
+
+export async function restoreLogs(
+  disk: Disk,
+  folder: string,
+  source: Source,
+  count: (run: Verified) => void,
+): Promise<RestoredLogs> {
+  const { store, manifest } = source;
+  const meta = present(
+    manifest.logs.find(({ id }) => id === metaGroup),
+    "the backup has no catalogue",
+  );
+  const catalogue = await readCatalogue(store, meta);
+  const { seen } = catalogue;
+  const damaged: Survey[] = catalogue.damage.length > 0 ? [catalogue] : [];
+  if (damaged.length > 0 && !source.acceptLoss) throw await rejection(source, catalogue);
+  const last = catalogue.parts.at(-1)?.end;
+  const endIndex = present(meta.pieces.at(-1), "the catalogue has no batch").endIndex;
+  // Each checkpoint has the whole catalogue, so only damage after the last one loses anything.
+  const isCatalogueWhole = last?.index === endIndex;
+  const policy = isCatalogueWhole ? seen.policy : policyOf(manifest, seen);
+  const logs = manifest.logs.filter(({ id }) => id !== metaGroup && (!isCatalogueWhole || seen.catalogue.has(id)));
+  await removeOtherLogs(
+    disk,
+    folder,
+    logs.map(({ id }) => id),
+  );
+
+  const context = { ...source, disk, folder, seen, count };
+  const others = logs.filter(({ name }) => name !== consumersName);
+  const results = await concurrently(others, logsAtOnce, (log) => restoreLog(context, log, new Map()));
+  // `_consumers` comes last, because its cursors depend on where the other streams end.
+  const ends = new Map(results.filter(({ damaged }) => damaged).map(({ log }) => [log.id, log.nextOffset]));
+  for (const log of logs) if (log.name === consumersName) results.push(await restoreLog(context, log, ends));
+  damaged.push(...results.flatMap((result) => result.damaged ?? []));
+  if (damaged.length > 0) await reportFiles(store, manifest, damaged);
+
+  const placed = results.flatMap((result) => result.placed ?? []);
+  await removeOtherLogs(
+    disk,
+    folder,
+    placed.map(({ group }) => group),
+  );
+  const streams = results.flatMap((result) => entryOf(result, seen) ?? []).sort((a, b) => a.id - b.id);
+  const listed = results.filter(({ log }) => seen.stream(log.id) !== undefined);
+  return {
+    manifest: { ...manifest, logs: listed.map(({ log }) => log) },
+    placed,
+    streams,
+    emptied: listed.filter((result) => result.placed === undefined).map(({ log }) => log.id),
+    settings: seen.settings,
+    policy,
+    catalogueEnd: { term: 0, appendTimeMicros: 0, ...last, index: endIndex, offset: meta.nextOffset },
+    damaged,
+    expiring: results.flatMap((result) => result.expiring ?? []),
+  };
+}
+
+/** @param ends The next offsets of the streams whose consumers must be moved back, by id. */
+async function restoreLog(context: Context, log: CopiedLog, ends: ReadonlyMap<number, number>): Promise<RestoredLog> {
+  if (log.pieces.length === 0) return { log };
+  const whole = await writePart(context, log, undefined, ends);
+  if (whole !== undefined) return whole;
+  const survey = await surveyLog(context.store, log, ({ batches }) => learnCreation(context.seen, batches));
+  const isDamaged = survey.damage.length > 0;
+  if (isDamaged && !context.acceptLoss) throw await rejection(context, survey);
+  const part = keptPart(survey, context.part);
+  if (part === undefined) return { log: { ...log, pieces: [] }, damaged: survey };
+  const kept = await writePart(context, log, part, ends);
+  if (kept !== undefined) return isDamaged ? { ...kept, damaged: survey } : kept;
+  const why = `its files in ${context.store.name} differ from one read to the next`;
+  throw new CommandError(`Cannot restore stream "${log.name}": ${why}. Check their disk, then run the command again.`);
+}
+
+/** Writes a part of a log, or all of it. Returns undefined if a piece is damaged. */
+async function writePart(
+  { disk, folder, store, seen, count, retention }: Context,
+  log: CopiedLog,
+  part: Part | undefined,
+  ends: ReadonlyMap<number, number>,
+): Promise<RestoredLog | undefined> {
+  const [expiry, consumers] = [new ExpirySeen(), new ConsumersSeen(ends)];
+  let restored = log;
+  const placed = await writeLog(disk, folder, {
+    store,
+    group: log.id,
+    pieces: (part ?? log).pieces,
+    endIndex: part?.end.index,
+    visit(run) {
+      learnCreation(seen, run.batches);
+      for (const batch of run.batches) {
+        expiry.visit(batch);
+        consumers.visit(batch);
+      }
+      const { start, end, bytes } = run;
+      restored = { ...log, nextOffset: end.offset, pieces: [pieceBetween(log.id, start, end, bytes.length)] };
+      count(run);
+    },
+    additions: () => [...consumers.rewinds(), ...(retention ? [] : withoutRetention(expiry.settings))],
+  });
+  const expiring = retention ? expiry.expiring(log.name, systemClock.nowMicros()) : undefined;
+  return placed && { log: restored, placed, expiring };
+}
+
+/** If the catalogue has lost a stream's creation, a checkpoint of the stream stands in for it. */
+function learnCreation(seen: StreamsSeen, [first]: readonly StoredBatch[]): void {
+  if (first !== undefined && seen.stream(first.group) === undefined) seen.visit(first, false);
+}
+
+function withoutRetention(settings: VersionedSettings | undefined): NewBatch[] {
+  if (settings === undefined || settings.retentionAgeS === 0) return [];
+  const payload = encodeSettings({ ...settings, version: settings.version + 1, retentionAgeS: 0 });
+  return [{ kind: BatchKind.settings, recordCount: 0, payload }];
+}
+
+/** A stream's entry in the new catalogue. */
+function entryOf({ log, placed, damaged }: RestoredLog, seen: StreamsSeen): StoredStream | undefined {
+  const stream = seen.stream(log.id);
+  if (stream === undefined) {
+    notice(`Stream "${log.name}" is not restored: the backup has neither records nor settings of it. Create it again.`);
+    return undefined;
+  }
+  // A stream that has lost all its batches continues at its old end, so that no offset is reused.
+  const startOffset = damaged && placed === undefined ? log.nextOffset : stream.creation.startOffset;
+  return { ...stream, nodes: [], creation: { ...stream.creation, startOffset } };
+}
+
+/** The access policy of a backup whose catalogue has lost its last changes. */
+function policyOf({ policy, name }: Manifest, seen: StreamsSeen): StoredPolicy | undefined {
+  if (policy !== undefined) return policy ?? undefined;
+  const found = seen.policy === undefined ? "without a policy" : `with version ${seen.policy.version} of the policy`;
+  const hint =
+    'Before you let clients connect, check it with "tailrace acl show", and set your own with "tailrace acl set"';
+  notice(`Backup ${name} may have lost changes of the access policy, and is restored ${found}. ${hint}.`);
+  return seen.policy;
+}
+
+/** Removes what an earlier run or attempt has written for other streams. */
+async function removeOtherLogs(disk: Disk, folder: string, ids: readonly number[]): Promise<void> {
+  const kept = new Set(ids.map(String));
+  for (const name of (await disk.list(`${folder}/groups`)) ?? []) {
+    if (!kept.has(name)) await disk.remove(`${folder}/groups/${name}`);
+  }
+}
+
+async function rejection({ store, manifest, part }: Source, survey: Survey): Promise<CommandError> {
+  const hint = await reportFiles(store, manifest, [survey]);
+  for (const line of damageLines([survey], part)) notice(`${line}.`);
+  return new CommandError(
+    `Cannot restore backup ${manifest.name}: it is damaged. --check lists all damage. ${hint}. Otherwise add --accept-loss to restore the rest.`,
+  );
+}

@@ -1,0 +1,115 @@
+/** Backups with corrupt or missing files. */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import * as path from "node:path";
+import { before, test } from "node:test";
+import { connect, type Tailrace, text } from "../../src/client/index.ts";
+import { backUp, backupScene, fill, flipBit, namesOf, run, runOk, valuesOf } from "../support/backups.ts";
+import type { NodeProcess } from "../support/node-process.ts";
+
+const { newPath, start, restored } = backupScene();
+const intact = newPath();
+let node: NodeProcess;
+let firstName: string;
+
+before(async () => {
+  node = await start();
+  const client = connect(node.url);
+  await fill(client, "large", 15);
+  for (const name of ["small", "whole"]) await client.stream(name, { codec: text }).append(name);
+  await client.stream("large").cursor("ahead").commit(15);
+  await client.stream("large").cursor("behind").commit(2);
+  await client.services.consumers.setGroup({ stream: "large", group: "mail", offset: 14n });
+  firstName = (await backUp(node, intact)).name;
+  await backUp(node, intact);
+});
+
+/** A copy of the place, and the files of each log in it. */
+function copyOfPlace() {
+  const location = newPath();
+  fs.cpSync(intact, location, { recursive: true });
+  const { content } = JSON.parse(fs.readFileSync(path.join(location, "backups", `${firstName}.json`), "utf8"));
+  const piece = (name: string, at: number): string =>
+    path.join(location, content.logs.find((log: { name: string }) => log.name === name).pieces.at(at));
+  return { location, piece };
+}
+
+const offsetsOf = async (client: Tailrace, name: string) =>
+  (await valuesOf(client, name)).map((value) => Number.parseInt(value, 10));
+const append = async (client: Tailrace, name: string) => (await client.stream(name).append(new Uint8Array(1))).offset;
+
+test("--check lists all damage by stream and offsets, and --accept-loss restores the rest", async () => {
+  const { location, piece } = copyOfPlace();
+  flipBit(piece("large", 1));
+  fs.rmSync(piece("small", 0));
+  const lines = [
+    'stream "large": offsets 5 to 7 are damaged. A restore keeps offsets 8 to 14, and loses offsets 0 to 7. The next offset stays 15',
+    'stream "small": offsets up to 0 are damaged. A restore keeps no records, and loses offsets up to 0. The next offset stays 1',
+  ].join("\n");
+  const check = await run("", ["restore", location, "--check"]);
+  assert.deepEqual([check.code, check.stdout], [1, `${lines}\n`]);
+  assert.match(check.stderr, /has 2 damaged files.* --accept-loss/);
+  const rejected = await run("", ["restore", location, newPath()]);
+  assert.deepEqual([rejected.code, /--accept-loss/.test(rejected.stderr)], [1, true], rejected.stderr);
+
+  const copy = await restored(location, "--accept-loss");
+  assert.ok(copy.stdout.startsWith(lines), copy.stdout);
+  assert.deepEqual(await offsetsOf(copy, "large"), [8, 9, 10, 11, 12, 13, 14]);
+  assert.deepEqual([await valuesOf(copy, "small"), await valuesOf(copy, "whole")], [[], ["0:whole"]]);
+  assert.deepEqual([await append(copy, "large"), await append(copy, "small")], [15, 1]);
+  // The restored cluster can be backed up to the same place.
+  await runOk("", ["restore", location, "--check", "--backup", (await backUp(copy, location)).name]);
+});
+
+test("cursors and groups move back to the end of a stream that has lost its end", async () => {
+  const { location, piece } = copyOfPlace();
+  flipBit(piece("large", 1));
+  const copy = await restored(location, "--accept-loss", "--part", "first");
+  assert.match(copy.stdout, /keeps offsets 0 to 4, and loses offsets 5 to 14. New records reuse the offsets from 5 on/);
+  assert.deepEqual(await offsetsOf(copy, "large"), [0, 1, 2, 3, 4]);
+  const cursor = (name: string) => copy.stream("large").cursor(name).get();
+  const { group } = await copy.services.consumers.getGroup({ stream: "large", group: "mail" });
+  assert.deepEqual([await cursor("ahead"), await cursor("behind"), group?.nextOffset], [5, 2, 5n]);
+  assert.equal(await append(copy, "large"), 5);
+});
+
+test("the streams survive the loss of the catalogue and of the cursors", async () => {
+  const { location, piece } = copyOfPlace();
+  for (const name of ["_meta", "_consumers"]) fs.rmSync(piece(name, 0));
+  const copy = await restored(location, "--accept-loss");
+  assert.deepEqual(await namesOf(copy), ["large", "small", "whole"]);
+  assert.deepEqual([(await offsetsOf(copy, "large")).length, await valuesOf(copy, "whole")], [15, ["0:whole"]]);
+  await copy.stream("whole").cursor("new").commit(1);
+  assert.equal(await append(copy, "new"), 0);
+});
+
+test("the next backup replaces what a check has found damaged, which repairs the earlier backups", async () => {
+  const { location, piece } = copyOfPlace();
+  flipBit(piece("large", 0));
+  fs.rmSync(piece("large", 1));
+  fs.appendFileSync(piece("large", 2), "x");
+  for (const name of ["small", "_meta", "_consumers"]) flipBit(piece(name, -1));
+  assert.equal((await run("", ["restore", location, "--check"])).code, 1);
+  await append(connect(node.url), "small");
+  const { replaced, name } = await backUp(node, location);
+  assert.equal(replaced.length, 6);
+  for (const each of [firstName, name]) await runOk("", ["restore", location, "--check", "--backup", each]);
+  assert.equal((await backUp(node, location)).copiedBytes, 0);
+});
+
+test("a backup replaces a damaged copy of the catalogue without a check", async () => {
+  const { location, piece } = copyOfPlace();
+  flipBit(piece("_meta", 0));
+  await backUp(node, location);
+  await runOk("", ["restore", location, "--check"]);
+});
+
+test("intact streams can be chosen from a damaged backup", async () => {
+  const { location, piece } = copyOfPlace();
+  flipBit(piece("large", 0));
+  await runOk("", ["restore", location, "--check", "--exclude", "large"]);
+  const copy = await restored(location, "--streams", "w*");
+  assert.deepEqual([await namesOf(copy), await valuesOf(copy, "whole")], [["whole"], ["0:whole"]]);
+  assert.equal(await append(copy, "large"), 0);
+  assert.equal(await copy.stream("large").cursor("ahead").get(), undefined);
+});

@@ -2,6 +2,7 @@ import { type Command, Option } from "commander";
 import type { BearerToken } from "./bearer-token.ts";
 import { useCredentials } from "./credentials.ts";
 import { CommandError, exitCodes } from "./exit.ts";
+import { notice } from "./notice.ts";
 import { parseFile } from "./options.ts";
 
 /** Adds the flags for certificates and tokens to every command that connects to a node. */
@@ -28,11 +29,23 @@ export function addCredentialFlags(command: Command): void {
       throw new CommandError("--cert and --key belong together: give both.", exitCodes.usage);
     }
     const token = await tokenFor(command);
+    if (token !== undefined && cert !== undefined) warnOfTokenVariable(command);
     if (ca === undefined && cert === undefined && token === undefined) return;
     const { readCertificates } = await import("./connection.ts");
     await readCertificates({ ca, cert, key });
     useCredentials({ ca, cert, key, token });
   });
+}
+
+/** The token is still sent, because a proxy may require a certificate from callers that have a token. */
+function warnOfTokenVariable(command: Command): void {
+  const source = command.getOptionValueSource("tokenFile");
+  if (source === "cli") return;
+  const variable = source === undefined ? "TAILRACE_TOKEN" : "TAILRACE_TOKEN_FILE";
+  const cert = command.getOptionValueSource("cert") === "cli" ? "--cert" : "TAILRACE_CERT";
+  notice(
+    `${variable} is set, so the node identifies you by that token, not by ${cert}. Unset it to use the certificate.`,
+  );
 }
 
 async function tokenFor(command: Command): Promise<BearerToken | undefined> {

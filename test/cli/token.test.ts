@@ -250,3 +250,22 @@ test("blocked administrators get back in with a key set of their own", { timeout
   assert.equal(unblocked.code, 0, unblocked.stderr);
   assert.equal((await show()).code, 0);
 });
+
+test("a command says that a token from a variable takes precedence over the certificate", { timeout }, async () => {
+  const exp = Math.floor(Date.now() / 1000) + 600;
+  const token = await signToken(key, { iss: issuer, aud: "tailrace", sub: "ana", exp });
+  const tokenFile = file("precedence", token);
+  const stderrOf = async (variables: readonly string[], ...args: readonly string[]) =>
+    (await runCli(node.url, ["streams", "ls", "--json", ...args], undefined, withVariables(...variables))).stderr;
+  const [, ca = "", , cert, , certKey] = administrator;
+  const certificate = [`TAILRACE_CERT=${cert}`, `TAILRACE_KEY=${certKey}`];
+  assert.match(
+    await stderrOf([`TAILRACE_TOKEN=${token}`], ...administrator),
+    /TAILRACE_TOKEN is set, .* not by --cert/,
+  );
+  assert.match(
+    await stderrOf([`TAILRACE_TOKEN_FILE=${tokenFile}`, ...certificate], "--ca", ca),
+    /TAILRACE_TOKEN_FILE is set, .* not by TAILRACE_CERT/,
+  );
+  assert.equal(await stderrOf([], ...administrator, "--token-file", tokenFile), "");
+});

@@ -4,7 +4,7 @@
  */
 
 import type { Logger } from "pino";
-import { type JwtSettings, JwtVerifier } from "./access/jwt.ts";
+import { issuerKeysOf, type JwtSettings, JwtVerifier } from "./access/jwt.ts";
 import { diskAdvice } from "./base/disk-advice.ts";
 import { DiskError, NoSpaceError } from "./base/disk-errors.ts";
 import { HintedError } from "./base/hinted-error.ts";
@@ -168,14 +168,17 @@ async function openTokens(settings: JwtSettings, opened: (verifier: JwtVerifier)
     throw new StartError(`Cannot accept tokens: ${error.message}`, "Change the flags that begin with --jwt");
   }
   opened(verifier);
-  if ("url" in settings.keySet) return verifier;
-  const status = await verifier.nextKeySetStatus();
-  const { source, keys, failure } = status;
-  if (keys > 0) return verifier;
-  throw new StartError(
-    `Cannot use the key set ${source} (--jwt-keys): ${failure ?? `it ${withoutKeys(status)}`}`,
-    "Name a file with the public keys of the issuer (JWKS)",
-  );
+  for (const { keySet, issuers } of issuerKeysOf(settings)) {
+    if ("url" in keySet) continue;
+    const status = await verifier.nextKeySetStatus(issuers[0] ?? "");
+    const { source, keys, failure } = status;
+    if (keys > 0) continue;
+    throw new StartError(
+      `Cannot use the key set ${source} (--jwt-keys): ${failure ?? `it ${withoutKeys(status)}`}`,
+      "Name a file with the public keys of the issuer (JWKS)",
+    );
+  }
+  return verifier;
 }
 
 /** Converts a system error about the data folder into a `StartError` with a hint. */

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { createHmac, createPublicKey } from "node:crypto";
 import { after, before, describe, test } from "node:test";
 import fc from "fast-check";
-import { CompactSign, type JWK, type JWTPayload } from "jose";
+import { CompactSign, calculateJwkThumbprint, type JWK, type JWTPayload } from "jose";
 import { encodePart, KeyServer, type SigningKey, signingKey, signToken } from "../../test/support/key-server.ts";
 import { ManualClock } from "../../test/support/manual-clock.ts";
 import { lookupToConnect } from "../host/name-lookup.ts";
@@ -74,8 +74,9 @@ describe("a JWT", () => {
   for (const algorithm of jwtAlgorithms) {
     test(`signed with ${algorithm} is accepted`, async () => {
       await withVerifier(async (verifier) => {
+        const signers = [(await calculateJwkThumbprint(keyFor(algorithm).jwk)).slice(0, 22)];
         assert.deepEqual(await verifier.verify(await signToken(keyFor(algorithm), claims)), {
-          subject: { name: `jwt:${issuer}:marked-subject`, roles: [], isAdministrator: false },
+          subject: { name: `jwt:${issuer}:marked-subject`, roles: [], isAdministrator: false, signers },
           expiresAtMicros: (nowS + 900 + 60) * 1e6,
           statedExpiryMicros: (nowS + 900) * 1e6,
         });
@@ -332,4 +333,68 @@ describe("settings for JWTs", () => {
       });
     });
   }
+});
+
+describe("issuers with their own key sets", () => {
+  const otherIssuer = "https://other.example";
+
+  test("can't sign for each other", async () => {
+    const [otherServer, otherKey] = [await KeyServer.start(), await signingKey("key-ES256")];
+    otherServer.publish(otherKey.jwk);
+    const otherIssuers = [{ issuers: [otherIssuer], keySet: { url: otherServer.url } }];
+    await withVerifier(
+      async (verifier) => {
+        const own = await verifier.verify(await signToken(otherKey, { ...claims, iss: otherIssuer }));
+        assert.equal(own.subject.name, `jwt:${otherIssuer}:${claims.sub}`);
+        await verifier.verify(await signToken(keyFor("ES256"), claims));
+        await assertRejected(verifier, await signToken(otherKey, claims), "bad_signature");
+        const forged = await signToken(keyFor("EdDSA"), { ...claims, iss: otherIssuer });
+        await assertRejected(verifier, forged, "unknown_key");
+      },
+      { otherIssuers },
+    ).finally(() => otherServer.stop());
+  });
+
+  test("don't depend on each other's servers", async () => {
+    const failing = await KeyServer.start();
+    await withVerifier(
+      async (verifier) => {
+        const token = await signToken(keyFor("ES256"), { ...claims, iss: otherIssuer });
+        await assertRejected(verifier, token, "key_set_unavailable");
+        await verifier.verify(await signToken(keyFor("ES256"), claims));
+      },
+      { otherIssuers: [{ issuers: [otherIssuer], keySet: { url: failing.url } }] },
+    ).finally(() => failing.stop());
+  });
+
+  test("may be named only once", async () => {
+    const otherIssuers = [{ issuers: [issuer], keySet: { url: server.url } }];
+    await assert.rejects(
+      withVerifier(async () => {}, { otherIssuers }),
+      /has two key sets/,
+    );
+  });
+});
+
+describe("the claim with the audience", () => {
+  const { aud, ...rest } = claims;
+  const sign = (more: JWTPayload) => signToken(keyFor("ES256"), { ...rest, ...more });
+
+  test("is aud by default, and the error names the setting", async () => {
+    await withVerifier(async (verifier) => {
+      await assertRejected(verifier, await sign({ azp: aud }), "malformed", "--jwt-audience-claim");
+    });
+  });
+
+  test("is the first of the named ones that a token has", async () => {
+    await withVerifier(
+      async (verifier) => {
+        for (const more of [{ aud }, { azp: aud }, { client_id: aud }]) await verifier.verify(await sign(more));
+        await assertRejected(verifier, await sign({ client_id: others.aud }), "wrong_audience", "client_id");
+        await assertRejected(verifier, await sign({ aud: others.aud, azp: aud }), "wrong_audience");
+        await assertRejected(verifier, await sign({}), "malformed");
+      },
+      { audienceClaims: ["aud", "azp", "client_id"] },
+    );
+  });
 });

@@ -1,13 +1,13 @@
 /**
  * Verifies JWTs from an issuer outside the cluster.
- * - The key must be in the configured key set, and the algorithm must be on the allow-list and fit that key. A token's
+ * - The key must be in the key set of the token's issuer, and the algorithm must be on the allow-list and fit that key. A token's
  *   header can only choose among these: keys and URLs in the header (`jwk`, `jku`, `x5u`) are never read.
  * - Verifying a signature takes 0.1 to 5 ms, so verified tokens are cached until they expire or the keys change.
  * @module
  */
 import { hash } from "node:crypto";
 import type { LookupFunction } from "node:net";
-import { decodeProtectedHeader, errors, type JWTClaimVerificationOptions, type JWTPayload, jwtVerify } from "jose";
+import { decodeJwt, decodeProtectedHeader, errors, type JWTPayload, jwtVerify } from "jose";
 import { clockToleranceMicros } from "../base/clock-tolerance.ts";
 import { RecentValues } from "../base/recent-values.ts";
 import type { Clock } from "../host/clock.ts";
@@ -27,14 +27,23 @@ const rolesMax = 256;
 const clockToleranceMaxMs = 600_000;
 /** Maximum number of keys to try when a token has no key id, or when several keys share its key id. */
 const triedKeysMax = 4;
+const fewerClaims = "Configure the issuer to put fewer roles or claims into its tokens";
 
-export interface JwtSettings {
-  /** The key set (JWKS) of the issuers. A URL must be https, or http on this machine. */
+/** A key set, and the issuers that it signs for. */
+export interface IssuerKeys {
+  /** The key set (JWKS). A URL must be https, or http on this machine. */
   readonly keySet: { readonly file: string } | { readonly url: string };
-  /** Accepted values of the claim `iss`. */
+  /** Accepted values of the claim `iss`. Each key of the set can sign for all of them, so they must be one party. */
   readonly issuers: readonly string[];
-  /** Accepted values of the claim `aud`; a token needs one of them. */
+}
+
+export interface JwtSettings extends IssuerKeys {
+  /** Further issuers, with key sets of their own. */
+  readonly otherIssuers?: readonly IssuerKeys[];
+  /** Accepted audiences; a token needs one of them. */
   readonly audiences: readonly string[];
+  /** Names of the claims that may hold the audience. Only the first one that a token has counts. Defaults to `aud`. */
+  readonly audienceClaims?: readonly string[];
   /**
    * Name of the claim that holds the subject's roles, as a list or a space-separated string. Dots select nested fields,
    * as in `realm_access.roles`, unless a top-level claim has that exact name. If this setting is absent, tokens carry
@@ -62,83 +71,140 @@ export interface VerifiedToken {
   readonly statedExpiryMicros: number;
 }
 
+/** A verified token, and the version of its issuer's key set that verified it. */
+interface Cached {
+  readonly verified: VerifiedToken;
+  readonly keySet: KeySet;
+  readonly keys: VerificationKeys;
+}
+
 export class JwtVerifier {
   readonly #algorithms: readonly string[];
-  readonly #claims: JWTClaimVerificationOptions;
+  readonly #audiences: readonly string[];
+  readonly #audienceClaims: readonly string[];
   readonly #clockToleranceS: number;
   readonly #rolesClaim: string | undefined;
   readonly #clock: Clock;
-  readonly #keySet: KeySet;
-  /** A cache of verified tokens for each version of the key set. Keyed by hash, so that no token stays in memory. */
-  readonly #caches = new WeakMap<VerificationKeys, RecentValues<VerifiedToken>>();
+  readonly #keySets: readonly { readonly keySet: KeySet; readonly issuers: readonly string[] }[];
+  /** Keyed by hash, so that no token stays in memory. */
+  readonly #cache = new RecentValues<Cached>(cacheMax);
+  /** Caches `#keySetOf`, because open calls are checked again and again. */
+  readonly #bySubject = new WeakMap<Subject, KeySet>();
+  readonly #listeners = new Set<() => void>();
 
   /**
-   * Starts reading the key set. The caller must call `close`.
-   * @throws {RangeError} if a setting is invalid. An unreadable key set doesn't throw: see `keySetStatus`.
+   * Starts reading the key sets. The caller must call `close`.
+   * @throws {RangeError} if a setting is invalid. An unreadable key set doesn't throw: see `keySetStatuses`.
    */
   constructor(settings: JwtSettings, { clock, lookup }: JwtDependencies) {
     checkSettings(settings);
-    const { keySet, algorithms = jwtAlgorithms, clockToleranceMs = clockToleranceMicros / 1000 } = settings;
-    const source = "url" in keySet ? urlSource(parseKeySetUrl(keySet.url), lookup) : fileSource(keySet.file);
+    const { algorithms = jwtAlgorithms, clockToleranceMs = clockToleranceMicros / 1000 } = settings;
+    // Check all URLs before the first read starts.
+    const sources = issuerKeysOf(settings).map(({ keySet, issuers }) => {
+      const source = "url" in keySet ? urlSource(parseKeySetUrl(keySet.url), lookup) : fileSource(keySet.file);
+      return { source, issuers: [...issuers] };
+    });
     this.#algorithms = [...algorithms];
     this.#clockToleranceS = clockToleranceMs / 1000;
-    this.#claims = {
-      issuer: [...settings.issuers],
-      audience: [...settings.audiences],
-      requiredClaims: ["iss", "aud", "exp", "sub"],
-      clockTolerance: this.#clockToleranceS,
-    };
+    this.#audiences = [...settings.audiences];
+    this.#audienceClaims = [...(settings.audienceClaims ?? ["aud"])];
     this.#rolesClaim = settings.rolesClaim;
     this.#clock = clock;
-    this.#keySet = new KeySet(source, algorithms, clock);
+    const changed = () => {
+      for (const listener of this.#listeners) listener();
+    };
+    this.#keySets = sources.map(({ source, issuers }) => ({
+      keySet: new KeySet(source, algorithms, clock, changed),
+      issuers,
+    }));
   }
 
-  /** For logs and metrics. It must not be shown to unauthenticated callers. */
-  get keySetStatus(): KeySetStatus {
-    return this.#keySet.status;
+  /** For logs and metrics. They must not be shown to unauthenticated callers. */
+  get keySetStatuses(): readonly (KeySetStatus & Pick<IssuerKeys, "issuers">)[] {
+    return this.#keySets.map(({ keySet, issuers }) => ({ ...keySet.status, issuers }));
   }
 
-  /** Waits for any read of the key set that is in progress, such as the initial one, then returns the status. */
-  nextKeySetStatus(): Promise<KeySetStatus> {
-    return this.#keySet.nextStatus();
+  /** Waits for any read of an issuer's key set that is in progress, such as the initial one, then returns the status. */
+  async nextKeySetStatus(issuer: string): Promise<KeySetStatus> {
+    return await this.#keySetFor(issuer).nextStatus();
+  }
+
+  /** Calls `listener` after the keys of any issuer have changed, or have become too old. */
+  onChange(listener: () => void): void {
+    this.#listeners.add(listener);
   }
 
   /** @throws {TokenError} */
   async verify(token: string): Promise<VerifiedToken> {
     if (token.length > tokenMaxLength) {
-      throw malformed(`is longer than the limit token_max_length of ${tokenMaxLength}`);
+      throw malformed(`is longer than the limit token_max_length of ${tokenMaxLength}`, fewerClaims);
     }
-    const keys = await this.#keySet.current();
     const digest = hash("sha256", token, "base64url");
-    const cached = this.#cacheOf(keys).get(digest);
-    if (cached !== undefined && cached.expiresAtMicros > this.#clock.nowMicros()) return cached;
+    const cached = this.#cache.get(digest);
+    const isCurrent = cached !== undefined && cached.keys === cached.keySet.usable;
+    if (isCurrent && cached.verified.expiresAtMicros > this.#clock.nowMicros()) return cached.verified;
     const header = this.#readHeader(token);
+    // The claim is not verified yet, but only a key of the issuer that it names can verify the token.
+    const keySet = this.#keySetFor(claimedIssuer(token));
+    const keys = await keySet.current();
     const verifyWith = async (version: VerificationKeys) => {
       const verified = await this.#check(token, header, version);
-      this.#cacheOf(version).set(digest, verified);
+      this.#cache.set(digest, { verified, keySet, keys: version });
       return verified;
     };
     try {
       return await verifyWith(keys);
     } catch (error) {
       if (!isKeyError(error)) throw error;
-      const newer = await this.#keySet.newerThan(keys);
+      const newer = await keySet.newerThan(keys);
       if (newer !== undefined) return await verifyWith(newer);
       // The key set can't be read now, and the issuer may have a new key. So ask the caller to try again later.
-      if (error.reason === "unknown_key" && this.#keySet.status.failure !== undefined) throw unavailable();
+      if (error.reason === "unknown_key" && keySet.status.failure !== undefined) throw unavailable();
       throw error;
     }
   }
 
-  /** Stops refreshing the key set. */
-  close(): void {
-    this.#keySet.close();
+  /** Whether the key that signed a subject's token is in its issuer's key set. `unknown` without a current set. */
+  trustIn(subject: Subject): "trusted" | "withdrawn" | "unknown" {
+    const keySet = this.#keySetOf(subject);
+    if (keySet === undefined) return "withdrawn";
+    const keys = keySet.usable?.keys;
+    if (keys?.some(({ fingerprint }) => subject.signers?.includes(fingerprint))) return "trusted";
+    return keys === undefined || keySet.status.failure !== undefined ? "unknown" : "withdrawn";
   }
 
-  #cacheOf(keys: VerificationKeys): RecentValues<VerifiedToken> {
-    const cache = this.#caches.get(keys) ?? new RecentValues<VerifiedToken>(cacheMax);
-    this.#caches.set(keys, cache);
-    return cache;
+  /** Reads the key set of a subject's issuer again, as for a token with an unknown key. Never rejects. */
+  async reloadKeysOf(subject: Subject): Promise<void> {
+    const keySet = this.#keySetOf(subject);
+    await keySet
+      ?.current()
+      .then((keys) => keySet.newerThan(keys))
+      .catch(() => {});
+  }
+
+  /** Stops refreshing the key sets. */
+  close(): void {
+    for (const { keySet } of this.#keySets) keySet.close();
+  }
+
+  /** @throws {TokenError} */
+  #keySetFor(issuer: string): KeySet {
+    const found = this.#keySets.find(({ issuers }) => issuers.includes(issuer));
+    if (found !== undefined) return found.keySet;
+    throw new TokenError(
+      "wrong_issuer",
+      'the token is from an issuer that this node does not accept (claim "iss")',
+      "Get a token from an issuer that the node lists in --jwt-issuers or --jwt-issuer-keys. A slash at the end counts",
+    );
+  }
+
+  #keySetOf(subject: Subject): KeySet | undefined {
+    const known = this.#bySubject.get(subject);
+    if (known !== undefined) return known;
+    const isIssuer = (issuer: string) => subject.name.startsWith(`jwt:${issuer}:`);
+    const keySet = this.#keySets.find(({ issuers }) => issuers.some(isIssuer))?.keySet;
+    if (keySet !== undefined) this.#bySubject.set(subject, keySet);
+    return keySet;
   }
 
   /**
@@ -166,18 +232,26 @@ export class JwtVerifier {
     const { algorithm, keyId } = header;
     const candidates = keys
       .filter(({ id }) => keyId === undefined || keyId === id)
-      .flatMap(({ byAlgorithm }) => byAlgorithm.get(algorithm) ?? [])
+      .flatMap(({ byAlgorithm, fingerprint }) => {
+        const key = byAlgorithm.get(algorithm);
+        return key === undefined ? [] : [{ key, fingerprint }];
+      })
       .slice(0, triedKeysMax);
     let failure = new TokenError(
       "unknown_key",
       "the node's key set has no key that matches the token's key id and algorithm",
       "Get a new token from the issuer",
     );
-    for (const key of candidates) {
+    for (const { key, fingerprint } of candidates) {
       try {
-        const currentDate = new Date(this.#clock.nowMicros() / 1000);
-        const { payload } = await jwtVerify(token, key, { ...this.#claims, algorithms: [algorithm], currentDate });
-        return this.#toVerified(payload);
+        const { payload } = await jwtVerify(token, key, {
+          algorithms: [algorithm],
+          requiredClaims: ["exp", "sub"],
+          clockTolerance: this.#clockToleranceS,
+          currentDate: new Date(this.#clock.nowMicros() / 1000),
+        });
+        this.#checkAudience(payload);
+        return this.#toVerified(payload, fingerprint);
       } catch (error) {
         if (!(error instanceof errors.JWSSignatureVerificationFailed)) throw toTokenError(error);
         failure = new TokenError(
@@ -190,7 +264,19 @@ export class JwtVerifier {
     throw failure;
   }
 
-  #toVerified(payload: JWTPayload): VerifiedToken {
+  #checkAudience(payload: JWTPayload): void {
+    const claim = this.#audienceClaims.find((name) => readClaim(payload, name) !== undefined);
+    if (claim === undefined) {
+      const todo = "If the issuer names the audience in another claim, start the node with --jwt-audience-claim";
+      throw malformed(`has no claim "${this.#audienceClaims.join('" or "')}"`, todo);
+    }
+    const named = [readClaim(payload, claim)].flat();
+    if (this.#audiences.some((audience) => named.includes(audience))) return;
+    const why = `the token is for another audience (claim "${claim}")`;
+    throw new TokenError("wrong_audience", why, "Ask the issuer for a token for this cluster");
+  }
+
+  #toVerified(payload: JWTPayload, signer: string): VerifiedToken {
     const { iss, sub, exp = 0 } = payload;
     if (!isName(sub) || sub.length > subjectMaxLength) {
       throw malformed(`has a claim "sub" that is not a string of 1 to ${subjectMaxLength} printable characters`);
@@ -198,9 +284,36 @@ export class JwtVerifier {
     const roles = this.#rolesClaim === undefined ? [] : readRoles(payload, this.#rolesClaim);
     // Round up to agree with `jwtVerify`, which compares whole seconds.
     const expiresAtMicros = toMicros(Math.ceil(exp + this.#clockToleranceS));
-    const subject = { name: `jwt:${iss}:${sub}`, roles, isAdministrator: false };
+    const subject = { name: `jwt:${iss}:${sub}`, roles, isAdministrator: false, signers: [signer] };
     return { subject, expiresAtMicros, statedExpiryMicros: toMicros(exp) };
   }
+}
+
+/** All key sets of the settings, with their issuers. */
+export function issuerKeysOf({ keySet, issuers, otherIssuers = [] }: JwtSettings): readonly IssuerKeys[] {
+  return [{ keySet, issuers }, ...otherIssuers];
+}
+
+/** Whether the claim `exp` of a token, or of a header that ends with one, is in the past. Verifies nothing. */
+export function claimsToHaveExpired(token: string, clock: Clock): boolean {
+  if (token.length > tokenMaxLength) return false;
+  try {
+    const { exp = Number.POSITIVE_INFINITY } = decodeJwt(token);
+    return exp * 1e6 <= clock.nowMicros();
+  } catch {
+    return false;
+  }
+}
+
+function claimedIssuer(token: string): string {
+  let iss: unknown;
+  try {
+    ({ iss } = decodeJwt(token));
+  } catch (error) {
+    throw toTokenError(error);
+  }
+  if (iss === undefined) throw malformed('has no claim "iss"');
+  return typeof iss === "string" ? iss : "";
 }
 
 /** The result is clamped to a safe integer, because an issuer may put any number in a claim. */
@@ -218,8 +331,18 @@ function isKeyError(error: unknown): error is TokenError {
   return error instanceof TokenError && (error.reason === "unknown_key" || error.reason === "bad_signature");
 }
 
-function checkSettings({ issuers, audiences, algorithms, clockToleranceMs = 0 }: JwtSettings): void {
-  if (issuers.length === 0 || !issuers.every(isName)) throw new RangeError("Name at least one issuer of tokens");
+function checkSettings(settings: JwtSettings): void {
+  const { audiences, audienceClaims, algorithms, clockToleranceMs = 0 } = settings;
+  const issuersOfSets = issuerKeysOf(settings).map(({ issuers }) => [...new Set(issuers)]);
+  const issuers = issuersOfSets.flat();
+  if (issuersOfSets.some(({ length }) => length === 0) || !issuers.every(isName)) {
+    throw new RangeError("Name at least one issuer of tokens");
+  }
+  const twice = issuers.find((issuer, at) => issuers.indexOf(issuer) < at);
+  if (twice !== undefined) throw new RangeError(`The issuer "${twice}" has two key sets: name it only once`);
+  if (audienceClaims?.length === 0 || audienceClaims?.every(isName) === false) {
+    throw new RangeError("Name at least one claim that holds the audience");
+  }
   if (audiences.length === 0 || !audiences.every(isName)) throw new RangeError("Name at least one audience of tokens");
   for (const issuer of issuers) {
     // Subject names have the form `jwt:ISSUER:SUB`, so an issuer "a" could forge the subjects of an issuer "a:b".
@@ -247,7 +370,7 @@ function readRoles(payload: JWTPayload, claim: string): readonly string[] {
     throw malformed(`has a claim "${claim}" that is neither a string nor a list of strings`);
   }
   if (roles.length > rolesMax)
-    throw malformed(`has more roles in its claim "${claim}" than the limit roles_max of ${rolesMax}`);
+    throw malformed(`has more roles in its claim "${claim}" than the limit roles_max of ${rolesMax}`, fewerClaims);
   return roles;
 }
 
@@ -278,31 +401,15 @@ function toTokenError(error: unknown): unknown {
 function claimError({ claim, reason }: errors.JWTClaimValidationFailed): TokenError {
   if (reason === "missing") return malformed(`has no claim "${claim}"`);
   if (reason !== "check_failed") return malformed(`has a claim "${claim}" of the wrong type`);
-  switch (claim) {
-    case "nbf":
-      return new TokenError(
-        "not_yet_valid",
-        'the token is not valid yet (claim "nbf")',
-        "Wait. If the token was just issued, check the clocks of the issuer and the node",
-      );
-    case "aud":
-      return new TokenError(
-        "wrong_audience",
-        'the token is for another audience (claim "aud")',
-        "Ask the issuer for a token for this cluster",
-      );
-    case "iss":
-      return new TokenError(
-        "wrong_issuer",
-        'the token is from an issuer that this node does not accept (claim "iss")',
-        "Get a token from an issuer that the node lists in --jwt-issuers",
-      );
-    default:
-      return malformed(`has an invalid claim "${claim}"`);
-  }
+  if (claim !== "nbf") return malformed(`has an invalid claim "${claim}"`);
+  return new TokenError(
+    "not_yet_valid",
+    'the token is not valid yet (claim "nbf")',
+    "Wait. If the token was just issued, check the clocks of the issuer and the node",
+  );
 }
 
 /** @param why The rest of a sentence that begins with "the token". */
-function malformed(why: string): TokenError {
-  return new TokenError("malformed", `the token ${why}`, "Get a new token from the issuer");
+function malformed(why: string, todo = "Get a new token from the issuer"): TokenError {
+  return new TokenError("malformed", `the token ${why}`, todo);
 }

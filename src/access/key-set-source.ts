@@ -9,6 +9,8 @@ import type { LookupFunction } from "node:net";
 import { joinBytes } from "../base/bytes.ts";
 import { isLoopback } from "../base/loopback.ts";
 import { decodeText } from "../base/text-file.ts";
+import { errorCodeOf } from "../base/thrown.ts";
+import { version } from "../base/version.ts";
 
 export const keySetMaxBytes = 256 << 10;
 const redirectsMax = 3;
@@ -99,10 +101,19 @@ async function fetchText(url: URL, lookup: LookupFunction, signal: AbortSignal):
 /** Avoids `fetch`: on Bun and Deno it sends plain HTTP through the environment's proxy, even to loopback. */
 function get(url: URL, lookup: LookupFunction, signal: AbortSignal): Promise<http.IncomingMessage> {
   const client = url.protocol === "https:" ? https : http;
-  const headers = { accept: "application/jwk-set+json, application/json" };
+  // Common firewall rules reject requests without a user agent.
+  const headers = { accept: "application/jwk-set+json, application/json", "user-agent": `tailrace/${version}` };
   return new Promise((resolve, reject) => {
-    client.get(url, { agent: false, headers, lookup, signal }, resolve).on("error", reject);
+    client
+      .get(url, { agent: false, headers, lookup, signal }, resolve)
+      .on("error", (error) => reject(explained(error)));
   });
+}
+
+function explained(error: Error): Error {
+  if (!/SELF_SIGNED|UNABLE_TO_(GET_ISSUER|VERIFY_LEAF)/.test(errorCodeOf(error))) return error;
+  const todo = "If a private authority issued it, start the node with NODE_EXTRA_CA_CERTS set to that authority's file";
+  return new Error(`the server's certificate is not trusted (${errorCodeOf(error)}). ${todo}`, { cause: error });
 }
 
 /** Reads the source into a string. Throws if the source exceeds `keySetMaxBytes`. */

@@ -3,7 +3,14 @@ import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
 import { afterEach, before, beforeEach, describe, test } from "node:test";
-import { KeyServer, keySetText, type SigningKey, signingKey, signToken } from "../../test/support/key-server.ts";
+import {
+  encodePart,
+  KeyServer,
+  keySetText,
+  type SigningKey,
+  signingKey,
+  signToken,
+} from "../../test/support/key-server.ts";
 import { ManualClock } from "../../test/support/manual-clock.ts";
 import { until } from "../../test/support/until.ts";
 import { lookupToConnect } from "../host/name-lookup.ts";
@@ -57,14 +64,14 @@ async function outcomeOf(verifier: JwtVerifier, token: string): Promise<string> 
 
 /** Resolves when the verifier has failed to read its key set. */
 async function failureOf(verifier: JwtVerifier): Promise<string> {
-  await until(() => verifier.keySetStatus.failure !== undefined);
-  return verifier.keySetStatus.failure ?? "";
+  await until(() => verifier.keySetStatuses[0]?.failure !== undefined);
+  return verifier.keySetStatuses[0]?.failure ?? "";
 }
 
 /** Returns a token with an unknown key id. It needs no valid signature, because signatures are checked last. */
 function inventToken(number: number): string {
   const header = { alg: "ES256", kid: `invented-${number}` };
-  return `${Buffer.from(JSON.stringify(header)).toString("base64url")}.e30.AAAA`;
+  return `${encodePart(header)}.${encodePart(claims)}.AAAA`;
 }
 
 /** C101: guards against rejecting rotated keys for a long time, and against a storm of fetches for unknown keys. */
@@ -167,11 +174,11 @@ describe("the key set of a URL (C101)", () => {
     const token = await signToken(first, claims);
     assert.equal(await outcomeOf(verifier, token), "key_set_unavailable");
     assert.notEqual(await failureOf(verifier), "");
-    assert.doesNotMatch(JSON.stringify(verifier.keySetStatus), /marked-secret/);
+    assert.doesNotMatch(JSON.stringify(verifier.keySetStatuses), /marked-secret/);
     server.publish(first.jwk);
     await clock.pass(retryIntervalMs);
     await until(async () => (await outcomeOf(verifier, token)) === "accepted");
-    assert.equal(verifier.keySetStatus.failure, undefined);
+    assert.equal(verifier.keySetStatuses[0]?.failure, undefined);
   });
 });
 
@@ -323,7 +330,14 @@ describe("the key set of a file", () => {
     assert.match(await failureOf(verifier), /not JSON/);
     fs.rmSync(file);
     await clock.pass(retryIntervalMs);
-    await until(() => /ENOENT/.test(verifier.keySetStatus.failure ?? ""));
+    await until(() => /ENOENT/.test(verifier.keySetStatuses[0]?.failure ?? ""));
     assert.equal(await verifier.verify(token), verified);
   });
+});
+
+test("a request for a key set names its user agent", async () => {
+  const { answer } = server;
+  server.answer = (request, response) =>
+    request.headers["user-agent"]?.startsWith("tailrace/") ? answer(request, response) : response.writeHead(403).end();
+  assert.equal(await outcomeOf(verifierOf(), await signToken(first, claims)), "accepted");
 });

@@ -40,6 +40,9 @@ export class KeySet {
   readonly #source: KeySetSource;
   readonly #algorithms: readonly JwtAlgorithm[];
   readonly #clock: Clock;
+  readonly #onChange: () => void;
+  /** The usable keys when `#onChange` was last called. */
+  #reported: VerificationKeys | undefined;
   #text: string | undefined;
   #keys: VerificationKeys | undefined;
   #readAtMs = 0;
@@ -53,7 +56,9 @@ export class KeySet {
   #waiting = 0;
   #isClosed = false;
 
-  constructor(source: KeySetSource, algorithms: readonly JwtAlgorithm[], clock: Clock) {
+  /** @param onChange Called after a read, if `usable` has changed. */
+  constructor(source: KeySetSource, algorithms: readonly JwtAlgorithm[], clock: Clock, onChange: () => void) {
+    this.#onChange = onChange;
     this.#source = source;
     this.#algorithms = algorithms;
     this.#clock = clock;
@@ -68,7 +73,7 @@ export class KeySet {
       hasPrivateKeys: this.#keys?.hasPrivateKeys ?? false,
       failure: this.#failure,
       failures: this.#failures,
-      isUsable: this.#usable !== undefined,
+      isUsable: this.usable !== undefined,
     };
   }
 
@@ -78,7 +83,8 @@ export class KeySet {
     return this.status;
   }
 
-  get #usable(): VerificationKeys | undefined {
+  /** The current keys, if they are known and not too old. */
+  get usable(): VerificationKeys | undefined {
     const ageMs = this.#clock.monotonicMs() - this.#readAtMs;
     return ageMs > this.#source.knownKeysMaxMs ? undefined : this.#keys;
   }
@@ -89,7 +95,7 @@ export class KeySet {
    */
   async current(): Promise<VerificationKeys> {
     if (this.#keys === undefined) await this.#wait();
-    const keys = this.#usable;
+    const keys = this.usable;
     if (keys === undefined) throw unavailable();
     return keys;
   }
@@ -140,6 +146,9 @@ export class KeySet {
       if (this.#isClosed) return;
       const delayMs = failure === undefined ? this.#source.intervalMs : retryIntervalMs;
       this.#nextRead = this.#clock.after(delayMs, () => this.#startRead());
+      if (this.usable === this.#reported) return;
+      this.#reported = this.usable;
+      this.#onChange();
     });
   }
 

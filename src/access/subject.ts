@@ -16,6 +16,11 @@ export interface Subject {
   readonly isAdministrator: boolean;
   /** The certificate's serial number, as `serialNumberOf()` returns it. Absent for other credentials. */
   readonly serialNumber?: string;
+  /**
+   * Fingerprints of the keys that vouch for the credential: the key of a JWT, or those of a certificate's issuers. The
+   * credential counts while any of them is trusted. Absent for other credentials, and if they were not recorded.
+   */
+  readonly signers?: readonly string[];
   /** The limits of an access token. Absent for other credentials. */
   readonly limits?: SubjectLimits;
   /**
@@ -37,6 +42,10 @@ export const anonymous: Subject = { name: "anonymous", roles: [], isAdministrato
 
 /** The subject of requests that a node makes for itself. No credential yields it, and no policy blocks it. */
 export const nodeItself: Subject = { name: "node", roles: [], isAdministrator: true };
+
+export function isFromJwt({ name }: Pick<Subject, "name">): boolean {
+  return name.startsWith("jwt:");
+}
 
 /**
  * The name under which a subject's requests are counted for per-client quotas. An access token counts under its

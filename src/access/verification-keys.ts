@@ -2,7 +2,7 @@
  * The keys of a key set (JWKS, RFC 7517) that can check signatures.
  * @module
  */
-import { type CryptoKey, importJWK, type JWK } from "jose";
+import { type CryptoKey, calculateJwkThumbprint, importJWK, type JWK } from "jose";
 
 /**
  * An asymmetric signature algorithm. HMAC is excluded: otherwise an attacker could sign a token with the text of a
@@ -34,6 +34,8 @@ const rsaMinBits = 2048;
 export interface VerificationKey {
   /** The `kid` of the key. */
   readonly id: string | undefined;
+  /** Identifies the key itself, because an issuer may reuse a `kid`. See `TokenCreator.signers` in storage.proto. */
+  readonly fingerprint: string;
   /**
    * The imported key, once for each algorithm that is permitted by the key's type, its `alg` field and the allow-list.
    */
@@ -103,7 +105,9 @@ async function importKey(member: unknown, allowed: readonly JwtAlgorithm[]): Pro
     if (bitsOf(key) < rsaMinBits) return `it is an RSA key of less than ${rsaMinBits} bits`;
     byAlgorithm.set(algorithm, key);
   }
-  return { id: jwk.kid, byAlgorithm };
+  const thumbprint = await calculateJwkThumbprint(jwk).catch(() => undefined);
+  if (thumbprint === undefined) return "it is malformed";
+  return { id: jwk.kid, fingerprint: thumbprint.slice(0, 22), byAlgorithm };
 }
 
 function fits(jwk: JWK, algorithm: JwtAlgorithm): boolean {

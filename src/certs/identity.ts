@@ -32,6 +32,45 @@ export function speaksFor(certified: string, node: string): boolean {
   return certified === anyNode || certified === node;
 }
 
+/** The names in a certificate, as `namesIn()` returns them. */
+interface Names {
+  readonly commonName: string;
+  readonly whyUnclear?: string;
+  readonly alternativeNames: readonly string[];
+}
+
+/** The subject under which the access policy knows the holder of a client certificate. */
+export function subjectNameOf(names: Names): string {
+  return `cert:${nameOf(names)}`;
+}
+
+/** Why a certificate can't identify a client. Undefined if it can. */
+export function whyNoClient(names: Names): string | undefined {
+  const uris = urisIn(names.alternativeNames);
+  if (nodeIdsIn(uris).length > 0) return "the certificate is a peer certificate, which is valid only between nodes";
+  if (names.whyUnclear !== undefined) return `the certificate ${names.whyUnclear}`;
+  if (nameOf(names) !== "" || rolesIn(uris).length > 0) return undefined;
+  return "the certificate has neither a name nor a role: it needs a common name, a URI, a host name or an email address";
+}
+
+/** Kinds of alternative names that can identify a caller, in order of preference. */
+const namingKinds = ["URI:", "DNS:", "email:"];
+
+/**
+ * Returns the common name, or else the first alternative name with its prefix, such as
+ * `URI:spiffe://example.org/billing`. A common name that begins with such a prefix is ignored: not all authorities
+ * validate common names, so an attacker could use one to impersonate the holder of that alternative name.
+ */
+function nameOf({ commonName, alternativeNames }: Names): string {
+  if (commonName !== "" && !namingKinds.some((kind) => commonName.startsWith(kind))) return commonName;
+  const names = alternativeNames.filter((name) => !name.startsWith("URI:tailrace:"));
+  return namingKinds.flatMap((kind) => names.find((name) => name.startsWith(kind)) ?? [])[0] ?? "";
+}
+
+export function urisIn(alternativeNames: readonly string[]): readonly string[] {
+  return namesAfter("URI:", alternativeNames);
+}
+
 export function rolesIn(uris: readonly string[]): readonly string[] {
   return namesAfter(rolePrefix, uris).filter(isRoleName);
 }

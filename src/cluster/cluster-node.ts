@@ -24,7 +24,7 @@ import { nodeDisk } from "../host/node-disk.ts";
 import { systemRandom } from "../host/random.ts";
 import type { TlsFiles } from "../host/tls-files.ts";
 import type { Exchange } from "../http/exchange.ts";
-import { Http2Client, type SecuredConnection } from "../http/http2-client.ts";
+import { Http2Client } from "../http/http2-client.ts";
 import { loadId } from "../log/folder-id.ts";
 import type { DataFolder } from "../log/types.ts";
 import { advertisedAddress } from "../membership/advertised-address.ts";
@@ -46,6 +46,7 @@ import type { Caller } from "../server/auth/caller.ts";
 import { clusterAt } from "../server/forward/cluster-changes.ts";
 import { ClusterStreams } from "../server/forward/cluster-streams.ts";
 import { type ClusterMetrics, registerClusterMetrics } from "../server/metrics/cluster-metrics.ts";
+import { CertificateWatch } from "../server/peer/certificate-watch.ts";
 import { askCopies, askDisk, type NodeCopies } from "../server/peer/copies.ts";
 import { Forward } from "../server/peer/forward.ts";
 import { askHealth, askWhetherReads } from "../server/peer/health.ts";
@@ -53,7 +54,7 @@ import { askLatestCallers } from "../server/peer/latest-callers.ts";
 import { MemberNetwork } from "../server/peer/member-network.ts";
 import { checkPeerServer, type ExpectedServer, whyNotOwn } from "../server/peer/peer-certificate.ts";
 import { PeerNetwork } from "../server/peer/peer-network.ts";
-import { blockedCallsMaxMs, createPeerPort, type PeerPort, type PeerPortOptions } from "../server/peer/peer-port.ts";
+import { createPeerPort, type PeerPort, type PeerPortOptions } from "../server/peer/peer-port.ts";
 import { Transports } from "../server/peer/transports.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
@@ -132,8 +133,8 @@ export class ClusterNode {
   /** The node id, once the data folder is open. */
   #node: NodeId | undefined;
   readonly #throttledLog: ThrottledLog;
-  /** Open connections to other nodes, if they use TLS. */
-  readonly #outgoingTls = new Set<SecuredConnection>();
+  /** Undefined without TLS. */
+  readonly #certificates: CertificateWatch | undefined;
   readonly #transports: Transports;
   readonly #net: MemberNetwork;
   #isClosed = false;
@@ -152,8 +153,9 @@ export class ClusterNode {
   #failure: Error | undefined;
 
   private constructor(options: ClusterNodeOptions) {
-    const { logger } = options;
+    const { logger, tls, isBlocked } = options;
     this.#options = options;
+    this.#certificates = tls && new CertificateWatch({ files: tls.files, isBlocked, clock: systemClock });
     this.#throttledLog = new ThrottledLog(logger, systemClock);
     this.#watch = new ReplicationWatch({
       missedAfterMs: missedAfterHeartbeats * lanSettings.heartbeatMs,
@@ -169,7 +171,7 @@ export class ClusterNode {
       throttledLog: this.#throttledLog,
       clock: systemClock,
       logger,
-      tls: options.tls,
+      tls: tls && { ...tls, connections: this.#certificates?.connections },
       isBlocked: options.isBlocked,
       latestCallers: options.latestCallers,
       members: () => this.#membership,
@@ -195,7 +197,7 @@ export class ClusterNode {
       tls: {
         ...tls,
         checkServer: (host, certificate) => checkPeerServer(host, certificate, { isBlocked, ...expected }),
-        connections: this.#outgoingTls,
+        connections: this.#certificates?.connections,
       },
     });
   }
@@ -205,6 +207,7 @@ export class ClusterNode {
     const node = new ClusterNode(options);
     const { peerListen, advertisePeer } = options.cluster;
     const { port } = await node.#port.listen(peerListen);
+    node.#certificates?.start();
     node.#peerAddress = advertisePeer ?? advertisedAddress(peerListen.host, port, machineAddresses());
     options.logger.info({ peerAddress: node.#peerAddress }, `Other nodes reach this node at ${node.#peerAddress}`);
     return node;
@@ -490,10 +493,15 @@ export class ClusterNode {
 
   /** Closes the connections to and from nodes that the changed access policy blocks. */
   endBlocked(): void {
-    this.#port.endBlocked();
-    const { isBlocked } = this.#options;
-    for (const { certificate, close } of [...this.#outgoingTls]) {
-      if (checkPeerServer("", certificate, { isBlocked }) !== undefined) close(blockedCallsMaxMs);
+    const certificates = this.#certificates;
+    if (certificates === undefined) return;
+    certificates.check();
+    // A node of an earlier release keeps the connections that it made before its certificate was renewed.
+    for (const { id } of (this.#membership?.members() ?? []).filter((member) => !member.isSelf && mayBeUp(member))) {
+      void this.#askHealth(id).then((health) => {
+        const serialNumber = health?.peerSerialNumber;
+        if (serialNumber !== undefined && this.#options.isBlocked(serialNumber)) certificates.closeAllWith(id);
+      });
     }
   }
 
@@ -562,6 +570,7 @@ export class ClusterNode {
     this.#joined?.network.close();
     this.#forward?.close();
     this.#transports.close();
+    this.#certificates?.stop();
     await this.#port.close(Math.max(endMs - systemClock.monotonicMs(), 0));
   }
 

@@ -97,6 +97,10 @@ describe("reads common kinds of files", () => {
     await tlsTakes(keys);
   });
 
+  test("an intermediate authority without its root", async () => {
+    assert.equal(await readAuthorities(file("intermediate.crt", intermediate)), intermediate);
+  });
+
   test("a self-signed certificate without extended key usage", async () => {
     const own = await makeSelfSigned();
     const [cert, key] = [file("self.crt", own.certificate), file("self.key", own.key)];
@@ -139,11 +143,6 @@ describe("says which file it can't use, and what to do", () => {
       name: "a server certificate used as an authority",
       files: () => ({ ca: server.cert }),
       says: /^\S+server\.crt has a leaf certificate, but no certificate of an authority \| .*ca\.crt/,
-    },
-    {
-      name: "an intermediate authority alone",
-      files: () => ({ ca: file("intermediate.crt", intermediate) }),
-      says: /^\S+intermediate\.crt has an intermediate authority, but not the root .* \| Add .* root/,
     },
     {
       name: "the key of another certificate",

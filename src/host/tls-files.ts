@@ -262,13 +262,7 @@ export async function readAuthorities(path: string): Promise<string> {
   const text = certificatesIn(await readText(path), path);
   const certificates = blocksIn(text).map((block) => new X509Certificate(block));
   // A self-signed certificate is its own authority.
-  if (certificates.some((certificate) => certificate.checkIssued(certificate))) return text;
-  if (certificates.some(({ ca }) => ca)) {
-    throw new TlsFileError(
-      `${path} has an intermediate authority, but not the root authority above it`,
-      "Add the certificate of the root authority to the file",
-    );
-  }
+  if (certificates.some((certificate) => certificate.ca || certificate.checkIssued(certificate))) return text;
   throw new TlsFileError(
     `${path} has a leaf certificate, but no certificate of an authority`,
     'Use the file of its issuer, such as the ca.crt from "tailrace certs init"',

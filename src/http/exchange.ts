@@ -8,6 +8,8 @@
 import type { ClientUsage } from "../base/client-usage.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { TrustedProxies } from "../host/trusted-proxies.ts";
+import type { Chain } from "./authorities.ts";
+import type { CertificateNames } from "./certificate-names.ts";
 import { ErrorCode } from "./http2/errors.ts";
 
 /** Names are in lower case, and include the pseudo-headers of HTTP/2. */
@@ -48,16 +50,12 @@ export const resetCodes: Readonly<Record<ResetReason, number>> = {
 export const aheadMaxBytes = 256 << 10;
 
 /** A certificate that the client presented in the TLS handshake. */
-export interface ClientCertificate {
-  readonly commonName: string;
-  /** Such as `DNS:example.org` or `URI:tailrace://node/n1`. */
-  readonly alternativeNames: readonly string[];
+export interface ClientCertificate extends CertificateNames, Chain {
   /** Hexadecimal. */
   readonly serialNumber: string;
-  readonly expiresMs: number;
   /**
-   * Why the certificate must not be trusted. Undefined if it is valid and was issued by an authority that the port
-   * trusts.
+   * Why the certificate must not be trusted. Undefined if, during the handshake, it was valid and came from an
+   * authority that the port trusted.
    */
   readonly problem: string | undefined;
 }

@@ -12,14 +12,9 @@ import { NotReachedError, wasNotProcessed } from "../base/http2-errors.ts";
 import { systemClock } from "../host/clock.ts";
 import { TlsFiles } from "../host/tls-files.ts";
 import type { Exchange } from "./exchange.ts";
-import {
-  type ClientRequest,
-  Http2Client,
-  type Http2ClientOptions,
-  type ResponseReader,
-  type SecuredConnection,
-} from "./http2-client.ts";
+import { type ClientRequest, Http2Client, type Http2ClientOptions, type ResponseReader } from "./http2-client.ts";
 import { Port, type PortOptions } from "./port.ts";
+import type { SecuredConnection } from "./secured-connection.ts";
 
 const closers: (() => unknown)[] = [];
 after(async () => {

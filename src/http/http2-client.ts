@@ -22,6 +22,7 @@ import {
 import { errorCodeOf } from "../base/thrown.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { TlsKeys } from "../host/tls-files.ts";
+import { authoritiesOf } from "./authorities.ts";
 import {
   ClientConnection,
   type ClientEvents,
@@ -32,6 +33,7 @@ import { ConnectionError, ErrorCode } from "./http2/errors.ts";
 import type { HeaderFields } from "./http2/hpack.ts";
 import type { ResponseHead } from "./http2/message-head.ts";
 import { Http2Socket } from "./http2-socket.ts";
+import { type SecuredConnection, trackConnection } from "./secured-connection.ts";
 
 /** Options of a client. Times are in milliseconds, and defaults are in parentheses. */
 export interface Http2ClientOptions {
@@ -59,15 +61,7 @@ export interface ClientTls {
   /** Returns an error if the server's certificate is from a trusted authority, but was issued to another server. */
   readonly checkServer: (host: string, certificate: tls.PeerCertificate) => Error | undefined;
   /** If given, the client tracks its open TLS connections in this set. */
-  readonly connections?: Set<SecuredConnection>;
-}
-
-/** A TLS connection to a server. */
-export interface SecuredConnection {
-  /** The server's certificate. */
-  readonly certificate: tls.PeerCertificate;
-  /** Sends further requests on a new connection. This connection closes after its last call, or after `graceMs`. */
-  close(graceMs: number): void;
+  readonly connections?: Set<SecuredConnection> | undefined;
 }
 
 /** Headers or trailers of a response. Names are in lower case; a name may occur more than once. */
@@ -93,6 +87,8 @@ export interface ResponseReader {
 export interface ClientRequest {
   /** The request is waiting for a connection or a free stream, so the server has seen none of it. */
   readonly isWaiting: boolean;
+  /** The connection is closing, so a long call should make way for a new one. */
+  readonly isDraining?: boolean;
   /**
    * Sends a part of the body, after `onWritable`.
    * @returns Whether more can be sent immediately. If not, wait for `onWritable`.
@@ -307,6 +303,10 @@ class Call implements ClientRequest, ResponseEvents {
     return this.#socket === undefined;
   }
 
+  get isDraining(): boolean {
+    return this.#socket?.connection.isDraining === true;
+  }
+
   send(socket: ClientSocket): void {
     this.#socket = socket;
     socket.isUsed = true;
@@ -409,6 +409,7 @@ class ClientSocket implements ClientEvents {
     this.#options = options;
     this.#isHandshaking = tls !== undefined;
     const socket = tls === undefined ? connect(authority, options) : connectTls(authority, options, tls);
+    const ownCertificate = tls?.files.keys.cert;
     this.#socket = socket;
     if (!options.holdsProcess) socket.unref();
     this.#timer = clock.after(connectMaxMs, () => {
@@ -422,7 +423,7 @@ class ClientSocket implements ClientEvents {
     });
     socket.once(tls === undefined ? "connect" : "secureConnect", () => {
       this.#isHandshaking = false;
-      if (tls?.connections !== undefined) this.#register(tls.connections);
+      if (tls?.connections !== undefined) this.#register(tls.connections, ownCertificate);
       socket.setNoDelay(true);
       this.http2 = new Http2Socket(socket, this.connection, {
         coalescedMax: Number.POSITIVE_INFINITY,
@@ -480,19 +481,14 @@ class ClientSocket implements ClientEvents {
     this.http2?.end();
   }
 
-  #register(connections: Set<SecuredConnection>): void {
+  #register(connections: Set<SecuredConnection>, ownCertificate: string | undefined): void {
     const socket = this.#socket;
     assert(socket instanceof tls.TLSSocket, "the connection has TLS");
-    const connection: SecuredConnection = {
-      certificate: socket.getPeerCertificate(),
-      close: (graceMs) => {
-        this.connection.drain();
-        const timer = this.#options.clock.after(graceMs, () => socket.destroy());
-        socket.once("close", () => timer.cancel());
-      },
+    const drain = () => {
+      this.connection.drain();
+      this.http2?.flushSoon();
     };
-    connections.add(connection);
-    socket.once("close", () => connections.delete(connection));
+    trackConnection(socket, { connections, ownCertificate, clock: this.#options.clock, drain });
   }
 
   #pingLater(): void {
@@ -525,7 +521,7 @@ function connect(authority: string, { lookup }: Options): net.Socket {
 }
 
 function connectTls(authority: string, { lookup }: Options, { files, checkServer }: ClientTls): net.Socket {
-  const { cert, key, ca } = files.keys;
+  const { cert, key } = files.keys;
   const endpoint = endpointOf(authority, 443);
   return tls.connect({
     ...endpoint,
@@ -537,7 +533,7 @@ function connectTls(authority: string, { lookup }: Options, { files, checkServer
     ALPNProtocols: ["h2"],
     minVersion: "TLSv1.2",
     checkServerIdentity: checkServer,
-    ...(ca === undefined ? {} : { ca }),
+    ...authoritiesOf(files.keys).tlsOptions,
   });
 }
 

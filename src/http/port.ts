@@ -10,6 +10,7 @@ import { writeHostPort } from "../base/host-port.ts";
 import { sleep } from "../base/sleep.ts";
 import { errorCodeOf } from "../base/thrown.ts";
 import type { Clock, Timer } from "../host/clock.ts";
+import { type Authorities, authoritiesOf } from "./authorities.ts";
 import type { ClientCertificate, Exchange, ExchangeOptions } from "./exchange.ts";
 import { canBeUnread, unreadWithoutUpgrade } from "./http1-upgrade.ts";
 import { headersTooLarge } from "./http2/errors.ts";
@@ -17,6 +18,7 @@ import { Http2ServerSocket } from "./http2-server-socket.ts";
 import { openServers } from "./listen.ts";
 import { NodeExchange } from "./node-exchange.ts";
 import { rejectHttp1, rejectPlain } from "./rejections.ts";
+import { trackConnection } from "./secured-connection.ts";
 import { type AcceptedTls, isHandshake, type OnTlsFailure, TlsFront, type TlsFrontOptions } from "./tls-front.ts";
 
 /** Limits of a port. */
@@ -171,6 +173,7 @@ export class Port {
     this.#pingedMs = clock.monotonicMs();
     this.#http1 = this.#createHttp1();
     this.#tls = tls && new TlsFront(tls, (secured) => this.#startSecured(secured), onTlsFailure);
+    tls?.files.onChange(() => this.#closeUntrusted(authoritiesOf(tls.files.keys)));
   }
 
   get connections(): number {
@@ -185,10 +188,11 @@ export class Port {
     return { host, port, url: `${this.#tls ? "https" : "http"}://${writeHostPort({ host, port })}`, addresses };
   }
 
-  /** Closes each connection with an unwanted client certificate, once its calls have ended. */
-  closeByCertificate(isUnwanted: (certificate: ClientCertificate) => boolean): void {
+  /** A client whose authority was removed can present another certificate only on a new connection. */
+  #closeUntrusted(authorities: Authorities): void {
     for (const { certificate, close } of [...this.#connections]) {
-      if (certificate !== undefined && isUnwanted(certificate)) close();
+      if (certificate === undefined || certificate.problem !== undefined) continue;
+      if (!authorities.hasAny(certificate.signers)) close();
     }
   }
 
@@ -310,7 +314,7 @@ export class Port {
     rejectHttp1(socket, 400, "This port has no TLS. Use http:// instead of https://");
   }
 
-  #startSecured({ socket, accepted, isHttp2, certificate }: AcceptedTls): void {
+  #startSecured({ socket, accepted, isHttp2, certificate, ownCertificate }: AcceptedTls): void {
     const connection = this.#bySocket.get(accepted);
     if (connection === undefined) return;
     connection.certificate = certificate;
@@ -321,6 +325,9 @@ export class Port {
     });
     if (isHttp2) this.#startHttp2(socket, connection);
     else this.#startHttp1(socket, connection, socket.bytesRead);
+    const connections = this.#options.tls?.connections;
+    if (connections === undefined || certificate === undefined || certificate.problem !== undefined) return;
+    trackConnection(socket, { connections, ownCertificate, clock: this.#clock, drain: connection.close });
   }
 
   /** @param bytesRead Bytes that were read from the socket before the first request. */

@@ -7,14 +7,18 @@ import { constants, X509Certificate } from "node:crypto";
 import type * as net from "node:net";
 import * as tls from "node:tls";
 import type { TlsFiles } from "../host/tls-files.ts";
+import { type Authorities, authoritiesOf } from "./authorities.ts";
 import { namesIn } from "./certificate-names.ts";
 import type { ClientCertificate } from "./exchange.ts";
+import type { SecuredConnection } from "./secured-connection.ts";
 
 export interface TlsFrontOptions {
   /** If the files include a CA, clients are asked for a certificate. Clients without a certificate are still served. */
   readonly files: Pick<TlsFiles, "keys" | "onChange">;
   /** Whether connections without TLS are rejected. */
   readonly isRequired: boolean;
+  /** If given, the port tracks its open connections with a trusted client certificate in this set. */
+  readonly connections?: Set<SecuredConnection> | undefined;
 }
 
 /** A connection after its handshake. */
@@ -24,6 +28,8 @@ export interface AcceptedTls {
   readonly accepted: net.Socket;
   readonly isHttp2: boolean;
   readonly certificate: ClientCertificate | undefined;
+  /** The port's certificate when the handshake began, in PEM. */
+  readonly ownCertificate: string;
 }
 
 /** TLS-related reasons why a connection carried no request. */
@@ -56,9 +62,10 @@ export function isHandshake(head: Uint8Array): boolean {
 
 export class TlsFront {
   readonly isRequired: boolean;
+  readonly #files: TlsFrontOptions["files"];
   readonly #server: tls.Server;
   /** Accepted TCP sockets, by the client's address and port. */
-  readonly #accepted = new Map<string, net.Socket>();
+  readonly #accepted = new Map<string, Pick<AcceptedTls, "accepted" | "ownCertificate">>();
   /** Client addresses by accepted socket: after a failed handshake, the runtimes may no longer report them. */
   readonly #remotes = new WeakMap<object, string>();
 
@@ -69,6 +76,7 @@ export class TlsFront {
     onFailure: OnTlsFailure,
   ) {
     this.isRequired = isRequired;
+    this.#files = files;
     const hasAuthority = files.keys.ca !== undefined;
     // The server only does handshakes: it never listens.
     this.#server = tls.createServer(
@@ -83,13 +91,13 @@ export class TlsFront {
       },
       (socket) => {
         socket.on("error", () => socket.destroy());
-        const accepted = this.#accepted.get(addressOf(socket));
-        if (accepted === undefined) {
+        const begun = this.#accepted.get(addressOf(socket));
+        if (begun === undefined) {
           socket.destroy();
           return;
         }
-        const certificate = hasAuthority ? certificateOf(socket) : undefined;
-        onSecured({ socket, accepted, isHttp2: socket.alpnProtocol === "h2", certificate });
+        const certificate = hasAuthority ? certificateOf(socket, authoritiesOf(files.keys)) : undefined;
+        onSecured({ socket, ...begun, isHttp2: socket.alpnProtocol === "h2", certificate });
       },
     );
     this.#server.on("tlsClientError", (error, socket) => {
@@ -105,7 +113,7 @@ export class TlsFront {
   /** Performs the handshake. The client's first bytes must still be unread. */
   accept(socket: net.Socket): void {
     const address = addressOf(socket);
-    this.#accepted.set(address, socket);
+    this.#accepted.set(address, { accepted: socket, ownCertificate: this.#files.keys.cert });
     this.#remotes.set(socket, socket.remoteAddress ?? "");
     socket.once("close", () => this.#accepted.delete(address));
     this.#server.emit("connection", socket);
@@ -120,25 +128,25 @@ function failureOf(error: NodeJS.ErrnoException): TlsFailure {
   return isAlert ? "certificate_rejected" : "handshake_failed";
 }
 
-function contextOf({ keys: { cert, key, ca } }: TlsFrontOptions["files"]): tls.SecureContextOptions {
+function contextOf({ keys }: TlsFrontOptions["files"]): tls.SecureContextOptions {
+  const { cert, key, ca } = keys;
   const context = { cert, key, minVersion: "TLSv1.2" } as const;
   // No session tickets: a client that resumes a session presents no certificate, so its old certificate would stay in
   // use after a renewal.
-  return ca === undefined ? context : { ...context, ca, secureOptions: constants.SSL_OP_NO_TICKET };
+  const secureOptions = constants.SSL_OP_NO_TICKET;
+  return ca === undefined ? context : { ...context, ...authoritiesOf(keys).tlsOptions, secureOptions };
 }
 
 function addressOf({ remoteAddress, remotePort }: net.Socket): string {
   return `${remoteAddress} ${remotePort}`;
 }
 
-function certificateOf(socket: tls.TLSSocket): ClientCertificate | undefined {
-  const { raw } = socket.getPeerCertificate();
+function certificateOf(socket: tls.TLSSocket, authorities: Authorities): ClientCertificate | undefined {
+  const presented = socket.getPeerCertificate(true);
+  const { raw } = presented;
   if (raw === undefined) return undefined;
   const { serialNumber, validTo } = new X509Certificate(raw);
-  return {
-    ...namesIn(raw),
-    serialNumber,
-    expiresMs: Date.parse(validTo),
-    problem: socket.authorized ? undefined : String(socket.authorizationError),
-  };
+  const facts = { ...namesIn(raw), serialNumber };
+  if (socket.authorized) return { ...facts, ...authorities.chainOf(presented), problem: undefined };
+  return { ...facts, signers: [], expiresMs: Date.parse(validTo), problem: String(socket.authorizationError) };
 }

@@ -28,10 +28,11 @@ import {
   factsOf,
   readCertificates,
 } from "../../certs/certificate-facts.ts";
-import { administratorRole, anyNode } from "../../certs/identity.ts";
+import { administratorRole, anyNode, subjectNameOf, whyNoClient } from "../../certs/identity.ts";
 import { systemClock } from "../../host/clock.ts";
 import { systemRandom } from "../../host/random.ts";
 import { diskFailure } from "../../host/system-errors.ts";
+import { namesIn } from "../../http/certificate-names.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { notice } from "../notice.ts";
 import { nodeIdIn } from "../offline/node-id.ts";
@@ -168,7 +169,7 @@ export async function showCerts(files: readonly string[], { json }: { readonly j
   for (const file of files) {
     const { certificates, problem } = await readToShow(file, files.length > 1);
     for (const certificate of certificates) {
-      const facts = factsOf(certificate);
+      const facts = shownFacts(certificate);
       const text = json ? `${JSON.stringify(jsonOf(file, facts))}\n` : factsText(file, facts);
       await output.write(json || isFirst ? text : `\n${text}`);
       isFirst = false;
@@ -178,6 +179,22 @@ export async function showCerts(files: readonly string[], { json }: { readonly j
     exitCode = exitCodes.failed;
   }
   return exitCode;
+}
+
+interface ShownFacts extends CertificateFacts {
+  /** The subject under which a node knows the holder. Null unless a node accepts the certificate from a client. */
+  readonly policySubject: string | null;
+  /** Why a node rejects this client certificate, even if it is valid. */
+  readonly whyRejected?: string;
+}
+
+function shownFacts(certificate: CertificateFile["certificates"][number]): ShownFacts {
+  const facts = factsOf(certificate);
+  if (!facts.isClient || facts.nodeId !== undefined) return { ...facts, policySubject: null };
+  const names = namesIn(new Uint8Array(certificate.rawData));
+  const whyRejected = whyNoClient(names);
+  if (whyRejected !== undefined) return { ...facts, policySubject: null, whyRejected };
+  return { ...facts, policySubject: subjectNameOf(names) };
 }
 
 /** @param hasOthers Other files were given too, as with "certs/*". A file that contains only a key is then skipped. */
@@ -345,10 +362,11 @@ function peerFile(nodeId: string): string {
   return nodeId === anyNode ? "peer" : `peer-${nodeId}`;
 }
 
-function factsText(file: string, facts: CertificateFacts): string {
+function factsText(file: string, facts: ShownFacts): string {
   const rows: [string, string][] = [
     ["file", file],
     ["subject", facts.subject],
+    ["policy subject", facts.whyRejected === undefined ? (facts.policySubject ?? "") : `none: ${facts.whyRejected}`],
     ["names", facts.names.join(", ")],
     ["addresses", facts.addresses.join(", ")],
     ["other names", facts.otherNames.join(", ")],
@@ -384,6 +402,6 @@ function daysLeft(notAfter: Date): number {
   return Math.floor((notAfter.getTime() - nowMs()) / dayMs);
 }
 
-function jsonOf(file: string, facts: CertificateFacts) {
+function jsonOf(file: string, facts: ShownFacts) {
   return { file, ...facts, nodeId: facts.nodeId ?? null, daysLeft: daysLeft(facts.notAfter) };
 }

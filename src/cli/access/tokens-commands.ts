@@ -3,6 +3,7 @@
  * @module
  */
 import type { Command } from "commander";
+import { CommandError, exitCodes } from "../exit.ts";
 import { type Ended, exitCodeHelp, lifetimeOption, parseList, serverOption } from "../options.ts";
 import type { CreateTokenOptions, TokensOptions } from "./tokens.ts";
 
@@ -46,13 +47,17 @@ ${exitCodeHelp}`,
     .command("revoke")
     .summary("revoke tokens")
     .description("Revokes tokens. Within a second, all nodes reject the tokens and end the calls that use them.")
-    .argument("<id...>", "id of the token, as tailrace tokens ls prints it, or the whole token")
+    .argument("[id...]", "id of the token, as tailrace tokens ls prints it, or the whole token")
+    .option("--all", "revoke every token that tailrace tokens ls lists")
     .addOption(serverOption())
     .option("--json", "print one JSON object for each token that was revoked")
     .addHelpText("after", `\nExample:\n  tailrace tokens revoke 4f1d0a83c2b95e67\n${exitCodeHelp}`)
-    .action(async (ids: readonly string[], options: TokensOptions) => {
-      const { revokeTokens } = await import("./tokens.ts");
-      ended(await revokeTokens(ids, options));
+    .action(async (ids: readonly string[], options: TokensOptions & { readonly all?: boolean }) => {
+      const { revokeAllTokens, revokeTokens } = await import("./tokens.ts");
+      if ((ids.length === 0) !== (options.all === true)) {
+        throw new CommandError("give either the ids of tokens or --all.", exitCodes.usage);
+      }
+      ended(await (options.all ? revokeAllTokens(options) : revokeTokens(ids, options)));
     });
 }
 

@@ -58,6 +58,23 @@ export async function revokeTokens(ids: readonly string[], options: TokensOption
   return exitCodes.ok;
 }
 
+/** `tailrace tokens revoke --all`; resolves with the exit code. */
+export async function revokeAllTokens(options: TokensOptions): Promise<number> {
+  await withClient(options.server, async (client) => {
+    const listed = async () => (await client.access.listTokens({})).tokens.map(({ id }) => id);
+    const ids = await listed();
+    if (ids.length === 0) notice("there are no tokens to revoke.");
+    for (const id of ids) {
+      await client.access.revokeToken({ id }).catch(async (error: unknown) => {
+        // A token that has expired meanwhile must not save the others.
+        if ((await listed()).includes(id)) throw error;
+      });
+      await printResult(options, { id }, `revoked ${id}`);
+    }
+  });
+  return exitCodes.ok;
+}
+
 function table(tokens: readonly AccessToken[]): string {
   const rows = tokens.map(({ id, expires, creator, allow, streams, blocked }) => {
     return [id, expires ? shortTime(expires) : "-", creator, allow.join(","), streams.join(","), blocked];

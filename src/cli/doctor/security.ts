@@ -29,7 +29,7 @@ export async function checkSecurity(
   const { tls, peerTls, tokens } = credentials;
   // Like a starting node, `openCredentials` doesn't wait for the JWT key set to be fetched. Wait here, so that a failed
   // fetch is reported.
-  if (node.tokens !== undefined && "url" in node.tokens.keySet) await tokens?.nextKeySetStatus();
+  for (const { issuers } of tokens?.keySetStatuses ?? []) await tokens?.nextKeySetStatus(issuers[0] ?? "");
   const security = new NodeSecurity(
     {
       clients: { addresses: known.addresses, tls },

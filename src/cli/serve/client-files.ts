@@ -16,7 +16,7 @@ export interface ClientFiles {
  * Looks for the files that `tailrace certs init` puts beside the node's certificate. Uses a placeholder such as
  * YOUR.crt for a missing file.
  */
-export function clientFiles({ tlsCert, clientCa, jwtKeys }: Partial<Settings>): ClientFiles {
+export function clientFiles({ tlsCert, clientCa, jwtKeys, jwtIssuerKeys }: Partial<Settings>): ClientFiles {
   const beside = (name: string) => path.join(path.dirname(tlsCert ?? ""), name);
   const found = (name: string) => (tlsCert !== undefined && fs.existsSync(beside(name)) ? beside(name) : undefined);
   const variables: string[] = [];
@@ -31,7 +31,7 @@ export function clientFiles({ tlsCert, clientCa, jwtKeys }: Partial<Settings>): 
     const key = shellWord(found("client-admin.key") ?? "YOUR.key");
     variables.push(`TAILRACE_CERT=${cert}`, `TAILRACE_KEY=${key}`);
     curlFlags.push("--cert", cert, "--key", key);
-  } else if (jwtKeys !== undefined) {
+  } else if ((jwtKeys ?? jwtIssuerKeys) !== undefined) {
     variables.push("TAILRACE_TOKEN_FILE=YOUR-TOKEN");
     curlFlags.push("-H", '"authorization: Bearer $(cat YOUR-TOKEN)"');
   }

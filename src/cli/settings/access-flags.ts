@@ -2,24 +2,38 @@
  * Turns the settings for certificates and tokens into the options of a node.
  * @module
  */
-import type { JwtSettings } from "../../access/jwt.ts";
+import type { IssuerKeys, JwtSettings } from "../../access/jwt.ts";
 import type { TlsOptions } from "../../base/tls-options.ts";
 import { SettingsConflict } from "./conflict.ts";
+import { parseIssuerKeys } from "./kinds.ts";
 import { type SettingKey, type Settings, settings } from "./schema.ts";
 
 /** How tokens are checked. Undefined if the node accepts none. @throws {SettingsConflict} A setting is missing. */
 export function tokenSettings(flags: Settings): JwtSettings | undefined {
-  const { jwtKeys, jwtIssuers, jwtAudiences, jwtRolesClaim } = flags;
-  if ([jwtKeys, jwtIssuers, jwtAudiences, jwtRolesClaim].every((flag) => flag === undefined)) return undefined;
-  if (jwtKeys === undefined || jwtIssuers === undefined || jwtAudiences === undefined) {
-    throw missing(["jwtKeys", "jwtIssuers", "jwtAudiences"], ["jwtRolesClaim"]);
+  const { jwtKeys, jwtIssuers, jwtIssuerKeys, jwtAudiences, jwtAudienceClaim, jwtRolesClaim } = flags;
+  const all = [jwtKeys, jwtIssuers, jwtIssuerKeys, jwtAudiences, jwtAudienceClaim, jwtRolesClaim];
+  if (all.every((flag) => flag === undefined)) return undefined;
+  const [first, ...otherIssuers] = [
+    ...(jwtKeys === undefined || jwtIssuers === undefined ? [] : [issuerKeys(jwtIssuers, jwtKeys)]),
+    ...(jwtIssuerKeys ?? []).map(parseIssuerKeys).map(({ issuer, keys }) => issuerKeys([issuer], keys)),
+  ];
+  const isPaired = (jwtKeys === undefined) === (jwtIssuers === undefined);
+  if (first === undefined || !isPaired || jwtAudiences === undefined) {
+    const needed: SettingKey[] =
+      isPaired && first !== undefined && jwtKeys === undefined ? ["jwtIssuerKeys"] : ["jwtKeys", "jwtIssuers"];
+    throw missing([...needed, "jwtAudiences"], ["jwtAudienceClaim", "jwtRolesClaim"]);
   }
   return {
-    keySet: /^https?:/i.test(jwtKeys) ? { url: jwtKeys } : { file: jwtKeys },
-    issuers: jwtIssuers,
+    ...first,
+    ...(otherIssuers.length === 0 ? {} : { otherIssuers }),
     audiences: jwtAudiences,
+    ...(jwtAudienceClaim === undefined ? {} : { audienceClaims: jwtAudienceClaim }),
     ...(jwtRolesClaim === undefined ? {} : { rolesClaim: jwtRolesClaim }),
   };
+}
+
+function issuerKeys(issuers: readonly string[], keys: string): IssuerKeys {
+  return { keySet: /^https?:/i.test(keys) ? { url: keys } : { file: keys }, issuers };
 }
 
 /** TLS for clients. Undefined if there is no certificate. @throws {SettingsConflict} A setting is missing. */

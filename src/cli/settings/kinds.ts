@@ -40,9 +40,14 @@ export const kinds = {
   flag: { placeholder: undefined, parse: parseSwitch, format: formatSwitch },
   folder: { placeholder: "folder", parse: (text, folder) => pathFrom(folder, parseFolder(text)) },
   file: { placeholder: "file", parse: (text, folder) => pathFrom(folder, parseFile(text)) },
-  urlOrFile: {
-    placeholder: "url or file",
-    parse: (text, folder) => (/^https?:/i.test(text) ? text : pathFrom(folder, parseFile(text))),
+  urlOrFile: { placeholder: "url or file", parse: parseUrlOrFile },
+  issuerKeys: {
+    placeholder: "list",
+    isList: true,
+    parse(text, folder) {
+      const { issuer, keys } = parseIssuerKeys(text);
+      return `${issuer}=${parseUrlOrFile(keys, folder)}`;
+    },
   },
   address: { placeholder: "host:port", parse: checkAddress },
   reachableAddress: { placeholder: "host:port", parse: checkReachable },
@@ -100,6 +105,17 @@ function pathFrom(folder: string | undefined, given: string): string {
     throw new InvalidArgumentError("Give the whole path: ~ and variables are not expanded in the file.");
   }
   return path.resolve(folder, given);
+}
+
+function parseUrlOrFile(text: string, folder: string | undefined): string {
+  return /^https?:/i.test(text) ? text : pathFrom(folder, parseFile(text));
+}
+
+/** Reads `ISSUER=KEYS`. The URL of a key set may contain "=", but that of an issuer has no query. */
+export function parseIssuerKeys(text: string): { issuer: string; keys: string } {
+  const [, issuer, keys] = /^([^=]+?)\s*=\s*(.+)$/.exec(text) ?? [];
+  if (issuer !== undefined && keys !== undefined) return { issuer, keys };
+  throw new InvalidArgumentError("Give ISSUER=URL or ISSUER=FILE for each issuer, separated by commas.");
 }
 
 function checkAddress(text: string): string {

@@ -231,7 +231,17 @@ const entries = {
 
   jwtKeys: { group: "tokens", kind: "urlOrFile", help: "public keys (JWKS) of the identity provider" },
   jwtIssuers: { group: "tokens", kind: "list", help: "issuers to accept, as in the iss claim" },
+  jwtIssuerKeys: {
+    group: "tokens",
+    kind: "issuerKeys",
+    help: "issuers that each have their own key set, as ISSUER=URL or ISSUER=FILE",
+  },
   jwtAudiences: { group: "tokens", kind: "list", help: "audiences to accept, as in the aud claim" },
+  jwtAudienceClaim: {
+    group: "tokens",
+    kind: "list",
+    help: "claim with the audience instead of aud, such as azp; of several, the first that a token has",
+  },
   jwtRolesClaim: {
     group: "tokens",
     kind: "text",

@@ -139,6 +139,7 @@ export function createApi(options: ApiOptions): Api {
     const state = options.state();
     return state.kind === "serving" ? state.cluster.tokens : undefined;
   });
+  openCalls.signers.follow({ files: options.tls?.files, tokens: options.tokens });
   const callers = new Callers({
     clock,
     acceptsCertificates: options.tls?.files.keys.ca !== undefined,

@@ -72,6 +72,8 @@ export class Call implements Client {
   readonly #guard: Pick<OpenCalls, "requireCaller"> | undefined;
   #routing: Routing;
   readonly exchange: Exchange;
+  /** The caller that began the call, if `renew` has replaced it. */
+  firstCaller: Caller | undefined;
   #caller: Caller | undefined;
   #ended: Error | undefined;
   #listeners: Set<(reason: Error) => void> | undefined;
@@ -94,6 +96,7 @@ export class Call implements Client {
 
   /** Replaces the caller after the client has presented a newer credential for the same subject. */
   renew(caller: Caller): void {
+    this.firstCaller ??= this.#caller;
     this.#caller = caller;
   }
 

@@ -11,7 +11,7 @@ import { anonymous, type Subject } from "../../access/subject.ts";
 import { TokenError } from "../../access/token-error.ts";
 import { present } from "../../base/assert.ts";
 import { type ErrorFacts, TailraceError } from "../../base/errors.ts";
-import { administratorRole, nodeIdsIn, rolesIn } from "../../certs/identity.ts";
+import { administratorRole, rolesIn, subjectNameOf, urisIn, whyNoClient } from "../../certs/identity.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { ClientCertificate, Exchange } from "../../http/exchange.ts";
 import { forwardedCallerHeader } from "../api/call.ts";
@@ -31,7 +31,7 @@ export interface CallersOptions {
   /** If absent, the node accepts only the cluster's access tokens. */
   readonly tokens?: JwtVerifier | undefined;
   readonly permissions: Pick<Permissions, "hasPolicy" | "servesAnonymous" | "knowledge" | "isOnCopy" | "whyBlocked">;
-  readonly openCalls: Pick<OpenCalls, "renewals" | "accessTokens">;
+  readonly openCalls: Pick<OpenCalls, "renewals" | "accessTokens" | "signers">;
 }
 
 /** A caller without a credential. */
@@ -156,8 +156,13 @@ export class Callers {
     const { tokens, openCalls } = this.#options;
     try {
       const token = bearerToken(header);
-      if (isAccessToken(token)) return await openCalls.accessTokens.verify(token);
-      return await present(tokens, "a JWT is checked only on a node with a key set").verify(token);
+      if (!isAccessToken(token)) {
+        return await present(tokens, "a JWT is checked only on a node with a key set").verify(token);
+      }
+      const caller = await openCalls.accessTokens.verify(token);
+      const withdrawn = await openCalls.signers.confirm(caller.subject);
+      if (withdrawn !== undefined) throw withdrawn;
+      return caller;
     } catch (error) {
       if (!(error instanceof TokenError)) throw error;
       const { reason, message: why, todo } = error;
@@ -170,6 +175,8 @@ export class Callers {
     const known = this.#byCertificate.get(certificate) ?? callerOf(certificate);
     this.#byCertificate.set(certificate, known);
     if (known.expiresAtMicros <= this.#options.clock.nowMicros()) throw expired();
+    const withdrawn = this.#options.openCalls.signers.whyNot(known.subject);
+    if (withdrawn !== undefined) throw withdrawn;
     return known;
   }
 }
@@ -178,7 +185,7 @@ export class Callers {
  * The `authorization` header. A token from the session cookie or from basic authentication is returned as a bearer
  * token.
  */
-function authorizationOf(credentials: Credentials): string | undefined {
+export function authorizationOf(credentials: Credentials): string | undefined {
   const header = credentials.header("authorization");
   const token = header === undefined ? sessionToken(credentials) : passwordToken(header);
   return token === undefined ? header : `Bearer ${token}`;
@@ -217,10 +224,11 @@ function namesAccessToken(header: string): boolean {
 /** The subject that a certificate names. This function doesn't check whether the certificate is trusted. */
 export function subjectOf(certificate: ClientCertificate, roles: readonly string[]): Subject {
   return {
-    name: `cert:${nameOf(certificate)}`,
+    name: subjectNameOf(certificate),
     roles,
     isAdministrator: roles.includes(administratorRole),
     serialNumber: serialNumberOf(certificate.serialNumber) ?? "",
+    signers: certificate.signers,
   };
 }
 
@@ -228,28 +236,9 @@ export function subjectOf(certificate: ClientCertificate, roles: readonly string
 function callerOf(certificate: ClientCertificate): Caller {
   const { alternativeNames, problem, expiresMs } = certificate;
   if (problem !== undefined) throw untrusted(problem);
-  const uris = alternativeNames.flatMap((name) => (name.startsWith("URI:") ? [name.slice("URI:".length)] : []));
-  if (nodeIdsIn(uris).length > 0) {
-    throw unauthenticated(
-      "the certificate is a peer certificate, which is valid only between nodes",
-      useClientCertificate,
-    );
-  }
-  return { subject: subjectOf(certificate, rolesIn(uris)), expiresAtMicros: expiresMs * 1_000 };
-}
-
-/** Kinds of alternative names that can identify a caller, in order of preference. */
-const namingKinds = ["URI:", "DNS:", "email:"];
-
-/**
- * Returns the common name, or else the first alternative name with its prefix, such as
- * `URI:spiffe://example.org/billing`. A common name that begins with such a prefix is ignored: not all authorities
- * validate common names, so an attacker could use one to impersonate the holder of that alternative name.
- */
-function nameOf({ commonName, alternativeNames }: ClientCertificate): string {
-  if (commonName !== "" && !namingKinds.some((kind) => commonName.startsWith(kind))) return commonName;
-  const names = alternativeNames.filter((name) => !name.startsWith("URI:tailrace:"));
-  return namingKinds.flatMap((kind) => names.find((name) => name.startsWith(kind)) ?? [])[0] ?? "";
+  const why = whyNoClient(certificate);
+  if (why !== undefined) throw unauthenticated(why, useClientCertificate);
+  return { subject: subjectOf(certificate, rolesIn(urisIn(alternativeNames))), expiresAtMicros: expiresMs * 1_000 };
 }
 
 /** @param problem OpenSSL's verification error. */

@@ -25,7 +25,7 @@ import {
   certificateNotice,
   certificatesOf,
   exposedKeyNotices,
-  keySetNotice,
+  keySetNotices,
   type UsedCertificate,
 } from "./security-notices.ts";
 
@@ -59,7 +59,7 @@ export class NodeSecurity {
     const { tokens, clock, logger } = options;
     registerExposureMetric(registry, () => this.#exposures.length);
     registerCertificateMetric(registry, () => this.#certificates);
-    if (tokens !== undefined) registerKeySetMetrics(registry, () => tokens.keySetStatus);
+    if (tokens !== undefined) registerKeySetMetrics(registry, () => tokens.keySetStatuses);
     const notices = () => [...(this.#isPolicyKnown ? this.#exposures.map(noticeOf) : []), ...this.#notices];
     this.#watch = new NoticeWatch({ clock, logger, notices });
   }
@@ -133,7 +133,7 @@ export class NodeSecurity {
     return [
       ...this.#certificates.map((certificate) => certificateNotice(certificate, nowMs)),
       ...exposedKeyNotices({ clients: clients.tls?.files, peers: peers?.tls?.files }),
-      tokens && keySetNotice(tokens.keySetStatus),
+      ...keySetNotices(tokens?.keySetStatuses ?? []),
       isLockedOut ? callersUnknown : undefined,
     ].filter((notice) => notice !== undefined);
   }

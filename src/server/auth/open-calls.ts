@@ -13,6 +13,7 @@ import type { Caller } from "./caller.ts";
 import { expired } from "./callers.ts";
 import type { Permissions } from "./permissions.ts";
 import { isRenewable, Renewals } from "./renewals.ts";
+import { Signers } from "./signers.ts";
 
 /** An ongoing operation of an open call. */
 interface Use {
@@ -36,6 +37,7 @@ const checkedPerTurnMax = 100;
 export class OpenCalls {
   readonly accessTokens: AccessTokens;
   readonly renewals: Renewals;
+  readonly signers: Signers;
   readonly #clock: Clock;
   readonly #permissions: Permissions;
   readonly #open = new Set<Use>();
@@ -43,8 +45,10 @@ export class OpenCalls {
   constructor(clock: Clock, permissions: Permissions) {
     this.#clock = clock;
     this.#permissions = permissions;
-    this.accessTokens = new AccessTokens(clock, () => void this.#review(({ call }) => this.#whyRevoked(call)));
-    this.renewals = new Renewals(clock);
+    const endRevoked = () => void this.#review(({ call }) => this.#whyRevoked(call));
+    this.accessTokens = new AccessTokens(clock, endRevoked);
+    this.signers = new Signers(endRevoked);
+    this.renewals = new Renewals(clock, this.signers);
     permissions.onChange = () => void this.#review((use) => use.whyNot());
   }
 
@@ -118,8 +122,11 @@ export class OpenCalls {
   }
 
   /** Only the node that the client called checks for revocation: other nodes may not know the token yet. */
-  #whyRevoked({ caller, exchange }: Call): TailraceError | undefined {
-    return caller === undefined || exchange.isForwarded ? undefined : this.accessTokens.whyNot(caller);
+  #whyRevoked({ caller, firstCaller, exchange }: Call): TailraceError | undefined {
+    if (caller === undefined || exchange.isForwarded) return undefined;
+    // A call that began with a forged token may have been renewed with a token of the rightful owner.
+    const forged = firstCaller === undefined ? undefined : this.signers.whyNot(firstCaller.subject);
+    return forged ?? this.accessTokens.whyNot(caller) ?? this.signers.whyNot(caller.subject);
   }
 
   #hasExpired({ expiresAtMicros }: Caller): boolean {

@@ -3,13 +3,14 @@ import { test } from "node:test";
 import { ManualClock } from "../../../test/support/manual-clock.ts";
 import type { Caller } from "./caller.ts";
 import { querySubjectsMax, Renewals } from "./renewals.ts";
+import { Signers } from "./signers.ts";
 
 function callerOf(name: string, expiresAtMicros: number): Caller {
   return { subject: { name, roles: [], isAdministrator: false }, expiresAtMicros };
 }
 
 test("remembers the token that expires last, and ignores certificates", () => {
-  const renewals = new Renewals(new ManualClock());
+  const renewals = new Renewals(new ManualClock(), new Signers(() => {}));
   for (const expiresAtMicros of [5, 9, 7]) renewals.add(callerOf("jwt:i:a", expiresAtMicros));
   renewals.add(callerOf("cert:a", 9));
   assert.equal(renewals.after(callerOf("jwt:i:a", 8))?.expiresAtMicros, 9);
@@ -20,7 +21,7 @@ test("remembers the token that expires last, and ignores certificates", () => {
 
 test("batches the lookups of all calls into queries of bounded size", async () => {
   const clock = new ManualClock();
-  const renewals = new Renewals(clock);
+  const renewals = new Renewals(clock, new Signers(() => {}));
   const questions: (readonly string[])[] = [];
   renewals.askOthers = async (names) => {
     questions.push(names);

@@ -5,10 +5,12 @@
  * @module
  */
 
+import { isFromJwt } from "../../access/subject.ts";
 import { RecentValues } from "../../base/recent-values.ts";
 import { sleep } from "../../base/sleep.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { Caller } from "./caller.ts";
+import type { Signers } from "./signers.ts";
 
 /** Limit on the subjects whose newest token is remembered. */
 const subjectsMax = 10_000;
@@ -27,13 +29,15 @@ interface Query {
 
 export class Renewals {
   readonly #clock: Clock;
+  readonly #signers: Signers;
   readonly #latest = new RecentValues<Caller>(subjectsMax);
   /** The query that is still collecting names, and has not been sent yet. */
   #next: Query | undefined;
   /** The default suits a standalone node. In a cluster, it is replaced with a function that queries the peers. */
   askOthers: AskOthers = async () => [];
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, signers: Signers) {
+    this.#signers = signers;
     this.#clock = clock;
   }
 
@@ -41,7 +45,7 @@ export class Renewals {
   add(caller: Caller): void {
     const { name } = caller.subject;
     if (!isRenewable(caller)) return;
-    const known = this.#latest.get(name);
+    const known = this.#latestOf(name);
     if (known === undefined || known.expiresAtMicros < caller.expiresAtMicros) this.#latest.set(name, caller);
   }
 
@@ -50,13 +54,13 @@ export class Renewals {
    * than the given caller's.
    */
   after({ subject, expiresAtMicros }: Caller): Caller | undefined {
-    const latest = this.#latest.get(subject.name);
+    const latest = this.#latestOf(subject.name);
     return latest !== undefined && latest.expiresAtMicros > expiresAtMicros ? latest : undefined;
   }
 
   /** Answers a peer's query. */
   latest(names: readonly string[]): readonly Caller[] {
-    return names.slice(0, querySubjectsMax).flatMap((name) => this.#latest.get(name) ?? []);
+    return names.slice(0, querySubjectsMax).flatMap((name) => this.#latestOf(name) ?? []);
   }
 
   /**
@@ -69,11 +73,21 @@ export class Renewals {
     await this.#next.answered;
   }
 
+  /** A token of a withdrawn key renews nothing, and must not hide newer tokens that expire before it. */
+  #latestOf(name: string): Caller | undefined {
+    const latest = this.#latest.get(name);
+    return latest !== undefined && this.#signers.whyNot(latest.subject) === undefined ? latest : undefined;
+  }
+
   #ask(): Query {
     const names = new Set<string>();
     const answered = sleep(this.#clock, batchDelayMs).then(async () => {
       if (this.#next === query) this.#next = undefined;
-      for (const caller of await this.askOthers([...names])) if (names.has(caller.subject.name)) this.add(caller);
+      const callers = (await this.askOthers([...names])).filter(({ subject }) => names.has(subject.name));
+      const addIfTrusted = async (caller: Caller) => {
+        if ((await this.#signers.confirm(caller.subject)) === undefined) this.add(caller);
+      };
+      await Promise.all(callers.map(addIfTrusted));
     });
     const query = { names, answered };
     return query;
@@ -85,5 +99,5 @@ export class Renewals {
  * each access token has a subject of its own.
  */
 export function isRenewable({ subject }: Caller): boolean {
-  return subject.name.startsWith("jwt:");
+  return isFromJwt(subject);
 }

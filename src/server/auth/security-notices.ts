@@ -2,6 +2,7 @@
  * Builds the notices that tell an operator about problems with certificates, keys and authentication.
  * @module
  */
+import type { IssuerKeys } from "../../access/jwt.ts";
 import type { KeySetStatus } from "../../access/key-set.ts";
 import type { Notice } from "../../base/notice.ts";
 import type { TlsFiles, Validity } from "../../host/tls-files.ts";
@@ -99,6 +100,17 @@ export function certificateNotice(certificate: UsedCertificate, nowMs: number): 
   return { kind: `${name}_expires`, severity: "warning", what: `${which} expires at ${timeOf(endMs)}`, todo };
 }
 
+type IssuersKeySet = KeySetStatus & Pick<IssuerKeys, "issuers">;
+
+/** Notices are told apart by their kind, so those of further key sets are numbered. */
+export function keySetNotices(statuses: readonly IssuersKeySet[]): readonly Notice[] {
+  return statuses.flatMap((status, at) =>
+    [keySetNotice(status), sharedKeysNotice(status)]
+      .filter((notice) => notice !== undefined)
+      .map((notice) => (at === 0 ? notice : { ...notice, kind: `${notice.kind}_${at + 1}` })),
+  );
+}
+
 export function keySetNotice(status: KeySetStatus): Notice | undefined {
   const { source, keys, hasPrivateKeys, failure, isUsable } = status;
   if (failure !== undefined) {
@@ -125,6 +137,17 @@ export function keySetNotice(status: KeySetStatus): Notice | undefined {
     severity: "problem",
     what: `the key set ${source} (--jwt-keys) ${withoutKeys(status)}`,
     todo: "Set --jwt-keys to a file or URL with the issuer's public keys (JWKS)",
+  };
+}
+
+function sharedKeysNotice(status: IssuersKeySet): Notice | undefined {
+  const { size } = new Set(status.issuers);
+  if (size === 1) return undefined;
+  return {
+    kind: "jwt_keys_shared",
+    severity: "warning",
+    what: `${size} issuers share the key set ${status.source} (--jwt-keys), so each of them can sign tokens for the others`,
+    todo: "Give each issuer its own key set: --jwt-issuer-keys ISSUER=KEYS,ISSUER=KEYS",
   };
 }
 

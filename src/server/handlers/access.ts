@@ -92,6 +92,8 @@ export async function checkAccess(
   const isAdministrator = name.startsWith("cert:") && roles.includes(administratorRole);
   const given = { name, roles, isAdministrator, ...(serial === undefined ? {} : { serialNumber: serial }) };
   const subject = token === undefined ? given : subjectOfToken(token);
+  const withdrawn = api.openCalls.signers.whyNot(subject);
+  if (withdrawn) return create(CheckAccessResponseSchema, { allowed: false, why: withdrawn.message, policyVersion });
   const decision = accessOf(policy).explain(subject, operation, stream === "" ? undefined : stream);
   return create(CheckAccessResponseSchema, { ...decision, policyVersion });
 }

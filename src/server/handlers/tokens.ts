@@ -162,8 +162,10 @@ function checkOwnRights({ permissions }: ApiContext, call: Call, { operations, s
   });
 }
 
-function tokenMessage({ permissions }: ApiContext, token: StoredToken): AccessToken {
+function tokenMessage({ permissions, openCalls }: ApiContext, token: StoredToken): AccessToken {
   const { id, operations, streams, creator, createdMicros, expiresMicros } = token;
+  const subject = subjectOfToken(token);
+  const isWithdrawn = openCalls.signers.whyNot(subject)?.reason === "unauthenticated";
   return create(AccessTokenSchema, {
     id,
     allow: [...operations],
@@ -171,6 +173,6 @@ function tokenMessage({ permissions }: ApiContext, token: StoredToken): AccessTo
     creator: creator.name,
     created: fromMicros(createdMicros),
     expires: fromMicros(expiresMicros),
-    blocked: permissions.blockOf(subjectOfToken(token)) ?? "",
+    blocked: permissions.blockOf(subject) ?? (isWithdrawn ? "withdrawn key" : ""),
   });
 }

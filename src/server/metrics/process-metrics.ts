@@ -45,13 +45,17 @@ export function registerCertificateMetric(
 /** @param status The status of the key set of --jwt-keys. */
 export function registerKeySetMetrics(
   registry: Registry,
-  status: () => { readonly failures: number; readonly failure: string | undefined },
+  statuses: () => readonly { readonly failures: number; readonly failure: string | undefined }[],
 ): void {
   const { counter, gauge } = scrapedMetrics(registry);
   const help = "Times that the key set of --jwt-keys could not be read or used";
-  counter("tailrace_jwt_key_set_failures_total", help, () => status().failures);
+  counter("tailrace_jwt_key_set_failures_total", help, () =>
+    statuses().reduce((sum, { failures }) => sum + failures, 0),
+  );
   const failingHelp = "1 if the last read of the key set of --jwt-keys failed; otherwise 0";
-  gauge("tailrace_jwt_key_set_failing", failingHelp, () => Number(status().failure !== undefined));
+  gauge("tailrace_jwt_key_set_failing", failingHelp, () =>
+    Number(statuses().some(({ failure }) => failure !== undefined)),
+  );
 }
 
 /** @param dropped The number of entries that were not stored in the stream `_audit`. */

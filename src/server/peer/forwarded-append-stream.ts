@@ -73,7 +73,7 @@ export class ForwardedAppendStream implements PeerAppendStream, ResponseReader {
   }
 
   get isOpen(): boolean {
-    return this.#isOpen;
+    return this.#isOpen && this.#call.isDraining !== true;
   }
 
   append(payload: Uint8Array, options: Omit<AppendOptions, "pipeline">): Promise<AppendResult> {

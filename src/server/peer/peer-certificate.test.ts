@@ -9,6 +9,7 @@ const certificateOf = (...alternativeNames: string[]): ClientCertificate => ({
   commonName: "n1",
   alternativeNames,
   serialNumber: "01",
+  signers: [],
   expiresMs: 0,
   problem: undefined,
 });

@@ -5,7 +5,7 @@
  */
 import { X509Certificate } from "node:crypto";
 import type { PeerCertificate } from "node:tls";
-import { nodeIdsIn, speaksFor } from "../../certs/identity.ts";
+import { nodeIdsIn, speaksFor, urisIn } from "../../certs/identity.ts";
 import { namesIn } from "../../http/certificate-names.ts";
 import type { ClientCertificate, Exchange } from "../../http/exchange.ts";
 import type { NodeId } from "../../raft/types.ts";
@@ -47,7 +47,7 @@ export function checkPeerServer(
  * certificate, other nodes would reject this node's messages.
  */
 export function whyNotOwn(pem: string, node: NodeId): { why: string; todo: string } | undefined {
-  const ids = nodeIdsIn(urisOf(namesIn(new X509Certificate(pem).raw).alternativeNames));
+  const ids = nodeIdsIn(urisIn(namesIn(new X509Certificate(pem).raw).alternativeNames));
   const [id = ""] = ids;
   if (ids.length === 1 && speaksFor(id, node)) return undefined;
   const whose = ids.length === 0 ? "names no node" : `belongs to node ${ids.join(" and ")}`;
@@ -81,10 +81,6 @@ export function whyNoPeer(exchange: Exchange, isRequired: boolean, isBlocked: Is
 
 /** The node id in a certificate, or the wildcard `anyNode`. */
 export function nodeIdOf({ alternativeNames }: Pick<ClientCertificate, "alternativeNames">): string | undefined {
-  const ids = nodeIdsIn(urisOf(alternativeNames));
+  const ids = nodeIdsIn(urisIn(alternativeNames));
   return ids.length === 1 ? ids[0] : undefined;
-}
-
-function urisOf(names: readonly string[]): readonly string[] {
-  return names.flatMap((name) => (name.startsWith("URI:") ? [name.slice("URI:".length)] : []));
 }

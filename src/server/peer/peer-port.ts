@@ -71,8 +71,6 @@ export interface PeerPortOptions {
 export interface PeerPort {
   /** Opens the port; 0 picks a free one. @throws {ListenError} */
   listen(address: { host: string; port: number }): Promise<Address>;
-  /** Ends the open calls of nodes whose certificates are now blocked. */
-  endBlocked(): void;
   /**
    * The serial number of a node's certificate, if that certificate is blocked and recently caused a request to be
    * rejected.
@@ -102,29 +100,17 @@ const answerStallMaxMs = 60_000;
  */
 const blockedNodeMaxMs = 60_000;
 
-/**
- * Grace period for open calls to and from a blocked node. One of these calls may carry the very policy change that
- * blocks the node.
- */
-export const blockedCallsMaxMs = 500;
-
 export function createPeerPort(options: PeerPortOptions): PeerPort {
   const { clock, throttledLog, settings } = options;
   const portSettings = { ...defaultSettings, ...settings };
   const { connectionsMax } = portSettings;
-  /** Requests in progress that have a certificate. */
-  const open = new Set<Exchange>();
   const isBlocked = options.isBlocked ?? (() => false);
-  // Close the connections that use a blocked certificate. Otherwise a node would keep its connection open, and never
-  // present its renewed certificate.
-  const closeBlocked = () => port.closeByCertificate(({ serialNumber }) => isBlocked(serialNumber));
   /**
    * The last rejected request of each blocked node. The map is bounded, because it records only certificates that the
    * cluster's authority issued.
    */
   const rejected = new Map<NodeId, { readonly serialNumber: string; readonly atMs: number }>();
-  const listener = createListener(options, open, ({ certificate }) => {
-    closeBlocked();
+  const listener = createListener(options, ({ certificate }) => {
     if (certificate === undefined || certificate.problem !== undefined || !isBlocked(certificate.serialNumber)) return;
     const { serialNumber } = certificate;
     const node = nodeIdOf(certificate);
@@ -149,14 +135,6 @@ export function createPeerPort(options: PeerPortOptions): PeerPort {
   });
   return {
     listen: ({ host, port: number }) => port.listen(host, number),
-    endBlocked() {
-      closeBlocked();
-      clock.after(blockedCallsMaxMs, () => {
-        for (const exchange of [...open]) {
-          if (isBlocked(exchange.certificate?.serialNumber ?? "")) exchange.destroy();
-        }
-      });
-    },
     blockedSerialNumberOf(node) {
       const last = rejected.get(node);
       const isExpired = last === undefined || clock.monotonicMs() > last.atMs + blockedNodeMaxMs;
@@ -168,7 +146,6 @@ export function createPeerPort(options: PeerPortOptions): PeerPort {
 
 function createListener(
   options: PeerPortOptions,
-  open: Set<Exchange>,
   rejected: (exchange: Exchange) => void,
 ): (exchange: Exchange) => void {
   const own = new Map(handlers(options).map((handler) => [handler.requestPath, serveByConnect(handler)]));
@@ -179,13 +156,12 @@ function createListener(
   return (exchange) => {
     const why = tls && whyNoPeer(exchange, tls.isRequired, isBlocked);
     if (why !== undefined) {
+      // Otherwise the node would keep this connection: it would never present a renewed certificate, and its present
+      // one would never be verified against new authorities.
+      exchange.closeConnection();
       rejectUntrusted(exchange, why, options);
       rejected(exchange);
       return;
-    }
-    if (exchange.certificate !== undefined) {
-      open.add(exchange);
-      exchange.whenClosed(() => open.delete(exchange));
     }
     const [path = ""] = exchange.url.split("?", 1);
     const isLikeNode = exchange.isHttp2 && exchange.method === "POST";

@@ -270,7 +270,8 @@ export type AccessToken = Message<"tailrace.v1.AccessToken"> & {
   expires?: Timestamp | undefined;
 
   /**
-   * The blocked subject, such as `cert:billing`, if the access policy blocks the token or its creator. Otherwise empty.
+   * The blocked subject, such as `cert:billing`, if the access policy blocks the token or its creator.
+   * "withdrawn key" if the node doesn't trust the key that signed the creator's credential. Otherwise empty.
    *
    * @generated from field: string blocked = 7;
    */

@@ -1,0 +1,136 @@
+/** Renewal, blocks and expiry of peer certificates apply to the connections that are already open. */
+import assert from "node:assert/strict";
+import { X509Certificate } from "node:crypto";
+import * as fs from "node:fs";
+import * as net from "node:net";
+import * as path from "node:path";
+import { pipeline } from "node:stream";
+import { after, before, test } from "node:test";
+import { freePorts } from "../../src/cli/serve/free-ports.ts";
+import { TestAuthority } from "../support/certificates.ts";
+import { runCli, startCli } from "../support/cli.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
+import { type NodeProcess, startNode } from "../support/node-process.ts";
+import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
+import { until } from "../support/until.ts";
+
+const timeout = 240_000;
+const programs = runtimePrograms.filter(({ runtime }) => runtime !== "deno" || hasDeno);
+const ids = ["n1", "n2", "n3"];
+
+before(() => compileForNode());
+after(removeCompiled);
+
+/**
+ * Three voters, one on each runtime, with certificates of an intermediate authority. Their peer ports are behind
+ * relays, which show the connections between them.
+ */
+async function startCluster(trusted: "root" | "intermediate") {
+  const folder = temporaryFolder();
+  const { authority, root } = await TestAuthority.createIntermediate(path.join(folder, "certs"));
+  const ca = path.join(folder, "trusted.crt");
+  fs.writeFileSync(ca, trusted === "root" ? root : authority.pem);
+  const issue = async (nodeId: string, lifetimeMs = 3_600_000) => {
+    const { certificate, key } = await authority.make({ kind: "peer", nodeId, hosts: [] }, "valid", lifetimeMs);
+    const chain = certificate.includes(authority.pem) ? certificate : certificate + authority.pem;
+    const { serialNumber } = new X509Certificate(certificate);
+    return { ...authority.write(nodeId, { certificate: chain, key }), serialNumber };
+  };
+  const ports = await freePorts("127.0.0.1", 2 * ids.length);
+  const sockets = new Set<net.Socket>();
+  const start = async (id: string, at: number) => {
+    const [port = 0, relayPort = 0] = ports.slice(2 * at);
+    const relay = net.createServer((socket) => {
+      sockets.add(socket);
+      pipeline(socket, net.connect(port, "127.0.0.1"), socket, () => {});
+    });
+    await new Promise<void>((resolve) => relay.listen(relayPort, "127.0.0.1", resolve).unref());
+    const { cert, key } = await issue(id);
+    const args = [
+      ...["--node-id", id, "--peer-listen", `127.0.0.1:${port}`, "--advertise-peer", `127.0.0.1:${relayPort}`],
+      ...["--seeds", ports.flatMap((seed, index) => (index % 2 === 1 ? `127.0.0.1:${seed}` : [])).join(",")],
+      ...["--bootstrap-expect", "3", "--peer-cert", cert, "--peer-key", key, "--peer-ca", ca],
+    ];
+    const program = programs[at % programs.length]?.program ?? [];
+    return await startNode({ data: path.join(folder, id), args, program });
+  };
+  const nodes = await Promise.all(ids.map(start));
+  const [first, , third] = nodes;
+  assert.ok(first && third);
+  /** Resolves with the new serial number once the node uses it. */
+  const renew = async (id: string, lifetimeMs?: number) => {
+    const node = nodes[ids.indexOf(id)];
+    const reloads = () => node?.output().split("New connections between nodes use the changed ").length;
+    const earlier = reloads();
+    const { serialNumber } = await issue(id, lifetimeMs);
+    await until(() => reloads() !== earlier, node?.output.bind(node));
+    return serialNumber;
+  };
+  const open = () => [...sockets].filter(({ destroyed }) => !destroyed);
+  return { nodes, first, third, renew, open, end: () => Promise.all(nodes.map((node) => node.end("SIGKILL"))) };
+}
+
+async function run({ url }: NodeProcess, args: readonly string[], input = ""): Promise<void> {
+  const { code, stderr } = await runCli(url, args, Buffer.from(input));
+  assert.equal(code, 0, stderr);
+}
+
+/** Whether a node serves a record that is appended through `first` now. */
+async function keepsUp(first: NodeProcess, { url }: NodeProcess): Promise<boolean> {
+  const value = crypto.randomUUID();
+  await until(async () => {
+    const headers = { "content-type": "text/plain" };
+    return (await fetch(`${first.url}/v1/streams/s/records`, { method: "POST", headers, body: value })).ok;
+  });
+  const signal = AbortSignal.timeout(5_000);
+  const answer = await fetch(`${url}/v1/streams/s/records?consistency=linearizable`, { signal }).catch(() => {});
+  return answer?.ok === true;
+}
+
+async function untilCutOff(first: NodeProcess, node: NodeProcess): Promise<void> {
+  const hasNoLeader = async () => !(await fetch(`${node.url}/readyz`)).ok;
+  await until(hasNoLeader, () => node.output());
+  assert.deepEqual([await keepsUp(first, node), await keepsUp(first, first)], [false, true]);
+}
+
+test("a renewal replaces all connections, and clients don't notice", { timeout }, async () => {
+  const { nodes, first, renew, open, end } = await startCluster("root");
+  await run(first, ["streams", "create", "s", "--replication-factor", "1"]);
+  const readers = nodes.map(({ url }) => startCli(url, ["read", "s", "--follow"]));
+  const writers = nodes.map(({ url }) => startCli(url, ["append", "s"]));
+  let rounds = 0;
+  const appendThroughAll = async () => {
+    for (const writer of writers) await writer.write(Buffer.from("a\n"));
+    const bytes = ++rounds * 2 * writers.length;
+    await until(
+      () => readers.every((reader) => reader.stdoutBytes() === bytes),
+      () => [...readers, ...writers].map((client) => client.stderr()).join(""),
+    );
+  };
+  await appendThroughAll();
+  const earlier = open();
+  await Promise.all(ids.map((id) => renew(id)));
+  await until(async () => {
+    await appendThroughAll();
+    return earlier.every(({ destroyed }) => destroyed);
+  });
+  await appendThroughAll();
+  assert.deepEqual([...readers, ...writers].map((client) => client.stderr()).join(""), "");
+  for (const client of [...readers, ...writers]) client.kill("SIGKILL");
+  await end();
+});
+
+test("a node stops replicating when its renewed certificate is blocked or expires", { timeout }, async () => {
+  const { first, third, renew, end } = await startCluster("intermediate");
+  await run(first, ["acl", "allow", "anonymous", "observe,administer"]);
+  await run(first, ["acl", "allow", "anonymous", "append,read,create", "*"]);
+  await until(() => keepsUp(first, third));
+
+  await run(first, ["acl", "block", `serial:${await renew("n3")}`]);
+  await untilCutOff(first, third);
+
+  await renew("n3", 25_000);
+  await until(() => keepsUp(first, third));
+  await untilCutOff(first, third);
+  await end();
+});

@@ -258,6 +258,32 @@ test("failed logins count, and don't stop clients with a certificate", { timeout
   assert.deepEqual(Object.fromEntries(denials), { unauthenticated: countOf(401), limit: countOf(429) });
 });
 
+describe("others at its address are served while a client sends", () => {
+  for (const [title, isRepeated] of [
+    ["one expired token again and again", true],
+    ["a new expired token each time", false],
+  ] as const) {
+    test(title, { timeout }, async () => {
+      const known = await Credentials.create(temporaryFolder());
+      const [tls, tokens] = [{ ...known.server, ca: known.authority.ca }, known.verifier(systemClock)];
+      const node = await startTestNode({ tls, tokens, limits: { clientRequestsMaxPerS: 1 } });
+      const first = new RpcCaller(node.url, "Connect JSON", known.none);
+      const codeOf = async (credential: Credential) => {
+        const caller = new RpcCaller(node.url, "Connect JSON", credential, first);
+        return (await caller.call(StreamService.method.listStreams, {})).error?.code;
+      };
+      const expired = await known.token("late", { exp: 1 });
+      for (const name of ["ana", "ben", "cy"]) {
+        const next = async () => (isRepeated ? expired : await known.token("late", { exp: 1 }));
+        await until(async () => (await codeOf(await next())) === "resource_exhausted");
+        assert.equal(await codeOf(await known.token(name)), undefined);
+      }
+      first.close();
+      await node.close();
+    });
+  }
+});
+
 describe("failed logins are limited", () => {
   const session = { cookie: "__Host-tailrace=a.b.c", "sec-fetch-site": "same-origin" };
   const bug = () => Promise.reject(new Error("a bug"));

@@ -14,14 +14,12 @@ import type { TrustedProxies } from "../../host/trusted-proxies.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import type { ClientConnection } from "../../http/port.ts";
 import type { Call } from "../api/call.ts";
-import { sessionToken } from "./browser-session.ts";
-import { type Callers, proxiesBypassed } from "./callers.ts";
+import { authorizationOf, type Callers, proxiesBypassed } from "./callers.ts";
 import { networkOf } from "./client-address.ts";
+import { FailedLogins } from "./failed-logins.ts";
 
 /** Limit on the idle clients that are remembered. */
 const clientsMax = 10_000;
-/** Limit on failed logins per second and address: verifying a signature takes up to 0.3 ms. */
-const failedLoginsMaxPerS = 1_000;
 /** How long a client should wait before it retries, after it has reached a concurrency limit. */
 const retryAfterMs = 1_000;
 
@@ -47,6 +45,7 @@ export class ClientLimits {
   readonly #callers: Callers;
   readonly #proxies: TrustedProxies | undefined;
   readonly #clients = new RecentValues<ClientUsage>(clientsMax, ({ calls, connections }) => calls + connections > 0);
+  readonly #failedLogins: FailedLogins;
   readonly #connected = new Set<ClientUsage>();
   /** Caches `networkOf`. */
   readonly #networks = new RecentValues<string>(clientsMax);
@@ -56,6 +55,7 @@ export class ClientLimits {
     this.#clock = clock;
     this.#callers = callers;
     this.#proxies = proxies;
+    this.#failedLogins = new FailedLogins(clock, limits.clientRequestsMaxPerS);
   }
 
   /** Counts a connection. Connections of trusted proxies carry many clients, and are not limited. */
@@ -165,38 +165,41 @@ export class ClientLimits {
     return undefined;
   }
 
-  /**
-   * Failed logins and requests from blocked callers count against the request rate of their address, at a higher cost
-   * than other requests. While the address exceeds that rate, the node doesn't verify its tokens.
-   */
+  /** Failed logins, and requests from blocked callers, are limited by `FailedLogins`. */
   #authenticate(exchange: Exchange, serve: () => void, reject: (error: unknown) => void): void {
-    const hasToken = exchange.header("authorization") !== undefined || sessionToken(exchange) !== undefined;
+    const { certificate } = exchange;
+    const token = authorizationOf(exchange);
+    const network = this.#networkOf(exchange.clientAddress);
+    const login = { network, credential: token ?? certificate?.serialNumber ?? "" };
     // Anyone can create an untrusted certificate, so it is treated as no certificate.
-    const isByCertificate =
-      !hasToken && exchange.certificate !== undefined && exchange.certificate.problem === undefined;
-    const waitMs = isByCertificate
-      ? 0
-      : this.#byAddress(exchange.clientAddress).requests.waitMs(this.#clock.monotonicMs());
+    const isByCertificate = token === undefined && certificate !== undefined && certificate.problem === undefined;
+    const waitMs = isByCertificate ? 0 : this.#failedLogins.waitMs(login);
     if (waitMs > 0) {
       reject(this.#error("clientRequestsMaxPerS", waitMs));
       return;
     }
-    this.#callers.admit(exchange, serve, (error) => {
+    const accepted = () => {
+      this.#failedLogins.accepted(login);
+      serve();
+    };
+    this.#callers.admit(exchange, isByCertificate ? serve : accepted, (error) => {
       // Internal errors count as failed logins too, so that a client can't trigger them at an unlimited rate.
       const isFailed =
         !(error instanceof TailraceError) || error.reason === "unauthenticated" || error.reason === "denied";
-      if (!isFailed) return reject(error);
-      const cost = Math.max(1, this.#limits.clientRequestsMaxPerS / failedLoginsMaxPerS);
-      const failedWaitMs = this.#byAddress(exchange.clientAddress).requests.take(cost, this.#clock.monotonicMs());
+      const failedWaitMs = isFailed ? this.#failedLogins.failed(login) : 0;
       reject(failedWaitMs === 0 ? error : this.#error("clientRequestsMaxPerS", failedWaitMs));
     });
   }
 
   #byAddress(address: string): ClientUsage {
+    return this.#byName(this.#networkOf(address));
+  }
+
+  #networkOf(address: string): string {
     const known = this.#networks.get(address);
     const network = known ?? networkOf(address);
     if (known === undefined) this.#networks.set(address, network);
-    return this.#byName(network);
+    return network;
   }
 
   #byName(name: string): ClientUsage {

@@ -26,13 +26,19 @@ interface CheckedLog {
 export interface CorruptBatch {
   readonly index: number;
   /** Why the batch can't be read. Undefined if only the chain shows the corruption. */
+  readonly error?: TailraceError | undefined;
+}
+
+interface Piece {
+  readonly batches: readonly StoredBatch[];
+  /** Why there are no batches. */
   readonly error?: TailraceError;
 }
 
 /** Reads all bytes of a log from a checkpoint on, and verifies the digest chain up to the last durable batch. */
 export async function firstCorruptBatch(log: CheckedLog, checkpointIndex: number): Promise<CorruptBatch | undefined> {
   const check = new ChainCheck(log, checkpointIndex, { isOneSegment: false });
-  while (!check.isDone) await check.next();
+  while (!check.isDone) check.verify(await check.read());
   return check.corrupt;
 }
 
@@ -54,23 +60,25 @@ export class ChainCheck {
     this.#end = { index: checkpointIndex, offset: 0, term: 0, appendTimeMicros: 0, digest: undefined };
   }
 
-  /** Verifies the next piece. Returns the number of bytes that were read. */
-  async next(): Promise<number> {
-    const { index } = this.#end;
-    let batches: StoredBatch[];
+  /** Reads the next piece. Changes nothing, so it can be repeated if the log has changed meanwhile. */
+  async read(): Promise<Piece> {
+    const request = { from: { index: this.#end.index }, belowIndex: this.#durable.index, maxBytes: pieceBytes };
     try {
-      batches = await this.#log.reader.read({ from: { index }, belowIndex: this.#durable.index, maxBytes: pieceBytes });
+      return { batches: await this.#log.reader.read(request) };
     } catch (error) {
       if (!isCorruption(error)) throw error;
-      this.#finish({ index, error });
-      return 0;
+      return { batches: [], error };
     }
-    if (batches.length === 0) this.#finish({ index });
-    for (const batch of batches) if (!this.isDone) this.#verify(batch);
+  }
+
+  /** Verifies the piece that `read` returned. Returns its size in bytes. */
+  verify({ batches, error }: Piece): number {
+    if (batches.length === 0) this.#finish({ index: this.#end.index, error });
+    for (const batch of batches) if (!this.isDone) this.#verifyBatch(batch);
     return batches.reduce((sum, batch) => sum + batchBytes(batch), 0);
   }
 
-  #verify(batch: StoredBatch): void {
+  #verifyBatch(batch: StoredBatch): void {
     const end = this.#end;
     const isFirst = end.digest === undefined;
     // The first batch can be verified only if it is the checkpoint, which contains the previous digest.

@@ -313,17 +313,18 @@ export class JournaledLog implements GroupLog {
   }
 
   async *scrub(checkpointIndex: number): AsyncGenerator<number, boolean> {
-    const { check, truncations } = await this.#read(async () => ({
-      check: this.segmentSizes().some(({ firstIndex }) => firstIndex === checkpointIndex)
-        ? new ChainCheck(this.#parts, checkpointIndex, { isOneSegment: true })
-        : undefined,
-      truncations: this.#truncations,
-    }));
+    const { check, truncations } = await this.#read(async () => {
+      const isDurable = checkpointIndex < this.durableEnd.index;
+      const exists = isDurable && this.segmentSizes().some(({ firstIndex }) => firstIndex === checkpointIndex);
+      const found = exists ? new ChainCheck(this.#parts, checkpointIndex, { isOneSegment: true }) : undefined;
+      return { check: found, truncations: this.#truncations };
+    });
     const isObsolete = () =>
       truncations !== this.#truncations || checkpointIndex < this.base.index || this.corruption !== undefined;
     while (check && !check.isDone) {
-      const bytes = await this.#read(async () => (isObsolete() ? 0 : await check.next()));
-      if (isObsolete()) return false;
+      const piece = await this.#read(async () => (isObsolete() ? undefined : await check.read()));
+      if (piece === undefined || isObsolete()) return false;
+      const bytes = check.verify(piece);
       if (check.corrupt !== undefined) {
         this.#chainBroken(check.corrupt);
         return true;

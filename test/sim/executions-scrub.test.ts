@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { Scrubber } from "../../src/log/scrubber.ts";
 import { append, appendAll, execution, kibibyte, large, type OpenProcess, segmentPath } from "./support/machine.ts";
 import { flip } from "./support/planted.ts";
+import { calls } from "./support/scripted-disk.ts";
 
 function scrubber({ folder, clock }: OpenProcess, bytesPerS: number): Scrubber {
   const fail = (what: unknown) => assert.fail(String(what));
@@ -49,4 +50,19 @@ execution("the scrub finds nothing in a log that is truncated and trimmed meanwh
   assert.ok(log.base.index > 0);
   assert.deepEqual([scrub.metrics.corruptions, log.corruption], [0, undefined]);
   scrub.stop();
+});
+
+execution("the scrub finds nothing if a trim begins during its last read", async (machine) => {
+  machine.segmentMaxBytes = 100 * kibibyte;
+  const { log, disk } = await machine.open();
+  await appendAll(log, labels.slice(0, 50), large);
+  log.setCommit(log.durableEnd.index);
+  const [before = 0, newest = 0] = log.segmentSizes().slice(-2).map(({ firstIndex }) => firstIndex);
+  const { held, release } = disk.hold(calls("read", segmentPath(newest)));
+  const reading = log.scrub(newest).next();
+  await machine.until("the scrub reads", () => held.length > 0);
+  await log.truncatePrefix(before);
+  release();
+  await reading;
+  assert.deepEqual([log.base.index, log.corruption], [before, undefined]);
 });

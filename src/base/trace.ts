@@ -8,6 +8,8 @@
 export interface TracingOptions {
   /** URL of an OTLP/HTTP receiver, such as `http://collector:4318`. A URL without a path gets `/v1/traces`. */
   readonly endpoint: string;
+  /** Whether `endpoint` is used as it is, even without a path. */
+  readonly isEndpointExact?: boolean | undefined;
   /** The fraction of calls without a `traceparent` that are traced, from 0 to 1. Defaults to 0.01. */
   readonly sampleRatio?: number | undefined;
   /**
@@ -20,6 +22,13 @@ export interface TracingOptions {
 }
 
 export type Attributes = Readonly<Record<string, string | number | boolean | undefined>>;
+
+/** The attribute that marks a span as an RPC. OpenTelemetry renamed it, and backends read one name or the other. */
+export const rpcSystems = {
+  grpc: { "rpc.system.name": "grpc", "rpc.system": "grpc" },
+  "grpc-web": { "rpc.system.name": "grpc", "rpc.system": "grpc" },
+  connect: { "rpc.system.name": "connectrpc", "rpc.system": "connect_rpc" },
+} as const;
 
 /** The position of a batch in its log. */
 export interface TracedPosition {

@@ -15,7 +15,7 @@ import { serializeRequest } from "./otlp-request.ts";
 
 const probeIntervalMs = 5_000;
 
-export interface CollectorOptions extends Pick<TracingOptions, "endpoint" | "headers"> {
+export interface CollectorOptions extends Pick<TracingOptions, "endpoint" | "isEndpointExact" | "headers"> {
   readonly clock: Clock;
   readonly logger: Logger;
 }
@@ -35,9 +35,9 @@ export class Collector implements SpanExporter {
   #probe: Timer | undefined;
   #isStopped = false;
 
-  constructor({ endpoint, headers, clock, logger }: CollectorOptions) {
+  constructor({ endpoint, isEndpointExact, headers, clock, logger }: CollectorOptions) {
     const url = new URL(endpoint);
-    if (url.pathname === "/") url.pathname = "/v1/traces";
+    if (url.pathname === "/" && !isEndpointExact) url.pathname = "/v1/traces";
     this.#exporter = otlpExporter(url.href, { ...headers });
     this.#clock = clock;
     this.#logger = logger;

@@ -102,6 +102,8 @@ traced("other calls have a server span, which a caller's error doesn't mark as f
   assert.deepEqual([span?.name, span?.kind, span?.parentId], ["LogService/Read", "server", read.spanId]);
   assert.deepEqual([span?.resource["service.name"], span?.node], ["tailrace", "solo"]);
   assert.deepEqual(attributes, {
+    "rpc.system.name": "grpc",
+    "rpc.system": "grpc",
     "rpc.method": "LogService/Read",
     "client.address": "127.0.0.1",
     "tailrace.protocol": "grpc",

@@ -46,7 +46,7 @@ export async function doctor(resolve: () => Promise<ResolvedSettings>, options: 
   }
   const { values, warnings } = settings;
   const cluster = clusterOptions(values, peerTls(values));
-  const node = nodeOptions(values, cluster, pino({ enabled: false }));
+  const node = nodeOptions(settings, cluster, pino({ enabled: false }));
   // Defer stop signals until `checkDataFolder` returns, so that its temporary folder is not left behind.
   const stop = stopSignal();
   const folder = await checkDataFolder(node, stop.signal);

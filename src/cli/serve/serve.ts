@@ -21,7 +21,6 @@ import { parseHeader } from "../settings/kinds.ts";
 import { parseAddress } from "../settings/listen-address.ts";
 import { reloadOnHangup } from "../settings/reload.ts";
 import type { ResolvedSettings } from "../settings/resolve.ts";
-import type { Settings } from "../settings/schema.ts";
 import { stopSignal } from "../stop-signal.ts";
 import { announceReady } from "./banner.ts";
 import { clientFiles } from "./client-files.ts";
@@ -45,7 +44,7 @@ export async function serve(settings: ResolvedSettings, read: () => Promise<Reso
   const stop = stopSignal();
   // SIGUSR2, because Node.js opens its debugger on SIGUSR1.
   const stopAnnounced = new Promise((resolve) => process.on("SIGUSR2", resolve));
-  const starting = createNode({ ...nodeOptions(options, cluster, logger), lostLogLines: () => output.lost, debug });
+  const starting = createNode({ ...nodeOptions(settings, cluster, logger), lostLogLines: () => output.lost, debug });
   // Startup may wait indefinitely for other nodes, so a stop signal must be able to interrupt it.
   const node = await Promise.race([starting, stop.requested]);
   if (node === undefined) {
@@ -68,7 +67,12 @@ export async function serve(settings: ResolvedSettings, read: () => Promise<Reso
 export type ServedNodeOptions = NodeOptions & Required<Pick<NodeOptions, "listen" | "logger">>;
 
 /** Converts the settings to the options of a node. `checkCombination` must have accepted them. */
-export function nodeOptions(options: Settings, cluster: ClusterOptions | undefined, logger: Logger): ServedNodeOptions {
+export function nodeOptions(
+  settings: ResolvedSettings,
+  cluster: ClusterOptions | undefined,
+  logger: Logger,
+): ServedNodeOptions {
+  const { values: options } = settings;
   const { data, listen, createOnAppend, segmentMaxBytes, segmentMaxAge, retentionBytes, retentionAge } = options;
   const { retentionInterval, journalFiles, journalFileBytes, shutdownGrace, nodeId, corsOrigins, trustedProxies } =
     options;
@@ -95,16 +99,19 @@ export function nodeOptions(options: Settings, cluster: ClusterOptions | undefin
     ...(trustedProxies === undefined ? {} : { trustedProxies }),
     ...(nodeId === undefined ? {} : { nodeId }),
     api: { corsOrigins },
-    tracing: tracingOf(options),
+    tracing: tracingOf(settings),
     ...(cluster === undefined ? {} : { cluster }),
   };
 }
 
-function tracingOf(options: Settings): NodeOptions["tracing"] {
+function tracingOf({ values: options, sources }: ResolvedSettings): NodeOptions["tracing"] {
   const { traceEndpoint: endpoint, traceSampleRatio: sampleRatio, traceCallerMaxPerS: callerMaxPerS } = options;
   if (endpoint === undefined) return undefined;
   const headers = Object.fromEntries(options.traceHeaders?.map(parseHeader) ?? []);
-  return { endpoint, sampleRatio, callerMaxPerS, headers };
+  // OpenTelemetry's specification forbids adding a path to this variable.
+  const source = sources.traceEndpoint;
+  const isEndpointExact = source.kind === "variable" && source.name === "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT";
+  return { endpoint, isEndpointExact, sampleRatio, callerMaxPerS, headers };
 }
 
 /** Picks the limits out of the settings. */

@@ -5,7 +5,7 @@
 import { Code, type ConnectError } from "@connectrpc/connect";
 import type { Logger } from "pino";
 import { withoutTokenSecrets } from "../../base/token-secrets.ts";
-import type { Tracer } from "../../base/trace.ts";
+import { rpcSystems, type Tracer } from "../../base/trace.ts";
 import type { ResponseHeaders } from "../../http/exchange.ts";
 import type { Protocol } from "../metrics/api-metrics.ts";
 import { type Call, forwardedHeader, forwardedSampledHeader } from "./call.ts";
@@ -65,6 +65,7 @@ export class CallReports {
     const peer = call.routing === "forwarded" ? call.exchange.header(forwardedHeader) : undefined;
     const why = failure && whyOf(failure);
     span?.set({
+      ...(protocol === "rest" ? undefined : rpcSystems[protocol]),
       "rpc.method": rpc,
       "client.address": address || undefined,
       "tailrace.protocol": protocol,

@@ -6,7 +6,7 @@
 
 import { setNewest } from "../../base/bounded-map.ts";
 import type { NodeAddress } from "../../base/errors.ts";
-import type { Span } from "../../base/trace.ts";
+import { rpcSystems, type Span } from "../../base/trace.ts";
 import type { Clock } from "../../host/clock.ts";
 import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { fromPosition } from "../../wire/position.ts";
@@ -89,6 +89,7 @@ export class Forward implements Peers {
     if (connection === undefined) throw new UnreachableError(`node ${node} has no known address`);
     if (timeoutMs <= 0) throw new UnreachableError(`the deadline passed before the request was sent to node ${node}`);
     const span = client.span?.forward(node, path);
+    span?.set(rpcSystems.connect);
     const options = {
       timeoutMs: Math.ceil(timeoutMs),
       signal,
@@ -113,6 +114,7 @@ export class Forward implements Peers {
     if (connection === undefined || remainingMs <= 0) return unopenedStream;
     const deadline = remainingMs > grpcTimeoutMaxMs ? {} : { [grpcTimeoutHeader]: `${Math.ceil(remainingMs)}m` };
     const span = client.span?.forward(node, pathOf(LogService.method.appendStream));
+    span?.set(rpcSystems.grpc);
     return new ForwardedAppendStream({
       span,
       connection,

@@ -76,6 +76,7 @@ export function withRoles(roles: Readonly<Record<string, TracedNode>>): (span: R
   const roleOf = (id: unknown) => Object.keys(roles).find((role) => roles[role]?.id === id);
   return ({ name, node, attributes }) => {
     const peer = roleOf(attributes["tailrace.peer"]);
+    if (name === "forward") assert.ok(attributes["rpc.system.name"], "a forward span names its RPC system");
     return `${name} at ${roleOf(node)}${peer === undefined ? "" : `, peer ${peer}`}`;
   };
 }

@@ -180,7 +180,10 @@ describe("a node with certificates", options, () => {
 
   test("Fluent Bit", options, async () => {
     const [output] = parse(settingsOf("Fluent Bit")[0] ?? "").pipeline.outputs;
-    assert.deepEqual([output.format, output.tls], ["json_lines", "on"]);
+    assert.deepEqual(
+      [output.format, output.tls, output["tls.verify_hostname"], output.workers],
+      ["json_lines", "on", "on", 1],
+    );
     const value = '{"date":1767225600.25,"log":"a"}';
     const url = `https://${output.host}:${output.port}${output.uri}`;
     const headers = { "Content-Encoding": output.compress, Authorization: basic(output.http_user, output.http_passwd) };

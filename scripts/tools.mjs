@@ -25,7 +25,7 @@ const packages = {
 
 /** Installing one of these would also start it as a service, unless the machine forbids that, as containers do. */
 const services = existsSync("/usr/sbin/policy-rc.d")
-  ? { nginx: "nginx", "syslog-ng": "syslog-ng-mod-http", "systemd-analyze": "systemd" }
+  ? { nginx: "nginx", haproxy: "haproxy", "syslog-ng": "syslog-ng-mod-http", "systemd-analyze": "systemd" }
   : {};
 
 /** Commands that are missing or outdated in Debian, and their conda-forge packages. */

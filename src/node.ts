@@ -91,6 +91,8 @@ export interface NodeOptions {
    * only their `X-Forwarded-For` is trusted.
    */
   readonly trustedProxies?: readonly string[];
+  /** Addresses and CIDR ranges of proxies that forward TCP, and report the client's address by the PROXY protocol. */
+  readonly proxyProtocolFrom?: readonly string[] | undefined;
   /** Silences the security warnings, for a node that is intentionally open to anyone who can reach it. */
   readonly insecure?: AcceptedExposure;
   /** By default, warnings and errors go to standard error as JSON lines. */
@@ -187,7 +189,7 @@ async function startNode(
   options: NodeOptions & { logger: Logger },
 ): Promise<Omit<TailraceNode, keyof AsyncDisposable>> {
   const { logger, listen } = options;
-  const { limits, defaults, proxies } = checkedSettings(options);
+  const { limits, defaults, proxies, proxyProtocolFrom } = checkedSettings(options);
   const threadsWarning = fewThreads();
   if (threadsWarning !== undefined)
     logger.warn({ threads: threadsWarning.threads }, `${threadsWarning.why}. ${threadsWarning.todo}`);
@@ -240,6 +242,7 @@ async function startNode(
     permissions,
     openCalls,
     proxies,
+    proxyProtocolFrom,
     audit: audit.log,
     tracer,
     debug: {
@@ -266,6 +269,7 @@ async function startNode(
       clients: { addresses, tls },
       peers: options.cluster && { addresses: [options.cluster.peerListen.host], tls: peerTls },
       hasProxies: proxies !== undefined,
+      hasTcpProxies: proxyProtocolFrom !== undefined,
       accepted: options.insecure ?? { noTls: false, noAuthentication: false },
       tokens,
       permissions,

@@ -39,6 +39,7 @@ export interface CheckedSettings {
   /** The default settings of new streams. */
   readonly defaults: StreamSettings;
   readonly proxies: TrustedProxies | undefined;
+  readonly proxyProtocolFrom: TrustedProxies | undefined;
 }
 
 /** @throws {StartError} The options are invalid or conflict with each other. */
@@ -54,10 +55,15 @@ export function checkedSettings(options: NodeOptions): CheckedSettings {
   if (options.tracing !== undefined) checkTracing(options.tracing);
   const limits = checkedLimits(options.limits ?? {});
   const defaults = fillSettings(options.streamDefaults ?? {}, builtInSettings, limits);
-  return { limits, defaults, proxies: options.trustedProxies && openProxies(options.trustedProxies) };
+  const proxies = options.trustedProxies && openProxies(options.trustedProxies);
+  const proxyProtocolFrom = options.proxyProtocolFrom && openProxies(options.proxyProtocolFrom);
+  return { limits, defaults, proxies, proxyProtocolFrom };
 }
 
-function checkWithoutPort({ tls, cluster }: NodeOptions): void {
+function checkWithoutPort({ tls, cluster, proxyProtocolFrom }: NodeOptions): void {
+  if (proxyProtocolFrom !== undefined) {
+    throw new StartError("The option proxyProtocolFrom requires the option listen", "Add listen, or remove the option");
+  }
   if (tls !== undefined) {
     throw new StartError("The option tls requires the option listen", "Add listen, or let your server terminate TLS");
   }

@@ -68,7 +68,7 @@ function addressIn(entry: string): string | undefined {
 }
 
 /** Strips the zone, and converts an IPv4-mapped address to IPv4. */
-function plainAddress(address: string): string {
+export function plainAddress(address: string): string {
   const [plain = ""] = address.split("%", 1);
   if (!/:ffff:/i.test(plain) || !URL.canParse(`http://[${plain}]`)) return plain;
   // The URL parser normalizes the address, with the last 32 bits in hexadecimal.

@@ -68,6 +68,8 @@ export interface ExchangeOptions {
   readonly certificate?: ClientCertificate | undefined;
   /** Default: no proxy is trusted. */
   readonly proxies?: TrustedProxies | undefined;
+  /** The client's address from the connection's PROXY header, if it had one. */
+  readonly proxiedAddress?: string | undefined;
   /** Whether connections will close soon. If so, the next response tells the client to send no more requests. */
   readonly isStopping?: () => boolean;
   /** Closes the connection when its open calls have ended. Default: does nothing. */
@@ -131,6 +133,7 @@ export abstract class Exchange {
   #answerStallMaxMs: number;
   #stallReason: ResetReason = "canceled";
   readonly #proxies: TrustedProxies | undefined;
+  readonly #proxiedAddress: string | undefined;
   readonly #isStopping: () => boolean;
   /** Disconnects a client that blocks the response by not reading. */
   #stall: Timer | undefined;
@@ -148,6 +151,7 @@ export abstract class Exchange {
     this.#clock = clock;
     this.#answerStallMaxMs = answerStallMaxMs;
     this.#proxies = proxies;
+    this.#proxiedAddress = options.proxiedAddress;
     this.#isStopping = isStopping;
   }
 
@@ -175,10 +179,10 @@ export abstract class Exchange {
   /** Called when the request's handler has ended, with a response or by cancellation. */
   handlerEnded(): void {}
 
-  /** The client's address. Behind trusted proxies, it comes from `X-Forwarded-For`. */
+  /** The client's address. Behind trusted proxies, it comes from the PROXY header or `X-Forwarded-For`. */
   get clientAddress(): string {
-    const { remoteAddress } = this;
-    return this.#proxies?.clientOf(remoteAddress, this.header("x-forwarded-for")) ?? remoteAddress;
+    const sender = this.#proxiedAddress ?? this.remoteAddress;
+    return this.#proxies?.clientOf(sender, this.header("x-forwarded-for")) ?? sender;
   }
 
   /** The request's `content-type` in lower case, because media types are case-insensitive. Empty if there is none. */

@@ -60,6 +60,7 @@ export class Http2ServerSocket implements ServerEvents {
       answerStallMaxMs: options.answerStallMaxMs,
       certificate: options.certificate,
       proxies: options.proxies,
+      proxiedAddress: options.proxiedAddress,
       closeConnection: () => this.leave(false),
       connection: this.#connection,
       remoteAddress: socket.remoteAddress ?? "",

@@ -10,6 +10,7 @@ import { writeHostPort } from "../base/host-port.ts";
 import { sleep } from "../base/sleep.ts";
 import { errorCodeOf } from "../base/thrown.ts";
 import type { Clock, Timer } from "../host/clock.ts";
+import type { TrustedProxies } from "../host/trusted-proxies.ts";
 import { type Authorities, authoritiesOf } from "./authorities.ts";
 import type { ClientCertificate, Exchange, ExchangeOptions } from "./exchange.ts";
 import { canBeUnread, unreadWithoutUpgrade } from "./http1-upgrade.ts";
@@ -17,6 +18,7 @@ import { headersTooLarge } from "./http2/errors.ts";
 import { Http2ServerSocket } from "./http2-server-socket.ts";
 import { openServers } from "./listen.ts";
 import { NodeExchange } from "./node-exchange.ts";
+import { parseProxyHeader } from "./proxy-header.ts";
 import { rejectHttp1, rejectPlain } from "./rejections.ts";
 import { trackConnection } from "./secured-connection.ts";
 import { type AcceptedTls, isHandshake, type OnTlsFailure, TlsFront, type TlsFrontOptions } from "./tls-front.ts";
@@ -66,7 +68,9 @@ export interface ClientConnection {
 
 /** One connection of a client. */
 interface Connection {
-  readonly isExcess: boolean;
+  isExcess: boolean;
+  /** The client's address from the PROXY header, if there was one. */
+  proxiedAddress: string | undefined;
   /** Calls that are open; HTTP/1.1 only. */
   calls: number;
   /** The connection closes after the next response; HTTP/1.1 only. */
@@ -142,6 +146,8 @@ export interface PortOptions extends ExchangeOptions {
   readonly onRejected: () => void;
   /** Counts a connection from this address. By default, clients are not limited. */
   readonly connected?: (address: string) => ClientConnection;
+  /** Proxies that may begin a connection with a header of the PROXY protocol. By default, none may. */
+  readonly proxyProtocolFrom?: TrustedProxies | undefined;
   /** If undefined, the port rejects TLS connections. */
   readonly tls?: TlsFrontOptions | undefined;
   /** Reports data that is not HTTP, with the sender's address. */
@@ -235,11 +241,9 @@ export class Port {
       socket.destroy();
       return;
     }
-    const { isExcess, closed } = this.#options.connected?.(socket.remoteAddress ?? "") ?? unlimited;
-    socket.on("close", closed);
-    if (isExcess && !this.#admitExcess(socket)) return;
     const connection: Connection = {
-      isExcess,
+      isExcess: false,
+      proxiedAddress: undefined,
       calls: 0,
       bytesRead: 0,
       isClosing: false,
@@ -253,7 +257,46 @@ export class Port {
     this.#connections.add(connection);
     this.#bySocket.set(socket, connection);
     socket.on("close", () => this.#connections.delete(connection));
-    this.#sniff(socket, connection);
+    if (this.#options.proxyProtocolFrom?.has(socket.remoteAddress ?? "")) this.#readProxyHeader(socket, connection);
+    else this.#admit(socket, connection);
+  }
+
+  /**
+   * Takes the client's address from the PROXY header. The header is optional, because the health checks of many proxies
+   * come from the same addresses without one.
+   */
+  #readProxyHeader(socket: net.Socket, connection: Connection, head: Buffer = Buffer.alloc(0)): void {
+    const header = parseProxyHeader(head);
+    switch (header.kind) {
+      case "incomplete":
+        readMore(socket, head, (longer) => this.#readProxyHeader(socket, connection, longer));
+        break;
+      case "invalid":
+        this.#rejectProxyHeader(socket, connection, header.why);
+        break;
+      case "absent":
+        this.#admit(socket, connection, head);
+        break;
+      case "complete":
+        connection.proxiedAddress = header.clientAddress;
+        this.#admit(socket, connection, head.subarray(header.lengthBytes));
+    }
+  }
+
+  #rejectProxyHeader(socket: net.Socket, connection: Connection, why: string): void {
+    this.#options.onTlsFailure?.("proxy_header", remoteOf(socket, connection), why);
+    this.#options.onGarbage?.(remoteOf(socket, connection), `a PROXY header, but ${why}`);
+    rejectHttp1(socket, 400, `Cannot accept the PROXY header: ${why}`);
+  }
+
+  /** Counts a connection toward its client's limit, and serves it. */
+  #admit(socket: net.Socket, connection: Connection, head: Buffer = Buffer.alloc(0)): void {
+    // "close" may have been emitted already, and the connection would then be counted for ever.
+    if (socket.destroyed) return;
+    const { isExcess, closed } = this.#options.connected?.(remoteOf(socket, connection)) ?? unlimited;
+    socket.on("close", closed);
+    connection.isExcess = isExcess;
+    if (!isExcess || this.#admitExcess(socket)) this.#sniff(socket, connection, head);
   }
 
   /** Keeps an excess connection open briefly, so that the client gets an error. Returns false if it was closed. */
@@ -279,38 +322,42 @@ export class Port {
     this.#options.listener(exchange);
   }
 
-  /** Detects the protocol. Reads the first bytes on "readable" and puts them back, which works on all runtimes. */
-  #sniff(socket: net.Socket, connection: Connection, before: Buffer = Buffer.alloc(0)): void {
-    socket.once("readable", () => {
-      const bytes: Buffer | null = socket.read();
-      if (bytes === null) {
-        if (!socket.readableEnded) this.#sniff(socket, connection, before);
-        return;
-      }
-      const head = before.length === 0 ? bytes : Buffer.concat([before, bytes]);
-      if (isHandshake(head)) {
-        if (this.#tls === undefined) return this.#rejectHandshake(socket);
-        socket.unshift(head);
-        this.#tls.accept(socket);
-        return;
-      }
-      if (head.length < http2Start.length) return this.#sniff(socket, connection, head);
-      const isHttp2 = head.toString("latin1", 0, http2Start.length) === http2Start;
-      const isProxy = this.#options.proxies?.has(socket.remoteAddress ?? "") ?? false;
-      if (this.#tls?.isRequired && !isProxy) {
-        this.#options.onTlsFailure?.("without_tls", socket.remoteAddress ?? "", "");
-        return rejectPlain(socket, isHttp2);
-      }
-      socket.unshift(head);
-      if (isHttp2) this.#startHttp2(socket, connection);
-      else this.#startHttp1(socket, connection, 0);
-    });
+  /** Detects the protocol from the first bytes, and puts them back for its server. */
+  #sniff(socket: net.Socket, connection: Connection, head: Buffer): void {
+    const header = parseProxyHeader(head);
+    if (isHandshake(head)) this.#startTls(socket, remoteOf(socket, connection), head);
+    else if (head.length < http2Start.length || header.kind === "incomplete") {
+      readMore(socket, head, (longer) => this.#sniff(socket, connection, longer));
+    } else if (header.kind === "absent") this.#startPlain(socket, connection, head);
+    else this.#rejectProxyHeader(socket, connection, "its sender is not trusted");
+  }
+
+  #startTls(socket: net.Socket, remote: string, head: Buffer): void {
+    if (this.#tls === undefined) {
+      this.#rejectHandshake(socket, remote);
+      return;
+    }
+    socket.unshift(head);
+    this.#tls.accept(socket, remote);
+  }
+
+  #startPlain(socket: net.Socket, connection: Connection, head: Buffer): void {
+    const isHttp2 = head.toString("latin1", 0, http2Start.length) === http2Start;
+    const isProxy = this.#options.proxies?.has(socket.remoteAddress ?? "") ?? false;
+    if (this.#tls?.isRequired && !isProxy) {
+      this.#options.onTlsFailure?.("without_tls", remoteOf(socket, connection), "");
+      rejectPlain(socket, isHttp2);
+      return;
+    }
+    socket.unshift(head);
+    if (isHttp2) this.#startHttp2(socket, connection);
+    else this.#startHttp1(socket, connection, 0);
   }
 
   /** Answers a TLS handshake with a plain HTTP error. A peer node with optional TLS then retries without TLS. */
-  #rejectHandshake(socket: net.Socket): void {
-    this.#options.onTlsFailure?.("unexpected_tls", socket.remoteAddress ?? "", "");
-    this.#options.onGarbage?.(socket.remoteAddress ?? "", "a TLS handshake, but the port has no certificate");
+  #rejectHandshake(socket: net.Socket, remote: string): void {
+    this.#options.onTlsFailure?.("unexpected_tls", remote, "");
+    this.#options.onGarbage?.(remote, "a TLS handshake, but the port has no certificate");
     rejectHttp1(socket, 400, "This port has no TLS. Use http:// instead of https://");
   }
 
@@ -319,7 +366,7 @@ export class Port {
     if (connection === undefined) return;
     connection.certificate = certificate;
     this.#bySocket.set(socket, connection);
-    const remote = accepted.remoteAddress ?? "";
+    const remote = remoteOf(accepted, connection);
     socket.once("close", () => {
       if (socket.bytesRead === 0) this.#options.onTlsFailure?.("disconnected", remote, "");
     });
@@ -347,12 +394,13 @@ export class Port {
   }
 
   #startHttp2(socket: net.Socket, connection: Connection): void {
-    const remote = socket.remoteAddress ?? "";
+    const remote = remoteOf(socket, connection);
     const { callsPerConnectionMax, headersMaxBytes, windowBytes } = this.#settings;
     const session = new Http2ServerSocket(socket, {
       ...this.#options,
       ...(connection.isExcess ? { listener: (exchange) => this.#serveExcess(exchange, connection) } : {}),
       certificate: connection.certificate,
+      proxiedAddress: connection.proxiedAddress,
       limits: {
         concurrentStreamsMax: callsPerConnectionMax,
         headersMaxBytes,
@@ -432,6 +480,7 @@ export class Port {
     const exchange = new NodeExchange(incoming, outgoing, {
       ...this.#options,
       certificate: connection?.certificate,
+      proxiedAddress: connection?.proxiedAddress,
       isStopping: () =>
         connection?.isClosing === true || connection?.isLeaving === true || this.#options.isStopping?.() === true,
       closeConnection: () => connection?.close(),
@@ -474,6 +523,19 @@ export class Port {
       this.#scheduleSweep();
     });
   }
+}
+
+/** Calls `next` with `head` and the next bytes. Reading on "readable" lets them be put back, on all runtimes. */
+function readMore(socket: net.Socket, head: Buffer, next: (longer: Buffer) => void): void {
+  socket.once("readable", () => {
+    const bytes: Buffer | null = socket.read();
+    if (bytes !== null) next(head.length === 0 ? bytes : Buffer.concat([head, bytes]));
+    else if (!socket.readableEnded) readMore(socket, head, next);
+  });
+}
+
+function remoteOf(socket: net.Socket, { proxiedAddress }: Connection): string {
+  return proxiedAddress ?? socket.remoteAddress ?? "";
 }
 
 /**

@@ -46,7 +46,9 @@ export type TlsFailure =
    * any certificate problem.
    */
   | "disconnected"
-  | "handshake_failed";
+  | "handshake_failed"
+  /** In place of a handshake came a PROXY header that is invalid, or whose sender isn't trusted. */
+  | "proxy_header";
 
 /** @param detail The runtime's error message; may be empty. */
 export type OnTlsFailure = (reason: TlsFailure, remote: string, detail: string) => void;
@@ -110,11 +112,14 @@ export class TlsFront {
     files.onChange(() => this.#server.setSecureContext(contextOf(files)));
   }
 
-  /** Performs the handshake. The client's first bytes must still be unread. */
-  accept(socket: net.Socket): void {
+  /**
+   * Performs the handshake. The client's first bytes must still be unread.
+   * @param remote The client's address, for reports of failures.
+   */
+  accept(socket: net.Socket, remote: string): void {
     const address = addressOf(socket);
     this.#accepted.set(address, { accepted: socket, ownCertificate: this.#files.keys.cert });
-    this.#remotes.set(socket, socket.remoteAddress ?? "");
+    this.#remotes.set(socket, remote);
     socket.once("close", () => this.#accepted.delete(address));
     this.#server.emit("connection", socket);
   }

@@ -140,6 +140,7 @@ for (const { runtime, program } of runtimePrograms)
         certificate_rejected: 0,
         disconnected: 0,
         handshake_failed: 0,
+        proxy_header: 0,
       };
       assert.deepEqual(await failures(), expected);
       const { port } = new URL(own.url);

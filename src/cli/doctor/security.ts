@@ -35,6 +35,7 @@ export async function checkSecurity(
       clients: { addresses: known.addresses, tls },
       peers: node.cluster && { addresses: [node.cluster.peerListen.host], tls: peerTls },
       hasProxies: node.trustedProxies !== undefined,
+      hasTcpProxies: node.proxyProtocolFrom !== undefined,
       accepted: node.insecure ?? { noTls: false, noAuthentication: false },
       tokens,
       permissions: new Permissions(),

@@ -97,6 +97,7 @@ export function nodeOptions(
       noAuthentication: options.insecureNoAuthentication,
     },
     ...(trustedProxies === undefined ? {} : { trustedProxies }),
+    proxyProtocolFrom: options.proxyProtocolFrom,
     ...(nodeId === undefined ? {} : { nodeId }),
     api: { corsOrigins },
     tracing: tracingOf(settings),

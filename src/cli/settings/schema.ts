@@ -220,6 +220,11 @@ const entries = {
       "addresses and CIDR ranges of your proxies, which terminate TLS and report the " +
       "client's address in X-Forwarded-For",
   },
+  proxyProtocolFrom: {
+    group: "certificates",
+    kind: "proxies",
+    help: "addresses and CIDR ranges of your TCP proxies, which report the client's address by the PROXY protocol",
+  },
 
   insecureNoTls: { group: "open", kind: "flag", default: "off", help: "don't warn that connections are not encrypted" },
   insecureNoAuthentication: {

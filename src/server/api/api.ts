@@ -64,6 +64,8 @@ export interface ApiOptions {
   readonly tls?: PortOptions["tls"];
   /** Proxies that may connect without TLS and report their clients' addresses. */
   readonly proxies?: TrustedProxies | undefined;
+  /** Proxies that may report their clients' addresses by the PROXY protocol. */
+  readonly proxyProtocolFrom?: TrustedProxies | undefined;
   /** By default, only administrators are authorized, unless the node has no authentication and no policy. */
   readonly permissions?: Permissions;
   /**
@@ -203,6 +205,7 @@ export function createApi(options: ApiOptions): Api {
     connected: (address) => clients.connected(address),
     tls: options.tls,
     proxies: options.proxies,
+    proxyProtocolFrom: options.proxyProtocolFrom,
     isStopping: () => drain.isDraining,
     closesBeforeExpiry: true,
   });

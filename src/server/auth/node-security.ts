@@ -42,6 +42,8 @@ export interface NodeSecurityOptions {
   readonly peers: OpenPort | undefined;
   /** Whether proxies terminate TLS. */
   readonly hasProxies: boolean;
+  /** Whether proxies forward TCP, so that other machines can reach even a port on loopback. */
+  readonly hasTcpProxies: boolean;
   readonly tokens: JwtVerifier | undefined;
   readonly permissions: Permissions;
   readonly accepted: Openness["accepted"];
@@ -114,7 +116,7 @@ export class NodeSecurity {
     const { clients, peers, permissions, hasProxies, accepted } = this.#options;
     return exposuresOf({
       clients: {
-        isReachable: isReachable(clients) || hasProxies,
+        isReachable: isReachable(clients) || hasProxies || this.#options.hasTcpProxies,
         // If the node has no certificate, its proxies terminate TLS.
         tls: clients.tls === undefined && hasProxies ? "required" : tlsUseOf(clients),
         knowsCallers: this.#knowsCallers,

@@ -18,6 +18,8 @@ const words: Readonly<Record<TlsFailure, string>> = {
     "disconnected during the TLS handshake or before its first request. Some load balancers probe ports that way. " +
     'Other clients may be rejecting this node\'s certificate: check its host names with "tailrace certs show"',
   handshake_failed: "failed the TLS handshake",
+  proxy_header:
+    "sent a header of the PROXY protocol that this node rejects. Check --proxy-protocol-from and the proxy's settings",
 };
 
 /** Counts the clients of the API port that can't connect because of TLS, and logs examples. */

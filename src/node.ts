@@ -387,8 +387,8 @@ async function startNode(
     cluster?.view() ?? new StandaloneCluster({ id: folder.nodeId, clusterId, apiUrl: url, version, streams, health });
   const missingCluster = cluster ? undefined : whyNotStandalone(folder);
   if (missingCluster !== undefined) logger.error(`Appends and linearizable reads are rejected: ${missingCluster}`);
-  const notReadyFor = () => {
-    if (isStopping) return "the node is stopping";
+  const notReadyFor = ({ excludesStopping = false } = {}) => {
+    if (isStopping && !excludesStopping) return "the node is stopping";
     const behind = permissions.knowledge === "current" ? undefined : "the node is catching up with the catalogue";
     return missingCluster ?? cluster?.notReadyFor ?? behind;
   };

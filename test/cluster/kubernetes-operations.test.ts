@@ -15,7 +15,7 @@ import { clusterView, underLoad, untilVoters } from "../deploy/kubernetes/suppor
 import { Kubernetes, whyNoKubernetes, zoneOf } from "../deploy/kubernetes/support/kubernetes.ts";
 import { commandWith } from "../deploy/kubernetes/support/page.ts";
 import { serviceAccountToken } from "../deploy/kubernetes/support/pod.ts";
-import { getSecurely } from "../support/certificates.ts";
+import { getSecurely, TestAuthority } from "../support/certificates.ts";
 import { ServerProcess } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 import { toolPath } from "../support/tools.ts";
@@ -32,6 +32,7 @@ const values = {
   service: { port: 8443 },
   serviceMonitor: { enabled: true },
   backup: { to: "s3://backups/tailrace", credentialsSecretName: "bucket", keep: 1 },
+  extraCa: { configMapName: "authorities" },
   shutdown: { drainSeconds: 2 },
 };
 
@@ -215,13 +216,17 @@ async function serveNodes({ folder, address, secrets, environment }: Kubernetes)
   return server;
 }
 
-/** Starts an S3 server with the bucket `backups`, and creates the secret `bucket` for it. */
+/** Starts an S3 server with a private authority and the bucket `backups`. Creates its secret and its ConfigMap. */
 async function serveBucket({ folder, address, secrets }: Kubernetes): Promise<ServerProcess> {
   const root = path.join(folder, "s3");
   fs.mkdirSync(path.join(root, "backups"), { recursive: true });
   const flags = ["--addr", `[${address}]:0`, "--auth-key", "key,secret", "--config", "/dev/null"];
+  const authority = await TestAuthority.create(path.join(folder, "bucket-certs"));
+  const { cert, key } = await authority.server("bucket", [{ type: "ip", value: address }]);
+  flags.push("--cert", cert, "--key", key);
+  secrets.set("authorities", { "ca.crt": authority.pem });
   const server = new ServerProcess([toolPath("rclone") ?? "rclone", "serve", "s3", root, ...flags], { env: {} });
-  const url = await server.until("it listened", () => /http:\/\/\[[0-9a-f:]+\]:\d+/.exec(server.output())?.[0]);
+  const url = await server.until("it listened", () => /https:\/\/\[[0-9a-f:]+\]:\d+/.exec(server.output())?.[0]);
   secrets.set("bucket", { AWS_ACCESS_KEY_ID: "key", AWS_SECRET_ACCESS_KEY: "secret", AWS_ENDPOINT_URL: url });
   return server;
 }

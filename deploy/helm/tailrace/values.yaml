@@ -31,6 +31,12 @@ tls:
     ipAddresses: []
     duration: 2160h
 
+# More authorities to trust for a bucket, a key set of --jwt-keys or a trace collector. They never authenticate clients or nodes.
+extraCa:
+  # A ConfigMap, and its key with certificates in PEM. Pods read it when they start.
+  configMapName: ""
+  key: ca.crt
+
 admin:
   # Runs a pod with the administrator's certificate: kubectl exec deploy/NAME-admin -- tailrace cluster status
   enabled: false
@@ -63,7 +69,7 @@ zone:
 
 shutdown:
   # A deleted pod hands its leadership over, and keeps serving for this long while Services and load balancers stop
-  # sending connections to it.
+  # sending connections to it. With externalTrafficPolicy: Local, use 30.
   drainSeconds: 5
   # Then the pod gets SIGTERM, and has this long to finish its requests (--shutdown-grace).
   graceSeconds: 25
@@ -135,6 +141,7 @@ extraVolumeMounts: []
 # For all pods.
 nodeSelector: {}
 tolerations: []
+# On OpenShift, which assigns the user and the group, set this to null.
 podSecurityContext:
   runAsUser: 1000
   runAsGroup: 1000

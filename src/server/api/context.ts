@@ -33,7 +33,7 @@ export type NodeState =
       readonly streams: Streams<ServedStream>;
       readonly cluster: ClusterView;
       /** Why `/readyz` reports that the node isn't ready, although it serves requests. Undefined if it is ready. */
-      readonly notReadyFor?: () => string | undefined;
+      readonly notReadyFor?: (options?: { excludesStopping?: boolean }) => string | undefined;
       /** Why the node rejects some requests although it is ready. Undefined if it is healthy. */
       readonly degradedFor?: () => string | undefined;
     }

@@ -33,7 +33,7 @@ export function addPages(app: ApiApp, api: ApiContext, registry: Registry, versi
   app.get("/", (c) => c.text(hello.replaceAll("HOST", new URL(c.req.url).host), 200, headers));
   app.get("/healthz", (c) => c.text("ok\n", 200, headers));
   app.get("/readyz", (c) => {
-    const readiness = readinessOf(api);
+    const readiness = readinessOf(api, { excludesStopping: c.req.query("exclude") === "stopping" });
     const credentials = c.env.exchange;
     // Only authorized callers see the reason, because it may name streams.
     const seesReason =

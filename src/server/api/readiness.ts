@@ -15,12 +15,16 @@ export interface Readiness {
   readonly degraded?: string;
 }
 
-export function readinessOf({ state, drain }: Pick<ApiContext, "state" | "drain">): Readiness {
+/** @param options.excludesStopping A node whose stop is only announced counts as ready, because it still serves. */
+export function readinessOf(
+  { state, drain }: Pick<ApiContext, "state" | "drain">,
+  options: { excludesStopping?: boolean } = {},
+): Readiness {
   if (drain.isDraining) return { ready: false, reason: "the node is stopping" };
   const now = state();
   switch (now.kind) {
     case "serving": {
-      const reason = now.notReadyFor?.();
+      const reason = now.notReadyFor?.(options);
       if (reason !== undefined) return { ready: false, reason };
       // A node with a full disk stays ready: it serves reads, and the deletions that free space.
       const degraded = now.degradedFor?.();

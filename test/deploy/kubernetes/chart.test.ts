@@ -5,10 +5,12 @@ import * as http from "node:http";
 import type { AddressInfo } from "node:net";
 import * as path from "node:path";
 import { describe, test } from "node:test";
+import { parse } from "yaml";
 import { TestAuthority } from "../../support/certificates.ts";
 import { temporaryFolder } from "../../support/data-folder.ts";
 import { cliCommand, ServerProcess, startNode } from "../../support/node-process.ts";
 import { unless } from "../../support/skip.ts";
+import { until } from "../../support/until.ts";
 import type { Manifest, PodTemplate, Values } from "./support/chart.ts";
 import { all, chart, helm, helmPath, only, readValues, render, selects, whyNoHelm } from "./support/chart.ts";
 import { commands, page } from "./support/page.ts";
@@ -55,6 +57,7 @@ const valueSets: Readonly<Record<string, Values>> = {
     nodeSelector: { pool: "storage" },
     tolerations: [{ key: "storage", operator: "Exists" }],
     affinity: { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: [{ topologyKey: "rack" }] } },
+    extraCa: { configMapName: "authorities" },
     extraEnv: [{ name: "TZ", value: "UTC" }],
     extraVolumes: [{ name: "keys", secret: { secretName: "keys" } }],
     extraVolumeMounts: [{ name: "keys", mountPath: "/keys" }],
@@ -163,6 +166,74 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
       ["kill -USR2 1; sleep 20", "60s"],
     );
     assert.equal(terminationGracePeriodSeconds, 85);
+  });
+
+  test("a copy of its folder renders, with the alert rules", () => {
+    const copy = path.join(temporaryFolder(), "chart");
+    fs.cpSync(chart, copy, { recursive: true, verbatimSymlinks: true });
+    const { status, output } = helm(["template", copy], { prometheusRule: { enabled: true } });
+    assert.deepEqual([status, output.includes("alert: TailraceNoLeader")], [0, true], output);
+  });
+
+  test("Prometheus names each target after its pod, whose address changes", () => {
+    const [endpoint] = only(render({ serviceMonitor: { enabled: true } }), "ServiceMonitor").spec.endpoints;
+    assert.deepEqual(endpoint?.relabelings, [
+      { action: "replace", sourceLabels: ["__meta_kubernetes_pod_name"], targetLabel: "instance" },
+    ]);
+  });
+
+  test("in a cloud, a deleted pod serves and passes its readiness probe until load balancers have dropped it", {
+    timeout,
+  }, async () => {
+    const slowestLoadBalancerSeconds = 20;
+    const [container] = only(render(readValues("cloud.yaml")), "StatefulSet").spec.template.spec.containers;
+    const [, seconds] =
+      /^kill -USR2 1; sleep (\d+)$/.exec(container.lifecycle?.preStop.exec.command.at(-1) ?? "") ?? [];
+    assert.ok(Number(seconds) > slowestLoadBalancerSeconds);
+    const node = await startNode({ data: temporaryFolder() });
+    process.kill(node.pid, "SIGUSR2");
+    await until(async () => (await fetch(`${node.url}/readyz`)).status === 503);
+    const probe = await fetch(`${node.url}${container.readinessProbe?.httpGet.path}`);
+    await node.end("SIGKILL");
+    assert.equal(probe.status, 200);
+  });
+
+  test("each variant of the load balancer in cloud.yaml is valid, and is on the page", { timeout }, () => {
+    const file = fs.readFileSync(`${chart}/../cloud.yaml`, "utf8");
+    const variants = file.match(/^ {2}# annotations: .*\n(?: {2}# loadBalancerClass: .*\n)?/gm) ?? [];
+    assert.equal(variants.length, 3);
+    for (const variant of variants) {
+      const services = all(render(parse(file.replace(variant, variant.replaceAll("# ", "")))), "Service");
+      const [name] = services.flatMap(({ metadata }) => Object.keys(metadata.annotations ?? {}));
+      assert.ok(page.includes(`\`${name}: `), name);
+    }
+  });
+
+  test("on OpenShift, pods can leave their user and group to the platform", () => {
+    assert.ok(page.includes("`podSecurityContext: null`"));
+    assert.doesNotMatch(
+      JSON.stringify(render({ podSecurityContext: null, backup, admin: { enabled: true } })),
+      /"(runAsUser|runAsGroup|fsGroup)"/,
+    );
+  });
+
+  test("nodes, restores and backups trust the extra authorities", () => {
+    const extraCa = { configMapName: "authorities", key: "bundle.pem" };
+    const pods = podsOf(render({ extraCa, backup, restore: { ...bucket, from: backup.to } }));
+    const trusted = pods.flatMap(({ spec }) =>
+      [...(spec.initContainers ?? []), ...spec.containers].map(({ name, env, volumeMounts }) => {
+        const file = env?.find((each) => each.name === "NODE_EXTRA_CA_CERTS")?.value ?? "";
+        const mount = volumeMounts?.find(({ mountPath }) => mountPath === path.dirname(file));
+        const source = spec.volumes?.find((each) => each.name === mount?.name)?.projected?.sources[0]?.configMap;
+        return [name, source?.name, source?.items?.find((item) => item.path === path.basename(file))?.key];
+      }),
+    );
+    assert.deepEqual(trusted, [
+      ["restore", "authorities", "bundle.pem"],
+      ["tailrace", "authorities", "bundle.pem"],
+      ["check", undefined, undefined],
+      ["backup", "authorities", "bundle.pem"],
+    ]);
   });
 
   test("settings become variables, and large numbers keep their digits", () => {

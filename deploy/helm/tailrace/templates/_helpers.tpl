@@ -100,8 +100,10 @@ env:
   - { name: TAILRACE_CA, value: /certs/ca.crt }
   - { name: TAILRACE_CERT, value: /certs/tls.crt }
   - { name: TAILRACE_KEY, value: /certs/tls.key }
+  {{- include "tailrace.extraCaVariable" . | nindent 2 }}
 volumeMounts:
   - { name: certs, mountPath: /certs, readOnly: true }
+  {{- include "tailrace.extraCaMount" . | nindent 2 }}
 {{- end -}}
 
 {{- define "tailrace.adminVolumes" -}}
@@ -110,6 +112,32 @@ volumes:
     secret:
       secretName: {{ include "tailrace.adminSecret" . | quote }}
       defaultMode: 288 # 0440
+  {{- include "tailrace.extraCaVolume" . | nindent 2 }}
+{{- end -}}
+
+{{/* The three list items that add extraCa to a container. An upgrade with --reuse-values may lack the key. */}}
+{{- define "tailrace.extraCaVariable" -}}
+{{- if (.Values.extraCa).configMapName -}}
+- { name: NODE_EXTRA_CA_CERTS, value: /extra-ca/ca.crt }
+{{- end -}}
+{{- end -}}
+
+{{- define "tailrace.extraCaMount" -}}
+{{- if (.Values.extraCa).configMapName -}}
+- { name: extra-ca, mountPath: /extra-ca, readOnly: true }
+{{- end -}}
+{{- end -}}
+
+{{- define "tailrace.extraCaVolume" -}}
+{{- if (.Values.extraCa).configMapName -}}
+- name: extra-ca
+  projected:
+    sources:
+      - configMap:
+          name: {{ quote .Values.extraCa.configMapName }}
+          items:
+            - { key: {{ .Values.extraCa.key | default "ca.crt" | quote }}, path: ca.crt }
+{{- end -}}
 {{- end -}}
 
 {{/* Checks that the schema can't express, or for which it can't give a helpful error message. */}}

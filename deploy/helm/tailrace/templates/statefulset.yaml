@@ -82,6 +82,7 @@ spec:
             - { name: CLUSTER_URL, value: {{ include "tailrace.clientUrl" . | quote }} }
             - { name: RESTORE_FROM, value: {{ quote .Values.restore.from }} }
             - { name: RESTORE_BACKUP, value: {{ quote .Values.restore.backup }} }
+            {{- include "tailrace.extraCaVariable" . | nindent 12 }}
           envFrom:
             # Optional, so that a node with data still starts after the secret was deleted.
             - secretRef: { name: {{ quote .Values.restore.credentialsSecretName }}, optional: true }
@@ -90,6 +91,7 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: certs, mountPath: /certs, readOnly: true }
+            {{- include "tailrace.extraCaMount" . | nindent 12 }}
         {{- end }}
       {{- end }}
       containers:
@@ -123,6 +125,7 @@ spec:
             - { name: TAILRACE_PEER_CERT, value: /certs/peer.crt }
             - { name: TAILRACE_PEER_KEY, value: /certs/peer.key }
             - { name: TAILRACE_PEER_CA, value: /certs/ca.crt }
+            {{- include "tailrace.extraCaVariable" . | nindent 12 }}
             {{- range $flag, $value := .Values.settings }}
             - name: TAILRACE_{{ $flag | replace "-" "_" | upper }}
               {{- /* Helm reads numbers as floats, and would write 1.048576e+06. It reads on and off as booleans. */}}
@@ -145,8 +148,10 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # The probe must keep passing during preStop. Deletion already takes the pod out of Services, and kube-proxy
+          # gives a deleted pod the connections that a load balancer still sends only while it is ready.
           readinessProbe:
-            httpGet: { path: /readyz, port: api, scheme: HTTPS }
+            httpGet: { path: "/readyz?exclude=stopping", port: api, scheme: HTTPS }
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3
@@ -164,6 +169,7 @@ spec:
             {{- if $readsNodeLabel }}
             - { name: zone, mountPath: /zone, readOnly: true }
             {{- end }}
+            {{- include "tailrace.extraCaMount" . | nindent 12 }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -206,6 +212,7 @@ spec:
                   items:
                     - { key: ca.crt, path: ca.crt }
         {{- end }}
+        {{- include "tailrace.extraCaVolume" . | nindent 8 }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

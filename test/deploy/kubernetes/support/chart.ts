@@ -131,6 +131,7 @@ export interface Specs {
       port: string;
       path: string;
       scheme: string;
+      relabelings?: readonly object[];
       tlsConfig: {
         serverName: string;
         ca: { secret: KeyReference };

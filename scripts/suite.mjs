@@ -18,6 +18,7 @@ export const long = [
       "disks",
       "even-voters",
       "fly",
+      "fly-public",
       "health",
       "hosts",
       "judge",

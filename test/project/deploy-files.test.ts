@@ -5,6 +5,8 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
+import { otherFiles } from "../../src/cli/doctor/process-limits.ts";
+import { logSettings } from "../../src/log/settings.ts";
 import { flyFile } from "../support/fly-file.ts";
 
 const read = (name: string) => fs.readFileSync(new URL(`../../${name}`, import.meta.url), "utf8");
@@ -60,7 +62,8 @@ test("the app is private: its steps ask for a private address", () => {
 
 test("nodes have certificates, and the platform's proxy passes TLS on to their api port, and to no other", () => {
   const fly = flyFile();
-  const files = fly.tables("files").map((file) => file.text("guest_path"));
+  const written = fly.text("processes.app").matchAll(/base64 -d > "\$(\w+)"/g);
+  const files = [...written].map(([, name]) => fly.text(`env.${name}`));
   const named = ["TLS_CERT", "TLS_KEY", "CLIENT_CA", "PEER_CERT", "PEER_KEY", "PEER_CA"].map((name) =>
     fly.text(`env.TAILRACE_${name}`),
   );
@@ -71,7 +74,33 @@ test("nodes have certificates, and the platform's proxy passes TLS on to their a
   assert.deepEqual([fly.text("env.TAILRACE_LISTEN"), fly.number("metrics.port")], [`[::]:${port}`, port]);
   assert.deepEqual(
     service?.tables("ports").map((one) => [one.number("port"), one.value("handlers")]),
-    [[443, undefined]],
+    [[443, ["proxy_proto"]]],
+  );
+});
+
+test("a machine that crashes is always restarted, and an upgrade begins by starting stopped machines", () => {
+  const restarts = flyFile().tables("restart");
+  assert.deepEqual(
+    restarts.map((restart) => [restart.text("policy"), restart.value("processes")]),
+    [["always", ["app"]]],
+  );
+  const [, upgrade = ""] = read("docs/fly.md").split("\n## Upgrade\n");
+  assert.match(upgrade, /^[^#]*fly status .*\n +fly machine start .*\n +tailrace cluster status\n +fly deploy /);
+});
+
+test("the platform's proxy opens no more connections than fit into a limit of 10,240 open files", () => {
+  const connections = flyFile().tables("services")[0]?.number("concurrency.hard_limit") ?? Number.NaN;
+  assert.ok(connections + logSettings().segmentHandles + otherFiles <= 10_240);
+});
+
+test("each command of flyctl names the app, because fly.toml has another name", () => {
+  const text = read("docs/fly.md") + read("docs/deploy-checklist.md");
+  const commands = text.match(/(?<=^ {4,}|`|&& |\| )fly (?:deploy|ips|machine|scale|secrets|status|volumes) [^`\n]+/gm);
+  assert.ok(commands !== null && commands.length > 20);
+  const isOnlyNamed = (command: string) => ["fly secrets import", "fly scale count"].includes(command);
+  assert.deepEqual(
+    commands.filter((command) => !isOnlyNamed(command) && !command.includes("--app NAME")),
+    [],
   );
 });
 

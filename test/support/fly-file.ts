@@ -1,5 +1,5 @@
 /**
- * A parser for fly.toml: tables, arrays of tables, and single-line values. It rejects all other TOML rather than
+ * A parser for fly.toml: tables, arrays of tables, and values that amount to one line. It rejects all other TOML rather than
  * misread it.
  * @module
  */
@@ -61,9 +61,11 @@ export class FlyFile {
   }
 }
 
-/** The repository's fly.toml. */
-export function flyFile(): FlyFile {
-  const text = fs.readFileSync(new URL("../../fly.toml", import.meta.url), "utf8");
+/** The repository's fly.toml. @param edit Changes its text first. */
+export function flyFile(edit = (text: string) => text): FlyFile {
+  const written = edit(fs.readFileSync(new URL("../../fly.toml", import.meta.url), "utf8"));
+  // In a multi-line string, a backslash at the end of a line removes the white space that follows it.
+  const text = written.replace(/"""(.*?)"""/gs, (_, body: string) => JSON.stringify(body.replace(/\\\n\s*/g, "")));
   const root: Table = new Map();
   let at = root;
   for (const line of text.split("\n")) {

@@ -14,7 +14,7 @@ import { formatBytes, formatCount } from "../units.ts";
 import type { Finding } from "./finding.ts";
 
 /** File descriptors for the journal, the runtime and peer connections. */
-const otherFiles = 2_000;
+export const otherFiles = 2_000;
 /** Memory for the runtime and for uncollected garbage. */
 const otherMemoryBytes = 256 << 20;
 

@@ -14,7 +14,7 @@ import { pause } from "../../../src/client/retry.ts";
 import type { GetServersResponse } from "../../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { Consistency } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { type CliRun, startCli } from "../../support/cli.ts";
-import { flyFile } from "../../support/fly-file.ts";
+import { type FlyFile, flyFile } from "../../support/fly-file.ts";
 import { cliCommand } from "../../support/node-process.ts";
 import { runtimeCommand } from "../../support/runtime.ts";
 import { until } from "../../support/until.ts";
@@ -49,12 +49,13 @@ export class FlyApp {
   /** The folder with the files from `tailrace certs init`. */
   readonly certs: string;
   readonly secrets: Map<string, string>;
-  readonly #fly = flyFile();
+  /** The configuration of the machines that are added from now on. */
+  fly: FlyFile = flyFile();
   readonly #folder: string;
   readonly #network: Network;
   readonly #options: FlyAppOptions;
   readonly #commands: CliRun[] = [];
-  #primaryRegion = this.#fly.text("primary_region");
+  #primaryRegion = this.fly.text("primary_region");
 
   private constructor(folder: string, network: Network, options: FlyAppOptions) {
     this.#folder = folder;
@@ -97,14 +98,14 @@ export class FlyApp {
       const [volume, bin] = [path.join(this.#folder, id), path.join(this.#folder, "bin")];
       const { secrets } = this;
       const host = await this.#takeHost(region);
-      this.machines.push(new FlyMachine({ fly: this.#fly, app: appName, id, region, host, volume, bin, secrets }));
+      this.machines.push(new FlyMachine({ fly: this.fly, app: appName, id, region, host, volume, bin, secrets }));
     }
     for (const id of ids) this.#start(this.machine(id));
   }
 
   /** `fly deploy`: restarts one machine after the other, each when the previous one passes its checks. */
   async deploy(primaryRegion = this.#primaryRegion): Promise<void> {
-    assert.deepEqual([this.#fly.text("deploy.strategy"), this.#fly.number("deploy.max_unavailable")], ["rolling", 1]);
+    assert.deepEqual([this.fly.text("deploy.strategy"), this.fly.number("deploy.max_unavailable")], ["rolling", 1]);
     this.#primaryRegion = primaryRegion;
     for (const machine of this.machines) {
       await this.#stop(machine);

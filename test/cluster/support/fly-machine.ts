@@ -98,23 +98,18 @@ export class FlyMachine {
     });
   }
 
-  /** The environment of fly.toml, with the paths of the files that the platform creates from secrets. */
+  /** The folder that stands in for its /tmp. */
+  get temporaryFolder(): string {
+    return `${this.volume}-tmp`;
+  }
+
+  /** The secrets, and the environment of fly.toml. */
   #environment(): Record<string, string> {
-    const { fly, volume, secrets } = this.#options;
-    const folder = `${volume}-files`;
-    fs.mkdirSync(folder, { recursive: true });
-    const paths = new Map(
-      fly.tables("files").map((file) => {
-        const guestPath = file.text("guest_path");
-        const secret = secrets.get(file.text("secret_name"));
-        if (secret === undefined) throw new Error(`there is no secret for ${guestPath}`);
-        const written = path.join(folder, path.basename(guestPath));
-        fs.writeFileSync(written, Buffer.from(secret, "base64"));
-        return [guestPath, written];
-      }),
-    );
+    const { fly, secrets } = this.#options;
+    fs.mkdirSync(this.temporaryFolder, { recursive: true });
     const variables = Object.entries(fly.texts("env"));
-    return Object.fromEntries(variables.map(([name, value]) => [name, paths.get(value) ?? value]));
+    const moved = variables.map(([name, value]) => [name, value.replace(/^\/tmp(?=\/)/, this.temporaryFolder)]);
+    return Object.fromEntries([...moved, ...secrets]);
   }
 
   /** Whether it currently passes all of the platform's checks. */

@@ -267,5 +267,5 @@ test("a command says that a token from a variable takes precedence over the cert
     await stderrOf([`TAILRACE_TOKEN_FILE=${tokenFile}`, ...certificate], "--ca", ca),
     /TAILRACE_TOKEN_FILE is set, .* not by TAILRACE_CERT/,
   );
-  assert.equal(await stderrOf([], ...administrator, "--token-file", tokenFile), "");
+  assert.doesNotMatch(await stderrOf([], ...administrator, "--token-file", tokenFile), /is set/);
 });

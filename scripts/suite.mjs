@@ -32,6 +32,7 @@ export const long = [
       "lost-copies",
       "only-copy",
       "regions",
+      "slow-links",
       "tail-command",
       "upgrade-rolling",
     ],

@@ -13,6 +13,7 @@ import { newClusterId } from "../base/cluster-id.ts";
 import type { ClusterOptions } from "../base/cluster-options.ts";
 import type { Limits } from "../base/limits.ts";
 import { type Member, mayBeUp } from "../base/member.ts";
+import { roundTripMaxMs } from "../base/round-trip.ts";
 import { sleep } from "../base/sleep.ts";
 import { errorMessageOf } from "../base/thrown.ts";
 import type { ReplicationTraces } from "../base/trace.ts";
@@ -60,6 +61,7 @@ import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import { logRaftEvents } from "./event-log.ts";
 import { leaderOf } from "./group-status.ts";
+import { LagLog } from "./lag-log.ts";
 import { LeadershipDrain, transfersAtOnce } from "./leadership-drain.ts";
 import { LocalView, withDeparted } from "./local-view.ts";
 import { checkSameCluster, needsMetaRebuild, rebuildMeta } from "./meta-rebuild.ts";
@@ -107,7 +109,12 @@ export interface ClusterNodeOptions {
 }
 
 /** Options for connections to other nodes. */
-const connectionOptions = { clock: systemClock, connectMaxMs: 2_000, pingIntervalMs: 2_000, lookup: lookupToConnect };
+const connectionOptions = {
+  clock: systemClock,
+  connectMaxMs: roundTripMaxMs,
+  pingIntervalMs: 2_000,
+  lookup: lookupToConnect,
+};
 /** Interval at which a node that is not active yet reports what it is waiting for. */
 const progressIntervalMs = 500;
 /** A restarted node waits this long for a leader of `_meta`, then starts serving without one. */
@@ -143,6 +150,7 @@ export class ClusterNode {
   #streams: LocalStreams | undefined;
   #reconciler: Reconciler | undefined;
   #readiness: Readiness | undefined;
+  #lagLog: LagLog | undefined;
   #drain: LeadershipDrain | undefined;
   #forward: Forward | undefined;
   #clusterStreams: ClusterStreams | undefined;
@@ -165,7 +173,7 @@ export class ClusterNode {
     // If TLS is required, remember which node the certificate at each address belongs to. If TLS is optional, don't:
     // the next server at the same address may have no certificate.
     const isSecured = options.tls?.isRequired === true;
-    this.#transports = new Transports((url, reached) => this.#connect(url, isSecured ? { reached } : {}));
+    this.#transports = new Transports((url, reached) => this.#connect(url, isSecured ? { reached } : {}), systemClock);
     this.#net = new MemberNetwork(this.#transports);
     this.#port = createPeerPort({
       throttledLog: this.#throttledLog,
@@ -563,6 +571,7 @@ export class ClusterNode {
     this.#isClosed = true;
     this.#reconciler?.stop();
     this.#readiness?.stop();
+    this.#lagLog?.stop();
     this.#view?.stop();
     await Promise.race([this.#membership?.leave(), sleep(systemClock, maxMs)]);
     this.#membership?.stop();
@@ -663,6 +672,8 @@ export class ClusterNode {
         logRaftEvents(effects, logger, (id) => this.#describeStream(id));
       },
     });
+    const describe = (id: number) => this.#describeStream(id);
+    this.#lagLog = new LagLog({ groups: () => driver.core.groups(), describe, clock: systemClock, logger });
     const logs = new ClusterReplicas({
       driver,
       folder,

@@ -3,7 +3,7 @@
  * @module
  */
 import { durableEndOf } from "../raft/commit.ts";
-import { type Group, upstreamOf } from "../raft/group.ts";
+import { type Group, type PendingFetch, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 
 /** A follower of a group that this node leads: a voter, or a non-voter that fetches from this node. */
@@ -53,9 +53,21 @@ export function followersOf(g: Group): readonly FollowerStatus[] {
       node: nodeOf(replica),
       isFollowing: fetch !== undefined,
       durableEnd: role.progress.has(replica) ? durableEndOf(g, role, replica) : undefined,
-      isFull: fetch !== undefined && fetch.inFlight.length > 0 && fetch.inFlightBytes >= fetch.credit,
+      isFull: fetch !== undefined && isFull(fetch),
     };
   });
+}
+
+/** The non-voters that fetch from a replica that doesn't lead. The leader doesn't know of them. */
+export function observersOf({ pendingFetches }: Group): readonly FollowerStatus[] {
+  return [...pendingFetches.values()].map((fetch) => {
+    const { replica, node, durable: durableEnd } = fetch;
+    return { replica, node, isFollowing: true, durableEnd, isFull: isFull(fetch) };
+  });
+}
+
+function isFull({ inFlight, inFlightBytes, credit }: PendingFetch): boolean {
+  return inFlight.length > 0 && inFlightBytes >= credit;
 }
 
 /** The number of batches below `end` that a follower lacks. Undefined if it hasn't reported its position. */

@@ -1,14 +1,14 @@
 /**
- * Computes how far other nodes lag in the groups that this node leads.
+ * Computes how far other nodes lag in the groups that this node leads, or that they fetch from this node.
  * @module
  */
 import type { GroupLog } from "../log/types.ts";
 import type { Group } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { ServerLag } from "../server/api/cluster-view.ts";
-import { behind, type FollowerStatus, followersOf } from "./group-status.ts";
+import { behind, type FollowerStatus, followersOf, observersOf } from "./group-status.ts";
 
-/** A local group. It is skipped unless this node is its leader. */
+/** A local group that other nodes fetch, or should fetch, from this node. */
 export interface LedGroup {
   readonly name: string;
   readonly group: Group;
@@ -29,9 +29,7 @@ interface Worst {
 /** Returns the lag of each node that is behind. @param nowMicros Microseconds since 1970. */
 export async function lagsOf(groups: Iterable<LedGroup>, nowMicros: number): Promise<ReadonlyMap<NodeId, ServerLag>> {
   const worst = new Map<NodeId, Worst>();
-  for (const led of groups) {
-    if (led.group.role.kind === "leader") recordLags(led, worst);
-  }
+  for (const led of groups) recordLags(led, worst);
   const lags = [...worst].map(async ([node, found]) => [node, await lagOf(found, nowMicros)] as const);
   return new Map(await Promise.all(lags));
 }
@@ -39,8 +37,9 @@ export async function lagsOf(groups: Iterable<LedGroup>, nowMicros: number): Pro
 function recordLags(led: LedGroup, worst: Map<NodeId, Worst>): void {
   const { group, placement } = led;
   const byNode = new Map<NodeId, FollowerStatus | undefined>();
-  for (const node of placement) byNode.set(node, undefined);
-  for (const follower of followersOf(group)) {
+  const leads = group.role.kind === "leader";
+  if (leads) for (const node of placement) byNode.set(node, undefined);
+  for (const follower of leads ? followersOf(group) : observersOf(group)) {
     // The old replica of a wiped node may still be a voter. Prefer the replica that is following.
     if (byNode.get(follower.node)?.isFollowing !== true) byNode.set(follower.node, follower);
   }

@@ -159,13 +159,14 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     });
   }
 
-  /** The groups that this node leads. */
+  /** The groups that this node leads, or that other nodes fetch from it. */
   #led(stored: readonly StoredStream[]): LedGroup[] {
     const { driver } = this.#options;
     const led = (id: number, name: string, placement: readonly NodeId[]): LedGroup[] => {
       const group = driver.core.group(id);
       const log = driver.group(id)?.log;
-      return log && group?.role.kind === "leader" ? [{ name, group, log, placement }] : [];
+      const serves = group && (group.role.kind === "leader" || group.pendingFetches.size > 0);
+      return log && serves ? [{ name, group, log, placement }] : [];
     };
     return [
       ...led(metaGroup, metaName, []),

@@ -19,6 +19,9 @@ const answerMaxAgeMs = 6_000;
  */
 const nextMaxMs = 100;
 
+/** How long to wait if there is no previous answer. The answer of a far node is kept for the next caller. */
+const firstMaxMs = 500;
+
 /** The latest request to a node. */
 interface Asked {
   /** When the request was sent. */
@@ -52,7 +55,9 @@ export class PeerHealthCache {
     const known = this.#asked.get(node);
     const asked = known && nowMs < known.atMs + askAgainMs ? known : this.#askAgain(node, known?.last, nowMs);
     const { last, answer } = asked;
-    if (last === undefined || nowMs >= last.atMs + answerMaxAgeMs) return await answer;
+    if (last === undefined || nowMs >= last.atMs + answerMaxAgeMs) {
+      return await Promise.race([answer, sleep(this.#clock, firstMaxMs).then(() => undefined)]);
+    }
     if (last.atMs === asked.atMs) return last.health;
     return await Promise.race([answer, sleep(this.#clock, nextMaxMs).then(() => last.health)]);
   }

@@ -33,7 +33,15 @@ function replica(id: number, { self = a, voters = [a, b, c], follows, lacks = 0 
   if (follows === undefined) return g;
   const reportedCommit = end + lacks;
   const answered = { id: 1, isAccepted: true, requiresLeader: voters.includes(self), matched: end, reportedCommit };
-  const since = { behindSinceMs: undefined, restartAt: undefined, fetchedAtMs: 0, fetchedDurable: end, retryAtMs: 0 };
+  const since = {
+    behind: undefined,
+    leads: true,
+    lagsSinceMs: undefined,
+    restartAt: undefined,
+    fetchedAtMs: 0,
+    fetchedDurable: end,
+    retryAtMs: 0,
+  };
   const rest = { initialCommit: reportedCommit, ownLogIsValid: false, waitsForInstall: false, isLeaving: false };
   const upstream = { node: follows, replica: `${follows}/02/0`, ...answered, ...since, ...rest };
   g.role = { kind: "follower", upstream, campaignAtMs: Number.POSITIVE_INFINITY };

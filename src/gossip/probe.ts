@@ -49,7 +49,7 @@ export function probeDueMs(probe: Probe): number {
     case "direct":
       return probe.indirectMs;
     case "indirect":
-      return probe.endMs;
+      return probe.endMs + probe.slackMs;
   }
 }
 
@@ -88,7 +88,7 @@ export function onAck(g: Gossip, ack: MessageOf<"ack">): void {
   const relay = g.relays.get(ack.sequence);
   if (probe.kind !== "idle" && probe.sequence === ack.sequence) {
     improveHealth(g);
-    g.probe = { kind: "idle", nextMs: probe.endMs };
+    g.probe = { kind: "idle", nextMs: Math.max(probe.endMs, g.nowMs) };
   } else if (relay) {
     g.relays.delete(ack.sequence);
     sendPacket(g, relay.to, { kind: "ack", sequence: relay.sequence, upMs: ack.upMs, rumors: [] });
@@ -112,7 +112,8 @@ export function onPingRequest(g: Gossip, request: MessageOf<"pingRequest">): voi
   // The nack must arrive before the requester gives up, so it is sent after 80 % of the indirect probe's timeout
   // (Lifeguard, LHA-Probe).
   const nackMs = g.nowMs + 0.8 * (probeIntervalMs - probeTimeoutMs);
-  g.relays.set(sequence, { to: sender.address, sequence: request.sequence, endMs: g.nowMs + probeIntervalMs, nackMs });
+  const endMs = g.nowMs + probeIntervalMs + g.slackMs(address);
+  g.relays.set(sequence, { to: sender.address, sequence: request.sequence, endMs, nackMs });
   const rumors = suspicionOf(g, target);
   sendPacket(g, address, { kind: "ping", sequence, target, rumors });
 }
@@ -149,12 +150,14 @@ function probeNext(g: Gossip): void {
   }
   const { id, peerAddress } = member.info;
   const sequence = nextSequence(g);
-  g.probe = { kind: "direct", target: id, sequence, indirectMs: g.nowMs + scaleByHealth(g, probeTimeoutMs), endMs };
+  const slackMs = g.slackMs(peerAddress);
+  const indirectMs = g.nowMs + scaleByHealth(g, probeTimeoutMs) + slackMs / 2;
+  g.probe = { kind: "direct", target: id, sequence, indirectMs, endMs, slackMs };
   const rumors = suspicionOf(g, id);
   sendPacket(g, peerAddress, { kind: "ping", sequence, target: id, rumors });
 }
 
-function probeIndirectly(g: Gossip, { target, sequence, endMs }: Probe & { kind: "direct" }): void {
+function probeIndirectly(g: Gossip, { target, sequence, endMs, slackMs }: Probe & { kind: "direct" }): void {
   const member = g.view.members.get(target);
   const isHelper = ({ info, standing }: Readonly<Member>) => info.id !== target && standing.kind === "alive";
   // rule probe-indirectly: otherwise one lost packet or one bad link would make a live member a suspect
@@ -163,7 +166,7 @@ function probeIndirectly(g: Gossip, { target, sequence, endMs }: Probe & { kind:
     const address = member?.info.peerAddress ?? "";
     sendPacket(g, info.peerAddress, { kind: "pingRequest", sequence, target, address, rumors: [] });
   }
-  g.probe = { kind: "indirect", target, sequence, endMs, asked: helpers.length, nacks: new Set() };
+  g.probe = { kind: "indirect", target, sequence, endMs, slackMs, asked: helpers.length, nacks: new Set() };
 }
 
 function failProbe(g: Gossip, { target, asked, nacks }: Probe & { kind: "indirect" }): void {

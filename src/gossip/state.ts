@@ -2,6 +2,7 @@
  * The state of one gossip member, and the helpers that all handlers share.
  * @module
  */
+import { slackMs } from "../base/round-trip.ts";
 import { Broadcasts } from "./broadcasts.ts";
 import { infoBytes, messageBytes, textBytes } from "./message-size.ts";
 import type { GossipSettings } from "./settings.ts";
@@ -45,13 +46,17 @@ export type Probe =
       readonly target: NodeId;
       readonly sequence: number;
       readonly indirectMs: number;
+      /** The end of the period. */
       readonly endMs: number;
+      /** A far target has this long after the end of the period to respond. */
+      readonly slackMs: number;
     }
   | {
       readonly kind: "indirect";
       readonly target: NodeId;
       readonly sequence: number;
       readonly endMs: number;
+      readonly slackMs: number;
       readonly asked: number;
       /** The members that pinged the target on behalf of this member, and sent a nack. */
       readonly nacks: Set<NodeId>;
@@ -101,6 +106,8 @@ export interface Gossip {
   readonly settings: GossipSettings;
   readonly cluster: string;
   readonly random: () => number;
+  /** Returns how much longer than for a near member a response from an address may take. */
+  readonly slackMs: (address: string) => number;
   readonly startedMs: number;
   /** The time of the latest input. */
   nowMs: number;
@@ -156,12 +163,14 @@ export interface GossipOptions {
   readonly tags: Tags;
   /** Returns a number from 0 (inclusive) to 1 (exclusive). */
   readonly random: () => number;
+  /** Estimates the round-trip time to an address. By default, all members are near. */
+  readonly roundTripMs?: ((address: string) => number) | undefined;
   readonly nowMs: number;
 }
 
 /** Creates a member with an empty view. @throws {RangeError} if its id and tags exceed `tagsMaxBytes`. */
 export function createGossip(options: GossipOptions): Gossip {
-  const { settings, cluster, id, peerAddress, tags, random, nowMs } = options;
+  const { settings, cluster, id, peerAddress, tags, random, roundTripMs, nowMs } = options;
   const instance = [random(), random()].map((part) => Math.floor(part * 2 ** 30).toString(36)).join("-");
   const self = { id, instance, peerAddress, ...tags };
   checkInfoSize(self, cluster, settings);
@@ -171,6 +180,7 @@ export function createGossip(options: GossipOptions): Gossip {
     settings,
     cluster,
     random,
+    slackMs: (address) => slackMs(roundTripMs?.(address) ?? 0),
     startedMs: nowMs,
     nowMs,
     self,

@@ -24,7 +24,8 @@ export function startSync(g: Gossip, address: string, about?: NodeId): void {
   const shouldBroadcast = g.view.size > 0;
   if (!shouldBroadcast) syncAfter(g, g.settings.syncTimeoutMs);
   const sequence = nextSequence(g);
-  g.sync = { kind: "asking", sequence, after: "", shouldBroadcast, deadlineMs: g.nowMs + g.settings.syncTimeoutMs };
+  const deadlineMs = g.nowMs + g.settings.syncTimeoutMs + g.slackMs(address);
+  g.sync = { kind: "asking", sequence, after: "", shouldBroadcast, deadlineMs };
   const ids = about === undefined ? [g.self.id] : [g.self.id, about];
   const entries = ids.flatMap((id) => entryOf(g, id) ?? []);
   const digest = g.view.digestWith(g.self, g.incarnation);
@@ -99,7 +100,7 @@ export function onSyncPage(g: Gossip, page: MessageOf<"syncPage">): void {
     g.sync = { kind: "idle" };
     if (lacked.entries.length > 0) send(g, sender.address, { kind: "syncRest", entries: lacked.entries });
   } else {
-    g.sync = { ...sync, after: next, deadlineMs: g.nowMs + g.settings.syncTimeoutMs };
+    g.sync = { ...sync, after: next, deadlineMs: g.nowMs + g.settings.syncTimeoutMs + g.slackMs(sender.address) };
     send(g, sender.address, { ...head, after: next, entries: lacked.entries });
   }
 }

@@ -38,9 +38,12 @@ import { type SecuredConnection, trackConnection } from "./secured-connection.ts
 /** Options of a client. Times are in milliseconds, and defaults are in parentheses. */
 export interface Http2ClientOptions {
   readonly clock: Clock;
-  /** Time limit for connecting and receiving the server's HTTP/2 settings (10,000). */
+  /**
+   * Time limit for connecting and receiving the server's HTTP/2 settings (10,000). A limit below `handshakeMaxMs` is
+   * extended up to that for a server that accepts the connection and seems to be far away.
+   */
   readonly connectMaxMs?: number;
-  /** Interval between pings (5,000). */
+  /** Interval between pings (5,000). It is longer on a connection whose handshake took more than half as long. */
   readonly pingIntervalMs?: number;
   /** Resolves host names (`dns.lookup`). */
   readonly lookup?: net.LookupFunction;
@@ -120,6 +123,8 @@ const waitingRequestsMax = 10_000;
 const connectionsMax = 100;
 /** Backoff after an additional connection failed to open. */
 const reconnectDelayMs = 1_000;
+/** See `connectMaxMs`. */
+const handshakeMaxMs = 10_000;
 
 const limits: Partial<ClientOptions> = { concurrentStreamsMax: 10_000, streamWindowBytes: 8 << 20 };
 
@@ -150,6 +155,8 @@ export class Http2Client {
   #current: ClientSocket | undefined;
   /** No additional connection is opened before this time. */
   #reconnectAtMs = 0;
+  /** The server accepted the last connection, but didn't finish the handshake in time. */
+  #wasLate = false;
   readonly #waiting = new Set<Call>();
 
   /** @param authority `http://HOST:PORT` or `https://HOST:PORT`. */
@@ -246,6 +253,7 @@ export class Http2Client {
       this.authority,
       { ...this.#options, tls },
       {
+        wasLate: this.#wasLate,
         onCapacity: () => this.#sendWaiting(),
         onClose: (error) => this.#onClose(socket, error),
       },
@@ -263,6 +271,7 @@ export class Http2Client {
 
   #onClose(socket: ClientSocket, error: NotReachedError | undefined): void {
     this.#sockets.delete(socket);
+    this.#wasLate = socket.isLate;
     if (this.#current === socket) this.#current = undefined;
     if (this.#opening === socket) {
       this.#opening = undefined;
@@ -380,6 +389,8 @@ class Call implements ClientRequest, ResponseEvents {
 const silentPingsMax = 2;
 
 interface SocketOwner {
+  /** Whether the previous connection timed out in its handshake. A near proxy may lead to a far server. */
+  readonly wasLate: boolean;
   /** The connection may be able to carry more requests. */
   onCapacity(): void;
   /** @param error Set if the connection closed without carrying any request, and says why. */
@@ -393,6 +404,9 @@ class ClientSocket implements ClientEvents {
   http2: Http2Socket | undefined;
   /** Whether the connection has carried a request. */
   isUsed = false;
+  /** Whether the server accepted the connection, and the handshake timed out. */
+  isLate = false;
+  #connectedAtMs: number | undefined;
   readonly #authority: string;
   readonly #options: Options;
   readonly #socket: net.Socket;
@@ -412,9 +426,21 @@ class ClientSocket implements ClientEvents {
     const ownCertificate = tls?.files.keys.cert;
     this.#socket = socket;
     if (!options.holdsProcess) socket.unref();
-    this.#timer = clock.after(connectMaxMs, () => {
-      this.#failure = new Error(`no answer within ${connectMaxMs / 1000} s`);
-      socket.destroy();
+    const beginMs = clock.monotonicMs();
+    const giveUpAfter = (maxMs: number) =>
+      clock.after(Math.max(beginMs + maxMs - clock.monotonicMs(), 0), () => {
+        this.#failure = new Error(`no answer within ${maxMs / 1000} s`);
+        this.isLate = this.#connectedAtMs !== undefined;
+        socket.destroy();
+      });
+    this.#timer = giveUpAfter(connectMaxMs);
+    socket.once("connect", () => {
+      this.#connectedAtMs = clock.monotonicMs();
+      // That was one round trip. TLS and HTTP/2 need up to three more.
+      const isFar = owner.wasLate || 8 * (this.#connectedAtMs - beginMs) > connectMaxMs;
+      if (!isFar || connectMaxMs >= handshakeMaxMs) return;
+      this.#timer.cancel();
+      this.#timer = giveUpAfter(handshakeMaxMs);
     });
     socket.on("error", (error) => {
       this.#failure ??= error;
@@ -473,7 +499,9 @@ class ClientSocket implements ClientEvents {
     if (this.#isReady) return;
     this.#isReady = true;
     this.#timer.cancel();
-    this.#pingLater();
+    const { clock, pingIntervalMs } = this.#options;
+    const handshakeMs = clock.monotonicMs() - (this.#connectedAtMs ?? clock.monotonicMs());
+    this.#pingLater(Math.max(pingIntervalMs, 2 * handshakeMs));
   }
 
   onClose(error: ConnectionError | undefined): void {
@@ -491,10 +519,10 @@ class ClientSocket implements ClientEvents {
     trackConnection(socket, { connections, ownCertificate, clock: this.#options.clock, drain });
   }
 
-  #pingLater(): void {
-    this.#timer = this.#options.clock.after(this.#options.pingIntervalMs, () => {
+  #pingLater(intervalMs: number): void {
+    this.#timer = this.#options.clock.after(intervalMs, () => {
       this.http2?.ping();
-      this.#pingLater();
+      this.#pingLater(intervalMs);
     });
   }
 

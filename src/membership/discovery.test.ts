@@ -73,6 +73,7 @@ class World {
         propose: unused,
         join: unused,
         gossip: unused,
+        roundTripMs: unused,
         close: unused,
       },
     });

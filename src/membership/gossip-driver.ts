@@ -22,6 +22,8 @@ export interface GossipDriverOptions {
   readonly random: () => number;
   /** Sends a message to an address. The message may be lost. */
   readonly send: (to: string, message: Message) => void;
+  /** Estimates the round-trip time to an address. By default, all members are near. */
+  readonly roundTripMs?: (address: string) => number;
   /** Called for each change of the known members. */
   readonly changed: (event: MemberEvent) => void;
   /** Called when a member becomes suspected, or is no longer suspected. */
@@ -40,9 +42,18 @@ export class GossipDriver {
   #isStopped = false;
 
   constructor(options: GossipDriverOptions) {
-    const { id, peerAddress, tags, cluster, settings, random, clock } = options;
+    const { id, peerAddress, tags, cluster, settings, random, roundTripMs, clock } = options;
     this.#options = options;
-    this.state = createGossip({ id, peerAddress, tags, cluster, settings, random, nowMs: clock.monotonicMs() });
+    this.state = createGossip({
+      id,
+      peerAddress,
+      tags,
+      cluster,
+      settings,
+      random,
+      roundTripMs,
+      nowMs: clock.monotonicMs(),
+    });
     this.#schedule();
   }
 

@@ -19,6 +19,7 @@ export interface GossipMembersOptions {
   readonly random: () => number;
   readonly logger: Logger;
   readonly send: (to: string, message: Message) => void;
+  readonly roundTripMs: (address: string) => number;
   readonly changed: () => void;
   /** Called with the address of another process that has taken this node's id. */
   readonly displaced: (address: string) => void;
@@ -38,6 +39,7 @@ export class GossipMembers {
       clock,
       random,
       send,
+      roundTripMs: options.roundTripMs,
       tags: { apiAddress: self.apiUrl, region: self.region, role: self.role, version: self.version },
       changed: ({ kind, member }) => {
         logger.info(

@@ -458,6 +458,7 @@ export class Membership implements MemberList, MemberService {
       logger,
       random: this.#randomFraction,
       send: (to, message) => net.gossip(to, message),
+      roundTripMs: (address) => net.roundTripMs(address),
       changed: () => this.#listeners.call(),
       displaced: (address) => void this.#discovery.probe(address),
     });

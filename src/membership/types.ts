@@ -107,6 +107,8 @@ export interface MemberNet {
   join(address: string, clusterId: string, node: NodeId): Promise<JoinResponse>;
   /** The message may be lost. */
   gossip(address: string, message: Message): void;
+  /** Estimates the round-trip time to an address. */
+  roundTripMs(address: string): number;
   /** Closes all connections. */
   close(): void;
 }

@@ -91,7 +91,9 @@ describe("its replica may leave", () => {
     reportedCommit: 3,
     initialCommit: 3,
     ownLogIsValid: false,
-    behindSinceMs: undefined,
+    behind: undefined,
+    leads: true,
+    lagsSinceMs: undefined,
     restartAt: undefined,
     fetchedAtMs: 0,
     fetchedDurable: 3,
@@ -106,8 +108,7 @@ describe("its replica may leave", () => {
 
   test("when it has everything that was committed", () => assert.ok(mayLeave(following(), 3)));
 
-  test("even while new batches keep coming", () =>
-    assert.ok(mayLeave(following({ reportedCommit: 9, behindSinceMs: 5 }), 3)));
+  test("even while new batches keep coming", () => assert.ok(mayLeave(following({ reportedCommit: 9 }), 3)));
 
   const cases: readonly { readonly name: string; readonly group: () => Group; readonly commit?: number }[] = [
     { name: "but not before it has the committed batches", group: () => following({ reportedCommit: 4 }), commit: 4 },

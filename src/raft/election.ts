@@ -85,7 +85,7 @@ export function onVoteRequest(g: Group, request: VoteRequest, context: StepConte
   }
   // rule learn-term-from-candidate: a vote belongs to the candidate's term, and the old leader must lose this follower
   adoptTerm(g, request.term, context);
-  const rejection = request.pre ? preVoteRejection(g, request) : voteRejection(g, request);
+  const rejection = request.pre ? preVoteRejection(g, request, context) : voteRejection(g, request);
   // rule vote-once: save the vote and never overwrite it, or this replica could vote twice in one term
   if (!rejection && !request.pre && g.votedFor === null) grantVote(g, request.from, context);
   if (!rejection && request.pre) yieldTo(g, request.from, context);
@@ -140,8 +140,15 @@ export function onVoteResponse(g: Group, response: VoteResponse, context: StepCo
 export function onStepUp(g: Group, call: Extract<Call, { kind: "stepUp" }>, context: StepContext): void {
   if (call.to !== g.self || call.term !== g.term) return;
   if ((g.role.kind !== "follower" && g.role.kind !== "prospective") || !mayCampaign(g)) return;
+  // The first voter of a new group tells itself to step up. If it is far from the others, it would only delay them.
+  if (call.from === g.self && isFarFromOthers(g, context)) return;
   emitEvent(g, context, "stepped up");
   startElection(g, context);
+}
+
+function isFarFromOthers({ log }: Group, { upstreams }: StepContext): boolean {
+  const known = log.voters.flatMap((voter) => upstreams.slackMs(nodeOf(voter)) ?? []);
+  return known.length > 0 && !known.includes(0);
 }
 
 /**
@@ -198,12 +205,12 @@ function requestVotes(g: Group, pre: boolean, context: StepContext): void {
   }
 }
 
-function preVoteRejection(g: Group, { term, last }: VoteRequest): RaftEvent | undefined {
+function preVoteRejection(g: Group, { term, last }: VoteRequest, context: StepContext): RaftEvent | undefined {
   if (g.role.kind === "stopped" || term < g.term) return "rejected a pre-vote: the term is old";
   // rule pre-vote-for-complete-log: otherwise a candidate that lacks batches would raise the term and then lose
   if (!isUpToDate(g, last) || !isAtFloor(g, last)) return "rejected a pre-vote: the log is behind";
   // rule live-leader-stays: otherwise a replica that was cut off could depose a working leader when it returns
-  return knowsLiveLeader(g) ? "rejected a pre-vote: a leader is alive" : undefined;
+  return knowsLiveLeader(g, context) ? "rejected a pre-vote: a leader is alive" : undefined;
 }
 
 function voteRejection(g: Group, { term, last, from }: VoteRequest): RaftEvent | undefined {
@@ -219,11 +226,12 @@ function voteRejection(g: Group, { term, last, from }: VoteRequest): RaftEvent |
  * Whether this replica leads, or follows a leader that accepted its fetch in a live session. Hints from other nodes
  * don't count.
  */
-function knowsLiveLeader(g: Group): boolean {
+function knowsLiveLeader(g: Group, context: StepContext): boolean {
   if (g.role.kind === "leader") return true;
   const upstream = upstreamOf(g);
   // A fetch for committed batches can also be accepted by replicas that don't lead.
-  return upstream?.isAccepted === true && upstream.requiresLeader && isLeaderOn(g, upstream.node);
+  if (upstream?.isAccepted !== true || !upstream.requiresLeader) return false;
+  return isLeaderOn(g, upstream.node) && !context.upstreams.isSilent(upstream.node);
 }
 
 /** Whether a log that ends at `last` is at least as up to date as this replica's log. */

@@ -7,8 +7,16 @@
  */
 import { advanceCommit } from "./commit.ts";
 import { verifyOwnLog } from "./corruption.ts";
-import { type Group, hasCommittedInTerm, type LeaderRole, type PendingFetch, type Progress } from "./group.ts";
+import {
+  type Group,
+  hasCommittedInTerm,
+  type LeaderRole,
+  type PendingFetch,
+  type Progress,
+  type WindowName,
+} from "./group.ts";
 import type { GroupInput } from "./inputs.ts";
+import { commitMessage, lagsSinceMs, reportedLagMs } from "./lag.ts";
 import { checkQuorum, continueTransfer, proposeLeaderChange, voterLeft } from "./leader.ts";
 import { emitEvent, type StepContext, sendToFollower } from "./step-context.ts";
 import { rejectFetch, releaseInFlight, stop } from "./step-down.ts";
@@ -88,10 +96,12 @@ export function onAck(g: Group, ack: Of<"ack">, node: NodeId, context: StepConte
   const pending = pendingFetchOf(g, node);
   if (!pending) return;
   while (pending.inFlight[0] && pending.inFlight[0].end <= ack.durable) {
-    const bytes = pending.inFlight.shift()?.bytes ?? 0;
+    const { window, bytes } = pending.inFlight[0];
+    pending.inFlight.shift();
     pending.inFlightBytes -= bytes;
-    context.followers.addInFlight(node, -bytes);
+    context.followers.addInFlight(node, window, -bytes);
   }
+  pending.durable = Math.min(ack.durable, pending.next);
   pending.credit = ack.credit;
   const { role } = g;
   if (role.kind === "leader") {
@@ -125,7 +135,8 @@ export function onRead(g: Group, read: Extract<GroupInput, { kind: "read" }>, co
   const { to, id, generation, batches } = read;
   const pending = g.pendingFetches.get(to);
   if (!pending || pending.id !== id) return;
-  context.followers.addInFlight(pending.node, -pending.reservedBytes);
+  const window = pending.reservedIn;
+  context.followers.addInFlight(pending.node, window, -pending.reservedBytes);
   pending.reservedBytes = 0;
   if (pending.next < g.log.base.index) {
     sendToFollower(g, context, pending.node, restartMessage(g, id));
@@ -140,11 +151,16 @@ export function onRead(g: Group, read: Extract<GroupInput, { kind: "read" }>, co
   const last = batches.at(-1);
   if (!first || !last || first.index !== pending.next || last.index >= sendLimitOf(g, to)) return;
   const bytes = batches.reduce((sum, batch) => sum + batch.bytes.length, 0);
+  pending.hasBacklog = last.index + 1 < pending.readBelow || bytes > context.settings.messageMaxBytes;
+  if (pending.hasBacklog && window === "reserve") {
+    sendBatches(g, pending, context);
+    return;
+  }
   pending.next = last.index + 1;
   if (g.role.kind === "leader") g.role.sentEnd = Math.max(g.role.sentEnd, pending.next);
-  pending.inFlight.push({ end: pending.next, bytes });
+  pending.inFlight.push({ end: pending.next, bytes, window });
   pending.inFlightBytes += bytes;
-  context.followers.addInFlight(pending.node, bytes);
+  context.followers.addInFlight(pending.node, window, bytes);
   pending.sentCommit = g.log.commit;
   const { group, term, log } = g;
   sendToFollower(g, context, pending.node, { kind: "batches", group, term, id, commit: log.commit, batches });
@@ -160,9 +176,9 @@ export function baseMoved(g: Group, context: StepContext): void {
 }
 
 /** Resumes sending for a group that was waiting for space in the node's flow-control window. */
-export function resumeSending(g: Group, node: NodeId, context: StepContext): void {
+export function resumeSending(g: Group, node: NodeId, window: WindowName, context: StepContext): void {
   const found = pendingFetchOf(g, node);
-  if (found && canSend(g, found)) readBatches(g, found, context);
+  if (found && canSend(g, found) && (window === "main" || !found.hasBacklog)) readBatches(g, found, window, context);
 }
 
 /** Sends new batches to all followers. */
@@ -172,12 +188,12 @@ export function sendBatchesToAll(g: Group, context: StepContext): void {
 
 /** Sends a new commit index to all followers. */
 export function sendCommitToAll(g: Group, context: StepContext): void {
-  const { group, term, log } = g;
+  const { log } = g;
   for (const pending of g.pendingFetches.values()) {
     // Batches carry the commit index, too. It is also sent separately, because large batches take longer to arrive.
     if (pending.sentCommit < log.commit) {
       pending.sentCommit = log.commit;
-      sendToFollower(g, context, pending.node, { kind: "commit", group, term, commit: log.commit });
+      sendToFollower(g, context, pending.node, commitMessage(g, pending, context));
     }
     sendBatches(g, pending, context);
   }
@@ -248,15 +264,23 @@ function acceptFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: StepCo
     id,
     isLeaving,
     next,
+    durable: Math.min(fetch.durable, next),
     credit,
     inFlight: [],
     inFlightBytes: 0,
     reservedBytes: 0,
+    reservedIn: "main",
+    readBelow: next,
+    hasBacklog: false,
     sentCommit: log.commit,
+    lagsSinceMs: undefined,
   };
   g.pendingFetches.set(replica, pending);
   context.followers.addFetch(group, node);
-  sendToFollower(g, context, node, { kind: "following", group, term, id, commit: log.commit });
+  pending.lagsSinceMs = lagsSinceMs(g, context);
+  const lagMs = reportedLagMs(pending, context);
+  const leads = g.role.kind === "leader";
+  sendToFollower(g, context, node, { kind: "following", group, term, id, commit: log.commit, lagMs, leads });
   sendBatches(g, pending, context);
 }
 
@@ -288,7 +312,13 @@ function sendLimitOf(g: Group, replica: ReplicaId): number {
 /** Reads the next batches for a follower, if the flow-control windows of the group and the node allow it. */
 function sendBatches(g: Group, pending: PendingFetch, context: StepContext): void {
   if (!canSend(g, pending)) return;
-  if (context.followers.mayRead(g.group, pending.node, pending.inFlight.length > 0)) readBatches(g, pending, context);
+  const { followers } = context;
+  const { node, inFlight, hasBacklog } = pending;
+  const isBusy = inFlight.length > 0;
+  if (followers.mayRead(g.group, node, "main", isBusy)) readBatches(g, pending, "main", context);
+  // On a slow link, large batches can fill the main window for minutes.
+  else if (!hasBacklog && followers.mayRead(g.group, node, "reserve", isBusy))
+    readBatches(g, pending, "reserve", context);
 }
 
 function canSend(g: Group, { replica, reservedBytes, next, credit, inFlight, inFlightBytes }: PendingFetch): boolean {
@@ -297,7 +327,7 @@ function canSend(g: Group, { replica, reservedBytes, next, credit, inFlight, inF
   return inFlight.length === 0 || inFlightBytes < credit;
 }
 
-function readBatches(g: Group, pending: PendingFetch, context: StepContext): void {
+function readBatches(g: Group, pending: PendingFetch, window: WindowName, context: StepContext): void {
   const { group, log } = g;
   const { replica: to, id, node, next: from, credit, inFlightBytes } = pending;
   const { creditBytes, messageMaxBytes } = context.settings;
@@ -305,7 +335,9 @@ function readBatches(g: Group, pending: PendingFetch, context: StepContext): voi
   // A single batch may exceed `maxBytes`. Reserving the group's whole window limits how many oversized reads can run at
   // once.
   pending.reservedBytes = Math.max(maxBytes, creditBytes);
-  context.followers.addInFlight(node, pending.reservedBytes);
+  pending.reservedIn = window;
+  context.followers.addInFlight(node, window, pending.reservedBytes);
   const below = sendLimitOf(g, to);
+  pending.readBelow = below;
   context.effect({ kind: "read", group, to, id, generation: log.generation, from, below, maxBytes });
 }

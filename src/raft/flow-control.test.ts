@@ -15,8 +15,8 @@ const hello: Hello = { from: "2", disk: "a", incarnation: 1, number: 1 };
 const digest = new Uint8Array(32);
 const batchBytes = 30;
 const settings = { ...lanSettings, creditBytes: 100, messageMaxBytes: 50, sessionCreditBytes: 300 };
-/** A read that started within the window may exceed it. */
-const mostBytes = settings.sessionCreditBytes + settings.creditBytes + settings.messageMaxBytes;
+/** A read that started within the window may exceed it. In the reserve, one read is enough for that. */
+const mostBytes = settings.sessionCreditBytes + settings.creditBytes + settings.messageMaxBytes + settings.creditBytes;
 
 type Read = Extract<Effect, { kind: "read" }>;
 type Sent = Extract<LeaderMessage, { kind: "batches" }>;
@@ -139,6 +139,15 @@ describe("flow control of a session", () => {
     assert.ok(server.groups.length < 60, `it was sent after ${server.groups.length - 1} others`);
   });
 
+  test("a group with one small batch is sent while groups that are far behind fill the window", () => {
+    const server = new Server([...Array.from({ length: 10 }, () => 100), 2]);
+    for (let group = 0; group <= 10; group++) {
+      server.fetch(group);
+      while (server.reads.length > 0) server.read(0);
+    }
+    assert.deepEqual([...new Set(server.groups)], [0, 1, 2, 10]);
+  });
+
   test("has space again after an unfetch, and in a new session", () => {
     const server = new Server(Array.from({ length: 8 }, () => 100));
     for (let group = 0; group < 3; group++) server.fetch(group);
@@ -147,6 +156,7 @@ describe("flow control of a session", () => {
     };
     fill();
     server.fetch(3);
+    fill();
     assert.deepEqual([server.reads.length, server.sent.some(({ group }) => group === 3)], [0, false]);
     server.unfetch(0);
     fill();

@@ -3,10 +3,13 @@
  * session, which all groups share.
  * @module
  */
+import { nearRoundTripMaxMs } from "../base/round-trip.ts";
 import { resumeSending, sessionEnded } from "./fetches.ts";
+import type { WindowName } from "./group.ts";
 import type { Hello } from "./inputs.ts";
 import { checkQuorum } from "./leader.ts";
 import { onHeartbeatResponse } from "./reads.ts";
+import { RoundTrips } from "./round-trips.ts";
 import { stepFollowerMessage } from "./step.ts";
 import type { NodeContext } from "./step-context.ts";
 import { diskOf, type FollowerMessage, type LeaderMessage, type NodeId } from "./types.ts";
@@ -22,9 +25,17 @@ interface FollowerSession {
   lastAcked: number;
   /** No message has arrived for an election timeout. */
   isSilent: boolean;
-  readonly flowControl: FlowControl;
+  readonly windows: Readonly<Record<WindowName, FlowControl>>;
+  readonly heartbeats: RoundTrips;
+  /** When the latest heartbeat was sent. */
+  heartbeatAtMs: number;
+  /** The latest round-trip times. The shortest one counts, so that a pause doesn't make a node look far away. */
+  roundTripsMs: readonly number[];
   queue: LeaderMessage[];
 }
+
+const windowNames: readonly WindowName[] = ["main", "reserve"];
+const roundTripsKept = 3;
 
 export class FollowerSessions {
   readonly #node: NodeContext;
@@ -38,6 +49,8 @@ export class FollowerSessions {
   /** Number of the latest heartbeat since the start of this process. */
   #heartbeat = 0;
   #heartbeatAtMs = Number.POSITIVE_INFINITY;
+  /** The first heartbeat from this time on is a periodic one. Far nodes get no others. */
+  #periodicAtMs = 0;
   /** A heartbeat was requested in this step. It is sent at the end of the step. */
   #heartbeatIsDue = false;
 
@@ -64,28 +77,29 @@ export class FollowerSessions {
   removeFetch(group: number, node: NodeId): void {
     const session = this.#sessions.get(node);
     session?.groups.delete(group);
-    session?.flowControl.remove(group);
+    for (const window of windowNames) session?.windows[window].remove(group);
   }
 
   /** Whether batches may be read for a node now. If not, the group waits until `resumeGroups()` resumes it. */
-  mayRead(group: number, node: NodeId, isBusy: boolean): boolean {
-    return this.#sessions.get(node)?.flowControl.admit(group, isBusy) ?? true;
+  mayRead(group: number, node: NodeId, window: WindowName, isBusy: boolean): boolean {
+    return this.#sessions.get(node)?.windows[window].admit(group, isBusy) ?? true;
   }
 
   /** Counts bytes that are being read for a node, or that it hasn't acknowledged yet. A negative number subtracts. */
-  addInFlight(node: NodeId, bytes: number): void {
+  addInFlight(node: NodeId, window: WindowName, bytes: number): void {
     const session = this.#sessions.get(node);
-    session?.flowControl.addInFlight(bytes);
+    session?.windows[window].addInFlight(bytes);
     // rule resume-when-window-opens: otherwise groups that wait for the flow-control window would wait forever
-    if (session?.flowControl.canResume) this.#resumable.add(session);
+    if (session?.windows[window].canResume) this.#resumable.add(session);
   }
 
   /** Resumes the groups that were waiting for flow-control windows, as long as those windows have space. */
   resumeGroups(): void {
-    for (const session of this.#resumable) {
-      const { flowControl, hello } = session;
-      for (let group = flowControl.next(); group !== undefined; group = flowControl.next()) {
-        this.#node.inGroup(group, (found) => resumeSending(found, hello.from, this.#node));
+    for (const { windows, hello } of this.#resumable) {
+      for (const window of windowNames) {
+        for (let group = windows[window].next(); group !== undefined; group = windows[window].next()) {
+          this.#node.inGroup(group, (found) => resumeSending(found, hello.from, window, this.#node));
+        }
       }
     }
     this.#resumable.clear();
@@ -99,6 +113,19 @@ export class FollowerSessions {
   /** Returns when the node's last message arrived. Undefined without a session. */
   contactAtMs(node: NodeId): number | undefined {
     return this.#sessions.get(node)?.contactAtMs;
+  }
+
+  /** Returns the round-trip time to a node. Undefined if it hasn't been measured. */
+  roundTripMs(node: NodeId): number | undefined {
+    const measured = this.#sessions.get(node)?.roundTripsMs ?? [];
+    return measured.length === 0 ? undefined : Math.min(...measured);
+  }
+
+  /** Returns the groups of the nodes from which no message has arrived since `sinceMs`. */
+  *quietGroups(sinceMs: number): Iterable<number> {
+    for (const { contactAtMs, isSilent, groups } of this.#sessions.values()) {
+      if (contactAtMs < sinceMs && !isSilent) yield* groups;
+    }
   }
 
   /** Sends a new heartbeat to all followers at the end of this step, and returns its number. */
@@ -126,11 +153,13 @@ export class FollowerSessions {
       this.#node.effect({ kind: "endSession", hello: known.hello });
     }
     const contactAtMs = this.#node.nowMs;
-    const flowControl = new FlowControl(this.#node.settings.sessionCreditBytes);
+    const { sessionCreditBytes, heartbeatMs } = this.#node.settings;
+    const windows = { main: new FlowControl(sessionCreditBytes), reserve: new FlowControl(sessionCreditBytes / 4) };
+    const measured = { heartbeats: new RoundTrips(heartbeatMs / 2), heartbeatAtMs: 0, roundTripsMs: [] };
     // rule new-session-has-no-fetches: the follower may have voted for a new leader since its old session, so an
     // inherited fetch could confirm a stale read
     const groups = new Set<number>();
-    const session = { hello, groups, contactAtMs, lastAcked: 0, isSilent: false, flowControl, queue: [] };
+    const session = { hello, groups, contactAtMs, lastAcked: 0, isSilent: false, windows, ...measured, queue: [] };
     this.#sessions.set(hello.from, session);
   }
 
@@ -175,13 +204,25 @@ export class FollowerSessions {
     if (nowMs >= this.#heartbeatAtMs) this.nextHeartbeat();
     if (!this.#heartbeatIsDue) return;
     this.#heartbeatIsDue = false;
+    const isPeriodic = nowMs >= this.#periodicAtMs;
+    if (isPeriodic) {
+      this.#periodicAtMs = nowMs + settings.heartbeatMs;
+      this.#node.reportLags();
+    }
     let isServing = false;
     for (const session of this.#sessions.values()) {
       if (session.groups.size === 0) continue;
       isServing = true;
+      const roundTripMs = this.roundTripMs(session.hello.from) ?? 0;
+      // Each linearizable read asks for a heartbeat. These could fill a slow link, and would save little time there.
+      // Even the periodic ones of a few sessions would take an eighth of 256 kbit/s.
+      const gapMs = Math.min(roundTripMs / 5, 2.5 * settings.heartbeatMs);
+      if (roundTripMs > nearRoundTripMaxMs && (!isPeriodic || nowMs < session.heartbeatAtMs + gapMs)) continue;
+      session.heartbeatAtMs = nowMs;
+      session.heartbeats.sent(this.#heartbeat, nowMs);
       this.#queue(session, { kind: "heartbeat", n: this.#heartbeat, lastAcked: session.lastAcked });
     }
-    this.#heartbeatAtMs = isServing ? nowMs + settings.heartbeatMs : Number.POSITIVE_INFINITY;
+    this.#heartbeatAtMs = isServing ? this.#periodicAtMs : Number.POSITIVE_INFINITY;
   }
 
   /** Emits the messages of this step. */
@@ -225,6 +266,8 @@ export class FollowerSessions {
 
   #heartbeatAcked(session: FollowerSession, n: number): void {
     session.lastAcked = Math.max(session.lastAcked, n);
+    const sent = session.heartbeats.confirmed(n);
+    if (sent) session.roundTripsMs = [...session.roundTripsMs.slice(1 - roundTripsKept), this.#node.nowMs - sent.atMs];
     for (const group of [...this.#node.readers]) {
       // rule heartbeat-response-needs-fetch: a node that doesn't fetch this group may already follow a newer leader
       if (!session.groups.has(group)) continue;

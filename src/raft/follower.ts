@@ -10,6 +10,7 @@ import { commitTo } from "./commit.ts";
 import { foundBadBatch } from "./corruption.ts";
 import { rank } from "./election.ts";
 import { type Group, isLeaderOn, type Upstream, upstreamOf } from "./group.ts";
+import { startLag, updateLag, upstreamLags } from "./lag.ts";
 import {
   earlyElectionDelay,
   electionTimeout,
@@ -50,7 +51,9 @@ export function fetchFrom(g: Group, from: ReplicaId, context: StepContext): void
     matched: 0,
     reportedCommit: 0,
     initialCommit: 0,
-    behindSinceMs: undefined,
+    behind: undefined,
+    leads: false,
+    lagsSinceMs: undefined,
     restartAt: undefined,
     ownLogIsValid: false,
     fetchedAtMs: 0,
@@ -81,20 +84,38 @@ export function onLead(g: Group, call: Extract<Call, { kind: "lead" }>, context:
   // A leader repeats `lead` only until it receives the fetch. So if `lead` arrives long after the fetch was sent, the
   // fetch was lost.
   if (upstream?.node !== nodeOf(call.from)) fetchFrom(g, call.from, context);
-  else if (context.nowMs >= upstream.fetchedAtMs + context.settings.electionMinMs) retryFetch(g, context);
+  else if (context.nowMs >= upstream.fetchedAtMs + context.settings.electionMinMs && !awaitsFarNode(g, context)) {
+    retryFetch(g, context);
+  }
 }
 
 /**
- * Handles a hint about which replica to follow. Ignored by an observer that already follows the leader, and by a
- * replica that is about to replace its log. A voter uses the hint only while it requests pre-votes. It may need the
- * hint then, because the voters in its log may have been replaced.
+ * Handles a hint about which replica to follow. Ignored by a replica that has a useful upstream. A voter uses the hint
+ * only while it requests pre-votes. It may need the hint then, because the voters in its log may have been replaced.
  */
 export function onHint(g: Group, from: ReplicaId, context: StepContext): void {
   const upstream = upstreamOf(g);
-  const followsLeader = upstream?.isAccepted === true && isLeaderOn(g, upstream.node);
-  if (followsLeader || upstream?.restartAt !== undefined) return;
+  if (upstream && isUseful(g, upstream, context)) return;
   if (g.log.voters.includes(g.self) && g.role.kind !== "prospective") return;
   fetchFrom(g, from, context);
+}
+
+/** Whether a replica should stay with its upstream. A change costs a round trip, and the batches that are under way. */
+function isUseful(g: Group, upstream: Upstream, { nowMs, settings }: StepContext): boolean {
+  if (upstream.restartAt !== undefined || isUnanswered(upstream)) return true;
+  if (!upstream.isAccepted) return false;
+  const isCatchingUp = upstream.behind !== undefined && nowMs > upstream.behind.currentAtMs + settings.electionMinMs;
+  return isCatchingUp || upstream.leads || isLeaderOn(g, upstream.node);
+}
+
+function isUnanswered({ id, isAccepted, retryAtMs }: Upstream): boolean {
+  return id > 0 && !isAccepted && retryAtMs === 0;
+}
+
+/** Whether the replica's fetch may still be on its way to or from a far node. If not, the session will time out. */
+export function awaitsFarNode(g: Group, context: StepContext): boolean {
+  const upstream = upstreamOf(g);
+  return upstream !== undefined && isUnanswered(upstream) && (context.upstreams.slackMs(upstream.node) ?? 0) > 0;
 }
 
 /**
@@ -135,10 +156,13 @@ export function upstreamLost(g: Group, delayMs: number, context: StepContext): v
   if (role.kind !== "follower" && role.kind !== "prospective") return;
   if (!role.upstream) return;
   const lost = g.leaderHint;
+  // The voters that were near the leader go first.
+  const farMs = Math.min(context.upstreams.slackMs(role.upstream.node) ?? 0, context.settings.electionMinMs);
   unfetch(g, context);
   g.leaderHint = null;
   emitEvent(g, context, "lost its leader");
-  if (role.kind === "follower") role.campaignAtMs = context.nowMs + delayMs + rank(g, lost) * context.settings.rankMs;
+  if (role.kind === "follower")
+    role.campaignAtMs = context.nowMs + delayMs + farMs + rank(g, lost) * context.settings.rankMs;
 }
 
 /**
@@ -179,12 +203,15 @@ export function onFollowing(g: Group, upstream: Upstream, message: Of<"following
   if (upstream.id !== message.id) return;
   upstream.isAccepted = true;
   if (upstream.requiresLeader) g.leaderHint = upstream.replica;
+  upstream.leads = message.leads ?? false;
   upstream.ownLogIsValid = false;
   upstream.matched = upstream.restartAt ?? g.log.end;
   upstream.reportedCommit = 0;
   upstream.initialCommit = message.commit;
   g.role = { kind: "follower", upstream, campaignAtMs: Number.POSITIVE_INFINITY };
   emitEvent(g, context, isLeaderOn(g, upstream.node) ? "follows" : "follows a replica that does not lead");
+  upstreamLags(upstream, message.lagMs, context);
+  startLag(upstream, message.commit, context);
   updateCommit(g, upstream, message.commit, context);
   // Acknowledge any batches that were synced after the fetch was sent: the leader may need that acknowledgement to
   // commit them.
@@ -214,9 +241,11 @@ export function onBatches(g: Group, upstream: Upstream, message: Of<"batches">, 
 }
 
 /** The upstream reported its commit index. */
-export function onCommit(g: Group, upstream: Upstream, commit: number, context: StepContext): void {
+export function onCommit(g: Group, upstream: Upstream, { commit, lagMs }: Of<"commit">, context: StepContext): void {
   // rule commit-after-answer: until the fetch is accepted, this log may have batches that the leader doesn't have
   if (upstream.isAccepted) updateCommit(g, upstream, commit, context);
+  // Last, because an upstream that is up to date again doesn't make this replica so before it has the new batches.
+  upstreamLags(upstream, lagMs, context);
 }
 
 /**
@@ -302,7 +331,7 @@ function acknowledge(g: Group, upstream: Upstream, context: StepContext): void {
     term: g.term,
     // rule acknowledge-only-synced: otherwise the leader could commit batches that a power failure would erase here
     durable: g.log.durable,
-    credit: context.settings.creditBytes,
+    credit: context.upstreams.creditBytes(upstream.node),
   });
 }
 
@@ -426,8 +455,7 @@ function updateCommit(g: Group, upstream: Upstream, reported: number, context: S
   upstream.reportedCommit = Math.max(upstream.reportedCommit, reported);
   // rule commit-only-matched: batches beyond `matched` may differ from the ones that the leader committed
   const commit = Math.min(upstream.reportedCommit, upstream.matched, g.log.durable);
-  const isBehind = Math.max(commit, g.log.commit) < upstream.reportedCommit;
-  upstream.behindSinceMs = isBehind ? (upstream.behindSinceMs ?? context.nowMs) : undefined;
+  updateLag(upstream, Math.max(commit, g.log.commit), context);
   if (upstream.restartAt !== undefined) return;
   if (Math.max(commit, g.log.commit) >= Math.max(upstream.initialCommit, g.log.reportedEnd)) g.commitIsCurrent = true;
   if (commit > g.log.commit) commitTo(g, commit, context);

@@ -29,8 +29,12 @@ export interface Upstream {
   reportedCommit: number;
   /** The commit index in the response that accepted the fetch. */
   initialCommit: number;
-  /** When this replica fell behind `reportedCommit`. Undefined if it is up to date. */
-  behindSinceMs: number | undefined;
+  /** Undefined if this replica has the batches below `reportedCommit`. */
+  behind: Behind | undefined;
+  /** The upstream said that it leads when it accepted the fetch. */
+  leads: boolean;
+  /** When the upstream itself was last up to date. Undefined if it is now. */
+  lagsSinceMs: number | undefined;
   /** The log is about to be replaced by the checkpoint at this index. */
   restartAt: number | undefined;
   /** After a mismatch with the upstream, this replica verified its own log and found it valid. */
@@ -45,6 +49,23 @@ export interface Upstream {
   waitsForInstall: boolean;
 }
 
+/** The state of a follower that lacks committed batches. */
+export interface Behind {
+  /** When it last had everything that was committed. -Infinity if that isn't known. */
+  readonly currentAtMs: number;
+  /** The commit index that it is working toward. Once it is there, `currentAtMs` becomes `commitAtMs`. */
+  readonly commit: number;
+  /** A time at which `commit` was the group's commit index. */
+  readonly commitAtMs: number;
+  /** Since when it has been working toward `commit`. */
+  readonly sinceMs: number;
+}
+
+/**
+ * The flow-control windows of a session. While the `main` window is full, groups with little to send use the `reserve`.
+ */
+export type WindowName = "main" | "reserve";
+
 /** A fetch that this replica serves. Leaders serve all fetches, other voters only those for committed batches. */
 export interface PendingFetch {
   readonly replica: ReplicaId;
@@ -54,15 +75,25 @@ export interface PendingFetch {
   readonly isLeaving: boolean;
   /** Index of the next batch to send. */
   next: number;
+  /** The durable end that the fetching replica last reported. */
+  durable: number;
   /** The fetching replica's flow-control window, in bytes. */
   credit: number;
   /** Batches that were sent but not yet acknowledged, one entry per message. */
-  readonly inFlight: { readonly end: number; readonly bytes: number }[];
+  readonly inFlight: { readonly end: number; readonly bytes: number; readonly window: WindowName }[];
   inFlightBytes: number;
   /** Bytes of the flow-control window that are reserved for the read in progress, or 0. */
   reservedBytes: number;
+  /** The window in which they are reserved. */
+  reservedIn: WindowName;
+  /** The index up to which the latest read was asked for batches. */
+  readBelow: number;
+  /** That read found more than fits into one message. */
+  hasBacklog: boolean;
   /** The commit index that was last sent. */
   sentCommit: number;
+  /** The start of this replica's lag, as last sent. Undefined if it was reported as up to date. */
+  lagsSinceMs: number | undefined;
 }
 
 /** The leader's view of another replica. */

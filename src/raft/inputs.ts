@@ -107,4 +107,6 @@ export type Input =
       readonly number: number;
       readonly messages: readonly LeaderMessage[];
     }
+  /** A part of a message from the upstream has arrived. That message began to arrive `forMs` ago. */
+  | { readonly kind: "receiving"; readonly node: NodeId; readonly number: number; readonly forMs: number }
   | { readonly kind: "called"; readonly from: NodeId; readonly calls: readonly Call[] };

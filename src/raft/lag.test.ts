@@ -19,7 +19,7 @@ class Follower {
   readonly node = new RaftNode({ settings: lanSettings, random: () => 0.5 });
   nowMs = 0;
 
-  constructor() {
+  constructor(voters = [self, leader, third]) {
     const hardState = { term: 0, votedFor: null };
     const log = {
       base: { index: 0, before: { term: 0, digest } },
@@ -27,7 +27,7 @@ class Follower {
       end: 1,
       digests: [digest],
       commit: 1,
-      voterSets: [{ index: 0, voters: [self, leader, third] }],
+      voterSets: [{ index: 0, voters }],
     };
     this.step({ kind: "open", opened: { group, self, hardState, floor: { term: 0, index: 0 }, log } });
   }
@@ -95,6 +95,51 @@ test("a follower that lacks committed batches lags from the time it learned of t
   follower.sync();
   assert.equal(follower.node.group(group)?.log.commit, 2);
   assert.equal(follower.lagMs, 10);
+});
+
+test("an observer counts its lag from the time that its upstream reports, and not from heartbeats", () => {
+  const observer = observerOf({ lagMs: 0 });
+  assert.equal(observer.lagMs, 0);
+  observer.nowMs = 100;
+  observer.receive({ kind: "commit", group, term: 0, commit: 1, lagMs: 5000 });
+  observer.nowMs = 200;
+  observer.receive({ kind: "heartbeat", n: 1, lastAcked: 0 });
+  assert.equal(observer.lagMs, 5100);
+  observer.receive({ kind: "commit", group, term: 0, commit: 1, lagMs: 0 });
+  assert.equal(observer.lagMs, 0);
+});
+
+test("an observer's lag is unknown if its upstream doesn't know its own, or is too old to report it", () => {
+  assert.equal(observerOf({ lagMs: Number.POSITIVE_INFINITY }).lagMs, undefined);
+  assert.equal(observerOf({}).lagMs, undefined);
+});
+
+function observerOf(reported: { readonly lagMs?: number }): Follower {
+  const observer = new Follower([leader, third]);
+  observer.step({ kind: "group", group, input: { kind: "hint", from: leader } });
+  observer.step({ kind: "sessionOpened", to: "2", number: 1 });
+  observer.receive({ kind: "following", group, term: 0, id: observer.fetch, commit: 1, ...reported });
+  return observer;
+}
+
+test("a near follower gives up on a silent leader after an election timeout, and only a far one waits longer", () => {
+  const timeoutMs = (lanSettings.electionMinMs + lanSettings.electionMaxMs) / 2;
+  const silenceMs = (roundTripMs: number) => {
+    const follower = new Follower();
+    follower.follow();
+    for (let n = 1; n <= 20; n++) {
+      follower.nowMs += lanSettings.heartbeatMs;
+      const lastAcked = Math.max(n - 1 - Math.floor(roundTripMs / lanSettings.heartbeatMs), 0);
+      follower.receive({ kind: "heartbeat", n, lastAcked });
+    }
+    const beginMs = follower.nowMs;
+    while (follower.lagMs !== undefined) {
+      follower.nowMs += 50;
+      follower.step({ kind: "tick" });
+    }
+    return follower.nowMs - beginMs;
+  };
+  assert.deepEqual([1, 200, 1500].map(silenceMs), [timeoutMs, timeoutMs, timeoutMs + 5000]);
 });
 
 /** The leader of term 1 from time 0 on, elected by node 2. */

@@ -4,6 +4,7 @@
  * @module
  */
 import { BatchKind } from "../base/batch.ts";
+import { nearRoundTripMaxMs } from "../base/round-trip.ts";
 import { advanceCommit, confirmCommit, durableEndOf } from "./commit.ts";
 import { progressOf, sendBatchesToAll } from "./fetches.ts";
 import { countsForQuorum, type Group, isMajority, type LeaderRole, majorityValue } from "./group.ts";
@@ -267,11 +268,22 @@ function transferRejection(
   if (!countsForQuorum(g, role, to))
     return `${to} lost part of its log, and counts toward no majority until the next term`;
   if (!isActive(g, role, to, context)) return `${to} does not follow this leader`;
+  if (isFarFromMajority(g, to, context)) return `${to} is too far from the other voters to lead them`;
   const behind = g.log.end - durableEndOf(g, role, to);
   return behind > context.settings.catchUpMaxBatches ? `${to} is ${behind} batches behind` : undefined;
 }
 
+/** Whether a majority is near this leader, and a voter is so far away that its election would likely time out. */
+function isFarFromMajority(g: Group, far: ReplicaId, { followers, settings }: StepContext): boolean {
+  if ((followers.roundTripMs(nodeOf(far)) ?? 0) <= settings.electionMinMs / 2) return false;
+  const isNear = (voter: ReplicaId) =>
+    voter === g.self || (followers.roundTripMs(nodeOf(voter)) ?? Number.POSITIVE_INFINITY) <= nearRoundTripMaxMs;
+  return isMajority(g.log.voters, isNear);
+}
+
 function bestVoter(g: Group, role: LeaderRole, context: StepContext): ReplicaId | undefined {
-  const others = g.log.voters.filter((voter) => voter !== g.self && isActive(g, role, voter, context));
+  const others = g.log.voters.filter(
+    (voter) => voter !== g.self && isActive(g, role, voter, context) && !isFarFromMajority(g, voter, context),
+  );
   return others.sort((a, b) => durableEndOf(g, role, b) - durableEndOf(g, role, a))[0];
 }

@@ -6,9 +6,10 @@
 import { Deadlines } from "./deadlines.ts";
 import type { Effect } from "./effects.ts";
 import { FollowerSessions } from "./follower-sessions.ts";
-import { type Group, isCampaigning, openGroup, upstreamOf } from "./group.ts";
+import { type Group, isCampaigning, openGroup } from "./group.ts";
 import type { Input } from "./inputs.ts";
-import { quorumContactAtMs, stepDownForDisk } from "./leader.ts";
+import { currentAtMs, lagToleranceMs, reportLag } from "./lag.ts";
+import { stepDownForDisk } from "./leader.ts";
 import { deadlineOf, stepCall, stepInput, stepTime } from "./step.ts";
 import { electionTimeout, type NodeContext } from "./step-context.ts";
 import { stop } from "./step-down.ts";
@@ -33,6 +34,8 @@ export class RaftNode implements NodeContext {
   readonly #groups = new Map<number, Group>();
   readonly #deadlines = new Deadlines();
   readonly #campaigning = new Set<number>();
+  /** Groups whose lag may have changed since they last reported it. */
+  readonly #mayLag = new Set<number>();
   readonly #calls = new Map<NodeId, Call[]>();
   #effects: Effect[] = [];
   /** If a group has a lower number and isn't open, it was deleted or is placed on other nodes. */
@@ -49,21 +52,16 @@ export class RaftNode implements NodeContext {
     return this.#groups.get(group);
   }
 
-  /**
-   * Returns how long ago a replica last had all committed batches, in milliseconds. For a leader that is the time since
-   * it last heard from a majority. Undefined for a follower that isn't connected to a node to fetch from.
-   */
+  /** The states of all groups. Callers must not change them. */
+  groups(): Iterable<Group> {
+    return this.#groups.values();
+  }
+
+  /** Returns the lag of a replica (`lag.ts`) in milliseconds. Undefined if it isn't known. */
   lagMs(group: number, nowMs: number): number | undefined {
     const found = this.#groups.get(group);
-    if (found?.role.kind === "leader") {
-      const atMs = quorumContactAtMs(found, found.role, nowMs, (node) => this.followers.contactAtMs(node));
-      return Math.max(nowMs - atMs, 0);
-    }
-    const upstream = found && upstreamOf(found);
-    if (!upstream?.isAccepted) return undefined;
-    const contactAtMs = this.upstreams.contactAtMs(upstream.node);
-    if (contactAtMs === undefined) return undefined;
-    return Math.max(nowMs - Math.min(contactAtMs, upstream.behindSinceMs ?? contactAtMs), 0);
+    const atMs = found && currentAtMs(found, nowMs, this);
+    return atMs !== undefined && Number.isFinite(atMs) ? Math.max(nowMs - atMs, 0) : undefined;
   }
 
   /** Applies one input. The driver executes the returned effects in order. */
@@ -118,6 +116,16 @@ export class RaftNode implements NodeContext {
     return true;
   }
 
+  reportLags(): void {
+    const sinceMs = this.nowMs - lagToleranceMs(this.settings);
+    for (const group of this.upstreams.quietGroups(sinceMs)) this.#mayLag.add(group);
+    for (const group of this.followers.quietGroups(sinceMs)) this.#mayLag.add(group);
+    for (const group of this.#mayLag) {
+      const found = this.#groups.get(group);
+      if (!found || !reportLag(found, this)) this.#mayLag.delete(group);
+    }
+  }
+
   isGone(group: number): boolean {
     return group < this.#knownBelow;
   }
@@ -166,6 +174,9 @@ export class RaftNode implements NodeContext {
       case "fromLeader":
         this.upstreams.received(input.node, input.number, input.messages);
         return;
+      case "receiving":
+        this.upstreams.receiving(input.node, input.number, input.forMs);
+        return;
       case "called":
         for (const call of input.calls) this.inGroup(call.group, (found) => stepCall(found, call, this));
         return;
@@ -177,6 +188,7 @@ export class RaftNode implements NodeContext {
     this.#deadlines.set(group.group, deadlineOf(group, this.settings.electionMaxMs));
     if (group.role.kind === "leader" && group.role.reads.length > 0) this.readers.add(group.group);
     else this.readers.delete(group.group);
+    if (group.pendingFetches.size > 0) this.#mayLag.add(group.group);
     if (isCampaigning(group)) this.#campaigning.add(group.group);
     else this.#campaigning.delete(group.group);
   }

@@ -25,11 +25,14 @@ export interface StepContext {
   /** Returns a number from 0 (inclusive) to 1 (exclusive). */
   readonly random: () => number;
   /** The sessions to the nodes that this node follows. */
-  readonly upstreams: Pick<UpstreamSessions, "follow" | "unfollow">;
+  readonly upstreams: Pick<
+    UpstreamSessions,
+    "follow" | "unfollow" | "heardAtMs" | "isSilent" | "slackMs" | "creditBytes"
+  >;
   /** The sessions from the nodes that follow this node. */
   readonly followers: Pick<
     FollowerSessions,
-    "addFetch" | "removeFetch" | "mayRead" | "addInFlight" | "isAlive" | "nextHeartbeat"
+    "addFetch" | "removeFetch" | "mayRead" | "addInFlight" | "isAlive" | "nextHeartbeat" | "contactAtMs" | "roundTripMs"
   >;
   /** Whether the limit `campaigningMaxGroups` allows another campaign. */
   readonly mayStartCampaign: boolean;
@@ -43,6 +46,8 @@ export interface StepContext {
 export interface NodeContext extends StepContext {
   /** The groups that this node leads and that have pending linearizable reads. */
   readonly readers: ReadonlySet<number>;
+  /** Tells the replicas that fetch from this node about changes in the lag of its groups. */
+  reportLags(): void;
   /** Runs a step of a group. Returns false if the group isn't open. */
   inGroup(group: number, step: (group: Group) => void): boolean;
   /** Whether a group that isn't open was deleted. Otherwise it may still be created. */

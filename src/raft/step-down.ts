@@ -90,8 +90,12 @@ export function rejectFetch(g: Group, node: NodeId, context: StepContext): void 
 }
 
 /** Releases the share of the node's flow-control window that an ended fetch was using. */
-export function releaseInFlight({ node, inFlightBytes, reservedBytes }: PendingFetch, context: StepContext): void {
-  context.followers.addInFlight(node, -(inFlightBytes + reservedBytes));
+export function releaseInFlight(
+  { node, inFlight, reservedBytes, reservedIn }: PendingFetch,
+  context: StepContext,
+): void {
+  for (const { window, bytes } of inFlight) context.followers.addInFlight(node, window, -bytes);
+  context.followers.addInFlight(node, reservedIn, -reservedBytes);
 }
 
 /** Ends the fetches that the leader serves, and its pending requests. The caller sets the role. */

@@ -16,6 +16,7 @@ import {
 import { baseMoved, onAck, onFetch, onRead, onUnfetch } from "./fetches.ts";
 import {
   appendedAfterLeading,
+  awaitsFarNode,
   findLeader,
   followerSynced,
   onBatches,
@@ -43,7 +44,7 @@ import {
   rolledBack,
 } from "./leader.ts";
 import { onLinearize } from "./reads.ts";
-import { type StepContext, saved } from "./step-context.ts";
+import { electionTimeout, type StepContext, saved } from "./step-context.ts";
 import { adoptTerm, stepDown } from "./step-down.ts";
 import type { Call, FollowerMessage, LeaderMessage, NodeId } from "./types.ts";
 import { onChange } from "./voters.ts";
@@ -169,7 +170,7 @@ export function stepLeaderMessage(
       onBatches(g, upstream, message, context);
       return;
     case "commit":
-      onCommit(g, upstream, message.commit, context);
+      onCommit(g, upstream, message, context);
       return;
     case "diverged":
       onDiverged(g, upstream, message, context);
@@ -214,7 +215,8 @@ export function stepTime(g: Group, context: StepContext): void {
   switch (role.kind) {
     case "follower":
       if (nowMs < role.campaignAtMs) return;
-      if (mayCampaign(g)) tryCampaign(g, context);
+      if (awaitsFarNode(g, context)) role.campaignAtMs = nowMs + electionTimeout(context);
+      else if (mayCampaign(g)) tryCampaign(g, context);
       else findLeader(g, context);
       return;
     case "prospective":

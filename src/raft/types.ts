@@ -93,9 +93,17 @@ export type FollowerMessage =
   /** Acknowledges heartbeat `n`. */
   | { readonly kind: "heartbeatResponse"; readonly n: number };
 
+/** The sender's commit index. */
+interface Committed {
+  readonly commit: number;
+  /** The sender's own lag (`lag.ts`): 0 if it is up to date, Infinity if unknown. Older versions don't report it. */
+  readonly lagMs?: number;
+}
+
 /** Messages from leader to follower. Small messages may overtake batches in a session. */
 export type LeaderMessage =
-  | (Header & { readonly kind: "following"; readonly id: number; readonly commit: number })
+  /** `leads` tells an observer that it needn't look any further. Older versions don't send it. */
+  | (Header & Committed & { readonly kind: "following"; readonly id: number; readonly leads?: boolean })
   | (Header & {
       readonly kind: "batches";
       readonly id: number;
@@ -104,7 +112,7 @@ export type LeaderMessage =
       /** Set by the receiving node: the batch at this index doesn't continue the log. */
       readonly bad?: number;
     })
-  | (Header & { readonly kind: "commit"; readonly commit: number })
+  | (Header & Committed & { readonly kind: "commit" })
   | (Header & { readonly kind: "diverged"; readonly id: number; readonly atTerm: number; readonly end: number })
   /** `base` is the start of the leader's log: a committed checkpoint. */
   | (Header & { readonly kind: "restart"; readonly id: number; readonly base: number; readonly before: PreviousBatch })
@@ -180,7 +188,7 @@ export interface RaftSettings {
   readonly uncommittedMaxBatches: number;
 }
 
-/** Settings for nodes in one region. */
+/** The settings of every node. Timeouts are those for near nodes: far ones get slack (`base/round-trip.ts`). */
 export const lanSettings: RaftSettings = {
   heartbeatMs: 100,
   electionMinMs: 1000,
@@ -197,6 +205,3 @@ export const lanSettings: RaftSettings = {
   readsMax: 1000,
   uncommittedMaxBatches: 10_000,
 };
-
-/** Settings for nodes in several regions. */
-export const wanSettings: RaftSettings = { ...lanSettings, heartbeatMs: 500, electionMinMs: 4000, electionMaxMs: 6000 };

@@ -1,9 +1,12 @@
 /**
  * Manages the sessions to the nodes that this node follows: one for each node, which all groups share. A session is
- * replaced when messages stop arriving in either direction.
+ * replaced when messages stop arriving in either direction. Its timeouts grow with the round-trip time to the node.
  * @module
  */
+import { slackMaxMs, slackMs } from "../base/round-trip.ts";
 import { sessionClosed, sessionOpened, upstreamLost } from "./follower.ts";
+import { lagToleranceMs } from "./lag.ts";
+import { RoundTrips } from "./round-trips.ts";
 import { stepLeaderMessage } from "./step.ts";
 import { earlyElectionDelay, electionTimeout, type NodeContext } from "./step-context.ts";
 import type { FollowerMessage, LeaderMessage, NodeId, RaftSettings } from "./types.ts";
@@ -16,17 +19,28 @@ interface UpstreamSession {
   state: "closed" | "opening" | "open";
   /** Groups that follow the node. */
   readonly groups: Set<number>;
-  /** When the last message arrived. */
+  /** When the last message, or part of a message, arrived. */
   contactAtMs: number;
   /** After this time without a message, the groups look for other leaders. */
   timeoutMs: number;
+  /** Added to the timeouts. It follows from the latest round trip, and is 0 for a near node. */
+  slackMs: number;
+  /** The session doesn't time out before this time, because that would waste the part of a message that has arrived. */
+  keepUntilMs: number;
+  /** The heartbeat responses, which the other node confirms in its heartbeats. */
+  readonly responses: RoundTrips;
+  /** The last message was sent after this time, because it follows the response to something that was sent then. */
+  sentAfterMs: number;
+  /** The bytes of batches that have arrived: in all, and during the latest round trip. */
+  receivedBytes: number;
+  roundTripBytes: number;
   /** When to open the session again. */
   reopenAtMs: number;
   /** How many times the session has closed or failed to open. Reset when it opens. */
   failures: number;
   /** Number of the latest heartbeat response that the other node has confirmed. */
   lastAcked: number;
-  /** When that confirmation arrived. */
+  /** When this node last had a sign that its own messages arrive, or that such a sign may be held up by batches. */
   lastAckedAtMs: number;
   /** Messages to send at the end of the step. */
   queue: FollowerMessage[];
@@ -55,12 +69,14 @@ export class UpstreamSessions {
   follow(group: number, node: NodeId): boolean {
     const { nowMs } = this.#node;
     const known = this.#sessions.get(node);
-    const session = known ?? newSession(node, nowMs, electionTimeout(this.#node));
+    const session = known ?? newSession(node, this.#node);
     if (!known) this.#sessions.set(node, session);
     if (session.groups.size === 0) {
       // No group was using the session, so its silence so far means nothing. Its timeouts begin now.
       session.contactAtMs = nowMs;
       session.lastAckedAtMs = nowMs;
+      session.responses.reset();
+      if (session.state === "open") session.sentAfterMs = nowMs;
     }
     session.groups.add(group);
     if (session.state === "closed" && session.reopenAtMs <= nowMs) this.#open(session);
@@ -81,10 +97,39 @@ export class UpstreamSessions {
     if (session?.state === "open") this.#queue(session, message);
   }
 
-  /** Returns when the node's last message arrived. Undefined if the session isn't open. */
-  contactAtMs(node: NodeId): number | undefined {
+  /**
+   * Returns the time that the node's last message describes. That is when it arrived, unless it may have been on its way
+   * for long. Undefined if the session isn't open.
+   */
+  heardAtMs(node: NodeId): number | undefined {
     const session = this.#sessions.get(node);
-    return session?.state === "open" ? session.contactAtMs : undefined;
+    return session?.state === "open" ? heardAtMs(session, this.#node.settings) : undefined;
+  }
+
+  /** Returns the groups of the nodes that haven't been heard since `sinceMs`. */
+  *quietGroups(sinceMs: number): Iterable<number> {
+    for (const session of this.#sessions.values()) {
+      if (heardAtMs(session, this.#node.settings) < sinceMs) yield* session.groups;
+    }
+  }
+
+  /** Whether nothing has arrived from a node for an election timeout. Only its slack keeps such a session open. */
+  isSilent(node: NodeId): boolean {
+    const session = this.#sessions.get(node);
+    return session === undefined || this.#node.nowMs >= session.contactAtMs + session.timeoutMs;
+  }
+
+  /** Returns how much longer than for a near node a response may take. Undefined if there has been no session. */
+  slackMs(node: NodeId): number | undefined {
+    return this.#sessions.get(node)?.slackMs;
+  }
+
+  /** Returns the flow-control window of a group. It is larger for a far node if the link can carry more. */
+  creditBytes(node: NodeId): number {
+    const { creditBytes, sessionCreditBytes } = this.#node.settings;
+    const session = this.#sessions.get(node);
+    if (!session || session.slackMs === 0) return creditBytes;
+    return Math.max(creditBytes, Math.min(2 * session.roundTripBytes, sessionCreditBytes));
   }
 
   opened(node: NodeId, number: number): void {
@@ -96,6 +141,10 @@ export class UpstreamSessions {
     session.contactAtMs = nowMs;
     session.lastAcked = 0;
     session.lastAckedAtMs = nowMs;
+    session.responses.reset();
+    // Opening takes several round trips if it needs a new connection. Heartbeats soon correct the estimate.
+    session.slackMs = slackMs(nowMs - session.sentAfterMs);
+    session.sentAfterMs = nowMs;
     for (const group of [...session.groups]) {
       this.#node.inGroup(group, (found) => sessionOpened(found, node, this.#node));
     }
@@ -115,15 +164,25 @@ export class UpstreamSessions {
     const { nowMs } = this.#node;
     session.contactAtMs = nowMs;
     for (const message of messages) {
-      if (message.kind !== "heartbeat") {
-        this.#node.inGroup(message.group, (found) => stepLeaderMessage(found, message, node, this.#node));
+      if (message.kind === "heartbeat") {
+        this.#heartbeat(session, message);
         continue;
       }
-      this.#queue(session, { kind: "heartbeatResponse", n: message.n });
-      if (message.lastAcked <= session.lastAcked) continue;
-      session.lastAcked = message.lastAcked;
-      session.lastAckedAtMs = nowMs;
+      // On a slow link, heartbeat responses may wait behind thousands of fetches.
+      if (message.kind === "following") session.lastAckedAtMs = nowMs;
+      if (message.kind === "batches") for (const { bytes } of message.batches) session.receivedBytes += bytes.length;
+      this.#node.inGroup(message.group, (found) => stepLeaderMessage(found, message, node, this.#node));
     }
+  }
+
+  /** A part of a message has arrived. The longer the message has taken so far, the longer a stall is tolerated. */
+  receiving(node: NodeId, number: number, forMs: number): void {
+    const session = this.#sessions.get(node);
+    if (session?.number !== number || session.state !== "open") return;
+    const { nowMs } = this.#node;
+    session.contactAtMs = nowMs;
+    session.lastAckedAtMs = nowMs;
+    session.keepUntilMs = Math.max(session.keepUntilMs, nowMs + Math.min(forMs, slackMaxMs));
   }
 
   passTime(): void {
@@ -151,11 +210,28 @@ export class UpstreamSessions {
     session.queue.push(message);
   }
 
+  #heartbeat(session: UpstreamSession, { n, lastAcked }: Extract<LeaderMessage, { kind: "heartbeat" }>): void {
+    const { nowMs, settings } = this.#node;
+    this.#queue(session, { kind: "heartbeatResponse", n });
+    if (lastAcked > session.lastAcked) {
+      session.lastAcked = lastAcked;
+      session.lastAckedAtMs = nowMs;
+    }
+    const response = session.responses.confirmed(lastAcked);
+    session.responses.sent(n, nowMs, session.receivedBytes);
+    if (!response) return;
+    session.sentAfterMs = response.atMs;
+    // The confirmation has waited for the next heartbeat.
+    session.slackMs = slackMs(nowMs - response.atMs - settings.heartbeatMs);
+    session.roundTripBytes = session.receivedBytes - response.receivedBytes;
+    this.#updateNextMs(session);
+  }
+
   #passTimeOf(session: UpstreamSession): void {
     if (session.groups.size === 0) return;
     const { nowMs, settings } = this.#node;
-    const isSilent = nowMs >= session.contactAtMs + session.timeoutMs;
-    const isUnconfirmed = nowMs >= session.lastAckedAtMs + settings.electionMaxMs + session.timeoutMs;
+    const isSilent = nowMs >= timeoutAtMs(session, session.contactAtMs);
+    const isUnconfirmed = nowMs >= timeoutAtMs(session, session.lastAckedAtMs + settings.electionMaxMs);
     if (session.state === "open" && (isSilent || isUnconfirmed)) {
       // Messages are lost in at least one direction. A new connection may help.
       this.#node.effect({ kind: "closeSession", to: session.node, number: session.number });
@@ -168,6 +244,7 @@ export class UpstreamSessions {
   #open(session: UpstreamSession): void {
     session.number += 1;
     session.state = "opening";
+    session.sentAfterMs = this.#node.nowMs;
     this.#node.effect({ kind: "openSession", to: session.node, number: session.number });
   }
 
@@ -175,6 +252,7 @@ export class UpstreamSessions {
   #disconnect(session: UpstreamSession): void {
     session.state = "closed";
     session.queue = [];
+    session.keepUntilMs = 0;
     session.reopenAtMs = this.#node.nowMs + reopenDelayMs(session.failures, this.#node.settings);
     session.failures += 1;
     this.#updateNextMs(session);
@@ -194,14 +272,21 @@ export class UpstreamSessions {
   }
 }
 
-function newSession(node: NodeId, nowMs: number, timeoutMs: number): UpstreamSession {
+function newSession(node: NodeId, context: NodeContext): UpstreamSession {
+  const { nowMs, settings } = context;
   return {
     node,
     number: 0,
     state: "closed",
     groups: new Set(),
     contactAtMs: nowMs,
-    timeoutMs,
+    timeoutMs: electionTimeout(context),
+    slackMs: 0,
+    keepUntilMs: 0,
+    responses: new RoundTrips(settings.heartbeatMs / 2),
+    sentAfterMs: nowMs,
+    receivedBytes: 0,
+    roundTripBytes: 0,
     reopenAtMs: nowMs,
     failures: 0,
     lastAcked: 0,
@@ -219,17 +304,26 @@ function reopenDelayMs(failures: number, settings: RaftSettings): number {
   return Math.min(settings.heartbeatMs * 2 ** (failures - 1), settings.electionMinMs);
 }
 
+function heardAtMs({ contactAtMs, sentAfterMs }: UpstreamSession, settings: RaftSettings): number {
+  return Math.min(contactAtMs, sentAfterMs + lagToleranceMs(settings));
+}
+
+/** Returns when a wait that began at `sinceMs` times out. */
+function timeoutAtMs(session: UpstreamSession, sinceMs: number): number {
+  return Math.max(sinceMs + session.timeoutMs + session.slackMs, session.keepUntilMs);
+}
+
 /** Returns when the session's next timer is due. */
 function dueMs(session: UpstreamSession, { electionMaxMs }: RaftSettings): number {
-  const { groups, state, contactAtMs, timeoutMs, reopenAtMs, lastAckedAtMs } = session;
+  const { groups, state, contactAtMs, reopenAtMs, lastAckedAtMs } = session;
   if (groups.size === 0) return Number.POSITIVE_INFINITY;
-  const silentAtMs = contactAtMs + timeoutMs;
+  const silentAtMs = timeoutAtMs(session, contactAtMs);
   switch (state) {
     case "closed":
       return Math.min(silentAtMs, reopenAtMs);
     case "opening":
       return silentAtMs;
     case "open":
-      return Math.min(silentAtMs, lastAckedAtMs + electionMaxMs + timeoutMs);
+      return Math.min(silentAtMs, timeoutAtMs(session, lastAckedAtMs + electionMaxMs));
   }
 }

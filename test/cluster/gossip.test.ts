@@ -51,7 +51,7 @@ class GossipNode {
   }
 
   static async start(id: string, seeds: readonly string[], cluster = "test"): Promise<GossipNode> {
-    const transports = new Transports((url) => new Http2Client(url, { clock: systemClock }));
+    const transports = new Transports((url) => new Http2Client(url, { clock: systemClock }), systemClock);
     let member: GossipNode | undefined;
     const service = gossipService((message) => member?.driver.receive(message));
     const server = http2.createServer(

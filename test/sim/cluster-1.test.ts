@@ -18,6 +18,6 @@ describe("clusters of simulated nodes", () => {
       { from: 1, seeds: 16, profile: "streams" },
       { from: 1, seeds: 8, profile: "calm" },
     ],
-    mustCover: [...mustHappen, seldom.leader],
+    mustCover: [...mustHappen, seldom.leader, "a part of a message arrived over a slow link"],
   });
 });

@@ -6,6 +6,7 @@
 
 import { create } from "@bufbuild/protobuf";
 import { isRefused, type TlsProblem, tlsProblem } from "../../base/http2-errors.ts";
+import { roundTripMaxMs } from "../../base/round-trip.ts";
 import { errorMessageOf } from "../../base/thrown.ts";
 import { RequestError } from "../../client/index.ts";
 import {
@@ -53,6 +54,8 @@ export const namesMax = 1000;
 const serverCertificateProblems: readonly TlsProblem[] = ["untrusted", "expired", "not valid yet", "not for servers"];
 /** A healthy node answers well within this time. */
 const askTimeoutMs = 2000;
+/** A node that gossip reports as alive may be far away. Connecting and asking take up to four round trips. */
+const aliveTimeoutMs = 4 * roundTripMaxMs;
 
 /** Queries all other nodes that `first` lists, and combines the answers. */
 export async function overview(first: Answer): Promise<Overview> {
@@ -80,9 +83,10 @@ export function assemble(answers: readonly Answer[], unreached: readonly Unreach
   return { cluster, servers, answered: new Set(own.keys()), unreached };
 }
 
-async function ask({ id, apiUrl: url }: Server): Promise<Answer | Unreached> {
+async function ask({ id, apiUrl: url, state }: Server): Promise<Answer | Unreached> {
+  const timeoutMs = state === ServerState.ALIVE ? aliveTimeoutMs : askTimeoutMs;
   try {
-    return await withClient(url, (client) => client.cluster.getServers({ namesMax }, { timeoutMs: askTimeoutMs }));
+    return await withClient(url, (client) => client.cluster.getServers({ namesMax }, { timeoutMs }));
   } catch (error) {
     const why = errorMessageOf(error);
     const problem = tlsProblem(error);

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { create } from "@bufbuild/protobuf";
+import { create, fromBinary } from "@bufbuild/protobuf";
 import { isRefused } from "../../base/http2-errors.ts";
 import type { ReplicationTraces } from "../../base/trace.ts";
 import type { Hash } from "../../host/hash.ts";
@@ -13,15 +13,17 @@ import type { FollowerMessage, LeaderMessage, NodeId } from "../../raft/types.ts
 import { unverifiedBatch } from "../../replica/core-batch.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
 import {
+  LeaderMessageSchema,
   type SessionRequest,
   SessionRequestSchema,
   type SessionResponse,
   type LeaderMessage as WireLeaderMessage,
 } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
-import { followerMessage, helloMessage, readLeaderMessage } from "./messages.ts";
-import { Outbox } from "./outbox.ts";
+import { endsFetch, followerMessage, helloMessage, readLeaderMessage } from "./messages.ts";
+import { smallMax } from "./outbox.ts";
 import { isProtocolError } from "./peer-call.ts";
 import type { PeerConnection } from "./peer-transport.ts";
+import { Pieces } from "./pieces.ts";
 import { SessionCall, type SessionReader } from "./session-call.ts";
 
 export interface FollowerSessionOptions {
@@ -34,12 +36,22 @@ export interface FollowerSessionOptions {
   readonly traces?: ReplicationTraces | undefined;
 }
 
+/** While a large message is arriving, the Raft core is told so at this interval. */
+const receivingIntervalMs = 50;
+
 export class FollowerSession implements SessionReader {
   readonly #options: FollowerSessionOptions;
-  readonly #outbox = new Outbox<FollowerMessage>(0, () => this.end());
+  readonly #pieces = new Pieces();
   readonly #call: SessionCall;
   #isOpen = false;
   #isEnded = false;
+  #unsent: FollowerMessage[] = [];
+  /** The receipt to send, or 0. */
+  #receipt = 0n;
+  #wake: () => void = () => {};
+  /** When the first bytes of an incomplete response arrived. */
+  #partSinceMs: number | undefined;
+  #reportedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(connection: PeerConnection, options: FollowerSessionOptions) {
     this.#options = options;
@@ -53,7 +65,13 @@ export class FollowerSession implements SessionReader {
 
   /** Queues messages behind all earlier ones. */
   send(messages: readonly FollowerMessage[]): void {
-    this.#outbox.add(messages);
+    if (this.#isEnded) return;
+    for (const message of messages) {
+      if (endsFetch(message)) this.#pieces.drop(message.group);
+      this.#unsent.push(message);
+    }
+    if (this.#unsent.length > smallMax) this.end();
+    this.#wake();
   }
 
   end(): void {
@@ -61,14 +79,37 @@ export class FollowerSession implements SessionReader {
     this.#call.cancel();
   }
 
-  onMessage({ messages }: SessionResponse): void {
+  onMessage({ messages, piece, receipt }: SessionResponse): void {
     const { to, driver, hash, traces } = this.#options;
+    this.#partSinceMs = undefined;
+    if (receipt > 0n) {
+      this.#receipt = receipt;
+      this.#wake();
+    }
+    const joined = piece && this.#pieces.add(piece, driver.options.clock.monotonicMs());
+    if (joined) {
+      this.#receiving(joined.sinceMs);
+      if (joined.filled === joined.bytes.length) messages.push(fromBinary(LeaderMessageSchema, joined.bytes));
+    }
     const batchOf = (bytes: Uint8Array, group: number) => unverifiedBatch(bytes, group, hash);
     if (!this.#isOpen) driver.sessionOpened(to, this.number);
     this.#isOpen = true;
     const read = messages.map((message) => readLeaderMessage(message, batchOf));
     if (traces) for (const [at, message] of read.entries()) this.#continueTraces(traces, message, messages[at]);
     driver.fromLeader(to, this.number, read);
+  }
+
+  onPart(): void {
+    this.#partSinceMs ??= this.#options.driver.options.clock.monotonicMs();
+    this.#receiving(this.#partSinceMs);
+  }
+
+  #receiving(sinceMs: number): void {
+    const { to, driver } = this.#options;
+    const nowMs = driver.options.clock.monotonicMs();
+    if (nowMs < this.#reportedAtMs + receivingIntervalMs) return;
+    this.#reportedAtMs = nowMs;
+    driver.submit({ kind: "receiving", node: to, number: this.number, forMs: nowMs - sinceMs });
   }
 
   #continueTraces(traces: ReplicationTraces, message: LeaderMessage, sent: WireLeaderMessage | undefined): void {
@@ -83,14 +124,25 @@ export class FollowerSession implements SessionReader {
   onEnd(error: unknown): void {
     const { to, driver, onProtocolError } = this.#options;
     if (isProtocolError(error) && !this.#isEnded) onProtocolError(to, error);
-    this.#outbox.end();
+    this.#isEnded = true;
+    this.#unsent = [];
+    this.#wake();
     driver.sessionClosed(to, this.number, isRefused(error));
   }
 
   async *#requests(): AsyncGenerator<SessionRequest> {
     yield create(SessionRequestSchema, { hello: helloMessage(this.#options.clusterId, this.#options.hello) });
-    for await (const messages of this.#outbox) {
-      yield create(SessionRequestSchema, { messages: messages.map(followerMessage) });
+    while (!this.#isEnded) {
+      if (this.#unsent.length === 0 && this.#receipt === 0n) {
+        await new Promise<void>((resolve) => {
+          this.#wake = resolve;
+        });
+        continue;
+      }
+      const request = { messages: this.#unsent.map(followerMessage), receipt: this.#receipt };
+      this.#unsent = [];
+      this.#receipt = 0n;
+      yield create(SessionRequestSchema, request);
     }
   }
 }

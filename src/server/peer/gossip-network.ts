@@ -3,14 +3,15 @@
  * @module
  */
 import { createClient, type ServiceImpl } from "@connectrpc/connect";
+import { roundTripMaxMs } from "../../base/round-trip.ts";
 import type { Message } from "../../gossip/types.ts";
 import { GossipService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { gossipRequest, readGossip } from "./gossip-messages.ts";
 import { checkSender, decodeRequest, peerCallKey } from "./peer-call.ts";
 import type { Transports } from "./transports.ts";
 
-/** A message that takes longer counts as lost. */
-const sendTimeoutMs = 2_000;
+/** A message that takes longer counts as lost. The first message to a node also has to wait for the connection. */
+const sendTimeoutMs = 4 * roundTripMaxMs;
 
 export function gossipService(receive: (message: Message) => void): ServiceImpl<typeof GossipService> {
   return {

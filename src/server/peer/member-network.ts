@@ -88,6 +88,10 @@ export class MemberNetwork implements MemberNet {
     if (!this.#isClosed) sendGossip(this.#transports, address, message);
   }
 
+  roundTripMs(address: string): number {
+    return this.#transports.roundTripMs(address);
+  }
+
   close(): void {
     this.#isClosed = true;
     this.#transports.close();

@@ -25,13 +25,20 @@ import { checkReplica, unknownKind } from "./message-checks.ts";
 /** The handshake that starts a session. */
 export function helloMessage(clusterId: string, { from, disk, incarnation, number }: Hello): HelloMessage {
   const counts = { incarnation: fromPosition(incarnation), number: fromPosition(number) };
-  return create(HelloSchema, { clusterId, nodeId: from, diskId: disk, ...counts });
+  return create(HelloSchema, { clusterId, nodeId: from, diskId: disk, ...counts, takesPieces: true });
 }
 
 /** @throws {TailraceError} `invalid_field`. */
 export function readHello({ nodeId, diskId, incarnation, number }: HelloMessage): Hello {
   const counts = { incarnation: toPosition(incarnation, "incarnation"), number: toPosition(number, "number") };
   return { from: nodeId, disk: diskId, ...counts };
+}
+
+/** Whether the sender ignores all batches that are sent for its earlier fetches of the group. */
+export function endsFetch(
+  message: FollowerMessage,
+): message is Extract<FollowerMessage, { kind: "fetch" | "unfetch" }> {
+  return message.kind === "fetch" || message.kind === "unfetch";
 }
 
 export function followerMessage(message: FollowerMessage): MessageInitShape<typeof FollowerMessageSchema> {
@@ -116,6 +123,8 @@ export function leaderMessage(
         term,
         id: fromPosition(message.id),
         kind: { case: "following", value: fromPosition(message.commit) },
+        leads: message.leads ?? false,
+        lagMs: lagMessage(message.lagMs),
       };
     case "batches": {
       const batches = message.batches.map(({ bytes }) => bytes);
@@ -126,7 +135,12 @@ export function leaderMessage(
       return { group, term, id: fromPosition(message.id), kind: { case: "batches", value } };
     }
     case "commit":
-      return { group, term, kind: { case: "commit", value: fromPosition(message.commit) } };
+      return {
+        group,
+        term,
+        kind: { case: "commit", value: fromPosition(message.commit) },
+        lagMs: lagMessage(message.lagMs),
+      };
     case "diverged": {
       const value = { atTerm: fromPosition(message.atTerm), end: fromPosition(message.end) };
       return { group, term, id: fromPosition(message.id), kind: { case: "diverged", value } };
@@ -155,8 +169,10 @@ export function readLeaderMessage(
   const id = toPosition(message.id, "id");
   const { kind } = message;
   switch (kind.case) {
-    case "following":
-      return { kind: "following", group, term, id, commit: toPosition(kind.value, "following") };
+    case "following": {
+      const committed = { commit: toPosition(kind.value, "following"), ...readLag(message) };
+      return { kind: "following", group, term, id, ...committed, ...(message.leads && { leads: true }) };
+    }
     case "batches": {
       const batches = kind.value.batches.map((bytes) => batchOf(bytes, group));
       const firstBad = batches.indexOf(undefined);
@@ -175,7 +191,7 @@ export function readLeaderMessage(
       };
     }
     case "commit":
-      return { kind: "commit", group, term, commit: toPosition(kind.value, "commit") };
+      return { kind: "commit", group, term, commit: toPosition(kind.value, "commit"), ...readLag(message) };
     case "diverged": {
       const { atTerm, end } = kind.value;
       return { kind: "diverged", group, term, id, atTerm: toPosition(atTerm, "at_term"), end: toPosition(end, "end") };
@@ -256,6 +272,17 @@ export function readCall(call: WireCall): Call {
     case undefined:
       throw unknownKind();
   }
+}
+
+const unknownLagMs = 2 ** 32 - 1;
+
+function lagMessage(lagMs: number | undefined): number | undefined {
+  return lagMs && Math.min(Math.ceil(lagMs), unknownLagMs);
+}
+
+function readLag({ lagMs }: WireLeaderMessage): { lagMs?: number } {
+  if (lagMs === undefined) return {};
+  return { lagMs: lagMs === unknownLagMs ? Number.POSITIVE_INFINITY : lagMs };
 }
 
 function beforeMessage({ term, digest }: PreviousBatch): { term: bigint; digest: Uint8Array } {

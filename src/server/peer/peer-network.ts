@@ -6,7 +6,7 @@
  * @module
  */
 
-import { type Client, createClient } from "@connectrpc/connect";
+import { type Client, Code, ConnectError, createClient } from "@connectrpc/connect";
 import type { Hash } from "../../host/hash.ts";
 import type { Hello } from "../../raft/inputs.ts";
 import type { Call, FollowerMessage, LeaderMessage, NodeId } from "../../raft/types.ts";
@@ -34,10 +34,13 @@ interface Peer {
   readonly connection: PeerConnection;
   /** Makes unary calls over the same connection. */
   readonly client: Client<typeof PeerService>;
+  rangeTimeoutMs: number;
 }
 
 const callTimeoutMs = 2_000;
-const rangeTimeoutMs = 10_000;
+/** The timeout for a range of batches doubles each time that it expires. A slow link needs minutes for a large batch. */
+const rangeTimeoutMinMs = 10_000;
+const rangeTimeoutMaxMs = 640_000;
 
 export class PeerNetwork implements PeerNet {
   /** Sessions that other nodes opened. */
@@ -111,8 +114,8 @@ export class PeerNetwork implements PeerNet {
   }
 
   async range(to: NodeId, group: number, from: number, maxBytes: number): Promise<StoredRange> {
-    const client = this.#reach(to)?.client;
-    if (!client) throw new Error(`the address of node ${to} is unknown`);
+    const peer = this.#reach(to);
+    if (!peer) throw new Error(`the address of node ${to} is unknown`);
     const { clusterId } = this.#options;
     const request = {
       clusterId,
@@ -120,8 +123,15 @@ export class PeerNetwork implements PeerNet {
       from: fromPosition(from),
       maxBytes: fromPosition(maxBytes),
     };
-    const { batches, baseIndex } = await client.range(request, { timeoutMs: rangeTimeoutMs });
-    return { batches, baseIndex: toPosition(baseIndex, "base_index") };
+    const timeoutMs = peer.rangeTimeoutMs;
+    try {
+      const { batches, baseIndex } = await peer.client.range(request, { timeoutMs });
+      return { batches, baseIndex: toPosition(baseIndex, "base_index") };
+    } catch (error) {
+      const isLate = ConnectError.from(error).code === Code.DeadlineExceeded;
+      if (isLate) peer.rangeTimeoutMs = Math.min(2 * timeoutMs, rangeTimeoutMaxMs);
+      throw error;
+    }
   }
 
   /** The connection to a node. Undefined if the address isn't known. */
@@ -133,7 +143,8 @@ export class PeerNetwork implements PeerNet {
     // The node's address has changed.
     known?.connection.close();
     const connection = this.#options.connect(address, node);
-    const peer = { address, connection, client: createClient(PeerService, peerTransport(connection)) };
+    const client = createClient(PeerService, peerTransport(connection));
+    const peer = { address, connection, client, rangeTimeoutMs: rangeTimeoutMinMs };
     this.#peers.set(node, peer);
     return peer;
   }

@@ -8,7 +8,7 @@ import { create } from "@bufbuild/protobuf";
 import { Code, ConnectError, type ServiceImpl } from "@connectrpc/connect";
 import type { FollowerTraces, ReplicationTraces } from "../../base/trace.ts";
 import type { Hello } from "../../raft/inputs.ts";
-import type { Batch, LeaderMessage, NodeId, ReplicaId } from "../../raft/types.ts";
+import type { LeaderMessage, NodeId, ReplicaId } from "../../raft/types.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
 import {
   type PeerService,
@@ -19,7 +19,7 @@ import {
 import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { nodeOfReplica } from "./message-checks.ts";
-import { leaderMessage, readCall, readFollowerMessage, readHello } from "./messages.ts";
+import { endsFetch, readCall, readFollowerMessage, readHello } from "./messages.ts";
 import { Outbox } from "./outbox.ts";
 import { asLeader, checkSender, isProtocolError, leaderOnlyError, type PeerCall, peerCallKey } from "./peer-call.ts";
 
@@ -35,16 +35,11 @@ export interface PeerServiceOptions {
   readonly traces?: ReplicationTraces | undefined;
 }
 
-/**
- * Limit for the queued batches of one session. The Raft core's flow-control window keeps the queue below this limit,
- * unless the follower stops reading.
- */
-const outboxMaxBytes = 64 << 20;
 const rangeMaxBytes = 8 << 20;
 
 interface Session {
   readonly hello: Hello;
-  readonly outbox: Outbox<LeaderMessage>;
+  readonly outbox: Outbox;
   readonly traces: FollowerTraces | undefined;
 }
 
@@ -97,12 +92,7 @@ export class PeerSessions {
 
   /** Sends messages in a session, if it is still open. */
   send(hello: Hello, messages: readonly LeaderMessage[]): void {
-    const session = this.#find(hello);
-    if (!session) return;
-    for (const message of messages) {
-      if (message.kind !== "batches") session.outbox.add([message]);
-      else session.outbox.addLarge(message, bytesOf(message.batches));
-    }
+    this.#find(hello)?.outbox.add(messages);
   }
 
   end(hello: Hello): void {
@@ -136,16 +126,16 @@ export class PeerSessions {
       driver.ended(hello);
     };
     const traces = this.#options.traces?.follower(hello.from);
-    const session: Session = { hello, outbox: new Outbox(outboxMaxBytes, end), traces };
+    const { takesPieces } = handshake;
+    const outbox = new Outbox({ takesPieces, clock: driver.options.clock, traces, overflowed: end });
+    const session: Session = { hello, outbox, traces };
     this.#sessions.add(session);
     signal.addEventListener("abort", end, { once: true });
     driver.accepted(hello);
     void this.#read(session, incoming, driver).finally(end);
     try {
       yield create(SessionResponseSchema, {});
-      for await (const messages of session.outbox) {
-        yield create(SessionResponseSchema, { messages: messages.map((message) => leaderMessage(message, traces)) });
-      }
+      yield* outbox;
     } finally {
       end();
     }
@@ -157,10 +147,16 @@ export class PeerSessions {
   }
 
   /** Reads the follower's messages, independently of sending. */
-  async #read({ hello, traces }: Session, incoming: AsyncIterator<SessionRequest>, driver: RaftDriver): Promise<void> {
+  async #read(
+    { hello, outbox, traces }: Session,
+    incoming: AsyncIterator<SessionRequest>,
+    driver: RaftDriver,
+  ): Promise<void> {
     try {
       for (let next = await incoming.next(); !next.done; next = await incoming.next()) {
         const messages = next.value.messages.map(readFollowerMessage);
+        if (next.value.receipt > 0n) outbox.receipt(toPosition(next.value.receipt, "receipt"));
+        for (const message of messages) if (endsFetch(message)) outbox.drop(message.group);
         if (traces)
           for (const message of messages) if ("durable" in message) traces.acknowledged(message.group, message.durable);
         driver.fromFollower(hello, messages);
@@ -187,8 +183,4 @@ export class PeerSessions {
     this.#options.onProtocolError(node, error);
     throw error;
   }
-}
-
-function bytesOf(batches: readonly Batch[]): number {
-  return batches.reduce((sum, { bytes }) => sum + bytes.length, 0);
 }

@@ -30,6 +30,8 @@ const statusOk = 200;
 export interface SessionReader {
   /** If this method throws, the session ends. */
   onMessage(message: SessionResponse): void;
+  /** Called when bytes have arrived that end within a message. */
+  onPart?(): void;
   /** Called when the session is over. @param error The cause. Undefined if the other node ended the session cleanly. */
   onEnd(error: unknown): void;
 }
@@ -74,6 +76,7 @@ export class SessionCall implements ResponseReader {
         if (this.#envelopes.isEndTaken) this.#end(endStream.parse(message).error);
         else this.#reader.onMessage(fromBinary(SessionResponseSchema, message));
       }
+      if (this.#envelopes.isWithin && !this.#isOver) this.#reader.onPart?.();
     } catch (error) {
       this.#fail(error);
     }

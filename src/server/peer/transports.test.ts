@@ -65,7 +65,7 @@ describe("a node may respond only under the node id in its certificate", () => {
         checkPeerServer(host, certificate, { isBlocked: () => false, reached });
       const tls = { files: { keys }, isRequired: true, checkServer };
       return new Http2Client(url.replace("http:", "https:"), { clock: systemClock, tls });
-    });
+    }, systemClock);
   });
   after(() => {
     transports.close();

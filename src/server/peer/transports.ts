@@ -1,13 +1,15 @@
 /**
  * Transports to the peer ports of other nodes, by address. Each has one connection, which opens on the first request
  * and reopens if it is lost. Nodes change their addresses, so the cache is bounded: the least recently used transports
- * are closed.
+ * are closed. The timeout of a call gets slack according to how long the previous call to the address took.
  * @module
  */
 
 import { Code, ConnectError, type Transport } from "@connectrpc/connect";
 import { setNewest } from "../../base/bounded-map.ts";
+import { roundTripMaxMs, slackMs } from "../../base/round-trip.ts";
 import { speaksFor } from "../../certs/identity.ts";
+import type { Clock } from "../../host/clock.ts";
 import type { NodeId } from "../../raft/types.ts";
 import { type PeerConnection, peerTransport } from "./peer-transport.ts";
 
@@ -23,6 +25,8 @@ interface Open {
    * always if TLS is off or optional.
    */
   certified: NodeId | undefined;
+  /** How long the latest successful call took, or 0 if the address was unreachable. Undefined until either is known. */
+  roundTripMs: number | undefined;
 }
 
 /** Returns a connection to a URL, with TLS if configured. Calls `reached` with the node in the server's certificate. */
@@ -30,10 +34,12 @@ export type Connect = (url: string, reached: (certified: NodeId) => void) => Pee
 
 export class Transports {
   readonly #connect: Connect;
+  readonly #clock: Pick<Clock, "monotonicMs">;
   readonly #open = new Map<string, Open>();
 
-  constructor(connect: Connect) {
+  constructor(connect: Connect, clock: Pick<Clock, "monotonicMs">) {
     this.#connect = connect;
+    this.#clock = clock;
   }
 
   /**
@@ -41,16 +47,26 @@ export class Transports {
    * @param node The expected node: a response from any other node is an error. Undefined if only the address is known.
    */
   to(address: string, node?: NodeId): Transport {
-    const { transport } = this.#at(address);
-    if (node === undefined) return transport;
+    const open = this.#at(address);
     return {
-      unary: async (...call) => {
-        const response = await transport.unary(...call);
-        this.checkAnswered(address, node);
+      unary: async (method, signal, timeoutMs, ...rest) => {
+        const sentAtMs = this.#clock.monotonicMs();
+        const maxMs = timeoutMs && Math.ceil(timeoutMs + slackMs(open.roundTripMs ?? 0));
+        const response = await open.transport.unary(method, signal, maxMs, ...rest).catch((error: unknown) => {
+          if (ConnectError.from(error).code !== Code.DeadlineExceeded) open.roundTripMs ??= 0;
+          throw error;
+        });
+        open.roundTripMs = this.#clock.monotonicMs() - sentAtMs;
+        if (node !== undefined) this.checkAnswered(address, node);
         return response;
       },
-      stream: (...call) => transport.stream(...call),
+      stream: (...call) => open.transport.stream(...call),
     };
+  }
+
+  /** Returns the round-trip time to `HOST:PORT`. A node counts as far away until a call has shown otherwise. */
+  roundTripMs(address: string): number {
+    return this.#open.get(address)?.roundTripMs ?? roundTripMaxMs;
   }
 
   /** @throws {ConnectError} if the certificate of the server at `HOST:PORT` belongs to another node. */
@@ -76,7 +92,8 @@ export class Transports {
     const connection = this.#connect(`http://${address}`, (certified) => {
       open.certified = certified;
     });
-    const open: Open = { transport: peerTransport(connection, responseMaxBytes), connection, certified: undefined };
+    const transport = peerTransport(connection, responseMaxBytes);
+    const open: Open = { transport, connection, certified: undefined, roundTripMs: undefined };
     return open;
   }
 }

@@ -34,7 +34,21 @@ export interface NetworkPlan {
    * Probability that messages in flight still arrive after their session broke, perhaps after the next session opened.
    */
   readonly late: number;
+  readonly slowLink?: SlowLink;
 }
+
+/** The link between one node and all others. */
+export interface SlowLink {
+  readonly node: NodeId;
+  readonly kbitPerSecond: number;
+  readonly roundTripMs: number;
+}
+
+/** Simulated batches are tiny. On a slow link, one in `largeBatchEvery` counts as this large. */
+const largeBatchBytes = 100_000;
+const largeBatchEvery = 16;
+/** The interval at which the parts of a large message arrive. */
+const partMs = 200;
 
 /**
  * An ordered channel of a session. There is one lane from follower to leader, and there are two from leader to
@@ -63,6 +77,8 @@ interface Session {
   isOver: boolean;
   /** The session has ended, but messages in flight still arrive. */
   isLate: boolean;
+  /** When a slow link will have carried the leader's messages so far. */
+  busyUntilMs: number;
 }
 
 /** The event that is counted for each kind of message. */
@@ -209,7 +225,7 @@ export class SimNetwork {
         this.#deliver(follower, () => follower.driver.sessionClosed(to, hello.number, refused)),
       );
     };
-    this.#timeline.after(this.#delay(), () => {
+    this.#timeline.after(this.#delayOn(follower.node, to), () => {
       const leader = this.peers.get(to);
       if (this.isCut(follower.node, to)) return fail(openTimeoutMs, false);
       if (!leader?.isAlive)
@@ -223,6 +239,7 @@ export class SimNetwork {
         data: new Lane(),
         isOver: false,
         isLate: false,
+        busyUntilMs: 0,
       };
       this.#sessions = this.#sessions.filter(({ isOver }) => !isOver);
       this.#sessions.push(session);
@@ -251,7 +268,29 @@ export class SimNetwork {
       this.trace?.(`${leader.node} -> ${hello.from} ${textOf(message)}`);
       const lane = message.kind === "batches" ? session.data : session.down;
       const received = asReceived(message);
+      this.#occupy(session, lane, message);
       this.#send(session, lane, () => session.follower.driver.fromLeader(leader.node, hello.number, [received]));
+    }
+  }
+
+  /** On a slow link, a message waits for the earlier messages of its session. A large one arrives in parts. */
+  #occupy(session: Session, lane: Lane, message: LeaderMessage): void {
+    const { leader, follower, hello } = session;
+    const link = this.#slowLinkOf(leader.node, follower.node);
+    if (!link) return;
+    const large =
+      message.kind === "batches" ? message.batches.filter(({ index }) => index % largeBatchEvery === 2) : [];
+    const takesMs = (8 * large.length * largeBatchBytes) / link.kbitPerSecond;
+    const startMs = Math.max(this.#timeline.nowMs, session.busyUntilMs);
+    session.busyUntilMs = startMs + takesMs;
+    lane.lastMs = Math.max(lane.lastMs, session.busyUntilMs + link.roundTripMs / 2);
+    for (let forMs = 0; forMs < takesMs; forMs += partMs) {
+      this.#timeline.at(startMs + link.roundTripMs / 2 + forMs, () => {
+        if (session.isOver || this.isCut(leader.node, follower.node)) return;
+        this.#count("a part of a message arrived over a slow link");
+        const input = { kind: "receiving", node: leader.node, number: hello.number, forMs } as const;
+        this.#deliver(follower, () => follower.driver.submit(input));
+      });
     }
   }
 
@@ -273,7 +312,7 @@ export class SimNetwork {
         if (!peer || this.isCut(from.node, to)) return;
         this.#deliver(peer, () => peer.driver.called(from.node, calls));
       };
-      this.#timeline.after(this.#delay(), arrive);
+      this.#timeline.after(this.#delayOn(from.node, to), arrive);
     }
   }
 
@@ -345,7 +384,7 @@ export class SimNetwork {
   /** Schedules the arrival of the next message of a lane. */
   #plan(session: Session, lane: Lane): void {
     const atMs = Math.max(
-      this.#timeline.nowMs + this.#delay(),
+      this.#timeline.nowMs + this.#delayOn(session.follower.node, session.leader.node),
       lane.lastMs,
       lane === session.data ? session.down.lastMs : 0,
     );
@@ -376,6 +415,15 @@ export class SimNetwork {
 
   #deliver(peer: Peer, what: () => void): void {
     if (peer.isAlive) peer.run(what);
+  }
+
+  #slowLinkOf(one: NodeId, other: NodeId): SlowLink | undefined {
+    const { slowLink } = this.plan;
+    return slowLink?.node === one || slowLink?.node === other ? slowLink : undefined;
+  }
+
+  #delayOn(one: NodeId, other: NodeId): number {
+    return this.#delay() + (this.#slowLinkOf(one, other)?.roundTripMs ?? 0) / 2;
   }
 
   #delay(): number {

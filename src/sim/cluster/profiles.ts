@@ -2,6 +2,7 @@
  * Profiles steer cluster runs toward rare events. Values that a profile doesn't set are drawn as usual.
  * @module
  */
+import { lanSettings } from "../../raft/types.ts";
 import type { SimRandom } from "../random.ts";
 import type { ClusterPlan, FaultWeights } from "./plan.ts";
 
@@ -99,15 +100,17 @@ export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
     faultGapMs: 250,
     steer: (random) => ({ thinkMaxMs: random.pick([5, 20]) }),
   },
-  // Late responses: slow messages and disks, and processes that pause for seconds.
+  // Late responses: slow messages and disks, and processes that pause for seconds. In half of the runs, the nodes are
+  // near each other, except for one behind a slow link.
   slow: {
     weights: { pause: 12, "slow disk": 6, "clock jump": 4, "break sessions": 4, "cut a link": 4, kill: 1, transfer: 2 },
     faultGapMs: 400,
-    steer: (random, { network }) => ({
-      network: { ...network, delayMaxMs: random.pick([150, 400, 900]), late: 0.5 },
+    steer: (random, plan) => ({
+      network: { ...plan.network, delayMaxMs: random.pick([150, 400, 900]), late: 0.5 },
       // A round trip may take longer than an election timeout. Then it takes many elections until one succeeds.
       progressMs: 120_000,
       clockRates: [0.8, 1.25],
+      ...(plan.nodes >= 3 && random.chance(0.5) && behindSlowLink(random, plan)),
     }),
   },
   // Restores old copies of a node's data folder. A copy is restored only while the leader is unchanged, so this profile
@@ -139,3 +142,15 @@ export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
   // The usual faults, but runs are longer, so that segments fill up and checkpoints grow old.
   long: { faultGapMs: 500, steer: (random) => ({ busyMs: random.between(8000, 30_000) }) },
 };
+
+function behindSlowLink(random: SimRandom, { nodes, network, raft }: ClusterPlan): Partial<ClusterPlan> {
+  const kbitPerSecond = random.pick([256, 2000]);
+  const slowLink = { node: `n${nodes}`, kbitPerSecond, roundTripMs: random.pick([20, 600, 1500]) };
+  const { creditBytes, sessionCreditBytes } = lanSettings;
+  return {
+    network: { ...network, delayMaxMs: 10, late: 0.5, slowLink },
+    // With tiny windows, each batch would take a round trip.
+    raft: { ...raft, creditBytes, sessionCreditBytes },
+    thinkMaxMs: random.pick([100, 400]),
+  };
+}

@@ -177,7 +177,7 @@ class Cluster {
    * their own. Resolves with the stopped node.
    */
   async #stopSpareNode(): Promise<SimNode | undefined> {
-    const { seed, timeline, groups, invariants } = this.#world;
+    const { seed, plan, timeline, groups, invariants } = this.#world;
     const random = SimRandom.of(seed, 10);
     // If a node's disk was restored from an old copy, keep that node and the leaders running, so that a leader has to
     // depend on the restored replica.
@@ -186,6 +186,8 @@ class Cluster {
     const nodes = restored.size > 0 && others.length > 0 ? others : this.#nodes;
     const node = nodes[random.between(0, nodes.length - 1)];
     if (!node || random.chance(0.5)) return undefined;
+    // Progress is promised only while a majority is near.
+    if (plan.network.slowLink && plan.network.slowLink.node !== node.id) return undefined;
     const isSpare = () =>
       [...groups.values()].every(
         ({ group, isDeleting }) => isDeleting || othersHaveMajority(this.#world, this.#nodes, node, group),

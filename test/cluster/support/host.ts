@@ -27,6 +27,15 @@ export interface LinkQuality {
   readonly jitterMs: number;
   /** The share of packets that are lost, 0 to 1. */
   readonly loss: number;
+  /** A limited rate, shared by all the links of one call of `setNetwork`. */
+  readonly bottleneck?: Bottleneck;
+}
+
+/** One direction of a slow line. */
+export interface Bottleneck {
+  readonly bitsPerSecond: number;
+  /** A packet that would have to wait longer than this is dropped. */
+  readonly queueMs: number;
 }
 
 /** The hosts of one test. */

@@ -104,7 +104,10 @@ export class MemberNode {
       hasFolder: async () => (await fs.readFile(`${folder}/disk`, "utf8").catch(() => "")) === diskId,
       mustEnd: (why) => logger.fatal(why.message),
       net: new MemberNetwork(
-        new Transports((to) => new Http2Client(to, { clock: systemClock, connectMaxMs: 2_000, pingIntervalMs: 1_000 })),
+        new Transports(
+          (to) => new Http2Client(to, { clock: systemClock, connectMaxMs: 2_000, pingIntervalMs: 1_000 }),
+          systemClock,
+        ),
       ),
       resolve: options.resolve ?? resolveHost,
       ...{ random: systemRandom, disk: options.disk ?? nodeDisk(), hash: systemHash, settings: quick },

@@ -23,6 +23,8 @@ export interface NodeOptions {
   readonly family?: 4 | 6;
   /** More arguments of `serve`. */
   readonly args?: readonly string[];
+  /** The command line to run, such as that of a released version. Default: the current one. */
+  readonly program?: readonly string[];
   /** The CA that clients trust, in PEM. Without it they connect without TLS. */
   readonly ca?: string;
   /** The certificate that clients present, in PEM. */
@@ -102,8 +104,8 @@ export class ClusterNode {
     if (this.isUp) throw new Error(`node ${this.id} is already running`);
     this.#outputBefore = this.output;
     this.#options = { ...this.#options, ...changed };
-    const { host, args = [] } = this.#options;
-    this.#process = new ServerProcess([...host.wrapper, ...cliCommand, "serve", ...this.#flags(), ...args]);
+    const { host, args = [], program = cliCommand } = this.#options;
+    this.#process = new ServerProcess([...host.wrapper, ...program, "serve", ...this.#flags(), ...args]);
   }
 
   /** Resolves when it says that it is ready to serve. */

@@ -10,7 +10,7 @@
 
 import { dlopen } from "bun:ffi";
 import * as fs from "node:fs";
-import type { LinkQuality } from "./host.ts";
+import type { Bottleneck, LinkQuality } from "./host.ts";
 
 type Order =
   | { readonly plug: string; readonly number: number }
@@ -51,6 +51,8 @@ const frame = new Uint8Array(frameMaxBytes);
 let defaultQuality: LinkQuality = { delayMs: 0, jitterMs: 0, loss: 0 };
 /** Keyed by `FROM>TO`, where both are port numbers. */
 const qualityByLink = new Map<string, LinkQuality>();
+/** For each bottleneck: when it has sent the packets that it holds. */
+const freeAtMs = new WeakMap<Bottleneck, number>();
 let orders = "";
 
 while (takeOrdersAndFrames()) sendDue();
@@ -113,9 +115,16 @@ function takeFrames(from: Port): void {
 function take(from: Port, port: Port, packet: Uint8Array): void {
   const quality = qualityByLink.get(`${from.number}>${port.number}`) ?? defaultQuality;
   if (Math.random() < quality.loss || queue.length >= queueMax) return;
-  const { delayMs, jitterMs } = quality;
-  const due = { atMs: performance.now() + delayMs + Math.random() * jitterMs, port, packet };
-  if (delayMs + jitterMs === 0 && queue.length === 0) {
+  const { delayMs, jitterMs, bottleneck } = quality;
+  let sentAtMs = performance.now();
+  if (bottleneck) {
+    const waitMs = Math.max((freeAtMs.get(bottleneck) ?? 0) - sentAtMs, 0);
+    if (waitMs > bottleneck.queueMs) return;
+    sentAtMs += waitMs + (8000 * packet.length) / bottleneck.bitsPerSecond;
+    freeAtMs.set(bottleneck, sentAtMs);
+  }
+  const due = { atMs: sentAtMs + delayMs + Math.random() * jitterMs, port, packet };
+  if (delayMs + jitterMs === 0 && !bottleneck && queue.length === 0) {
     send(port, packet);
     return;
   }

@@ -293,8 +293,8 @@ export type Server = Message<"tailrace.v1.Server"> & {
   healthReason: string;
 
   /**
-   * Its largest lag in any stream that the called node leads. Absent: it is up to date, or
-   * follows no stream that the called node leads.
+   * Its largest lag in any stream that the called node leads, or that it copies from the called node. Absent: it is up
+   * to date in all of these.
    *
    * @generated from field: tailrace.v1.Lag lag = 17;
    */
@@ -424,7 +424,7 @@ export type Lag = Message<"tailrace.v1.Lag"> & {
   reason: LagReason;
 
   /**
-   * Number of streams in which the node is behind. Only streams that the called node leads are counted.
+   * Number of streams in which the node is behind. Only the streams of `Server.lag` are counted.
    *
    * @generated from field: uint64 streams = 6;
    */

@@ -523,8 +523,8 @@ export type ReadResponse = Message<"tailrace.v1.ReadResponse"> & {
   /**
    * How stale the response may be, in milliseconds: the time since this node last had everything that the leader
    * reported as committed. On the leader, it is the time since the last contact with a majority, or 0 if the leader is
-   * the only voter. If the leader is partitioned from the majority, its follower may understate the lag by up to an
-   * election timeout. Absent if this node has not heard from a leader.
+   * the only voter. A node counts the lag of the node that it copies from, too, once that exceeds 300 ms. Absent if the
+   * lag is unknown, for example because this node has not heard from a leader.
    *
    * @generated from field: optional uint32 lag_ms = 6;
    */

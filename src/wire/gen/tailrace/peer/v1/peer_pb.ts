@@ -16,7 +16,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file tailrace/peer/v1/peer.proto.
  */
 export const file_tailrace_peer_v1_peer: GenFile = /*@__PURE__*/
-  fileDesc("Cht0YWlscmFjZS9wZWVyL3YxL3BlZXIucHJvdG8SEHRhaWxyYWNlLnBlZXIudjEiOQoTQ2hhbmdlVG9rZW5zUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg4KBmNoYW5nZRgCIAEoDCIWChRDaGFuZ2VUb2tlbnNSZXNwb25zZSIoChRMYXRlc3RDYWxsZXJzUmVxdWVzdBIQCghzdWJqZWN0cxgBIAMoCSIoChVMYXRlc3RDYWxsZXJzUmVzcG9uc2USDwoHY2FsbGVycxgBIAMoCSI5ChFMaXN0Q29waWVzUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEhAKCG5vZGVfaWRzGAIgAygJIkoKEkxpc3RDb3BpZXNSZXNwb25zZRIMCgRkaXNrGAEgASgJEiYKBmNvcGllcxgCIAMoCzIWLnRhaWxyYWNlLnBlZXIudjEuQ29weSJ7CgRDb3B5Eg0KBWdyb3VwGAEgASgEEg8KB3JlcGxpY2EYAiABKAkSDgoGdm90ZXJzGAMgAygJEgwKBHRlcm0YBCABKAQSEQoJZW5kX2luZGV4GAUgASgEEhIKCmVuZF9vZmZzZXQYBiABKAQSDgoGaXNfbGVkGAcgASgIIm0KDlNlc3Npb25SZXF1ZXN0EiYKBWhlbGxvGAEgASgLMhcudGFpbHJhY2UucGVlci52MS5IZWxsbxIzCghtZXNzYWdlcxgCIAMoCzIhLnRhaWxyYWNlLnBlZXIudjEuRm9sbG93ZXJNZXNzYWdlIkQKD1Nlc3Npb25SZXNwb25zZRIxCghtZXNzYWdlcxgBIAMoCzIfLnRhaWxyYWNlLnBlZXIudjEuTGVhZGVyTWVzc2FnZSJiCgVIZWxsbxISCgpjbHVzdGVyX2lkGAEgASgJEg8KB25vZGVfaWQYAiABKAkSDwoHZGlza19pZBgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIOCgZudW1iZXIYBSABKAQiJgoGQmVmb3JlEgwKBHRlcm0YASABKAQSDgoGZGlnZXN0GAIgASgMItkBCg9Gb2xsb3dlck1lc3NhZ2USDQoFZ3JvdXAYASABKAQSDAoEdGVybRgCIAEoBBIoCgVmZXRjaBgDIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuRmV0Y2hIABIkCgNhY2sYBCABKAsyFS50YWlscmFjZS5wZWVyLnYxLkFja0gAEiwKB3VuZmV0Y2gYBSABKAsyGS50YWlscmFjZS5wZWVyLnYxLlVuZmV0Y2hIABITCgliYWRfYmF0Y2gYBiABKARIABIOCgRlY2hvGAcgASgESABCBgoEa2luZCKmAQoFRmV0Y2gSCgoCaWQYASABKAQSDwoHcmVwbGljYRgCIAEoCRIMCgRuZXh0GAMgASgEEigKBmJlZm9yZRgEIAEoCzIYLnRhaWxyYWNlLnBlZXIudjEuQmVmb3JlEg8KB2R1cmFibGUYBSABKAQSDgoGY3JlZGl0GAYgASgEEhYKDmNvbW1pdHRlZF9vbmx5GAcgASgIEg8KB2xlYXZpbmcYCCABKAgiJgoDQWNrEg8KB2R1cmFibGUYASABKAQSDgoGY3JlZGl0GAIgASgEIgkKB1VuZmV0Y2gimgMKDUxlYWRlck1lc3NhZ2USDQoFZ3JvdXAYASABKAQSDAoEdGVybRgCIAEoBBIKCgJpZBgDIAEoBBITCglmb2xsb3dpbmcYBCABKARIABIsCgdiYXRjaGVzGAUgASgLMhkudGFpbHJhY2UucGVlci52MS5CYXRjaGVzSAASEAoGY29tbWl0GAYgASgESAASLgoIZGl2ZXJnZWQYByABKAsyGi50YWlscmFjZS5wZWVyLnYxLkRpdmVyZ2VkSAASLAoHcmVzdGFydBgIIAEoCzIZLnRhaWxyYWNlLnBlZXIudjEuUmVzdGFydEgAEhQKCm5vdF9sZWFkZXIYCSABKAlIABIrCgdub3RfeWV0GAogASgLMhgudGFpbHJhY2UucGVlci52MS5Ob3RZZXRIABImCgRnb25lGAsgASgLMhYudGFpbHJhY2UucGVlci52MS5Hb25lSAASEgoIZGlzYWdyZWUYDCABKARIABImCgRiZWF0GA0gASgLMhYudGFpbHJhY2UucGVlci52MS5CZWF0SABCBgoEa2luZCJYCgdCYXRjaGVzEg4KBmNvbW1pdBgBIAEoBBIPCgdiYXRjaGVzGAIgAygMEiwKBnRyYWNlcxgDIAMoCzIcLnRhaWxyYWNlLnBlZXIudjEuQmF0Y2hUcmFjZSIwCgpCYXRjaFRyYWNlEg0KBWluZGV4GAEgASgEEhMKC3RyYWNlcGFyZW50GAIgASgJIigKCERpdmVyZ2VkEg8KB2F0X3Rlcm0YASABKAQSCwoDZW5kGAIgASgEIkEKB1Jlc3RhcnQSDAoEYmFzZRgBIAEoBBIoCgZiZWZvcmUYAiABKAsyGC50YWlscmFjZS5wZWVyLnYxLkJlZm9yZSIICgZOb3RZZXQiBgoER29uZSIhCgRCZWF0EgkKAW4YASABKAQSDgoGZWNob2VkGAIgASgEIlkKC0NhbGxSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDwoHbm9kZV9pZBgCIAEoCRIlCgVjYWxscxgDIAMoCzIWLnRhaWxyYWNlLnBlZXIudjEuQ2FsbCIOCgxDYWxsUmVzcG9uc2UinAIKBENhbGwSDQoFZ3JvdXAYASABKAQSDAoEdGVybRgCIAEoBBIMCgRmcm9tGAMgASgJEgoKAnRvGAQgASgJEiYKBHZvdGUYBSABKAsyFi50YWlscmFjZS5wZWVyLnYxLlZvdGVIABIoCgV2b3RlZBgGIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuVm90ZWRIABImCgRsZWFkGAcgASgLMhYudGFpbHJhY2UucGVlci52MS5MZWFkSAASKwoHc3RlcF91cBgIIAEoCzIYLnRhaWxyYWNlLnBlZXIudjEuU3RlcFVwSAASLgoIb3V0ZGF0ZWQYCSABKAsyGi50YWlscmFjZS5wZWVyLnYxLk91dGRhdGVkSABCBgoEa2luZCI4CgRWb3RlEgsKA3ByZRgBIAEoCBIRCglsYXN0X3Rlcm0YAiABKAQSEAoIbGFzdF9lbmQYAyABKAQiRAoFVm90ZWQSCwoDcHJlGAEgASgIEg0KBWFza2VkGAIgASgEEg8KB2dyYW50ZWQYAyABKAgSDgoGbGVhZGVyGAQgASgJIgYKBExlYWQiCAoGU3RlcFVwIgoKCE91dGRhdGVkIlIKDFJhbmdlUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg0KBWdyb3VwGAIgASgEEgwKBGZyb20YAyABKAQSEQoJbWF4X2J5dGVzGAQgASgEIjQKDVJhbmdlUmVzcG9uc2USDwoHYmF0Y2hlcxgBIAEoDBISCgpiYXNlX2luZGV4GAIgASgEIqUCCghHcmVldGluZxIQCghwcm90b2NvbBgBIAEoDRIPCgdub2RlX2lkGAIgASgJEg8KB2Rpc2tfaWQYAyABKAkSEAoIaW5zdGFuY2UYBCABKAkSDwoHdmVyc2lvbhgFIAEoCRISCgpjbHVzdGVyX2lkGAYgASgJEhQKDHBlZXJfYWRkcmVzcxgHIAEoCRITCgthcGlfYWRkcmVzcxgIIAEoCRIOCgZyZWdpb24YCSABKAkSDAoEcm9sZRgKIAEoCRIUCgxjbG9ja19taWNyb3MYCyABKAQSGAoQYm9vdHN0cmFwX2V4cGVjdBgMIAEoDRI1Cg1hY3F1YWludGFuY2VzGA0gAygLMh4udGFpbHJhY2UucGVlci52MS5BY3F1YWludGFuY2UiNQoMQWNxdWFpbnRhbmNlEg8KB25vZGVfaWQYASABKAkSFAoMcGVlcl9hZGRyZXNzGAIgASgJIn0KDEdyZWV0UmVxdWVzdBIsCghncmVldGluZxgBIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuR3JlZXRpbmcSEwoLaXNfY2FsbGJhY2sYAiABKAgSKgoFY2xhaW0YAyABKAsyGy50YWlscmFjZS5wZWVyLnYxLkRpc2tDbGFpbSIuCglEaXNrQ2xhaW0SDwoHZGlza19pZBgBIAEoCRIQCghpbnN0YW5jZRgCIAEoCSKGAQoNR3JlZXRSZXNwb25zZRIsCghncmVldGluZxgBIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuR3JlZXRpbmcSEwoLdW5yZWFjaGFibGUYAiABKAkSDwoHcmVmdXNlZBgDIAEoCRIQCghvcmlnaW5hbBgEIAEoCRIPCgdpc19sb3N0GAUgASgIIjcKD0NsdXN0ZXJQcm9wb3NhbBISCgpjbHVzdGVyX2lkGAEgASgJEhAKCHJlcGxpY2FzGAIgAygJIrwBCg5Qcm9wb3NlUmVxdWVzdBIMCgRmcm9tGAEgASgJEhQKDHBlZXJfYWRkcmVzcxgCIAEoCRI0Cgdwcm9wb3NlGAMgASgLMiEudGFpbHJhY2UucGVlci52MS5DbHVzdGVyUHJvcG9zYWxIABISCghhY2NlcHRlZBgEIAEoCUgAEjQKB3JlZnVzZWQYBSABKAsyIS50YWlscmFjZS5wZWVyLnYxLlJlZnVzZWRQcm9wb3NhbEgAQgYKBGtpbmQiMgoPUmVmdXNlZFByb3Bvc2FsEhIKCmNsdXN0ZXJfaWQYASABKAkSCwoDd2h5GAIgASgJIhEKD1Byb3Bvc2VSZXNwb25zZSIyCgtKb2luUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg8KB25vZGVfaWQYAiABKAkiZAoMSm9pblJlc3BvbnNlEhIKCmNoZWNrcG9pbnQYASABKAwSFAoMc3RhcnRfb2Zmc2V0GAIgASgEEhoKEmFwcGVuZF90aW1lX21pY3JvcxgDIAEoBBIOCgZ2b3RlcnMYBCADKAkiDwoNSGVhbHRoUmVxdWVzdCLzAQoOSGVhbHRoUmVzcG9uc2USDwoHbm9kZV9pZBgBIAEoCRIMCgRraW5kGAIgASgJEgsKA3doeRgDIAEoCRIoCglleHBvc3VyZXMYBCADKA4yFS50YWlscmFjZS52MS5FeHBvc3VyZRINCgVyZWFkcxgFIAMoCRIkCgdub3RpY2VzGAYgAygLMhMudGFpbHJhY2UudjEuTm90aWNlEhoKEnBlZXJfc2VyaWFsX251bWJlchgHIAEoCRIhChl0YWtlc19jbGllbnRfY2VydGlmaWNhdGVzGAggASgIEhcKD3JlamVjdHNfYXBwZW5kcxgJIAEoCCKmBAoNR29zc2lwUmVxdWVzdBIPCgdjbHVzdGVyGAEgASgJEicKBnNlbmRlchgCIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuQ2xhaW0SDwoHYWRkcmVzcxgDIAEoCRImCgRwaW5nGAQgASgLMhYudGFpbHJhY2UucGVlci52MS5QaW5nSAASNQoMcGluZ19yZXF1ZXN0GAUgASgLMh0udGFpbHJhY2UucGVlci52MS5QaW5nUmVxdWVzdEgAEioKA2FjaxgGIAEoCzIbLnRhaWxyYWNlLnBlZXIudjEuR29zc2lwQWNrSAASDgoEbmFjaxgHIAEoBEgAEioKBnJ1bW9ycxgIIAEoCzIYLnRhaWxyYWNlLnBlZXIudjEuUnVtb3JzSAASJAoDd2hvGAkgASgLMhUudGFpbHJhY2UucGVlci52MS5XaG9IABItCghzeW5jX2FzaxgKIAEoCzIZLnRhaWxyYWNlLnBlZXIudjEuU3luY0Fza0gAEhMKCXN5bmNfc2FtZRgLIAEoBEgAEi8KCXN5bmNfcGFnZRgMIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuU3luY1BhZ2VIABIvCglzeW5jX25leHQYDSABKAsyGi50YWlscmFjZS5wZWVyLnYxLlN5bmNOZXh0SAASLwoJc3luY19yZXN0GA4gASgLMhoudGFpbHJhY2UucGVlci52MS5TeW5jUmVzdEgAQgYKBGtpbmQiEAoOR29zc2lwUmVzcG9uc2UiOgoFQ2xhaW0SCgoCaWQYASABKAkSEAoIaW5zdGFuY2UYAiABKAkSEwoLaW5jYXJuYXRpb24YAyABKAQihAEKCk1lbWJlckluZm8SCgoCaWQYASABKAkSEAoIaW5zdGFuY2UYAiABKAkSFAoMcGVlcl9hZGRyZXNzGAMgASgJEhMKC2FwaV9hZGRyZXNzGAQgASgJEg4KBnJlZ2lvbhgFIAEoCRIMCgRyb2xlGAYgASgJEg8KB3ZlcnNpb24YByABKAkiwQEKBVJ1bW9yEigKBWFsaXZlGAEgASgLMhcudGFpbHJhY2UucGVlci52MS5BbGl2ZUgAEi8KB3N1c3BlY3QYAiABKAsyHC50YWlscmFjZS5wZWVyLnYxLkFjY3VzYXRpb25IABIsCgRkZWFkGAMgASgLMhwudGFpbHJhY2UucGVlci52MS5BY2N1c2F0aW9uSAASJwoEbGVmdBgEIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuQ2xhaW1IAEIGCgRraW5kIkgKBUFsaXZlEioKBGluZm8YASABKAsyHC50YWlscmFjZS5wZWVyLnYxLk1lbWJlckluZm8SEwoLaW5jYXJuYXRpb24YAiABKAQiQAoKQWNjdXNhdGlvbhImCgVjbGFpbRgBIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuQ2xhaW0SCgoCYnkYAiABKAkiMQoGUnVtb3JzEicKBnJ1bW9ycxgBIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuUnVtb3IiUQoEUGluZxIQCghzZXF1ZW5jZRgBIAEoBBIOCgZ0YXJnZXQYAiABKAkSJwoGcnVtb3JzGAMgAygLMhcudGFpbHJhY2UucGVlci52MS5SdW1vciJpCgtQaW5nUmVxdWVzdBIQCghzZXF1ZW5jZRgBIAEoBBIOCgZ0YXJnZXQYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRInCgZydW1vcnMYBCADKAsyFy50YWlscmFjZS5wZWVyLnYxLlJ1bW9yIlUKCUdvc3NpcEFjaxIQCghzZXF1ZW5jZRgBIAEoBBINCgV1cF9tcxgCIAEoBBInCgZydW1vcnMYAyADKAsyFy50YWlscmFjZS5wZWVyLnYxLlJ1bW9yIgUKA1dobyKAAQoFRW50cnkSKgoEaW5mbxgBIAEoCzIcLnRhaWxyYWNlLnBlZXIudjEuTWVtYmVySW5mbxITCgtpbmNhcm5hdGlvbhgCIAEoBBImCgJpcxgDIAEoDjIaLnRhaWxyYWNlLnBlZXIudjEuU3RhbmRpbmcSDgoGYWdlX21zGAQgASgEIm4KB1N5bmNBc2sSEAoIc2VxdWVuY2UYASABKAQSEwoLZGlnZXN0X2hpZ2gYAiABKAcSEgoKZGlnZXN0X2xvdxgDIAEoBxIoCgdlbnRyaWVzGAQgAygLMhcudGFpbHJhY2UucGVlci52MS5FbnRyeSJzCghTeW5jUGFnZRIQCghzZXF1ZW5jZRgBIAEoBBINCgVhZnRlchgCIAEoCRISCgV1cF90bxgDIAEoCUgAiAEBEigKB2VudHJpZXMYBCADKAsyFy50YWlscmFjZS5wZWVyLnYxLkVudHJ5QggKBl91cF90byJVCghTeW5jTmV4dBIQCghzZXF1ZW5jZRgBIAEoBBINCgVhZnRlchgCIAEoCRIoCgdlbnRyaWVzGAMgAygLMhcudGFpbHJhY2UucGVlci52MS5FbnRyeSI0CghTeW5jUmVzdBIoCgdlbnRyaWVzGAEgAygLMhcudGFpbHJhY2UucGVlci52MS5FbnRyeSIxCgxDbG9zZVJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRINCgVncm91cBgCIAEoBCIPCg1DbG9zZVJlc3BvbnNlIjMKDkNvbmZpcm1SZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDQoFZ3JvdXAYAiABKAQiIAoPQ29uZmlybVJlc3BvbnNlEg0KBWluZGV4GAEgASgEIigKEkNyZWF0ZUF1ZGl0UmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJIhUKE0NyZWF0ZUF1ZGl0UmVzcG9uc2UiYAoSQXBwZW5kQXVkaXRSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDwoHcmVjb3JkcxgCIAEoDBITCgtwcm9kdWNlcl9pZBgDIAEoDBIQCghzZXF1ZW5jZRgEIAEoBCIVChNBcHBlbmRBdWRpdFJlc3BvbnNlIioKFENyZWF0ZUN1cnNvcnNSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkiFwoVQ3JlYXRlQ3Vyc29yc1Jlc3BvbnNlIscBChNMZWFzZVJlY29yZHNSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIRCglzdHJlYW1faWQYAiABKAQSDQoFZ3JvdXAYAyABKAkSEwoLbWF4X3JlY29yZHMYBCABKA0SEQoJbWF4X2J5dGVzGAUgASgNEhAKCGxlYXNlX21zGAYgASgNEhEKCWxvZ19zdGFydBgHIAEoBBIUCgxzdGFydF9vZmZzZXQYCCABKAQSDAoEa2V5cxgJIAMoBhINCgVieXRlcxgKIAMoDSLUAQoUTGVhc2VSZWNvcmRzUmVzcG9uc2USEAoIbGVhc2VfaWQYASABKAQSDwoHb2Zmc2V0cxgCIAMoBBISCgpkZWxpdmVyaWVzGAMgAygNEhAKCGxlYXNlX21zGAQgASgNEhMKC25leHRfb2Zmc2V0GAUgASgEEgwKBG9wZW4YBiABKA0SEwoGZHVlX21zGAcgASgNSACIAQESFAoMZGVhZF9vZmZzZXRzGAggAygEEhoKEmRlYWRfbGV0dGVyX3N0cmVhbRgJIAEoCUIJCgdfZHVlX21zKnQKCFN0YW5kaW5nEhgKFFNUQU5ESU5HX1VOU1BFQ0lGSUVEEAASEgoOU1RBTkRJTkdfQUxJVkUQARIUChBTVEFORElOR19TVVNQRUNUEAISEQoNU1RBTkRJTkdfREVBRBADEhEKDVNUQU5ESU5HX0xFRlQQBDLuCQoLUGVlclNlcnZpY2USUgoHU2Vzc2lvbhIgLnRhaWxyYWNlLnBlZXIudjEuU2Vzc2lvblJlcXVlc3QaIS50YWlscmFjZS5wZWVyLnYxLlNlc3Npb25SZXNwb25zZSgBMAESRQoEQ2FsbBIdLnRhaWxyYWNlLnBlZXIudjEuQ2FsbFJlcXVlc3QaHi50YWlscmFjZS5wZWVyLnYxLkNhbGxSZXNwb25zZRJICgVSYW5nZRIeLnRhaWxyYWNlLnBlZXIudjEuUmFuZ2VSZXF1ZXN0Gh8udGFpbHJhY2UucGVlci52MS5SYW5nZVJlc3BvbnNlEk4KB0NvbmZpcm0SIC50YWlscmFjZS5wZWVyLnYxLkNvbmZpcm1SZXF1ZXN0GiEudGFpbHJhY2UucGVlci52MS5Db25maXJtUmVzcG9uc2USSAoFQ2xvc2USHi50YWlscmFjZS5wZWVyLnYxLkNsb3NlUmVxdWVzdBofLnRhaWxyYWNlLnBlZXIudjEuQ2xvc2VSZXNwb25zZRJICgVHcmVldBIeLnRhaWxyYWNlLnBlZXIudjEuR3JlZXRSZXF1ZXN0Gh8udGFpbHJhY2UucGVlci52MS5HcmVldFJlc3BvbnNlEk4KB1Byb3Bvc2USIC50YWlscmFjZS5wZWVyLnYxLlByb3Bvc2VSZXF1ZXN0GiEudGFpbHJhY2UucGVlci52MS5Qcm9wb3NlUmVzcG9uc2USRQoESm9pbhIdLnRhaWxyYWNlLnBlZXIudjEuSm9pblJlcXVlc3QaHi50YWlscmFjZS5wZWVyLnYxLkpvaW5SZXNwb25zZRJLCgZIZWFsdGgSHy50YWlscmFjZS5wZWVyLnYxLkhlYWx0aFJlcXVlc3QaIC50YWlscmFjZS5wZWVyLnYxLkhlYWx0aFJlc3BvbnNlElcKCkxpc3RDb3BpZXMSIy50YWlscmFjZS5wZWVyLnYxLkxpc3RDb3BpZXNSZXF1ZXN0GiQudGFpbHJhY2UucGVlci52MS5MaXN0Q29waWVzUmVzcG9uc2USWgoLQ3JlYXRlQXVkaXQSJC50YWlscmFjZS5wZWVyLnYxLkNyZWF0ZUF1ZGl0UmVxdWVzdBolLnRhaWxyYWNlLnBlZXIudjEuQ3JlYXRlQXVkaXRSZXNwb25zZRJaCgtBcHBlbmRBdWRpdBIkLnRhaWxyYWNlLnBlZXIudjEuQXBwZW5kQXVkaXRSZXF1ZXN0GiUudGFpbHJhY2UucGVlci52MS5BcHBlbmRBdWRpdFJlc3BvbnNlEmAKDUNyZWF0ZUN1cnNvcnMSJi50YWlscmFjZS5wZWVyLnYxLkNyZWF0ZUN1cnNvcnNSZXF1ZXN0GicudGFpbHJhY2UucGVlci52MS5DcmVhdGVDdXJzb3JzUmVzcG9uc2USXQoMQ2hhbmdlVG9rZW5zEiUudGFpbHJhY2UucGVlci52MS5DaGFuZ2VUb2tlbnNSZXF1ZXN0GiYudGFpbHJhY2UucGVlci52MS5DaGFuZ2VUb2tlbnNSZXNwb25zZRJgCg1MYXRlc3RDYWxsZXJzEiYudGFpbHJhY2UucGVlci52MS5MYXRlc3RDYWxsZXJzUmVxdWVzdBonLnRhaWxyYWNlLnBlZXIudjEuTGF0ZXN0Q2FsbGVyc1Jlc3BvbnNlMm0KDExlYXNlU2VydmljZRJdCgxMZWFzZVJlY29yZHMSJS50YWlscmFjZS5wZWVyLnYxLkxlYXNlUmVjb3Jkc1JlcXVlc3QaJi50YWlscmFjZS5wZWVyLnYxLkxlYXNlUmVjb3Jkc1Jlc3BvbnNlMlwKDUdvc3NpcFNlcnZpY2USSwoGR29zc2lwEh8udGFpbHJhY2UucGVlci52MS5Hb3NzaXBSZXF1ZXN0GiAudGFpbHJhY2UucGVlci52MS5Hb3NzaXBSZXNwb25zZUI8ChRjb20udGFpbHJhY2UucGVlci52MUIJUGVlclByb3RvUAFaF3RhaWxyYWNlL3BlZXIvdjE7cGVlcnYxYgZwcm90bzM", [file_tailrace_v1_cluster]);
+  fileDesc("Cht0YWlscmFjZS9wZWVyL3YxL3BlZXIucHJvdG8SEHRhaWxyYWNlLnBlZXIudjEiOQoTQ2hhbmdlVG9rZW5zUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg4KBmNoYW5nZRgCIAEoDCIWChRDaGFuZ2VUb2tlbnNSZXNwb25zZSIoChRMYXRlc3RDYWxsZXJzUmVxdWVzdBIQCghzdWJqZWN0cxgBIAMoCSIoChVMYXRlc3RDYWxsZXJzUmVzcG9uc2USDwoHY2FsbGVycxgBIAMoCSI5ChFMaXN0Q29waWVzUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEhAKCG5vZGVfaWRzGAIgAygJIkoKEkxpc3RDb3BpZXNSZXNwb25zZRIMCgRkaXNrGAEgASgJEiYKBmNvcGllcxgCIAMoCzIWLnRhaWxyYWNlLnBlZXIudjEuQ29weSJ7CgRDb3B5Eg0KBWdyb3VwGAEgASgEEg8KB3JlcGxpY2EYAiABKAkSDgoGdm90ZXJzGAMgAygJEgwKBHRlcm0YBCABKAQSEQoJZW5kX2luZGV4GAUgASgEEhIKCmVuZF9vZmZzZXQYBiABKAQSDgoGaXNfbGVkGAcgASgIIn4KDlNlc3Npb25SZXF1ZXN0EiYKBWhlbGxvGAEgASgLMhcudGFpbHJhY2UucGVlci52MS5IZWxsbxIzCghtZXNzYWdlcxgCIAMoCzIhLnRhaWxyYWNlLnBlZXIudjEuRm9sbG93ZXJNZXNzYWdlEg8KB3JlY2VpcHQYAyABKAQifQoPU2Vzc2lvblJlc3BvbnNlEjEKCG1lc3NhZ2VzGAEgAygLMh8udGFpbHJhY2UucGVlci52MS5MZWFkZXJNZXNzYWdlEiYKBXBpZWNlGAIgASgLMhcudGFpbHJhY2UucGVlci52MS5QaWVjZRIPCgdyZWNlaXB0GAMgASgEIkMKBVBpZWNlEg0KBWdyb3VwGAEgASgEEg4KBm9mZnNldBgCIAEoDRIMCgRzaXplGAMgASgNEg0KBWJ5dGVzGAQgASgMIngKBUhlbGxvEhIKCmNsdXN0ZXJfaWQYASABKAkSDwoHbm9kZV9pZBgCIAEoCRIPCgdkaXNrX2lkGAMgASgJEhMKC2luY2FybmF0aW9uGAQgASgEEg4KBm51bWJlchgFIAEoBBIUCgx0YWtlc19waWVjZXMYBiABKAgiJgoGQmVmb3JlEgwKBHRlcm0YASABKAQSDgoGZGlnZXN0GAIgASgMItkBCg9Gb2xsb3dlck1lc3NhZ2USDQoFZ3JvdXAYASABKAQSDAoEdGVybRgCIAEoBBIoCgVmZXRjaBgDIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuRmV0Y2hIABIkCgNhY2sYBCABKAsyFS50YWlscmFjZS5wZWVyLnYxLkFja0gAEiwKB3VuZmV0Y2gYBSABKAsyGS50YWlscmFjZS5wZWVyLnYxLlVuZmV0Y2hIABITCgliYWRfYmF0Y2gYBiABKARIABIOCgRlY2hvGAcgASgESABCBgoEa2luZCKmAQoFRmV0Y2gSCgoCaWQYASABKAQSDwoHcmVwbGljYRgCIAEoCRIMCgRuZXh0GAMgASgEEigKBmJlZm9yZRgEIAEoCzIYLnRhaWxyYWNlLnBlZXIudjEuQmVmb3JlEg8KB2R1cmFibGUYBSABKAQSDgoGY3JlZGl0GAYgASgEEhYKDmNvbW1pdHRlZF9vbmx5GAcgASgIEg8KB2xlYXZpbmcYCCABKAgiJgoDQWNrEg8KB2R1cmFibGUYASABKAQSDgoGY3JlZGl0GAIgASgEIgkKB1VuZmV0Y2giyQMKDUxlYWRlck1lc3NhZ2USDQoFZ3JvdXAYASABKAQSDAoEdGVybRgCIAEoBBIKCgJpZBgDIAEoBBITCglmb2xsb3dpbmcYBCABKARIABIsCgdiYXRjaGVzGAUgASgLMhkudGFpbHJhY2UucGVlci52MS5CYXRjaGVzSAASEAoGY29tbWl0GAYgASgESAASLgoIZGl2ZXJnZWQYByABKAsyGi50YWlscmFjZS5wZWVyLnYxLkRpdmVyZ2VkSAASLAoHcmVzdGFydBgIIAEoCzIZLnRhaWxyYWNlLnBlZXIudjEuUmVzdGFydEgAEhQKCm5vdF9sZWFkZXIYCSABKAlIABIrCgdub3RfeWV0GAogASgLMhgudGFpbHJhY2UucGVlci52MS5Ob3RZZXRIABImCgRnb25lGAsgASgLMhYudGFpbHJhY2UucGVlci52MS5Hb25lSAASEgoIZGlzYWdyZWUYDCABKARIABImCgRiZWF0GA0gASgLMhYudGFpbHJhY2UucGVlci52MS5CZWF0SAASEwoGbGFnX21zGA4gASgNSAGIAQESDQoFbGVhZHMYDyABKAhCBgoEa2luZEIJCgdfbGFnX21zIlgKB0JhdGNoZXMSDgoGY29tbWl0GAEgASgEEg8KB2JhdGNoZXMYAiADKAwSLAoGdHJhY2VzGAMgAygLMhwudGFpbHJhY2UucGVlci52MS5CYXRjaFRyYWNlIjAKCkJhdGNoVHJhY2USDQoFaW5kZXgYASABKAQSEwoLdHJhY2VwYXJlbnQYAiABKAkiKAoIRGl2ZXJnZWQSDwoHYXRfdGVybRgBIAEoBBILCgNlbmQYAiABKAQiQQoHUmVzdGFydBIMCgRiYXNlGAEgASgEEigKBmJlZm9yZRgCIAEoCzIYLnRhaWxyYWNlLnBlZXIudjEuQmVmb3JlIggKBk5vdFlldCIGCgRHb25lIiEKBEJlYXQSCQoBbhgBIAEoBBIOCgZlY2hvZWQYAiABKAQiWQoLQ2FsbFJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRIPCgdub2RlX2lkGAIgASgJEiUKBWNhbGxzGAMgAygLMhYudGFpbHJhY2UucGVlci52MS5DYWxsIg4KDENhbGxSZXNwb25zZSKcAgoEQ2FsbBINCgVncm91cBgBIAEoBBIMCgR0ZXJtGAIgASgEEgwKBGZyb20YAyABKAkSCgoCdG8YBCABKAkSJgoEdm90ZRgFIAEoCzIWLnRhaWxyYWNlLnBlZXIudjEuVm90ZUgAEigKBXZvdGVkGAYgASgLMhcudGFpbHJhY2UucGVlci52MS5Wb3RlZEgAEiYKBGxlYWQYByABKAsyFi50YWlscmFjZS5wZWVyLnYxLkxlYWRIABIrCgdzdGVwX3VwGAggASgLMhgudGFpbHJhY2UucGVlci52MS5TdGVwVXBIABIuCghvdXRkYXRlZBgJIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuT3V0ZGF0ZWRIAEIGCgRraW5kIjgKBFZvdGUSCwoDcHJlGAEgASgIEhEKCWxhc3RfdGVybRgCIAEoBBIQCghsYXN0X2VuZBgDIAEoBCJECgVWb3RlZBILCgNwcmUYASABKAgSDQoFYXNrZWQYAiABKAQSDwoHZ3JhbnRlZBgDIAEoCBIOCgZsZWFkZXIYBCABKAkiBgoETGVhZCIICgZTdGVwVXAiCgoIT3V0ZGF0ZWQiUgoMUmFuZ2VSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDQoFZ3JvdXAYAiABKAQSDAoEZnJvbRgDIAEoBBIRCgltYXhfYnl0ZXMYBCABKAQiNAoNUmFuZ2VSZXNwb25zZRIPCgdiYXRjaGVzGAEgASgMEhIKCmJhc2VfaW5kZXgYAiABKAQipQIKCEdyZWV0aW5nEhAKCHByb3RvY29sGAEgASgNEg8KB25vZGVfaWQYAiABKAkSDwoHZGlza19pZBgDIAEoCRIQCghpbnN0YW5jZRgEIAEoCRIPCgd2ZXJzaW9uGAUgASgJEhIKCmNsdXN0ZXJfaWQYBiABKAkSFAoMcGVlcl9hZGRyZXNzGAcgASgJEhMKC2FwaV9hZGRyZXNzGAggASgJEg4KBnJlZ2lvbhgJIAEoCRIMCgRyb2xlGAogASgJEhQKDGNsb2NrX21pY3JvcxgLIAEoBBIYChBib290c3RyYXBfZXhwZWN0GAwgASgNEjUKDWFjcXVhaW50YW5jZXMYDSADKAsyHi50YWlscmFjZS5wZWVyLnYxLkFjcXVhaW50YW5jZSI1CgxBY3F1YWludGFuY2USDwoHbm9kZV9pZBgBIAEoCRIUCgxwZWVyX2FkZHJlc3MYAiABKAkifQoMR3JlZXRSZXF1ZXN0EiwKCGdyZWV0aW5nGAEgASgLMhoudGFpbHJhY2UucGVlci52MS5HcmVldGluZxITCgtpc19jYWxsYmFjaxgCIAEoCBIqCgVjbGFpbRgDIAEoCzIbLnRhaWxyYWNlLnBlZXIudjEuRGlza0NsYWltIi4KCURpc2tDbGFpbRIPCgdkaXNrX2lkGAEgASgJEhAKCGluc3RhbmNlGAIgASgJIoYBCg1HcmVldFJlc3BvbnNlEiwKCGdyZWV0aW5nGAEgASgLMhoudGFpbHJhY2UucGVlci52MS5HcmVldGluZxITCgt1bnJlYWNoYWJsZRgCIAEoCRIPCgdyZWZ1c2VkGAMgASgJEhAKCG9yaWdpbmFsGAQgASgJEg8KB2lzX2xvc3QYBSABKAgiNwoPQ2x1c3RlclByb3Bvc2FsEhIKCmNsdXN0ZXJfaWQYASABKAkSEAoIcmVwbGljYXMYAiADKAkivAEKDlByb3Bvc2VSZXF1ZXN0EgwKBGZyb20YASABKAkSFAoMcGVlcl9hZGRyZXNzGAIgASgJEjQKB3Byb3Bvc2UYAyABKAsyIS50YWlscmFjZS5wZWVyLnYxLkNsdXN0ZXJQcm9wb3NhbEgAEhIKCGFjY2VwdGVkGAQgASgJSAASNAoHcmVmdXNlZBgFIAEoCzIhLnRhaWxyYWNlLnBlZXIudjEuUmVmdXNlZFByb3Bvc2FsSABCBgoEa2luZCIyCg9SZWZ1c2VkUHJvcG9zYWwSEgoKY2x1c3Rlcl9pZBgBIAEoCRILCgN3aHkYAiABKAkiEQoPUHJvcG9zZVJlc3BvbnNlIjIKC0pvaW5SZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDwoHbm9kZV9pZBgCIAEoCSJkCgxKb2luUmVzcG9uc2USEgoKY2hlY2twb2ludBgBIAEoDBIUCgxzdGFydF9vZmZzZXQYAiABKAQSGgoSYXBwZW5kX3RpbWVfbWljcm9zGAMgASgEEg4KBnZvdGVycxgEIAMoCSIPCg1IZWFsdGhSZXF1ZXN0IvMBCg5IZWFsdGhSZXNwb25zZRIPCgdub2RlX2lkGAEgASgJEgwKBGtpbmQYAiABKAkSCwoDd2h5GAMgASgJEigKCWV4cG9zdXJlcxgEIAMoDjIVLnRhaWxyYWNlLnYxLkV4cG9zdXJlEg0KBXJlYWRzGAUgAygJEiQKB25vdGljZXMYBiADKAsyEy50YWlscmFjZS52MS5Ob3RpY2USGgoScGVlcl9zZXJpYWxfbnVtYmVyGAcgASgJEiEKGXRha2VzX2NsaWVudF9jZXJ0aWZpY2F0ZXMYCCABKAgSFwoPcmVqZWN0c19hcHBlbmRzGAkgASgIIqYECg1Hb3NzaXBSZXF1ZXN0Eg8KB2NsdXN0ZXIYASABKAkSJwoGc2VuZGVyGAIgASgLMhcudGFpbHJhY2UucGVlci52MS5DbGFpbRIPCgdhZGRyZXNzGAMgASgJEiYKBHBpbmcYBCABKAsyFi50YWlscmFjZS5wZWVyLnYxLlBpbmdIABI1CgxwaW5nX3JlcXVlc3QYBSABKAsyHS50YWlscmFjZS5wZWVyLnYxLlBpbmdSZXF1ZXN0SAASKgoDYWNrGAYgASgLMhsudGFpbHJhY2UucGVlci52MS5Hb3NzaXBBY2tIABIOCgRuYWNrGAcgASgESAASKgoGcnVtb3JzGAggASgLMhgudGFpbHJhY2UucGVlci52MS5SdW1vcnNIABIkCgN3aG8YCSABKAsyFS50YWlscmFjZS5wZWVyLnYxLldob0gAEi0KCHN5bmNfYXNrGAogASgLMhkudGFpbHJhY2UucGVlci52MS5TeW5jQXNrSAASEwoJc3luY19zYW1lGAsgASgESAASLwoJc3luY19wYWdlGAwgASgLMhoudGFpbHJhY2UucGVlci52MS5TeW5jUGFnZUgAEi8KCXN5bmNfbmV4dBgNIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuU3luY05leHRIABIvCglzeW5jX3Jlc3QYDiABKAsyGi50YWlscmFjZS5wZWVyLnYxLlN5bmNSZXN0SABCBgoEa2luZCIQCg5Hb3NzaXBSZXNwb25zZSI6CgVDbGFpbRIKCgJpZBgBIAEoCRIQCghpbnN0YW5jZRgCIAEoCRITCgtpbmNhcm5hdGlvbhgDIAEoBCKEAQoKTWVtYmVySW5mbxIKCgJpZBgBIAEoCRIQCghpbnN0YW5jZRgCIAEoCRIUCgxwZWVyX2FkZHJlc3MYAyABKAkSEwoLYXBpX2FkZHJlc3MYBCABKAkSDgoGcmVnaW9uGAUgASgJEgwKBHJvbGUYBiABKAkSDwoHdmVyc2lvbhgHIAEoCSLBAQoFUnVtb3ISKAoFYWxpdmUYASABKAsyFy50YWlscmFjZS5wZWVyLnYxLkFsaXZlSAASLwoHc3VzcGVjdBgCIAEoCzIcLnRhaWxyYWNlLnBlZXIudjEuQWNjdXNhdGlvbkgAEiwKBGRlYWQYAyABKAsyHC50YWlscmFjZS5wZWVyLnYxLkFjY3VzYXRpb25IABInCgRsZWZ0GAQgASgLMhcudGFpbHJhY2UucGVlci52MS5DbGFpbUgAQgYKBGtpbmQiSAoFQWxpdmUSKgoEaW5mbxgBIAEoCzIcLnRhaWxyYWNlLnBlZXIudjEuTWVtYmVySW5mbxITCgtpbmNhcm5hdGlvbhgCIAEoBCJACgpBY2N1c2F0aW9uEiYKBWNsYWltGAEgASgLMhcudGFpbHJhY2UucGVlci52MS5DbGFpbRIKCgJieRgCIAEoCSIxCgZSdW1vcnMSJwoGcnVtb3JzGAEgAygLMhcudGFpbHJhY2UucGVlci52MS5SdW1vciJRCgRQaW5nEhAKCHNlcXVlbmNlGAEgASgEEg4KBnRhcmdldBgCIAEoCRInCgZydW1vcnMYAyADKAsyFy50YWlscmFjZS5wZWVyLnYxLlJ1bW9yImkKC1BpbmdSZXF1ZXN0EhAKCHNlcXVlbmNlGAEgASgEEg4KBnRhcmdldBgCIAEoCRIPCgdhZGRyZXNzGAMgASgJEicKBnJ1bW9ycxgEIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuUnVtb3IiVQoJR29zc2lwQWNrEhAKCHNlcXVlbmNlGAEgASgEEg0KBXVwX21zGAIgASgEEicKBnJ1bW9ycxgDIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuUnVtb3IiBQoDV2hvIoABCgVFbnRyeRIqCgRpbmZvGAEgASgLMhwudGFpbHJhY2UucGVlci52MS5NZW1iZXJJbmZvEhMKC2luY2FybmF0aW9uGAIgASgEEiYKAmlzGAMgASgOMhoudGFpbHJhY2UucGVlci52MS5TdGFuZGluZxIOCgZhZ2VfbXMYBCABKAQibgoHU3luY0FzaxIQCghzZXF1ZW5jZRgBIAEoBBITCgtkaWdlc3RfaGlnaBgCIAEoBxISCgpkaWdlc3RfbG93GAMgASgHEigKB2VudHJpZXMYBCADKAsyFy50YWlscmFjZS5wZWVyLnYxLkVudHJ5InMKCFN5bmNQYWdlEhAKCHNlcXVlbmNlGAEgASgEEg0KBWFmdGVyGAIgASgJEhIKBXVwX3RvGAMgASgJSACIAQESKAoHZW50cmllcxgEIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuRW50cnlCCAoGX3VwX3RvIlUKCFN5bmNOZXh0EhAKCHNlcXVlbmNlGAEgASgEEg0KBWFmdGVyGAIgASgJEigKB2VudHJpZXMYAyADKAsyFy50YWlscmFjZS5wZWVyLnYxLkVudHJ5IjQKCFN5bmNSZXN0EigKB2VudHJpZXMYASADKAsyFy50YWlscmFjZS5wZWVyLnYxLkVudHJ5IjEKDENsb3NlUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg0KBWdyb3VwGAIgASgEIg8KDUNsb3NlUmVzcG9uc2UiMwoOQ29uZmlybVJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRINCgVncm91cBgCIAEoBCIgCg9Db25maXJtUmVzcG9uc2USDQoFaW5kZXgYASABKAQiKAoSQ3JlYXRlQXVkaXRSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkiFQoTQ3JlYXRlQXVkaXRSZXNwb25zZSJgChJBcHBlbmRBdWRpdFJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRIPCgdyZWNvcmRzGAIgASgMEhMKC3Byb2R1Y2VyX2lkGAMgASgMEhAKCHNlcXVlbmNlGAQgASgEIhUKE0FwcGVuZEF1ZGl0UmVzcG9uc2UiKgoUQ3JlYXRlQ3Vyc29yc1JlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCSIXChVDcmVhdGVDdXJzb3JzUmVzcG9uc2UixwEKE0xlYXNlUmVjb3Jkc1JlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhEKCXN0cmVhbV9pZBgCIAEoBBINCgVncm91cBgDIAEoCRITCgttYXhfcmVjb3JkcxgEIAEoDRIRCgltYXhfYnl0ZXMYBSABKA0SEAoIbGVhc2VfbXMYBiABKA0SEQoJbG9nX3N0YXJ0GAcgASgEEhQKDHN0YXJ0X29mZnNldBgIIAEoBBIMCgRrZXlzGAkgAygGEg0KBWJ5dGVzGAogAygNItQBChRMZWFzZVJlY29yZHNSZXNwb25zZRIQCghsZWFzZV9pZBgBIAEoBBIPCgdvZmZzZXRzGAIgAygEEhIKCmRlbGl2ZXJpZXMYAyADKA0SEAoIbGVhc2VfbXMYBCABKA0SEwoLbmV4dF9vZmZzZXQYBSABKAQSDAoEb3BlbhgGIAEoDRITCgZkdWVfbXMYByABKA1IAIgBARIUCgxkZWFkX29mZnNldHMYCCADKAQSGgoSZGVhZF9sZXR0ZXJfc3RyZWFtGAkgASgJQgkKB19kdWVfbXMqdAoIU3RhbmRpbmcSGAoUU1RBTkRJTkdfVU5TUEVDSUZJRUQQABISCg5TVEFORElOR19BTElWRRABEhQKEFNUQU5ESU5HX1NVU1BFQ1QQAhIRCg1TVEFORElOR19ERUFEEAMSEQoNU1RBTkRJTkdfTEVGVBAEMu4JCgtQZWVyU2VydmljZRJSCgdTZXNzaW9uEiAudGFpbHJhY2UucGVlci52MS5TZXNzaW9uUmVxdWVzdBohLnRhaWxyYWNlLnBlZXIudjEuU2Vzc2lvblJlc3BvbnNlKAEwARJFCgRDYWxsEh0udGFpbHJhY2UucGVlci52MS5DYWxsUmVxdWVzdBoeLnRhaWxyYWNlLnBlZXIudjEuQ2FsbFJlc3BvbnNlEkgKBVJhbmdlEh4udGFpbHJhY2UucGVlci52MS5SYW5nZVJlcXVlc3QaHy50YWlscmFjZS5wZWVyLnYxLlJhbmdlUmVzcG9uc2USTgoHQ29uZmlybRIgLnRhaWxyYWNlLnBlZXIudjEuQ29uZmlybVJlcXVlc3QaIS50YWlscmFjZS5wZWVyLnYxLkNvbmZpcm1SZXNwb25zZRJICgVDbG9zZRIeLnRhaWxyYWNlLnBlZXIudjEuQ2xvc2VSZXF1ZXN0Gh8udGFpbHJhY2UucGVlci52MS5DbG9zZVJlc3BvbnNlEkgKBUdyZWV0Eh4udGFpbHJhY2UucGVlci52MS5HcmVldFJlcXVlc3QaHy50YWlscmFjZS5wZWVyLnYxLkdyZWV0UmVzcG9uc2USTgoHUHJvcG9zZRIgLnRhaWxyYWNlLnBlZXIudjEuUHJvcG9zZVJlcXVlc3QaIS50YWlscmFjZS5wZWVyLnYxLlByb3Bvc2VSZXNwb25zZRJFCgRKb2luEh0udGFpbHJhY2UucGVlci52MS5Kb2luUmVxdWVzdBoeLnRhaWxyYWNlLnBlZXIudjEuSm9pblJlc3BvbnNlEksKBkhlYWx0aBIfLnRhaWxyYWNlLnBlZXIudjEuSGVhbHRoUmVxdWVzdBogLnRhaWxyYWNlLnBlZXIudjEuSGVhbHRoUmVzcG9uc2USVwoKTGlzdENvcGllcxIjLnRhaWxyYWNlLnBlZXIudjEuTGlzdENvcGllc1JlcXVlc3QaJC50YWlscmFjZS5wZWVyLnYxLkxpc3RDb3BpZXNSZXNwb25zZRJaCgtDcmVhdGVBdWRpdBIkLnRhaWxyYWNlLnBlZXIudjEuQ3JlYXRlQXVkaXRSZXF1ZXN0GiUudGFpbHJhY2UucGVlci52MS5DcmVhdGVBdWRpdFJlc3BvbnNlEloKC0FwcGVuZEF1ZGl0EiQudGFpbHJhY2UucGVlci52MS5BcHBlbmRBdWRpdFJlcXVlc3QaJS50YWlscmFjZS5wZWVyLnYxLkFwcGVuZEF1ZGl0UmVzcG9uc2USYAoNQ3JlYXRlQ3Vyc29ycxImLnRhaWxyYWNlLnBlZXIudjEuQ3JlYXRlQ3Vyc29yc1JlcXVlc3QaJy50YWlscmFjZS5wZWVyLnYxLkNyZWF0ZUN1cnNvcnNSZXNwb25zZRJdCgxDaGFuZ2VUb2tlbnMSJS50YWlscmFjZS5wZWVyLnYxLkNoYW5nZVRva2Vuc1JlcXVlc3QaJi50YWlscmFjZS5wZWVyLnYxLkNoYW5nZVRva2Vuc1Jlc3BvbnNlEmAKDUxhdGVzdENhbGxlcnMSJi50YWlscmFjZS5wZWVyLnYxLkxhdGVzdENhbGxlcnNSZXF1ZXN0GicudGFpbHJhY2UucGVlci52MS5MYXRlc3RDYWxsZXJzUmVzcG9uc2UybQoMTGVhc2VTZXJ2aWNlEl0KDExlYXNlUmVjb3JkcxIlLnRhaWxyYWNlLnBlZXIudjEuTGVhc2VSZWNvcmRzUmVxdWVzdBomLnRhaWxyYWNlLnBlZXIudjEuTGVhc2VSZWNvcmRzUmVzcG9uc2UyXAoNR29zc2lwU2VydmljZRJLCgZHb3NzaXASHy50YWlscmFjZS5wZWVyLnYxLkdvc3NpcFJlcXVlc3QaIC50YWlscmFjZS5wZWVyLnYxLkdvc3NpcFJlc3BvbnNlQjwKFGNvbS50YWlscmFjZS5wZWVyLnYxQglQZWVyUHJvdG9QAVoXdGFpbHJhY2UvcGVlci92MTtwZWVydjFiBnByb3RvMw", [file_tailrace_v1_cluster]);
 
 /**
  * @generated from message tailrace.peer.v1.ChangeTokensRequest
@@ -225,6 +225,13 @@ export type SessionRequest = Message<"tailrace.peer.v1.SessionRequest"> & {
    * @generated from field: repeated tailrace.peer.v1.FollowerMessage messages = 2;
    */
   messages: FollowerMessage[];
+
+  /**
+   * The latest `SessionResponse.receipt` that has arrived, or 0.
+   *
+   * @generated from field: uint64 receipt = 3;
+   */
+  receipt: bigint;
 };
 
 /**
@@ -244,6 +251,20 @@ export type SessionResponse = Message<"tailrace.peer.v1.SessionResponse"> & {
    * @generated from field: repeated tailrace.peer.v1.LeaderMessage messages = 1;
    */
   messages: LeaderMessage[];
+
+  /**
+   * It comes after `messages`. Only if the follower `takes_pieces`.
+   *
+   * @generated from field: tailrace.peer.v1.Piece piece = 2;
+   */
+  piece?: Piece | undefined;
+
+  /**
+   * If not 0, the follower returns this number at once. The leader paces the session by these receipts.
+   *
+   * @generated from field: uint64 receipt = 3;
+   */
+  receipt: bigint;
 };
 
 /**
@@ -252,6 +273,44 @@ export type SessionResponse = Message<"tailrace.peer.v1.SessionResponse"> & {
  */
 export const SessionResponseSchema: GenMessage<SessionResponse> = /*@__PURE__*/
   messageDesc(file_tailrace_peer_v1_peer, 8);
+
+/**
+ * A part of an encoded LeaderMessage with batches. A group's pieces are in order. Those of other groups may come between.
+ *
+ * @generated from message tailrace.peer.v1.Piece
+ */
+export type Piece = Message<"tailrace.peer.v1.Piece"> & {
+  /**
+   * @generated from field: uint64 group = 1;
+   */
+  group: bigint;
+
+  /**
+   * Position of `bytes` in the message. The first piece of a message replaces an incomplete message of its group.
+   *
+   * @generated from field: uint32 offset = 2;
+   */
+  offset: number;
+
+  /**
+   * Size of the whole message.
+   *
+   * @generated from field: uint32 size = 3;
+   */
+  size: number;
+
+  /**
+   * @generated from field: bytes bytes = 4;
+   */
+  bytes: Uint8Array;
+};
+
+/**
+ * Describes the message tailrace.peer.v1.Piece.
+ * Use `create(PieceSchema)` to create a new message.
+ */
+export const PieceSchema: GenMessage<Piece> = /*@__PURE__*/
+  messageDesc(file_tailrace_peer_v1_peer, 9);
 
 /**
  * The follower's handshake.
@@ -293,6 +352,13 @@ export type Hello = Message<"tailrace.peer.v1.Hello"> & {
    * @generated from field: uint64 number = 5;
    */
   number: bigint;
+
+  /**
+   * The follower returns receipts, and joins pieces.
+   *
+   * @generated from field: bool takes_pieces = 6;
+   */
+  takesPieces: boolean;
 };
 
 /**
@@ -300,7 +366,7 @@ export type Hello = Message<"tailrace.peer.v1.Hello"> & {
  * Use `create(HelloSchema)` to create a new message.
  */
 export const HelloSchema: GenMessage<Hello> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 9);
+  messageDesc(file_tailrace_peer_v1_peer, 10);
 
 /**
  * Identifies the batch before a position.
@@ -326,7 +392,7 @@ export type Before = Message<"tailrace.peer.v1.Before"> & {
  * Use `create(BeforeSchema)` to create a new message.
  */
 export const BeforeSchema: GenMessage<Before> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 10);
+  messageDesc(file_tailrace_peer_v1_peer, 11);
 
 /**
  * A message from follower to leader. A heartbeat response (`echo`) has no group or term.
@@ -391,7 +457,7 @@ export type FollowerMessage = Message<"tailrace.peer.v1.FollowerMessage"> & {
  * Use `create(FollowerMessageSchema)` to create a new message.
  */
 export const FollowerMessageSchema: GenMessage<FollowerMessage> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 11);
+  messageDesc(file_tailrace_peer_v1_peer, 12);
 
 /**
  * Asks the leader to send all batches from `next` on, including future ones.
@@ -462,7 +528,7 @@ export type Fetch = Message<"tailrace.peer.v1.Fetch"> & {
  * Use `create(FetchSchema)` to create a new message.
  */
 export const FetchSchema: GenMessage<Fetch> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 12);
+  messageDesc(file_tailrace_peer_v1_peer, 13);
 
 /**
  * Acknowledges batches.
@@ -490,7 +556,7 @@ export type Ack = Message<"tailrace.peer.v1.Ack"> & {
  * Use `create(AckSchema)` to create a new message.
  */
 export const AckSchema: GenMessage<Ack> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 13);
+  messageDesc(file_tailrace_peer_v1_peer, 14);
 
 /**
  * Cancels the fetch: the leader no longer tracks this follower.
@@ -505,7 +571,7 @@ export type Unfetch = Message<"tailrace.peer.v1.Unfetch"> & {
  * Use `create(UnfetchSchema)` to create a new message.
  */
 export const UnfetchSchema: GenMessage<Unfetch> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 14);
+  messageDesc(file_tailrace_peer_v1_peer, 15);
 
 /**
  * A message from leader to follower. A heartbeat (`beat`) has no group or term.
@@ -604,6 +670,21 @@ export type LeaderMessage = Message<"tailrace.peer.v1.LeaderMessage"> & {
     value: Beat;
     case: "beat";
   } | { case: undefined; value?: undefined };
+
+  /**
+   * With `following` and `commit`: the sender's own lag in milliseconds. With 0, the sender is up to date, and its
+   * heartbeats confirm that until it says otherwise. The largest value means "unknown". Older versions leave it out.
+   *
+   * @generated from field: optional uint32 lag_ms = 14;
+   */
+  lagMs?: number | undefined;
+
+  /**
+   * With `following`: the sender is the leader. Older versions leave it out.
+   *
+   * @generated from field: bool leads = 15;
+   */
+  leads: boolean;
 };
 
 /**
@@ -611,7 +692,7 @@ export type LeaderMessage = Message<"tailrace.peer.v1.LeaderMessage"> & {
  * Use `create(LeaderMessageSchema)` to create a new message.
  */
 export const LeaderMessageSchema: GenMessage<LeaderMessage> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 15);
+  messageDesc(file_tailrace_peer_v1_peer, 16);
 
 /**
  * Consecutive batches, as stored.
@@ -646,7 +727,7 @@ export type Batches = Message<"tailrace.peer.v1.Batches"> & {
  * Use `create(BatchesSchema)` to create a new message.
  */
 export const BatchesSchema: GenMessage<Batches> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 16);
+  messageDesc(file_tailrace_peer_v1_peer, 17);
 
 /**
  * Lets a follower add its spans to the trace of an append.
@@ -674,7 +755,7 @@ export type BatchTrace = Message<"tailrace.peer.v1.BatchTrace"> & {
  * Use `create(BatchTraceSchema)` to create a new message.
  */
 export const BatchTraceSchema: GenMessage<BatchTrace> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 17);
+  messageDesc(file_tailrace_peer_v1_peer, 18);
 
 /**
  * The follower's log diverges from the leader's.
@@ -702,7 +783,7 @@ export type Diverged = Message<"tailrace.peer.v1.Diverged"> & {
  * Use `create(DivergedSchema)` to create a new message.
  */
 export const DivergedSchema: GenMessage<Diverged> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 18);
+  messageDesc(file_tailrace_peer_v1_peer, 19);
 
 /**
  * Tells the follower to discard its log, and to fetch from the start of the leader's.
@@ -730,7 +811,7 @@ export type Restart = Message<"tailrace.peer.v1.Restart"> & {
  * Use `create(RestartSchema)` to create a new message.
  */
 export const RestartSchema: GenMessage<Restart> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 19);
+  messageDesc(file_tailrace_peer_v1_peer, 20);
 
 /**
  * The sender doesn't have the group yet.
@@ -745,7 +826,7 @@ export type NotYet = Message<"tailrace.peer.v1.NotYet"> & {
  * Use `create(NotYetSchema)` to create a new message.
  */
 export const NotYetSchema: GenMessage<NotYet> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 20);
+  messageDesc(file_tailrace_peer_v1_peer, 21);
 
 /**
  * The sender no longer has the group.
@@ -760,7 +841,7 @@ export type Gone = Message<"tailrace.peer.v1.Gone"> & {
  * Use `create(GoneSchema)` to create a new message.
  */
 export const GoneSchema: GenMessage<Gone> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 21);
+  messageDesc(file_tailrace_peer_v1_peer, 22);
 
 /**
  * A heartbeat.
@@ -788,7 +869,7 @@ export type Beat = Message<"tailrace.peer.v1.Beat"> & {
  * Use `create(BeatSchema)` to create a new message.
  */
 export const BeatSchema: GenMessage<Beat> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 22);
+  messageDesc(file_tailrace_peer_v1_peer, 23);
 
 /**
  * @generated from message tailrace.peer.v1.CallRequest
@@ -819,7 +900,7 @@ export type CallRequest = Message<"tailrace.peer.v1.CallRequest"> & {
  * Use `create(CallRequestSchema)` to create a new message.
  */
 export const CallRequestSchema: GenMessage<CallRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 23);
+  messageDesc(file_tailrace_peer_v1_peer, 24);
 
 /**
  * @generated from message tailrace.peer.v1.CallResponse
@@ -832,7 +913,7 @@ export type CallResponse = Message<"tailrace.peer.v1.CallResponse"> & {
  * Use `create(CallResponseSchema)` to create a new message.
  */
 export const CallResponseSchema: GenMessage<CallResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 24);
+  messageDesc(file_tailrace_peer_v1_peer, 25);
 
 /**
  * A message between two replicas, outside a session.
@@ -907,7 +988,7 @@ export type Call = Message<"tailrace.peer.v1.Call"> & {
  * Use `create(CallSchema)` to create a new message.
  */
 export const CallSchema: GenMessage<Call> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 25);
+  messageDesc(file_tailrace_peer_v1_peer, 26);
 
 /**
  * A vote request.
@@ -942,7 +1023,7 @@ export type Vote = Message<"tailrace.peer.v1.Vote"> & {
  * Use `create(VoteSchema)` to create a new message.
  */
 export const VoteSchema: GenMessage<Vote> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 26);
+  messageDesc(file_tailrace_peer_v1_peer, 27);
 
 /**
  * A vote response.
@@ -982,7 +1063,7 @@ export type Voted = Message<"tailrace.peer.v1.Voted"> & {
  * Use `create(VotedSchema)` to create a new message.
  */
 export const VotedSchema: GenMessage<Voted> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 27);
+  messageDesc(file_tailrace_peer_v1_peer, 28);
 
 /**
  * Announces that the sender is the leader.
@@ -997,7 +1078,7 @@ export type Lead = Message<"tailrace.peer.v1.Lead"> & {
  * Use `create(LeadSchema)` to create a new message.
  */
 export const LeadSchema: GenMessage<Lead> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 28);
+  messageDesc(file_tailrace_peer_v1_peer, 29);
 
 /**
  * Tells the receiver to campaign now, for a leadership transfer.
@@ -1012,7 +1093,7 @@ export type StepUp = Message<"tailrace.peer.v1.StepUp"> & {
  * Use `create(StepUpSchema)` to create a new message.
  */
 export const StepUpSchema: GenMessage<StepUp> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 29);
+  messageDesc(file_tailrace_peer_v1_peer, 30);
 
 /**
  * Responds to a `Lead` of a lower term, so that its sender learns the higher one.
@@ -1027,7 +1108,7 @@ export type Outdated = Message<"tailrace.peer.v1.Outdated"> & {
  * Use `create(OutdatedSchema)` to create a new message.
  */
 export const OutdatedSchema: GenMessage<Outdated> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 30);
+  messageDesc(file_tailrace_peer_v1_peer, 31);
 
 /**
  * @generated from message tailrace.peer.v1.RangeRequest
@@ -1065,7 +1146,7 @@ export type RangeRequest = Message<"tailrace.peer.v1.RangeRequest"> & {
  * Use `create(RangeRequestSchema)` to create a new message.
  */
 export const RangeRequestSchema: GenMessage<RangeRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 31);
+  messageDesc(file_tailrace_peer_v1_peer, 32);
 
 /**
  * @generated from message tailrace.peer.v1.RangeResponse
@@ -1091,7 +1172,7 @@ export type RangeResponse = Message<"tailrace.peer.v1.RangeResponse"> & {
  * Use `create(RangeResponseSchema)` to create a new message.
  */
 export const RangeResponseSchema: GenMessage<RangeResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 32);
+  messageDesc(file_tailrace_peer_v1_peer, 33);
 
 /**
  * A node's description of itself in a handshake.
@@ -1194,7 +1275,7 @@ export type Greeting = Message<"tailrace.peer.v1.Greeting"> & {
  * Use `create(GreetingSchema)` to create a new message.
  */
 export const GreetingSchema: GenMessage<Greeting> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 33);
+  messageDesc(file_tailrace_peer_v1_peer, 34);
 
 /**
  * A peer that the sender knows.
@@ -1220,7 +1301,7 @@ export type Acquaintance = Message<"tailrace.peer.v1.Acquaintance"> & {
  * Use `create(AcquaintanceSchema)` to create a new message.
  */
 export const AcquaintanceSchema: GenMessage<Acquaintance> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 34);
+  messageDesc(file_tailrace_peer_v1_peer, 35);
 
 /**
  * @generated from message tailrace.peer.v1.GreetRequest
@@ -1251,7 +1332,7 @@ export type GreetRequest = Message<"tailrace.peer.v1.GreetRequest"> & {
  * Use `create(GreetRequestSchema)` to create a new message.
  */
 export const GreetRequestSchema: GenMessage<GreetRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 35);
+  messageDesc(file_tailrace_peer_v1_peer, 36);
 
 /**
  * Reports a process that started on a data folder with this disk id. An active cluster member with the same disk id
@@ -1279,7 +1360,7 @@ export type DiskClaim = Message<"tailrace.peer.v1.DiskClaim"> & {
  * Use `create(DiskClaimSchema)` to create a new message.
  */
 export const DiskClaimSchema: GenMessage<DiskClaim> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 36);
+  messageDesc(file_tailrace_peer_v1_peer, 37);
 
 /**
  * @generated from message tailrace.peer.v1.GreetResponse
@@ -1327,7 +1408,7 @@ export type GreetResponse = Message<"tailrace.peer.v1.GreetResponse"> & {
  * Use `create(GreetResponseSchema)` to create a new message.
  */
 export const GreetResponseSchema: GenMessage<GreetResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 37);
+  messageDesc(file_tailrace_peer_v1_peer, 38);
 
 /**
  * A proposal to bootstrap a cluster.
@@ -1355,7 +1436,7 @@ export type ClusterProposal = Message<"tailrace.peer.v1.ClusterProposal"> & {
  * Use `create(ClusterProposalSchema)` to create a new message.
  */
 export const ClusterProposalSchema: GenMessage<ClusterProposal> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 38);
+  messageDesc(file_tailrace_peer_v1_peer, 39);
 
 /**
  * A message of the bootstrap protocol.
@@ -1408,7 +1489,7 @@ export type ProposeRequest = Message<"tailrace.peer.v1.ProposeRequest"> & {
  * Use `create(ProposeRequestSchema)` to create a new message.
  */
 export const ProposeRequestSchema: GenMessage<ProposeRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 39);
+  messageDesc(file_tailrace_peer_v1_peer, 40);
 
 /**
  * Rejects a proposal.
@@ -1434,7 +1515,7 @@ export type RefusedProposal = Message<"tailrace.peer.v1.RefusedProposal"> & {
  * Use `create(RefusedProposalSchema)` to create a new message.
  */
 export const RefusedProposalSchema: GenMessage<RefusedProposal> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 40);
+  messageDesc(file_tailrace_peer_v1_peer, 41);
 
 /**
  * @generated from message tailrace.peer.v1.ProposeResponse
@@ -1447,7 +1528,7 @@ export type ProposeResponse = Message<"tailrace.peer.v1.ProposeResponse"> & {
  * Use `create(ProposeResponseSchema)` to create a new message.
  */
 export const ProposeResponseSchema: GenMessage<ProposeResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 41);
+  messageDesc(file_tailrace_peer_v1_peer, 42);
 
 /**
  * @generated from message tailrace.peer.v1.JoinRequest
@@ -1469,7 +1550,7 @@ export type JoinRequest = Message<"tailrace.peer.v1.JoinRequest"> & {
  * Use `create(JoinRequestSchema)` to create a new message.
  */
 export const JoinRequestSchema: GenMessage<JoinRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 42);
+  messageDesc(file_tailrace_peer_v1_peer, 43);
 
 /**
  * The initial state of the joining node's replica of group 0 (`_meta`).
@@ -1511,7 +1592,7 @@ export type JoinResponse = Message<"tailrace.peer.v1.JoinResponse"> & {
  * Use `create(JoinResponseSchema)` to create a new message.
  */
 export const JoinResponseSchema: GenMessage<JoinResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 43);
+  messageDesc(file_tailrace_peer_v1_peer, 44);
 
 /**
  * @generated from message tailrace.peer.v1.HealthRequest
@@ -1524,7 +1605,7 @@ export type HealthRequest = Message<"tailrace.peer.v1.HealthRequest"> & {
  * Use `create(HealthRequestSchema)` to create a new message.
  */
 export const HealthRequestSchema: GenMessage<HealthRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 44);
+  messageDesc(file_tailrace_peer_v1_peer, 45);
 
 /**
  * @generated from message tailrace.peer.v1.HealthResponse
@@ -1599,7 +1680,7 @@ export type HealthResponse = Message<"tailrace.peer.v1.HealthResponse"> & {
  * Use `create(HealthResponseSchema)` to create a new message.
  */
 export const HealthResponseSchema: GenMessage<HealthResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 45);
+  messageDesc(file_tailrace_peer_v1_peer, 46);
 
 /**
  * A gossip message.
@@ -1711,7 +1792,7 @@ export type GossipRequest = Message<"tailrace.peer.v1.GossipRequest"> & {
  * Use `create(GossipRequestSchema)` to create a new message.
  */
 export const GossipRequestSchema: GenMessage<GossipRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 46);
+  messageDesc(file_tailrace_peer_v1_peer, 47);
 
 /**
  * @generated from message tailrace.peer.v1.GossipResponse
@@ -1724,7 +1805,7 @@ export type GossipResponse = Message<"tailrace.peer.v1.GossipResponse"> & {
  * Use `create(GossipResponseSchema)` to create a new message.
  */
 export const GossipResponseSchema: GenMessage<GossipResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 47);
+  messageDesc(file_tailrace_peer_v1_peer, 48);
 
 /**
  * Identifies one process of a node, at one incarnation.
@@ -1759,7 +1840,7 @@ export type Claim = Message<"tailrace.peer.v1.Claim"> & {
  * Use `create(ClaimSchema)` to create a new message.
  */
 export const ClaimSchema: GenMessage<Claim> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 48);
+  messageDesc(file_tailrace_peer_v1_peer, 49);
 
 /**
  * A member's description of itself.
@@ -1820,7 +1901,7 @@ export type MemberInfo = Message<"tailrace.peer.v1.MemberInfo"> & {
  * Use `create(MemberInfoSchema)` to create a new message.
  */
 export const MemberInfoSchema: GenMessage<MemberInfo> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 49);
+  messageDesc(file_tailrace_peer_v1_peer, 50);
 
 /**
  * An update of a member's state.
@@ -1869,7 +1950,7 @@ export type Rumor = Message<"tailrace.peer.v1.Rumor"> & {
  * Use `create(RumorSchema)` to create a new message.
  */
 export const RumorSchema: GenMessage<Rumor> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 50);
+  messageDesc(file_tailrace_peer_v1_peer, 51);
 
 /**
  * The member is alive.
@@ -1893,7 +1974,7 @@ export type Alive = Message<"tailrace.peer.v1.Alive"> & {
  * Use `create(AliveSchema)` to create a new message.
  */
 export const AliveSchema: GenMessage<Alive> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 51);
+  messageDesc(file_tailrace_peer_v1_peer, 52);
 
 /**
  * One member's report that another is suspect or dead.
@@ -1921,7 +2002,7 @@ export type Accusation = Message<"tailrace.peer.v1.Accusation"> & {
  * Use `create(AccusationSchema)` to create a new message.
  */
 export const AccusationSchema: GenMessage<Accusation> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 52);
+  messageDesc(file_tailrace_peer_v1_peer, 53);
 
 /**
  * Rumors, newest first.
@@ -1940,7 +2021,7 @@ export type Rumors = Message<"tailrace.peer.v1.Rumors"> & {
  * Use `create(RumorsSchema)` to create a new message.
  */
 export const RumorsSchema: GenMessage<Rumors> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 53);
+  messageDesc(file_tailrace_peer_v1_peer, 54);
 
 /**
  * A direct probe.
@@ -1975,7 +2056,7 @@ export type Ping = Message<"tailrace.peer.v1.Ping"> & {
  * Use `create(PingSchema)` to create a new message.
  */
 export const PingSchema: GenMessage<Ping> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 54);
+  messageDesc(file_tailrace_peer_v1_peer, 55);
 
 /**
  * Asks the receiver to probe another member on the sender's behalf.
@@ -2017,7 +2098,7 @@ export type PingRequest = Message<"tailrace.peer.v1.PingRequest"> & {
  * Use `create(PingRequestSchema)` to create a new message.
  */
 export const PingRequestSchema: GenMessage<PingRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 55);
+  messageDesc(file_tailrace_peer_v1_peer, 56);
 
 /**
  * The reply to a probe.
@@ -2052,7 +2133,7 @@ export type GossipAck = Message<"tailrace.peer.v1.GossipAck"> & {
  * Use `create(GossipAckSchema)` to create a new message.
  */
 export const GossipAckSchema: GenMessage<GossipAck> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 56);
+  messageDesc(file_tailrace_peer_v1_peer, 57);
 
 /**
  * Asks the receiver to send its `MemberInfo`.
@@ -2067,7 +2148,7 @@ export type Who = Message<"tailrace.peer.v1.Who"> & {
  * Use `create(WhoSchema)` to create a new message.
  */
 export const WhoSchema: GenMessage<Who> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 57);
+  messageDesc(file_tailrace_peer_v1_peer, 58);
 
 /**
  * An entry of the member list.
@@ -2105,7 +2186,7 @@ export type Entry = Message<"tailrace.peer.v1.Entry"> & {
  * Use `create(EntrySchema)` to create a new message.
  */
 export const EntrySchema: GenMessage<Entry> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 58);
+  messageDesc(file_tailrace_peer_v1_peer, 59);
 
 /**
  * Starts a comparison of member lists (anti-entropy).
@@ -2147,7 +2228,7 @@ export type SyncAsk = Message<"tailrace.peer.v1.SyncAsk"> & {
  * Use `create(SyncAskSchema)` to create a new message.
  */
 export const SyncAskSchema: GenMessage<SyncAsk> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 59);
+  messageDesc(file_tailrace_peer_v1_peer, 60);
 
 /**
  * A page of the sender's member list.
@@ -2189,7 +2270,7 @@ export type SyncPage = Message<"tailrace.peer.v1.SyncPage"> & {
  * Use `create(SyncPageSchema)` to create a new message.
  */
 export const SyncPageSchema: GenMessage<SyncPage> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 60);
+  messageDesc(file_tailrace_peer_v1_peer, 61);
 
 /**
  * Replies to a page, and requests the next one.
@@ -2224,7 +2305,7 @@ export type SyncNext = Message<"tailrace.peer.v1.SyncNext"> & {
  * Use `create(SyncNextSchema)` to create a new message.
  */
 export const SyncNextSchema: GenMessage<SyncNext> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 61);
+  messageDesc(file_tailrace_peer_v1_peer, 62);
 
 /**
  * Entries that the last page lacked.
@@ -2245,7 +2326,7 @@ export type SyncRest = Message<"tailrace.peer.v1.SyncRest"> & {
  * Use `create(SyncRestSchema)` to create a new message.
  */
 export const SyncRestSchema: GenMessage<SyncRest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 62);
+  messageDesc(file_tailrace_peer_v1_peer, 63);
 
 /**
  * @generated from message tailrace.peer.v1.CloseRequest
@@ -2269,7 +2350,7 @@ export type CloseRequest = Message<"tailrace.peer.v1.CloseRequest"> & {
  * Use `create(CloseRequestSchema)` to create a new message.
  */
 export const CloseRequestSchema: GenMessage<CloseRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 63);
+  messageDesc(file_tailrace_peer_v1_peer, 64);
 
 /**
  * @generated from message tailrace.peer.v1.CloseResponse
@@ -2282,7 +2363,7 @@ export type CloseResponse = Message<"tailrace.peer.v1.CloseResponse"> & {
  * Use `create(CloseResponseSchema)` to create a new message.
  */
 export const CloseResponseSchema: GenMessage<CloseResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 64);
+  messageDesc(file_tailrace_peer_v1_peer, 65);
 
 /**
  * @generated from message tailrace.peer.v1.ConfirmRequest
@@ -2306,7 +2387,7 @@ export type ConfirmRequest = Message<"tailrace.peer.v1.ConfirmRequest"> & {
  * Use `create(ConfirmRequestSchema)` to create a new message.
  */
 export const ConfirmRequestSchema: GenMessage<ConfirmRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 65);
+  messageDesc(file_tailrace_peer_v1_peer, 66);
 
 /**
  * @generated from message tailrace.peer.v1.ConfirmResponse
@@ -2325,7 +2406,7 @@ export type ConfirmResponse = Message<"tailrace.peer.v1.ConfirmResponse"> & {
  * Use `create(ConfirmResponseSchema)` to create a new message.
  */
 export const ConfirmResponseSchema: GenMessage<ConfirmResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 66);
+  messageDesc(file_tailrace_peer_v1_peer, 67);
 
 /**
  * @generated from message tailrace.peer.v1.CreateAuditRequest
@@ -2344,7 +2425,7 @@ export type CreateAuditRequest = Message<"tailrace.peer.v1.CreateAuditRequest"> 
  * Use `create(CreateAuditRequestSchema)` to create a new message.
  */
 export const CreateAuditRequestSchema: GenMessage<CreateAuditRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 67);
+  messageDesc(file_tailrace_peer_v1_peer, 68);
 
 /**
  * @generated from message tailrace.peer.v1.CreateAuditResponse
@@ -2357,7 +2438,7 @@ export type CreateAuditResponse = Message<"tailrace.peer.v1.CreateAuditResponse"
  * Use `create(CreateAuditResponseSchema)` to create a new message.
  */
 export const CreateAuditResponseSchema: GenMessage<CreateAuditResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 68);
+  messageDesc(file_tailrace_peer_v1_peer, 69);
 
 /**
  * @generated from message tailrace.peer.v1.AppendAuditRequest
@@ -2397,7 +2478,7 @@ export type AppendAuditRequest = Message<"tailrace.peer.v1.AppendAuditRequest"> 
  * Use `create(AppendAuditRequestSchema)` to create a new message.
  */
 export const AppendAuditRequestSchema: GenMessage<AppendAuditRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 69);
+  messageDesc(file_tailrace_peer_v1_peer, 70);
 
 /**
  * @generated from message tailrace.peer.v1.AppendAuditResponse
@@ -2410,7 +2491,7 @@ export type AppendAuditResponse = Message<"tailrace.peer.v1.AppendAuditResponse"
  * Use `create(AppendAuditResponseSchema)` to create a new message.
  */
 export const AppendAuditResponseSchema: GenMessage<AppendAuditResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 70);
+  messageDesc(file_tailrace_peer_v1_peer, 71);
 
 /**
  * @generated from message tailrace.peer.v1.CreateCursorsRequest
@@ -2429,7 +2510,7 @@ export type CreateCursorsRequest = Message<"tailrace.peer.v1.CreateCursorsReques
  * Use `create(CreateCursorsRequestSchema)` to create a new message.
  */
 export const CreateCursorsRequestSchema: GenMessage<CreateCursorsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 71);
+  messageDesc(file_tailrace_peer_v1_peer, 72);
 
 /**
  * @generated from message tailrace.peer.v1.CreateCursorsResponse
@@ -2442,7 +2523,7 @@ export type CreateCursorsResponse = Message<"tailrace.peer.v1.CreateCursorsRespo
  * Use `create(CreateCursorsResponseSchema)` to create a new message.
  */
 export const CreateCursorsResponseSchema: GenMessage<CreateCursorsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 72);
+  messageDesc(file_tailrace_peer_v1_peer, 73);
 
 /**
  * @generated from message tailrace.peer.v1.LeaseRecordsRequest
@@ -2525,7 +2606,7 @@ export type LeaseRecordsRequest = Message<"tailrace.peer.v1.LeaseRecordsRequest"
  * Use `create(LeaseRecordsRequestSchema)` to create a new message.
  */
 export const LeaseRecordsRequestSchema: GenMessage<LeaseRecordsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 73);
+  messageDesc(file_tailrace_peer_v1_peer, 74);
 
 /**
  * @generated from message tailrace.peer.v1.LeaseRecordsResponse
@@ -2601,7 +2682,7 @@ export type LeaseRecordsResponse = Message<"tailrace.peer.v1.LeaseRecordsRespons
  * Use `create(LeaseRecordsResponseSchema)` to create a new message.
  */
 export const LeaseRecordsResponseSchema: GenMessage<LeaseRecordsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 74);
+  messageDesc(file_tailrace_peer_v1_peer, 75);
 
 /**
  * The state of a member.

@@ -1,0 +1,81 @@
+/**
+ * Logs that this node is behind the nodes that it copies streams from, and that it has caught up again.
+ * @module
+ */
+import type { Logger } from "pino";
+import type { Clock, Timer } from "../host/clock.ts";
+import { type Group, upstreamOf } from "../raft/group.ts";
+
+export interface LagLogOptions {
+  /** The local replicas. */
+  readonly groups: () => Iterable<Group>;
+  /** Describes a stream, given its id. */
+  readonly describe: (streamId: number) => string;
+  readonly clock: Clock;
+  readonly logger: Pick<Logger, "info" | "warn">;
+}
+
+const checkIntervalMs = 2_000;
+/** A replica counts as behind once it has lacked a committed batch for this long. */
+const behindMinMs = 5_000;
+const warnIntervalMs = 60_000;
+
+export class LagLog {
+  readonly #options: LagLogOptions;
+  #timer: Timer | undefined;
+  /** Undefined unless the last line said that the node is behind. */
+  #warnedAtMs: number | undefined;
+  /** The streams that the warnings were about. */
+  readonly #behind = new Set<number>();
+
+  constructor(options: LagLogOptions) {
+    this.#options = options;
+    this.#schedule();
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+  }
+
+  #schedule(): void {
+    this.#timer = this.#options.clock.after(checkIntervalMs, () => {
+      this.#check();
+      this.#schedule();
+    });
+  }
+
+  #check(): void {
+    const { groups, describe, clock, logger } = this.#options;
+    const nowMs = clock.monotonicMs();
+    const wasBehind = new Set(this.#behind);
+    this.#behind.clear();
+    let worst: { readonly streamId: number; readonly from: string; readonly batches: number } | undefined;
+    for (const g of groups()) {
+      const upstream = upstreamOf(g);
+      // A replica that has lost its upstream has not caught up.
+      if (wasBehind.has(g.group) && g.role.kind !== "leader" && !upstream?.isAccepted) this.#behind.add(g.group);
+      if (!upstream?.behind) continue;
+      const { sinceMs, currentAtMs } = upstream.behind;
+      // After a new fetch the lag is unknown. It counts from that fetch, unless the replica was behind before.
+      const isNew = !Number.isFinite(currentAtMs) && !wasBehind.has(g.group);
+      if (nowMs < (isNew ? sinceMs : currentAtMs) + behindMinMs) continue;
+      this.#behind.add(g.group);
+      const batches = upstream.reportedCommit - g.log.commit;
+      if (batches > (worst?.batches ?? 0)) worst = { streamId: g.group, from: upstream.node, batches };
+    }
+    const streams = this.#behind.size;
+    if (worst && (this.#warnedAtMs === undefined || nowMs >= this.#warnedAtMs + warnIntervalMs)) {
+      this.#warnedAtMs = nowMs;
+      const { streamId, from, batches } = worst;
+      const others = streams > 1 ? `, and is behind in ${streams - 1} more` : "";
+      logger.warn(
+        { ...worst, streams },
+        `This node is ${batches} ${batches === 1 ? "batch" : "batches"} behind node "${from}" in ${describe(streamId)}${others}. ` +
+          "It is catching up. If the number doesn't fall, its network or disk is slower than the appends",
+      );
+    } else if (streams === 0 && this.#warnedAtMs !== undefined) {
+      this.#warnedAtMs = undefined;
+      logger.info("This node has caught up in all its streams");
+    }
+  }
+}

@@ -270,14 +270,16 @@ test("the model in docs/access.md is the one in use", () => {
 /** The rules as docs/access.md states them, without casbin, indexes or caches. */
 function reference(policy: Policy, subject: Subject, operation: Operation, stream: string | undefined): boolean {
   const { limits } = subject;
+  const grants = (allowed: readonly Operation[]) =>
+    allowed.includes(operation) || (operation === "view" && allowed.includes("read"));
   if (limits !== undefined) {
-    if (!limits.operations.includes(operation)) return false;
+    if (!grants(limits.operations)) return false;
     if (stream !== undefined && !limits.streams.some((pattern) => isStreamOf(pattern, stream))) return false;
   }
   if (subject.isAdministrator) return true;
   if (subject.creator !== undefined && reference(policy, subject.creator, operation, stream)) return true;
   for (const rule of policy.rules) {
-    if (!rule.allow.includes(operation)) continue;
+    if (!grants(rule.allow)) continue;
     if (stream !== undefined && !rule.streams.some((pattern) => isStreamOf(pattern, stream))) continue;
     if (!rule.subject.startsWith("role:")) {
       if (isNameOf(rule.subject, subject.name)) return true;

@@ -11,7 +11,7 @@ import { assert, present } from "../base/assert.ts";
 import { coversStream } from "../base/stream-pattern.ts";
 import { withoutTokenSecrets } from "../base/token-secrets.ts";
 import { BlockedCallers } from "./blocked-callers.ts";
-import { isClusterOperation, type Operation } from "./operations.ts";
+import { includedIn, isClusterOperation, type Operation } from "./operations.ts";
 import { coversSubject, type Policy, rolePrefix } from "./policy.ts";
 import { RecentDecisions } from "./recent-decisions.ts";
 import type { Subject, SubjectLimits } from "./subject.ts";
@@ -125,7 +125,7 @@ class Rules {
     for (const [at, { subject, allow, streams }] of rules.entries()) {
       const grants = this.#grants.get(subject) ?? [];
       this.#grants.set(subject, grants);
-      for (const operation of allow) {
+      for (const operation of new Set(allow.flatMap(includedIn))) {
         const patterns = isClusterOperation(operation) ? [""] : streams;
         for (const pattern of patterns) grants.push([subject, operation, pattern, String(at)]);
       }
@@ -211,7 +211,7 @@ class Rules {
 /** Whether a request is within the limits of an access token. Always true without limits. */
 export function isWithin(limits: SubjectLimits | undefined, operation: Operation, stream: string | undefined): boolean {
   if (limits === undefined) return true;
-  if (!limits.operations.includes(operation)) return false;
+  if (!limits.operations.some((own) => own === operation || includedIn(own).includes(operation))) return false;
   return stream === undefined || limits.streams.some((pattern) => coversStream(pattern, stream));
 }
 

@@ -5,7 +5,7 @@
  */
 
 /** Operations on a stream. */
-export const streamOperations = ["append", "read", "create", "configure", "delete"] as const;
+export const streamOperations = ["append", "view", "read", "create", "configure", "delete"] as const;
 /** Operations on the whole cluster. */
 export const clusterOperations = ["observe", "administer"] as const;
 
@@ -16,7 +16,12 @@ export type Operation = StreamOperation | ClusterOperation;
 export const operations: readonly Operation[] = [...streamOperations, ...clusterOperations];
 
 /** Operations that change no stream. */
-export const readingOperations: readonly Operation[] = ["read", "observe"];
+export const readingOperations: readonly Operation[] = ["view", "read", "observe"];
+
+/** The operations that a grant of `operation` allows: `read` is `view` plus the use of cursors and groups. */
+export function includedIn(operation: Operation): readonly Operation[] {
+  return operation === "read" ? ["read", "view"] : [operation];
+}
 
 export function isClusterOperation(operation: Operation): operation is ClusterOperation {
   return (clusterOperations as readonly Operation[]).includes(operation);
@@ -41,14 +46,14 @@ export type Requirement =
 export const rpcRequirements: ReadonlyMap<string, Requirement> = new Map<string, Requirement>([
   ["/tailrace.v1.LogService/Append", { of: "request", operation: "append", field: "stream" }],
   ["/tailrace.v1.LogService/AppendStream", { of: "request", operation: "append", field: "stream" }],
-  ["/tailrace.v1.LogService/Read", { of: "request", operation: "read", field: "stream" }],
-  ["/tailrace.v1.LogService/Tail", { of: "request", operation: "read", field: "streams.stream" }],
+  ["/tailrace.v1.LogService/Read", { of: "request", operation: "view", field: "stream" }],
+  ["/tailrace.v1.LogService/Tail", { of: "request", operation: "view", field: "streams.stream" }],
   ["/tailrace.v1.LogService/Fence", { of: "request", operation: "append", field: "stream" }],
   ["/tailrace.v1.StreamService/CreateStream", { of: "request", operation: "create", field: "name" }],
   ["/tailrace.v1.StreamService/UpdateStream", { of: "request", operation: "configure", field: "name" }],
-  ["/tailrace.v1.StreamService/GetStream", { of: "request", operation: "read", field: "name" }],
-  ["/tailrace.v1.StreamService/ListStreams", { of: "response", operation: "read", field: "streams.name" }],
-  ["/tailrace.v1.StreamService/Watch", { of: "response", operation: "read", field: "changes.name" }],
+  ["/tailrace.v1.StreamService/GetStream", { of: "request", operation: "view", field: "name" }],
+  ["/tailrace.v1.StreamService/ListStreams", { of: "response", operation: "view", field: "streams.name" }],
+  ["/tailrace.v1.StreamService/Watch", { of: "response", operation: "view", field: "changes.name" }],
   ["/tailrace.v1.StreamService/DeleteStream", { of: "request", operation: "delete", field: "name" }],
   ["/tailrace.v1.StreamService/TrimStream", { of: "request", operation: "delete", field: "name" }],
   ["/tailrace.v1.StreamService/ReadLog", { of: "cluster", operation: "administer" }],

@@ -44,6 +44,8 @@ export interface Limits {
   readonly clientRequestsMaxPerS: number;
   /** Bytes that one client appends per second; 0: no limit. */
   readonly clientAppendsMaxBytesPerS: number;
+  /** One authenticated client's share of the limits on cursors, groups and access tokens. */
+  readonly clientShareMaxPercent: number;
   /** Stored bytes of all streams together; 0: no limit. */
   readonly storedMaxBytes: number;
   /** Total bytes of appends that are waiting to be written, across the whole node. */
@@ -75,6 +77,7 @@ export const defaultLimits: Limits = {
   clientTailsMax: 10_000,
   clientRequestsMaxPerS: 100_000,
   clientAppendsMaxBytesPerS: 1 << 30,
+  clientShareMaxPercent: 25,
   storedMaxBytes: 0,
   appendQueueMaxBytes: 256 << 20,
   appendStreamMaxInFlight: 64,
@@ -83,10 +86,14 @@ export const defaultLimits: Limits = {
 };
 
 /**
- * Upper bounds that the storage formats impose: all streams must fit into one checkpoint of the system stream `_meta`,
+ * Upper bounds. The storage formats impose most of them: all streams must fit into one checkpoint of the system stream `_meta`,
  * and a batch can be at most 8 MiB.
  */
-export const limitsAtMost: Partial<Limits> = { streamsMax: 10_000, batchMaxBytes: (8 << 20) - 128 };
+export const limitsAtMost: Partial<Limits> = {
+  streamsMax: 10_000,
+  batchMaxBytes: (8 << 20) - 128,
+  clientShareMaxPercent: 100,
+};
 
 /** Limits that can be disabled by setting them to 0. */
 export const optionalLimits: readonly (keyof Limits)[] = [

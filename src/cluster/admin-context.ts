@@ -23,7 +23,16 @@ export interface AdminDependencies {
   readonly driver: RaftDriver;
   readonly streams: Pick<
     LocalStreams,
-    "stored" | "place" | "endDeletion" | "chosenVoters" | "chooseVoters" | "policy" | "setPolicy" | "tokens"
+    | "stored"
+    | "place"
+    | "endDeletion"
+    | "chosenVoters"
+    | "chooseVoters"
+    | "policy"
+    | "setPolicy"
+    | "tokens"
+    | "features"
+    | "useFeature"
   >;
   readonly nodes: MemberList;
   readonly clock: Clock;

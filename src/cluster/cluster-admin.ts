@@ -14,7 +14,7 @@ import type {
 } from "../server/api/cluster-view.ts";
 import { NoResponseError, UnreachableError } from "../server/forward/peers.ts";
 import type { Client } from "../stream/types.ts";
-import type { StoredPolicy, StoredToken } from "../wire/catalogue.ts";
+import { type GatedFeature, grantsView, type StoredPolicy, type StoredToken } from "../wire/catalogue.ts";
 import { checkPeerPorts, checkReaders } from "./access-preconditions.ts";
 import { AdminContext, type AdminDependencies, notReady } from "./admin-context.ts";
 import { leaderOf } from "./group-status.ts";
@@ -76,6 +76,7 @@ export class ClusterAdmin implements ClusterChanges {
       await checkReaders(context, set, "policy");
       await checkPeerPorts(context, set);
     }
+    if (grantsView(policy)) await this.useFeature("view", `${set} with the operation "view"`, client);
     await this.#onLeader(
       client,
       () => context.committed(set, streams.setPolicy(policy)),
@@ -94,6 +95,18 @@ export class ClusterAdmin implements ClusterChanges {
       client,
       () => context.committed(create, tokens.create(token)),
       (leader, forwarded) => leader.createToken(token, forwarded),
+    );
+  }
+
+  async useFeature(feature: GatedFeature, action: string, client: Client): Promise<void> {
+    const context = this.#context;
+    const { streams } = context;
+    if (streams.features.includes(feature)) return;
+    await checkReaders(context, action, feature);
+    await this.#onLeader(
+      client,
+      () => context.committed(action, streams.useFeature(feature)),
+      (leader, forwarded) => leader.useFeature(feature, action, forwarded),
     );
   }
 

@@ -82,7 +82,7 @@ describe("access tokens of the catalogue", () => {
   });
 
   test("are limited in size, for each creator and together; expired ones don't count", async () => {
-    const streams = await streamsOf(new MemoryFolder());
+    const streams = await streamsOf(new MemoryFolder(), { limits: { clientShareMaxPercent: 100 } });
     const rejected = async (token: StoredToken, name: string) => {
       await assertRejectsWith(streams.tokens.create(token), { reason: "limit", message: new RegExp(name) });
     };

@@ -3,7 +3,9 @@
  * @module
  */
 import { limitExceeded, TailraceError } from "../base/errors.ts";
+import type { Limits } from "../base/limits.ts";
 import { type StoredToken, type StoredTokens, tokenBytes } from "../wire/catalogue.ts";
+import { shareOf, shareUsed } from "./client-share.ts";
 import type { MetaLog } from "./meta-log.ts";
 import { orDiskFull } from "./stream-errors.ts";
 
@@ -43,7 +45,10 @@ export class CatalogueTokens implements TokenChanges {
   /** Tokens being created. They count towards the limits before they are committed. */
   readonly #creations = new Set<StoredToken>();
 
-  constructor(meta: MetaLog) {
+  readonly #limits: Limits;
+
+  constructor(meta: MetaLog, limits: Limits) {
+    this.#limits = limits;
     this.#meta = meta;
   }
 
@@ -77,6 +82,11 @@ export class CatalogueTokens implements TokenChanges {
     check("tokens_of_creator_max", own.length + 1, todo);
     const allBytes = others.reduce((sum, other) => sum + sizeOf(other), sizeOf(token));
     check("tokens_max_bytes", allBytes, todo);
+    const all = { name: "tokens_max_bytes", value: tokenLimits.tokens_max_bytes };
+    const creatorBytes = own.reduce((sum, other) => sum + sizeOf(other), sizeOf(token));
+    if (creatorBytes > shareOf(all.value, this.#limits)) {
+      throw shareUsed(creating, all, this.#limits, "Revoke tokens that are no longer needed");
+    }
   }
 }
 

@@ -8,6 +8,7 @@
 import { DataFolderError } from "../base/disk-errors.ts";
 import type {
   ChosenVoters,
+  GatedFeature,
   MetaChange,
   StoredCatalogue,
   StoredPolicy,
@@ -47,6 +48,8 @@ export class Catalogue {
   streamBytes = 0;
   /** The nodes that an operator added to or removed from the cluster's voters. */
   chosen: ChosenVoters;
+  /** The gated features that the cluster has used. */
+  features: readonly GatedFeature[];
   /** The access policy. Undefined until one is set. */
   policy: StoredPolicy | undefined;
   /** Access tokens by their ids. Undefined until the first one is created. */
@@ -56,8 +59,9 @@ export class Catalogue {
   /** In log order. */
   readonly #uncommitted: ReadChange[] = [];
 
-  constructor({ clusterId, streams, chosen, policy, tokens }: StoredCatalogue, end: number) {
+  constructor({ clusterId, features = [], streams, chosen, policy, tokens }: StoredCatalogue, end: number) {
     this.clusterId = clusterId;
+    this.features = features;
     this.end = end;
     this.chosen = chosen;
     this.policy = policy;
@@ -112,7 +116,7 @@ export class Catalogue {
   /** State for a checkpoint at the end of the log: it includes uncommitted changes. */
   snapshot(): StoredCatalogue {
     const { clusterId, chosen, policy, tokens } = this;
-    const committed = { clusterId, streams: [...this.streams()], chosen, policy, tokens };
+    const committed = { clusterId, features: this.features, streams: [...this.streams()], chosen, policy, tokens };
     if (this.#uncommitted.length === 0) return committed;
     const latest = new Catalogue(committed, this.end);
     for (const change of this.#uncommitted) latest.#apply(requireKnown(change));
@@ -152,6 +156,9 @@ export class Catalogue {
         });
       case "chosen":
         this.chosen = { added: change.added, removed: change.removed, lostDisks: change.lostDisks };
+        return [];
+      case "featureUsed":
+        if (!this.features.includes(change.feature)) this.features = [...this.features, change.feature];
         return [];
       case "policySet":
         this.policy = policyAfter(this.policy, change.policy);

@@ -6,7 +6,9 @@
  */
 import { invalidField, limitExceeded } from "../base/errors.ts";
 import type { Limits } from "../base/limits.ts";
+import { withoutTokenSecrets } from "../base/token-secrets.ts";
 import type { Clock } from "../host/clock.ts";
+import { shareOf, shareUsed } from "./client-share.ts";
 import { KeyedLog, type KeyedValues } from "./keyed-log.ts";
 import type { Stream } from "./types.ts";
 
@@ -17,6 +19,11 @@ export type ConsumerKind = "cursor" | "group";
 export interface ConsumerName {
   readonly streamId: number;
   readonly name: string;
+}
+
+export interface Owned {
+  /** The client that created the cursor or group, as a hash of its name. Undefined without authentication. */
+  readonly owner?: bigint | undefined;
 }
 
 export interface ConsumerLogOptions {
@@ -46,6 +53,8 @@ export interface PageRequest {
 export class ConsumerLog {
   readonly #options: ConsumerLogOptions;
   #log: KeyedLog | undefined;
+  /** Caches the owner in each stored value, because each creation counts the values of its owner. */
+  readonly #owners = new WeakMap<Uint8Array, bigint | undefined>();
 
   constructor(options: ConsumerLogOptions) {
     this.#options = options;
@@ -66,7 +75,7 @@ export class ConsumerLog {
     decode: (value: Uint8Array) => T,
   ): Promise<ConsumerPage<T & ConsumerName>> {
     return this.transact(stream, (values) => {
-      const keys = [...this.#keys(values, kind, streamId)].sort(byStream);
+      const keys = [...this.keys(values, kind, streamId)].sort(byStream);
       const items: (T & ConsumerName)[] = [];
       for (const key of keys.slice(after === "" ? 0 : keys.findLastIndex((each) => byStream(each, after) <= 0) + 1)) {
         const value = values.get(key);
@@ -90,13 +99,22 @@ export class ConsumerLog {
     });
   }
 
-  /** @throws {TailraceError} `limit`: the stream or the cluster has too many cursors or groups. */
-  checkLimits(
+  /**
+   * Checks that a cursor or group may be created.
+   * @throws {TailraceError} `limit`: the stream, the cluster or the owner has too many. `invalid_field`: the name has a
+   *   token in it, which lists and metrics would show.
+   */
+  checkNew(
     values: KeyedValues,
     kind: ConsumerKind,
-    { streamId, name, stream }: ConsumerName & { readonly stream: string },
+    { streamId, name, stream, owner }: ConsumerName & Owned & { readonly stream: string },
     limits: { readonly all: Limit; readonly ofStream: Limit },
+    decode: (value: Uint8Array) => Owned,
   ): void {
+    if (withoutTokenSecrets(name) !== name) {
+      const todo = "Choose another name. Put the token in TAILRACE_TOKEN, or in the authorization header";
+      throw invalidField(kind, `"${name}" is a token, not the name of a ${kind}`, todo);
+    }
     let all = 0;
     let own = 0;
     for (const [prefix, size] of values.sizes()) {
@@ -105,13 +123,30 @@ export class ConsumerLog {
       if (streamIdOf(prefix) === streamId) own += size;
     }
     const reached = own >= limits.ofStream.value ? limits.ofStream : all >= limits.all.value ? limits.all : undefined;
-    if (reached === undefined) return;
     const what = `Cannot create ${kind} "${name}" of stream "${stream}"`;
-    throw limitExceeded(what, reached, `Delete ${kind}s that are not needed`, { stream });
+    const todo = `Delete ${kind}s that are not needed`;
+    if (reached !== undefined) throw limitExceeded(what, reached, todo, { stream });
+    if (owner === undefined) return;
+    const counts = [
+      { limit: limits.ofStream, used: own, id: streamId },
+      { limit: limits.all, used: all, id: undefined },
+    ];
+    for (const { limit, used, id } of counts) {
+      const share = shareOf(limit.value, this.#options.limits);
+      if (used < share) continue;
+      const owned = [...this.keys(values, kind, id)].filter((key) => this.#ownerOf(values.get(key), decode) === owner);
+      if (owned.length >= share) throw shareUsed(what, limit, this.#options.limits, todo);
+    }
+  }
+
+  #ownerOf(value: Uint8Array | undefined, decode: (value: Uint8Array) => Owned): bigint | undefined {
+    if (value === undefined) return undefined;
+    if (!this.#owners.has(value)) this.#owners.set(value, decode(value).owner);
+    return this.#owners.get(value);
   }
 
   /** The keys of one kind, without those of deleted streams. */
-  *#keys(values: KeyedValues, kind: ConsumerKind, streamId: number | undefined): Generator<string> {
+  *keys(values: KeyedValues, kind: ConsumerKind, streamId: number | undefined): Generator<string> {
     const prefix = streamId === undefined ? "" : `${streamId}/`;
     for (const key of values.keys()) {
       const matches = key.startsWith(`/${kind}/`, key.indexOf("/")) && key.startsWith(prefix);

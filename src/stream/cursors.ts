@@ -38,13 +38,13 @@ export class Cursors {
     const key = keyOf("cursor", moved);
     return this.#log.transact(log, (values) => {
       const known = values.get(key);
-      if (known === undefined) this.#log.checkLimits(values, "cursor", moved, cursorLimits);
+      if (known === undefined) this.#log.checkNew(values, "cursor", moved, cursorLimits, decodeCursor);
       const cursor = known && decodeCursor(known);
       if (cursor !== undefined && (cursor.offset === offset || (cursor.offset > offset && !isForced))) {
         return { streamId, name, ...cursor };
       }
       const stored = { stream, offset, committedMicros: this.#clock.nowMicros() };
-      values.set(key, encodeCursor(stored));
+      values.set(key, encodeCursor({ ...stored, owner: (cursor ?? moved).owner }));
       return { streamId, name, ...stored };
     });
   }

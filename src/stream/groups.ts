@@ -4,8 +4,15 @@
  */
 import { present } from "../base/assert.ts";
 import type { Clock } from "../host/clock.ts";
-import { type ClockTime, decodeGroup, encodeGroup, type StoredGroup } from "../wire/group.ts";
-import { type ConsumerLog, type ConsumerName, type ConsumerPage, keyOf, type PageRequest } from "./consumer-log.ts";
+import { type ClockTime, decodeGroup, encodeGroup, type RouteSetter, type StoredGroup } from "../wire/group.ts";
+import {
+  type ConsumerLog,
+  type ConsumerName,
+  type ConsumerPage,
+  keyOf,
+  type Owned,
+  type PageRequest,
+} from "./consumer-log.ts";
 import type { KeyedValues } from "./keyed-log.ts";
 import {
   acknowledgeRecords,
@@ -29,8 +36,8 @@ const groupLimits = {
 
 export interface Group extends StoredGroup, ConsumerName {}
 
-/** A group, and the name of its stream. */
-export interface GroupName extends ConsumerName {
+/** A group, the name of its stream, and its owner in case it is created. */
+export interface GroupName extends ConsumerName, Owned {
   readonly stream: string;
 }
 
@@ -45,6 +52,10 @@ export interface LeasedRecords {
 export interface GroupChange {
   readonly leaseMs?: number | undefined;
   readonly deadLetterStream?: string | undefined;
+  /** Is stored only together with `deadLetterStream`. */
+  readonly setter?: RouteSetter | undefined;
+  /** Gets the changed group before it is stored. Throws to reject the change. */
+  readonly check?: (group: StoredGroup) => void;
   readonly deliveriesMax?: number | undefined;
   readonly nextOffset?: number | undefined;
 }
@@ -86,17 +97,22 @@ export class Groups {
     this.#clockId = clock.nowMicros();
   }
 
-  /** Leases records, and creates the group if it doesn't exist. Writes nothing if the group is unchanged. */
+  /**
+   * Leases records, and creates the group if it doesn't exist. Writes nothing if the group is unchanged.
+   * @param isRouteStopped If true, the group acts as if it had no dead-letter stream.
+   */
   lease(
     log: Stream,
     name: GroupName,
     facts: RecordFacts,
     { maxRecords, maxBytes, leaseMs }: Omit<LeaseRequest, "leaseMs"> & { readonly leaseMs: number | undefined },
+    isRouteStopped: (group: StoredGroup) => boolean = () => false,
   ): Promise<Granted> {
     return this.#log.transact(log, (values) => {
       const known = this.#find(values, name) ?? this.#create(values, name, facts.logStart);
       const grantedMs = leaseMs ?? known.group.leaseMs;
-      const leased = leaseRecords(known.group, facts, { maxRecords, maxBytes, leaseMs: grantedMs });
+      const keepsDead = isRouteStopped(known.group);
+      const leased = leaseRecords(known.group, facts, { maxRecords, maxBytes, leaseMs: grantedMs, keepsDead });
       store(values, name, known, leased.group);
       const dueMs = leased.dueMs === undefined ? undefined : Math.max(leased.dueMs - known.group.written.ms, 0);
       return { ...leased, leaseMs: grantedMs, dueMs };
@@ -134,7 +150,7 @@ export class Groups {
   async set(
     log: Stream,
     name: GroupName,
-    { nextOffset, ...settings }: GroupChange,
+    { nextOffset, check, ...settings }: GroupChange,
     findLogStart: () => Promise<number>,
   ): Promise<Group> {
     /** Resolves with undefined if the group is new and its first offset is not known yet. */
@@ -147,15 +163,37 @@ export class Groups {
           ...known,
           leaseMs: settings.leaseMs ?? known.leaseMs,
           deadLetterStream: settings.deadLetterStream ?? known.deadLetterStream,
+          setter: settings.deadLetterStream === undefined ? known.setter : settings.setter,
           deliveriesMax: settings.deliveriesMax ?? known.deliveriesMax,
         };
         const group = nextOffset === undefined ? changed : resetGroup(changed, nextOffset);
+        check?.(group);
         values.set(keyOf("group", name), encodeGroup(group));
         return { ...group, streamId: name.streamId, name: name.name };
       });
     // A new group needs the stream's first offset. A worker may create the group during that lookup, so the whole
     // transaction runs again afterwards.
     return (await change(nextOffset)) ?? present(await change(await findLogStart()), "the group has a first offset");
+  }
+
+  /** Marks the dead-letter routes that an access token has set as revoked. */
+  async endRoutes(log: Stream, tokenId: string): Promise<void> {
+    /** Changes one group, so that the changes fit into a batch. Returns false if none is left. */
+    const endOne = (values: KeyedValues): boolean => {
+      for (const key of this.#log.keys(values, "group", undefined)) {
+        const value = values.get(key);
+        // Decoding all groups would take long, and few tokens ever set a route.
+        if (value === undefined || !Buffer.from(value.buffer, value.byteOffset, value.length).includes(tokenId))
+          continue;
+        const group = decodeGroup(value);
+        const { setter } = group;
+        if (setter?.token?.id !== tokenId || setter.token.isRevoked) continue;
+        values.set(key, encodeGroup({ ...group, setter: { ...setter, token: { ...setter.token, isRevoked: true } } }));
+        return true;
+      }
+      return false;
+    };
+    while (await this.#log.transact(log, endOne));
   }
 
   get(log: Stream, { streamId, name }: ConsumerName): Promise<Group | undefined> {
@@ -204,9 +242,10 @@ export class Groups {
   }
 
   #create(values: KeyedValues, name: GroupName, nextOffset: number): LoadedGroup {
-    this.#log.checkLimits(values, "group", name, groupLimits);
+    this.#log.checkNew(values, "group", name, groupLimits, decodeGroup);
     const group = {
       stream: name.stream,
+      owner: name.owner,
       leaseMs: defaultLeaseMs,
       deadLetterStream: "",
       deliveriesMax: defaultDeliveriesMax,

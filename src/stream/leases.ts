@@ -23,6 +23,8 @@ export interface RecordFacts {
 }
 
 export interface LeaseRequest {
+  /** If true, records that were delivered too often are delivered again, as without a dead-letter stream. */
+  readonly keepsDead?: boolean;
   readonly maxRecords: number;
   /** A larger first record is leased alone. */
   readonly maxBytes: number;
@@ -59,7 +61,7 @@ export function leaseRecords(group: StoredGroup, facts: RecordFacts, request: Le
   const fits = (record: OpenRecord) =>
     records.length < request.maxRecords && (records.length === 0 || bytes + record.bytes <= request.maxBytes);
   const lease = (record: OpenRecord): void => {
-    const isDead = group.deadLetterStream !== "" && record.deliveries >= group.deliveriesMax;
+    const isDead = !request.keepsDead && group.deadLetterStream !== "" && record.deliveries >= group.deliveriesMax;
     const deliveries = record.deliveries + (isDead ? 0 : 1);
     const leaseMs = isDead ? Math.min(request.leaseMs, deadLeaseMaxMs) : request.leaseMs;
     const leased = { ...record, deliveries, leaseId, dueMs: nowMs + leaseMs };

@@ -14,7 +14,7 @@ import { checkNoSecret, checkStreamName, isSystemName } from "../base/stream-nam
 import type { StreamSettings } from "../base/stream-settings.ts";
 import type { Clock } from "../host/clock.ts";
 import { emptyState, type Replicas } from "../replica/types.ts";
-import type { ChosenVoters, Placement, StoredPolicy, StoredStream } from "../wire/catalogue.ts";
+import type { ChosenVoters, GatedFeature, Placement, StoredPolicy, StoredStream } from "../wire/catalogue.ts";
 import { CatalogueTokens, type TokenChanges } from "./access-tokens.ts";
 import { auditName, auditSettings } from "./audit-settings.ts";
 import { type CatalogueEvent, catalogueMaxBytes } from "./catalogue.ts";
@@ -106,7 +106,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     const { logs, limits, clock, retentionIntervalMs: intervalMs } = options;
     this.#options = options;
     this.#meta = meta;
-    this.tokens = new CatalogueTokens(meta);
+    this.tokens = new CatalogueTokens(meta, limits);
     this.#creationRate = new CreationRate(limits.streamCreationsMaxPerS, clock);
     this.#context = {
       logs,
@@ -228,6 +228,20 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     // Another policy with the same version number may have been committed first.
     const now = present(this.policy, "a policy is never removed");
     if (now.version !== policy.version || now.text !== policy.text) throw policyChanged(replaced, now.version);
+  }
+
+  /** The gated features that the cluster has used. */
+  get features(): readonly GatedFeature[] {
+    return this.#meta.catalogue.features;
+  }
+
+  /**
+   * Records the first use of a feature.
+   * @throws {NotLeaderError} This node doesn't lead the catalogue.
+   */
+  async useFeature(feature: GatedFeature): Promise<void> {
+    if (this.features.includes(feature)) return;
+    await orDiskFull(this.#meta.append({ kind: "featureUsed", feature }), `Cannot use the feature "${feature}"`);
   }
 
   /** Resolves once all committed changes of the catalogue are applied on this node. */

@@ -14,10 +14,12 @@ import {
   CatalogueSchema,
   MetaChangeSchema,
   type SoleVoterSchema,
+  type TokenCreator as StoredCreator,
   type SoleVoter as StoredSoleVoter,
   type StreamCreated,
   StreamCreatedSchema,
   StreamEntrySchema,
+  type TokenCreatorSchema,
   type VotersChosen,
   type VotersChosenSchema,
 } from "./gen/tailrace/storage/v1/storage_pb.ts";
@@ -72,6 +74,8 @@ export interface StoredCatalogue {
   readonly streams: readonly StoredStream[];
   /** Nodes that an operator added to or removed from the cluster's voters. */
   readonly chosen: ChosenVoters;
+  /** The features that a `featureUsed` change has named. */
+  readonly features?: readonly GatedFeature[];
   /** Undefined until a policy is set. */
   readonly policy?: StoredPolicy | undefined;
   /** Undefined until the first token is created. */
@@ -113,11 +117,25 @@ export interface StoredPolicy {
 }
 
 /**
+ * Features that an older node would get wrong without noticing. The catalogue records their first use with a change that
+ * such a node can't read, so it stops instead.
+ * - `view`: it would ignore a whole policy with this operation, blocks included.
+ * - `route_setters`: it would drop the setter of a dead-letter route, and the route would never stop.
+ */
+const gatedFeatures = ["view", "route_setters"] as const;
+export type GatedFeature = (typeof gatedFeatures)[number];
+
+/**
  * Features of the catalogue that were added after the first release, named as in `Catalogue.needs`. Each node reports
  * which of them it can read. Before the first use of a feature, the leader checks that all nodes can read it.
  */
-export const catalogueNeeds = ["policy", "tokens"] as const;
+export const catalogueNeeds = ["policy", "tokens", ...gatedFeatures] as const;
 export type CatalogueNeed = (typeof catalogueNeeds)[number];
+
+/** Whether a policy has a rule with the operation `view`. Relies on the layout of `formatPolicy()`. */
+export function grantsView({ text }: StoredPolicy): boolean {
+  return /"allow": \[[^\]]*"view"/.test(text);
+}
 
 /**
  * The nodes that an operator added to or removed from the voters. These choices override the target number of
@@ -139,6 +157,7 @@ export type MetaChange =
   | { readonly kind: "deleted"; readonly id: number }
   | { readonly kind: "placed"; readonly placements: readonly Placement[] }
   | ({ readonly kind: "chosen" } & ChosenVoters)
+  | { readonly kind: "featureUsed"; readonly feature: GatedFeature }
   /** Takes effect only if the new policy's version is one higher than the current version. */
   | { readonly kind: "policySet"; readonly policy: StoredPolicy }
   | { readonly kind: "tokenCreated"; readonly token: StoredToken }
@@ -178,6 +197,10 @@ export function decodeMetaChange(payload: Uint8Array): MetaChange | undefined {
       });
       return { kind: "placed", placements };
     }
+    case "featureUsed": {
+      const feature = gatedFeatures.find((known) => known === change.value);
+      return feature && { kind: "featureUsed", feature };
+    }
     case "votersChosen":
       return { kind: "chosen", ...fromChosen(change.value) };
     case "policySet":
@@ -205,6 +228,8 @@ function changeMessage(change: MetaChange): NonNullable<MessageInitShape<typeof 
       });
       return { case: "streamsPlaced", value: { placements } };
     }
+    case "featureUsed":
+      return { case: "featureUsed", value: change.feature };
     case "chosen":
       return { case: "votersChosen", value: toChosen(change) };
     case "policySet":
@@ -217,10 +242,21 @@ function changeMessage(change: MetaChange): NonNullable<MessageInitShape<typeof 
 }
 
 /** The catalogue as a part of a checkpoint. */
-export function encodeCatalogue({ clusterId, streams, chosen, policy, tokens }: StoredCatalogue): Catalogue {
+export function encodeCatalogue({
+  clusterId,
+  features = [],
+  streams,
+  chosen,
+  policy,
+  tokens,
+}: StoredCatalogue): Catalogue {
   const needs: CatalogueNeed[] = [];
   if (policy !== undefined) needs.push("policy");
   if (tokens !== undefined) needs.push("tokens");
+  // A restore or a repair builds a catalogue with the policy, but without the list of features.
+  const isUsed = (feature: GatedFeature) =>
+    features.includes(feature) || (feature === "view" && policy !== undefined && grantsView(policy));
+  needs.push(...gatedFeatures.filter(isUsed));
   const isNoneChosen = chosen.added.length + chosen.removed.length + chosen.lostDisks.length === 0;
   return create(CatalogueSchema, {
     clusterId,
@@ -245,8 +281,10 @@ export function encodeCatalogue({ clusterId, streams, chosen, policy, tokens }: 
 export function decodeCatalogue(catalogue: Catalogue): StoredCatalogue | undefined {
   const { clusterId, streams, chosen, policy, tokens, needs } = catalogue;
   if (!needs.every((need) => (catalogueNeeds as readonly string[]).includes(need))) return undefined;
+  const features = gatedFeatures.filter((feature) => needs.includes(feature));
   return {
     clusterId,
+    ...(features.length === 0 ? {} : { features }),
     ...(policy === undefined ? {} : { policy: fromPolicy(policy) }),
     ...(needs.includes("tokens") ? { tokens: new Map(tokens.map((token) => [token.id, fromToken(token)])) } : {}),
     chosen: chosen ? fromChosen(chosen) : noneChosen,
@@ -295,29 +333,37 @@ export function tokenBytes(token: StoredToken): number {
 }
 
 function toToken({ id, secretHash, operations, streams, creator, ...times }: StoredToken): AccessToken {
-  const { name, roles, isAdministrator: administrator, serialNumber = "" } = creator;
   return create(AccessTokenSchema, {
     id,
     secretHash,
     operations: [...operations],
     streams: [...streams],
-    creator: { name, roles: [...roles], administrator, serialNumber },
+    creator: toCreator(creator),
     createdUs: fromPosition(times.createdMicros),
     expiresUs: fromPosition(times.expiresMicros),
   });
 }
 
 function fromToken({ id, secretHash, operations, streams, creator, createdUs, expiresUs }: AccessToken): StoredToken {
-  const { name = "", roles = [], administrator: isAdministrator = false, serialNumber = "" } = creator ?? {};
   return {
     id,
     secretHash: secretHash.slice(),
     operations,
     streams,
-    creator: { name, roles, isAdministrator, ...(serialNumber === "" ? {} : { serialNumber }) },
+    creator: fromCreator(creator),
     createdMicros: toPosition(createdUs, "tokens.created_us"),
     expiresMicros: toPosition(expiresUs, "tokens.expires_us"),
   };
+}
+
+export function toCreator(creator: TokenCreator): MessageInitShape<typeof TokenCreatorSchema> {
+  const { name, roles, isAdministrator: administrator, serialNumber = "" } = creator;
+  return { name, roles: [...roles], administrator, serialNumber };
+}
+
+export function fromCreator(creator: StoredCreator | undefined): TokenCreator {
+  const { name = "", roles = [], administrator: isAdministrator = false, serialNumber = "" } = creator ?? {};
+  return { name, roles, isAdministrator, ...(serialNumber === "" ? {} : { serialNumber }) };
 }
 
 function toChosen({ added, removed, lostDisks }: ChosenVoters): MessageInitShape<typeof VotersChosenSchema> {

@@ -6,19 +6,22 @@ import { fromPosition, toPosition } from "./position.ts";
 export interface StoredCursor {
   /** Name of the stream. */
   readonly stream: string;
+  /** The client whose share the cursor counts against. */
+  readonly owner?: bigint | undefined;
   readonly offset: number;
   readonly committedMicros: number;
 }
 
-export function encodeCursor({ stream, offset, committedMicros }: StoredCursor): Uint8Array {
-  const fields = { stream, offset: fromPosition(offset), committedUs: fromPosition(committedMicros) };
+export function encodeCursor({ stream, owner = 0n, offset, committedMicros }: StoredCursor): Uint8Array {
+  const fields = { stream, owner, offset: fromPosition(offset), committedUs: fromPosition(committedMicros) };
   return toBinary(CursorSchema, create(CursorSchema, fields));
 }
 
 export function decodeCursor(value: Uint8Array): StoredCursor {
-  const { stream, offset, committedUs } = fromBinary(CursorSchema, value);
+  const { stream, owner, offset, committedUs } = fromBinary(CursorSchema, value);
   return {
     stream,
+    ...(owner === 0n ? {} : { owner }),
     offset: toPosition(offset, "offset"),
     committedMicros: toPosition(committedUs, "committed_us"),
   };

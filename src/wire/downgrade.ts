@@ -3,7 +3,7 @@
  * test/cluster/upgrade-back.test.ts tests each of them with that release.
  * @module
  */
-import type { CatalogueNeed, ChosenVoters, StoredPolicy, StoredTokens } from "./catalogue.ts";
+import type { CatalogueNeed, ChosenVoters, GatedFeature, StoredPolicy, StoredTokens } from "./catalogue.ts";
 
 const previousRelease = "0.1.0";
 
@@ -21,14 +21,15 @@ export interface NewerContents {
   readonly policy: StoredPolicy | undefined;
   readonly tokens: { readonly all: StoredTokens | undefined };
   readonly chosenVoters: ChosenVoters;
+  readonly features: readonly GatedFeature[];
 }
 
-export function downgradeOf({ policy, tokens, chosenVoters }: NewerContents): Downgrade {
+export function downgradeOf({ policy, tokens, chosenVoters, features }: NewerContents): Downgrade {
   const blockedBy: DowngradeBlocker[] = [];
   if (policy !== undefined) blockedBy.push("policy");
   if (tokens.all !== undefined) blockedBy.push("tokens");
   // The previous release can start with a catalogue that has `lostDisks`, but ignores that field, so it would let the
   // lost disks rejoin.
   if (chosenVoters.lostDisks.length > 0) blockedBy.push("recover");
-  return { version: previousRelease, blockedBy };
+  return { version: previousRelease, blockedBy: [...blockedBy, ...features] };
 }

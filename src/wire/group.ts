@@ -1,5 +1,6 @@
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
-import { GroupSchema } from "./gen/tailrace/storage/v1/storage_pb.ts";
+import { fromCreator, type TokenCreator, toCreator } from "./catalogue.ts";
+import { GroupSchema, type RouteSetter as SetterMessage } from "./gen/tailrace/storage/v1/storage_pb.ts";
 import { fromPosition, toPosition } from "./position.ts";
 
 /**
@@ -15,6 +16,10 @@ export interface StoredGroup {
    * The stream that receives records that are still unacknowledged after `deliveriesMax` deliveries. Empty for none.
    */
   readonly deadLetterStream: string;
+  /** The caller that set `deadLetterStream`. Undefined if it was not recorded. */
+  readonly setter?: RouteSetter | undefined;
+  /** The client whose share the group counts against. */
+  readonly owner?: bigint | undefined;
   readonly deliveriesMax: number;
   /** Records from this offset on were never leased. */
   readonly nextOffset: number;
@@ -26,6 +31,12 @@ export interface StoredGroup {
   readonly written: ClockTime;
   /** The records below `nextOffset` that are not acknowledged, by offset. */
   readonly open: readonly OpenRecord[];
+}
+
+export interface RouteSetter {
+  /** The caller, or the creator of its access token. */
+  readonly holder: TokenCreator;
+  readonly token?: { readonly id: string; readonly expiresMicros: number; readonly isRevoked: boolean };
 }
 
 export interface ClockTime {
@@ -49,11 +60,18 @@ export interface OpenRecord {
 }
 
 export function encodeGroup(group: StoredGroup): Uint8Array {
-  const { open, written, lastLeaseId } = group;
+  const { open, written, lastLeaseId, setter } = group;
   const message = create(GroupSchema, {
     stream: group.stream,
     leaseMs: group.leaseMs,
     deadLetterStream: group.deadLetterStream,
+    setter: setter && {
+      holder: toCreator(setter.holder),
+      tokenId: setter.token?.id ?? "",
+      tokenExpiresUs: fromPosition(setter.token?.expiresMicros ?? 0),
+      tokenRevoked: setter.token?.isRevoked ?? false,
+    },
+    owner: group.owner ?? 0n,
     deliveriesMax: group.deliveriesMax,
     nextOffset: fromPosition(group.nextOffset),
     lastLeaseId: fromPosition(lastLeaseId),
@@ -83,6 +101,8 @@ export function decodeGroup(value: Uint8Array): StoredGroup {
     stream: message.stream,
     leaseMs: message.leaseMs,
     deadLetterStream: message.deadLetterStream,
+    ...(message.setter === undefined ? {} : { setter: fromSetter(message.setter) }),
+    ...(message.owner === 0n ? {} : { owner: message.owner }),
     deliveriesMax: message.deliveriesMax,
     nextOffset: toPosition(message.nextOffset, "next_offset"),
     lastLeaseId,
@@ -100,4 +120,9 @@ export function decodeGroup(value: Uint8Array): StoredGroup {
       };
     }),
   };
+}
+
+function fromSetter({ holder, tokenId: id, tokenExpiresUs, tokenRevoked: isRevoked }: SetterMessage): RouteSetter {
+  const token = { id, expiresMicros: toPosition(tokenExpiresUs, "setter.token_expires_us"), isRevoked };
+  return { holder: fromCreator(holder), ...(id === "" ? {} : { token }) };
 }

@@ -152,6 +152,8 @@ class ViewedNode {
       get policy() {
         return catalogue.policy;
       },
+      features: [],
+      useFeature: async () => {},
       setPolicy: async (policy: StoredPolicy) => {
         if (!leads()) throw new NotLeaderError(0, null);
         catalogue.policy = policy;

@@ -11,6 +11,7 @@ import { type DescMethod, fromJson, type JsonObject, type JsonValue, toJson } fr
 import { createAccessToken, parseAccessToken } from "../../src/access/access-token.ts";
 import {
   clusterOperations,
+  includedIn,
   operations,
   pageOperations,
   restRpcs,
@@ -349,7 +350,8 @@ describe("each RPC needs the operation that docs/access.md names, and no other",
       }
       caller.close();
       const expected = [...rpcRequirements].filter(
-        ([, needs]) => needs.of === "response" || needs.of === "caller" || needs.operation === operation,
+        ([, needs]) =>
+          needs.of === "response" || needs.of === "caller" || includedIn(operation).includes(needs.operation),
       );
       assert.deepEqual(served.sort(), expected.map(([rpc]) => rpc).sort());
     });

@@ -85,6 +85,8 @@ class FakeCluster implements ClusterView {
 
   async createToken(): Promise<void> {}
 
+  async useFeature(): Promise<void> {}
+
   async revokeToken(): Promise<void> {}
 
   async addVoter(node: string): Promise<readonly string[]> {

@@ -27,7 +27,9 @@ Subjects:
 The first three can end with a *, such as 'cert:billing-*'.
 
 Operations on streams (a stream name can end with a *, such as 'orders/*'):
-  append, read, create
+  append, create
+  view                read records, and see the stream
+  read                view, and also use the stream's cursors and groups
   configure           change settings, such as the retention
   delete              delete streams, and trim their oldest records
 

@@ -8,7 +8,7 @@ type Roles = Readonly<Record<string, readonly string[]>>;
 function hintsOf(roles: Roles, ...subjects: readonly string[]) {
   return hintsOfRules(
     roles,
-    subjects.map((subject) => ({ subject, allow: ["read"], streams: ["a"] })),
+    subjects.map((subject) => ({ subject, allow: ["view"], streams: ["a"] })),
   );
 }
 
@@ -42,13 +42,17 @@ const hints = {
   },
   "an anonymous member of a role that deletes": {
     hints: hintsOfRules({ all: ["anonymous"] }, [
-      { subject: "role:all", allow: ["read", "delete", "configure"], streams: ["a"] },
+      { subject: "role:all", allow: ["view", "delete", "configure"], streams: ["a"] },
     ]),
     says: /^Everybody who can reach a node.* may configure and delete streams\. /,
   },
   "any caller as an administrator": {
     hints: hintsOfRules({}, [{ subject: "*", allow: ["observe", "administer"] }]),
     says: /^Everybody with any valid certificate or token may .* "tailrace acl remove '\*' administer"/,
+  },
+  "an anonymous reader": {
+    hints: hintsOfRules({}, [{ subject: "anonymous", allow: ["read"], streams: ["a"] }]),
+    says: /may also move cursors .* allow "view" instead/,
   },
   "spaces around a name": { hints: hintsOf({}, "cert: ana"), says: /^"cert: ana" has spaces/ },
 };

@@ -1,3 +1,4 @@
+import { includedIn, type Operation, operations } from "../../access/operations.ts";
 import { coversSubject, operationsOf, type Policy, rolePrefix } from "../../access/policy.ts";
 import { shellWord } from "../../base/shell-word.ts";
 import { coversStream } from "../../base/stream-pattern.ts";
@@ -5,6 +6,10 @@ import type { Removal } from "./policy-changes.ts";
 
 /** Limit on the rules or blocks that the warnings about one change name. */
 const namedMax = 10;
+
+const anonymousRead =
+  'With "read", everybody who can reach a node may also move cursors and take the records of consumer groups. ' +
+  'To let anonymous only read records, allow "view" instead.';
 
 /** Returns a warning for each part of a policy that is ineffective or dangerous, judging by the policy alone. */
 export function policyHints(policy: Policy): readonly string[] {
@@ -23,6 +28,7 @@ export function policyHints(policy: Policy): readonly string[] {
     ),
     ...[...new Set([...subjects, ...members])].flatMap((subject) => whyUnmatchable(subject) ?? []),
     ...tooPermissive(policy, "anonymous", "Everybody who can reach a node, even without a credential,"),
+    ...(operationsOf("anonymous", policy).includes("read") ? [anonymousRead] : []),
     ...tooPermissive(policy, "*", "Everybody with any valid certificate or token"),
   ];
 }
@@ -32,17 +38,18 @@ export function remainingGrants({ roles, rules }: Policy, { subject, allow, stre
   const callersOf = (name: string) =>
     name.startsWith(rolePrefix) ? [name, ...(roles.get(name.slice(rolePrefix.length)) ?? [])] : [name];
   const callers = callersOf(subject);
-  const isRemoved = (operation: string) => allow?.includes(operation) ?? true;
+  const removed = operations.filter((operation) => allow?.includes(operation) ?? true).flatMap(includedIn);
+  const isRemoved = (operation: Operation) => includedIn(operation).some((part) => removed.includes(part));
   const isNamed = (pattern: string) =>
     streams?.some((named) => coversStream(pattern, named) || coversStream(named, pattern)) ?? true;
   const warnings = rules.flatMap((rule, at) => {
-    const operations = rule.allow.filter(isRemoved);
+    const granted = rule.allow.filter(isRemoved);
     const patterns = rule.streams.filter(isNamed);
-    if (operations.length === 0 || (patterns.length === 0 && (rule.streams.length > 0 || streams))) return [];
+    if (granted.length === 0 || (patterns.length === 0 && (rule.streams.length > 0 || streams))) return [];
     if (!callersOf(rule.subject).some((one) => callers.some((other) => overlap(one, other)))) return [];
     const on = patterns.length === 0 ? "the cluster" : patterns.join(", ");
     const whom = rule.subject === subject ? "" : `, and overlaps with ${subject}`;
-    return [`rules[${at}] still allows ${rule.subject} to ${operations.join(", ")} ${on}${whom}.`];
+    return [`rules[${at}] still allows ${rule.subject} to ${granted.join(", ")} ${on}${whom}.`];
   });
   return limited(warnings);
 }
@@ -74,7 +81,9 @@ function overlap(one: string, other: string): boolean {
 
 function limited(warnings: readonly string[]): readonly string[] {
   const more = warnings.length - namedMax;
-  return more > 0 ? [...warnings.slice(0, namedMax), `The same applies to ${more} more entries of the policy.`] : warnings;
+  return more > 0
+    ? [...warnings.slice(0, namedMax), `The same applies to ${more} more entries of the policy.`]
+    : warnings;
 }
 
 /** Warns if a broad subject has operations that only a few callers should have. */

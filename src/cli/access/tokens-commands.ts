@@ -23,7 +23,7 @@ export function addTokens(program: Command, ended: Ended): void {
       "after",
       `
 Examples:
-  tailrace tokens create --allow read --streams 'orders/*' --expires 15m
+  tailrace tokens create --allow view --streams 'orders/*' --expires 15m
   tailrace tokens ls
   tailrace tokens revoke 4f1d0a83c2b95e67
 ${exitCodeHelp}`,
@@ -82,7 +82,7 @@ function addCreate(tokens: Command, ended: Ended): void {
       "after",
       `
 Examples:
-  tailrace tokens create --allow read --streams 'orders/*' --expires 15m
+  tailrace tokens create --allow view --streams 'orders/*' --expires 15m
   TAILRACE_TOKEN=$(tailrace tokens create --allow observe) tailrace cluster status
 ${exitCodeHelp}`,
     )

@@ -43,7 +43,7 @@ export function statusText(overview: Overview, nowMs: number): string {
   ]);
   const table = columns([["ID", "REGION", "ROLE", "STATE", "LEADS", "HOLDS", "BEHIND"], ...rows]);
   const lines = [head, ...(findingLines.length === 0 ? ["nothing is wrong"] : findingLines), "", table];
-  if (cluster.downgrade) lines.push("", downgradeWords(cluster.downgrade));
+  if (cluster.downgrade) lines.push("", ...downgradeLines(cluster.downgrade));
   return lines.map((line) => `${line}\n`).join("");
 }
 
@@ -51,7 +51,19 @@ const blockerWords = new Map([
   ["policy", "an access policy was set"],
   ["tokens", "an access token was created"],
   ["recover", "disks were declared lost by cluster recover"],
+  ["view", 'the operation "view" was granted'],
+  ["route_setters", "a dead-letter stream was bound to the caller that set it"],
 ]);
+
+/** The release after 0.1.0, and the features that it can read. It has no version number of its own. */
+const secondRelease = { version: "1e7a800", reads: ["policy", "tokens", "recover"] };
+
+/** Has a line for the second release only if a downgrade to it is not possible. */
+function downgradeLines(downgrade: Downgrade): readonly string[] {
+  const blockedBy = downgrade.blockedBy.filter((name) => !secondRelease.reads.includes(name));
+  const second = blockedBy.length === 0 ? [] : [{ ...downgrade, version: secondRelease.version, blockedBy }];
+  return [...second, downgrade].map(downgradeWords);
+}
 
 function downgradeWords({ version, blockedBy }: Downgrade): string {
   const reasons = blockedBy.map((name) => blockerWords.get(name) ?? `the feature "${name}" was used`);

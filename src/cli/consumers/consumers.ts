@@ -63,8 +63,11 @@ const groups: ConsumerKind<Group> = {
   },
   get: async (consumers, stream, group) => (await consumers.getGroup({ stream, group })).group,
   remove: (consumers, stream, group) => consumers.deleteGroup({ stream, group }),
-  row({ stream, name, lag, open, oldestOffset, leaseMs, deadLetterStream, deliveriesMax }) {
-    const deadLetters = deadLetterStream === "" ? "-" : `${deadLetterStream} after ${deliveriesMax}`;
+  row(group) {
+    const { stream, name, lag, open, oldestOffset, leaseMs, deliveriesMax } = group;
+    const target = group.deadLetterStreamHidden ? "(hidden)" : group.deadLetterStream;
+    const when = group.deadLettersStopped ? "stopped: set it again" : `after ${deliveriesMax}`;
+    const deadLetters = target === "" ? "-" : `${target} ${when}`;
     const counts = [lag ?? "unknown", open, oldestOffset].map(String);
     return [stream, name, ...counts, formatDuration(leaseMs), deadLetters];
   },
@@ -79,6 +82,8 @@ const groups: ConsumerKind<Group> = {
     deleted: toPosition(group.deleted, "deleted"),
     leaseMs: group.leaseMs,
     ...(group.deadLetterStream === "" ? {} : { deadLetterStream: group.deadLetterStream }),
+    ...(group.deadLetterStreamHidden ? { deadLetterStreamHidden: true } : {}),
+    ...(group.deadLettersStopped ? { deadLettersStopped: true } : {}),
     deliveriesMax: group.deliveriesMax,
   }),
 };
@@ -155,7 +160,7 @@ export async function setGroup(stream: string, name: string, options: SetGroupOp
     });
   });
   const group = present(response.group, "the response has no group");
-  if (deliveries !== undefined && group.deadLetterStream === "") {
+  if (deliveries !== undefined && group.deadLetterStream === "" && !group.deadLetterStreamHidden) {
     notice(
       "--deliveries has no effect until the group has --dead-letters. Until then, a record is redelivered until it " +
         "is acknowledged",

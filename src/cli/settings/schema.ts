@@ -317,6 +317,9 @@ const entries = {
     clientTailsMax: { help: "maximum open tails of one client" },
     clientRequestsMaxPerS: { help: "maximum requests of one client per second" },
     clientAppendsMaxBytesPerS: { help: "maximum bytes that one client appends per second" },
+    clientShareMaxPercent: {
+      help: "maximum share of the cursors, groups and access tokens that one authenticated client creates",
+    },
     storedMaxBytes: { help: "maximum size of the stored data, across all streams" },
     appendQueueMaxBytes: { help: "maximum size of the appends that wait to be written, across all streams" },
     appendStreamMaxInFlight: { help: "maximum unacknowledged appends of one AppendStream call" },

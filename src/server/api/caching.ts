@@ -33,7 +33,7 @@ export function cacheControl(
   { stream, streamId }: { readonly stream: string; readonly streamId: number | undefined },
 ): string {
   if (!answer.isImmutable || streamId === undefined) return noStore;
-  if (!callers.isOpen && !permissions.allows({ caller: anonymousCaller }, "read", stream)) return noStore;
+  if (!callers.isOpen && !permissions.allows({ caller: anonymousCaller }, "view", stream)) return noStore;
   const maxAgeS = Math.min(callers.isOpen ? openMaxAgeS : policyMaxAgeS, answer.retentionAgeS || openMaxAgeS);
   return `public, max-age=${maxAgeS}, immutable`;
 }

@@ -8,7 +8,7 @@ import type { Exposure } from "../../base/exposure.ts";
 import type { Member } from "../../base/member.ts";
 import type { Notice } from "../../base/notice.ts";
 import type { Client } from "../../stream/types.ts";
-import type { StoredPolicy, StoredToken } from "../../wire/catalogue.ts";
+import type { GatedFeature, StoredPolicy, StoredToken } from "../../wire/catalogue.ts";
 import type { Downgrade } from "../../wire/downgrade.ts";
 import type { ClusterTokens } from "../auth/access-tokens.ts";
 
@@ -177,6 +177,11 @@ export interface ClusterChanges {
   /** Stores an access token. The cluster's first token is rejected until every node supports access tokens. */
   createToken(token: StoredToken, client: Client): Promise<void>;
   revokeToken(id: string, client: Client): Promise<void>;
+  /**
+   * Must precede each use of a gated feature. The first use is rejected until every node supports the feature.
+   * @param action Begins the error message.
+   */
+  useFeature(feature: GatedFeature, action: string, client: Client): Promise<void>;
 }
 
 /** The cluster, as a node sees and changes it. */

@@ -1,7 +1,7 @@
 import { TailraceError } from "../../base/errors.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import type { Streams } from "../../stream/types.ts";
-import type { StoredPolicy, StoredToken } from "../../wire/catalogue.ts";
+import { type GatedFeature, grantsView, type StoredPolicy, type StoredToken } from "../../wire/catalogue.ts";
 import { downgradeOf } from "../../wire/downgrade.ts";
 import type { ClusterTokens } from "../auth/access-tokens.ts";
 import type { ClusterStatus, ClusterView, ServerHealth, ServerStatus } from "./cluster-view.ts";
@@ -14,7 +14,10 @@ export interface StandaloneNode {
   readonly apiUrl: string;
   readonly version: string;
   readonly streams: Streams &
-    Pick<LocalStreams, "count" | "policy" | "setPolicy" | "tokens" | "chosenVoters" | "onChange">;
+    Pick<
+      LocalStreams,
+      "count" | "policy" | "setPolicy" | "tokens" | "chosenVoters" | "onChange" | "features" | "useFeature"
+    >;
   readonly health: () => ServerHealth;
 }
 
@@ -74,8 +77,13 @@ export class StandaloneCluster implements ClusterView {
     return this.#node.streams.policy;
   }
 
-  setPolicy(policy: StoredPolicy): Promise<void> {
-    return this.#node.streams.setPolicy(policy);
+  async setPolicy(policy: StoredPolicy): Promise<void> {
+    if (grantsView(policy)) await this.useFeature("view");
+    await this.#node.streams.setPolicy(policy);
+  }
+
+  useFeature(feature: GatedFeature): Promise<void> {
+    return this.#node.streams.useFeature(feature);
   }
 
   createToken(token: StoredToken): Promise<void> {

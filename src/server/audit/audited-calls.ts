@@ -60,7 +60,9 @@ const operationsByName: ReadonlyMap<string, string> = new Map([
 /** Empty if the RPC needs no permission. */
 function operationOf(path: string): string {
   const requirement = rpcRequirements.get(path);
-  return requirement === undefined || requirement.of === "caller" ? "" : requirement.operation;
+  if (requirement === undefined || requirement.of === "caller") return "";
+  // Queries of the audit find all reading calls under one name.
+  return requirement.operation === "view" ? "read" : requirement.operation;
 }
 
 export class CallAudit {

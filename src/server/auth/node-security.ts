@@ -137,6 +137,8 @@ export class NodeSecurity {
       ...exposedKeyNotices({ clients: clients.tls?.files, peers: peers?.tls?.files }),
       ...keySetNotices(tokens?.keySetStatuses ?? []),
       isLockedOut ? callersUnknown : undefined,
+      // Anonymous callers that may also configure streams have a warning of their own.
+      anonymousMay?.includes("read") && !anonymousMay.includes("configure") ? anonymousRead : undefined,
     ].filter((notice) => notice !== undefined);
   }
 
@@ -145,6 +147,13 @@ export class NodeSecurity {
     return certificatesOf({ clients: clients.tls?.files, peers: peers?.tls?.files }, clock.nowMicros() / 1_000);
   }
 }
+
+const anonymousRead: Notice = {
+  kind: "anonymous_read",
+  severity: "warning",
+  what: 'the access policy grants "read" to anonymous, so anyone may move cursors and take the records of groups',
+  todo: 'Grant "view" instead, which only reads records',
+};
 
 function noticeOf(exposure: Exposure): Notice {
   return { kind: exposure, severity: "warning", ...exposureWords[exposure] };

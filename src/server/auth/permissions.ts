@@ -14,6 +14,9 @@ import { anonymousCaller, type CheckedCredentials, noCredential, policyUnknown }
 
 type Called = Pick<Call, "caller">;
 
+/** How errors name an operation, if not by its own name. */
+const verbs: Partial<Record<Operation, string>> = { append: "append to", view: "read" };
+
 /**
  * What a node knows of its cluster's policy. Until it is `current`, every denial is an error that clients retry.
  * - `none`: there may be a policy that the node can't read yet. Nothing is allowed.
@@ -182,14 +185,15 @@ export class Permissions {
     const { name, creator, limits } = caller.subject;
     const facts = stream === undefined ? {} : { stream };
     if (name === anonymous.name) return noCredential(this.checkedCredentials, facts);
-    const verb = asked ?? (operation === "append" ? "append to" : operation);
+    const verb = asked ?? verbs[operation] ?? operation;
     const what = stream === undefined ? `Cannot ${verb} the cluster` : `Cannot ${verb} stream "${stream}"`;
     if (!isWithin(limits, operation, stream)) {
       const why = `the access token "${name}" was not created for this operation`;
       return new TailraceError("denied", { what, why, todo: "Ask the token's creator for another one" }, facts);
     }
     const orCreator = creator === undefined ? "" : ` or to its creator "${creator.name}"`;
-    const why = `no rule of the access policy grants "${operation}" to "${name}"${orCreator}`;
+    const granted = operation === "view" ? '"view" or "read"' : `"${operation}"`;
+    const why = `no rule of the access policy grants ${granted} to "${name}"${orCreator}`;
     return new TailraceError("denied", { what, why, todo: "Ask an administrator of the cluster to allow it" }, facts);
   }
 }

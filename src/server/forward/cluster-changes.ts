@@ -50,6 +50,7 @@ export function clusterAt(peers: Peers, node: string): ClusterChanges {
     },
     createToken: (token, client) => changeTokens(client, { kind: "tokenCreated", token }),
     revokeToken: (id, client) => changeTokens(client, { kind: "tokenRevoked", id }),
+    useFeature: (feature, _action, client) => changeTokens(client, { kind: "featureUsed", feature }),
     recoverStreams: async (lostNodes, acceptLoss, client) => {
       const request = { lostNodeIds: [...lostNodes], acceptLoss };
       const { streams } = await call(client, recoverStreams, request, recoveryMaxMs);

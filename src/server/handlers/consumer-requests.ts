@@ -3,6 +3,7 @@
  * that the client called adds the fields that depend on the consumed streams, such as the lag.
  * @module
  */
+import { createHash } from "node:crypto";
 import { create, type DescMessage, type MessageInitShape, type MessageShape, toBinary } from "@bufbuild/protobuf";
 import { TailraceError } from "../../base/errors.ts";
 import { checkStreamName } from "../../base/stream-name.ts";
@@ -14,6 +15,7 @@ import { StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition } from "../../wire/position.ts";
 import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
+import type { Caller } from "../auth/caller.ts";
 import { describeAtLeader } from "../forward/describe.ts";
 import { itself, type UnaryMethod } from "../forward/peers.ts";
 import { atLeader, type ForwardedRequest, forwarded, type ServedStream } from "../forward/served-stream.ts";
@@ -37,6 +39,25 @@ export function withNamedStream<T>(
 ): Promise<T> {
   return withStream(api, { name: request.stream, streamId: requestedStreamId(request) }, call, work);
 }
+
+/**
+ * The client whose share a new cursor or group counts against. Anonymous callers have one share together, because
+ * addresses are easy to come by. Undefined if callers can't authenticate.
+ */
+export function ownerOf({ permissions }: ApiContext, { caller, subject }: Call): bigint | undefined {
+  const { certificates, tokens } = permissions.checkedCredentials;
+  if (caller === undefined || (subject === undefined && !certificates && !tokens)) return undefined;
+  const known =
+    owners.get(caller) ??
+    createHash("sha256")
+      .update(subject ?? caller.subject.name)
+      .digest()
+      .readBigUInt64LE();
+  owners.set(caller, known);
+  return known;
+}
+
+const owners = new WeakMap<Caller, bigint>();
 
 /** How the leader of `_consumers` serves a request. */
 export interface ConsumerRequest<T> {

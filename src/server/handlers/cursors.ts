@@ -33,6 +33,7 @@ import {
   checkEnd,
   consumerRequest,
   listConsumers,
+  ownerOf,
   withNamedStream,
 } from "./consumer-requests.ts";
 import { changeStream } from "./streams.ts";
@@ -61,7 +62,12 @@ export async function setCursor(api: ApiContext, request: SetCursorRequest, call
     consumerRequest(method.setCursor, request, moved.streamId, async (log) => {
       return { cursor: messageOf(await api.cursors.commit(log, moved, true)) };
     });
-  return await changeStream(api, request.stream, call, () => move(api, request, call, setting));
+  return await changeStream(api, request.stream, call, async () => {
+    const response = await move(api, request, call, setting);
+    // If the cursor was already at this offset, the time is that of a consumer's commit.
+    if (response.cursor && !api.permissions.allows(call, "read", request.stream)) delete response.cursor.committed;
+    return response;
+  });
 }
 
 export async function getCursor(api: ApiContext, request: GetCursorRequest, call: Call): Promise<GetCursorResponse> {
@@ -126,7 +132,7 @@ async function move<T>(
     // Check before forwarding: the leader of `_consumers`, which stores the cursors, may have no copy of this stream.
     if (call.routing !== "forwarded") await call.race(checkEnd(api, stream, offset, "the cursor"));
     const moved = { stream: stream.name, streamId: stream.id, name: request.cursor, offset };
-    return await atConsumersLeader(api, call, moving(moved));
+    return await atConsumersLeader(api, call, moving({ ...moved, owner: ownerOf(api, call) }));
   });
 }
 

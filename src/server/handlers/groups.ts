@@ -3,7 +3,7 @@
  * @module
  */
 import { create } from "@bufbuild/protobuf";
-import { invalidField } from "../../base/errors.ts";
+import { invalidField, TailraceError } from "../../base/errors.ts";
 import { checkStreamName, isSystemName } from "../../base/stream-name.ts";
 import { checkConsumerName } from "../../stream/consumer-log.ts";
 import type { Group, GroupName, LeasedRecords } from "../../stream/groups.ts";
@@ -29,9 +29,10 @@ import {
   type SetGroupRequest,
   type SetGroupResponse,
 } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
+import type { RouteSetter, StoredGroup } from "../../wire/group.ts";
 import { fromPosition, optionalPosition, toPosition } from "../../wire/position.ts";
 import type { Call } from "../api/call.ts";
-import { type ApiContext, openStreams } from "../api/context.ts";
+import { type ApiContext, openCluster, openStreams } from "../api/context.ts";
 import { itself } from "../forward/peers.ts";
 import {
   addLag,
@@ -42,8 +43,10 @@ import {
   checkEnd,
   consumerRequest,
   listConsumers,
+  ownerOf,
   withNamedStream,
 } from "./consumer-requests.ts";
+import { isMissing, isRouteStopped, setterOf } from "./dead-letter-routes.ts";
 import { changeStream } from "./streams.ts";
 
 const { method } = ConsumerService;
@@ -120,38 +123,93 @@ export async function setGroup(api: ApiContext, request: SetGroupRequest, call: 
   }
   const leaseMs = request.leaseMs === undefined ? undefined : leaseMsOf(request.leaseMs);
   const nextOffset = optionalPosition(request.offset, "offset");
-  if (deadLetterStream !== undefined && deadLetterStream !== "" && call.routing !== "forwarded") {
-    await checkDeadLetterStream(api, deadLetterStream, request.stream, call);
-  }
+  const setter = deadLetterStream ? await checkRoute(api, request, deadLetterStream, call) : undefined;
+  const check = (group: StoredGroup) => {
+    call.authorize();
+    if (setter?.token !== undefined && isMissing(api, setter.token)) throw tokenRevoked();
+    // Short leases or an earlier position would send any record along the route.
+    const why = group.deadLetterStream === "" ? undefined : api.permissions.whyNot(call, "read", group.stream, routing);
+    if (why !== undefined) throw why;
+  };
   return await changeStream(api, request.stream, call, () =>
     withNamedStream(api, request, call, async (stream) => {
-      const name = { streamId: stream.id, stream: stream.name, name: request.group };
+      const name = { streamId: stream.id, stream: stream.name, name: request.group, owner: ownerOf(api, call) };
       if (nextOffset !== undefined && call.routing !== "forwarded") {
         await call.race(checkEnd(api, stream, nextOffset, "the group"));
       }
       // Uses the node's own identity: the lookup may go to another node, and the caller may lack read permission.
       const findLogStart = () => openStreams(api).get(stream.name, stream.id, itself).resolve({ at: "earliest" });
       const setting = consumerRequest(method.setGroup, request, stream.id, async (log) => {
-        const change = { leaseMs, deadLetterStream, deliveriesMax, nextOffset };
-        return { group: messageOf(await api.groups.set(log, name, change, findLogStart)) };
+        const change = { leaseMs, deadLetterStream, deliveriesMax, nextOffset, setter, check };
+        return { group: messageOf(api, await api.groups.set(log, name, change, findLogStart)) };
       });
       const response = await atConsumersLeader(api, call, setting);
       api.receivers.of(stream.id, request.group).waker.wake();
-      return response;
+      if (api.permissions.allows(call, "read", stream.name)) {
+        hideRoutes(api, response.group ? [response.group] : [], call);
+        return response;
+      }
+      const given = { leaseMs: leaseMs ?? 0, deliveriesMax: deliveriesMax ?? 0, nextOffset: request.offset ?? 0n };
+      return create(method.setGroup.output, {
+        group: { stream: stream.name, streamId: fromPosition(stream.id), name: request.group, ...given },
+      });
     }),
   );
 }
 
+const routing = "route dead letters from";
+
 /**
- * Checks that the caller may append to the dead-letter stream, because the node later appends under its own identity.
+ * Checks that the caller could copy the records itself, because the node later does so under its own identity. Resolves
+ * with the setter to store.
  */
-async function checkDeadLetterStream(api: ApiContext, name: string, stream: string, call: Call): Promise<void> {
+async function checkRoute(
+  api: ApiContext,
+  { stream, group }: SetGroupRequest,
+  name: string,
+  call: Call,
+): Promise<RouteSetter | undefined> {
   const field = "dead_letter_stream";
   checkStreamName(name, field);
   if (isSystemName(name)) throw systemStream(name, field, "appended to");
   if (name === stream) throw invalidField(field, "it is the stream that the group consumes", "Use another stream");
+  api.permissions.require(call, "read", stream, routing);
   api.permissions.require(call, "append", name);
-  await call.race(openStreams(api).find(name, undefined, call));
+  if (call.routing !== "forwarded") await call.race(openStreams(api).find(name, undefined, call));
+  const setter = setterOf(api, call);
+  if (setter === undefined) return undefined;
+  const cluster = openCluster(api);
+  // Another node may have accepted a token that this one doesn't know yet.
+  if (setter.token !== undefined) await call.race(cluster.tokens.caughtUp());
+  try {
+    await call.race(cluster.useFeature("route_setters", "Cannot set a dead-letter stream", itself));
+    return setter;
+  } catch (error) {
+    if (!(error instanceof TailraceError && error.reason === "cluster_refused")) throw error;
+    // Programs that set up their group at each start must keep working during an upgrade.
+    const known = await getGroup(api, create(method.getGroup.input, { stream, group }), call);
+    if (known.group?.deadLetterStream !== name) throw error;
+    return undefined;
+  }
+}
+
+function tokenRevoked(): TailraceError {
+  const todo = "Ask the token's creator for a new one";
+  return new TailraceError("unauthenticated", {
+    what: "Cannot set a dead-letter stream",
+    why: "the access token was revoked",
+    todo,
+  });
+}
+
+/** Removes the names of dead-letter streams that the caller could not find out about directly. */
+function hideRoutes({ permissions }: ApiContext, groups: readonly GroupMessage[], call: Call): void {
+  for (const group of groups) {
+    const name = group.deadLetterStream;
+    if (name === "" || permissions.allows(call, "view", name) || permissions.allows(call, "append", name)) continue;
+    group.deadLetterStream = "";
+    group.deadLetterStreamHidden = true;
+  }
 }
 
 export async function getGroup(api: ApiContext, request: GetGroupRequest, call: Call): Promise<GetGroupResponse> {
@@ -161,10 +219,12 @@ export async function getGroup(api: ApiContext, request: GetGroupRequest, call: 
   return await withNamedStream(api, request, call, async ({ id: streamId }) => {
     const getting = consumerRequest(method.getGroup, request, streamId, async (log) => {
       const group = await api.groups.get(log, { streamId, name: request.group });
-      return { group: group && messageOf(group) };
+      return { group: group && messageOf(api, group) };
     });
     const response = await atConsumersLeaderIfExists(api, call, getting);
-    if (response?.group !== undefined) await addLag(api, [response.group], call, (group) => group);
+    const groups = response?.group === undefined ? [] : [response.group];
+    await addLag(api, groups, call, (group) => group);
+    hideRoutes(api, groups, call);
     return response ?? create(method.getGroup.output);
   });
 }
@@ -173,13 +233,14 @@ export async function listGroups(api: ApiContext, request: ListGroupsRequest, ca
   const response = await listConsumers(api, request, call, (page) =>
     consumerRequest(method.listGroups, request, page.streamId, async (log) => {
       const { items, next = "" } = await api.groups.list(log, page);
-      return { groups: items.map(messageOf), nextPageToken: next };
+      return { groups: items.map((group) => messageOf(api, group)), nextPageToken: next };
     }),
   );
   const { groups = [], nextPageToken = "" } = response ?? {};
   await addLag(api, groups, call, (group) => group);
   call.authorize();
   const shown = groups.filter(({ stream }) => api.permissions.allows(call, "read", stream));
+  hideRoutes(api, shown, call);
   return create(method.listGroups.output, { groups: shown, nextPageToken });
 }
 
@@ -200,13 +261,14 @@ export async function deleteGroup(
   });
 }
 
-function messageOf(group: Group): GroupMessage {
+function messageOf(api: ApiContext, group: Group): GroupMessage {
   const { stream, name, leaseMs, deadLetterStream, deliveriesMax, open } = group;
   return create(GroupSchema, {
     stream,
     name,
     leaseMs,
     deadLetterStream,
+    deadLettersStopped: isRouteStopped(api, group),
     deliveriesMax,
     streamId: fromPosition(group.streamId),
     nextOffset: fromPosition(group.nextOffset),

@@ -44,8 +44,8 @@ export async function read(
 ): Promise<ReadOutput> {
   try {
     const query = request();
-    if (query.waitMs > 0) await api.openCalls.follow(call, "read", query.stream);
-    else api.permissions.require(call, "read", query.stream);
+    if (query.waitMs > 0) await api.openCalls.follow(call, "view", query.stream);
+    else api.permissions.require(call, "view", query.stream);
     let stream = await call.race(openStreams(api).find(query.stream, query.streamId, call));
     call.stream = query.stream;
     const endMs = api.clock.monotonicMs() + query.waitMs;

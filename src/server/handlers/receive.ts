@@ -41,7 +41,8 @@ import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import { itself, pathOf } from "../forward/peers.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
-import { atConsumersLeader, type ConsumerRequest, withNamedStream } from "./consumer-requests.ts";
+import { atConsumersLeader, type ConsumerRequest, ownerOf, withNamedStream } from "./consumer-requests.ts";
+import { isRouteStopped, moveError } from "./dead-letter-routes.ts";
 import { acknowledgeDead, leaseMsOf, releaseUnread } from "./groups.ts";
 import { nodeLags, reserveMemory } from "./read.ts";
 import type { GroupReceivers } from "./receivers.ts";
@@ -344,7 +345,8 @@ class Receiver {
     // progress. A failed move is reported only to a worker that received no records.
     if (received.length === 0 || receivers.moving.size > movingMax) {
       const failed = (await call.race(moves)).find(({ status }) => status === "rejected");
-      if (failed?.status === "rejected" && received.length === 0) throw failed.reason;
+      if (failed?.status === "rejected" && received.length === 0)
+        throw moveError(api, call, granted.deadLetterStream, failed.reason);
     }
     if (received.length > 0) api.answerMemory.correct(call.exchange, sumBytes);
     api.metrics.read(call, received.length, sumBytes);
@@ -435,7 +437,9 @@ function leasing(api: ApiContext, request: LeaseRecordsRequest, call: Call): Con
       };
       const { maxRecords, maxBytes, leaseMs } = request;
       const asked = { maxRecords, maxBytes, leaseMs: leaseMs === 0 ? undefined : leaseMs };
-      const granted = await api.groups.lease(log, name, facts, asked);
+      const granted = await api.groups.lease(log, { ...name, owner: ownerOf(api, call) }, facts, asked, (group) =>
+        isRouteStopped(api, group),
+      );
       const { group, records, dead, dueMs } = granted;
       return releaseOnCancel(
         create(LeaseRecordsResponseSchema, {

@@ -75,7 +75,7 @@ export async function changeStream<T>(
   call: Call,
   change: (mayRead: () => boolean) => Promise<T>,
 ): Promise<T> {
-  const mayRead = () => permissions.allows(call, "read", name);
+  const mayRead = () => permissions.allows(call, "view", name);
   try {
     return await change(mayRead);
   } catch (error) {
@@ -125,7 +125,7 @@ export async function updateStream(
 
 export async function getStream(api: ApiContext, request: GetStreamRequest, call: Call): Promise<GetStreamResponse> {
   checkStreamName(request.name, "name");
-  api.permissions.require(call, "read", request.name);
+  api.permissions.require(call, "view", request.name);
   const stream = await withStream(api, { name: request.name }, call, (found) => call.race(describe(found)));
   return create(GetStreamResponseSchema, { stream });
 }
@@ -144,7 +144,7 @@ export async function listStreams(
   const page = await readablePage(api, { prefix, after: request.pageToken, limit }, client, call);
   const described = await describeAll(page.streams, call);
   call.authorize();
-  const streams = described.filter(({ name }) => api.permissions.allows(call, "read", name));
+  const streams = described.filter(({ name }) => api.permissions.allows(call, "view", name));
   return create(ListStreamsResponseSchema, { streams, nextPageToken: page.next ?? "" });
 }
 
@@ -188,7 +188,7 @@ async function readablePage(
     const begin = last === "" ? {} : { after: last };
     const some = openStreams(api).list({ prefix, ...begin, limit: checkedAtOnce }, client);
     for (const stream of some.streams) {
-      if (!api.permissions.allows(call, "read", stream.name)) continue;
+      if (!api.permissions.allows(call, "view", stream.name)) continue;
       const previous = streams.at(-1);
       if (streams.length === limit && previous !== undefined) return { streams, next: previous.name };
       streams.push(stream);

@@ -368,7 +368,7 @@ class MissingStream {
 async function begin(context: TailContext, number: number, request: TailedStream): Promise<Followed> {
   const { api, call } = context;
   try {
-    await api.openCalls.follow(call, "read", request.stream);
+    await api.openCalls.follow(call, "view", request.stream);
   } catch (error) {
     throw api.mapError(error, { ...call.context, field: `streams[${number}].stream` });
   }

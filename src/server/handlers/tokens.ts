@@ -29,6 +29,7 @@ import { type ApiContext, openCluster } from "../api/context.ts";
 import { subjectOfToken } from "../auth/access-tokens.ts";
 import { type Caller, grantsEndMicros } from "../auth/caller.ts";
 import { noCredential } from "../auth/callers.ts";
+import { endRoutesOf } from "./dead-letter-routes.ts";
 
 const expiresInDefaultS = 3_600;
 /** Limit on the missing permissions that an error lists. */
@@ -48,6 +49,9 @@ export async function createToken(
   const rights = rightsIn(request);
   const caller = creatorOf(call);
   checkOwnRights(api, call, rights);
+  if (rights.operations.includes("view")) {
+    await call.race(openCluster(api).useFeature("view", `${creating} with the operation "view"`, call));
+  }
   const { id, text, secretHash } = createAccessToken();
   const createdMicros = api.clock.nowMicros();
   const endMicros = grantsEndMicros(caller, api.clock);
@@ -82,7 +86,11 @@ export async function revokeToken(
   // Report other subjects' tokens as missing, so that the caller can't learn whether they exist.
   if (!tokens.some((token) => token.id === id)) throw noSuchToken(id);
   call.target = `token:${id}`;
-  await call.race(openCluster(api).revokeToken(id, call));
+  await call.race(
+    openCluster(api)
+      .revokeToken(id, call)
+      .then(() => endRoutesOf(api, id)),
+  );
   return create(RevokeTokenResponseSchema);
 }
 

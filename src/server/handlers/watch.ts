@@ -145,17 +145,17 @@ class WatchedStreams {
   #found(name: string, id: number): StreamChange[] {
     const { permissions } = this.#api;
     if (this.#sent.has(id)) {
-      permissions.require(this.#call, "read", name);
+      permissions.require(this.#call, "view", name);
       return [];
     }
-    if (!permissions.allows(this.#call, "read", name)) return [];
+    if (!permissions.allows(this.#call, "view", name)) return [];
     this.#sent.add(id);
     return [create(StreamChangeSchema, { name, id: fromPosition(id) })];
   }
 
   #deleted(name: string, id: number): StreamChange[] {
     if (!this.#sent.delete(id)) return [];
-    this.#api.permissions.require(this.#call, "read", name);
+    this.#api.permissions.require(this.#call, "view", name);
     return [create(StreamChangeSchema, { name, id: fromPosition(id), deleted: true })];
   }
 }

@@ -9,6 +9,7 @@
 import type { Logger } from "pino";
 import type { Registry } from "prom-client";
 import { TailraceError } from "../../base/errors.ts";
+import { withoutTokenSecrets } from "../../base/token-secrets.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
 import { isLeadershipError } from "../../replica/replica-errors.ts";
 import { consumersName } from "../../stream/consumer-settings.ts";
@@ -44,13 +45,14 @@ export interface ConsumerSources {
 export function registerConsumerMetrics(registry: Registry, sources: ConsumerSources): void {
   const { gauges } = scrapedMetrics(registry);
   const lags = new ConsumerLags(sources);
+  // Earlier releases accepted a pasted token as a name.
   const cursorHelp = "Records between a cursor and the end of its stream, for the cursors with the largest lag";
   gauges("tailrace_cursor_lag_records", cursorHelp, ["stream", "cursor"], async () =>
-    (await lags.scrape()).cursors.map(({ stream, name, lag }) => [{ stream, cursor: name }, lag]),
+    (await lags.scrape()).cursors.map(({ stream, name, lag }) => [{ stream, cursor: withoutTokenSecrets(name) }, lag]),
   );
   const groupHelp = "Records that a consumer group has not acknowledged, for the groups with the largest lag";
   gauges("tailrace_consumer_group_lag_records", groupHelp, ["stream", "group"], async () =>
-    (await lags.scrape()).groups.map(({ stream, name, lag }) => [{ stream, group: name }, lag]),
+    (await lags.scrape()).groups.map(({ stream, name, lag }) => [{ stream, group: withoutTokenSecrets(name) }, lag]),
   );
 }
 

@@ -1,7 +1,8 @@
 /**
  * The RPCs that other nodes use to ask a leader for changes that the public API doesn't offer:
  * - creating system streams, and appending to `_audit`;
- * - storing and revoking access tokens. The node that the client called generates the secret, and sends only its hash.
+ * - storing and revoking access tokens. The node that the client called generates the secret, and sends only its hash;
+ * - recording the first use of a gated feature.
  * @module
  */
 import { Code, ConnectError, type ServiceImpl } from "@connectrpc/connect";
@@ -17,7 +18,7 @@ import { type ErrorMapper, rejectionOf } from "../api/errors.ts";
 import { asLeader, inCluster } from "./peer-call.ts";
 
 export type SystemStreams = Pick<LocalStreams, "audit" | "cursors" | "get">;
-export type TokenChanges = Pick<ClusterChanges, "createToken" | "revokeToken">;
+export type TokenChanges = Pick<ClusterChanges, "createToken" | "revokeToken" | "useFeature">;
 
 /** @param own Returns undefined unless this node belongs to the given cluster. */
 export function systemStreamsService(
@@ -56,7 +57,10 @@ export function tokenChangesService(
         const change = decodeMetaChange(payload);
         if (change?.kind === "tokenCreated") await cluster.createToken(change.token, forwarded);
         else if (change?.kind === "tokenRevoked") await cluster.revokeToken(change.id, forwarded);
-        else throw new ConnectError("The change neither creates nor revokes an access token", Code.InvalidArgument);
+        else if (change?.kind === "featureUsed") {
+          await cluster.useFeature(change.feature, `Cannot use the feature "${change.feature}"`, forwarded);
+        } else
+          throw new ConnectError("The change is about neither an access token nor a feature", Code.InvalidArgument);
         return {};
       } catch (error) {
         throw mapError(error, { callId: "", rpc: "PeerService/ChangeTokens" });

@@ -43,6 +43,7 @@ import {
   watchServers,
 } from "../handlers/cluster.ts";
 import { commitCursor, deleteCursor, getCursor, listCursors, setCursor } from "../handlers/cursors.ts";
+import { endRoutes } from "../handlers/dead-letter-routes.ts";
 import { getActivity, getDiagnostics, getLogLevel, getRecentLog, profile, setLogLevel } from "../handlers/debug.ts";
 import { fence } from "../handlers/fence.ts";
 import {
@@ -109,7 +110,7 @@ export function addServices(router: ConnectRouter, api: ApiContext, encoding: En
     listGroups: unary(api, listGroups),
     deleteGroup: unary(api, deleteGroup),
   });
-  router.service(LeaseService, { leaseRecords: unary(api, leaseRecords) });
+  router.service(LeaseService, { leaseRecords: unary(api, leaseRecords), endRoutes: unary(api, endRoutes) });
   router.service(ClusterService, {
     getServers: unary(api, getServers),
     watchServers: (request, context) => watchServers(api, request, callOf(context)),

@@ -16,7 +16,39 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file tailrace/peer/v1/peer.proto.
  */
 export const file_tailrace_peer_v1_peer: GenFile = /*@__PURE__*/
-  fileDesc("Cht0YWlscmFjZS9wZWVyL3YxL3BlZXIucHJvdG8SEHRhaWxyYWNlLnBlZXIudjEiOQoTQ2hhbmdlVG9rZW5zUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg4KBmNoYW5nZRgCIAEoDCIWChRDaGFuZ2VUb2tlbnNSZXNwb25zZSIoChRMYXRlc3RDYWxsZXJzUmVxdWVzdBIQCghzdWJqZWN0cxgBIAMoCSIoChVMYXRlc3RDYWxsZXJzUmVzcG9uc2USDwoHY2FsbGVycxgBIAMoCSI5ChFMaXN0Q29waWVzUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEhAKCG5vZGVfaWRzGAIgAygJIkoKEkxpc3RDb3BpZXNSZXNwb25zZRIMCgRkaXNrGAEgASgJEiYKBmNvcGllcxgCIAMoCzIWLnRhaWxyYWNlLnBlZXIudjEuQ29weSJ7CgRDb3B5Eg0KBWdyb3VwGAEgASgEEg8KB3JlcGxpY2EYAiABKAkSDgoGdm90ZXJzGAMgAygJEgwKBHRlcm0YBCABKAQSEQoJZW5kX2luZGV4GAUgASgEEhIKCmVuZF9vZmZzZXQYBiABKAQSDgoGaXNfbGVkGAcgASgIIn4KDlNlc3Npb25SZXF1ZXN0EiYKBWhlbGxvGAEgASgLMhcudGFpbHJhY2UucGVlci52MS5IZWxsbxIzCghtZXNzYWdlcxgCIAMoCzIhLnRhaWxyYWNlLnBlZXIudjEuRm9sbG93ZXJNZXNzYWdlEg8KB3JlY2VpcHQYAyABKAQifQoPU2Vzc2lvblJlc3BvbnNlEjEKCG1lc3NhZ2VzGAEgAygLMh8udGFpbHJhY2UucGVlci52MS5MZWFkZXJNZXNzYWdlEiYKBXBpZWNlGAIgASgLMhcudGFpbHJhY2UucGVlci52MS5QaWVjZRIPCgdyZWNlaXB0GAMgASgEIkMKBVBpZWNlEg0KBWdyb3VwGAEgASgEEg4KBm9mZnNldBgCIAEoDRIMCgRzaXplGAMgASgNEg0KBWJ5dGVzGAQgASgMIngKBUhlbGxvEhIKCmNsdXN0ZXJfaWQYASABKAkSDwoHbm9kZV9pZBgCIAEoCRIPCgdkaXNrX2lkGAMgASgJEhMKC2luY2FybmF0aW9uGAQgASgEEg4KBm51bWJlchgFIAEoBBIUCgx0YWtlc19waWVjZXMYBiABKAgiJgoGQmVmb3JlEgwKBHRlcm0YASABKAQSDgoGZGlnZXN0GAIgASgMItkBCg9Gb2xsb3dlck1lc3NhZ2USDQoFZ3JvdXAYASABKAQSDAoEdGVybRgCIAEoBBIoCgVmZXRjaBgDIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuRmV0Y2hIABIkCgNhY2sYBCABKAsyFS50YWlscmFjZS5wZWVyLnYxLkFja0gAEiwKB3VuZmV0Y2gYBSABKAsyGS50YWlscmFjZS5wZWVyLnYxLlVuZmV0Y2hIABITCgliYWRfYmF0Y2gYBiABKARIABIOCgRlY2hvGAcgASgESABCBgoEa2luZCKmAQoFRmV0Y2gSCgoCaWQYASABKAQSDwoHcmVwbGljYRgCIAEoCRIMCgRuZXh0GAMgASgEEigKBmJlZm9yZRgEIAEoCzIYLnRhaWxyYWNlLnBlZXIudjEuQmVmb3JlEg8KB2R1cmFibGUYBSABKAQSDgoGY3JlZGl0GAYgASgEEhYKDmNvbW1pdHRlZF9vbmx5GAcgASgIEg8KB2xlYXZpbmcYCCABKAgiJgoDQWNrEg8KB2R1cmFibGUYASABKAQSDgoGY3JlZGl0GAIgASgEIgkKB1VuZmV0Y2giyQMKDUxlYWRlck1lc3NhZ2USDQoFZ3JvdXAYASABKAQSDAoEdGVybRgCIAEoBBIKCgJpZBgDIAEoBBITCglmb2xsb3dpbmcYBCABKARIABIsCgdiYXRjaGVzGAUgASgLMhkudGFpbHJhY2UucGVlci52MS5CYXRjaGVzSAASEAoGY29tbWl0GAYgASgESAASLgoIZGl2ZXJnZWQYByABKAsyGi50YWlscmFjZS5wZWVyLnYxLkRpdmVyZ2VkSAASLAoHcmVzdGFydBgIIAEoCzIZLnRhaWxyYWNlLnBlZXIudjEuUmVzdGFydEgAEhQKCm5vdF9sZWFkZXIYCSABKAlIABIrCgdub3RfeWV0GAogASgLMhgudGFpbHJhY2UucGVlci52MS5Ob3RZZXRIABImCgRnb25lGAsgASgLMhYudGFpbHJhY2UucGVlci52MS5Hb25lSAASEgoIZGlzYWdyZWUYDCABKARIABImCgRiZWF0GA0gASgLMhYudGFpbHJhY2UucGVlci52MS5CZWF0SAASEwoGbGFnX21zGA4gASgNSAGIAQESDQoFbGVhZHMYDyABKAhCBgoEa2luZEIJCgdfbGFnX21zIlgKB0JhdGNoZXMSDgoGY29tbWl0GAEgASgEEg8KB2JhdGNoZXMYAiADKAwSLAoGdHJhY2VzGAMgAygLMhwudGFpbHJhY2UucGVlci52MS5CYXRjaFRyYWNlIjAKCkJhdGNoVHJhY2USDQoFaW5kZXgYASABKAQSEwoLdHJhY2VwYXJlbnQYAiABKAkiKAoIRGl2ZXJnZWQSDwoHYXRfdGVybRgBIAEoBBILCgNlbmQYAiABKAQiQQoHUmVzdGFydBIMCgRiYXNlGAEgASgEEigKBmJlZm9yZRgCIAEoCzIYLnRhaWxyYWNlLnBlZXIudjEuQmVmb3JlIggKBk5vdFlldCIGCgRHb25lIiEKBEJlYXQSCQoBbhgBIAEoBBIOCgZlY2hvZWQYAiABKAQiWQoLQ2FsbFJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRIPCgdub2RlX2lkGAIgASgJEiUKBWNhbGxzGAMgAygLMhYudGFpbHJhY2UucGVlci52MS5DYWxsIg4KDENhbGxSZXNwb25zZSKcAgoEQ2FsbBINCgVncm91cBgBIAEoBBIMCgR0ZXJtGAIgASgEEgwKBGZyb20YAyABKAkSCgoCdG8YBCABKAkSJgoEdm90ZRgFIAEoCzIWLnRhaWxyYWNlLnBlZXIudjEuVm90ZUgAEigKBXZvdGVkGAYgASgLMhcudGFpbHJhY2UucGVlci52MS5Wb3RlZEgAEiYKBGxlYWQYByABKAsyFi50YWlscmFjZS5wZWVyLnYxLkxlYWRIABIrCgdzdGVwX3VwGAggASgLMhgudGFpbHJhY2UucGVlci52MS5TdGVwVXBIABIuCghvdXRkYXRlZBgJIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuT3V0ZGF0ZWRIAEIGCgRraW5kIjgKBFZvdGUSCwoDcHJlGAEgASgIEhEKCWxhc3RfdGVybRgCIAEoBBIQCghsYXN0X2VuZBgDIAEoBCJECgVWb3RlZBILCgNwcmUYASABKAgSDQoFYXNrZWQYAiABKAQSDwoHZ3JhbnRlZBgDIAEoCBIOCgZsZWFkZXIYBCABKAkiBgoETGVhZCIICgZTdGVwVXAiCgoIT3V0ZGF0ZWQiUgoMUmFuZ2VSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDQoFZ3JvdXAYAiABKAQSDAoEZnJvbRgDIAEoBBIRCgltYXhfYnl0ZXMYBCABKAQiNAoNUmFuZ2VSZXNwb25zZRIPCgdiYXRjaGVzGAEgASgMEhIKCmJhc2VfaW5kZXgYAiABKAQipQIKCEdyZWV0aW5nEhAKCHByb3RvY29sGAEgASgNEg8KB25vZGVfaWQYAiABKAkSDwoHZGlza19pZBgDIAEoCRIQCghpbnN0YW5jZRgEIAEoCRIPCgd2ZXJzaW9uGAUgASgJEhIKCmNsdXN0ZXJfaWQYBiABKAkSFAoMcGVlcl9hZGRyZXNzGAcgASgJEhMKC2FwaV9hZGRyZXNzGAggASgJEg4KBnJlZ2lvbhgJIAEoCRIMCgRyb2xlGAogASgJEhQKDGNsb2NrX21pY3JvcxgLIAEoBBIYChBib290c3RyYXBfZXhwZWN0GAwgASgNEjUKDWFjcXVhaW50YW5jZXMYDSADKAsyHi50YWlscmFjZS5wZWVyLnYxLkFjcXVhaW50YW5jZSI1CgxBY3F1YWludGFuY2USDwoHbm9kZV9pZBgBIAEoCRIUCgxwZWVyX2FkZHJlc3MYAiABKAkifQoMR3JlZXRSZXF1ZXN0EiwKCGdyZWV0aW5nGAEgASgLMhoudGFpbHJhY2UucGVlci52MS5HcmVldGluZxITCgtpc19jYWxsYmFjaxgCIAEoCBIqCgVjbGFpbRgDIAEoCzIbLnRhaWxyYWNlLnBlZXIudjEuRGlza0NsYWltIi4KCURpc2tDbGFpbRIPCgdkaXNrX2lkGAEgASgJEhAKCGluc3RhbmNlGAIgASgJIoYBCg1HcmVldFJlc3BvbnNlEiwKCGdyZWV0aW5nGAEgASgLMhoudGFpbHJhY2UucGVlci52MS5HcmVldGluZxITCgt1bnJlYWNoYWJsZRgCIAEoCRIPCgdyZWZ1c2VkGAMgASgJEhAKCG9yaWdpbmFsGAQgASgJEg8KB2lzX2xvc3QYBSABKAgiNwoPQ2x1c3RlclByb3Bvc2FsEhIKCmNsdXN0ZXJfaWQYASABKAkSEAoIcmVwbGljYXMYAiADKAkivAEKDlByb3Bvc2VSZXF1ZXN0EgwKBGZyb20YASABKAkSFAoMcGVlcl9hZGRyZXNzGAIgASgJEjQKB3Byb3Bvc2UYAyABKAsyIS50YWlscmFjZS5wZWVyLnYxLkNsdXN0ZXJQcm9wb3NhbEgAEhIKCGFjY2VwdGVkGAQgASgJSAASNAoHcmVmdXNlZBgFIAEoCzIhLnRhaWxyYWNlLnBlZXIudjEuUmVmdXNlZFByb3Bvc2FsSABCBgoEa2luZCIyCg9SZWZ1c2VkUHJvcG9zYWwSEgoKY2x1c3Rlcl9pZBgBIAEoCRILCgN3aHkYAiABKAkiEQoPUHJvcG9zZVJlc3BvbnNlIjIKC0pvaW5SZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDwoHbm9kZV9pZBgCIAEoCSJkCgxKb2luUmVzcG9uc2USEgoKY2hlY2twb2ludBgBIAEoDBIUCgxzdGFydF9vZmZzZXQYAiABKAQSGgoSYXBwZW5kX3RpbWVfbWljcm9zGAMgASgEEg4KBnZvdGVycxgEIAMoCSIPCg1IZWFsdGhSZXF1ZXN0IvMBCg5IZWFsdGhSZXNwb25zZRIPCgdub2RlX2lkGAEgASgJEgwKBGtpbmQYAiABKAkSCwoDd2h5GAMgASgJEigKCWV4cG9zdXJlcxgEIAMoDjIVLnRhaWxyYWNlLnYxLkV4cG9zdXJlEg0KBXJlYWRzGAUgAygJEiQKB25vdGljZXMYBiADKAsyEy50YWlscmFjZS52MS5Ob3RpY2USGgoScGVlcl9zZXJpYWxfbnVtYmVyGAcgASgJEiEKGXRha2VzX2NsaWVudF9jZXJ0aWZpY2F0ZXMYCCABKAgSFwoPcmVqZWN0c19hcHBlbmRzGAkgASgIIqYECg1Hb3NzaXBSZXF1ZXN0Eg8KB2NsdXN0ZXIYASABKAkSJwoGc2VuZGVyGAIgASgLMhcudGFpbHJhY2UucGVlci52MS5DbGFpbRIPCgdhZGRyZXNzGAMgASgJEiYKBHBpbmcYBCABKAsyFi50YWlscmFjZS5wZWVyLnYxLlBpbmdIABI1CgxwaW5nX3JlcXVlc3QYBSABKAsyHS50YWlscmFjZS5wZWVyLnYxLlBpbmdSZXF1ZXN0SAASKgoDYWNrGAYgASgLMhsudGFpbHJhY2UucGVlci52MS5Hb3NzaXBBY2tIABIOCgRuYWNrGAcgASgESAASKgoGcnVtb3JzGAggASgLMhgudGFpbHJhY2UucGVlci52MS5SdW1vcnNIABIkCgN3aG8YCSABKAsyFS50YWlscmFjZS5wZWVyLnYxLldob0gAEi0KCHN5bmNfYXNrGAogASgLMhkudGFpbHJhY2UucGVlci52MS5TeW5jQXNrSAASEwoJc3luY19zYW1lGAsgASgESAASLwoJc3luY19wYWdlGAwgASgLMhoudGFpbHJhY2UucGVlci52MS5TeW5jUGFnZUgAEi8KCXN5bmNfbmV4dBgNIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuU3luY05leHRIABIvCglzeW5jX3Jlc3QYDiABKAsyGi50YWlscmFjZS5wZWVyLnYxLlN5bmNSZXN0SABCBgoEa2luZCIQCg5Hb3NzaXBSZXNwb25zZSI6CgVDbGFpbRIKCgJpZBgBIAEoCRIQCghpbnN0YW5jZRgCIAEoCRITCgtpbmNhcm5hdGlvbhgDIAEoBCKEAQoKTWVtYmVySW5mbxIKCgJpZBgBIAEoCRIQCghpbnN0YW5jZRgCIAEoCRIUCgxwZWVyX2FkZHJlc3MYAyABKAkSEwoLYXBpX2FkZHJlc3MYBCABKAkSDgoGcmVnaW9uGAUgASgJEgwKBHJvbGUYBiABKAkSDwoHdmVyc2lvbhgHIAEoCSLBAQoFUnVtb3ISKAoFYWxpdmUYASABKAsyFy50YWlscmFjZS5wZWVyLnYxLkFsaXZlSAASLwoHc3VzcGVjdBgCIAEoCzIcLnRhaWxyYWNlLnBlZXIudjEuQWNjdXNhdGlvbkgAEiwKBGRlYWQYAyABKAsyHC50YWlscmFjZS5wZWVyLnYxLkFjY3VzYXRpb25IABInCgRsZWZ0GAQgASgLMhcudGFpbHJhY2UucGVlci52MS5DbGFpbUgAQgYKBGtpbmQiSAoFQWxpdmUSKgoEaW5mbxgBIAEoCzIcLnRhaWxyYWNlLnBlZXIudjEuTWVtYmVySW5mbxITCgtpbmNhcm5hdGlvbhgCIAEoBCJACgpBY2N1c2F0aW9uEiYKBWNsYWltGAEgASgLMhcudGFpbHJhY2UucGVlci52MS5DbGFpbRIKCgJieRgCIAEoCSIxCgZSdW1vcnMSJwoGcnVtb3JzGAEgAygLMhcudGFpbHJhY2UucGVlci52MS5SdW1vciJRCgRQaW5nEhAKCHNlcXVlbmNlGAEgASgEEg4KBnRhcmdldBgCIAEoCRInCgZydW1vcnMYAyADKAsyFy50YWlscmFjZS5wZWVyLnYxLlJ1bW9yImkKC1BpbmdSZXF1ZXN0EhAKCHNlcXVlbmNlGAEgASgEEg4KBnRhcmdldBgCIAEoCRIPCgdhZGRyZXNzGAMgASgJEicKBnJ1bW9ycxgEIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuUnVtb3IiVQoJR29zc2lwQWNrEhAKCHNlcXVlbmNlGAEgASgEEg0KBXVwX21zGAIgASgEEicKBnJ1bW9ycxgDIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuUnVtb3IiBQoDV2hvIoABCgVFbnRyeRIqCgRpbmZvGAEgASgLMhwudGFpbHJhY2UucGVlci52MS5NZW1iZXJJbmZvEhMKC2luY2FybmF0aW9uGAIgASgEEiYKAmlzGAMgASgOMhoudGFpbHJhY2UucGVlci52MS5TdGFuZGluZxIOCgZhZ2VfbXMYBCABKAQibgoHU3luY0FzaxIQCghzZXF1ZW5jZRgBIAEoBBITCgtkaWdlc3RfaGlnaBgCIAEoBxISCgpkaWdlc3RfbG93GAMgASgHEigKB2VudHJpZXMYBCADKAsyFy50YWlscmFjZS5wZWVyLnYxLkVudHJ5InMKCFN5bmNQYWdlEhAKCHNlcXVlbmNlGAEgASgEEg0KBWFmdGVyGAIgASgJEhIKBXVwX3RvGAMgASgJSACIAQESKAoHZW50cmllcxgEIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuRW50cnlCCAoGX3VwX3RvIlUKCFN5bmNOZXh0EhAKCHNlcXVlbmNlGAEgASgEEg0KBWFmdGVyGAIgASgJEigKB2VudHJpZXMYAyADKAsyFy50YWlscmFjZS5wZWVyLnYxLkVudHJ5IjQKCFN5bmNSZXN0EigKB2VudHJpZXMYASADKAsyFy50YWlscmFjZS5wZWVyLnYxLkVudHJ5IjEKDENsb3NlUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg0KBWdyb3VwGAIgASgEIg8KDUNsb3NlUmVzcG9uc2UiMwoOQ29uZmlybVJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRINCgVncm91cBgCIAEoBCIgCg9Db25maXJtUmVzcG9uc2USDQoFaW5kZXgYASABKAQiKAoSQ3JlYXRlQXVkaXRSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkiFQoTQ3JlYXRlQXVkaXRSZXNwb25zZSJgChJBcHBlbmRBdWRpdFJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRIPCgdyZWNvcmRzGAIgASgMEhMKC3Byb2R1Y2VyX2lkGAMgASgMEhAKCHNlcXVlbmNlGAQgASgEIhUKE0FwcGVuZEF1ZGl0UmVzcG9uc2UiKgoUQ3JlYXRlQ3Vyc29yc1JlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCSIXChVDcmVhdGVDdXJzb3JzUmVzcG9uc2UixwEKE0xlYXNlUmVjb3Jkc1JlcXVlc3QSDgoGc3RyZWFtGAEgASgJEhEKCXN0cmVhbV9pZBgCIAEoBBINCgVncm91cBgDIAEoCRITCgttYXhfcmVjb3JkcxgEIAEoDRIRCgltYXhfYnl0ZXMYBSABKA0SEAoIbGVhc2VfbXMYBiABKA0SEQoJbG9nX3N0YXJ0GAcgASgEEhQKDHN0YXJ0X29mZnNldBgIIAEoBBIMCgRrZXlzGAkgAygGEg0KBWJ5dGVzGAogAygNItQBChRMZWFzZVJlY29yZHNSZXNwb25zZRIQCghsZWFzZV9pZBgBIAEoBBIPCgdvZmZzZXRzGAIgAygEEhIKCmRlbGl2ZXJpZXMYAyADKA0SEAoIbGVhc2VfbXMYBCABKA0SEwoLbmV4dF9vZmZzZXQYBSABKAQSDAoEb3BlbhgGIAEoDRITCgZkdWVfbXMYByABKA1IAIgBARIUCgxkZWFkX29mZnNldHMYCCADKAQSGgoSZGVhZF9sZXR0ZXJfc3RyZWFtGAkgASgJQgkKB19kdWVfbXMqdAoIU3RhbmRpbmcSGAoUU1RBTkRJTkdfVU5TUEVDSUZJRUQQABISCg5TVEFORElOR19BTElWRRABEhQKEFNUQU5ESU5HX1NVU1BFQ1QQAhIRCg1TVEFORElOR19ERUFEEAMSEQoNU1RBTkRJTkdfTEVGVBAEMu4JCgtQZWVyU2VydmljZRJSCgdTZXNzaW9uEiAudGFpbHJhY2UucGVlci52MS5TZXNzaW9uUmVxdWVzdBohLnRhaWxyYWNlLnBlZXIudjEuU2Vzc2lvblJlc3BvbnNlKAEwARJFCgRDYWxsEh0udGFpbHJhY2UucGVlci52MS5DYWxsUmVxdWVzdBoeLnRhaWxyYWNlLnBlZXIudjEuQ2FsbFJlc3BvbnNlEkgKBVJhbmdlEh4udGFpbHJhY2UucGVlci52MS5SYW5nZVJlcXVlc3QaHy50YWlscmFjZS5wZWVyLnYxLlJhbmdlUmVzcG9uc2USTgoHQ29uZmlybRIgLnRhaWxyYWNlLnBlZXIudjEuQ29uZmlybVJlcXVlc3QaIS50YWlscmFjZS5wZWVyLnYxLkNvbmZpcm1SZXNwb25zZRJICgVDbG9zZRIeLnRhaWxyYWNlLnBlZXIudjEuQ2xvc2VSZXF1ZXN0Gh8udGFpbHJhY2UucGVlci52MS5DbG9zZVJlc3BvbnNlEkgKBUdyZWV0Eh4udGFpbHJhY2UucGVlci52MS5HcmVldFJlcXVlc3QaHy50YWlscmFjZS5wZWVyLnYxLkdyZWV0UmVzcG9uc2USTgoHUHJvcG9zZRIgLnRhaWxyYWNlLnBlZXIudjEuUHJvcG9zZVJlcXVlc3QaIS50YWlscmFjZS5wZWVyLnYxLlByb3Bvc2VSZXNwb25zZRJFCgRKb2luEh0udGFpbHJhY2UucGVlci52MS5Kb2luUmVxdWVzdBoeLnRhaWxyYWNlLnBlZXIudjEuSm9pblJlc3BvbnNlEksKBkhlYWx0aBIfLnRhaWxyYWNlLnBlZXIudjEuSGVhbHRoUmVxdWVzdBogLnRhaWxyYWNlLnBlZXIudjEuSGVhbHRoUmVzcG9uc2USVwoKTGlzdENvcGllcxIjLnRhaWxyYWNlLnBlZXIudjEuTGlzdENvcGllc1JlcXVlc3QaJC50YWlscmFjZS5wZWVyLnYxLkxpc3RDb3BpZXNSZXNwb25zZRJaCgtDcmVhdGVBdWRpdBIkLnRhaWxyYWNlLnBlZXIudjEuQ3JlYXRlQXVkaXRSZXF1ZXN0GiUudGFpbHJhY2UucGVlci52MS5DcmVhdGVBdWRpdFJlc3BvbnNlEloKC0FwcGVuZEF1ZGl0EiQudGFpbHJhY2UucGVlci52MS5BcHBlbmRBdWRpdFJlcXVlc3QaJS50YWlscmFjZS5wZWVyLnYxLkFwcGVuZEF1ZGl0UmVzcG9uc2USYAoNQ3JlYXRlQ3Vyc29ycxImLnRhaWxyYWNlLnBlZXIudjEuQ3JlYXRlQ3Vyc29yc1JlcXVlc3QaJy50YWlscmFjZS5wZWVyLnYxLkNyZWF0ZUN1cnNvcnNSZXNwb25zZRJdCgxDaGFuZ2VUb2tlbnMSJS50YWlscmFjZS5wZWVyLnYxLkNoYW5nZVRva2Vuc1JlcXVlc3QaJi50YWlscmFjZS5wZWVyLnYxLkNoYW5nZVRva2Vuc1Jlc3BvbnNlEmAKDUxhdGVzdENhbGxlcnMSJi50YWlscmFjZS5wZWVyLnYxLkxhdGVzdENhbGxlcnNSZXF1ZXN0GicudGFpbHJhY2UucGVlci52MS5MYXRlc3RDYWxsZXJzUmVzcG9uc2UybQoMTGVhc2VTZXJ2aWNlEl0KDExlYXNlUmVjb3JkcxIlLnRhaWxyYWNlLnBlZXIudjEuTGVhc2VSZWNvcmRzUmVxdWVzdBomLnRhaWxyYWNlLnBlZXIudjEuTGVhc2VSZWNvcmRzUmVzcG9uc2UyXAoNR29zc2lwU2VydmljZRJLCgZHb3NzaXASHy50YWlscmFjZS5wZWVyLnYxLkdvc3NpcFJlcXVlc3QaIC50YWlscmFjZS5wZWVyLnYxLkdvc3NpcFJlc3BvbnNlQjwKFGNvbS50YWlscmFjZS5wZWVyLnYxQglQZWVyUHJvdG9QAVoXdGFpbHJhY2UvcGVlci92MTtwZWVydjFiBnByb3RvMw", [file_tailrace_v1_cluster]);
+  fileDesc("Cht0YWlscmFjZS9wZWVyL3YxL3BlZXIucHJvdG8SEHRhaWxyYWNlLnBlZXIudjEiJAoQRW5kUm91dGVzUmVxdWVzdBIQCgh0b2tlbl9pZBgBIAEoCSITChFFbmRSb3V0ZXNSZXNwb25zZSI5ChNDaGFuZ2VUb2tlbnNSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDgoGY2hhbmdlGAIgASgMIhYKFENoYW5nZVRva2Vuc1Jlc3BvbnNlIigKFExhdGVzdENhbGxlcnNSZXF1ZXN0EhAKCHN1YmplY3RzGAEgAygJIigKFUxhdGVzdENhbGxlcnNSZXNwb25zZRIPCgdjYWxsZXJzGAEgAygJIjkKEUxpc3RDb3BpZXNSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSEAoIbm9kZV9pZHMYAiADKAkiSgoSTGlzdENvcGllc1Jlc3BvbnNlEgwKBGRpc2sYASABKAkSJgoGY29waWVzGAIgAygLMhYudGFpbHJhY2UucGVlci52MS5Db3B5InsKBENvcHkSDQoFZ3JvdXAYASABKAQSDwoHcmVwbGljYRgCIAEoCRIOCgZ2b3RlcnMYAyADKAkSDAoEdGVybRgEIAEoBBIRCgllbmRfaW5kZXgYBSABKAQSEgoKZW5kX29mZnNldBgGIAEoBBIOCgZpc19sZWQYByABKAgifgoOU2Vzc2lvblJlcXVlc3QSJgoFaGVsbG8YASABKAsyFy50YWlscmFjZS5wZWVyLnYxLkhlbGxvEjMKCG1lc3NhZ2VzGAIgAygLMiEudGFpbHJhY2UucGVlci52MS5Gb2xsb3dlck1lc3NhZ2USDwoHcmVjZWlwdBgDIAEoBCJ9Cg9TZXNzaW9uUmVzcG9uc2USMQoIbWVzc2FnZXMYASADKAsyHy50YWlscmFjZS5wZWVyLnYxLkxlYWRlck1lc3NhZ2USJgoFcGllY2UYAiABKAsyFy50YWlscmFjZS5wZWVyLnYxLlBpZWNlEg8KB3JlY2VpcHQYAyABKAQiQwoFUGllY2USDQoFZ3JvdXAYASABKAQSDgoGb2Zmc2V0GAIgASgNEgwKBHNpemUYAyABKA0SDQoFYnl0ZXMYBCABKAwieAoFSGVsbG8SEgoKY2x1c3Rlcl9pZBgBIAEoCRIPCgdub2RlX2lkGAIgASgJEg8KB2Rpc2tfaWQYAyABKAkSEwoLaW5jYXJuYXRpb24YBCABKAQSDgoGbnVtYmVyGAUgASgEEhQKDHRha2VzX3BpZWNlcxgGIAEoCCImCgZCZWZvcmUSDAoEdGVybRgBIAEoBBIOCgZkaWdlc3QYAiABKAwi2QEKD0ZvbGxvd2VyTWVzc2FnZRINCgVncm91cBgBIAEoBBIMCgR0ZXJtGAIgASgEEigKBWZldGNoGAMgASgLMhcudGFpbHJhY2UucGVlci52MS5GZXRjaEgAEiQKA2FjaxgEIAEoCzIVLnRhaWxyYWNlLnBlZXIudjEuQWNrSAASLAoHdW5mZXRjaBgFIAEoCzIZLnRhaWxyYWNlLnBlZXIudjEuVW5mZXRjaEgAEhMKCWJhZF9iYXRjaBgGIAEoBEgAEg4KBGVjaG8YByABKARIAEIGCgRraW5kIqYBCgVGZXRjaBIKCgJpZBgBIAEoBBIPCgdyZXBsaWNhGAIgASgJEgwKBG5leHQYAyABKAQSKAoGYmVmb3JlGAQgASgLMhgudGFpbHJhY2UucGVlci52MS5CZWZvcmUSDwoHZHVyYWJsZRgFIAEoBBIOCgZjcmVkaXQYBiABKAQSFgoOY29tbWl0dGVkX29ubHkYByABKAgSDwoHbGVhdmluZxgIIAEoCCImCgNBY2sSDwoHZHVyYWJsZRgBIAEoBBIOCgZjcmVkaXQYAiABKAQiCQoHVW5mZXRjaCLJAwoNTGVhZGVyTWVzc2FnZRINCgVncm91cBgBIAEoBBIMCgR0ZXJtGAIgASgEEgoKAmlkGAMgASgEEhMKCWZvbGxvd2luZxgEIAEoBEgAEiwKB2JhdGNoZXMYBSABKAsyGS50YWlscmFjZS5wZWVyLnYxLkJhdGNoZXNIABIQCgZjb21taXQYBiABKARIABIuCghkaXZlcmdlZBgHIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuRGl2ZXJnZWRIABIsCgdyZXN0YXJ0GAggASgLMhkudGFpbHJhY2UucGVlci52MS5SZXN0YXJ0SAASFAoKbm90X2xlYWRlchgJIAEoCUgAEisKB25vdF95ZXQYCiABKAsyGC50YWlscmFjZS5wZWVyLnYxLk5vdFlldEgAEiYKBGdvbmUYCyABKAsyFi50YWlscmFjZS5wZWVyLnYxLkdvbmVIABISCghkaXNhZ3JlZRgMIAEoBEgAEiYKBGJlYXQYDSABKAsyFi50YWlscmFjZS5wZWVyLnYxLkJlYXRIABITCgZsYWdfbXMYDiABKA1IAYgBARINCgVsZWFkcxgPIAEoCEIGCgRraW5kQgkKB19sYWdfbXMiWAoHQmF0Y2hlcxIOCgZjb21taXQYASABKAQSDwoHYmF0Y2hlcxgCIAMoDBIsCgZ0cmFjZXMYAyADKAsyHC50YWlscmFjZS5wZWVyLnYxLkJhdGNoVHJhY2UiMAoKQmF0Y2hUcmFjZRINCgVpbmRleBgBIAEoBBITCgt0cmFjZXBhcmVudBgCIAEoCSIoCghEaXZlcmdlZBIPCgdhdF90ZXJtGAEgASgEEgsKA2VuZBgCIAEoBCJBCgdSZXN0YXJ0EgwKBGJhc2UYASABKAQSKAoGYmVmb3JlGAIgASgLMhgudGFpbHJhY2UucGVlci52MS5CZWZvcmUiCAoGTm90WWV0IgYKBEdvbmUiIQoEQmVhdBIJCgFuGAEgASgEEg4KBmVjaG9lZBgCIAEoBCJZCgtDYWxsUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg8KB25vZGVfaWQYAiABKAkSJQoFY2FsbHMYAyADKAsyFi50YWlscmFjZS5wZWVyLnYxLkNhbGwiDgoMQ2FsbFJlc3BvbnNlIpwCCgRDYWxsEg0KBWdyb3VwGAEgASgEEgwKBHRlcm0YAiABKAQSDAoEZnJvbRgDIAEoCRIKCgJ0bxgEIAEoCRImCgR2b3RlGAUgASgLMhYudGFpbHJhY2UucGVlci52MS5Wb3RlSAASKAoFdm90ZWQYBiABKAsyFy50YWlscmFjZS5wZWVyLnYxLlZvdGVkSAASJgoEbGVhZBgHIAEoCzIWLnRhaWxyYWNlLnBlZXIudjEuTGVhZEgAEisKB3N0ZXBfdXAYCCABKAsyGC50YWlscmFjZS5wZWVyLnYxLlN0ZXBVcEgAEi4KCG91dGRhdGVkGAkgASgLMhoudGFpbHJhY2UucGVlci52MS5PdXRkYXRlZEgAQgYKBGtpbmQiOAoEVm90ZRILCgNwcmUYASABKAgSEQoJbGFzdF90ZXJtGAIgASgEEhAKCGxhc3RfZW5kGAMgASgEIkQKBVZvdGVkEgsKA3ByZRgBIAEoCBINCgVhc2tlZBgCIAEoBBIPCgdncmFudGVkGAMgASgIEg4KBmxlYWRlchgEIAEoCSIGCgRMZWFkIggKBlN0ZXBVcCIKCghPdXRkYXRlZCJSCgxSYW5nZVJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRINCgVncm91cBgCIAEoBBIMCgRmcm9tGAMgASgEEhEKCW1heF9ieXRlcxgEIAEoBCI0Cg1SYW5nZVJlc3BvbnNlEg8KB2JhdGNoZXMYASABKAwSEgoKYmFzZV9pbmRleBgCIAEoBCKlAgoIR3JlZXRpbmcSEAoIcHJvdG9jb2wYASABKA0SDwoHbm9kZV9pZBgCIAEoCRIPCgdkaXNrX2lkGAMgASgJEhAKCGluc3RhbmNlGAQgASgJEg8KB3ZlcnNpb24YBSABKAkSEgoKY2x1c3Rlcl9pZBgGIAEoCRIUCgxwZWVyX2FkZHJlc3MYByABKAkSEwoLYXBpX2FkZHJlc3MYCCABKAkSDgoGcmVnaW9uGAkgASgJEgwKBHJvbGUYCiABKAkSFAoMY2xvY2tfbWljcm9zGAsgASgEEhgKEGJvb3RzdHJhcF9leHBlY3QYDCABKA0SNQoNYWNxdWFpbnRhbmNlcxgNIAMoCzIeLnRhaWxyYWNlLnBlZXIudjEuQWNxdWFpbnRhbmNlIjUKDEFjcXVhaW50YW5jZRIPCgdub2RlX2lkGAEgASgJEhQKDHBlZXJfYWRkcmVzcxgCIAEoCSJ9CgxHcmVldFJlcXVlc3QSLAoIZ3JlZXRpbmcYASABKAsyGi50YWlscmFjZS5wZWVyLnYxLkdyZWV0aW5nEhMKC2lzX2NhbGxiYWNrGAIgASgIEioKBWNsYWltGAMgASgLMhsudGFpbHJhY2UucGVlci52MS5EaXNrQ2xhaW0iLgoJRGlza0NsYWltEg8KB2Rpc2tfaWQYASABKAkSEAoIaW5zdGFuY2UYAiABKAkihgEKDUdyZWV0UmVzcG9uc2USLAoIZ3JlZXRpbmcYASABKAsyGi50YWlscmFjZS5wZWVyLnYxLkdyZWV0aW5nEhMKC3VucmVhY2hhYmxlGAIgASgJEg8KB3JlZnVzZWQYAyABKAkSEAoIb3JpZ2luYWwYBCABKAkSDwoHaXNfbG9zdBgFIAEoCCI3Cg9DbHVzdGVyUHJvcG9zYWwSEgoKY2x1c3Rlcl9pZBgBIAEoCRIQCghyZXBsaWNhcxgCIAMoCSK8AQoOUHJvcG9zZVJlcXVlc3QSDAoEZnJvbRgBIAEoCRIUCgxwZWVyX2FkZHJlc3MYAiABKAkSNAoHcHJvcG9zZRgDIAEoCzIhLnRhaWxyYWNlLnBlZXIudjEuQ2x1c3RlclByb3Bvc2FsSAASEgoIYWNjZXB0ZWQYBCABKAlIABI0CgdyZWZ1c2VkGAUgASgLMiEudGFpbHJhY2UucGVlci52MS5SZWZ1c2VkUHJvcG9zYWxIAEIGCgRraW5kIjIKD1JlZnVzZWRQcm9wb3NhbBISCgpjbHVzdGVyX2lkGAEgASgJEgsKA3doeRgCIAEoCSIRCg9Qcm9wb3NlUmVzcG9uc2UiMgoLSm9pblJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRIPCgdub2RlX2lkGAIgASgJImQKDEpvaW5SZXNwb25zZRISCgpjaGVja3BvaW50GAEgASgMEhQKDHN0YXJ0X29mZnNldBgCIAEoBBIaChJhcHBlbmRfdGltZV9taWNyb3MYAyABKAQSDgoGdm90ZXJzGAQgAygJIg8KDUhlYWx0aFJlcXVlc3Qi8wEKDkhlYWx0aFJlc3BvbnNlEg8KB25vZGVfaWQYASABKAkSDAoEa2luZBgCIAEoCRILCgN3aHkYAyABKAkSKAoJZXhwb3N1cmVzGAQgAygOMhUudGFpbHJhY2UudjEuRXhwb3N1cmUSDQoFcmVhZHMYBSADKAkSJAoHbm90aWNlcxgGIAMoCzITLnRhaWxyYWNlLnYxLk5vdGljZRIaChJwZWVyX3NlcmlhbF9udW1iZXIYByABKAkSIQoZdGFrZXNfY2xpZW50X2NlcnRpZmljYXRlcxgIIAEoCBIXCg9yZWplY3RzX2FwcGVuZHMYCSABKAgipgQKDUdvc3NpcFJlcXVlc3QSDwoHY2x1c3RlchgBIAEoCRInCgZzZW5kZXIYAiABKAsyFy50YWlscmFjZS5wZWVyLnYxLkNsYWltEg8KB2FkZHJlc3MYAyABKAkSJgoEcGluZxgEIAEoCzIWLnRhaWxyYWNlLnBlZXIudjEuUGluZ0gAEjUKDHBpbmdfcmVxdWVzdBgFIAEoCzIdLnRhaWxyYWNlLnBlZXIudjEuUGluZ1JlcXVlc3RIABIqCgNhY2sYBiABKAsyGy50YWlscmFjZS5wZWVyLnYxLkdvc3NpcEFja0gAEg4KBG5hY2sYByABKARIABIqCgZydW1vcnMYCCABKAsyGC50YWlscmFjZS5wZWVyLnYxLlJ1bW9yc0gAEiQKA3dobxgJIAEoCzIVLnRhaWxyYWNlLnBlZXIudjEuV2hvSAASLQoIc3luY19hc2sYCiABKAsyGS50YWlscmFjZS5wZWVyLnYxLlN5bmNBc2tIABITCglzeW5jX3NhbWUYCyABKARIABIvCglzeW5jX3BhZ2UYDCABKAsyGi50YWlscmFjZS5wZWVyLnYxLlN5bmNQYWdlSAASLwoJc3luY19uZXh0GA0gASgLMhoudGFpbHJhY2UucGVlci52MS5TeW5jTmV4dEgAEi8KCXN5bmNfcmVzdBgOIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuU3luY1Jlc3RIAEIGCgRraW5kIhAKDkdvc3NpcFJlc3BvbnNlIjoKBUNsYWltEgoKAmlkGAEgASgJEhAKCGluc3RhbmNlGAIgASgJEhMKC2luY2FybmF0aW9uGAMgASgEIoQBCgpNZW1iZXJJbmZvEgoKAmlkGAEgASgJEhAKCGluc3RhbmNlGAIgASgJEhQKDHBlZXJfYWRkcmVzcxgDIAEoCRITCgthcGlfYWRkcmVzcxgEIAEoCRIOCgZyZWdpb24YBSABKAkSDAoEcm9sZRgGIAEoCRIPCgd2ZXJzaW9uGAcgASgJIsEBCgVSdW1vchIoCgVhbGl2ZRgBIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuQWxpdmVIABIvCgdzdXNwZWN0GAIgASgLMhwudGFpbHJhY2UucGVlci52MS5BY2N1c2F0aW9uSAASLAoEZGVhZBgDIAEoCzIcLnRhaWxyYWNlLnBlZXIudjEuQWNjdXNhdGlvbkgAEicKBGxlZnQYBCABKAsyFy50YWlscmFjZS5wZWVyLnYxLkNsYWltSABCBgoEa2luZCJICgVBbGl2ZRIqCgRpbmZvGAEgASgLMhwudGFpbHJhY2UucGVlci52MS5NZW1iZXJJbmZvEhMKC2luY2FybmF0aW9uGAIgASgEIkAKCkFjY3VzYXRpb24SJgoFY2xhaW0YASABKAsyFy50YWlscmFjZS5wZWVyLnYxLkNsYWltEgoKAmJ5GAIgASgJIjEKBlJ1bW9ycxInCgZydW1vcnMYASADKAsyFy50YWlscmFjZS5wZWVyLnYxLlJ1bW9yIlEKBFBpbmcSEAoIc2VxdWVuY2UYASABKAQSDgoGdGFyZ2V0GAIgASgJEicKBnJ1bW9ycxgDIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuUnVtb3IiaQoLUGluZ1JlcXVlc3QSEAoIc2VxdWVuY2UYASABKAQSDgoGdGFyZ2V0GAIgASgJEg8KB2FkZHJlc3MYAyABKAkSJwoGcnVtb3JzGAQgAygLMhcudGFpbHJhY2UucGVlci52MS5SdW1vciJVCglHb3NzaXBBY2sSEAoIc2VxdWVuY2UYASABKAQSDQoFdXBfbXMYAiABKAQSJwoGcnVtb3JzGAMgAygLMhcudGFpbHJhY2UucGVlci52MS5SdW1vciIFCgNXaG8igAEKBUVudHJ5EioKBGluZm8YASABKAsyHC50YWlscmFjZS5wZWVyLnYxLk1lbWJlckluZm8SEwoLaW5jYXJuYXRpb24YAiABKAQSJgoCaXMYAyABKA4yGi50YWlscmFjZS5wZWVyLnYxLlN0YW5kaW5nEg4KBmFnZV9tcxgEIAEoBCJuCgdTeW5jQXNrEhAKCHNlcXVlbmNlGAEgASgEEhMKC2RpZ2VzdF9oaWdoGAIgASgHEhIKCmRpZ2VzdF9sb3cYAyABKAcSKAoHZW50cmllcxgEIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuRW50cnkicwoIU3luY1BhZ2USEAoIc2VxdWVuY2UYASABKAQSDQoFYWZ0ZXIYAiABKAkSEgoFdXBfdG8YAyABKAlIAIgBARIoCgdlbnRyaWVzGAQgAygLMhcudGFpbHJhY2UucGVlci52MS5FbnRyeUIICgZfdXBfdG8iVQoIU3luY05leHQSEAoIc2VxdWVuY2UYASABKAQSDQoFYWZ0ZXIYAiABKAkSKAoHZW50cmllcxgDIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuRW50cnkiNAoIU3luY1Jlc3QSKAoHZW50cmllcxgBIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuRW50cnkiMQoMQ2xvc2VSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDQoFZ3JvdXAYAiABKAQiDwoNQ2xvc2VSZXNwb25zZSIzCg5Db25maXJtUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg0KBWdyb3VwGAIgASgEIiAKD0NvbmZpcm1SZXNwb25zZRINCgVpbmRleBgBIAEoBCIoChJDcmVhdGVBdWRpdFJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCSIVChNDcmVhdGVBdWRpdFJlc3BvbnNlImAKEkFwcGVuZEF1ZGl0UmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg8KB3JlY29yZHMYAiABKAwSEwoLcHJvZHVjZXJfaWQYAyABKAwSEAoIc2VxdWVuY2UYBCABKAQiFQoTQXBwZW5kQXVkaXRSZXNwb25zZSIqChRDcmVhdGVDdXJzb3JzUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJIhcKFUNyZWF0ZUN1cnNvcnNSZXNwb25zZSLHAQoTTGVhc2VSZWNvcmRzUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSEQoJc3RyZWFtX2lkGAIgASgEEg0KBWdyb3VwGAMgASgJEhMKC21heF9yZWNvcmRzGAQgASgNEhEKCW1heF9ieXRlcxgFIAEoDRIQCghsZWFzZV9tcxgGIAEoDRIRCglsb2dfc3RhcnQYByABKAQSFAoMc3RhcnRfb2Zmc2V0GAggASgEEgwKBGtleXMYCSADKAYSDQoFYnl0ZXMYCiADKA0i1AEKFExlYXNlUmVjb3Jkc1Jlc3BvbnNlEhAKCGxlYXNlX2lkGAEgASgEEg8KB29mZnNldHMYAiADKAQSEgoKZGVsaXZlcmllcxgDIAMoDRIQCghsZWFzZV9tcxgEIAEoDRITCgtuZXh0X29mZnNldBgFIAEoBBIMCgRvcGVuGAYgASgNEhMKBmR1ZV9tcxgHIAEoDUgAiAEBEhQKDGRlYWRfb2Zmc2V0cxgIIAMoBBIaChJkZWFkX2xldHRlcl9zdHJlYW0YCSABKAlCCQoHX2R1ZV9tcyp0CghTdGFuZGluZxIYChRTVEFORElOR19VTlNQRUNJRklFRBAAEhIKDlNUQU5ESU5HX0FMSVZFEAESFAoQU1RBTkRJTkdfU1VTUEVDVBACEhEKDVNUQU5ESU5HX0RFQUQQAxIRCg1TVEFORElOR19MRUZUEAQy7gkKC1BlZXJTZXJ2aWNlElIKB1Nlc3Npb24SIC50YWlscmFjZS5wZWVyLnYxLlNlc3Npb25SZXF1ZXN0GiEudGFpbHJhY2UucGVlci52MS5TZXNzaW9uUmVzcG9uc2UoATABEkUKBENhbGwSHS50YWlscmFjZS5wZWVyLnYxLkNhbGxSZXF1ZXN0Gh4udGFpbHJhY2UucGVlci52MS5DYWxsUmVzcG9uc2USSAoFUmFuZ2USHi50YWlscmFjZS5wZWVyLnYxLlJhbmdlUmVxdWVzdBofLnRhaWxyYWNlLnBlZXIudjEuUmFuZ2VSZXNwb25zZRJOCgdDb25maXJtEiAudGFpbHJhY2UucGVlci52MS5Db25maXJtUmVxdWVzdBohLnRhaWxyYWNlLnBlZXIudjEuQ29uZmlybVJlc3BvbnNlEkgKBUNsb3NlEh4udGFpbHJhY2UucGVlci52MS5DbG9zZVJlcXVlc3QaHy50YWlscmFjZS5wZWVyLnYxLkNsb3NlUmVzcG9uc2USSAoFR3JlZXQSHi50YWlscmFjZS5wZWVyLnYxLkdyZWV0UmVxdWVzdBofLnRhaWxyYWNlLnBlZXIudjEuR3JlZXRSZXNwb25zZRJOCgdQcm9wb3NlEiAudGFpbHJhY2UucGVlci52MS5Qcm9wb3NlUmVxdWVzdBohLnRhaWxyYWNlLnBlZXIudjEuUHJvcG9zZVJlc3BvbnNlEkUKBEpvaW4SHS50YWlscmFjZS5wZWVyLnYxLkpvaW5SZXF1ZXN0Gh4udGFpbHJhY2UucGVlci52MS5Kb2luUmVzcG9uc2USSwoGSGVhbHRoEh8udGFpbHJhY2UucGVlci52MS5IZWFsdGhSZXF1ZXN0GiAudGFpbHJhY2UucGVlci52MS5IZWFsdGhSZXNwb25zZRJXCgpMaXN0Q29waWVzEiMudGFpbHJhY2UucGVlci52MS5MaXN0Q29waWVzUmVxdWVzdBokLnRhaWxyYWNlLnBlZXIudjEuTGlzdENvcGllc1Jlc3BvbnNlEloKC0NyZWF0ZUF1ZGl0EiQudGFpbHJhY2UucGVlci52MS5DcmVhdGVBdWRpdFJlcXVlc3QaJS50YWlscmFjZS5wZWVyLnYxLkNyZWF0ZUF1ZGl0UmVzcG9uc2USWgoLQXBwZW5kQXVkaXQSJC50YWlscmFjZS5wZWVyLnYxLkFwcGVuZEF1ZGl0UmVxdWVzdBolLnRhaWxyYWNlLnBlZXIudjEuQXBwZW5kQXVkaXRSZXNwb25zZRJgCg1DcmVhdGVDdXJzb3JzEiYudGFpbHJhY2UucGVlci52MS5DcmVhdGVDdXJzb3JzUmVxdWVzdBonLnRhaWxyYWNlLnBlZXIudjEuQ3JlYXRlQ3Vyc29yc1Jlc3BvbnNlEl0KDENoYW5nZVRva2VucxIlLnRhaWxyYWNlLnBlZXIudjEuQ2hhbmdlVG9rZW5zUmVxdWVzdBomLnRhaWxyYWNlLnBlZXIudjEuQ2hhbmdlVG9rZW5zUmVzcG9uc2USYAoNTGF0ZXN0Q2FsbGVycxImLnRhaWxyYWNlLnBlZXIudjEuTGF0ZXN0Q2FsbGVyc1JlcXVlc3QaJy50YWlscmFjZS5wZWVyLnYxLkxhdGVzdENhbGxlcnNSZXNwb25zZTLDAQoMTGVhc2VTZXJ2aWNlEl0KDExlYXNlUmVjb3JkcxIlLnRhaWxyYWNlLnBlZXIudjEuTGVhc2VSZWNvcmRzUmVxdWVzdBomLnRhaWxyYWNlLnBlZXIudjEuTGVhc2VSZWNvcmRzUmVzcG9uc2USVAoJRW5kUm91dGVzEiIudGFpbHJhY2UucGVlci52MS5FbmRSb3V0ZXNSZXF1ZXN0GiMudGFpbHJhY2UucGVlci52MS5FbmRSb3V0ZXNSZXNwb25zZTJcCg1Hb3NzaXBTZXJ2aWNlEksKBkdvc3NpcBIfLnRhaWxyYWNlLnBlZXIudjEuR29zc2lwUmVxdWVzdBogLnRhaWxyYWNlLnBlZXIudjEuR29zc2lwUmVzcG9uc2VCPAoUY29tLnRhaWxyYWNlLnBlZXIudjFCCVBlZXJQcm90b1ABWhd0YWlscmFjZS9wZWVyL3YxO3BlZXJ2MWIGcHJvdG8z", [file_tailrace_v1_cluster]);
+
+/**
+ * @generated from message tailrace.peer.v1.EndRoutesRequest
+ */
+export type EndRoutesRequest = Message<"tailrace.peer.v1.EndRoutesRequest"> & {
+  /**
+   * Id of the access token.
+   *
+   * @generated from field: string token_id = 1;
+   */
+  tokenId: string;
+};
+
+/**
+ * Describes the message tailrace.peer.v1.EndRoutesRequest.
+ * Use `create(EndRoutesRequestSchema)` to create a new message.
+ */
+export const EndRoutesRequestSchema: GenMessage<EndRoutesRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_peer_v1_peer, 0);
+
+/**
+ * @generated from message tailrace.peer.v1.EndRoutesResponse
+ */
+export type EndRoutesResponse = Message<"tailrace.peer.v1.EndRoutesResponse"> & {
+};
+
+/**
+ * Describes the message tailrace.peer.v1.EndRoutesResponse.
+ * Use `create(EndRoutesResponseSchema)` to create a new message.
+ */
+export const EndRoutesResponseSchema: GenMessage<EndRoutesResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_peer_v1_peer, 1);
 
 /**
  * @generated from message tailrace.peer.v1.ChangeTokensRequest
@@ -42,7 +74,7 @@ export type ChangeTokensRequest = Message<"tailrace.peer.v1.ChangeTokensRequest"
  * Use `create(ChangeTokensRequestSchema)` to create a new message.
  */
 export const ChangeTokensRequestSchema: GenMessage<ChangeTokensRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 0);
+  messageDesc(file_tailrace_peer_v1_peer, 2);
 
 /**
  * @generated from message tailrace.peer.v1.ChangeTokensResponse
@@ -55,7 +87,7 @@ export type ChangeTokensResponse = Message<"tailrace.peer.v1.ChangeTokensRespons
  * Use `create(ChangeTokensResponseSchema)` to create a new message.
  */
 export const ChangeTokensResponseSchema: GenMessage<ChangeTokensResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 1);
+  messageDesc(file_tailrace_peer_v1_peer, 3);
 
 /**
  * @generated from message tailrace.peer.v1.LatestCallersRequest
@@ -74,7 +106,7 @@ export type LatestCallersRequest = Message<"tailrace.peer.v1.LatestCallersReques
  * Use `create(LatestCallersRequestSchema)` to create a new message.
  */
 export const LatestCallersRequestSchema: GenMessage<LatestCallersRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 2);
+  messageDesc(file_tailrace_peer_v1_peer, 4);
 
 /**
  * @generated from message tailrace.peer.v1.LatestCallersResponse
@@ -93,7 +125,7 @@ export type LatestCallersResponse = Message<"tailrace.peer.v1.LatestCallersRespo
  * Use `create(LatestCallersResponseSchema)` to create a new message.
  */
 export const LatestCallersResponseSchema: GenMessage<LatestCallersResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 3);
+  messageDesc(file_tailrace_peer_v1_peer, 5);
 
 /**
  * @generated from message tailrace.peer.v1.ListCopiesRequest
@@ -119,7 +151,7 @@ export type ListCopiesRequest = Message<"tailrace.peer.v1.ListCopiesRequest"> & 
  * Use `create(ListCopiesRequestSchema)` to create a new message.
  */
 export const ListCopiesRequestSchema: GenMessage<ListCopiesRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 4);
+  messageDesc(file_tailrace_peer_v1_peer, 6);
 
 /**
  * @generated from message tailrace.peer.v1.ListCopiesResponse
@@ -145,7 +177,7 @@ export type ListCopiesResponse = Message<"tailrace.peer.v1.ListCopiesResponse"> 
  * Use `create(ListCopiesResponseSchema)` to create a new message.
  */
 export const ListCopiesResponseSchema: GenMessage<ListCopiesResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 5);
+  messageDesc(file_tailrace_peer_v1_peer, 7);
 
 /**
  * The state of one replica's log.
@@ -208,7 +240,7 @@ export type Copy = Message<"tailrace.peer.v1.Copy"> & {
  * Use `create(CopySchema)` to create a new message.
  */
 export const CopySchema: GenMessage<Copy> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 6);
+  messageDesc(file_tailrace_peer_v1_peer, 8);
 
 /**
  * @generated from message tailrace.peer.v1.SessionRequest
@@ -239,7 +271,7 @@ export type SessionRequest = Message<"tailrace.peer.v1.SessionRequest"> & {
  * Use `create(SessionRequestSchema)` to create a new message.
  */
 export const SessionRequestSchema: GenMessage<SessionRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 7);
+  messageDesc(file_tailrace_peer_v1_peer, 9);
 
 /**
  * @generated from message tailrace.peer.v1.SessionResponse
@@ -272,7 +304,7 @@ export type SessionResponse = Message<"tailrace.peer.v1.SessionResponse"> & {
  * Use `create(SessionResponseSchema)` to create a new message.
  */
 export const SessionResponseSchema: GenMessage<SessionResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 8);
+  messageDesc(file_tailrace_peer_v1_peer, 10);
 
 /**
  * A part of an encoded LeaderMessage with batches. A group's pieces are in order. Those of other groups may come between.
@@ -310,7 +342,7 @@ export type Piece = Message<"tailrace.peer.v1.Piece"> & {
  * Use `create(PieceSchema)` to create a new message.
  */
 export const PieceSchema: GenMessage<Piece> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 9);
+  messageDesc(file_tailrace_peer_v1_peer, 11);
 
 /**
  * The follower's handshake.
@@ -366,7 +398,7 @@ export type Hello = Message<"tailrace.peer.v1.Hello"> & {
  * Use `create(HelloSchema)` to create a new message.
  */
 export const HelloSchema: GenMessage<Hello> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 10);
+  messageDesc(file_tailrace_peer_v1_peer, 12);
 
 /**
  * Identifies the batch before a position.
@@ -392,7 +424,7 @@ export type Before = Message<"tailrace.peer.v1.Before"> & {
  * Use `create(BeforeSchema)` to create a new message.
  */
 export const BeforeSchema: GenMessage<Before> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 11);
+  messageDesc(file_tailrace_peer_v1_peer, 13);
 
 /**
  * A message from follower to leader. A heartbeat response (`echo`) has no group or term.
@@ -457,7 +489,7 @@ export type FollowerMessage = Message<"tailrace.peer.v1.FollowerMessage"> & {
  * Use `create(FollowerMessageSchema)` to create a new message.
  */
 export const FollowerMessageSchema: GenMessage<FollowerMessage> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 12);
+  messageDesc(file_tailrace_peer_v1_peer, 14);
 
 /**
  * Asks the leader to send all batches from `next` on, including future ones.
@@ -528,7 +560,7 @@ export type Fetch = Message<"tailrace.peer.v1.Fetch"> & {
  * Use `create(FetchSchema)` to create a new message.
  */
 export const FetchSchema: GenMessage<Fetch> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 13);
+  messageDesc(file_tailrace_peer_v1_peer, 15);
 
 /**
  * Acknowledges batches.
@@ -556,7 +588,7 @@ export type Ack = Message<"tailrace.peer.v1.Ack"> & {
  * Use `create(AckSchema)` to create a new message.
  */
 export const AckSchema: GenMessage<Ack> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 14);
+  messageDesc(file_tailrace_peer_v1_peer, 16);
 
 /**
  * Cancels the fetch: the leader no longer tracks this follower.
@@ -571,7 +603,7 @@ export type Unfetch = Message<"tailrace.peer.v1.Unfetch"> & {
  * Use `create(UnfetchSchema)` to create a new message.
  */
 export const UnfetchSchema: GenMessage<Unfetch> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 15);
+  messageDesc(file_tailrace_peer_v1_peer, 17);
 
 /**
  * A message from leader to follower. A heartbeat (`beat`) has no group or term.
@@ -692,7 +724,7 @@ export type LeaderMessage = Message<"tailrace.peer.v1.LeaderMessage"> & {
  * Use `create(LeaderMessageSchema)` to create a new message.
  */
 export const LeaderMessageSchema: GenMessage<LeaderMessage> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 16);
+  messageDesc(file_tailrace_peer_v1_peer, 18);
 
 /**
  * Consecutive batches, as stored.
@@ -727,7 +759,7 @@ export type Batches = Message<"tailrace.peer.v1.Batches"> & {
  * Use `create(BatchesSchema)` to create a new message.
  */
 export const BatchesSchema: GenMessage<Batches> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 17);
+  messageDesc(file_tailrace_peer_v1_peer, 19);
 
 /**
  * Lets a follower add its spans to the trace of an append.
@@ -755,7 +787,7 @@ export type BatchTrace = Message<"tailrace.peer.v1.BatchTrace"> & {
  * Use `create(BatchTraceSchema)` to create a new message.
  */
 export const BatchTraceSchema: GenMessage<BatchTrace> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 18);
+  messageDesc(file_tailrace_peer_v1_peer, 20);
 
 /**
  * The follower's log diverges from the leader's.
@@ -783,7 +815,7 @@ export type Diverged = Message<"tailrace.peer.v1.Diverged"> & {
  * Use `create(DivergedSchema)` to create a new message.
  */
 export const DivergedSchema: GenMessage<Diverged> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 19);
+  messageDesc(file_tailrace_peer_v1_peer, 21);
 
 /**
  * Tells the follower to discard its log, and to fetch from the start of the leader's.
@@ -811,7 +843,7 @@ export type Restart = Message<"tailrace.peer.v1.Restart"> & {
  * Use `create(RestartSchema)` to create a new message.
  */
 export const RestartSchema: GenMessage<Restart> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 20);
+  messageDesc(file_tailrace_peer_v1_peer, 22);
 
 /**
  * The sender doesn't have the group yet.
@@ -826,7 +858,7 @@ export type NotYet = Message<"tailrace.peer.v1.NotYet"> & {
  * Use `create(NotYetSchema)` to create a new message.
  */
 export const NotYetSchema: GenMessage<NotYet> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 21);
+  messageDesc(file_tailrace_peer_v1_peer, 23);
 
 /**
  * The sender no longer has the group.
@@ -841,7 +873,7 @@ export type Gone = Message<"tailrace.peer.v1.Gone"> & {
  * Use `create(GoneSchema)` to create a new message.
  */
 export const GoneSchema: GenMessage<Gone> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 22);
+  messageDesc(file_tailrace_peer_v1_peer, 24);
 
 /**
  * A heartbeat.
@@ -869,7 +901,7 @@ export type Beat = Message<"tailrace.peer.v1.Beat"> & {
  * Use `create(BeatSchema)` to create a new message.
  */
 export const BeatSchema: GenMessage<Beat> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 23);
+  messageDesc(file_tailrace_peer_v1_peer, 25);
 
 /**
  * @generated from message tailrace.peer.v1.CallRequest
@@ -900,7 +932,7 @@ export type CallRequest = Message<"tailrace.peer.v1.CallRequest"> & {
  * Use `create(CallRequestSchema)` to create a new message.
  */
 export const CallRequestSchema: GenMessage<CallRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 24);
+  messageDesc(file_tailrace_peer_v1_peer, 26);
 
 /**
  * @generated from message tailrace.peer.v1.CallResponse
@@ -913,7 +945,7 @@ export type CallResponse = Message<"tailrace.peer.v1.CallResponse"> & {
  * Use `create(CallResponseSchema)` to create a new message.
  */
 export const CallResponseSchema: GenMessage<CallResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 25);
+  messageDesc(file_tailrace_peer_v1_peer, 27);
 
 /**
  * A message between two replicas, outside a session.
@@ -988,7 +1020,7 @@ export type Call = Message<"tailrace.peer.v1.Call"> & {
  * Use `create(CallSchema)` to create a new message.
  */
 export const CallSchema: GenMessage<Call> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 26);
+  messageDesc(file_tailrace_peer_v1_peer, 28);
 
 /**
  * A vote request.
@@ -1023,7 +1055,7 @@ export type Vote = Message<"tailrace.peer.v1.Vote"> & {
  * Use `create(VoteSchema)` to create a new message.
  */
 export const VoteSchema: GenMessage<Vote> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 27);
+  messageDesc(file_tailrace_peer_v1_peer, 29);
 
 /**
  * A vote response.
@@ -1063,7 +1095,7 @@ export type Voted = Message<"tailrace.peer.v1.Voted"> & {
  * Use `create(VotedSchema)` to create a new message.
  */
 export const VotedSchema: GenMessage<Voted> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 28);
+  messageDesc(file_tailrace_peer_v1_peer, 30);
 
 /**
  * Announces that the sender is the leader.
@@ -1078,7 +1110,7 @@ export type Lead = Message<"tailrace.peer.v1.Lead"> & {
  * Use `create(LeadSchema)` to create a new message.
  */
 export const LeadSchema: GenMessage<Lead> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 29);
+  messageDesc(file_tailrace_peer_v1_peer, 31);
 
 /**
  * Tells the receiver to campaign now, for a leadership transfer.
@@ -1093,7 +1125,7 @@ export type StepUp = Message<"tailrace.peer.v1.StepUp"> & {
  * Use `create(StepUpSchema)` to create a new message.
  */
 export const StepUpSchema: GenMessage<StepUp> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 30);
+  messageDesc(file_tailrace_peer_v1_peer, 32);
 
 /**
  * Responds to a `Lead` of a lower term, so that its sender learns the higher one.
@@ -1108,7 +1140,7 @@ export type Outdated = Message<"tailrace.peer.v1.Outdated"> & {
  * Use `create(OutdatedSchema)` to create a new message.
  */
 export const OutdatedSchema: GenMessage<Outdated> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 31);
+  messageDesc(file_tailrace_peer_v1_peer, 33);
 
 /**
  * @generated from message tailrace.peer.v1.RangeRequest
@@ -1146,7 +1178,7 @@ export type RangeRequest = Message<"tailrace.peer.v1.RangeRequest"> & {
  * Use `create(RangeRequestSchema)` to create a new message.
  */
 export const RangeRequestSchema: GenMessage<RangeRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 32);
+  messageDesc(file_tailrace_peer_v1_peer, 34);
 
 /**
  * @generated from message tailrace.peer.v1.RangeResponse
@@ -1172,7 +1204,7 @@ export type RangeResponse = Message<"tailrace.peer.v1.RangeResponse"> & {
  * Use `create(RangeResponseSchema)` to create a new message.
  */
 export const RangeResponseSchema: GenMessage<RangeResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 33);
+  messageDesc(file_tailrace_peer_v1_peer, 35);
 
 /**
  * A node's description of itself in a handshake.
@@ -1275,7 +1307,7 @@ export type Greeting = Message<"tailrace.peer.v1.Greeting"> & {
  * Use `create(GreetingSchema)` to create a new message.
  */
 export const GreetingSchema: GenMessage<Greeting> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 34);
+  messageDesc(file_tailrace_peer_v1_peer, 36);
 
 /**
  * A peer that the sender knows.
@@ -1301,7 +1333,7 @@ export type Acquaintance = Message<"tailrace.peer.v1.Acquaintance"> & {
  * Use `create(AcquaintanceSchema)` to create a new message.
  */
 export const AcquaintanceSchema: GenMessage<Acquaintance> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 35);
+  messageDesc(file_tailrace_peer_v1_peer, 37);
 
 /**
  * @generated from message tailrace.peer.v1.GreetRequest
@@ -1332,7 +1364,7 @@ export type GreetRequest = Message<"tailrace.peer.v1.GreetRequest"> & {
  * Use `create(GreetRequestSchema)` to create a new message.
  */
 export const GreetRequestSchema: GenMessage<GreetRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 36);
+  messageDesc(file_tailrace_peer_v1_peer, 38);
 
 /**
  * Reports a process that started on a data folder with this disk id. An active cluster member with the same disk id
@@ -1360,7 +1392,7 @@ export type DiskClaim = Message<"tailrace.peer.v1.DiskClaim"> & {
  * Use `create(DiskClaimSchema)` to create a new message.
  */
 export const DiskClaimSchema: GenMessage<DiskClaim> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 37);
+  messageDesc(file_tailrace_peer_v1_peer, 39);
 
 /**
  * @generated from message tailrace.peer.v1.GreetResponse
@@ -1408,7 +1440,7 @@ export type GreetResponse = Message<"tailrace.peer.v1.GreetResponse"> & {
  * Use `create(GreetResponseSchema)` to create a new message.
  */
 export const GreetResponseSchema: GenMessage<GreetResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 38);
+  messageDesc(file_tailrace_peer_v1_peer, 40);
 
 /**
  * A proposal to bootstrap a cluster.
@@ -1436,7 +1468,7 @@ export type ClusterProposal = Message<"tailrace.peer.v1.ClusterProposal"> & {
  * Use `create(ClusterProposalSchema)` to create a new message.
  */
 export const ClusterProposalSchema: GenMessage<ClusterProposal> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 39);
+  messageDesc(file_tailrace_peer_v1_peer, 41);
 
 /**
  * A message of the bootstrap protocol.
@@ -1489,7 +1521,7 @@ export type ProposeRequest = Message<"tailrace.peer.v1.ProposeRequest"> & {
  * Use `create(ProposeRequestSchema)` to create a new message.
  */
 export const ProposeRequestSchema: GenMessage<ProposeRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 40);
+  messageDesc(file_tailrace_peer_v1_peer, 42);
 
 /**
  * Rejects a proposal.
@@ -1515,7 +1547,7 @@ export type RefusedProposal = Message<"tailrace.peer.v1.RefusedProposal"> & {
  * Use `create(RefusedProposalSchema)` to create a new message.
  */
 export const RefusedProposalSchema: GenMessage<RefusedProposal> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 41);
+  messageDesc(file_tailrace_peer_v1_peer, 43);
 
 /**
  * @generated from message tailrace.peer.v1.ProposeResponse
@@ -1528,7 +1560,7 @@ export type ProposeResponse = Message<"tailrace.peer.v1.ProposeResponse"> & {
  * Use `create(ProposeResponseSchema)` to create a new message.
  */
 export const ProposeResponseSchema: GenMessage<ProposeResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 42);
+  messageDesc(file_tailrace_peer_v1_peer, 44);
 
 /**
  * @generated from message tailrace.peer.v1.JoinRequest
@@ -1550,7 +1582,7 @@ export type JoinRequest = Message<"tailrace.peer.v1.JoinRequest"> & {
  * Use `create(JoinRequestSchema)` to create a new message.
  */
 export const JoinRequestSchema: GenMessage<JoinRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 43);
+  messageDesc(file_tailrace_peer_v1_peer, 45);
 
 /**
  * The initial state of the joining node's replica of group 0 (`_meta`).
@@ -1592,7 +1624,7 @@ export type JoinResponse = Message<"tailrace.peer.v1.JoinResponse"> & {
  * Use `create(JoinResponseSchema)` to create a new message.
  */
 export const JoinResponseSchema: GenMessage<JoinResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 44);
+  messageDesc(file_tailrace_peer_v1_peer, 46);
 
 /**
  * @generated from message tailrace.peer.v1.HealthRequest
@@ -1605,7 +1637,7 @@ export type HealthRequest = Message<"tailrace.peer.v1.HealthRequest"> & {
  * Use `create(HealthRequestSchema)` to create a new message.
  */
 export const HealthRequestSchema: GenMessage<HealthRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 45);
+  messageDesc(file_tailrace_peer_v1_peer, 47);
 
 /**
  * @generated from message tailrace.peer.v1.HealthResponse
@@ -1680,7 +1712,7 @@ export type HealthResponse = Message<"tailrace.peer.v1.HealthResponse"> & {
  * Use `create(HealthResponseSchema)` to create a new message.
  */
 export const HealthResponseSchema: GenMessage<HealthResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 46);
+  messageDesc(file_tailrace_peer_v1_peer, 48);
 
 /**
  * A gossip message.
@@ -1792,7 +1824,7 @@ export type GossipRequest = Message<"tailrace.peer.v1.GossipRequest"> & {
  * Use `create(GossipRequestSchema)` to create a new message.
  */
 export const GossipRequestSchema: GenMessage<GossipRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 47);
+  messageDesc(file_tailrace_peer_v1_peer, 49);
 
 /**
  * @generated from message tailrace.peer.v1.GossipResponse
@@ -1805,7 +1837,7 @@ export type GossipResponse = Message<"tailrace.peer.v1.GossipResponse"> & {
  * Use `create(GossipResponseSchema)` to create a new message.
  */
 export const GossipResponseSchema: GenMessage<GossipResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 48);
+  messageDesc(file_tailrace_peer_v1_peer, 50);
 
 /**
  * Identifies one process of a node, at one incarnation.
@@ -1840,7 +1872,7 @@ export type Claim = Message<"tailrace.peer.v1.Claim"> & {
  * Use `create(ClaimSchema)` to create a new message.
  */
 export const ClaimSchema: GenMessage<Claim> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 49);
+  messageDesc(file_tailrace_peer_v1_peer, 51);
 
 /**
  * A member's description of itself.
@@ -1901,7 +1933,7 @@ export type MemberInfo = Message<"tailrace.peer.v1.MemberInfo"> & {
  * Use `create(MemberInfoSchema)` to create a new message.
  */
 export const MemberInfoSchema: GenMessage<MemberInfo> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 50);
+  messageDesc(file_tailrace_peer_v1_peer, 52);
 
 /**
  * An update of a member's state.
@@ -1950,7 +1982,7 @@ export type Rumor = Message<"tailrace.peer.v1.Rumor"> & {
  * Use `create(RumorSchema)` to create a new message.
  */
 export const RumorSchema: GenMessage<Rumor> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 51);
+  messageDesc(file_tailrace_peer_v1_peer, 53);
 
 /**
  * The member is alive.
@@ -1974,7 +2006,7 @@ export type Alive = Message<"tailrace.peer.v1.Alive"> & {
  * Use `create(AliveSchema)` to create a new message.
  */
 export const AliveSchema: GenMessage<Alive> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 52);
+  messageDesc(file_tailrace_peer_v1_peer, 54);
 
 /**
  * One member's report that another is suspect or dead.
@@ -2002,7 +2034,7 @@ export type Accusation = Message<"tailrace.peer.v1.Accusation"> & {
  * Use `create(AccusationSchema)` to create a new message.
  */
 export const AccusationSchema: GenMessage<Accusation> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 53);
+  messageDesc(file_tailrace_peer_v1_peer, 55);
 
 /**
  * Rumors, newest first.
@@ -2021,7 +2053,7 @@ export type Rumors = Message<"tailrace.peer.v1.Rumors"> & {
  * Use `create(RumorsSchema)` to create a new message.
  */
 export const RumorsSchema: GenMessage<Rumors> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 54);
+  messageDesc(file_tailrace_peer_v1_peer, 56);
 
 /**
  * A direct probe.
@@ -2056,7 +2088,7 @@ export type Ping = Message<"tailrace.peer.v1.Ping"> & {
  * Use `create(PingSchema)` to create a new message.
  */
 export const PingSchema: GenMessage<Ping> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 55);
+  messageDesc(file_tailrace_peer_v1_peer, 57);
 
 /**
  * Asks the receiver to probe another member on the sender's behalf.
@@ -2098,7 +2130,7 @@ export type PingRequest = Message<"tailrace.peer.v1.PingRequest"> & {
  * Use `create(PingRequestSchema)` to create a new message.
  */
 export const PingRequestSchema: GenMessage<PingRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 56);
+  messageDesc(file_tailrace_peer_v1_peer, 58);
 
 /**
  * The reply to a probe.
@@ -2133,7 +2165,7 @@ export type GossipAck = Message<"tailrace.peer.v1.GossipAck"> & {
  * Use `create(GossipAckSchema)` to create a new message.
  */
 export const GossipAckSchema: GenMessage<GossipAck> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 57);
+  messageDesc(file_tailrace_peer_v1_peer, 59);
 
 /**
  * Asks the receiver to send its `MemberInfo`.
@@ -2148,7 +2180,7 @@ export type Who = Message<"tailrace.peer.v1.Who"> & {
  * Use `create(WhoSchema)` to create a new message.
  */
 export const WhoSchema: GenMessage<Who> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 58);
+  messageDesc(file_tailrace_peer_v1_peer, 60);
 
 /**
  * An entry of the member list.
@@ -2186,7 +2218,7 @@ export type Entry = Message<"tailrace.peer.v1.Entry"> & {
  * Use `create(EntrySchema)` to create a new message.
  */
 export const EntrySchema: GenMessage<Entry> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 59);
+  messageDesc(file_tailrace_peer_v1_peer, 61);
 
 /**
  * Starts a comparison of member lists (anti-entropy).
@@ -2228,7 +2260,7 @@ export type SyncAsk = Message<"tailrace.peer.v1.SyncAsk"> & {
  * Use `create(SyncAskSchema)` to create a new message.
  */
 export const SyncAskSchema: GenMessage<SyncAsk> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 60);
+  messageDesc(file_tailrace_peer_v1_peer, 62);
 
 /**
  * A page of the sender's member list.
@@ -2270,7 +2302,7 @@ export type SyncPage = Message<"tailrace.peer.v1.SyncPage"> & {
  * Use `create(SyncPageSchema)` to create a new message.
  */
 export const SyncPageSchema: GenMessage<SyncPage> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 61);
+  messageDesc(file_tailrace_peer_v1_peer, 63);
 
 /**
  * Replies to a page, and requests the next one.
@@ -2305,7 +2337,7 @@ export type SyncNext = Message<"tailrace.peer.v1.SyncNext"> & {
  * Use `create(SyncNextSchema)` to create a new message.
  */
 export const SyncNextSchema: GenMessage<SyncNext> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 62);
+  messageDesc(file_tailrace_peer_v1_peer, 64);
 
 /**
  * Entries that the last page lacked.
@@ -2326,7 +2358,7 @@ export type SyncRest = Message<"tailrace.peer.v1.SyncRest"> & {
  * Use `create(SyncRestSchema)` to create a new message.
  */
 export const SyncRestSchema: GenMessage<SyncRest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 63);
+  messageDesc(file_tailrace_peer_v1_peer, 65);
 
 /**
  * @generated from message tailrace.peer.v1.CloseRequest
@@ -2350,7 +2382,7 @@ export type CloseRequest = Message<"tailrace.peer.v1.CloseRequest"> & {
  * Use `create(CloseRequestSchema)` to create a new message.
  */
 export const CloseRequestSchema: GenMessage<CloseRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 64);
+  messageDesc(file_tailrace_peer_v1_peer, 66);
 
 /**
  * @generated from message tailrace.peer.v1.CloseResponse
@@ -2363,7 +2395,7 @@ export type CloseResponse = Message<"tailrace.peer.v1.CloseResponse"> & {
  * Use `create(CloseResponseSchema)` to create a new message.
  */
 export const CloseResponseSchema: GenMessage<CloseResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 65);
+  messageDesc(file_tailrace_peer_v1_peer, 67);
 
 /**
  * @generated from message tailrace.peer.v1.ConfirmRequest
@@ -2387,7 +2419,7 @@ export type ConfirmRequest = Message<"tailrace.peer.v1.ConfirmRequest"> & {
  * Use `create(ConfirmRequestSchema)` to create a new message.
  */
 export const ConfirmRequestSchema: GenMessage<ConfirmRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 66);
+  messageDesc(file_tailrace_peer_v1_peer, 68);
 
 /**
  * @generated from message tailrace.peer.v1.ConfirmResponse
@@ -2406,7 +2438,7 @@ export type ConfirmResponse = Message<"tailrace.peer.v1.ConfirmResponse"> & {
  * Use `create(ConfirmResponseSchema)` to create a new message.
  */
 export const ConfirmResponseSchema: GenMessage<ConfirmResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 67);
+  messageDesc(file_tailrace_peer_v1_peer, 69);
 
 /**
  * @generated from message tailrace.peer.v1.CreateAuditRequest
@@ -2425,7 +2457,7 @@ export type CreateAuditRequest = Message<"tailrace.peer.v1.CreateAuditRequest"> 
  * Use `create(CreateAuditRequestSchema)` to create a new message.
  */
 export const CreateAuditRequestSchema: GenMessage<CreateAuditRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 68);
+  messageDesc(file_tailrace_peer_v1_peer, 70);
 
 /**
  * @generated from message tailrace.peer.v1.CreateAuditResponse
@@ -2438,7 +2470,7 @@ export type CreateAuditResponse = Message<"tailrace.peer.v1.CreateAuditResponse"
  * Use `create(CreateAuditResponseSchema)` to create a new message.
  */
 export const CreateAuditResponseSchema: GenMessage<CreateAuditResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 69);
+  messageDesc(file_tailrace_peer_v1_peer, 71);
 
 /**
  * @generated from message tailrace.peer.v1.AppendAuditRequest
@@ -2478,7 +2510,7 @@ export type AppendAuditRequest = Message<"tailrace.peer.v1.AppendAuditRequest"> 
  * Use `create(AppendAuditRequestSchema)` to create a new message.
  */
 export const AppendAuditRequestSchema: GenMessage<AppendAuditRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 70);
+  messageDesc(file_tailrace_peer_v1_peer, 72);
 
 /**
  * @generated from message tailrace.peer.v1.AppendAuditResponse
@@ -2491,7 +2523,7 @@ export type AppendAuditResponse = Message<"tailrace.peer.v1.AppendAuditResponse"
  * Use `create(AppendAuditResponseSchema)` to create a new message.
  */
 export const AppendAuditResponseSchema: GenMessage<AppendAuditResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 71);
+  messageDesc(file_tailrace_peer_v1_peer, 73);
 
 /**
  * @generated from message tailrace.peer.v1.CreateCursorsRequest
@@ -2510,7 +2542,7 @@ export type CreateCursorsRequest = Message<"tailrace.peer.v1.CreateCursorsReques
  * Use `create(CreateCursorsRequestSchema)` to create a new message.
  */
 export const CreateCursorsRequestSchema: GenMessage<CreateCursorsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 72);
+  messageDesc(file_tailrace_peer_v1_peer, 74);
 
 /**
  * @generated from message tailrace.peer.v1.CreateCursorsResponse
@@ -2523,7 +2555,7 @@ export type CreateCursorsResponse = Message<"tailrace.peer.v1.CreateCursorsRespo
  * Use `create(CreateCursorsResponseSchema)` to create a new message.
  */
 export const CreateCursorsResponseSchema: GenMessage<CreateCursorsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 73);
+  messageDesc(file_tailrace_peer_v1_peer, 75);
 
 /**
  * @generated from message tailrace.peer.v1.LeaseRecordsRequest
@@ -2606,7 +2638,7 @@ export type LeaseRecordsRequest = Message<"tailrace.peer.v1.LeaseRecordsRequest"
  * Use `create(LeaseRecordsRequestSchema)` to create a new message.
  */
 export const LeaseRecordsRequestSchema: GenMessage<LeaseRecordsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 74);
+  messageDesc(file_tailrace_peer_v1_peer, 76);
 
 /**
  * @generated from message tailrace.peer.v1.LeaseRecordsResponse
@@ -2682,7 +2714,7 @@ export type LeaseRecordsResponse = Message<"tailrace.peer.v1.LeaseRecordsRespons
  * Use `create(LeaseRecordsResponseSchema)` to create a new message.
  */
 export const LeaseRecordsResponseSchema: GenMessage<LeaseRecordsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 75);
+  messageDesc(file_tailrace_peer_v1_peer, 77);
 
 /**
  * The state of a member.
@@ -2906,6 +2938,16 @@ export const LeaseService: GenService<{
     methodKind: "unary";
     input: typeof LeaseRecordsRequestSchema;
     output: typeof LeaseRecordsResponseSchema;
+  },
+  /**
+   * Sent to the leader of `_consumers`. Ends the dead-letter routes that a revoked access token has set.
+   *
+   * @generated from rpc tailrace.peer.v1.LeaseService.EndRoutes
+   */
+  endRoutes: {
+    methodKind: "unary";
+    input: typeof EndRoutesRequestSchema;
+    output: typeof EndRoutesResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_tailrace_peer_v1_peer, 1);

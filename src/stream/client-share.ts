@@ -1,0 +1,25 @@
+/**
+ * A client's share of the cluster's cursors, groups and access tokens, so that one client can't use them all up.
+ * @module
+ */
+import { TailraceError } from "../base/errors.ts";
+import { type Limits, limitName } from "../base/limits.ts";
+
+type Share = Pick<Limits, "clientShareMaxPercent">;
+
+/** One client's share of a limit. At least 1. */
+export function shareOf(total: number, { clientShareMaxPercent }: Share): number {
+  return Math.ceil((total * clientShareMaxPercent) / 100);
+}
+
+/** The error for a client that has used its share of the limit `of`. */
+export function shareUsed(
+  what: string,
+  of: { readonly name: string; readonly value: number },
+  share: Share,
+  todo: string,
+): TailraceError {
+  const limit = { name: limitName("clientShareMaxPercent"), value: share.clientShareMaxPercent };
+  const why = `one client may use ${shareOf(of.value, share)} of ${of.name} (${limit.name} is ${limit.value})`;
+  return new TailraceError("limit", { what, why, todo: `${todo}, or raise --client-share-max-percent` }, { limit });
+}

@@ -51,7 +51,7 @@ export const long = [
   "test/cluster/deadlines.test.ts",
   "test/protocols/declared-length.test.ts",
   ...names("test/observability/", ["alerts", "dashboard", "limits", "runtimes", "series"]),
-  ...names("test/cli/", ["debug-runtimes", "top-many-streams"]),
+  ...names("test/cli/", ["backup-silent-bucket", "debug-runtimes", "top-many-streams"]),
   "test/offline/repair-flips.test.ts",
   ...names("test/trace/", ["collector", "mixed-cluster"]),
   ...names("test/project/", ["install"]),

@@ -251,3 +251,18 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is open to everybody who can reach it"
           runbook: docs/runbook.md#tailraceexposed
+
+      # The time comes from "tailrace backup --metrics-file", or from kube-state-metrics for the chart's CronJob, which is
+      # named after the pods. A CronJob that has never succeeded counts from its creation.
+      - alert: TailraceBackupOld
+        expr: |-
+          time() - (
+            tailrace_backup_last_success_timestamp_seconds
+              or max by (namespace, cronjob) (kube_cronjob_status_last_successful_time or on (namespace, cronjob) kube_cronjob_created)
+                and on (namespace, cronjob) label_replace(tailrace_streams_max, "cronjob", "$1-backup", "pod", "(.+)-[0-9]+")
+          ) > 29 * 3600
+        for: 60m
+        labels: { severity: warning }
+        annotations:
+          summary: "The backup job {{ or $labels.cronjob $labels.place }} has not succeeded recently"
+          runbook: docs/runbook.md#tailracebackupold

@@ -30,7 +30,10 @@ for (const { runtime, program } of runtimePrograms) {
       const { code, stderr } = await run(url, ["backup", bucket.place], having());
       assert.deepEqual([code, /set AWS_CA_BUNDLE or NODE_EXTRA_CA_CERTS/.test(stderr)], [1, true], stderr);
       await runOk(url, ["backup", bucket.place], having(`AWS_CA_BUNDLE=${authority.ca}`));
-      await runOk("", ["restore", bucket.place, "--check"], having(`NODE_EXTRA_CA_CERTS=${authority.ca}`));
+      for (const bundle of ["", (await TestAuthority.create(newPath())).ca]) {
+        const extra = having(`AWS_CA_BUNDLE=${bundle}`, `NODE_EXTRA_CA_CERTS=${authority.ca}`);
+        await runOk("", ["backup", bucket.place, "--list"], extra);
+      }
     });
 
     test("bodies are signed, and a timeout or a broken response is retried", async () => {

@@ -7,6 +7,7 @@ import * as fs from "node:fs";
 import * as http from "node:http";
 import * as https from "node:https";
 import { Readable } from "node:stream";
+import { rootCertificates } from "node:tls";
 import { joinBytes } from "../../base/bytes.ts";
 import { codeOf } from "../../host/system-errors.ts";
 import { CommandError, exitCodes } from "../exit.ts";
@@ -42,7 +43,7 @@ export class BucketConnection {
     this.#origin = origin;
     this.#client = protocol === "https:" ? https : http;
     // With `proxyEnv`, Bun, Deno and Node 24 follow HTTPS_PROXY, HTTP_PROXY and NO_PROXY.
-    const options = { keepAlive: true, proxyEnv: environment, ...authoritiesIn(environment) };
+    const options = { keepAlive: true, proxyEnv: environment, ...(protocol === "https:" && authoritiesIn(environment)) };
     this.#agent = new this.#client.Agent(options);
   }
 
@@ -91,18 +92,25 @@ export class BucketConnection {
   }
 }
 
-function authoritiesIn(environment: NodeJS.ProcessEnv): { ca?: string } {
-  const file = variableIn(environment, "AWS_CA_BUNDLE");
-  if (file === undefined) return {};
+/** AWS_CA_BUNDLE adds to the usual authorities, because it may be set for the sake of another program. */
+function authoritiesIn(environment: NodeJS.ProcessEnv): { ca?: string[] } {
+  if (variableIn(environment, "AWS_CA_BUNDLE") === undefined) return {};
+  const added = ["AWS_CA_BUNDLE", "NODE_EXTRA_CA_CERTS"].flatMap((name) => certificatesIn(environment, name) ?? []);
+  return { ca: [...rootCertificates, ...added] };
+}
+
+function certificatesIn(environment: NodeJS.ProcessEnv, variable: string): string | undefined {
+  const file = variableIn(environment, variable);
+  if (file === undefined) return undefined;
   let why = "it has no certificate";
   try {
-    const ca = fs.readFileSync(file, "utf8");
-    if (ca.includes("-----BEGIN CERTIFICATE-----")) return { ca };
+    const pem = fs.readFileSync(file, "utf8");
+    if (pem.includes("-----BEGIN CERTIFICATE-----")) return pem;
   } catch (error) {
     why = codeOf(error) ?? String(error);
   }
   const hint = "Set it to a PEM file with the certificate of the bucket's authority";
-  throw new CommandError(`Cannot use ${file} (AWS_CA_BUNDLE): ${why}. ${hint}.`, exitCodes.usage);
+  throw new CommandError(`Cannot use ${file} (${variable}): ${why}. ${hint}.`, exitCodes.usage);
 }
 
 function* chunksOf(body: Uint8Array, onChunk: () => void): Generator<Uint8Array> {

@@ -4,8 +4,10 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { before, test } from "node:test";
 import { connect, type Tailrace, text } from "../../src/client/index.ts";
-import { backUp, backupScene, fill, flipBit, namesOf, run, runOk, valuesOf } from "../support/backups.ts";
+import { backUp, backupScene, filesIn, fill, flipBit, namesOf, run, runOk, valuesOf } from "../support/backups.ts";
+import { startCli } from "../support/cli.ts";
 import type { NodeProcess } from "../support/node-process.ts";
+import { until } from "../support/until.ts";
 
 const { newPath, start, restored } = backupScene();
 const intact = newPath();
@@ -112,4 +114,25 @@ test("intact streams can be chosen from a damaged backup", async () => {
   assert.deepEqual([await namesOf(copy), await valuesOf(copy, "whole")], [["whole"], ["0:whole"]]);
   assert.equal(await append(copy, "large"), 0);
   assert.equal(await copy.stream("large").cursor("ahead").get(), undefined);
+});
+
+test("a backup waits for the repair of a corrupt stream, and names a stream that stays corrupt", async () => {
+  const data = newPath();
+  await runOk("", ["restore", intact, data]);
+  const { url } = await start(data);
+  const [segment = ""] = filesIn(path.join(data, "groups"))
+    .filter((file) => fs.statSync(file).size > 1 << 20)
+    .sort();
+  flipBit(segment);
+  const failures = async () =>
+    /^tailrace_calls_total.*ReadLog.*data_loss.*$/im.test(await (await fetch(`${url}/metrics`)).text());
+  const waiting = startCli(url, ["backup", newPath()]);
+  await until(failures, waiting.stderr);
+  flipBit(segment);
+  assert.equal((await waiting.ended).code, 0, waiting.stderr());
+
+  flipBit(segment);
+  const { code, stderr } = await run(url, ["backup", newPath()]);
+  assert.deepEqual([code, /it is corrupt, and no replica .* add --exclude large\./.test(stderr)], [1, true], stderr);
+  await runOk(url, ["backup", newPath(), "--exclude", "large"]);
 });

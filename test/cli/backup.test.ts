@@ -278,6 +278,13 @@ test("a secured node's backup needs an administrator, and has the policy but no 
     1,
   );
   assert.match(await runOk(url, ["read", "_audit", ...as(admin)]), /SetPolicy/);
+
+  // The policy survives the loss of the catalogue.
+  const salvaged = newPath();
+  fs.rmSync(path.join(location, "logs/0"), { recursive: true });
+  assert.match(await runOk("", ["restore", location, salvaged, "--accept-loss"]), flags);
+  const again = await start(salvaged, args, authority.pem);
+  assert.match(await runOk(again.url, ["acl", "show", ...as(admin)]), /cert:shop/);
 });
 
 const rclone = toolPath("rclone");

@@ -43,7 +43,11 @@ export class BucketConnection {
     this.#origin = origin;
     this.#client = protocol === "https:" ? https : http;
     // With `proxyEnv`, Bun, Deno and Node 24 follow HTTPS_PROXY, HTTP_PROXY and NO_PROXY.
-    const options = { keepAlive: true, proxyEnv: environment, ...(protocol === "https:" && authoritiesIn(environment)) };
+    const options = {
+      keepAlive: true,
+      proxyEnv: environment,
+      ...(protocol === "https:" && authoritiesIn(environment)),
+    };
     this.#agent = new this.#client.Agent(options);
   }
 

@@ -15,6 +15,7 @@ export type Reason =
   | "stream_exists"
   | "below_log_start"
   | "past_end"
+  | "history_changed"
   | "limit"
   | "disk_full"
   | "not_ready"
@@ -54,6 +55,7 @@ const codes: Record<Reason, ErrorCode> = {
   stream_exists: "already_exists",
   below_log_start: "out_of_range",
   past_end: "out_of_range",
+  history_changed: "failed_precondition",
   limit: "resource_exhausted",
   disk_full: "resource_exhausted",
   not_ready: "unavailable",

@@ -5,7 +5,7 @@ import { RecentValues } from "../base/recent-values.ts";
 import { createClient, type NodeClient } from "./client.ts";
 import { ClusterTransport } from "./cluster-transport.ts";
 import { bytes, type Codec } from "./codec.ts";
-import { Committer } from "./cursor.ts";
+import { type CommitConditions, Committer } from "./cursor.ts";
 import { checkOpen } from "./errors.ts";
 import { createFetchTransport, type Post } from "./fetch-transport.ts";
 import { Outbox, type Pipeline } from "./outbox.ts";
@@ -136,8 +136,8 @@ export class Tailrace {
     /** Has an entry only for the streams that have an offset to commit. */
     const committers = new Map<bigint, Committer>();
     const committerOf = (stream: string, streamId: bigint) => {
-      const send = (offset: number) => follower.commit({ stream, streamId }, offset);
       const onIdle = () => committers.delete(streamId);
+      const send = (offset: number, conditions: CommitConditions) => follower.commit(stream, offset, conditions);
       const committer = committers.get(streamId) ?? new Committer(send, context, onIdle);
       committers.set(streamId, committer);
       return committer;
@@ -145,7 +145,8 @@ export class Tailrace {
     try {
       for await (const part of follower.parts()) {
         const { stream, streamId } = part;
-        const done = (offset: number) => committerOf(stream, streamId).done(offset, streamId);
+        const done = (offset: number, digest: Uint8Array) =>
+          committerOf(stream, streamId).done(offset, streamId, digest);
         const onDone = options.cursor === undefined ? undefined : done;
         const records = new RecordReader(stream, codec).recordsOf(part, signal, onDone);
         for (const record of records) yield { ...(record instanceof Promise ? await record : record), stream };

@@ -9,6 +9,12 @@ import { toRequestError } from "./errors.ts";
 import { pause, responseMaxMs, whenAnswered } from "./retry.ts";
 import type { PendingWork } from "./sharing.ts";
 
+/** What must still be true of the stream for a commit to succeed. */
+export interface CommitConditions {
+  readonly streamId?: bigint | undefined;
+  readonly previousDigest?: Uint8Array | undefined;
+}
+
 /** A named position in a stream. It moves only forward. */
 export class Cursor {
   readonly name: string;
@@ -29,20 +35,25 @@ export class Cursor {
   /**
    * Marks all records below this offset as processed, and resolves when that is durable. Does nothing if the cursor has
    * already reached the offset.
+   * @param options.previousDigest Commit only if the stream still has this digest before the offset.
    */
-  async commit(offset: number, options: { readonly streamId?: bigint | undefined } = {}): Promise<void> {
+  async commit(offset: number, options: CommitConditions = {}): Promise<void> {
     checkWhole(offset, "offset");
-    const { streamId } = options;
-    const request = { stream: this.#stream, streamId, cursor: this.name, offset: fromPosition(offset) };
+    const { streamId, previousDigest } = options;
+    const request = { stream: this.#stream, streamId, cursor: this.name, offset: fromPosition(offset), previousDigest };
     await whenAnswered(() => this.#client.consumers.commitCursor(request, { timeoutMs: responseMaxMs }));
   }
 
-  /** Like `get`, but also returns the id of the stream that the offset belongs to. */
-  async find(signal?: AbortSignal): Promise<{ readonly offset: number; readonly streamId: bigint } | undefined> {
+  /** Like `get`, but also returns the id of the stream that the offset belongs to, and its digest if it has one. */
+  async find(
+    signal?: AbortSignal,
+  ): Promise<(CommitConditions & { readonly offset: number; readonly streamId: bigint }) | undefined> {
     const request = { stream: this.#stream, cursor: this.name };
     const options = { ...(signal && { signal }), timeoutMs: responseMaxMs };
     const { cursor } = await whenAnswered(() => this.#client.consumers.getCursor(request, options), signal);
-    return cursor && { offset: toPosition(cursor.offset, "offset"), streamId: cursor.streamId };
+    if (cursor === undefined) return undefined;
+    const { offset, streamId, previousDigest } = cursor;
+    return { offset: toPosition(offset, "offset"), streamId, ...(previousDigest && { previousDigest }) };
   }
 }
 
@@ -59,13 +70,14 @@ export interface CommitContext {
 
 /** Commits a reader's position in the background. */
 export class Committer {
-  readonly #send: (offset: number, streamId: bigint) => Promise<void>;
+  readonly #send: (offset: number, conditions: CommitConditions) => Promise<void>;
   readonly #context: CommitContext;
   readonly #onIdle: () => void;
   readonly #ended = new AbortController();
   #committed = 0;
   #done = 0;
   #streamId = 0n;
+  #digest: Uint8Array | undefined;
   #isCommitting = false;
   #loop: Promise<void> | undefined;
   #failure: unknown;
@@ -74,17 +86,22 @@ export class Committer {
    * @param send Commits an offset.
    * @param onIdle Called when the commits have caught up with the processed records.
    */
-  constructor(send: (offset: number, streamId: bigint) => Promise<void>, context: CommitContext, onIdle = () => {}) {
+  constructor(
+    send: (offset: number, conditions: CommitConditions) => Promise<void>,
+    context: CommitContext,
+    onIdle = () => {},
+  ) {
     this.#send = send;
     this.#context = context;
     this.#onIdle = onIdle;
   }
 
   /** Marks all records below this offset as processed. @throws {RequestError} An earlier commit was rejected. */
-  done(offset: number, streamId: bigint): void {
+  done(offset: number, streamId: bigint, digest: Uint8Array): void {
     if (this.#failure !== undefined) throw this.#failure;
     this.#done = offset;
     this.#streamId = streamId;
+    this.#digest = digest;
     if (!this.#isCommitting) this.#loop = this.#context.committing.add(this.#commit());
   }
 
@@ -103,7 +120,7 @@ export class Committer {
       await pause(commitEveryMs, ended, true);
       const [offset, { aborted: isLast }] = [this.#done, ended];
       try {
-        await this.#send(offset, this.#streamId);
+        await this.#send(offset, { streamId: this.#streamId, previousDigest: this.#digest });
         this.#committed = offset;
       } catch (error) {
         // Ignore a transient failure: reading continues, and a later commit includes this offset.

@@ -212,6 +212,9 @@ export function toRequestError(error: unknown, signal?: AbortSignal): RequestErr
   if (signal?.reason instanceof SilenceError) return signal.reason;
   if (signal?.aborted) return new RequestError("aborted", Code.Canceled, rawMessage, undefined, error);
   const [detail] = connectError.findDetails(ErrorDetailSchema);
+  // For the application, records that it has read are lost.
+  if (detail?.reason === Reason.HISTORY_CHANGED)
+    return new RequestError("refused", Code.DataLoss, rawMessage, detail, error);
   if (detail) return new RequestError("refused", code, rawMessage, detail, error);
   if (connectError.cause instanceof NotConnectedError || wasNotAccepted(connectError.cause)) {
     return new RequestError("unreachable", code, rawMessage, undefined, error);

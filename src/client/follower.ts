@@ -20,6 +20,8 @@ export interface FollowOptions extends Freshness {
   readonly start: StartPosition;
   /** Follow only if the stream still has this id. */
   readonly streamId?: bigint | undefined;
+  /** As in `ReadOptions`. */
+  readonly previousDigest?: Uint8Array | undefined;
   /** If no node is reachable at the start, keep retrying for about a minute. */
   readonly isPatient?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -38,8 +40,7 @@ interface FollowPosition extends Freshness {
   start: StartPosition;
   /** Set by the first response, so that a recreated stream with the same name is rejected. */
   streamId: bigint | undefined;
-  /** The last record that was read, and the digest of its batch. */
-  last?: { readonly offset: number; readonly digest: string };
+  previousDigest: Uint8Array | undefined;
 }
 
 /**
@@ -51,8 +52,8 @@ interface FollowPosition extends Freshness {
  */
 export async function* followParts(client: TailraceClient, options: FollowOptions): AsyncGenerator<ReadPart, void> {
   const { stream, signal = new AbortController().signal } = options;
-  const { start, streamId, linearizable, atLeastOffset } = options;
-  const position: FollowPosition = { start, streamId, linearizable, atLeastOffset };
+  const { start, streamId, previousDigest, linearizable, atLeastOffset } = options;
+  const position: FollowPosition = { start, streamId, previousDigest, linearizable, atLeastOffset };
   let failedTries = 0;
   let lastTryAtMs = 0;
   let wasLost = false;
@@ -113,12 +114,10 @@ async function* partsOfConnection(
 ): AsyncGenerator<ReadPart, void> {
   let next = 0;
   let streamId = 0n;
-  const advance = ({ batches, nextOffset }: ReadPart) => {
-    const { digest } = batches.at(-1) ?? {};
+  const advance = ({ nextOffset, digest }: ReadPart) => {
     position.start = atOffset(nextOffset);
-    if (digest?.length) position.last = { offset: nextOffset - 1, digest: digest.join() };
+    position.previousDigest = digest;
   };
-  await checkSameLog(client, stream, position, signal);
   for await (const part of readParts(client, { stream, ...position, signal })) {
     next = part.nextOffset;
     streamId = part.streamId;
@@ -126,49 +125,23 @@ async function* partsOfConnection(
     advance(part);
     yield part;
   }
-  for await (const part of tailParts(client, { stream, next, streamId }, signal)) {
+  const { previousDigest } = position;
+  for await (const part of tailParts(client, { stream, next, streamId, previousDigest }, signal)) {
     advance(part);
     yield part;
   }
 }
 
-/**
- * Checks that the last record read is unchanged. A restored or recovered cluster reuses the offsets of lost records,
- * and the follower would otherwise skip the new records at those offsets.
- */
-export async function checkSameLog(
-  client: TailraceClient,
-  stream: string,
-  { streamId, last }: Pick<FollowPosition, "streamId" | "last">,
-  signal: AbortSignal,
-): Promise<void> {
-  if (last === undefined) return;
-  const { offset, digest } = last;
-  const request = { stream, streamId, start: atOffset(offset), maxRecords: 1, signal };
-  try {
-    for await (const { batches } of readParts(client, request)) {
-      if (batches.every((batch) => batch.digest.join() === digest)) return;
-      const message = `Stream "${stream}" has lost records: it has a different record at offset ${offset} than before`;
-      const todo = "Find out at which offset the cluster was restored or recovered, and reread from there";
-      throw new RequestError("refused", Code.DataLoss, message, create(ErrorDetailSchema, { stream, todo }));
-    }
-  } catch (error) {
-    // Ignore the error if the record is no longer in the stream. The next read fails if its own start is out of range.
-    const { reason } = toRequestError(error);
-    if (reason !== "BELOW_LOG_START" && reason !== "PAST_END") throw error;
-  }
-}
-
 async function* tailParts(
   client: TailraceClient,
-  from: { readonly stream: string; readonly next: number; readonly streamId: bigint },
+  from: Pick<FollowOptions, "stream" | "previousDigest"> & { readonly next: number; readonly streamId: bigint },
   callerSignal: AbortSignal,
 ): AsyncGenerator<ReadPart, void> {
-  const { stream, streamId } = from;
+  const { stream, streamId, previousDigest } = from;
   let next = from.next;
   const watchdog = new Watchdog(callerSignal);
   const start = create(PositionSchema, { at: atOffset(next) });
-  const request = { streams: [{ stream, start, streamId }], form: Form.PAYLOAD };
+  const request = { streams: [{ stream, start, streamId, previousDigest }], form: Form.PAYLOAD };
   try {
     for await (const { frame } of client.log.tail(request, { signal: watchdog.signal })) {
       watchdog.reset();
@@ -196,7 +169,8 @@ export function partOf(batch: Batch, next: number, streamId: bigint): ReadPart {
     const message = `the node sent records from offset ${startOffset} instead of ${next}`;
     throw new RequestError("refused", Code.Internal, message);
   }
-  return { batches: [batch], streamId, startOffset, nextOffset: startOffset + recordsOf(batch) };
+  const digest = new Uint8Array(batch.digest);
+  return { batches: [batch], streamId, startOffset, nextOffset: startOffset + recordsOf(batch), digest };
 }
 
 /** Converts an end frame to an error. */

@@ -6,19 +6,20 @@
  * - A `Watch` call triggers a listing as soon as a stream is created. If the node lacks that RPC (version 0.1), the
  *   next periodic listing finds the stream.
  * - No matter how a call ends, the next call continues at the saved positions, so no record is skipped or repeated.
+ * - Each position has a digest, so the follower fails if a restore or a recovery has replaced records that it has read.
  * @module
  */
 import { create } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
-import { Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
+import { ErrorDetailSchema, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { Form, PositionSchema, TailEndReason, type TailResponse } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { StreamState } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
 import type { NodeClient } from "./client.ts";
-import { Cursor } from "./cursor.ts";
+import { type CommitConditions, Cursor } from "./cursor.ts";
 import { RequestError, SilenceError, toRequestError } from "./errors.ts";
 import { partOf } from "./follower.ts";
-import { atOffset, type ReadPart } from "./reader.ts";
+import { atOffset, noDigest, type ReadPart } from "./reader.ts";
 import { backoffMs, pause, responseMaxMs, silenceMaxMs, Watchdog, whenAnswered } from "./retry.ts";
 
 export interface PrefixReadOptions {
@@ -51,6 +52,12 @@ interface StreamPosition {
   readonly stream: string;
   readonly streamId: bigint;
   next: number;
+  /** The digest of `next`. Empty until it is known. */
+  previousDigest: Uint8Array;
+  /** The stream's digest in the latest listing. */
+  listed: string;
+  /** Whether the stream has changed since a node last checked the position. */
+  isUnchecked: boolean;
   /** The end of the stream when it was listed. */
   end: number;
   /** When the stream's latest record was received. */
@@ -61,6 +68,8 @@ interface StreamPosition {
    */
   missing: number;
 }
+
+type SavedPosition = Pick<StreamPosition, "next" | "previousDigest">;
 
 interface OpenTail {
   readonly positions: readonly StreamPosition[];
@@ -91,7 +100,7 @@ export class PrefixFollower {
   readonly #options: PrefixOptions;
   readonly #positions = new Map<bigint, StreamPosition>();
   /** The cursor's offsets when following began, by stream id. */
-  #cursors = new Map<bigint, number>();
+  #cursors = new Map<bigint, SavedPosition>();
   /**
    * Streams that were unavailable in the first listing. When a later listing shows them as available, they count as
    * existing streams, not as new ones.
@@ -160,27 +169,28 @@ export class PrefixFollower {
    * Commits the cursor in a stream. Ignores a deleted stream, whose cursors are deleted with it.
    * @throws {RequestError}
    */
-  async commit({ stream, streamId }: Pick<PartOfStream, "stream" | "streamId">, offset: number): Promise<void> {
+  async commit(stream: string, offset: number, conditions: CommitConditions): Promise<void> {
     const { cursor } = this.#options;
     if (cursor === undefined) return;
     try {
-      await new Cursor(this.#client, stream, cursor).commit(offset, { streamId });
+      await new Cursor(this.#client, stream, cursor).commit(offset, conditions);
     } catch (error) {
       if (!isDeletion(toRequestError(error))) throw error;
     }
   }
 
-  async #findCursors(): Promise<Map<bigint, number>> {
+  async #findCursors(): Promise<Map<bigint, SavedPosition>> {
     const { cursor, signal } = this.#options;
-    const offsets = new Map<bigint, number>();
+    const offsets = new Map<bigint, SavedPosition>();
     if (cursor === undefined) return offsets;
     let pageToken = "";
     do {
       const options = { signal, timeoutMs: responseMaxMs };
       const list = () => this.#client.consumers.listCursors({ pageSize, pageToken }, options);
       const page = await whenAnswered(list, signal);
-      for (const { name, streamId, offset } of page.cursors) {
-        if (name === cursor) offsets.set(streamId, toPosition(offset, "offset"));
+      for (const { name, streamId, offset, previousDigest = noDigest } of page.cursors) {
+        if (name === cursor)
+          offsets.set(streamId, { next: toPosition(offset, "offset"), previousDigest: previousDigest.slice() });
       }
       pageToken = page.nextPageToken;
     } while (pageToken !== "");
@@ -197,7 +207,9 @@ export class PrefixFollower {
       const request = { prefix, pageSize, pageToken };
       const options = { signal, timeoutMs: responseMaxMs };
       const page = await whenAnswered(() => this.#client.streams.listStreams(request, options), signal);
-      for (const { id, name, state, logStart, highWatermark } of page.streams) {
+      for (const { id, name, state, logStart, highWatermark, digest } of page.streams) {
+        // A restored cluster reuses the ids of lost streams.
+        if ((this.#positions.get(id)?.stream ?? name) !== name) this.#forgetLost(id);
         const known = this.#positions.get(id);
         if (state === StreamState.UNAVAILABLE || state === StreamState.DELETING) {
           if (known !== undefined) known.missing = 1;
@@ -205,14 +217,24 @@ export class PrefixFollower {
           continue;
         }
         const end = toPosition(highWatermark, "high_watermark");
+        const listed = digest.join();
         if (known !== undefined) {
-          Object.assign(known, { end, missing: 0 });
+          Object.assign(known, { end, listed, missing: 0, isUnchecked: known.isUnchecked || listed !== known.listed });
           continue;
         }
         const isNew = !this.#isFirstList && !this.#unavailable.delete(id);
         const start = from === "latest" && !isNew ? end : toPosition(logStart, "log_start");
-        const next = this.#cursors.get(id) ?? start;
-        const position = { stream: name, streamId: id, next, end, activeAtMs: 0, missing: 0 };
+        const saved = this.#cursors.get(id) ?? { next: start, previousDigest: noDigest };
+        const position = {
+          ...saved,
+          stream: name,
+          streamId: id,
+          end,
+          listed,
+          isUnchecked: true,
+          activeAtMs: 0,
+          missing: 0,
+        };
         this.#positions.set(id, position);
         if (!this.#cursors.has(id)) added.push(position);
       }
@@ -221,18 +243,35 @@ export class PrefixFollower {
     // Commit the starting positions at once. Otherwise, after a restart, "latest" would skip the records that were
     // appended in between.
     while (from === "latest" && added.length > 0) {
-      await Promise.all(added.splice(0, commitsMax).map((position) => this.commit(position, position.next)));
+      await Promise.all(
+        added.splice(0, commitsMax).map((position) => this.commit(position.stream, position.next, position)),
+      );
     }
     this.#isFirstList = false;
     for (const [id, { missing }] of this.#positions) if (missing > missingMax) this.#positions.delete(id);
   }
 
-  /** Streams with unread records that the open tail doesn't cover, as many as one call can read. */
+  /** Forgets a stream whose id belongs to another stream now. @throws {RequestError} Records of it were read. */
+  #forgetLost(id: bigint): void {
+    const { stream = "", activeAtMs } = this.#positions.get(id) ?? {};
+    this.#positions.delete(id);
+    this.#cursors.delete(id);
+    if (!activeAtMs) return;
+    const detail = create(ErrorDetailSchema, {
+      reason: Reason.HISTORY_CHANGED,
+      stream,
+      todo: "Follow the streams again",
+    });
+    throw new RequestError("refused", Code.DataLoss, `Stream "${stream}" was lost in a restore`, detail);
+  }
+
+  /** Streams outside the open tail with unread records or an unchecked position, as many as one call can read. */
   #behind(): StreamPosition[] {
     const tailed = new Set(this.#tail?.positions);
     const behind: StreamPosition[] = [];
     for (const position of this.#positions.values()) {
-      if (position.next < position.end && position.missing === 0 && !tailed.has(position)) behind.push(position);
+      const isDue = position.next < position.end || (position.isUnchecked && position.next > 0);
+      if (isDue && position.missing === 0 && !tailed.has(position)) behind.push(position);
       if (behind.length === tailedMax) break;
     }
     return behind;
@@ -262,6 +301,7 @@ export class PrefixFollower {
       if (position && isDeletion(failure)) position.missing = 1;
       else if (position && reason === Reason.BELOW_LOG_START && this.#options.ifDeleted !== undefined) {
         position.next = toPosition(logStart ?? 0n, "log_start");
+        position.previousDigest = noDigest;
       } else if (failure.isPassing || failure.isThrottled || failure.code === Code.Unauthenticated) {
         // An authentication error can be ignored here: unless the credential is renewed, the next listing fails with
         // the same error.
@@ -303,6 +343,8 @@ export class PrefixFollower {
       }
       await due;
     } catch (error) {
+      const { reason } = toRequestError(error);
+      if (reason === "HISTORY_CHANGED" || reason === "PAST_END") throw error;
       // If the problem persists, the next listing or the next catch-up read reports it.
       this.#endTail(error);
       await due;
@@ -335,10 +377,10 @@ export class PrefixFollower {
   }
 
   #open(positions: readonly StreamPosition[], signal: AbortSignal, isToEnd: boolean): AsyncIterable<TailResponse> {
-    const streams = positions.map(({ stream, streamId, next, end }) => {
+    const streams = positions.map(({ stream, streamId, next, end, previousDigest }) => {
       const start = create(PositionSchema, { at: atOffset(next) });
-      const endOffset = isToEnd ? fromPosition(Math.min(end, next + turnMaxRecords)) : undefined;
-      return { stream, streamId, start, endOffset };
+      const endOffset = isToEnd ? fromPosition(Math.min(Math.max(end, next), next + turnMaxRecords)) : undefined;
+      return { stream, streamId, start, endOffset, previousDigest };
     });
     return this.#client.log.tail({ streams, form: Form.PAYLOAD }, { signal });
   }
@@ -350,9 +392,12 @@ export class PrefixFollower {
     if (frame.case === "end" && frame.value.reason === TailEndReason.RECONNECT) {
       throw new RequestError("lost", Code.Unavailable, "the node is stopping");
     }
+    position.isUnchecked = false;
+    if (frame.case === "heartbeat") position.previousDigest = frame.value.digest?.slice() ?? position.previousDigest;
     if (frame.case !== "batch") return undefined;
     const part = partOf(frame.value, position.next, position.streamId);
     position.next = part.nextOffset;
+    position.previousDigest = part.digest ?? noDigest;
     position.activeAtMs = Date.now();
     return { ...part, stream: position.stream };
   }

@@ -4,6 +4,7 @@
  */
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
+import { ErrorDetailSchema, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { Consistency, Form, PositionSchema, type ReadResponse } from "../wire/gen/tailrace/v1/log_pb.ts";
 import type { Batch } from "../wire/gen/tailrace/v1/record_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
@@ -27,6 +28,11 @@ export interface ReadOptions extends Freshness {
   readonly start: StartPosition;
   /** Read only if the stream still has this id. */
   readonly streamId?: bigint | undefined;
+  /**
+   * The `digest` of the part that ended at `start`. If a restore or a recovery has replaced the records before `start`,
+   * the read fails with the reason HISTORY_CHANGED.
+   */
+  readonly previousDigest?: Uint8Array | undefined;
   /** At most this many records. */
   readonly maxRecords?: number | undefined;
   /** After the first response, retry requests for about a minute while the connection fails or nodes aren't ready. */
@@ -43,7 +49,12 @@ export interface ReadPart {
   readonly startOffset: number;
   /** The offset at which reading continues. */
   readonly nextOffset: number;
+  /** The `previousDigest` for continuing at `nextOffset`. */
+  readonly digest?: Uint8Array | undefined;
 }
+
+/** Asks a node for the digest of a position, without a check. */
+export const noDigest: Uint8Array = new Uint8Array(0);
 
 /** How long a node may wait for an offset that it doesn't have yet. */
 const offsetMaxWaitMs = 10_000;
@@ -61,6 +72,7 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
   const abort = new AbortController();
   const signal = either(options.signal, abort.signal);
   let left = options.maxRecords ?? Number.POSITIVE_INFINITY;
+  let digest = options.previousDigest ?? noDigest;
   const ask = (start: StartPosition, streamId?: bigint, endOffset?: bigint): Promise<ReadResponse> => {
     const request = {
       stream: options.stream,
@@ -68,6 +80,7 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
       form: Form.PAYLOAD,
       maxRecords: left > requestMaxRecords ? 0 : left,
       streamId,
+      previousDigest: digest,
       // Later requests wait for `endOffset`, because they may reach a node that lags behind the first node.
       ...(endOffset === undefined
         ? freshnessOf(options)
@@ -82,6 +95,7 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
   };
   try {
     let response = await ask(options.start, options.streamId);
+    if (response.digest === undefined) await checkByReading(client, options, signal);
     const end = response.highWatermark;
     for (let isFirst = true; ; isFirst = false) {
       const { batches, streamId, nextOffset } = response;
@@ -92,9 +106,11 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
         const message = `the node sent no records from offset ${nextOffset} to ${end}`;
         throw new RequestError("refused", Code.Internal, message);
       }
+      // Copy the digest, so that it doesn't keep the response in memory.
+      digest = new Uint8Array(batches.at(-1)?.digest ?? response.digest ?? digest);
       const following = isLast ? undefined : ask({ case: "offset", value: nextOffset }, streamId, end);
       const next = toPosition(nextOffset, "next_offset");
-      yield { batches, streamId, startOffset: next - records, nextOffset: next };
+      yield { batches, streamId, startOffset: next - records, nextOffset: next, digest };
       if (following === undefined) return;
       response = await following;
     }
@@ -102,6 +118,25 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
     throw toRequestError(error, options.signal);
   } finally {
     abort.abort();
+  }
+}
+
+/** Checks `previousDigest` for an older node, which has ignored it. */
+async function checkByReading(client: TailraceClient, options: ReadOptions, signal: AbortSignal): Promise<void> {
+  const { stream, streamId, start, previousDigest = noDigest } = options;
+  if (previousDigest.length === 0 || start.case !== "offset") return;
+  const offset = Number(start.value) - 1;
+  const request = { stream, streamId, start: atOffset(offset), maxRecords: 1, signal };
+  try {
+    for await (const { batches } of readParts(client, request)) {
+      if (batches.every(({ digest }) => previousDigest.every((byte, at) => byte === digest[at]))) return;
+      const message = `Stream "${stream}" has lost records: it has a different record at offset ${offset} than before`;
+      const todo = "Find out at which offset the cluster was restored or recovered, and reread from there";
+      const detail = create(ErrorDetailSchema, { reason: Reason.HISTORY_CHANGED, stream, todo });
+      throw new RequestError("refused", Code.DataLoss, message, detail);
+    }
+  } catch (error) {
+    if (toRequestError(error).reason !== "BELOW_LOG_START") throw error;
   }
 }
 

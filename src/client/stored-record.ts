@@ -36,12 +36,12 @@ export class RecordReader<Out> {
    * Yields the records of one part of a read, until the signal aborts. Yields promises only if the codec is
    * asynchronous, because awaiting each record would dominate the cost.
    * @param done Called when the caller has finished with a record and asks for the next. Receives the next record's
-   *   offset.
+   *   offset, and the digest of that position.
    */
   *recordsOf(
     { batches, startOffset }: ReadPart,
     signal: AbortSignal,
-    done?: (nextOffset: number) => void,
+    done?: (nextOffset: number, digest: Uint8Array) => void,
   ): Generator<StoredRecord<Out> | Promise<StoredRecord<Out>>, void> {
     let offset = startOffset;
     for (const batch of batches) {
@@ -51,7 +51,7 @@ export class RecordReader<Out> {
         if (signal.aborted) return;
         yield this.recordOf(fields, offset, appendTime);
         offset += 1;
-        done?.(offset);
+        done?.(offset, batch.digest);
       }
     }
   }

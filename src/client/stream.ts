@@ -78,6 +78,7 @@ interface ReadStart {
   readonly start: StartPosition;
   /** Read only if the stream still has this id. */
   readonly streamId?: bigint | undefined;
+  readonly previousDigest?: Uint8Array | undefined;
 }
 
 export interface StreamContext<In, Out> {
@@ -171,23 +172,25 @@ export class Stream<In, Out = In> {
     const { signal, stop } = closed.listen(options.signal);
     const cursor = options.cursor === undefined ? undefined : this.cursor(options.cursor);
     const committer =
-      cursor && new Committer((offset, streamId) => cursor.commit(offset, { streamId }), { committing, signal });
+      cursor && new Committer((offset, conditions) => cursor.commit(offset, conditions), { committing, signal });
     try {
       const position = await cursor?.find(signal);
       const origin =
         position === undefined
           ? { start: startOf(options.from ?? "earliest") }
-          : { start: atOffset(position.offset), streamId: position.streamId };
+          : { start: atOffset(position.offset), streamId: position.streamId, previousDigest: position.previousDigest };
       // Commit the starting position at once. Otherwise, after a restart, "latest" in `from` or `ifDeleted` would skip
       // the records that were appended in between.
       let isDue = position === undefined && (options.from ?? "earliest") !== "earliest";
       let nextOffset = position?.offset ?? Number.POSITIVE_INFINITY;
       for await (const part of this.#parts(origin, options, signal)) {
         const hasSkipped = part.startOffset > nextOffset;
-        if (isDue || hasSkipped) await cursor?.commit(part.startOffset, part);
+        const previousDigest = part.batches.length === 0 ? part.digest : undefined;
+        if (isDue || hasSkipped) await cursor?.commit(part.startOffset, { streamId: part.streamId, previousDigest });
         isDue = false;
         nextOffset = part.nextOffset;
-        const done = committer && ((offset: number) => committer.done(offset, part.streamId));
+        const done =
+          committer && ((offset: number, digest: Uint8Array) => committer.done(offset, part.streamId, digest));
         for (const record of this.#records.recordsOf(part, signal, done)) yield record;
       }
     } catch (error) {

@@ -19,6 +19,7 @@ import { checkPeerPorts, checkReaders } from "./access-preconditions.ts";
 import { AdminContext, type AdminDependencies, notReady } from "./admin-context.ts";
 import { leaderOf } from "./group-status.ts";
 import { transfer } from "./leader-changes.ts";
+import { NodeSupport } from "./node-support.ts";
 import { recoverStreams } from "./stream-recovery.ts";
 import { addVoter, removeVoter } from "./voter-changes.ts";
 
@@ -31,12 +32,14 @@ export interface ClusterAdminOptions extends AdminDependencies {
 }
 
 export class ClusterAdmin implements ClusterChanges {
+  readonly eventDigests: NodeSupport;
   readonly #context: AdminContext;
   readonly #at: ClusterAdminOptions["at"];
 
   constructor(options: ClusterAdminOptions) {
     this.#context = new AdminContext(options);
     this.#at = options.at;
+    this.eventDigests = new NodeSupport(this.#context, "event_digests");
   }
 
   addVoter(node: string, client: Client): Promise<readonly string[]> {

@@ -34,16 +34,16 @@ export class Cursors {
 
   /** Moves a cursor, and resolves with its new state. A cursor moves backward only if `isForced`. */
   commit(log: Stream, moved: MovedCursor, isForced: boolean): Promise<Cursor> {
-    const { streamId, name, stream, offset } = moved;
+    const { streamId, name, stream, offset, checked } = moved;
     const key = keyOf("cursor", moved);
     return this.#log.transact(log, (values) => {
       const known = values.get(key);
       if (known === undefined) this.#log.checkNew(values, "cursor", moved, cursorLimits, decodeCursor);
       const cursor = known && decodeCursor(known);
-      if (cursor !== undefined && (cursor.offset === offset || (cursor.offset > offset && !isForced))) {
-        return { streamId, name, ...cursor };
-      }
-      const stored = { stream, offset, committedMicros: this.#clock.nowMicros() };
+      // Setting a cursor to its own offset drops its digest, so that its readers accept a changed history.
+      const stays = isForced ? cursor?.offset === offset && !cursor.checked : (cursor?.offset ?? -1) >= offset;
+      if (cursor !== undefined && stays) return { streamId, name, ...cursor };
+      const stored = { stream, offset, committedMicros: this.#clock.nowMicros(), ...(checked && { checked }) };
       values.set(key, encodeCursor({ ...stored, owner: (cursor ?? moved).owner }));
       return { streamId, name, ...stored };
     });

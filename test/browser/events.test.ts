@@ -4,7 +4,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { appendLines, bytesOf, hostileValues, restCall, type ServerEvent } from "../support/events.ts";
+import { appendLines, bytesOf, hostileValues, restCall, type ServerEvent, withoutDigests } from "../support/events.ts";
 import { hasNginx, runNginx } from "../support/nginx.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
@@ -136,7 +136,7 @@ describe("an EventSource", ifChromium, () => {
     });
     const afterGap = (await reader.next("message", 102)).slice(101);
     assert.deepEqual(
-      afterGap.map((event) => [event.id, event.data.value]),
+      afterGap.map((event) => [withoutDigests(event.id), event.data.value]),
       [[`500@${id}`, "500"]],
     );
     const gaps = (await reader.of("gap")).map(({ data }) => data);

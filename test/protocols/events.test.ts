@@ -5,7 +5,7 @@ import { after, describe, test } from "node:test";
 import { Hono } from "hono";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
-import { appendLines, EventReader, restCall } from "../support/events.ts";
+import { appendLines, EventReader, restCall, withoutDigests } from "../support/events.ts";
 import { Metrics } from "../support/metrics.ts";
 import { startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
@@ -29,8 +29,8 @@ test("stored records come first, then new ones, each with its id", { timeout }, 
   await appendLines(url, "plain", "c");
   const messages = await reader.next("message", 3);
   assert.deepEqual(
-    messages.map(({ id, data }) => [id, data.stream, data.offset, data.value]),
-    ["a", "b", "c"].map((value, at) => [`${at}@${id}`, "plain", String(at), value]),
+    messages.map(({ id, data }) => [id.replace(/\.[0-9a-f]{16}$/, ".DIGEST"), data.stream, data.offset, data.value]),
+    ["a", "b", "c"].map((value, at) => [`${at}@${id}.DIGEST`, "plain", String(at), value]),
   );
   const headers = ["content-type", "cache-control"].map((name) => reader.response.headers.get(name));
   assert.deepEqual(headers, ["text/event-stream; charset=utf-8", "no-store"]);
@@ -119,7 +119,7 @@ test("a deleted stream ends, and the others continue", { timeout }, async () => 
   await appendLines(url, "doomed", "new0", "new1");
   await appendLines(url, "kept", "k1");
   await reader.next("message", 3);
-  assert.deepEqual([reader.values, reader.lastId], [["d0", "k0", "k1"], `end,1@${keptId}`]);
+  assert.deepEqual([reader.values, withoutDigests(reader.lastId)], [["d0", "k0", "k1"], `end,1@${keptId}`]);
   await reader.close();
   const away = await EventReader.open(address, { "last-event-id": before });
   await away.next("message");
@@ -199,9 +199,10 @@ describe("a node that can't serve now", () => {
     await reader.next("message");
     await stopping.close();
     await reader.ended;
+    assert.equal(withoutDigests(reader.lastId), `0@${id},-1`);
     assert.deepEqual(reader.events.at(-1), {
       type: "reconnect",
-      id: `0@${id},-1`,
+      id: reader.lastId,
       data: { message: "The node is stopping", url: "" },
     });
   });

@@ -91,6 +91,11 @@ export class EventReader {
   }
 }
 
+/** An event id without the digests of its positions. */
+export function withoutDigests(id: string): string {
+  return id.replaceAll(/\.[0-9a-f]{16}/g, "");
+}
+
 /** A REST call that must succeed. Returns its JSON. @param path The part after `/v1/streams/`. */
 export async function restCall(url: string, method: string, path: string, body?: string | Uint8Array<ArrayBuffer>) {
   const response = await fetch(`${url}/v1/streams/${path}`, { method, body: body ?? null });

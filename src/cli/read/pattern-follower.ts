@@ -14,6 +14,7 @@ import { coversStream } from "../../base/stream-pattern.ts";
 import { hasTooManyOpen } from "../../client/errors.ts";
 import { partOf } from "../../client/follower.ts";
 import { atOffset, RequestError, type StartPosition, type TailraceClient, toRequestError } from "../../client/index.ts";
+import { noDigest } from "../../client/reader.ts";
 import { backoffMs, pause, Watchdog } from "../../client/retry.ts";
 import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { Form, TailEndReason, type TailResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
@@ -40,6 +41,8 @@ interface Followed {
   readonly start: StartPosition;
   /** Undefined until the node has resolved `start`. */
   nextOffset: number | undefined;
+  /** The digest of `nextOffset`. With it, the command fails if a restore has replaced records that it has printed. */
+  previousDigest: Uint8Array;
   /** How many tails have failed because of this stream since its last batch. */
   failures: number;
 }
@@ -161,6 +164,7 @@ export class PatternFollower {
       streamId,
       start,
       nextOffset: undefined,
+      previousDigest: noDigest,
       failures: 0,
     };
     this.#followed.set(stream, followed);
@@ -204,8 +208,13 @@ export class PatternFollower {
       const signal = AbortSignal.any([stopped, group.outdated.signal]);
       const watchdog = new Watchdog(signal);
       const members = [...group.members];
-      const streams = members.map(({ stream, streamId, start, nextOffset }) => {
-        return { stream, streamId, start: { at: nextOffset === undefined ? start : atOffset(nextOffset) } };
+      const streams = members.map(({ stream, streamId, start, nextOffset, previousDigest }) => {
+        return {
+          stream,
+          streamId,
+          previousDigest,
+          start: { at: nextOffset === undefined ? start : atOffset(nextOffset) },
+        };
       });
       let wasAnswered = false;
       let waitMs = reopenDelayMs;
@@ -240,10 +249,12 @@ export class PatternFollower {
     switch (frame.case) {
       case "heartbeat":
         followed.nextOffset ??= toPosition(frame.value.nextOffset, "next_offset");
+        if (frame.value.digest) followed.previousDigest = new Uint8Array(frame.value.digest);
         return;
       case "batch":
         followed.failures = 0;
         followed.nextOffset = partOf(frame.value, followed.nextOffset ?? 0, followed.streamId).nextOffset;
+        followed.previousDigest = new Uint8Array(frame.value.digest);
         return await this.#options.onBatch(followed.stream, frame.value);
       case "gap":
         return skipTo(followed, frame.value.nextOffset);
@@ -286,6 +297,7 @@ function skipTo(followed: Followed, logStart: bigint): void {
     `stream "${followed.stream}" was trimmed before its records below offset ${logStart} were read. Continuing at that offset.`,
   );
   followed.nextOffset = toPosition(logStart, "log_start");
+  followed.previousDigest = noDigest;
 }
 
 function commonPrefix(patterns: readonly string[]): string {

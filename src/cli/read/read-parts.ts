@@ -21,6 +21,7 @@ export interface ReadRange extends Freshness {
   readonly stream: string;
   readonly streamId?: bigint;
   readonly start: StartPosition;
+  readonly previousDigest?: Uint8Array | undefined;
   /**
    * Batches appended before this time are skipped. This is needed because a start time in the future resolves to the
    * current end of the stream.
@@ -48,22 +49,23 @@ const clockCheckMs = 60_000;
  */
 export async function* partsOf({ client, hasNewCredential }: Connection, range: ReadRange): AsyncGenerator<ReadPart> {
   const { stream, maxRecords, untilMicros, atLeastOffset, signal } = range;
-  let { start, streamId, linearizable } = range;
+  let { start, streamId, previousDigest, linearizable } = range;
   const endMs = untilMicros === undefined ? Number.POSITIVE_INFINITY : untilMicros / 1_000 + untilGraceMs;
   if (range.follows && Date.now() < endMs) {
     const ended = AbortSignal.any([abortedAt(endMs), ...(signal ? [signal] : [])]);
-    const options = { stream, start, streamId, linearizable, atLeastOffset, hasNewCredential, signal: ended };
-    for await (const part of followParts(client, { ...options, ...connectionNotices() })) {
+    const options = { stream, start, streamId, previousDigest, linearizable, atLeastOffset, hasNewCredential };
+    for await (const part of followParts(client, { ...options, signal: ended, ...connectionNotices() })) {
       start = atOffset(part.nextOffset);
       streamId = part.streamId;
+      previousDigest = part.digest;
       yield part;
     }
     if (signal?.aborted) return;
     // The tail may have been lagging when `--until` ended it, so fetch the remaining records with a linearizable read.
     linearizable = true;
   }
-  const options = { stream, start, streamId, linearizable, atLeastOffset, maxRecords, signal, isPatient: true };
-  yield* readParts(withNotices(client), options);
+  const options = { stream, start, streamId, previousDigest, linearizable, atLeastOffset, maxRecords, signal };
+  yield* readParts(withNotices(client), { ...options, isPatient: true });
 }
 
 function abortedAt(wallMs: number): AbortSignal {

@@ -4,7 +4,6 @@
  */
 import { present } from "../../base/assert.ts";
 import { recycle } from "../../base/buffer-pool.ts";
-import { checkSameLog } from "../../client/follower.ts";
 import { atOffset, type ReadPart, RequestError, recordsOf } from "../../client/index.ts";
 import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { toMicros } from "../../wire/timestamp.ts";
@@ -125,10 +124,6 @@ async function readToFile(
   const range = { ...(earlier ? restOf(whole, earlier) : whole), streamId, signal };
   const shown = withProgress(file, range, Number(highWatermark), options.quiet === true);
   try {
-    if (earlier?.digest !== undefined) {
-      const last = { offset: earlier.nextOffset - 1, digest: Buffer.from(earlier.digest, "hex").join() };
-      await checkSameLog(client, stream, { streamId, last }, signal);
-    }
     await print(partsOf(connection, range), range, printerOf(options, earlier), shown, earlier);
     if (!signal.aborted) file.checkComplete();
   } catch (error) {
@@ -156,9 +151,10 @@ function flagsOf({ from, until, count, json, raw }: ReadCommandOptions): string 
   return flags.filter(Boolean).join(" ");
 }
 
-function restOf(whole: ReadRange, { nextOffset, records, untilMicros }: ReadProgress): ReadRange {
+function restOf(whole: ReadRange, { nextOffset, records, untilMicros, digest }: ReadProgress): ReadRange {
   const maxRecords = whole.maxRecords === undefined ? undefined : whole.maxRecords - records;
-  return { ...whole, start: atOffset(nextOffset), untilMicros, maxRecords };
+  const previousDigest = Buffer.from(digest ?? "", "hex");
+  return { ...whole, start: atOffset(nextOffset), previousDigest, untilMicros, maxRecords };
 }
 
 /** Wraps the file as a `Destination` that also shows a progress bar on a terminal. */
@@ -236,6 +232,7 @@ async function print(
       if (done) break;
       if (isFirst) {
         nextOffset = part.startOffset;
+        if (part.batches.length === 0 && part.digest?.length) lastDigest = part.digest;
         left = Math.min(left, untilOffset - nextOffset);
         await destination.begin?.(progress());
       }

@@ -30,6 +30,7 @@ import { PageOrigins } from "../auth/page-origins.ts";
 import { Permissions } from "../auth/permissions.ts";
 import { TlsFailures } from "../auth/tls-failures.ts";
 import type { DebugContext } from "../handlers/debug.ts";
+import { History } from "../handlers/history.ts";
 import { Receivers } from "../handlers/receivers.ts";
 import { ApiMetrics } from "../metrics/api-metrics.ts";
 import { AppendTimes } from "../metrics/append-times.ts";
@@ -174,6 +175,7 @@ export function createApi(options: ApiOptions): Api {
     cursors: new Cursors(consumers, clock),
     groups: new Groups(consumers, clock),
     receivers: new Receivers(),
+    history: new History(clock),
     proxies: options.proxies,
     audit: new CallAudit(options.audit, callers),
     callers,

@@ -193,4 +193,14 @@ export interface ClusterView extends ClusterChanges {
   /** Returns the access policy, including all changes made before the call. Undefined until a policy is set. */
   policy(client: Client): Promise<StoredPolicy | undefined>;
   readonly tokens: ClusterTokens;
+  /** Whether all nodes accept event ids with digests. Absent on a standalone node. */
+  readonly eventDigests?: ClusterSupport;
+}
+
+/** Whether all nodes support a feature. */
+export interface ClusterSupport {
+  /** False if a node is known to lack the feature. Undefined if a node hasn't answered yet. Cheap. */
+  isOnAllNodes(): boolean | undefined;
+  /** Waits briefly for the nodes, unless they have answered recently. Never rejects. */
+  refresh(): Promise<void>;
 }

@@ -15,6 +15,7 @@ import type { OpenCalls } from "../auth/open-calls.ts";
 import type { Permissions } from "../auth/permissions.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
 import type { DebugContext } from "../handlers/debug.ts";
+import type { History } from "../handlers/history.ts";
 import type { Receivers } from "../handlers/receivers.ts";
 import type { ApiMetrics } from "../metrics/api-metrics.ts";
 import type { AppendTimes } from "../metrics/append-times.ts";
@@ -64,6 +65,7 @@ export interface ApiContext {
   readonly groups: Groups;
   /** The workers of consumer groups that are waiting for records. */
   readonly receivers: Receivers;
+  readonly history: History;
   /** Undefined if no proxy is trusted. */
   readonly proxies: TrustedProxies | undefined;
   /** Time limit for receiving the body of a unary request. */

@@ -121,6 +121,7 @@ export const reasons: Record<Reason, WireReason> = {
   not_ready: WireReason.NOT_READY,
   damaged: WireReason.DAMAGED,
   not_built: WireReason.NOT_BUILT,
+  history_changed: WireReason.HISTORY_CHANGED,
   settings_changed: WireReason.SETTINGS_CHANGED,
   offset_taken: WireReason.OFFSET_TAKEN,
   fenced: WireReason.FENCED,

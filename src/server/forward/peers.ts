@@ -57,6 +57,8 @@ export interface ServedRead extends ReadRequest {
 export interface ServedReadResult extends ReadResult {
   /** A serialized ReadResponse for the client. If it is present, it holds the batches and `batches` is empty. */
   readonly response?: Uint8Array;
+  /** The digest of `nextOffset`, if the other node has checked the client's `previous_digest`. */
+  readonly digest?: Uint8Array | undefined;
 }
 
 /** A read at another node. */

@@ -59,12 +59,16 @@ function startPosition(start: Start): NonNullable<MessageInitShape<typeof Positi
 
 /** Decodes all fields of a serialized ReadResponse except its batches. */
 export function readEnds(response: Uint8Array): Omit<PeerReadAnswer, "batches"> {
-  const { nextOffset, logStart, highWatermark, lagMs } = fromBinary(ReadResponseSchema, splitRecords(response).rest);
+  const { nextOffset, logStart, highWatermark, lagMs, digest } = fromBinary(
+    ReadResponseSchema,
+    splitRecords(response).rest,
+  );
   return {
     nextOffset: toPosition(nextOffset, "next_offset"),
     logStart: toPosition(logStart, "log_start"),
     highWatermark: toPosition(highWatermark, "high_watermark"),
     lagMs,
+    ...(digest && { digest }),
   };
 }
 

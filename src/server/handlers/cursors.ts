@@ -36,6 +36,7 @@ import {
   ownerOf,
   withNamedStream,
 } from "./consumer-requests.ts";
+import { previousDigestOf, shortDigestBytes } from "./history.ts";
 import { changeStream } from "./streams.ts";
 
 const { method } = ConsumerService;
@@ -128,10 +129,17 @@ async function move<T>(
 ): Promise<T> {
   checkConsumerName("cursor", request.cursor);
   const offset = toPosition(request.offset, "offset");
+  const digest = previousDigestOf(
+    "previousDigest" in request ? request.previousDigest : undefined,
+    true,
+    "previous_digest",
+  );
+  const checked = digest?.length ? { offset, digest: digest.slice(0, shortDigestBytes) } : undefined;
   return await withNamedStream(api, request, call, async (stream) => {
     // Check before forwarding: the leader of `_consumers`, which stores the cursors, may have no copy of this stream.
     if (call.routing !== "forwarded") await call.race(checkEnd(api, stream, offset, "the cursor"));
-    const moved = { stream: stream.name, streamId: stream.id, name: request.cursor, offset };
+    if (call.routing !== "forwarded" && checked) await call.race(api.history.check(stream, offset, checked.digest));
+    const moved = { stream: stream.name, streamId: stream.id, name: request.cursor, offset, checked };
     return await atConsumersLeader(api, call, moving({ ...moved, owner: ownerOf(api, call) }));
   });
 }
@@ -140,12 +148,13 @@ function progressOf({ offset }: CursorMessage) {
   return { nextOffset: offset, open: 0 };
 }
 
-function messageOf({ stream, streamId, name, offset, committedMicros }: Cursor): CursorMessage {
+function messageOf({ stream, streamId, name, offset, committedMicros, checked }: Cursor): CursorMessage {
   return create(CursorSchema, {
     stream,
     name,
     streamId: fromPosition(streamId),
     offset: fromPosition(offset),
     committed: fromMicros(committedMicros),
+    previousDigest: checked?.digest,
   });
 }

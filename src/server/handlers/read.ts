@@ -21,6 +21,8 @@ export interface ReadOutput {
   readonly response?: Uint8Array | undefined;
   readonly streamId: number;
   readonly nextOffset: number;
+  /** The digest of `nextOffset` (see `history.ts`), if the query has a `previousDigest`. */
+  readonly digest?: Uint8Array | undefined;
   readonly logStart: number;
   readonly highWatermark: number;
   /** How long ago this node last had all committed records. Undefined if no leader is known. */
@@ -66,7 +68,7 @@ export async function read(
     const fits = call.routing === "forwarded" ? Number.POSITIVE_INFINITY : responseMaxBytes(query.maxBytes);
     const copies = sending === "encoded" ? memoryPerByte : 1;
     await reserveMemory(api, call, copies * Math.min(query.maxBytes, fits));
-    const answer = await call.race(readOnce(stream, startOffset, query, fits));
+    const answer = await call.race(readOnce(api, stream, startOffset, query, fits));
     const bytes = answer.response?.length ?? answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
     api.answerMemory.correct(call.exchange, Math.max(bytes, retainedBytes(answer)) + (copies - 1) * bytes);
     if (sending === "encoded") countEncoded(bytes);
@@ -109,6 +111,7 @@ function isReadable(stream: ServedStream, startOffset: number, { endOffset }: Re
 
 /** @param fitsBytes Limit for the batches in the response. */
 async function readOnce(
+  api: ApiContext,
   stream: ServedStream,
   startOffset: number,
   query: ReadQuery,
@@ -127,6 +130,15 @@ async function readOnce(
   });
   const batches = fittingBatches(found.batches, form, fitsBytes);
   const nextOffset = batches === found.batches ? found.nextOffset : endOf(batches, startOffset);
+  const { previousDigest } = query;
+  const last = batches.findLast(({ take }) => take > 0)?.batch.digest;
+  let digest: Uint8Array | undefined;
+  if (previousDigest !== undefined) {
+    // Check after the read, so that the check also covers a recovery during the wait.
+    const isDue = found.digest === undefined && (previousDigest.length > 0 || nextOffset === startOffset);
+    digest = isDue ? await api.history.check(stream, startOffset, previousDigest) : found.digest;
+    if (last !== undefined) digest = api.history.reached(stream, nextOffset, last);
+  }
   const { id, logStart, highWatermark, lagMs } = stream;
   // A range is immutable only if all of it was committed before the read: the response may lack batches that were
   // committed later. So `endOffset` is compared with the high watermark from before the read. That value may be stale
@@ -137,7 +149,8 @@ async function readOnce(
   const isImmutable = isWhole && batches.length > 0 && !query.isLinearizable;
   const { response } = found;
   const { retentionAgeS } = stream.settings;
-  return { batches, response, streamId: id, nextOffset, logStart, highWatermark, lagMs, isImmutable, retentionAgeS };
+  const position = { streamId: id, nextOffset, digest, logStart, highWatermark };
+  return { batches, response, ...position, lagMs, isImmutable, retentionAgeS };
 }
 
 /** The offset after the last record. */

@@ -22,6 +22,7 @@ import {
 } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { optionalPosition, toPosition } from "../../wire/position.ts";
 import { toMicros } from "../../wire/timestamp.ts";
+import { previousDigestOf } from "./history.ts";
 
 /** A batch to append. */
 export interface AppendCommand {
@@ -57,6 +58,8 @@ export interface ReadQuery {
   readonly atLeastOffset?: number | undefined;
   /** Batches below this index are left out. */
   readonly startIndex?: number | undefined;
+  /** The digest to check at the start. Empty if the caller only wants to learn the digest. */
+  readonly previousDigest?: Uint8Array | undefined;
   /** Set if the caller needs a serialized ReadResponse. A response from another node is then returned unchanged. */
   readonly message?: ReadRequest;
 }
@@ -67,6 +70,8 @@ export interface TailedStream {
   readonly streamId?: number | undefined;
   readonly start: Start;
   readonly endOffset?: number | undefined;
+  /** As in `ReadQuery`. */
+  readonly previousDigest?: Uint8Array | undefined;
   /**
    * Whether trimmed records are skipped and reported in a gap frame, instead of causing an error. A tail that starts at
    * the earliest record always skips them.
@@ -168,6 +173,7 @@ export function readQuery(request: ReadRequest, limits: Limits): ReadQuery {
     isLinearizable: request.consistency === Consistency.LINEARIZABLE,
     atLeastOffset: optionalPosition(request.atLeastOffset, "at_least_offset"),
     startIndex: optionalPosition(request.startIndex, "start_index"),
+    previousDigest: previousDigestOf(request.previousDigest, start.at === "offset", "previous_digest"),
   };
 }
 
@@ -205,6 +211,7 @@ function tailedStream(request: TailStart, field: string): TailedStream {
     streamId: optionalPosition(request.streamId, `${field}.stream_id`),
     start,
     endOffset: endOf(request.endOffset, start, `${field}.end_offset`),
+    previousDigest: previousDigestOf(request.previousDigest, start.at === "offset", `${field}.previous_digest`),
   };
 }
 

@@ -53,6 +53,7 @@ export function readResponse(answer: ReadOutput, form: ResponseForm, encoding: E
     batches: answer.batches.map((slice) => batchMessage(slice, form, encoding)),
     streamId: fromPosition(answer.streamId),
     nextOffset: fromPosition(answer.nextOffset),
+    digest: answer.digest,
     logStart: fromPosition(answer.logStart),
     highWatermark: fromPosition(answer.highWatermark),
     lagMs: answer.lagMs === undefined ? undefined : Math.min(Math.ceil(answer.lagMs), uint32Max),
@@ -72,13 +73,14 @@ export function tailResponse(frame: TailFrame, form: ResponseForm, encoding: Enc
       return create(TailResponseSchema, { stream: frame.stream, frame: { case: "batch", value } });
     }
     case "heartbeat": {
-      const { streamId, nextOffset, highWatermark, caughtUp, logStart } = frame.heartbeat;
+      const { streamId, nextOffset, highWatermark, caughtUp, logStart, digest } = frame.heartbeat;
       const value = {
         streamId: fromPosition(streamId),
         nextOffset: fromPosition(nextOffset),
         highWatermark: fromPosition(highWatermark),
         caughtUp,
         logStart: fromPosition(logStart),
+        digest,
       };
       return create(TailResponseSchema, { stream: frame.stream, frame: { case: "heartbeat", value } });
     }

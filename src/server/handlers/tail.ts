@@ -18,6 +18,7 @@ import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
 import { countEncoded, memoryPerByte } from "./encoding-memory.ts";
+import { noDigest } from "./history.ts";
 import type { TailedStream, TailQuery } from "./requests.ts";
 import { partsOf, responseMaxBytes } from "./response-size.ts";
 import { withStream } from "./stream-by-name.ts";
@@ -45,6 +46,8 @@ export interface TailHeartbeat {
   readonly highWatermark: number;
   readonly caughtUp: boolean;
   readonly logStart: number;
+  /** The digest of `nextOffset` (see `history.ts`), if the request has a `previousDigest`. */
+  readonly digest?: Uint8Array | undefined;
 }
 
 /** How long a client should wait before it reconnects. */
@@ -201,6 +204,10 @@ class FollowedStream {
   #nextOffset: number;
   /** Control batches have no offset, so the tail also tracks the index of the next batch to send. */
   #nextIndex: number | undefined;
+  /** The digest of `#nextOffset`. Undefined if the client didn't ask for digests. */
+  #digest: Uint8Array | undefined;
+  /** The term of the last batch that was sent. */
+  #term: number | undefined;
   /** Whether a heartbeat has reported that the client has all records. */
   #wasCaughtUp = false;
 
@@ -213,6 +220,13 @@ class FollowedStream {
     context.stops.push(stream.watch(context.waker.wake));
   }
 
+  /** Checks that the position belongs to the stream's history. @throws {TailraceError} `history_changed` */
+  async checkHistory(): Promise<void> {
+    const { api, call } = this.#context;
+    const expected = this.#digest ?? this.#request.previousDigest;
+    if (expected) this.#digest = await call.race(api.history.check(this.#stream, this.#nextOffset, expected));
+  }
+
   /** The object that serves this stream in the next turn. Undefined after the last frame. */
   get successor(): Followed | undefined {
     return this.#hasEnded ? undefined : this;
@@ -222,7 +236,14 @@ class FollowedStream {
     const { id, highWatermark, logStart } = this.#stream;
     const caughtUp = this.#nextOffset >= highWatermark;
     this.#wasCaughtUp ||= caughtUp;
-    const heartbeat = { streamId: id, nextOffset: this.#nextOffset, highWatermark, caughtUp, logStart };
+    const heartbeat = {
+      streamId: id,
+      nextOffset: this.#nextOffset,
+      highWatermark,
+      caughtUp,
+      logStart,
+      digest: this.#digest,
+    };
     return this.#frame({ kind: "heartbeat", stream: this.#number, heartbeat });
   }
 
@@ -256,7 +277,11 @@ class FollowedStream {
       yield slices;
       return 0;
     }
-    if (slices.length === 0) return 0;
+    const first = slices[0]?.batch;
+    if (first === undefined) return 0;
+    // A recovery may have happened while the tail was open. It always adds control batches in a new term.
+    if (this.#digest?.length && (first.term !== this.#term || first.index !== this.#nextIndex))
+      await this.checkHistory();
     const bytes = slices.reduce((sum, { batch }) => sum + batch.payload.length, 0);
     this.#isBulk = onSent !== undefined && bytes >= slices.length * bulkBatchMinBytes;
     memory.correct(this.#isBulk ? bytes : memoryPerByte * bytes);
@@ -271,7 +296,10 @@ class FollowedStream {
         if (call.ended !== undefined) throw call.ended;
       }
       this.#nextIndex = slice.batch.index + 1;
+      this.#term = slice.batch.term;
     }
+    const last = this.#digest && slices.findLast(({ take }) => take > 0);
+    if (last) this.#digest = new Uint8Array(last.batch.digest);
     onSent?.(slices);
     memory.release();
     return bytes;
@@ -305,6 +333,7 @@ class FollowedStream {
       if (logStart <= startOffset || !skipsGaps) throw error;
       this.#nextOffset = logStart;
       this.#nextIndex = undefined;
+      this.#digest &&= noDigest;
       return this.#frame({ kind: "gap", stream: this.#number, startOffset, nextOffset: logStart });
     }
   }
@@ -391,7 +420,9 @@ async function find(context: TailContext, number: number, request: TailedStream)
         if (skipsGaps && start.at === "offset" && isTrimmed(error)) return start.offset;
         throw error;
       });
-      return new FollowedStream(context, number, request, stream, startOffset);
+      const followed = new FollowedStream(context, number, request, stream, startOffset);
+      await followed.checkHistory();
+      return followed;
     });
   } catch (error) {
     if (ifMissing !== "fail" && error instanceof TailraceError && error.code === "not_found") return undefined;

@@ -15,7 +15,7 @@ export interface NodeHealth {
 }
 
 /** What a node reports in `HealthResponse.reads`. */
-export type NodeFeature = CatalogueNeed;
+export type NodeFeature = CatalogueNeed | "event_digests";
 
 /** Long enough for a distant node. */
 const featuresTimeoutMs = 3_000;
@@ -35,7 +35,7 @@ export function healthService(own: () => NodeHealth | undefined): Pick<ServiceIm
         nodeId,
         kind: health.kind,
         why: health.kind === "serving" ? "" : health.why,
-        reads: [...catalogueNeeds],
+        reads: [...catalogueNeeds, "event_digests"] satisfies NodeFeature[],
         rejectsAppends: health.kind === "degraded" && health.rejectsAppends === true,
         exposures: fromExposures(health.exposures ?? []),
         notices: fromNotices(health.notices ?? []),

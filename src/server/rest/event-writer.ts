@@ -5,8 +5,8 @@
  */
 import { present, unreachable } from "../../base/assert.ts";
 import type { BatchSlice } from "../../stream/types.ts";
-import type { TailFrame } from "../handlers/tail.ts";
-import { formatPosition, type ReaderPosition } from "./event-ids.ts";
+import type { TailFrame, TailHeartbeat } from "../handlers/tail.ts";
+import { formatPosition, type ReaderPosition, shortDigest } from "./event-ids.ts";
 import { recordMembers, type ValueForm } from "./record-json.ts";
 
 /** A stream of the request, and the reader's position in it. */
@@ -28,17 +28,26 @@ export class EventWriter {
   /** The streams, by their index in the tail. The tail omits streams that had already ended. */
   readonly #followed: readonly EventStream[];
   readonly #values: ValueForm;
+  readonly #hasDigests: () => boolean;
   #lastId: string | undefined;
 
   /**
    * @param first The first frame of each stream. Every event id has a position for each stream, so all positions must
    *   be known before the first event.
+   * @param hasDigests Whether ids may have digests now.
    */
-  constructor(streams: readonly EventStream[], first: readonly TailFrame[], values: ValueForm) {
+  constructor(
+    streams: readonly EventStream[],
+    first: readonly TailFrame[],
+    values: ValueForm,
+    hasDigests: () => boolean,
+  ) {
     this.#all = streams;
     this.#followed = streams.filter(({ position }) => position !== "end");
     this.#values = values;
-    for (const frame of first) if (frame.kind === "heartbeat") this.#stream(frame).position = frame.heartbeat;
+    this.#hasDigests = hasDigests;
+    for (const frame of first)
+      if (frame.kind === "heartbeat") this.#stream(frame).position = this.#positionOf(frame.heartbeat);
   }
 
   /** The events of a frame, in chunks. */
@@ -54,7 +63,7 @@ export class EventWriter {
           : this.#records(followed, frame.slice);
       case "heartbeat": {
         const { streamId, logStart, nextOffset, highWatermark, caughtUp } = frame.heartbeat;
-        followed.position = frame.heartbeat;
+        followed.position = this.#positionOf(frame.heartbeat);
         const offsets = asStrings({ streamId, logStart, nextOffset, highWatermark });
         return [this.event("heartbeat", { stream, exists: true, ...offsets, caughtUp })];
       }
@@ -91,10 +100,11 @@ export class EventWriter {
     const before = at === 0 ? "" : `${idOfAll(this.#all.slice(0, at))},`;
     const after = at === this.#all.length - 1 ? "" : `,${idOfAll(this.#all.slice(at + 1))}`;
     const streamId = idOf(followed);
+    const digest = this.#shown(slice.batch.digest);
     let nextOffset = slice.batch.baseOffset + slice.skip;
     let chunk = "";
     for (const members of recordMembers(slice, this.#values)) {
-      followed.position = { nextOffset: ++nextOffset, streamId };
+      followed.position = { nextOffset: ++nextOffset, streamId, digest };
       this.#lastId = before + formatPosition(followed.position) + after;
       chunk += `id: ${this.#lastId}\ndata: {"stream":"${followed.name}",${members}}\n\n`;
       if (chunk.length < chunkLength) continue;
@@ -102,6 +112,14 @@ export class EventWriter {
       chunk = "";
     }
     if (chunk !== "") yield chunk;
+  }
+
+  #positionOf({ nextOffset, streamId, digest }: TailHeartbeat): ReaderPosition {
+    return { nextOffset, streamId, digest: this.#shown(digest) };
+  }
+
+  #shown(digest: Uint8Array | undefined): string | undefined {
+    return digest !== undefined && this.#hasDigests() ? shortDigest(digest) : undefined;
   }
 
   #stream(frame: { readonly stream: number }): EventStream {

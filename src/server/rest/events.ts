@@ -12,15 +12,16 @@ import { TailRequestSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import type { RequestContext } from "../api/app.ts";
 import { noStore } from "../api/caching.ts";
 import type { Call } from "../api/call.ts";
-import type { ApiContext } from "../api/context.ts";
+import { type ApiContext, openCluster } from "../api/context.ts";
 import { detailOf } from "../api/errors.ts";
+import { noDigest } from "../handlers/history.ts";
 import { type TailedStream, tailQuery } from "../handlers/requests.ts";
 import { type TailFrame, tail } from "../handlers/tail.ts";
 import { parseEventId, type ReaderPosition } from "./event-ids.ts";
 import { type EventStream, EventWriter } from "./event-writer.ts";
 import { acceptedFormat, eventsType } from "./format.ts";
 import { problemOf } from "./problems.ts";
-import { bigintOf, isFollowing, numberOf, type Query, queryOf, startOf, valueFormOf } from "./query.ts";
+import { bigintOf, digestOf, isFollowing, numberOf, type Query, queryOf, startOf, valueFormOf } from "./query.ts";
 import { isHead, streamOf } from "./request.ts";
 
 /** A response whose body continues to stream. */
@@ -48,7 +49,7 @@ export function wantsEvents(c: RequestContext): boolean {
 /** Follows the stream in the path. */
 export async function followOne(c: RequestContext, api: ApiContext, call: Call): Promise<Response | LiveResponse> {
   const stream = streamOf(c);
-  const query = queryOf(c, ["follow", "end", "stream_id", ...commonNames]);
+  const query = queryOf(c, ["follow", "end", "stream_id", "previous_digest", ...commonNames]);
   // Called only to validate `follow`.
   isFollowing(query);
   const start = {
@@ -56,6 +57,7 @@ export async function followOne(c: RequestContext, api: ApiContext, call: Call):
     start: startOf(query.get("from")),
     streamId: bigintOf(query, "stream_id"),
     endOffset: bigintOf(query, "end"),
+    previousDigest: digestOf(query),
   };
   return await follow(c, api, call, [start], query);
 }
@@ -107,6 +109,14 @@ async function follow(
   const followed = asked.streams.flatMap((stream, at) => continued(stream, resumed[at]) ?? []);
   // All streams have ended. Status 204 tells a browser not to reconnect.
   if (followed.length === 0) return noContent();
+  const { eventDigests } = openCluster(api);
+  await eventDigests?.refresh();
+  // An older node would reject an id with a digest. While a node is silent, a reader keeps the form that it has.
+  let hadDigests = resumed.some((position) => position !== "end" && position.digest !== undefined);
+  const hasDigests = () => {
+    hadDigests = eventDigests === undefined || (eventDigests.isOnAllNodes() ?? hadDigests);
+    return hadDigests;
+  };
   const frames = tail(api, () => ({ ...asked, streams: followed }), call);
   const first: TailFrame[] = [];
   while (first.length < followed.length) first.push((await frames.next()).value);
@@ -117,7 +127,7 @@ async function follow(
       position: resumed[at] ?? { nextOffset: 0 },
     }),
   );
-  const writer = new EventWriter(streams, first, values);
+  const writer = new EventWriter(streams, first, values, hasDigests);
   let failure: ConnectError | undefined;
   async function* events(): AsyncGenerator<string> {
     try {
@@ -141,13 +151,15 @@ async function follow(
 function continued(asked: TailedStream, position: ReaderPosition | undefined): TailedStream | undefined {
   if (position === "end") return undefined;
   const start = position === undefined ? asked.start : ({ at: "offset", offset: position.nextOffset } as const);
+  const given = position === undefined ? asked.previousDigest : Buffer.from(position.digest ?? "", "hex");
+  const previousDigest = given ?? noDigest;
   if (position?.streamId !== undefined) {
-    return { ...asked, start, streamId: position.streamId, skipsGaps: true, ifMissing: "end" };
+    return { ...asked, start, previousDigest, streamId: position.streamId, skipsGaps: true, ifMissing: "end" };
   }
   // A reader that gives a stream id, or an offset above 0, has seen the stream before. If the stream is missing, that
   // reader gets an error instead of waiting for it to be created.
   const hasSeen = asked.streamId !== undefined || (start.at === "offset" && start.offset > 0);
-  return { ...asked, start, skipsGaps: true, ifMissing: hasSeen ? "fail" : "wait" };
+  return { ...asked, start, previousDigest, skipsGaps: true, ifMissing: hasSeen ? "fail" : "wait" };
 }
 
 /**

@@ -21,6 +21,10 @@ const parameters = {
   max_bytes: [count, "Soft limit for the stored bytes in the response; 1 MiB by default"],
   wait_ms: [count, "Long polling: wait up to this time for a record"],
   stream_id: [digits, "Fail unless the stream still has this id"],
+  previous_digest: [
+    text,
+    "Fail if a restore or recovery has replaced the records before from. The header tailrace-digest of the last read; empty at first",
+  ],
   consistency: [oneOf("local", "linearizable"), "How fresh the response must be, in a cluster"],
   at_least_offset: [digits, "Before reading, wait up to wait_ms until the node has all records below this offset"],
   format: [oneOf("json", "ndjson", "text", "bytes"), "The format of the response; overrides the Accept header"],
@@ -106,6 +110,7 @@ const readHeaders = {
   "Tailrace-Next-Offset": header("The offset to read from next"),
   "Tailrace-High-Watermark": header("The offset after the stream's last record"),
   "Tailrace-Lag-Ms": header("How far this node may be behind the leader"),
+  "Tailrace-Digest": header("The previous_digest of the next read, if this read had that parameter", text),
   Link: header("The URL of the next read. Absent once the offset in `end` is reached", text),
   ETag: header("Present only if the response has the complete requested range", text),
 };

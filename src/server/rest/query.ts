@@ -53,6 +53,18 @@ export function idOf(query: Query): { streamId?: number } {
   return id === undefined ? {} : { streamId: toPosition(id, "stream_id") };
 }
 
+/** The digest that a read checks at its start. */
+export function digestOf(query: Query): Uint8Array | undefined {
+  const text = query.get("previous_digest");
+  if (text === undefined) return undefined;
+  if (/^(?:[0-9a-f]{2})*$/i.test(text)) return Buffer.from(text, "hex");
+  throw invalidField(
+    "previous_digest",
+    `${quoted(text)} is not hexadecimal`,
+    "Use the header tailrace-digest of a read",
+  );
+}
+
 /** Query parameters for the conditions of an append. */
 export const conditionNames = [
   "producer_id",

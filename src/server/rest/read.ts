@@ -15,6 +15,7 @@ import { acceptedIn, formatOf } from "./format.ts";
 import {
   bigintOf,
   consistencyOf,
+  digestOf,
   idOf,
   isFollowing,
   numberOf,
@@ -26,7 +27,7 @@ import {
 import { type Representation, recordsResponse } from "./read-body.ts";
 import { streamOf } from "./request.ts";
 
-const rangeNames = ["from", "end", "max_records", "max_bytes", "wait_ms", "stream_id"] as const;
+const rangeNames = ["from", "end", "max_records", "max_bytes", "wait_ms", "stream_id", "previous_digest"] as const;
 /** The query parameters of a read. */
 export const readNames = [...rangeNames, "consistency", "at_least_offset", "format", "values", "follow"] as const;
 
@@ -45,6 +46,7 @@ export async function readRecords(c: RequestContext, api: ApiContext, call: Call
     endOffset: bigintOf(query, "end"),
     atLeastOffset: bigintOf(query, "at_least_offset"),
     consistency: consistencyOf(query),
+    previousDigest: digestOf(query),
   });
   const answer = await read(api, () => readQuery(request, api.limits), call, "encoded");
   const headers = positionHeaders(answer, query);
@@ -93,10 +95,13 @@ function positionHeaders(answer: ReadOutput, query: Query): Record<string, strin
     "tailrace-high-watermark": String(highWatermark),
   };
   if (lagMs !== undefined) headers["tailrace-lag-ms"] = String(Math.ceil(lagMs));
+  const digest = answer.digest && Buffer.from(answer.digest).toString("hex");
+  if (digest !== undefined) headers["tailrace-digest"] = digest;
   if (nextOffset < Number(query.get("end") ?? Number.POSITIVE_INFINITY)) {
     const next = new URLSearchParams([...query]);
     next.set("from", String(nextOffset));
     next.set("stream_id", String(streamId));
+    if (digest !== undefined) next.set("previous_digest", digest);
     headers["link"] = `<?${next}>; rel="next"`;
   }
   return headers;

@@ -1672,7 +1672,8 @@ export type HealthResponse = Message<"tailrace.peer.v1.HealthResponse"> & {
   exposures: Exposure[];
 
   /**
-   * Features of `_meta` added after version 0.1.0 that the node can read, named as in `Catalogue.needs`.
+   * Features of `_meta` added after version 0.1.0 that the node can read, named as in `Catalogue.needs`. Also
+   * `event_digests`, if it accepts ids of Server-Sent Events that have digests.
    *
    * @generated from field: repeated string reads = 5;
    */

@@ -1,0 +1,94 @@
+/** Positions with digests in a cluster: at nodes without a replica, and beside a node of the released version. */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import * as path from "node:path";
+import { test } from "node:test";
+import { freePorts } from "../../src/cli/serve/free-ports.ts";
+import { atOffset, connect, readParts, toRequestError } from "../../src/client/index.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
+import { appendLines, EventReader, restCall, withoutDigests } from "../support/events.ts";
+import { cliCommand, startNode } from "../support/node-process.ts";
+import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
+import { unless } from "../support/skip.ts";
+import { until } from "../support/until.ts";
+
+const options = {
+  ...unless(hasReleased(secondReleasedCommit), `this clone does not have commit ${secondReleasedCommit}`),
+  timeout: 180_000,
+};
+
+/** The first event of a reader of "s". */
+async function firstEvent(url: string, lastId = "1") {
+  const reader = await EventReader.open(`${url}/v1/streams/s/records`, { "last-event-id": lastId });
+  await until(() => reader.events.length > 0 || reader.hasEnded);
+  await reader.close();
+  return reader.events[0] ?? { type: "none", id: "", data: null };
+}
+
+const hasDigest = ({ id }: { readonly id: string }) => id !== withoutDigests(id);
+
+/** Reads from offset 2 at this node only. Returns the next offset, or the reason of the error. */
+async function readAt(url: string, previousDigest: Uint8Array) {
+  const { services } = connect(url, { resolver: async function* () {} });
+  const parts = readParts(services, { stream: "s", start: atOffset(2), previousDigest, atLeastOffset: 3 });
+  return await parts.next().then(
+    ({ value }) => value?.nextOffset,
+    (error) => toRequestError(error).reason,
+  );
+}
+
+test("every node checks positions, and event ids get digests once all nodes accept them", options, async () => {
+  const root = temporaryFolder();
+  const released = fs.mkdtempSync(path.join(root, "released-"));
+  unpackReleased(released, secondReleasedCommit);
+  const old = [process.execPath, path.join(released, "src", "cli", "main.ts")];
+  const ports = await freePorts("127.0.0.1", 3);
+  const seeds = ports.map((port) => `127.0.0.1:${port}`).join(",");
+  const start = (at: number, program: readonly string[]) => {
+    const peer = ["--peer-listen", `127.0.0.1:${ports[at]}`, "--seeds", seeds, "--bootstrap-expect", "3"];
+    return startNode({ data: path.join(root, `n${at}`), program, args: [...peer, "--node-id", `n${at}`] });
+  };
+  const nodes = await Promise.all([start(0, cliCommand), start(1, cliCommand), start(2, old)]);
+  try {
+    const { url } = nodes[0];
+    // With one replica, the other nodes forward their reads.
+    await restCall(url, "PUT", "s", JSON.stringify({ replicationFactor: 1 }));
+    await appendLines(url, "s", "a", "b");
+    await appendLines(url, "s", "c");
+    const page = await fetch(`${url}/v1/streams/s/records?end=2&previous_digest=&consistency=linearizable`);
+    const digest = Buffer.from(page.headers.get("tailrace-digest") ?? "", "hex");
+    const checkReads = async () => {
+      for (const node of nodes) {
+        assert.deepEqual(
+          [await readAt(node.url, digest), await readAt(node.url, new Uint8Array(8))],
+          [3, "HISTORY_CHANGED"],
+        );
+      }
+    };
+    await checkReads();
+    const plain = await firstEvent(url);
+    assert.match(plain.id, /^1@\d+$/);
+    assert.equal((await firstEvent(nodes[2].url, plain.id)).type, "heartbeat");
+
+    const open = await EventReader.open(`${url}/v1/streams/s/records?heartbeat_ms=1000`);
+    await nodes[2].end("SIGTERM");
+    assert.equal(hasDigest(await firstEvent(url)), false, "the older node may start again");
+    nodes[2] = await start(2, cliCommand);
+    await until(() => hasDigest({ id: open.lastId }));
+    await open.close();
+    await checkReads();
+    for (const node of nodes) {
+      await until(async () => hasDigest(await firstEvent(node.url)));
+      const { id } = await firstEvent(node.url);
+      assert.equal(id, `${plain.id}.${digest.toString("hex", 0, 8)}`);
+      assert.equal((await firstEvent(node.url, id)).type, "heartbeat");
+      assert.equal((await firstEvent(node.url, `${plain.id}.${"0".repeat(16)}`)).data.reason, "REASON_HISTORY_CHANGED");
+    }
+
+    await nodes[2].end("SIGTERM");
+    nodes[2] = await start(2, old);
+    await until(async () => /^1@\d+$/.test((await firstEvent(url)).id));
+  } finally {
+    await Promise.all(nodes.map((node) => node.end("SIGKILL")));
+  }
+});

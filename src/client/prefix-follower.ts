@@ -87,6 +87,8 @@ const tailedMax = 100;
 const listEveryMs = 2_000;
 /** The pause after a listing is at least this many times the listing's duration. */
 const listPauseFactor = 5;
+/** Limit for that pause. The duration includes retries, and any time for which the process was suspended. */
+const listPauseMaxMs = 10_000;
 const pageSize = 1_000;
 /** Maximum number of starting positions that are committed concurrently. */
 const commitsMax = 100;
@@ -134,7 +136,7 @@ export class PrefixFollower {
           if (this.#isFirstList || !toRequestError(error, signal).isPassing) throw error;
           continue;
         }
-        const restMs = listPauseFactor * (Date.now() - beginMs);
+        const restMs = Math.min(listPauseFactor * (Date.now() - beginMs), listPauseMaxMs);
         const earliestMs = Date.now() + restMs;
         const listAtMs = Date.now() + Math.max(listEveryMs, restMs);
         let behind = this.#behind();

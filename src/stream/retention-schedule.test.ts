@@ -102,6 +102,16 @@ describe("RetentionSchedule", () => {
     assert.ok(after(700) <= 60, `${after(700)} of 100 within 700 ms of work`);
   });
 
+  test("continues within a second after the process got no CPU during a check", async () => {
+    const { clock, streams } = newSchedule(2);
+    const [starved, next] = streams;
+    assert.ok(starved && next);
+    starved.isLoaded = false;
+    starved.loadingMs = 8_000;
+    await clock.pass(19_000);
+    assert.deepEqual(next.checks, [19_000]);
+  });
+
   test("checks many streams in several turns with pauses", async () => {
     const { clock, streams } = newSchedule(500);
     await clock.pass(10_000);

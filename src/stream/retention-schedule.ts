@@ -42,6 +42,11 @@ const turnPauseMs = 5;
  */
 const loadingPauses = 9;
 const turnLoadingMs = 20;
+/**
+ * Limit for the pause after a turn, and for the turn itself. The time that checks took includes any time that the
+ * process spent without a CPU, and that must not delay retention again.
+ */
+const pauseMaxMs = 1000;
 /** After this time, a check continues in the background. */
 const checkMaxMs = 5000;
 /**
@@ -109,16 +114,15 @@ export class RetentionSchedule {
       const isLoading = !stream.isLoaded;
       const sinceMs = clock.monotonicMs();
       if (await this.#check(stream)) checks++;
-      // Count at most `checkMaxMs`: a check that takes longer is waiting for other nodes, not for the disk.
-      const tookMs = Math.min(clock.monotonicMs() - sinceMs, checkMaxMs);
+      const tookMs = clock.monotonicMs() - sinceMs;
       checkingMs += tookMs;
       if (isLoading) loadingMs += tookMs;
-      if (loadingMs >= turnLoadingMs || tookMs === checkMaxMs) break;
+      if (loadingMs >= turnLoadingMs || checkingMs >= pauseMaxMs) break;
     }
     this.#isRunning = false;
     // A check that removes files also syncs the disk. Pause at least as long as the checks took, to leave half of the
     // time for the syncs of appends.
-    const pauseMs = Math.max(turnPauseMs, loadingPauses * loadingMs, checkingMs);
+    const pauseMs = Math.min(Math.max(turnPauseMs, loadingPauses * loadingMs, checkingMs), pauseMaxMs);
     const isOver = this.#round.length === 0 && this.#withNewSegment.size === 0;
     this.#schedule(isOver ? Math.max(this.#roundAtMs - clock.monotonicMs(), pauseMs) : pauseMs);
   }

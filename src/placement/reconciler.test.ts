@@ -317,6 +317,82 @@ describe("a stream whose only copy is on c, which was removed", () => {
   });
 });
 
+describe("the pace of the reconciler", () => {
+  /** Node a is the only voter of all streams. Nodes b and c are in their placements, and have caught up. */
+  function spreading(streamCount: number, duringRound = (_clock: ManualClock) => {}) {
+    const clock = new ManualClock();
+    const [self, ...others] = ["a", "b", "c"].map((node) => `${node}/disk/0`);
+    const role = { kind: "leader", progress: new Map(others.map((replica) => [replica, { durable: 1 }])) };
+    const pendingFetches = new Map(others.map((replica) => [replica, { isLeaving: false }]));
+    const groups = new Map(
+      Array.from({ length: streamCount }, (_, at) => {
+        const log = { voters: [self], votersAreCommitted: true, end: 1, durable: 1, commit: 1 };
+        return [at + 1, { group: at + 1, self, term: 1, log, role, pendingFetches }];
+      }),
+    );
+    const counts = { rounds: 0, running: 0, runningMax: 0 };
+    const replicaOf = (id: number) => {
+      const state = groups.get(id);
+      const change = async (voters: string[]) => {
+        counts.runningMax = Math.max(counts.runningMax, ++counts.running);
+        await new Promise<void>((resolve) => clock.after(10, resolve));
+        counts.running -= 1;
+        if (state) state.log.voters = voters;
+      };
+      return { group: id, changing: 0, state, change };
+    };
+    const driver = {
+      options: { node: "a", settings: lanSettings },
+      core: { group: (id: number) => groups.get(id) },
+      group: replicaOf,
+    };
+    const creation = { name: "s", startOffset: 0, checkpoint: new Uint8Array(0) };
+    const stream = { nodes: ["a", "b", "c"], creation, createdMicros: 0, isDeleting: false };
+    const members = ["a", "b", "c"].map((id) => ({ id, role: "voter", region: "", state: "alive" })) as never;
+    const reconciler = new Reconciler({
+      driver: driver as never,
+      clock,
+      logger: pino({ enabled: false }),
+      isObserver: false,
+      hasSeeds: true,
+      votersWanted: 3,
+      streams: {
+        stored: () => [...groups.keys()].map((id) => ({ ...stream, id })),
+        place: never,
+        leave: never,
+        delete: never,
+        reconcile: async () => {
+          counts.rounds += 1;
+          duringRound(clock);
+        },
+        forceSoleVoter: never,
+        caughtUp: never,
+        chosenVoters: { added: [], removed: [], lostDisks: [] },
+      },
+      membership: { members: () => members, onChange: () => () => {} },
+      settingsOf: never,
+      canLead: never,
+      replaced: () => {},
+    });
+    const spread = () => [...groups.values()].filter(({ log }) => log.voters.length === 3).length;
+    return { clock, reconciler, counts, spread };
+  }
+
+  test("rounds continue as usual after the process got no CPU during one", async () => {
+    const { clock, reconciler, counts } = spreading(1, (clock) => clock.take(clock.monotonicMs() < 600 ? 8_000 : 0));
+    await clock.pass(10_000);
+    reconciler.stop();
+    assert.equal(counts.rounds, 4);
+  });
+
+  test("a step begins as soon as another has ended, with at most 64 under way", async () => {
+    const { clock, reconciler, counts, spread } = spreading(200);
+    await clock.pass(900);
+    reconciler.stop();
+    assert.deepEqual([counts.rounds, spread(), counts.runningMax], [1, 200, 64]);
+  });
+});
+
 describe("leadership goes to the preferred leader", () => {
   /** Node b leads, and a is preferred. Returns how often b transfers leadership within 14 s. Each transfer fails. */
   async function transfers({ durable, canLead }: { durable: number; canLead: boolean }) {

@@ -4,7 +4,8 @@
  * - tells replicas without a leader which node to ask (`leader-hints.ts`);
  * - deletes the logs of streams that have moved away (`moved-away.ts`);
  * - on the leader of `_meta`, updates placements (`rebalance.ts`) and completes deletions.
- * A step that can't be taken now is retried in a later round.
+ * Steps don't wait for rounds: when one ends, the next begins. Only a step that failed, or can't be taken yet, is
+ * retried in a later round.
  * @module
  */
 
@@ -65,10 +66,10 @@ export interface ReconcilerOptions {
 
 const intervalMs = 500;
 /**
- * The pause after a round is at least this many times the round's duration, so thousands of groups cost at most 2 % of
- * a core.
+ * With thousands of streams, the pause after a round grows by this much for each, to keep an idle node idle. It doesn't
+ * depend on the round's duration, which includes any time that the process spent without a CPU.
  */
-const pauseFactor = 50;
+const pausePerStreamMs = 0.25;
 /** Maximum number of concurrent steps. Each costs a batch and a round trip. */
 const stepsMax = 64;
 /** Maximum number of concurrent deletions. While a stream's nodes are down, a deletion may take seconds and fail. */
@@ -90,6 +91,8 @@ export class Reconciler {
   readonly #factors: ReplicationFactors;
   /** Groups with a step under way. */
   readonly #busy = new Set<number>();
+  /** Groups whose next step waits because `stepsMax` are under way, oldest first. */
+  readonly #waiting = new Map<number, Wanted>();
   /** Streams that are being deleted. */
   readonly #deletions = new Set<number>();
   /** The stream whose deletion began last. Deletions are attempted round-robin, in the order of stream ids. */
@@ -103,6 +106,8 @@ export class Reconciler {
   #upVoters: ReadonlySet<NodeId> = new Set();
   /** When a node with the role `voter` last came up. */
   #voterCameUpAtMs = Number.NEGATIVE_INFINITY;
+  /** Number of streams in the last round. */
+  #streamCount = 0;
   #timer: Timer | undefined;
   #isPlacing = false;
   #hasWarnedOfSeeds = false;
@@ -123,6 +128,7 @@ export class Reconciler {
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
+    this.#factors.forget();
   }
 
   /** Called when an operator transfers leadership. Ends any leader balancing, which could undo the transfer. */
@@ -130,15 +136,13 @@ export class Reconciler {
     this.#voterCameUpAtMs = Number.NEGATIVE_INFINITY;
   }
 
-  #schedule(lastRoundMs = 0): void {
+  #schedule(): void {
     if (this.#isStopped) return;
-    const { clock } = this.#options;
-    this.#timer = clock.after(Math.max(intervalMs, pauseFactor * lastRoundMs), () => {
-      const beginMs = clock.monotonicMs();
+    this.#timer = this.#options.clock.after(Math.max(intervalMs, pausePerStreamMs * this.#streamCount), () => {
       try {
         this.#round();
       } finally {
-        this.#schedule(clock.monotonicMs() - beginMs);
+        this.#schedule();
       }
     });
   }
@@ -168,7 +172,9 @@ export class Reconciler {
       const placement = this.#metaPlacement(meta, members);
       this.#reconcile(meta, { placement, deleting: false, alive });
     }
+    this.#streamCount = 0;
     for (const stored of streams.stored()) {
+      this.#streamCount += 1;
       const g = driver.core.group(stored.id);
       if (!g || this.#recoverIfChosen(g, stored)) continue;
       this.#reconcile(g, { placement: this.#nodesOf(stored), deleting: stored.isDeleting, alive });
@@ -203,11 +209,19 @@ export class Reconciler {
     const found = driver.group(g.group);
     if (!found || this.#busy.has(g.group)) return;
     const view = this.#views.of(g, wanted, clock.monotonicMs());
-    if (view) {
-      const step = this.#busy.size < stepsMax ? (nextStep(view) ?? this.#invite(g, wanted.placement)) : undefined;
-      if (step) this.#start(g.group, () => this.#takeStep(found, step));
-      return;
+    const step = view && (nextStep(view) ?? this.#invite(g, wanted.placement));
+    if (!step) this.#waiting.delete(g.group);
+    // `_meta` never waits behind streams: a node that lost its disk isn't ready until it votes there again.
+    else if (this.#busy.size >= stepsMax && g.group !== metaGroup) this.#waiting.set(g.group, wanted);
+    else {
+      this.#waiting.delete(g.group);
+      this.#start(g.group, async () => {
+        await this.#takeStep(found, step);
+        // A group that still lacks voters continues at once. Removals wait for a round, which reads the placement again.
+        if (step.kind === "add" && g.log.voters.length < wanted.placement.length) this.#waiting.set(g.group, wanted);
+      });
     }
+    if (view) return;
     // If the placement names another node, ask a sole voter to campaign: only a leader can move the stream, and a sole
     // voter doesn't campaign on its own.
     const isSoleVoter = g.log.voters.every((voter) => voter === g.self);
@@ -395,7 +409,20 @@ export class Reconciler {
     underWay.add(group);
     work()
       .catch((error: unknown) => this.#failed(`reconciling group ${group}`, error))
-      .finally(() => underWay.delete(group));
+      .finally(() => {
+        underWay.delete(group);
+        this.#startWaiting();
+      })
+      .catch((error: unknown) => this.#failed("starting the next step", error));
+  }
+
+  #startWaiting(): void {
+    for (const [group, wanted] of this.#waiting) {
+      if (this.#isStopped || this.#busy.size >= stepsMax) return;
+      this.#waiting.delete(group);
+      const g = this.#options.driver.core.group(group);
+      if (g) this.#reconcile(g, wanted);
+    }
   }
 
   /** Handles a failed step. The next round retries it, unless the error is a bug, which stops the node. */

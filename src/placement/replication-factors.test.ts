@@ -19,7 +19,7 @@ const streams = (count: number): StoredStream[] =>
 const answered = () => new Promise((resolve) => setImmediate(resolve));
 
 describe("ReplicationFactors", () => {
-  test("polls all streams, a few at a time, and again after a while", async () => {
+  test("polls new streams without a pause, and again after a while, a few at a time", async () => {
     const clock = new ManualClock();
     const asked: number[] = [];
     const ask = async ({ id }: StoredStream) => {
@@ -29,12 +29,9 @@ describe("ReplicationFactors", () => {
     const factors = new ReplicationFactors({ clock, ask });
     const all = streams(50);
     factors.poll(all);
-    assert.equal(factors.factorOf(1), undefined);
+    assert.deepEqual([asked.length, factors.factorOf(1)], [32, undefined]);
     await answered();
-    assert.deepEqual([asked.length, factors.factorOf(1), factors.factorOf(50)], [32, 1, undefined]);
-    factors.poll(all);
-    await answered();
-    assert.deepEqual([asked.length, factors.factorOf(50)], [50, 50]);
+    assert.deepEqual([asked.length, factors.factorOf(1), factors.factorOf(50)], [50, 1, 50]);
     factors.poll(all);
     await answered();
     assert.equal(asked.length, 50);

@@ -1,7 +1,7 @@
 /**
  * Collects the replication factors of all streams for the leader of the catalogue. Settings are stored in each stream's
  * own log, which may exist only on other nodes, so the settings are polled, a few streams at a time. A stream keeps its
- * number of replicas until its factor is known.
+ * number of replicas until its factor is known, so the first requests follow each other without a pause.
  * @module
  */
 import type { VersionedSettings } from "../base/stream-settings.ts";
@@ -22,6 +22,8 @@ const pollIntervalMs = 5_000;
 export class ReplicationFactors {
   readonly #options: ReplicationFactorsOptions;
   readonly #asking = new Set<number>();
+  /** Streams that were never polled, and wait because `asksMax` requests are under way. The next one is last. */
+  #unasked: StoredStream[] = [];
   #askedAtMs = new Map<number, number>();
   #known = new Map<number, VersionedSettings>();
 
@@ -36,6 +38,7 @@ export class ReplicationFactors {
 
   /** Drops all results. Called when another node leads the catalogue, because the results would go stale. */
   forget(): void {
+    this.#unasked = [];
     this.#askedAtMs.clear();
     this.#known.clear();
   }
@@ -58,6 +61,7 @@ export class ReplicationFactors {
     }
     due.sort((a, b) => (this.#askedAtMs.get(a.id) ?? 0) - (this.#askedAtMs.get(b.id) ?? 0));
     for (const stream of due.slice(0, Math.max(asksMax - this.#asking.size, 0))) void this.#ask(stream, nowMs);
+    this.#unasked = due.filter(({ id }) => !this.#askedAtMs.has(id)).reverse();
   }
 
   async #ask(stream: StoredStream, nowMs: number): Promise<void> {
@@ -71,8 +75,11 @@ export class ReplicationFactors {
       if (this.#askedAtMs.get(id) === nowMs && !isOlder) this.#known.set(id, settings);
     } catch {
       // The stream has no leader or was deleted. If it still exists, it is polled again.
+      return;
     } finally {
       this.#asking.delete(id);
     }
+    const next = this.#unasked.pop();
+    if (next) void this.#ask(next, this.#options.clock.monotonicMs());
   }
 }

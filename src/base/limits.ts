@@ -95,6 +95,15 @@ export const limitsAtMost: Partial<Limits> = {
   clientShareMaxPercent: 100,
 };
 
+/** What to do when the number of streams reaches `streamsMax`. */
+export function streamsMaxHint(streamsMax: number): string {
+  const remedy =
+    streamsMax === limitsAtMost.streamsMax
+      ? "use a second cluster: this limit can't be raised"
+      : `raise the limit on all nodes, up to ${limitsAtMost.streamsMax}`;
+  return `Delete streams that you don't need, or ${remedy}`;
+}
+
 /** Limits that can be disabled by setting them to 0. */
 export const optionalLimits: readonly (keyof Limits)[] = [
   "streamCreationsMaxPerS",

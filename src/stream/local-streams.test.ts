@@ -181,6 +181,7 @@ describe("create()", () => {
       message: /streams_max is 2/,
       facts: { limit: { name: "streams_max", value: 2 } },
     });
+    await assert.rejects(streams.create("c", {}), { todo: /raise the limit on all nodes, up to 10000$/ });
     await streams.delete("a");
     await streams.create("c", {});
   });

@@ -9,7 +9,7 @@
 import { present } from "../base/assert.ts";
 import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import { limitExceeded, TailraceError } from "../base/errors.ts";
-import { type Limits, limitName } from "../base/limits.ts";
+import { type Limits, limitName, streamsMaxHint } from "../base/limits.ts";
 import { checkNoSecret, checkStreamName, isSystemName } from "../base/stream-name.ts";
 import type { StreamSettings } from "../base/stream-settings.ts";
 import type { Clock } from "../host/clock.ts";
@@ -428,7 +428,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     const what = cannotCreate(name);
     const facts = { stream: name, fate: "nothing_written" } as const;
     if (this.count + this.#creations.size >= streamsMax) {
-      const todo = "Delete streams that you don't need, or raise the node's limit";
+      const todo = streamsMaxHint(streamsMax);
       throw limitExceeded(what, { name: limitName("streamsMax"), value: streamsMax }, todo, facts);
     }
     if (this.#meta.catalogue.streamBytes >= catalogueMaxBytes) {

@@ -161,6 +161,12 @@ describe("a cluster", () => {
     ]);
   });
 
+  test("status --strict fails if there are only warnings", { timeout }, async () => {
+    const { code, stdout } = await cluster("status", "--strict");
+    assert.deepEqual([code, /^problem/m.test(stdout), /^warning/m.test(stdout)], [1, false, true]);
+    assert.equal((await cluster("status", "--strict", "--watch")).code, 2);
+  });
+
   test("status without a quorum is a failure", { timeout }, async () => {
     const { views } = two;
     for (const view of [views.a, views.b]) {

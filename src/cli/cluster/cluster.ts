@@ -17,15 +17,16 @@ import { membersText, serverJson, statusJson, statusText } from "./printer.ts";
 import { recoveryJson, recoveryText } from "./recovery.ts";
 import { watchCluster } from "./watch.ts";
 
-/** The exit code is `failed` if there is a problem. */
-export async function clusterStatus({ server, json, watch }: ClientOptions & { watch?: boolean }): Promise<number> {
+/** The exit code is `failed` if there is a problem, or with `strict` a warning. */
+export async function clusterStatus(options: ClientOptions & { watch?: boolean; strict?: boolean }): Promise<number> {
+  const { server, json, watch, strict } = options;
   exitOnSignals();
   const text = (seen: Overview) => (json ? jsonLine(statusJson(seen, Date.now())) : statusText(seen, Date.now()));
   if (watch) return await watchCluster(server, text);
   const seen = await withClient(server, async ({ cluster }) => overview(await cluster.getServers({ namesMax })));
   await standardOutput().write(text(seen));
-  const hasProblem = findingsOf(seen, Date.now()).some(({ severity }) => severity === "problem");
-  return hasProblem ? exitCodes.failed : exitCodes.ok;
+  const hasFailed = findingsOf(seen, Date.now()).some(({ severity }) => strict || severity === "problem");
+  return hasFailed ? exitCodes.failed : exitCodes.ok;
 }
 
 export async function clusterMembers(options: ClientOptions): Promise<void> {

@@ -1,4 +1,4 @@
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import { clientCommand, subcommand } from "../declare.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import type { Ended } from "../options.ts";
@@ -26,14 +26,16 @@ export function addCluster(program: Command, ended: Ended): void {
       of streams that it leads and holds. The last line says whether the nodes can be downgraded to the previous release.
 
       The command queries all nodes, because only the leader of a stream knows which followers lag. The exit code is 1 if
-      there is a problem, and 0 if there are only warnings.`,
+      there is a problem, and 0 if there are only warnings. With --strict it is 0 only if nothing is wrong.`,
     examples: [
       "tailrace cluster status",
       "tailrace cluster status --watch",
+      "tailrace cluster status --strict",
       "tailrace cluster status --json | jq -r '.findings[].what'",
     ],
   })
     .option("--watch", "keep updating until Ctrl-C; switches to another node if this one stops")
+    .addOption(new Option("--strict", "exit with 1 on warnings too, such as a voter that is down").conflicts("watch"))
     .option("--json", "print JSON; with --watch, one object per line")
     .action(async (options) => ended(await (await load()).clusterStatus(options)));
 

@@ -56,6 +56,23 @@ const cases: readonly Case[] = [
   { name: "all is well", expected: [] },
   { name: "the queried node is a follower that does not know the leader", cluster: { leader: "" }, expected: [] },
   { name: "a standalone node", voters: ["a"], expected: [] },
+  { name: "90 % of streams_max", cluster: { streams: 9000n, streamsMax: 10_000n }, expected: [] },
+  {
+    name: "close to the highest streams_max",
+    cluster: { streams: 9001n, streamsMax: 10_000n },
+    expected: [
+      "warning: The cluster has 9,001 streams, and streams_max is 10,000: soon no stream can be created | " +
+        "Delete streams that you don't need, or use a second cluster: this limit can't be raised",
+    ],
+  },
+  {
+    name: "at a lower streams_max",
+    cluster: { streams: 20n, streamsMax: 20n },
+    expected: [
+      "warning: The cluster has 20 streams, and streams_max is 20: no stream can be created | " +
+        "Delete streams that you don't need, or raise the limit on all nodes, up to 10000",
+    ],
+  },
   {
     name: "more streams are under-replicated than the nodes list by name",
     cluster: { underReplicated: 2000n, underReplicatedStreams: ["orders", "users"] },

@@ -3,6 +3,7 @@
  * @module
  */
 import { exposureWords } from "../../base/exposure.ts";
+import { streamsMaxHint } from "../../base/limits.ts";
 import { toExposures } from "../../wire/exposure.ts";
 import {
   LagReason,
@@ -31,6 +32,8 @@ const lagMaxBatches = 1000;
 const deadLongMs = 10 * 60_000;
 /** A node that has been starting for this long is probably stuck. */
 const startMaxMs = 2 * 60_000;
+/** The share of `streams_max` above which the status warns, as the alert does. */
+const streamsWarningShare = 0.9;
 /** Maximum number of streams or nodes that are named in one sentence. */
 const namesMax = 5;
 
@@ -47,6 +50,7 @@ export function findingsOf(overview: Overview, nowMs: number): readonly Finding[
     ...unknownVoters(overview),
     ...overview.servers.flatMap((server) => lagging(overview, server)),
     ...underReplicated(overview),
+    ...streamCount(overview),
     ...voterCount(overview),
     ...votingObservers(overview),
     ...overview.servers.flatMap((server) => idle(overview, server)),
@@ -303,6 +307,13 @@ function underReplicated({ cluster }: Overview): Finding[] {
       "Replicas are added automatically while the voters are up. Don't stop any node until that is done: losing a disk may lose records",
     ),
   ];
+}
+
+function streamCount({ cluster: { streams, streamsMax } }: Overview): Finding[] {
+  if (streamsMax === 0n || Number(streams) <= streamsWarningShare * Number(streamsMax)) return [];
+  const effect = `${streams < streamsMax ? "soon " : ""}no stream can be created`;
+  const what = `The cluster has ${counted(streams, "stream")}, and streams_max is ${formatCount(streamsMax)}: ${effect}`;
+  return [warning(what, streamsMaxHint(Number(streamsMax)))];
 }
 
 function voterCount(overview: Overview): Finding[] {

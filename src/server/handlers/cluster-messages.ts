@@ -22,7 +22,7 @@ import { fromPosition } from "../../wire/position.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
 import type { ClusterStatus, RecoveredStream, ServerHealth, ServerLag, ServerStatus } from "../api/cluster-view.ts";
 
-export function clusterMessage(status: ClusterStatus): Cluster {
+export function clusterMessage(status: ClusterStatus, streamsMax: number): Cluster {
   const { downgrade } = status;
   return create(ClusterSchema, {
     id: status.id,
@@ -31,6 +31,7 @@ export function clusterMessage(status: ClusterStatus): Cluster {
     voters: [...status.voters],
     votersWanted: status.votersWanted,
     streams: fromPosition(status.streams),
+    streamsMax: fromPosition(streamsMax),
     leaderless: fromPosition(status.leaderless.count),
     leaderlessStreams: status.leaderless.first.map(({ name, voters, replaced }) => {
       return { name, voters: [...voters], replacedVoters: [...replaced] };

@@ -129,7 +129,7 @@ export async function recoverStreams(
 async function statusOf(api: ApiContext, namesMax: number, call: Call) {
   const status = await call.race(openCluster(api).describe(namesMax));
   return {
-    cluster: clusterMessage(status),
+    cluster: clusterMessage(status, api.limits.streamsMax),
     servers: status.servers.map((server) => serverMessage(server, status)),
   };
 }

@@ -223,7 +223,7 @@ async function startNode(
   const openCalls = new OpenCalls(systemClock, permissions);
   const audit = openAudit(logger, registry, () => folder?.nodeId ?? "");
   const health = () => {
-    const own = healthOf(state, folder, isStopping, streams && nearLimit(streams, limits));
+    const own = healthOf(state, folder, isStopping, cluster?.degradedFor ?? (streams && nearLimit(streams, limits)));
     return { ...own, ...security.report };
   };
   const api = createApi({
@@ -393,7 +393,7 @@ async function startNode(
     return missingCluster ?? cluster?.notReadyFor ?? behind;
   };
   const degradedFor = () => {
-    const own = healthOf(state, folder, false, nearLimit(streams, limits));
+    const own = healthOf(state, folder, false, cluster?.degradedFor ?? nearLimit(streams, limits));
     return own.kind === "degraded" ? own.why : undefined;
   };
   state = { kind: "serving", streams: served, cluster: view, notReadyFor, degradedFor };
@@ -639,7 +639,7 @@ function healthOf(
   state: NodeState,
   opened: DataFolder | undefined,
   isStopping: boolean,
-  limitReached: string | undefined,
+  degradedFor: string | undefined,
 ): ServerHealth {
   if (isStopping)
     return { kind: "stopping", why: "it is stopping, and is transferring leadership of its streams to other nodes" };
@@ -653,7 +653,7 @@ function healthOf(
   }
   if (journalCorruption !== undefined)
     return { kind: "degraded", why: `its journal is corrupt (${journalCorruption}). ${corruptJournalAdvice}` };
-  if (limitReached !== undefined) return { kind: "degraded", why: limitReached };
+  if (degradedFor !== undefined) return { kind: "degraded", why: degradedFor };
   const corruptCount = [...folder.groups()].filter((group) => folder.log(group)?.corruption !== undefined).length;
   if (corruptCount === 0) return { kind: "serving" };
   return {

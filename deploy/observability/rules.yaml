@@ -116,6 +116,40 @@ groups:
           summary: "No node of the job {{ $labels.job }} returns metrics"
           runbook: docs/runbook.md#tailracenometrics
 
+      - alert: TailraceSeedsInOtherCluster
+        expr: max by (job, namespace) (tailrace_seeds_in_other_clusters) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Nodes that should form one cluster belong to different clusters"
+          runbook: docs/runbook.md#tailraceseedsinothercluster
+
+      # The leader of the catalogue adds voters, so its setting counts.
+      - alert: TailraceTooFewVoters
+        expr: |-
+          max by (job, namespace) (
+            tailrace_voters < tailrace_voters_wanted
+              and on (job, namespace, instance) tailrace_group_role{stream="_meta", role="leader"} == 1
+          )
+            unless on (job, namespace) tailrace_seeds_in_other_clusters > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The cluster has fewer voters than --voters-wanted: {{ $value }}"
+          runbook: docs/runbook.md#tailracetoofewvoters
+
+      - alert: TailraceTooFewReplicas
+        expr: |-
+          sum by (job, namespace) (tailrace_streams_under_replicated) > 0
+            unless on (job, namespace) tailrace:node_missing
+            unless on (job, namespace) tailrace:groups_leaderless:max > 0
+            unless on (job, namespace) tailrace_disk_full == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Streams have fewer replicas than they should: {{ $value }}"
+          runbook: docs/runbook.md#tailracetoofewreplicas
+
       - alert: TailraceFollowerLags
         expr: |-
           (

@@ -60,6 +60,7 @@ import { Transports } from "../server/peer/transports.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import { logRaftEvents } from "./event-log.ts";
+import { foreignSeedsWords } from "./foreign-seeds.ts";
 import { leaderOf } from "./group-status.ts";
 import { LagLog } from "./lag-log.ts";
 import { LeadershipDrain, transfersAtOnce } from "./leadership-drain.ts";
@@ -367,6 +368,7 @@ export class ClusterNode {
       group: (id) => driver.core.group(id),
       streams: () => streams.stored(),
       isUp: (node) => this.#member(node)?.state === "alive",
+      obstacle: () => (this.#isSoleVoter ? this.degradedFor : undefined),
       // This is also how long an append waits for a new leader.
       leaderlessMaxMs: limits.leaderMaxWaitMs,
       catchUpMaxBatches: driver.options.settings.catchUpMaxBatches,
@@ -377,6 +379,7 @@ export class ClusterNode {
       clock: systemClock,
       limits,
       createOnAppend,
+      whyNoChanges: () => (this.#isSoleVoter ? foreignSeedsWords(membership.foreignSeeds, true) : undefined),
       holders: (group) => this.#holders(group),
       isAlive: (node) => membership.isAlive(node),
       onMembers: (listener) => membership.onChange(listener),
@@ -390,6 +393,17 @@ export class ClusterNode {
    */
   get notReadyFor(): string | undefined {
     return this.#readiness?.reason;
+  }
+
+  /** What is wrong with the node's seeds, and what to do. Undefined if nothing is. */
+  get degradedFor(): string | undefined {
+    const words = foreignSeedsWords(this.#membership?.foreignSeeds ?? [], this.#isSoleVoter);
+    return words && `${words.why}. ${words.todo}`;
+  }
+
+  get #isSoleVoter(): boolean {
+    const meta = this.#joined?.driver.core.group(metaGroup);
+    return meta?.log.voters.every((voter) => voter === meta.self) === true;
   }
 
   /** Resolves when the node is ready for the first time. Available after `serve`. */
@@ -440,7 +454,15 @@ export class ClusterNode {
     });
     this.#view = view;
     const underReplicated = () => view.underReplicated();
-    const source = metricsSource({ driver, streams, watch: this.#watch, underReplicated, members: nodes.members });
+    const source = metricsSource({
+      driver,
+      streams,
+      watch: this.#watch,
+      underReplicated,
+      members: nodes.members,
+      votersWanted: cluster.votersWanted,
+      foreignSeeds: () => membership.foreignSeeds.length,
+    });
     this.#metrics = registerClusterMetrics(registry, source);
     return view;
   }

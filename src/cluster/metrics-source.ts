@@ -12,7 +12,7 @@ import { metaGroup, metaName } from "../stream/meta-log.ts";
 import { behind, followersOf, isLed } from "./group-status.ts";
 import type { ReplicationWatch } from "./replication-watch.ts";
 
-export interface MetricsDependencies {
+export interface MetricsDependencies extends Pick<ClusterFacts, "votersWanted" | "foreignSeeds"> {
   readonly driver: RaftDriver;
   readonly streams: Pick<LocalStreams, "stored">;
   readonly watch: ReplicationWatch;
@@ -21,8 +21,12 @@ export interface MetricsDependencies {
   readonly members: () => readonly Member[];
 }
 
-export function metricsSource({ driver, streams, watch, underReplicated, members }: MetricsDependencies): ClusterFacts {
+export function metricsSource(dependencies: MetricsDependencies): ClusterFacts {
+  const { driver, streams, watch, underReplicated, members, votersWanted, foreignSeeds } = dependencies;
   return {
+    voters: () => new Set(driver.core.group(metaGroup)?.log.voters.map(nodeOf)).size,
+    votersWanted,
+    foreignSeeds,
     *groups() {
       const meta = metricsOf(driver, metaGroup, metaName);
       if (meta) yield meta;

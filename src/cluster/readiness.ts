@@ -23,6 +23,8 @@ export interface ReadinessOptions {
   readonly streams: () => Iterable<StoredStream>;
   /** Whether a node is alive according to gossip. */
   readonly isUp: (node: NodeId) => boolean;
+  /** Returns any other reason why the node is not ready. */
+  readonly obstacle?: () => string | undefined;
   /** The node stays ready for this long after the cluster has lost its leader. */
   readonly leaderlessMaxMs: number;
   /** The largest lag, in batches, at which a replica counts as caught up. */
@@ -75,6 +77,8 @@ export class Readiness {
       this.#ledAtMs = nowMs;
       this.#firstLedAtMs ??= nowMs;
     }
+    const obstacle = this.#options.obstacle?.();
+    if (obstacle !== undefined) return obstacle;
     if (this.#hasCaughtUp) {
       const isElecting = this.#ledAtMs !== undefined && nowMs < this.#ledAtMs + this.#options.leaderlessMaxMs;
       return isLed || isElecting ? undefined : noLeader;

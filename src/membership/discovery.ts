@@ -82,6 +82,9 @@ const startGraceMs = 3_000;
  */
 const unreachableMaxMs = 10_000;
 
+/** A seed at which a node of another cluster answers. */
+export type ForeignSeed = Pick<Handshake, "node" | "peerAddress" | "clusterId">;
+
 /** A peer can't reach this node. */
 interface ReachFailure {
   readonly sinceMs: number;
@@ -108,6 +111,8 @@ export class Discovery {
   readonly #late = new Set<string>();
   /** Peers that could not call this node back at the last probe, by address. */
   readonly #unreachableFrom = new Map<string, ReachFailure>();
+  /** The current addresses of the seeds, each with the node that answered its last probe. */
+  #seeds = new Map<string, Handshake | undefined>();
   /** Addresses that don't answer are not logged before this time. */
   readonly #logSilenceFromMs: number;
 
@@ -120,9 +125,14 @@ export class Discovery {
     this.#reach = new ReachabilityChecks(clock, (handshake) =>
       this.#send(handshake.peerAddress, { claim: claimOf(handshake) }),
     );
-    const seeds = seedResolver(options.seeds, options.resolve, (seed, error) => {
+    const resolveSeeds = seedResolver(options.seeds, options.resolve, (seed, error) => {
       throttledLog.report(`seed ${seed}`, `Cannot resolve the seed ${seed}: ${errorMessageOf(error)}`);
     });
+    const seeds = async () => {
+      const addresses = await resolveSeeds();
+      this.#seeds = new Map(addresses.map((address) => [address, this.#seeds.get(address)]));
+      return addresses;
+    };
     this.#prober = new Prober({ seeds, clock, intervalMs, onRound, probe: (address) => this.probe(address) });
   }
 
@@ -196,6 +206,15 @@ export class Discovery {
     return this.#peers.all().flatMap((one) => (one.clusterId === clusterId ? [one.peerAddress] : []));
   }
 
+  /** The seeds that belong to another cluster than `ownClusterId`. A node with several addresses counts once. */
+  foreignSeeds(ownClusterId: string): ForeignSeed[] {
+    const foreign = new Map<string, ForeignSeed>();
+    for (const seed of this.#seeds.values()) {
+      if (seed && seed.clusterId !== "" && seed.clusterId !== ownClusterId) foreign.set(seed.instance, seed);
+    }
+    return [...foreign.values()];
+  }
+
   /** The address of a process that was recently started on a copy of the node's data folder, if any. */
   copyOf(node: NodeId): string | undefined {
     const copy = this.#copies.get(node);
@@ -244,6 +263,7 @@ export class Discovery {
       const { handshake, unreachable, rejection, original, isLost } = await this.#send(address);
       this.#late.delete(address);
       this.#wrongPort = undefined;
+      if (this.#seeds.has(address)) this.#seeds.set(address, handshake);
       if (handshake.instance === own().instance) return false;
       if (isLost) {
         foundLost(handshake.node);
@@ -267,6 +287,8 @@ export class Discovery {
     } catch (error) {
       if (error instanceof LateResponseError) this.#late.add(address);
       else this.#late.delete(address);
+      // A seed that is only slow still belongs to its cluster.
+      if (this.#seeds.has(address) && !this.#late.has(address)) this.#seeds.set(address, undefined);
       if (error instanceof ApiPortError) {
         this.#wrongPort = error.message;
         throttledLog.report(address, capitalized(error.message), "error");

@@ -28,7 +28,7 @@ import { hexOf } from "../replica/core-batch.ts";
 import type { BootstrapMessage } from "./bootstrap.ts";
 import { BootstrapDriver } from "./bootstrap-driver.ts";
 import { BootstrapFile, type CopyRecord } from "./bootstrap-file.ts";
-import { Discovery } from "./discovery.ts";
+import { Discovery, type ForeignSeed } from "./discovery.ts";
 import { DiskClaims } from "./disk-claims.ts";
 import { GossipMembers } from "./gossip-members.ts";
 import { defaultMembershipSettings, type MembershipOptions, type MembershipSettings } from "./membership-options.ts";
@@ -175,6 +175,11 @@ export class Membership implements MemberList, MemberService {
   /** Whether this node stays out of the cluster because its data folder is a copy. */
   get isCopy(): boolean {
     return this.#original !== undefined;
+  }
+
+  /** The seeds that belong to another cluster than this node. */
+  get foreignSeeds(): readonly ForeignSeed[] {
+    return this.#clusterId === "" ? [] : this.#discovery.foreignSeeds(this.#clusterId);
   }
 
   /** A message that says why this node is not active yet. Undefined if there is nothing to report. */

@@ -37,6 +37,9 @@ describe("a node on a data folder", () => {
       await until(() => names(outsider, ids.theirs, ids.ours).test(moved.output));
       await until(() => names(moved, ids.ours, ids.theirs).test(outsider.output));
       await moved.ready();
+      // A wrong seed must not take a member of a working cluster out of service.
+      const readiness = await (await fetch(`${moved.url}/readyz`)).text();
+      assert.match(readiness, /"ready":true,"degraded":"a seed belongs to another cluster: node ..?d/);
       await append(moved, stream, "ours");
       await append(outsider, stream, "theirs");
       await agreed(nodes, stream);

@@ -181,7 +181,15 @@ class ViewedNode {
       healths: { of: async (others) => new Map(others.map((other) => [other, healthOf(other)] as const)) },
     });
     const underReplicated = () => this.cluster.underReplicated();
-    const facts = metricsSource({ driver, streams, watch, underReplicated, members });
+    const facts = metricsSource({
+      votersWanted: 3,
+      foreignSeeds: () => 0,
+      driver,
+      streams,
+      watch,
+      underReplicated,
+      members,
+    });
     const metrics = registerClusterMetrics(this.registry, facts);
     this.roundTrip = metrics.roundTrip;
     this.#timer = setInterval(() => this.#follow(), 20);

@@ -261,6 +261,49 @@ describe("one alert fires when", () => {
     assertFired(alerts, "TailraceStorageLimitClose a");
   });
 
+  test("a voter is removed, and not replaced", options, async () => {
+    const alerts = await scenes.cluster(async (nodes, recording) => {
+      await ledByFirst(nodes);
+      await despiteElections(() => withClient(nodes[0].url, ({ cluster }) => cluster.removeVoter({ nodeId: "c" })));
+      await untilAll([nodes[0]], /^tailrace_voters 2$/m);
+      await recording.hold(20);
+    });
+    assertFired(alerts, "TailraceTooFewVoters");
+  });
+
+  test("a stream doesn't get its replicas", options, async () => {
+    const alerts = await scenes.cluster(async (nodes, recording) => {
+      const lacksReplicas = async () => {
+        const name = `s${recording.minute}`;
+        await withClient(nodes[0].url, async ({ streams }) => {
+          await despiteElections(() => streams.createStream({ name, settings: { replicationFactor: 1n } }));
+          await despiteElections(() => streams.updateStream({ name, settings: { replicationFactor: 3n } }));
+        });
+        await recording.scrape();
+        return recording.sumOf("tailrace_streams_under_replicated") > 0;
+      };
+      await until(lacksReplicas);
+      // Healthy nodes add the replicas within seconds.
+      recording.repeat(20);
+    });
+    assertFired(alerts, "TailraceTooFewReplicas");
+  });
+
+  test("the seeds belong to other clusters", options, async () => {
+    const folder = scenes.folder();
+    // Each folder first becomes a cluster of its own, as it does in a restore.
+    for (const id of ["a", "b", "c"]) await withNodes([await launchStandalone(folder, {}, id)], async () => {});
+    const nodes = await launchCluster(folder);
+    const recording = new Recording(nodes);
+    try {
+      await untilAll(nodes, /^tailrace_seeds_in_other_clusters 2$/m);
+      await recording.hold(20);
+    } finally {
+      await Promise.all(nodes.map(({ process }) => process.end("SIGKILL")));
+    }
+    assertFired(recording.alerts(), "TailraceSeedsInOtherCluster");
+  });
+
   test("there are almost streams_max streams", options, async () => {
     const alerts = await scenes.cluster(
       async (nodes, recording) => {

@@ -89,6 +89,11 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
   append(payload: Uint8Array, options: AppendOptions = {}): Promise<AppendResult> {
     const { pipeline, ...rest } = options;
     if (pipeline === undefined) return this.#append(payload, rest);
+    const rejection = this.#rejectionOfChange("append to stream");
+    if (rejection) {
+      pipeline.isBroken = true;
+      return Promise.reject(rejection);
+    }
     if (this.#pipelined?.of !== pipeline) this.#pipelined = { of: pipeline, appends: this.#newPipeline(pipeline) };
     return this.#pipelined.appends.append(payload, rest);
   }
@@ -197,6 +202,8 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
 
   /** Serves a request at the stream's leader. */
   atLeader<T>({ verb, here, there, repeats, isRead = false }: LeaderRequest<T>): Promise<T> {
+    const rejection = isRead ? undefined : this.#rejectionOfChange(verb);
+    if (rejection) return Promise.reject(rejection);
     return this.#route.lead({
       label: { ...this.#label(verb), isRead },
       here: () => here(this.#local),
@@ -404,6 +411,13 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     this.#views.set(this.#local, view);
     view.advance(this.#local.log.lastOffsets);
     return view;
+  }
+
+  #rejectionOfChange(verb: string): TailraceError | undefined {
+    const words = this.#context.whyNoChanges?.();
+    if (words === undefined) return undefined;
+    const { what, stream } = this.#label(verb);
+    return new TailraceError("not_ready", { what, ...words }, { stream, fate: "nothing_written" });
   }
 
   #label(verb: string): RequestLabel {

@@ -39,6 +39,8 @@ export interface RouteContext {
   readonly clock: Clock;
   readonly limits: Limits;
   readonly waits: Waits;
+  /** Returns why this node accepts no appends or other changes of streams now, if that is so. */
+  readonly whyNoChanges?: () => { readonly why: string; readonly todo: string } | undefined;
   /** Nodes that hold a group, in the order in which to ask them. This node may be among them. */
   readonly holders: (group: number) => readonly string[];
   /** Whether gossip considers another node alive. */

@@ -39,6 +39,9 @@ function registered(groups: () => readonly GroupMetrics[], facts: Partial<Cluste
     counts: () => nothing,
     unreachable: () => 0,
     underReplicated: async () => 0,
+    voters: () => 1,
+    votersWanted: 3,
+    foreignSeeds: () => 0,
     members,
     ...facts,
   });

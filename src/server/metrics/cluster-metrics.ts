@@ -48,6 +48,11 @@ export interface ClusterFacts {
   unreachable(): number;
   /** Streams that this node leads, and that have fewer voters than they should. */
   underReplicated(): Promise<number>;
+  /** The number of nodes that vote in `_meta`. */
+  voters(): number;
+  readonly votersWanted: number;
+  /** The number of this node's seeds that belong to another cluster. */
+  foreignSeeds(): number;
   counts(): ClusterCounts;
   /** The number of nodes in each gossip state, including this node. A voter unknown to gossip counts as dead. */
   members(): { readonly [state in "alive" | "suspect" | "dead" | "left"]: number };
@@ -85,7 +90,7 @@ export interface ClusterMetrics {
 }
 
 export function registerClusterMetrics(registry: Registry, facts: ClusterFacts): ClusterMetrics {
-  const { gauges, histograms } = scrapedMetrics(registry);
+  const { gauge, gauges, histograms } = scrapedMetrics(registry);
   const nodes = new BoundedNames(nodeSeriesMax);
   const roundTrips = new Map<string, Distribution>();
   const infoHelp = "Always 1. The label is the id of this node";
@@ -99,6 +104,10 @@ export function registerClusterMetrics(registry: Registry, facts: ClusterFacts):
   registerGroups(registry, facts, nodes);
   const lackingHelp = "Streams led by this node with fewer replicas than their replication factor";
   gauges("tailrace_streams_under_replicated", lackingHelp, [], async () => [[{}, await facts.underReplicated()]]);
+  gauge("tailrace_voters", "Voters of the cluster, whether they are up or not", () => facts.voters());
+  gauge("tailrace_voters_wanted", "The setting voters-wanted", () => facts.votersWanted);
+  const seedsHelp = "Seeds of this node that belong to another cluster";
+  gauge("tailrace_seeds_in_other_clusters", seedsHelp, () => facts.foreignSeeds());
   registerCounts(registry, facts, nodes);
   const membersHelp = "Nodes by gossip state, including this one. A voter unknown to gossip counts as dead";
   gauges("tailrace_gossip_members", membersHelp, ["state"], () =>

@@ -76,6 +76,18 @@ export class Recording {
     }
   }
 
+  /** The sum over all series of a metric in the last scrape. */
+  sumOf(metric: string): number {
+    const values = [...(this.#scrapes.at(-1) ?? [])].filter(([series]) => series.startsWith(`${metric}{`));
+    return values.reduce((sum, [, value]) => sum + value, 0);
+  }
+
+  /** Records the last scrape again for this many minutes, as if a passing state had lasted. */
+  repeat(minutes: number): void {
+    const last = this.#scrapes.at(-1) ?? assert.fail("nothing was scraped");
+    for (let i = 0; i < minutes; i++) this.#scrapes.push(last);
+  }
+
   /** The minute in which each alert first fired, keyed by alert name and node, such as `TailraceNodeDown c`. */
   alerts(): Map<string, number> {
     const last = this.minute - 1;

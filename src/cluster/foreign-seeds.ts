@@ -1,0 +1,32 @@
+/**
+ * Reports seeds that belong to another cluster.
+ * - A cluster with several voters has agreed on its members, so a wrong seed only makes the node degraded.
+ * - A node that is its cluster's only voter may be one of several that were restored from one backup, and that clients
+ *   take for one cluster. Each would acknowledge other records at the same offset, so none accepts appends.
+ * @module
+ */
+import type { ForeignSeed } from "../membership/discovery.ts";
+
+/** Maximum number of seeds that a message names. */
+const namesMax = 3;
+
+/** Says which seeds are wrong, and what to do. Undefined if there are none. */
+export function foreignSeedsWords(
+  seeds: readonly ForeignSeed[],
+  isSoleVoter: boolean,
+): { readonly why: string; readonly todo: string } | undefined {
+  if (seeds.length === 0) return undefined;
+  const named = seeds
+    .slice(0, namesMax)
+    .map(({ node, peerAddress, clusterId }) => `node "${node}" at ${peerAddress} (cluster ${clusterId})`);
+  const which =
+    seeds.length === 1 ? "a seed belongs to another cluster" : `${seeds.length} seeds belong to other clusters`;
+  const why = `${which}: ${named.join(", ")}${seeds.length > namesMax ? " and more" : ""}`;
+  if (!isSoleVoter) return { why, todo: "Correct --seeds, or start the other node with an empty data folder" };
+  return {
+    why: `${why}. This node is the only voter of its cluster, and accepts no appends meanwhile`,
+    todo:
+      "If a backup was restored on several nodes, keep one of them, and start the others with empty data folders. " +
+      "Otherwise, correct --seeds",
+  };
+}

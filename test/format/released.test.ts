@@ -7,14 +7,16 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import * as fs from "node:fs";
 import * as path from "node:path";
-import { after, describe, test } from "node:test";
+import { afterEach, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { brotliDecompressSync } from "node:zlib";
 import { pino } from "pino";
 import { createNode } from "../../src/node.ts";
+import { TestAuthority } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
+import { releasedCommit } from "../support/released.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 
@@ -31,24 +33,36 @@ for (const archive of fs.readdirSync(archives)) {
       execFileSync("tar", ["-x", "-C", path.dirname(root)], { input: brotliDecompressSync(packed) });
     }
     const running: NodeProcess[] = [];
-    after(async () => void (await Promise.all(running.map((node) => node.end("SIGKILL")))));
+    // The clusters of all archives have the same peer ports.
+    afterEach(async () => void (await Promise.all(running.splice(0).map((node) => node.end("SIGKILL")))));
     const start = async (folder: string, ...args: string[]) => {
       const node = await startNode({ data: path.join(root, folder), args });
       running.push(node);
       return node;
     };
 
+    const isFirstRelease = commit === releasedCommit;
+    const assertConsumers = async ({ url }: NodeProcess) => {
+      if (isFirstRelease) return;
+      const cursor = await printed(url, ["cursors", "show", "logs/app", "billing", "--json"]);
+      const group = await printed(url, ["groups", "show", "once", "workers", "--json"]);
+      assert.match(cursor, /"offset":1500,/);
+      assert.match(group, /"oldestOffset":100,/);
+      assert.match(group, /"failed"/);
+    };
+
     for (const folder of ["alone", "killed"]) {
-      test(`${folder}: all streams are unchanged`, { timeout: 60_000 }, async () => {
+      test(`${folder}: all streams are unchanged`, { timeout: 120_000 }, async () => {
         const node = await start(folder);
         await assertSame(node, path.join(root, folder));
+        await assertConsumers(node);
         if (folder !== "killed") return;
         const lines = await runCli(node.url, ["read", "after"]);
         assert.equal(`after ${hashOf(lines.stdout)}`, fs.readFileSync(path.join(root, "killed.lines"), "utf8").trim());
       });
     }
 
-    test("a cluster node that is started as a standalone node is not ready", { timeout: 60_000 }, async () => {
+    test("a cluster node that is started as a standalone node is not ready", { timeout: 120_000 }, async () => {
       const dataFolder = path.join(root, "standalone");
       fs.cpSync(path.join(root, "cluster1"), dataFolder, { recursive: true });
       const node = await createNode({
@@ -73,6 +87,7 @@ for (const archive of fs.readdirSync(archives)) {
         ),
       );
       for (const node of nodes) await assertSame(node, path.join(root, "cluster"));
+      for (const node of nodes) await assertConsumers(node);
       const receipt = path.join(root, "once-receipt.json");
       const verified = await runCli("", ["verify", "once", "--receipt", receipt, "--server", nodes[0]?.url ?? ""]);
       assert.equal(verified.code, 0, verified.stdout.toString());
@@ -83,10 +98,47 @@ for (const archive of fs.readdirSync(archives)) {
       const newest = async ({ url }: NodeProcess) => (await runCli(url, ["read", "small", "--from", "-3"])).stdout;
       for (const node of nodes) await until(async () => (await newest(node)).equals(moreThrice));
     });
+
+    if (isFirstRelease) return;
+
+    test("a backup is restored with all streams, cursors and groups", { timeout: 120_000 }, async () => {
+      await printed("", ["restore", path.join(root, "backup"), "--check"]);
+      await printed("", ["restore", path.join(root, "backup"), path.join(root, "restored")]);
+      const node = await start("restored");
+      await assertSame(node, path.join(root, "alone"));
+      await assertConsumers(node);
+    });
+
+    test("a secured node keeps its policy and its audit entries", { timeout: 120_000 }, async () => {
+      const authority = await TestAuthority.create(path.join(root, "certs"));
+      const { cert, key } = await authority.server();
+      const args = ["--tls-cert", cert, "--tls-key", key, "--client-ca", authority.ca];
+      const node = await startNode({ data: path.join(root, "secured"), args, ca: authority.pem });
+      running.push(node);
+      const as = async (name: string, roles: string[]) => {
+        const files = authority.write(name, await authority.make({ kind: "client", name, roles }));
+        return ["--ca", authority.ca, "--cert", files.cert, "--key", files.key];
+      };
+      const admin = await as("admin", ["admin"]);
+      const policy = fs.readFileSync(path.join(root, "secured.policy"), "utf8");
+      assert.equal(await printed(node.url, ["acl", "show", ...admin]), policy);
+      assert.match(await printed(node.url, ["read", "_audit", ...admin]), /"target":"token:60d6eb2005c92893 for read/);
+      await printed(node.url, ["read", "invoices/eu", ...(await as("billing", []))]);
+      const denied = await runCli(node.url, ["read", "invoices/eu", ...(await as("visitor", ["reader"]))]);
+      assert.match(denied.stderr, /cert:visitor/);
+      assert.deepEqual([denied.code, denied.stdout.length], [1, 0]);
+    });
   });
 }
 
 const moreThrice = Buffer.from("more\nmore\nmore\n");
+
+/** The output of a command that must succeed. */
+async function printed(url: string, args: readonly string[]): Promise<string> {
+  const { code, stdout, stderr } = await runCli(url, args);
+  assert.equal(code, 0, stderr);
+  return stdout.toString();
+}
 
 function hashOf(bytes: Uint8Array): string {
   return createHash("sha256").update(bytes).digest("hex");

@@ -72,7 +72,7 @@ export class CatalogueTokens implements TokenChanges {
   }
 
   #checkLimits(token: StoredToken): void {
-    const ownBytes = tokenBytes({ ...token, creator: { ...token.creator, roles: [] } });
+    const ownBytes = tokenBytes({ ...token, creator: { ...token.creator, roles: [], signers: [] } });
     check("token_max_bytes", ownBytes, fewerStreams);
     // Expired tokens don't count, because this creation removes them.
     const valid = [...(this.all?.values() ?? [])].filter(({ expiresMicros }) => expiresMicros > token.createdMicros);

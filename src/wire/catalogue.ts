@@ -107,6 +107,8 @@ export interface TokenCreator {
   readonly isAdministrator: boolean;
   /** Serial number of the certificate. Absent for other credentials. */
   readonly serialNumber?: string;
+  /** Fingerprints of the keys that vouch for the credential. Absent if they were not recorded. */
+  readonly signers?: readonly string[];
 }
 
 /** The access policy as JSON. `_meta` stores it without parsing it. */
@@ -121,8 +123,9 @@ export interface StoredPolicy {
  * such a node can't read, so it stops instead.
  * - `view`: it would ignore a whole policy with this operation, blocks included.
  * - `route_setters`: it would drop the setter of a dead-letter route, and the route would never stop.
+ * - `token_signers`: it would drop the signers of an access token, and the token would outlive the trust in them.
  */
-const gatedFeatures = ["view", "route_setters"] as const;
+const gatedFeatures = ["view", "route_setters", "token_signers"] as const;
 export type GatedFeature = (typeof gatedFeatures)[number];
 
 /**
@@ -357,13 +360,25 @@ function fromToken({ id, secretHash, operations, streams, creator, createdUs, ex
 }
 
 export function toCreator(creator: TokenCreator): MessageInitShape<typeof TokenCreatorSchema> {
-  const { name, roles, isAdministrator: administrator, serialNumber = "" } = creator;
-  return { name, roles: [...roles], administrator, serialNumber };
+  const { name, roles, isAdministrator: administrator, serialNumber = "", signers = [] } = creator;
+  return { name, roles: [...roles], administrator, serialNumber, signers: [...signers] };
 }
 
 export function fromCreator(creator: StoredCreator | undefined): TokenCreator {
-  const { name = "", roles = [], administrator: isAdministrator = false, serialNumber = "" } = creator ?? {};
-  return { name, roles, isAdministrator, ...(serialNumber === "" ? {} : { serialNumber }) };
+  const {
+    name = "",
+    roles = [],
+    administrator: isAdministrator = false,
+    serialNumber = "",
+    signers = [],
+  } = creator ?? {};
+  return {
+    name,
+    roles,
+    isAdministrator,
+    ...(serialNumber === "" ? {} : { serialNumber }),
+    ...(signers.length === 0 ? {} : { signers }),
+  };
 }
 
 function toChosen({ added, removed, lostDisks }: ChosenVoters): MessageInitShape<typeof VotersChosenSchema> {

@@ -84,7 +84,7 @@ test("view and new dead-letter routes wait for the last upgrade, and old routes 
     assert.match(metrics, /cursor="tailrace_0123456789abcdef_…"/);
     assert.ok(!metrics.includes(secret));
     const { cluster: status } = await rpc(2, "ClusterService/GetServers", {});
-    assert.deepEqual(status.downgrade.blockedBy.slice(-2), ["view", "route_setters"]);
+    assert.deepEqual(status.downgrade.blockedBy.slice(-3).sort(), ["route_setters", "token_signers", "view"]);
 
     await cluster.kill(0);
     await cluster.start(0, old);

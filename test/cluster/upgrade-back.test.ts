@@ -73,32 +73,37 @@ describe("a downgrade", unless(hasReleased(), `this clone does not have commit $
   });
 
   test("is not possible after an access policy was set", { timeout }, async () => {
-    await assertBlocked("policy", "an access policy was set", async (node) => {
+    await assertBlocked(["policy"], "an access policy was set", async (node) => {
       await run(node, ["acl", "allow", "anonymous", "observe"]);
       await run(node, ["acl", "remove", "anonymous"]);
     });
   });
 
   test("is not possible after an access token was created, even if it was revoked", { timeout }, async () => {
-    await assertBlocked("tokens", "an access token was created", async (node) => {
+    const why = "an access token was created, and an access token was bound to its creator's key";
+    await assertBlocked(["tokens", "token_signers"], why, async (node) => {
       const { id } = JSON.parse(await run(node, ["tokens", "create", "--allow", "read", "--streams", "*", "--json"]));
       await run(node, ["tokens", "revoke", id]);
     });
   });
 
-  async function assertBlocked(name: string, why: string, use: (node: NodeProcess) => Promise<void>): Promise<void> {
-    const data = path.join(root, name);
+  async function assertBlocked(
+    blockedBy: readonly string[],
+    why: string,
+    use: (node: NodeProcess) => Promise<void>,
+  ): Promise<void> {
+    const data = path.join(root, blockedBy.join("-"));
     const node = await startSecured(data);
     await run(node, ["append", "orders"], "a\n");
     await use(node);
     const status = await run(node, ["cluster", "status"]);
-    assert.ok(status.endsWith(`\n\ndowngrade to 0.1.0: not possible, because ${why}\n`), status);
+    assert.ok(status.endsWith(`\ndowngrade to 0.1.0: not possible, because ${why}\n`), status);
     await stop(node);
     await assert.rejects(startNode({ data, program: released }), /Cannot read the catalogue of streams in _meta/);
     // The failed downgrade has changed nothing.
     const again = await startSecured(data);
     assert.equal(await run(again, ["read", "orders"]), "a\n");
-    assert.deepEqual(await downgradeAt(again), { version: "0.1.0", isPossible: false, blockedBy: [name] });
+    assert.deepEqual(await downgradeAt(again), { version: "0.1.0", isPossible: false, blockedBy });
     await stop(again);
   }
 

@@ -32,7 +32,7 @@ test("docs/upgrades.md has each feature that rules out a downgrade", () => {
     policy: { version: 1, text: "{}" },
     tokens: { all: new Map() },
     chosenVoters: { ...noneChosen, lostDisks: ["a/00"] },
-    features: ["view", "route_setters"],
+    features: ["view", "route_setters", "token_signers"],
   });
   const page = read("docs/upgrades.md");
   assert.deepEqual(

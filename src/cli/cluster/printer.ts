@@ -52,6 +52,7 @@ const blockerWords = new Map([
   ["tokens", "an access token was created"],
   ["recover", "disks were declared lost by cluster recover"],
   ["view", 'the operation "view" was granted'],
+  ["token_signers", "an access token was bound to its creator's key"],
   ["route_setters", "a dead-letter stream was bound to the caller that set it"],
 ]);
 

@@ -6,7 +6,7 @@ import { create } from "@bufbuild/protobuf";
 import { accessTokenId, createAccessToken } from "../../access/access-token.ts";
 import { isClusterOperation, type Operation } from "../../access/operations.ts";
 import { checkOperation } from "../../access/policy.ts";
-import { anonymous } from "../../access/subject.ts";
+import { anonymous, type Subject } from "../../access/subject.ts";
 import { invalidField, TailraceError } from "../../base/errors.ts";
 import { checkStreamPattern } from "../../base/stream-pattern.ts";
 import { checkTokenStreams, noSuchToken } from "../../stream/access-tokens.ts";
@@ -52,6 +52,7 @@ export async function createToken(
   if (rights.operations.includes("view")) {
     await call.race(openCluster(api).useFeature("view", `${creating} with the operation "view"`, call));
   }
+  const creator = await storedCreator(api, call, caller.subject);
   const { id, text, secretHash } = createAccessToken();
   const createdMicros = api.clock.nowMicros();
   const endMicros = grantsEndMicros(caller, api.clock);
@@ -60,7 +61,7 @@ export async function createToken(
     secretHash,
     ...rights,
     createdMicros,
-    creator: caller.subject,
+    creator,
     expiresMicros: Math.min(createdMicros + (request.expiresInS || expiresInDefaultS) * 1e6, endMicros),
   };
   const on = rights.streams.length === 0 ? "" : ` on ${rights.streams.join(", ")}`;
@@ -111,6 +112,19 @@ async function tokensOf(api: ApiContext, call: Call): Promise<readonly StoredTok
 /** @throws {TailraceError} `unauthenticated`: anonymous callers can't manage tokens, whatever the policy says. */
 function requireAuthenticated({ permissions }: ApiContext, { caller }: Call): void {
   if (caller?.subject.name === anonymous.name) throw noCredential(permissions.checkedCredentials);
+}
+
+/** Tokens can be created during a rolling upgrade, too: without signers, as the earlier release stores them. */
+async function storedCreator(api: ApiContext, call: Call, subject: Subject): Promise<Subject> {
+  const { signers, ...withoutSigners } = subject;
+  if (signers === undefined) return subject;
+  try {
+    await call.race(openCluster(api).useFeature("token_signers", creating, call));
+    return subject;
+  } catch (error) {
+    if (error instanceof TailraceError && error.reason === "cluster_refused") return withoutSigners;
+    throw error;
+  }
 }
 
 function creatorOf({ caller }: Call): Caller {

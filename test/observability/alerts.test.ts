@@ -200,6 +200,18 @@ describe("one alert fires when", () => {
     assertFired(recording.alerts(), "TailraceCorruption a");
   });
 
+  test("a byte flips in the journal, which nobody reads", options, async () => {
+    const node = await launchStandalone(scenes.folder());
+    const recording = new Recording([node]);
+    await withNodes([node], async () => {
+      await append(node, 100);
+      flipByte(path.join(node.data, "journal/0"), 20);
+      await untilAll([node], /^tailrace_journal_corrupt 1/m);
+      await recording.hold();
+    });
+    assertFired(recording.alerts(), "TailraceCorruption a");
+  });
+
   test("the disk of a follower is full, and it falls far behind", options, async () => {
     assert.ok(small instanceof SmallVolume);
     const onSmallVolume = (id: string) => (id === "c" ? { data: path.join(small.folder, "data") } : {});

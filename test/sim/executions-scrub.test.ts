@@ -57,7 +57,10 @@ execution("the scrub finds nothing if a trim begins during its last read", async
   const { log, disk } = await machine.open();
   await appendAll(log, labels.slice(0, 50), large);
   log.setCommit(log.durableEnd.index);
-  const [before = 0, newest = 0] = log.segmentSizes().slice(-2).map(({ firstIndex }) => firstIndex);
+  const [before = 0, newest = 0] = log
+    .segmentSizes()
+    .slice(-2)
+    .map(({ firstIndex }) => firstIndex);
   const { held, release } = disk.hold(calls("read", segmentPath(newest)));
   const reading = log.scrub(newest).next();
   await machine.until("the scrub reads", () => held.length > 0);

@@ -2,7 +2,7 @@
  * The state of one gossip member, and the helpers that all handlers share.
  * @module
  */
-import { slackMs } from "../base/round-trip.ts";
+import { slackMaxMs, slackMs } from "../base/round-trip.ts";
 import { Broadcasts } from "./broadcasts.ts";
 import { infoBytes, messageBytes, textBytes } from "./message-size.ts";
 import type { GossipSettings } from "./settings.ts";
@@ -180,7 +180,8 @@ export function createGossip(options: GossipOptions): Gossip {
     settings,
     cluster,
     random,
-    slackMs: (address) => slackMs(roundTripMs?.(address) ?? 0),
+    // Doubled, because a ping and its ack travel on two connections, and each may have to retransmit on a busy link.
+    slackMs: (address) => Math.min(2 * slackMs(roundTripMs?.(address) ?? 0), slackMaxMs),
     startedMs: nowMs,
     nowMs,
     self,

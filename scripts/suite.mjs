@@ -35,6 +35,7 @@ export const long = [
       "slow-links",
       "tail-command",
       "upgrade-rolling",
+      "upgrade-secured",
     ],
   ]),
   ...names("test/durability/", [

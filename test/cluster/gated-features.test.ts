@@ -2,7 +2,10 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
-import { test } from "node:test";
+import { before, test } from "node:test";
+import type { Operation } from "../../src/access/operations.ts";
+import { formatPolicy } from "../../src/access/policy.ts";
+import { encodeCatalogue, encodeMetaChange, noneChosen } from "../../src/wire/catalogue.ts";
 import { bearer, type Credential } from "../protocols/support/secured-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand } from "../support/node-process.ts";
@@ -17,10 +20,29 @@ const options = {
   ...unless(hasReleased(secondReleasedCommit), `this clone does not have commit ${secondReleasedCommit}`),
 };
 
-test("view and new dead-letter routes wait for the last upgrade, and old routes keep working", options, async () => {
-  const sources = path.join(folder, "released");
+const sources = path.join(folder, "released");
+
+before(() => {
   fs.mkdirSync(sources);
-  unpackReleased(sources, secondReleasedCommit);
+  if (hasReleased(secondReleasedCommit)) unpackReleased(sources, secondReleasedCommit);
+});
+
+test("the release rejects a catalogue that has used a gated feature, also a restored one", options, async () => {
+  const old = await import(path.join(sources, "src/wire/catalogue.ts"));
+  const catalogue = { clusterId: new Uint8Array(16), streams: [], chosen: noneChosen };
+  const withPolicy = (operation: Operation) => {
+    const text = formatPolicy({ roles: new Map(), rules: [{ subject: "*", allow: [operation], streams: ["view"] }] });
+    return old.decodeCatalogue(encodeCatalogue({ ...catalogue, policy: { version: 1, text } }));
+  };
+  assert.notEqual(withPolicy("read"), undefined);
+  assert.equal(withPolicy("view"), undefined);
+  for (const feature of ["view", "route_setters"] as const) {
+    assert.equal(old.decodeMetaChange(encodeMetaChange({ kind: "featureUsed", feature })), undefined);
+    assert.equal(old.decodeCatalogue(encodeCatalogue({ ...catalogue, features: [feature] })), undefined);
+  }
+});
+
+test("view and new dead-letter routes wait for the last upgrade, and old routes keep working", options, async () => {
   const old = { program: [process.execPath, path.join(sources, "src/cli/main.ts")] };
   const cluster = await RestartableCluster.start(folder, () => old);
   /** Repeats a call while leaders change. */
@@ -85,10 +107,6 @@ test("view and new dead-letter routes wait for the last upgrade, and old routes 
     assert.ok(!metrics.includes(secret));
     const { cluster: status } = await rpc(2, "ClusterService/GetServers", {});
     assert.deepEqual(status.downgrade.blockedBy.slice(-3).sort(), ["route_setters", "token_signers", "view"]);
-
-    await cluster.kill(0);
-    await cluster.start(0, old);
-    await cluster.logs(0, "Cannot read the catalogue of streams in _meta");
   } finally {
     await cluster.kill(0, 1, 2);
   }

@@ -183,14 +183,13 @@ async function checkRoute(
   if (setter.token !== undefined) await call.race(cluster.tokens.caughtUp());
   try {
     await call.race(cluster.useFeature("route_setters", "Cannot set a dead-letter stream", itself));
-    return setter;
   } catch (error) {
     if (!(error instanceof TailraceError && error.reason === "cluster_refused")) throw error;
     // Programs that set up their group at each start must keep working during an upgrade.
     const known = await getGroup(api, create(method.getGroup.input, { stream, group }), call);
     if (known.group?.deadLetterStream !== name) throw error;
-    return undefined;
   }
+  return setter;
 }
 
 function tokenRevoked(): TailraceError {

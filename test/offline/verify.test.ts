@@ -109,6 +109,8 @@ describe("verify doesn't report as corruption", () => {
     const newest = framesIn(data, "journal/0").at(-1);
     assert.ok(newest);
     flip(data, "journal/0", newest.position + newest.length - 1);
+    // A torn frame is never recorded as synced.
+    fs.rmSync(path.join(data, "journal/synced"));
     const { whole, findings } = await verify(data);
     assert.equal(whole, true);
     assert.deepEqual(

@@ -144,7 +144,7 @@ test("REST checks a read that asks for it", { timeout }, async () => {
     "from=15&previous_digest=00",
     `previous_digest=${"0".repeat(16)}`,
   ]) {
-    assert.equal((await (await get(`?${query}`)).json()).field, "previous_digest", query);
+    assert.equal((await (await get(`?${query}`)).json()).detail.field, "previous_digest", query);
   }
 });
 

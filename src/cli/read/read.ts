@@ -48,6 +48,8 @@ interface Destination {
 
 /** Output is written when this much is buffered, or when no more records are ready. */
 const writeBytes = 256 << 10;
+/** A node accepts no longer digest, and the checkpoint file may have been edited. */
+const digestBytes = 32;
 
 /** Runs the command; resolves with the exit code. */
 export async function read(stream: string, options: ReadCommandOptions): Promise<number> {
@@ -153,7 +155,7 @@ function flagsOf({ from, until, count, json, raw }: ReadCommandOptions): string 
 
 function restOf(whole: ReadRange, { nextOffset, records, untilMicros, digest }: ReadProgress): ReadRange {
   const maxRecords = whole.maxRecords === undefined ? undefined : whole.maxRecords - records;
-  const previousDigest = Buffer.from(digest ?? "", "hex");
+  const previousDigest = Buffer.from(digest ?? "", "hex").subarray(0, digestBytes);
   return { ...whole, start: atOffset(nextOffset), previousDigest, untilMicros, maxRecords };
 }
 

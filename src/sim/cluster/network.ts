@@ -278,6 +278,8 @@ export class SimNetwork {
     const { leader, follower, hello } = session;
     const link = this.#slowLinkOf(leader.node, follower.node);
     if (!link) return;
+    // Small messages overtake batches. Only toward the far node they don't, as with a leader of an older version.
+    if (lane !== session.data && link.node === leader.node) return;
     const large =
       message.kind === "batches" ? message.batches.filter(({ index }) => index % largeBatchEvery === 2) : [];
     const takesMs = (8 * large.length * largeBatchBytes) / link.kbitPerSecond;

@@ -35,7 +35,6 @@ for (const { runtime, program } of runtimePrograms) {
     await caller.ended;
     await node.end("SIGKILL");
     assert.deepEqual(statuses, [403, 401]);
-    assert.match(caller.output(), /authority/);
-    assert.doesNotMatch(caller.output(), /credential/);
+    assert.match(caller.output(), /has a certificate that is not trusted here/);
   });
 }

@@ -317,6 +317,47 @@ describe("a stream whose only copy is on c, which was removed", () => {
   });
 });
 
+test("a restored stream is placed by a leader of the catalogue that doesn't have its log", async () => {
+  const clock = new ManualClock();
+  const voters = ["a/0a/0", "b/0b/0", "c/0c/0"];
+  const log = { voters, votersAreCommitted: true };
+  const meta = { group: 0, self: voters[1], log, role: { kind: "leader" } };
+  const settings = { version: 1, ...builtInSettings };
+  const oldVoter = { node: "old", diskId: new Uint8Array(16), generation: 0 };
+  const creation = creationOf({ name: "s", settings, ...emptyState }, 0, [oldVoter]);
+  const placed: string[][] = [];
+  const members = ["a", "b", "c"].map((id) => ({ id, role: "voter", region: "", state: "alive" })) as never;
+  const reconciler = new Reconciler({
+    driver: {
+      options: { node: "b", settings: lanSettings },
+      core: { group: (id: number) => (id === 0 ? meta : undefined) },
+      group: () => undefined,
+    } as never,
+    clock,
+    logger: pino({ enabled: false }),
+    isObserver: false,
+    hasSeeds: true,
+    votersWanted: 3,
+    streams: {
+      stored: () => [{ id: 1, nodes: [], creation, createdMicros: 0, isDeleting: false }],
+      place: async (placements) => void placed.push(...placements.map(({ nodes }) => nodes.toSorted())),
+      leave: never,
+      delete: never,
+      reconcile: async () => {},
+      forceSoleVoter: never,
+      caughtUp: never,
+      chosenVoters: { added: [], removed: [], lostDisks: [] },
+    },
+    membership: { members: () => members, onChange: () => () => {} },
+    settingsOf: async () => settings,
+    canLead: never,
+    replaced: () => {},
+  });
+  await clock.pass(1_200);
+  reconciler.stop();
+  assert.deepEqual(placed, [["a", "b", "c"]]);
+});
+
 describe("the pace of the reconciler", () => {
   /** Node a is the only voter of all streams. Nodes b and c are in their placements, and have caught up. */
   function spreading(streamCount: number, duringRound = (_clock: ManualClock) => {}) {

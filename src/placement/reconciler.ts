@@ -321,8 +321,11 @@ export class Reconciler {
     const groups: PlacedGroup[] = [];
     for (const stored of streams.stored()) {
       const nodes = this.#nodesOf(stored);
-      if (stored.isDeleting || nodes.length === 0) continue;
-      groups.push({ id: stored.id, factor: this.#factors.factorOf(stored.id) ?? nodes.length, nodes });
+      const factor = this.#factors.factorOf(stored.id);
+      // A restored stream names the disks of the old cluster, so only its own node knows where it is. If it has reported
+      // its settings, it is placed all the same: that node then moves it to its placement.
+      if (stored.isDeleting || (nodes.length === 0 && factor === undefined)) continue;
+      groups.push({ id: stored.id, factor: factor ?? nodes.length, nodes });
     }
     const voters = [...new Set(meta.log.voters.map(nodeOf))];
     const regions = new Map(membership.members().map(({ id, region }) => [id, region]));

@@ -31,6 +31,7 @@ export const long = [
       "kubernetes-operations",
       "lost-copies",
       "only-copy",
+      "peer-renewal",
       "regions",
       "slow-links",
       "tail-command",
@@ -84,7 +85,8 @@ export const longer = [
  */
 export const heavy = [
   "test/cluster/",
-  ...names("test/client/", ["cluster", "leader-changes"]),
+  ...names("test/client/", ["cluster", "leader-changes", "restored", "workerd"]),
+  "test/protocols/withdrawn-trust.test.ts",
   ...names("test/deploy/", ["image-build", "image-runtimes", "release-build"]),
   "test/durability/",
   ...names("test/trace/", ["cluster", "collector", "mixed-cluster"]),

@@ -26,7 +26,7 @@ import { version } from "./base/version.ts";
 import { ClusterNode } from "./cluster/cluster-node.ts";
 import { holdProcess, systemClock } from "./host/clock.ts";
 import { costlyFileSystem } from "./host/file-system.ts";
-import { collectAfterEach } from "./host/garbage.ts";
+import { collectAfterBytes, collectAfterEach } from "./host/garbage.ts";
 import { systemHash } from "./host/hash.ts";
 import { inspectionOf } from "./host/inspection.ts";
 import { LogLevel } from "./host/log-level.ts";
@@ -243,6 +243,7 @@ async function startNode(
     openCalls,
     proxies,
     proxyProtocolFrom,
+    allocated: collectAfterBytes(garbageMaxBytes),
     audit: audit.log,
     tracer,
     debug: {
@@ -344,7 +345,8 @@ async function startNode(
       if (permissions.hasPolicy && isOpen) throw openPeerPort("enforce the access policy");
     };
     checkPeerPort();
-    const routed = await cluster?.serve(streams);
+    // A node that can't read its catalogue never catches up, so its start would wait for ever.
+    const routed = await Promise.race([cluster?.serve(streams), fault.then((error) => Promise.reject(error))]);
     // A node that joins a cluster gets the policy from that cluster, so check again.
     checkPeerPort();
     served = routed ?? streams;
@@ -528,6 +530,9 @@ function localAuditAppend(streams: LocalStreams): AuditAppend {
     await stream.append(payload, { producer, bySystem: true });
   };
 }
+
+/** A garbage collection runs after large responses have left this much garbage. */
+const garbageMaxBytes = 32 << 20;
 
 /** A garbage collection is requested after this many new streams. Creating them leaves a few megabytes of garbage. */
 const streamsPerCollection = 250;

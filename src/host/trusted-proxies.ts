@@ -3,6 +3,7 @@
  * @module
  */
 import * as net from "node:net";
+import { plainAddress } from "../base/plain-address.ts";
 import { RecentValues } from "../base/recent-values.ts";
 
 export const trustedProxiesHint = "Use IP addresses or CIDR ranges, such as 10.0.0.5,192.168.0.0/16,fd00::/8";
@@ -65,19 +66,6 @@ function addressIn(entry: string): string | undefined {
   const [, inBrackets, v4] = /^(?:\[([^\]]*)\](?::\d+)?|([\d.]+):\d+)$/.exec(text) ?? [];
   const address = plainAddress(inBrackets ?? v4 ?? text);
   return familyOf(address) === undefined ? undefined : address;
-}
-
-/** Strips the zone, and converts an IPv4-mapped address to IPv4. */
-export function plainAddress(address: string): string {
-  const [plain = ""] = address.split("%", 1);
-  if (!/:ffff:/i.test(plain) || !URL.canParse(`http://[${plain}]`)) return plain;
-  // The URL parser normalizes the address, with the last 32 bits in hexadecimal.
-  const [, high, low] = /^\[::ffff:([\da-f]+):([\da-f]+)\]$/.exec(new URL(`http://[${plain}]`).hostname) ?? [];
-  if (high === undefined || low === undefined) return plain;
-  return [high, low]
-    .map((group) => Number.parseInt(group, 16))
-    .flatMap((group) => [group >>> 8, group & 0xff])
-    .join(".");
 }
 
 function familyOf(address: string): "ipv4" | "ipv6" | undefined {

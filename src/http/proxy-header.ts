@@ -5,7 +5,7 @@
  * @module
  */
 import * as net from "node:net";
-import { plainAddress } from "../host/trusted-proxies.ts";
+import { plainAddress } from "../base/plain-address.ts";
 
 export type ProxyHeader =
   /** The bytes begin with something else. */

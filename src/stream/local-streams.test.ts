@@ -407,7 +407,8 @@ describe("setPolicy()", () => {
     await streams.setPolicy(first);
     await streams.create("a", {});
     await streams.setPolicy(second);
-    assert.deepEqual([...new Set(seen)], [first, second]);
+    // Listeners are also called when a policy is logged, before it is committed.
+    assert.deepEqual([...new Set(seen)], [undefined, first, second]);
   });
 
   test("rejects any other version than the next one", async () => {

@@ -65,6 +65,8 @@ export interface ApiOptions {
   readonly tls?: PortOptions["tls"];
   /** Proxies that may connect without TLS and report their clients' addresses. */
   readonly proxies?: TrustedProxies | undefined;
+  /** Called with the size of large buffers that will soon be garbage. */
+  readonly allocated?: (bytes: number) => void;
   /** Proxies that may report their clients' addresses by the PROXY protocol. */
   readonly proxyProtocolFrom?: TrustedProxies | undefined;
   /** By default, only administrators are authorized, unless the node has no authentication and no policy. */
@@ -176,6 +178,7 @@ export function createApi(options: ApiOptions): Api {
     groups: new Groups(consumers, clock),
     receivers: new Receivers(),
     history: new History(clock),
+    allocated: options.allocated,
     proxies: options.proxies,
     audit: new CallAudit(options.audit, callers),
     callers,

@@ -72,6 +72,8 @@ export interface ApiContext {
   readonly bodyTimeoutMs: number;
   readonly bodyMemory: BodyMemory;
   readonly answerMemory: AnswerMemory;
+  /** Called with the size of large buffers that will soon be garbage. */
+  readonly allocated: ((bytes: number) => void) | undefined;
   /** Memory for the batches that tails are sending. Separate, so that slow tails can't block reads. */
   readonly tailMemory: AnswerMemory;
   readonly turns: EventLoopTurns;

@@ -71,7 +71,7 @@ export async function read(
     const answer = await call.race(readOnce(api, stream, startOffset, query, fits));
     const bytes = answer.response?.length ?? answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
     api.answerMemory.correct(call.exchange, Math.max(bytes, retainedBytes(answer)) + (copies - 1) * bytes);
-    if (sending === "encoded") countEncoded(bytes);
+    if (sending === "encoded") countEncoded(api, bytes);
     api.metrics.read(call, answer.nextOffset - startOffset, bytes);
     call.span?.set({
       "tailrace.start_offset": startOffset,

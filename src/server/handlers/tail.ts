@@ -285,7 +285,7 @@ class FollowedStream {
     const bytes = slices.reduce((sum, { batch }) => sum + batch.payload.length, 0);
     this.#isBulk = onSent !== undefined && bytes >= slices.length * bulkBatchMinBytes;
     memory.correct(this.#isBulk ? bytes : memoryPerByte * bytes);
-    if (onSent === undefined) countEncoded(bytes);
+    if (onSent === undefined) countEncoded(api, bytes);
     for (const slice of slices) {
       api.metrics.read(call, slice.take, slice.batch.payload.length);
       for (const part of partsOf(slice, query.form, responseMaxBytes(query.maxBytes))) {

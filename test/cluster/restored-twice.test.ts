@@ -46,7 +46,8 @@ test("nodes that each restored one backup reject appends and say why, until one 
       yield { stream: "orders", records: [{}] };
     };
     const pipelined = async () => {
-      for await (const response of client.log.appendStream(appends())) assert.fail(`appended at ${response.appended?.startOffset}`);
+      for await (const response of client.log.appendStream(appends()))
+        assert.fail(`appended at ${response.appended?.startOffset}`);
     };
     await assert.rejects(pipelined().finally(close), /seeds belong to other clusters/);
     const { code, stdout } = await runCli(a.url, ["cluster", "status"]);

@@ -102,6 +102,8 @@ describe("a simulated cluster archives committed batches", () => {
         await readCommitted(from, to);
       };
       await director.append([leader], 15);
+      // A trim drops only segments that were flushed.
+      assert.ok(await director.until(() => log.state.flushed.segment > 0), "a segment is flushed");
       await director.trim(leader);
       const whileHeld = log.base.index;
       isHeld = false;

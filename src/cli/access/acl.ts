@@ -73,7 +73,11 @@ export async function allow(given: GivenPermission, options: AclOptions): Promis
     throw new CommandError(message, exitCodes.usage);
   }
   const rule = { subject, allow: operations, streams };
-  return await changePolicy(options, (policy) => formatPolicy(withPermission(policy, rule)), (_, after) => remainingBlocks(after, subject));
+  return await changePolicy(
+    options,
+    (policy) => formatPolicy(withPermission(policy, rule)),
+    (_, after) => remainingBlocks(after, subject),
+  );
 }
 
 /** `tailrace acl remove`; resolves with the exit code. */

@@ -68,6 +68,8 @@ describe("lines to records", () => {
       {
         records: 3,
         inputBytes: 8,
+        start: { bytes: 4, records: 2 },
+        hasPosition: false,
         payload: undefined,
         origins: [{ record: 0, source: "two.log", line: 1 }],
       },

@@ -146,8 +146,19 @@ describe("after its start a node is", () => {
       reason: /catching up with 4 streams: s1, s2, s3 and 1 more$/,
     },
     {
-      name: "ready while a stream is moved to it",
-      groups: { 0: led, 7: { voters: [b, c], follows: "c", lacks: 1e6 } },
+      name: "not ready while the batches that it lacks may make its previous disk a voter",
+      groups: { 0: led, 7: { voters: [b], follows: "b", lacks: 2 }, 8: { voters: [b] } },
+      streams: [stream(7), stream(8)],
+      reason: /catching up with 2 streams: s7(,| and) s8$/,
+    },
+    {
+      name: "not ready before it knows the current voters of the cluster",
+      groups: { 0: { voters: [b], follows: "b", lacks: 2 } },
+      reason: /catching up with the catalogue$/,
+    },
+    {
+      name: "ready once it has copied a stream that is moved to it, even without a vote",
+      groups: { 0: led, 7: { voters: [b, c], follows: "c" } },
       streams: [stream(7), stream(8, ["b", "c"])],
       reason: undefined,
     },

@@ -120,9 +120,7 @@ export class Readiness {
       if (isDeleting || !nodes.includes(node) || this.#caughtUp.has(id)) continue;
       const found = group(id);
       const isLost = isLate && (found === undefined || leaderOf(found) === undefined);
-      // A stream that is being moved here does not need this replica yet.
-      const isNeeded = found === undefined || found.log.voters.some((voter) => nodeOf(voter) === node);
-      if (isLost || !isNeeded || (found && this.#isCurrent(found))) this.#caughtUp.add(id);
+      if (isLost || (found && this.#isCurrent(found))) this.#caughtUp.add(id);
       else names.push(creation.name);
     }
     if (names.length === 0) return undefined;
@@ -139,6 +137,8 @@ export class Readiness {
     if (role.kind === "leader" || log.voters.every((voter) => voter === self)) return true;
     const upstream = upstreamOf(g);
     if (upstream?.isAccepted !== true || upstream.restartAt !== undefined) return false;
+    // A new replica starts with the group's initial voters. Any batch that it lacks may have added the old replica.
+    if (!log.voters.includes(self) && log.commit < upstream.initialCommit) return false;
     return upstream.reportedCommit - log.commit <= catchUpMaxBatches;
   }
 }

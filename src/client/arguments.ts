@@ -9,8 +9,9 @@ import { fromMicros } from "../wire/timestamp.ts";
 /** @throws {RangeError} The argument is not an integer from 0 to `max`. */
 export function checkWhole(value: number, name: string, max = Number.MAX_SAFE_INTEGER): void {
   if (Number.isInteger(value) && value >= 0 && value <= max) return;
+  const type = typeof value === "number" ? "" : `, of type ${typeof value}`;
   throw new RangeError(
-    `${name} is ${value}: it must be a whole number, 0 ${max === Number.MAX_SAFE_INTEGER ? "or more" : `to ${max}`}`,
+    `${name} is ${value}${type}: it must be a whole number, 0 ${max === Number.MAX_SAFE_INTEGER ? "or more" : `to ${max}`}`,
   );
 }
 

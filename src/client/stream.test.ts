@@ -195,6 +195,7 @@ test("invalid arguments fail before anything is sent", async () => {
   const tailrace = connect("http://a", { transport: createRouterTransport(() => {}) });
   const stream = tailrace.stream("s", { codec: text });
   await assert.rejects(stream.cursor("c").commit(-1), /^RangeError: offset is -1/);
+  await assert.rejects(stream.cursor("c").commit(0n as never), /^RangeError: offset is 0, of type bigint: /);
   await assert.rejects(
     stream.work("g", () => {}, { leaseMs: 1_500.5 }),
     /^RangeError: leaseMs is 1500.5/,

@@ -113,7 +113,11 @@ export class ClusterReplicas implements Replicas {
     }
     const { group, replica } = this.#add(log, machine, { isComplete: false });
     this.#start(group, Promise.resolve()).catch((error: unknown) => {
-      if (isCorruption(error) && this.#replicas.get(stream.id) === replica && this.#needsRebuild(stream)) {
+      // At a start, `stream` may be an early entry of the catalogue, from before the stream got its other replicas. So
+      // also close a log that names other voters: `prepare` then decides by the current entry.
+      const hasOtherVoters = stream.id !== metaGroup && decodeVoters(log.note).length > 1;
+      const mayBeRebuilt = hasOtherVoters || this.#needsRebuild(stream);
+      if (isCorruption(error) && this.#replicas.get(stream.id) === replica && mayBeRebuilt) {
         this.#awaitRebuild(replica);
         machine.logClosed?.();
       } else this.#options.driver.reportIfBug(error);

@@ -51,6 +51,11 @@ export function isFromJwt({ name }: Pick<Subject, "name">): boolean {
  * The name under which a subject's requests are counted for per-client quotas. An access token counts under its
  * creator's name, so that creating more tokens doesn't multiply the quotas. Undefined for an anonymous caller.
  */
-export function clientOf({ name, creator }: Subject): string | undefined {
-  return name === anonymous.name ? undefined : (creator?.name ?? name);
+export function clientOf(subject: Subject): string | undefined {
+  return subject.name === anonymous.name ? undefined : holderOf(subject.creator ?? subject);
+}
+
+/** Tells the holders of credentials apart. Certificates with a role and no name differ only in their serial numbers. */
+export function holderOf({ name, serialNumber }: Pick<Subject, "name" | "serialNumber">): string {
+  return name === "cert:" && serialNumber !== undefined ? `serial:${serialNumber}` : name;
 }

@@ -50,6 +50,9 @@ export function whyNoClient(names: Names): string | undefined {
   if (nodeIdsIn(uris).length > 0) return "the certificate is a peer certificate, which is valid only between nodes";
   if (names.whyUnclear !== undefined) return `the certificate ${names.whyUnclear}`;
   if (nameOf(names) !== "" || rolesIn(uris).length > 0) return undefined;
+  if (names.commonName !== "") {
+    return `the certificate's common name begins with one of the reserved prefixes ${namingKinds.join(" ")}`;
+  }
   return "the certificate has neither a name nor a role: it needs a common name, a URI, a host name or an email address";
 }
 

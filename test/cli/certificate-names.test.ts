@@ -26,6 +26,7 @@ const cases: readonly (readonly [OpensslRequest, string | RegExp])[] = [
   [{ subject: "/CN=慢", stringMask: bmp }, "cert:慢"],
   [{ subject: "/O=Example" }, /neither a name nor a role/],
   [{ subject: "/O=Example", alternativeNames: "IP:10.0.0.1" }, /neither a name nor a role/],
+  [{ subject: "/CN=DNS:a.example" }, /common name begins with .*DNS:/],
   [{ subject: "/O=Example", alternativeNames: "DNS:a.example" }, "cert:DNS:a.example"],
 ];
 
@@ -54,5 +55,29 @@ test("the last common name is the subject, in any encoding", { ...withOpenssl, t
   }
   const text = await runCli(node.url, ["certs", "show", clients[0]?.cert ?? ""]);
   assert.match(text.stdout.toString(), /^policy subject cert:alice$/m);
+  await node.end("SIGTERM");
+});
+
+test("certificates with a role and no name don't share tokens", { ...withOpenssl, timeout: 120_000 }, async () => {
+  const folder = temporaryFolder();
+  const issuer = opensslCertificate(folder, "ca", { subject: "/CN=ca", isAuthority: true });
+  const server = opensslCertificate(folder, "server", { subject: "/CN=s", issuer, alternativeNames: "IP:127.0.0.1" });
+  const args = ["--tls-cert", server.cert, "--tls-key", server.key, "--client-ca", issuer.cert];
+  const node = await startNode({ data: path.join(folder, "data"), args, ca: pemOf(issuer) });
+  const callerWith = (role: string) => {
+    const alternativeNames = `URI:tailrace://role/${role}`;
+    const { cert, key } = opensslCertificate(folder, role, { subject: "/O=Example", issuer, alternativeNames });
+    const tls = { ca: pemOf(issuer), cert: fs.readFileSync(cert), key: fs.readFileSync(key) };
+    return async (method: string, request: object) => {
+      const call = { method: "POST", path: `/tailrace.v1.AccessService/${method}`, body: JSON.stringify(request) };
+      return JSON.parse((await ask(node.url, { ...call, type: "application/json" }, { tls, headers: {} })).body);
+    };
+  };
+  const [admin, owner, other] = [callerWith("admin"), callerWith("owner"), callerWith("other")];
+  await admin("SetPolicy", { policy: JSON.stringify({ rules: [{ subject: "role:owner", allow: ["observe"] }] }) });
+  const { accessToken } = await owner("CreateToken", { allow: ["observe"] });
+  assert.deepEqual(await other("ListTokens", {}), {});
+  assert.equal((await other("RevokeToken", { id: accessToken.id })).code, "invalid_argument");
+  assert.deepEqual(await owner("ListTokens", {}), { tokens: [accessToken] });
   await node.end("SIGTERM");
 });

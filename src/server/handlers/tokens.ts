@@ -6,7 +6,7 @@ import { create } from "@bufbuild/protobuf";
 import { accessTokenId, createAccessToken } from "../../access/access-token.ts";
 import { isClusterOperation, type Operation } from "../../access/operations.ts";
 import { checkOperation } from "../../access/policy.ts";
-import { anonymous, type Subject } from "../../access/subject.ts";
+import { anonymous, holderOf, type Subject } from "../../access/subject.ts";
 import { invalidField, TailraceError } from "../../base/errors.ts";
 import { checkStreamPattern } from "../../base/stream-pattern.ts";
 import { checkTokenStreams, noSuchToken } from "../../stream/access-tokens.ts";
@@ -103,9 +103,9 @@ async function tokensOf(api: ApiContext, call: Call): Promise<readonly StoredTok
   call.authorize();
   const nowMicros = api.clock.nowMicros();
   const seesAll = api.permissions.allows(call, "administer");
-  const own = call.caller?.subject.name;
+  const own = call.caller && holderOf(call.caller.subject);
   return [...(tokens.all?.values() ?? [])].filter(
-    ({ creator, expiresMicros }) => expiresMicros > nowMicros && (seesAll || creator.name === own),
+    ({ creator, expiresMicros }) => expiresMicros > nowMicros && (seesAll || holderOf(creator) === own),
   );
 }
 

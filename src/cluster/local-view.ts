@@ -99,6 +99,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       lag: lags.get(member.id),
       blockedSerialNumber: blockedSerialNumberOf(member.id),
     });
+    const downgrade = downgradeOf(streams);
     return {
       id: clusterId,
       leader: meta && leaderOf(meta),
@@ -112,7 +113,8 @@ export class LocalView extends ClusterAdmin implements ClusterView {
         first: await this.#leaderless(tally.withoutLeader.first, others),
       },
       underReplicated: { count: lacking.length, first: lacking.slice(0, namesMax) },
-      downgrade: downgradeOf(streams),
+      // Without a leader, the catalogue may lack the changes that rule out a downgrade.
+      ...((downgrade.blockedBy.length > 0 || (meta && isLed(meta))) && { downgrade }),
     };
   }
 

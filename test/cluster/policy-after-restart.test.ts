@@ -86,6 +86,8 @@ describe("a cluster that blocks an administrator", () => {
     assert.deepEqual(await statuses(0, blocked), closed);
     assert.deepEqual(await statuses(0, reader), { ...closed, metrics: 200, seesReason: true });
     assert.deepEqual(await statuses(1, cluster.known.none), closed);
+    const status = JSON.parse((await cluster.rpc(0, "ClusterService/GetServers", {}, reader)).body).cluster;
+    assert.notDeepEqual(status.downgrade, { version: "0.1.0" }, "the policy rules out a downgrade");
     const deleting = cluster.ask(0, { method: "DELETE", path: "/v1/streams/kept" }, blocked);
 
     await cluster.start(2);

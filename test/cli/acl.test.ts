@@ -159,7 +159,7 @@ const mistakes = [
   {
     args: ["set", "-"],
     input: '{"rules":[{"subject":"cert:a","allow":["write"],"streams":["a"]}]}',
-    says: /^tailrace: Invalid rules\[0\]\.allow\[0\]: "write" is not an operation\. Use append, read/,
+    says: /^tailrace: Invalid rules\[0\]\.allow\[0\]: "write" is not an operation\. Use append, view, read/,
   },
   { args: ["set", "-"], input: `"${"x".repeat(600_000)}"`, says: /^tailrace: standard input is too long/ },
   { args: ["set", "missing.json"], says: /^tailrace: cannot read missing\.json/ },

@@ -60,8 +60,10 @@ test("certs prints the files that it wrote", { timeout }, async () => {
 test("restore and repair print one object", { timeout }, async () => {
   const [location, restored] = [path.join(folder, "backups"), path.join(folder, "restored")];
   await node.append("saved", "a");
-  const [{ copiedBytes, removed, ...backup }] = await json("backup", location);
-  assert.deepEqual(await json("restore", location, restored), [{ ...backup, folder: restored }]);
+  const [{ copiedBytes, removed, replaced, ...backup }] = await json("backup", location);
+  assert.deepEqual(await json("restore", location, restored), [
+    { ...backup, folder: restored, damaged: [], expiring: [] },
+  ]);
   const [{ needsRepair, check, report }] = await json("repair", restored);
   assert.deepEqual(
     [needsRepair, check.findings, report],

@@ -202,12 +202,20 @@ describe("a policy that allows too much to callers without a credential", () => 
     const node = await startNode({ data: path.join(folder, "anonymous"), args, ca: authority.pem });
     const allow = async (...permission: string[]) =>
       (await runCli(node.url, ["acl", "allow", "anonymous", ...permission, ...admin])).stderr;
-    assert.equal(await allow("read", "news"), "");
+    assert.equal(await allow("view", "news"), "");
     assert.equal(await statusOf(node, admin), "nothing is wrong");
+    assert.match(await allow("read", "news"), /may also move cursors .* allow "view" instead/);
+    assert.match(await statusOf(node, admin), /^warning: .* grants "read" to anonymous/);
     assert.match(await allow("delete", "news"), /without a credential, may delete streams/);
-    assert.match(await statusOf(node, admin), /^warning: On node \w+, callers without a credential can delete streams/);
+    assert.match(
+      await statusOf(node, admin),
+      /^warning: On node \w+, callers without a credential can delete streams/m,
+    );
     assert.match(await allow("administer"), /without a credential, may change this access policy/);
-    assert.match(await statusOf(node, admin), /^warning: On node \w+, callers without .* can change the access policy/);
+    assert.match(
+      await statusOf(node, admin),
+      /^warning: On node \w+, callers without .* can change the access policy/m,
+    );
     await node.end("SIGTERM");
   });
 });

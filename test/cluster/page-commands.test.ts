@@ -54,6 +54,11 @@ test("docs/runbook.md and docs/debugging.md: a running cluster is examined", opt
   for (const flag of ["age", "bytes"]) run("runbook.md", `tailrace streams set STREAM --retention-${flag}`, { STREAM });
   run("runbook.md", "tailrace streams rm", { STREAM });
 
+  shell.sh("tailrace backup backups");
+  for (const command of ["backup PLACE --list", "backup PLACE", "restore PLACE --check"]) {
+    run("runbook.md", `tailrace ${command}`, { PLACE: "backups" });
+  }
+
   run("runbook.md", "tailrace certs init");
   for (const verb of ["show", "renew"]) run("runbook.md", `tailrace certs ${verb}`, { FILE: "certs/server.crt" });
 });
@@ -78,7 +83,7 @@ test("docs/cluster-recovery.md: replicas on lost disks are given up", options, a
   launch("e");
   await nodes.get("e")?.ready(urlOf("e"));
   for (const page of ["cluster.md", "runbook.md"]) {
-    run("cluster.md", "tailrace cluster add", { NODE: "e" });
+    run(page, "tailrace cluster add", { NODE: "e" });
     run(page, "tailrace cluster remove", { NODE: "e" });
   }
   await untilHealthy();

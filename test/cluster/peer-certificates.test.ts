@@ -353,7 +353,7 @@ test("connections to a node end when its certificate is blocked", { timeout: 180
   const files = await authority.peer("n4");
   const listen = ["--peer-listen", `127.0.0.1:${port}`, "--advertise-peer", `127.0.0.1:${proxyPort}`];
   const blocked = await startNode({
-    data: path.join(folder, "n4"),
+    data: path.join(folder, "blocked"),
     args: [
       ...["--node-id", "n4", "--role", "observer", "--seeds", new URL(peerUrl).host],
       ...[...listen, ...peerFlags(files, authority)],

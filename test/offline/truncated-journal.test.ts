@@ -16,9 +16,14 @@ test("a journal that has only zeros after its first frame deletes nothing", { ti
   await node.stop("SIGKILL");
   const file = path.join(node.data, "journal/0");
   fs.writeFileSync(file, fs.readFileSync(file).fill(0, 4096));
-  assert.equal((await runCli(nowhere, ["verify", node.data])).code, 1);
-  const started = await runCli(nowhere, ["serve", "--data", node.data, "--listen", "127.0.0.1:0"]);
-  assert.match(started.stderr, /is older than its streams/);
+  const rejectedStart = async () => {
+    assert.equal((await runCli(nowhere, ["verify", node.data])).code, 1);
+    return (await runCli(nowhere, ["serve", "--data", node.data, "--listen", "127.0.0.1:0"])).stderr;
+  };
+  assert.match(await rejectedStart(), /the journal ends with frame 1, but it was synced up to frame/);
+  // Older versions don't write this file.
+  fs.rmSync(path.join(node.data, "journal/synced"));
+  assert.match(await rejectedStart(), /is older than its streams/);
   assert.equal((await runCli(nowhere, ["repair", node.data, "--accept-loss"])).code, 0);
   await node.start();
   assert.deepEqual(await node.ends("large"), [0n, 8n]);

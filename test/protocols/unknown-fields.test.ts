@@ -26,10 +26,14 @@ const records = [{ value: "YQ==" }];
 
 test("a misspelt name in a JSON append is rejected with the nearest one, and nothing is stored", async () => {
   const cases = [
-    [{ records, expectedOfset: "7" }, "Invalid expectedOfset: AppendRequest has no such field", "expectedOffset"],
-    [{ records, expected_ofset: null }, "Invalid expected_ofset: AppendRequest has no such field", "expected_offset"],
-    [{ records: [...records, { valeu: "YQ==" }] }, "Invalid valeu: Record has no such field", "value"],
-    [{ records, producer: { Sequence: "1" } }, "Invalid Sequence: Producer has no such field", "sequence"],
+    [{ records, expectedOfset: "7" }, 'Invalid request: AppendRequest has no field "expectedOfset"', "expectedOffset"],
+    [
+      { records, expected_ofset: null },
+      'Invalid request: AppendRequest has no field "expected_ofset"',
+      "expected_offset",
+    ],
+    [{ records: [...records, { valeu: "YQ==" }] }, 'Invalid request: Record has no field "valeu"', "value"],
+    [{ records, producer: { Sequence: "1" } }, 'Invalid request: Producer has no field "Sequence"', "sequence"],
     [{ records, routing: "REFUSE" }, 'Invalid routing: "REFUSE" is not a known value', "ROUTING_REFUSE"],
   ] as const;
   for (const [request, what, nearest] of cases) {
@@ -48,7 +52,7 @@ test("every unary RPC with side effects rejects an unknown field, in Connect and
     const responses = [await post(rpc, json), await post(rpc, envelope(json), "application/grpc-web+json")];
     for (const response of responses) {
       const text = `${response.headers.get("grpc-message")} ${await response.text()}`;
-      const isRejected = /has( |%20)no( |%20)such( |%20)field/.test(text);
+      const isRejected = /has( |%20)no( |%20)field/.test(text);
       assert.equal(isRejected, idempotency !== MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS, `${rpc}: ${text}`);
     }
   }

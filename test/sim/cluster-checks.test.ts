@@ -103,7 +103,10 @@ describe("a simulated cluster archives committed batches", () => {
       };
       await director.append([leader], 15);
       // A trim drops only segments that were flushed.
-      assert.ok(await director.until(() => log.state.flushed.segment > 0), "a segment is flushed");
+      for (let polls = 0; (await log.segmentBelow(log.commit.offset)) === 0; polls++) {
+        assert.ok(polls < 200, "a segment is flushed");
+        await director.sleep(10);
+      }
       await director.trim(leader);
       const whileHeld = log.base.index;
       isHeld = false;

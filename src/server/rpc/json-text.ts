@@ -89,7 +89,8 @@ function fieldOf({ fields, name: message }: DescMessage, key: string, rejects: b
   const field = fields.find(({ name, jsonName }) => key === jsonName || key === name);
   if (field !== undefined || !rejects) return field;
   const names = fields.map(({ name, jsonName }) => (key.includes("_") ? name : jsonName));
-  throw unknownName(excerpt(key), `${message} has no such field`, key, names);
+  // The error's field is logged, so it must not be the unknown name: that may be a part of a record.
+  throw unknownName("request", `${message} has no field ${JSON.stringify(excerpt(key))}`, key, names);
 }
 
 function checkEnum(field: string, { values }: DescEnum, value: string): void {

@@ -7,7 +7,7 @@ export interface JsonSyntaxError {
   /** Counts from 1, as `column` does. */
   readonly line: number;
   readonly column: number;
-  /** What the text must have at that position. */
+  /** The token that is expected at that position. */
   readonly expected: string;
 }
 

@@ -95,7 +95,7 @@ export const limitsAtMost: Partial<Limits> = {
   clientShareMaxPercent: 100,
 };
 
-/** What to do when the number of streams reaches `streamsMax`. */
+/** The hint for when the number of streams reaches `streamsMax`. */
 export function streamsMaxHint(streamsMax: number): string {
   const remedy =
     streamsMax === limitsAtMost.streamsMax

@@ -9,7 +9,7 @@ import { toRequestError } from "./errors.ts";
 import { pause, responseMaxMs, whenAnswered } from "./retry.ts";
 import type { PendingWork } from "./sharing.ts";
 
-/** What must still be true of the stream for a commit to succeed. */
+/** Conditions that the stream must still meet for a commit to succeed. */
 export interface CommitConditions {
   readonly streamId?: bigint | undefined;
   readonly previousDigest?: Uint8Array | undefined;
@@ -60,7 +60,7 @@ export class Cursor {
 /** Minimum interval between the commits of a reader. A reader also commits when it ends. */
 const commitEveryMs = 3_000;
 
-/** What the committers of a reader share. */
+/** State that the committers of a reader share. */
 export interface CommitContext {
   /** Has a committer's work while it has an offset to commit. Closing the client waits for that work. */
   readonly committing: PendingWork;

@@ -395,7 +395,7 @@ export class ClusterNode {
     return this.#readiness?.reason;
   }
 
-  /** What is wrong with the node's seeds, and what to do. Undefined if nothing is. */
+  /** The problem with the node's seeds, and a hint. Undefined if the seeds are fine. */
   get degradedFor(): string | undefined {
     const words = foreignSeedsWords(this.#membership?.foreignSeeds ?? [], this.#isSoleVoter);
     return words && `${words.why}. ${words.todo}`;

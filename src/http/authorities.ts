@@ -8,7 +8,7 @@ import type { DetailedPeerCertificate, SecureContextOptions } from "node:tls";
 import { certificateFields, elementsOf } from "../base/der.ts";
 import type { TlsKeys } from "../host/tls-files.ts";
 
-/** What the trust in a certificate depends on. */
+/** The facts on which the trust in a certificate depends. */
 export interface Chain {
   /** Fingerprints of the keys that vouch for the certificate: its issuer's key, that of the next issuer, and so on. */
   readonly signers: readonly string[];

@@ -1,4 +1,4 @@
-/** What `backup` and `restore` choose and say, and how they work with the released versions. */
+/** The choices and notices of `backup` and `restore`, and how they work with the released versions. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";

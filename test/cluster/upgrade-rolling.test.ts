@@ -2,13 +2,11 @@
  * A cluster goes from the released version to this one and back, one node at a time, as docs/upgrades.md describes.
  */
 import assert from "node:assert/strict";
-import { randomBytes } from "node:crypto";
 import * as path from "node:path";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/connection.ts";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { appendBatch } from "../../src/client/append.ts";
-import { pause } from "../../src/client/retry.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand, type NodeProcess, startNode } from "../support/node-process.ts";
@@ -16,15 +14,13 @@ import { hasReleased, releasedCommit, unpackReleased } from "../support/released
 import { unless } from "../support/skip.ts";
 import { payloadOf } from "../support/streams.ts";
 import { until } from "../support/until.ts";
+import { SteadyWriter } from "./support/steady-writer.ts";
 
 const options = { ...unless(hasReleased(), `this clone does not have commit ${releasedCommit}`), timeout: 480_000 };
-const appendEveryMs = 10;
-/** Appends of each writer between two restarts. */
-const appendsPerStep = 20;
 
 test("a cluster is upgraded, downgraded and upgraded again, and no append fails", options, async () => {
   const cluster = await ThreeNodes.start("released");
-  const writers = cluster.urls.map((url, at) => new Writer(url, `from/n${at}`));
+  const writers = cluster.urls.map((url, at) => writerAt(url, `from/n${at}`));
   const progress = () => Promise.all(writers.map((writer) => writer.appendMore()));
   const roll = async (version: Version, afterEach = async (_at: number) => {}) => {
     for (const at of [0, 1, 2]) {
@@ -128,43 +124,11 @@ class ThreeNodes {
 }
 
 /** Appends numbers at one node, as a producer with the client's usual retries. */
-class Writer {
-  readonly stream: string;
-  acknowledged = 0;
-  /** Rejects if an append fails. */
-  readonly #running: Promise<void>;
-  #isStopping = false;
-
-  constructor(url: string, stream: string) {
-    this.stream = stream;
-    this.#running = this.#run(url);
-  }
-
-  async appendMore(): Promise<void> {
-    const end = this.acknowledged + appendsPerStep;
-    await Promise.race([until(() => this.acknowledged >= end), this.#running]);
-  }
-
-  stop(): Promise<void> {
-    this.#isStopping = true;
-    return this.#running;
-  }
-
-  async #run(url: string): Promise<void> {
-    const { client, close } = connectTo(url);
-    const id = randomBytes(16);
-    try {
-      for (; !this.#isStopping; this.acknowledged++) {
-        const sequence = this.acknowledged;
-        await appendBatch(client, {
-          stream: this.stream,
-          payload: payloadOf(`${sequence}`),
-          producer: { id, sequence },
-        });
-        await pause(appendEveryMs);
-      }
-    } finally {
-      close();
-    }
-  }
+function writerAt(url: string, stream: string): SteadyWriter {
+  const { client, close } = connectTo(url);
+  return new SteadyWriter(
+    stream,
+    (producer) => appendBatch(client, { stream, payload: payloadOf(`${producer.sequence}`), producer }),
+    close,
+  );
 }

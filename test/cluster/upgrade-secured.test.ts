@@ -25,14 +25,13 @@ import { cliCommand, type NodeProcess, startNode } from "../support/node-process
 import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
+import { SteadyWriter } from "./support/steady-writer.ts";
 
 const options = {
   ...unless(hasReleased(secondReleasedCommit), `this clone does not have commit ${secondReleasedCommit}`),
   timeout: 600_000,
 };
-/** Appends of each writer between two restarts. */
-const appendsPerStep = 20;
-const appendEveryMs = 10;
+const retryEveryMs = 100;
 const protocols = ["gRPC", "gRPC-Web", "Connect JSON"] as const;
 
 test("a secured cluster of the second release is upgraded and downgraded under load", options, async () => {
@@ -87,7 +86,7 @@ test("a secured cluster of the second release is upgraded and downgraded under l
   );
   const worker = await known.certificate("worker");
 
-  const writers = urls.map((url, at) => new Writer({ url, protocol: protocols[at] ?? "gRPC", credential: token }));
+  const writers = urls.map((url, at) => writerAt({ url, protocol: protocols[at] ?? "gRPC", credential: token }));
   const valuesOf = async (url: string, stream: string) => {
     const target = `/v1/streams/${encodeURIComponent(stream)}/records?format=text&consistency=linearizable`;
     return (await ask(url, { method: "GET", path: target }, worker)).body;
@@ -132,36 +131,11 @@ interface Target {
 }
 
 /** Appends numbers at one node, as a producer. */
-class Writer {
-  readonly stream: string;
-  acknowledged = 0;
-  /** Rejects if an append fails for good. */
-  readonly #running: Promise<void>;
-  #isStopping = false;
-
-  constructor(target: Target) {
-    this.stream = `from/${new URL(target.url).port}`;
-    this.#running = this.#run(target);
-  }
-
-  async appendMore(): Promise<void> {
-    const end = this.acknowledged + appendsPerStep;
-    await Promise.race([until(() => this.acknowledged >= end), this.#running]);
-  }
-
-  stop(): Promise<void> {
-    this.#isStopping = true;
-    return this.#running;
-  }
-
-  async #run(target: Target): Promise<void> {
-    const id = randomBytes(16);
-    for (; !this.#isStopping; this.acknowledged++) {
-      const sequence = this.acknowledged;
-      await callUntilAnswered(target, LogService.method.append, appendOf(this.stream, `${sequence}`, id, sequence));
-      await pause(appendEveryMs);
-    }
-  }
+function writerAt(target: Target): SteadyWriter {
+  const stream = `from/${new URL(target.url).port}`;
+  return new SteadyWriter(stream, ({ id, sequence }) =>
+    callUntilAnswered(target, LogService.method.append, appendOf(stream, `${sequence}`, id, sequence)),
+  );
 }
 
 function appendOf(stream: string, value: string, id: Buffer, sequence: number): JsonObject {
@@ -178,7 +152,7 @@ async function callUntilAnswered(target: Target, method: DescMethod, request: Js
     if (error === undefined) return true;
     last = `${error.code}: ${error.message}`;
     assert.ok(error.code === "unavailable" || error.detail === undefined, last);
-    await pause(10 * appendEveryMs);
+    await pause(retryEveryMs);
     return false;
   };
   await until(isAnswered, () => last);

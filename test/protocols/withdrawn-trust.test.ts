@@ -1,4 +1,4 @@
-/** What ends when an authority or a key is no longer trusted, and what an intermediate authority vouches for. */
+/** Calls and tokens end when their authority or key is no longer trusted. An intermediate authority can be trusted alone. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as https from "node:https";

@@ -85,7 +85,7 @@ export type Examined =
   /** `fault` continues the sentence "The file is". */
   | { readonly fault: string; readonly intact: Verified | undefined };
 
-/** What is known of the log before a piece: its position, or only the name of a damaged piece, or nothing. */
+/** The log before a piece: its position, or only the name of a damaged piece. Undefined if it is unknown. */
 export type Before = LogPosition | Piece | undefined;
 
 /** Reads a piece and verifies it. */

@@ -18,7 +18,7 @@ type Called = Pick<Call, "caller">;
 const verbs: Partial<Record<Operation, string>> = { append: "append to", view: "read" };
 
 /**
- * What a node knows of its cluster's policy. Until it is `current`, every denial is an error that clients retry.
+ * A node's knowledge of its cluster's policy. Until it is `current`, every denial is an error that clients retry.
  * - `none`: there may be a policy that the node can't read yet. Nothing is allowed.
  * - `stored`: the node has the last policy on its disk, but may have missed changes. Operators need the status of a
  *   cluster that has no leader, so that policy decides who may `observe`. Everything else must wait.

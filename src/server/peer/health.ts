@@ -14,7 +14,7 @@ export interface NodeHealth {
   readonly health: ServerHealth;
 }
 
-/** What a node reports in `HealthResponse.reads`. */
+/** A feature that a node reports in `HealthResponse.reads`. */
 export type NodeFeature = CatalogueNeed | "event_digests";
 
 /** Long enough for a distant node. */

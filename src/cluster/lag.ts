@@ -6,7 +6,7 @@ import type { GroupLog } from "../log/types.ts";
 import type { Group } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { ServerLag } from "../server/api/cluster-view.ts";
-import { behind, type FollowerStatus, followersOf, observersOf } from "./group-status.ts";
+import { behind, type FollowerStatus, followersOf, isLed, observersOf } from "./group-status.ts";
 
 /** A local group that other nodes fetch, or should fetch, from this node. */
 export interface LedGroup {
@@ -74,12 +74,13 @@ async function lagOf({ led, follower, batches, streams }: Worst, nowMicros: numb
   const end = group.log.commit;
   const reason = reasonOf(follower);
   const appendedMicros = durableEnd === undefined ? undefined : await appendTimeAt(log, durableEnd, end);
+  const bytes = durableEnd === undefined ? undefined : await bytesBetween(log, durableEnd, end);
   return {
     stream: led.name,
     reason,
     streams,
     ...(batches === undefined ? {} : { batches }),
-    ...(durableEnd === undefined ? {} : { bytes: bytesBetween(log, durableEnd, end) }),
+    ...(bytes === undefined ? {} : { bytes }),
     ...(appendedMicros === undefined ? {} : { ms: Math.max(nowMicros - appendedMicros, 0) / 1000 }),
   };
 }
@@ -96,14 +97,26 @@ async function appendTimeAt(log: GroupLog, index: number, end: number): Promise<
   }
 }
 
-/** Estimates the size of the batches from `from` to `end`, assuming that all batches of a segment are equally large. */
-function bytesBetween(log: GroupLog, from: number, end: number): number {
-  const sizes = log.segmentSizes();
-  let bytes = 0;
-  for (const [at, { firstIndex, sizeBytes }] of sizes.entries()) {
-    const nextIndex = sizes[at + 1]?.firstIndex ?? Math.max(log.durableEnd.index, firstIndex + 1);
-    const count = Math.min(nextIndex, end) - Math.max(firstIndex, from);
-    if (count > 0) bytes += (sizeBytes * count) / (nextIndex - firstIndex);
+/** The size of the batches from `from` to `end`. Undefined if it can't be read. */
+async function bytesBetween(log: GroupLog, from: number, end: number): Promise<number | undefined> {
+  try {
+    const [belowFrom, belowEnd] = await Promise.all([log.bytesBelow(from), log.bytesBelow(end)]);
+    return Math.max(belowEnd - belowFrom, 0);
+  } catch {
+    // The files may be corrupt or being removed. The log reports that itself.
+    return undefined;
   }
-  return Math.round(bytes);
+}
+
+/**
+ * Returns an observer's lag in the streams that it hasn't begun to copy. Only the observer can report these: it may
+ * fetch from any replica, so no other node expects its fetch.
+ */
+export function unstartedLag(
+  streams: readonly { readonly name: string; readonly group: Group | undefined }[],
+): ServerLag | undefined {
+  // A new log has one batch, its first checkpoint.
+  const unstarted = streams.filter(({ group }) => group === undefined || (!isLed(group) && group.log.end <= 1));
+  const [first] = unstarted;
+  return first && { stream: first.name, reason: "catching_up", streams: unstarted.length };
 }

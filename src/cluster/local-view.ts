@@ -16,7 +16,7 @@ import type { StoredPolicy, StoredStream } from "../wire/catalogue.ts";
 import { downgradeOf } from "../wire/downgrade.ts";
 import { ClusterAdmin, type ClusterAdminOptions } from "./cluster-admin.ts";
 import { isLed, leaderOf, nodesOf } from "./group-status.ts";
-import { type LedGroup, lagsOf } from "./lag.ts";
+import { type LedGroup, lagsOf, unstartedLag } from "./lag.ts";
 import { replicaSomewhere } from "./lost-copies.ts";
 import type { PeerHealthCache } from "./peer-health.ts";
 import type { ReplicationWatch } from "./replication-watch.ts";
@@ -90,13 +90,15 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       healths.of(others),
       this.underReplicated(),
     ]);
+    const ownLag = () =>
+      unstartedLag(stored.map(({ id, creation }) => ({ name: creation.name, group: driver.core.group(id) })));
     const server = (member: Member): ServerStatus => ({
       ...member,
       stateSinceMicros: this.#sinceMicros(member.id, member.state),
       leads: tally.leads.get(member.id) ?? { count: 0, first: [] },
       holds: member.role === "observer" ? stored.length : (tally.holds.get(member.id) ?? 0),
       health: member.isSelf ? health() : peerHealths.get(member.id),
-      lag: lags.get(member.id),
+      lag: member.isSelf && member.role === "observer" ? ownLag() : lags.get(member.id),
       blockedSerialNumber: blockedSerialNumberOf(member.id),
     });
     const downgrade = downgradeOf(streams);

@@ -375,6 +375,18 @@ export class JournaledLog implements GroupLog {
     return this.segments.sizes(this.state);
   }
 
+  bytesBelow(index: number): Promise<number> {
+    return this.#read(async () => {
+      const { base, unflushed } = this.state;
+      if (index <= base.index) return 0;
+      const sizes = this.segmentSizes();
+      const sum = (some: readonly SegmentSize[]) => some.reduce((bytes, { sizeBytes }) => bytes + sizeBytes, 0);
+      if (index >= unflushed.startIndex) return sum(sizes) - unflushed.bytesBetween(index, unflushed.endIndex);
+      const { segment, position } = await this.segments.placeAfter(index - 1);
+      return sum(sizes.filter(({ firstIndex }) => firstIndex < segment)) + position;
+    });
+  }
+
   /**
    * Flushes first if the checkpoint is only in the journal, because the new base must be the start of a segment file.
    */

@@ -7,6 +7,7 @@ import { endSegments } from "../../test/support/end-segments.ts";
 import { BatchKind } from "../base/batch.ts";
 import { type Clock, systemClock } from "../host/clock.ts";
 import { nodeDisk } from "../host/node-disk.ts";
+import { batchBytes } from "./batch-reader.ts";
 import { batchMaxBytes } from "./format.ts";
 import { stateless } from "./log-state.ts";
 import type { GroupLog, Proposal, SegmentLimits } from "./types.ts";
@@ -166,4 +167,27 @@ describe("a batch that begins a segment", () => {
     check(after.map((at) => at + (before[2] ?? 0)));
     await close();
   });
+});
+
+test("the bytes below an index are exact for batches of unequal size, in segments and in the journal", async () => {
+  const { log, close } = await newLog();
+  endSegments(log, { ...wide, maxBytes: 5000 }, state);
+  const appendSome = async () => {
+    for (const bytes of [1, 3000, 10, 10, 4000, 1, 2000]) {
+      await log.append({ kind: records, payload: new Uint8Array(bytes), recordCount: 1 });
+    }
+  };
+  await appendSome();
+  await appendSome();
+  log.setCommit(log.durableEnd.index);
+  // This flushes the batches so far.
+  await log.truncatePrefix(log.segmentSizes()[1]?.firstIndex ?? 0);
+  await appendSome();
+  let expected = 0;
+  for await (const header of log.headers(0)) {
+    assert.equal(await log.bytesBelow(header.index), expected, `below ${header.index}`);
+    expected += batchBytes(header);
+  }
+  assert.deepEqual([await log.bytesBelow(0), await log.bytesBelow(log.durableEnd.index + 1)], [0, expected]);
+  await close();
 });

@@ -288,6 +288,11 @@ export interface GroupLog {
   /** All segments from the base on. Unflushed batches count towards the segment they will be flushed to. */
   segmentSizes(): SegmentSize[];
   /**
+   * Bytes of the durable batches from the base to `index`, headers included.
+   * @throws {TailraceError} `damaged`
+   */
+  bytesBelow(index: number): Promise<number>;
+  /**
    * Moves the base to a committed checkpoint, and removes the segments below it. Flushes first if the checkpoint is
    * only in the journal.
    */

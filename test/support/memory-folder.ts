@@ -274,6 +274,10 @@ class MemoryLog implements GroupLog {
     }));
   }
 
+  async bytesBelow(index: number): Promise<number> {
+    return bytesOf(this.#kept().filter((batch) => batch.index < index));
+  }
+
   /** The retained checkpoints. In memory, everything durable counts as being in segments. */
   #checkpoints(): StoredBatch[] {
     return this.#kept().filter(({ kind }) => kind === BatchKind.checkpoint);

@@ -39,7 +39,7 @@ export function statusText(overview: Overview, nowMs: number): string {
     observedState(overview, server, nowMs),
     formatCount(server.leads),
     formatCount(server.holds),
-    lagWords(server),
+    lagWords(overview, server),
   ]);
   const table = columns([["ID", "REGION", "ROLE", "STATE", "LEADS", "HOLDS", "BEHIND"], ...rows]);
   const lines = [head, ...(findingLines.length === 0 ? ["nothing is wrong"] : findingLines), "", table];
@@ -177,8 +177,12 @@ export function lagReasonName(reason: LagReason): string {
   return reason === LagReason.SLOW ? "slow" : "catching up";
 }
 
-function lagWords({ lag }: Server): string {
-  if (lag === undefined) return "-";
+function lagWords({ answered }: Overview, { id, lag, role, health }: Server): string {
+  if (lag === undefined) {
+    // A node that is starting may not fetch yet, and only an observer itself knows which streams it doesn't fetch.
+    const isUnknown = health === ServerHealth.STARTING || (role === ServerRole.OBSERVER && !answered.has(id));
+    return isUnknown ? "unknown" : "-";
+  }
   const { stream, batches, ms, reason } = lag;
   const amount = [
     ...(batches === undefined ? [] : [counted(batches, "batch", "batches")]),

@@ -301,7 +301,7 @@ export type Server = Message<"tailrace.v1.Server"> & {
 
   /**
    * Its largest lag in any stream that the called node leads, or that it copies from the called node. Absent: it is up
-   * to date in all of these.
+   * to date in all of these. An observer reports its own lag in the streams that it has not begun to copy.
    *
    * @generated from field: tailrace.v1.Lag lag = 17;
    */

@@ -196,6 +196,9 @@ test("invalid arguments fail before anything is sent", async () => {
   const stream = tailrace.stream("s", { codec: text });
   await assert.rejects(stream.cursor("c").commit(-1), /^RangeError: offset is -1/);
   await assert.rejects(stream.cursor("c").commit(0n as never), /^RangeError: offset is 0, of type bigint: /);
+  await assert.rejects(async () => {
+    for await (const _ of stream.read({ from: 0n as never }));
+  }, /^TypeError: from is 0, of type bigint: /);
   await assert.rejects(
     stream.work("g", () => {}, { leaseMs: 1_500.5 }),
     /^RangeError: leaseMs is 1500.5/,

@@ -271,8 +271,10 @@ function startOf(from: From): StartPosition {
     return atOffset(from);
   }
   if (from instanceof Date) return { case: "appendTime", value: timestampOf(from, "from") };
-  if (typeof from !== "object")
-    throw new TypeError(`from is "${from}": give "earliest", "latest", a number, a Date or { last }`);
+  if (typeof from !== "object") {
+    const given = typeof from === "string" ? `"${from}"` : `${from}, of type ${typeof from}`;
+    throw new TypeError(`from is ${given}: give "earliest", "latest", a number, a Date or { last }`);
+  }
   checkWhole(from.last, "last");
   return { case: "beforeEnd", value: fromPosition(from.last) };
 }

@@ -228,7 +228,8 @@ test("a disk failure stops the node, and the last log line and the exit code rep
   try {
     await until(() => fs.readFileSync(`/proc/${node.pid}/status`, "utf8").includes(`TracerPid:\t${strace.pid}`));
     const { code } = await runCli(node.url, ["append", "s"], Buffer.from("b\n"));
-    assert.ok(code === 5 || code === 1, `append ended with ${code}`);
+    // The code is 3 if a sync in the background has stopped the node before the command could send its record.
+    assert.ok(code === 5 || code === 1 || code === 3, `append ended with ${code}`);
     await until(() => !fs.existsSync(`/proc/${node.pid}`));
     assert.equal(await node.end("SIGTERM"), 1);
     assert.equal(logLines(node.output()).at(-1)?.level, 60);

@@ -34,6 +34,7 @@ export const long = [
       "peer-renewal",
       "regions",
       "slow-links",
+      "starved",
       "tail-command",
       "upgrade-rolling",
       "upgrade-secured",

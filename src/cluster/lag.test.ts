@@ -33,5 +33,9 @@ test("an observer reports the streams that it hasn't begun to copy", () => {
     { name: "absent", group: undefined },
   ];
   assert.equal(unstartedLag(started), undefined);
-  assert.deepEqual(unstartedLag([...started, ...unstarted]), { stream: "searching", reason: "catching_up", streams: 2 });
+  assert.deepEqual(unstartedLag([...started, ...unstarted]), {
+    stream: "searching",
+    reason: "catching_up",
+    streams: 2,
+  });
 });

@@ -2,7 +2,7 @@
  * Reports seeds that belong to another cluster.
  * - A cluster with several voters has agreed on its members, so a wrong seed only makes the node degraded.
  * - A node that is its cluster's only voter may be one of several that were restored from one backup, and that clients
- *   take for one cluster. Each would acknowledge other records at the same offset, so none accepts appends.
+ *   take for one cluster. Each would acknowledge other records at the same offset, so none accepts changes.
  * @module
  */
 import type { ForeignSeed } from "../membership/discovery.ts";
@@ -24,9 +24,9 @@ export function foreignSeedsWords(
   const why = `${which}: ${named.join(", ")}${seeds.length > namesMax ? " and more" : ""}`;
   if (!isSoleVoter) return { why, todo: "Correct --seeds, or start the other node with an empty data folder" };
   return {
-    why: `${why}. This node is the only voter of its cluster, and accepts no appends meanwhile`,
+    why: `${why}. This node is the only voter of its cluster, and accepts no appends or other changes meanwhile`,
     todo:
-      "If a backup was restored on several nodes, keep one of them, and start the others with empty data folders. " +
+      "If a backup was restored on several nodes, keep the one with the newest records, and start the others with empty data folders. " +
       "Otherwise, correct --seeds",
   };
 }

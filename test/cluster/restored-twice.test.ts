@@ -17,8 +17,27 @@ const page = async ({ url }: ClusterNode, name: string) =>
     () => "",
   );
 const append = ({ url }: ClusterNode) => fetch(`${url}/v1/streams/orders/records`, { method: "POST", body: "x" });
+const rpc = ({ url }: ClusterNode, method: string, request: object) =>
+  fetch(`${url}/tailrace.v1.${method}`, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify(request),
+  });
+const cursor = { stream: "orders", cursor: "billing" };
+const group = { stream: "orders", group: "mail" };
+const changes = {
+  "ConsumerService/SetCursor": { ...cursor, offset: "0" },
+  "ConsumerService/CommitCursor": { ...cursor, offset: "1" },
+  "ConsumerService/DeleteCursor": cursor,
+  "ConsumerService/SetGroup": group,
+  "ConsumerService/ReceiveRecords": group,
+  "ConsumerService/DeleteGroup": group,
+  "LogService/Append": { stream: "appended", records: [{}] },
+  "StreamService/CreateStream": { name: "created" },
+  "StreamService/DeleteStream": { name: "orders" },
+};
 
-test("nodes that each restored one backup reject appends and say why, until one is left", {
+test("nodes that each restored one backup reject changes and say why, until one is left", {
   timeout: 180_000,
 }, async () => {
   await withCluster({ nodes: 3, voters: 1, start: 1, dataOf: (id) => path.join(folder, id) }, async (cluster) => {
@@ -26,6 +45,8 @@ test("nodes that each restored one backup reject appends and say why, until one 
     const [a, b, c] = [cluster.node("a"), cluster.node("b"), cluster.node("c")];
     const place = path.join(folder, "backups");
     assert.ok((await append(a)).ok);
+    assert.ok((await rpc(a, "ConsumerService/SetCursor", { ...cursor, offset: "1" })).ok);
+    assert.ok((await rpc(a, "ConsumerService/SetGroup", group)).ok);
     assert.equal((await runCli(a.url, ["backup", place])).code, 0);
     await a.end("SIGKILL");
     fs.rmSync(a.data, { recursive: true });
@@ -41,6 +62,14 @@ test("nodes that each restored one backup reject appends and say why, until one 
       assert.equal(rejected.status, 503);
       assert.match(await rejected.text(), /2 seeds belong to other clusters.*restored on several nodes/);
     }
+    for (const [method, request] of Object.entries(changes)) {
+      assert.match(await (await rpc(b, method, request)).text(), /"unavailable".*seeds belong to other/, method);
+    }
+    assert.match(await (await rpc(b, "ConsumerService/GetCursor", cursor)).text(), /"offset":"1"/);
+    assert.match(await (await rpc(b, "ConsumerService/ListGroups", {})).text(), /"mail"/);
+    assert.doesNotMatch(await page(b, "v1/streams"), /"name":"(appended|created)"/);
+    // A reader may create its stream first, in case it is missing.
+    assert.ok((await rpc(b, "StreamService/CreateStream", { name: "orders" })).ok);
     const { client, close } = connectTo(b.url);
     const appends = async function* () {
       yield { stream: "orders", records: [{}] };

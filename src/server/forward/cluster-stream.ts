@@ -19,7 +19,14 @@ import type { AppendOptions, AppendResult, Client, PipelineState, Receipt, Start
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { appendMessage, appendPath, readAppendResponse, withStreamId } from "./append-messages.ts";
-import { groupOf, LeaderRoute, otherHolders, type RouteContext, withinDeadline } from "./leader-route.ts";
+import {
+  groupOf,
+  LeaderRoute,
+  otherHolders,
+  type RouteContext,
+  rejectionOfChange,
+  withinDeadline,
+} from "./leader-route.ts";
 import { callPeer, type PeerCallOptions, type ServedRead, type ServedReadResult } from "./peers.ts";
 import { PipelinedAppends } from "./pipelined-appends.ts";
 import { forwardedPipeline, localPipeline } from "./pipelines.ts";
@@ -89,7 +96,7 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
   append(payload: Uint8Array, options: AppendOptions = {}): Promise<AppendResult> {
     const { pipeline, ...rest } = options;
     if (pipeline === undefined) return this.#append(payload, rest);
-    const rejection = this.#rejectionOfChange("append to stream");
+    const rejection = rejectionOfChange(this.#context, this.#label("append to stream"));
     if (rejection) {
       pipeline.isBroken = true;
       return Promise.reject(rejection);
@@ -201,8 +208,8 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
   }
 
   /** Serves a request at the stream's leader. */
-  atLeader<T>({ verb, here, there, repeats, isRead = false }: LeaderRequest<T>): Promise<T> {
-    const rejection = isRead ? undefined : this.#rejectionOfChange(verb);
+  atLeader<T>({ verb, here, there, repeats, isRead = false, isChange = !isRead }: LeaderRequest<T>): Promise<T> {
+    const rejection = isChange ? rejectionOfChange(this.#context, this.#label(verb)) : undefined;
     if (rejection) return Promise.reject(rejection);
     return this.#route.lead({
       label: { ...this.#label(verb), isRead },
@@ -411,13 +418,6 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     this.#views.set(this.#local, view);
     view.advance(this.#local.log.lastOffsets);
     return view;
-  }
-
-  #rejectionOfChange(verb: string): TailraceError | undefined {
-    const words = this.#context.whyNoChanges?.();
-    if (words === undefined) return undefined;
-    const { what, stream } = this.#label(verb);
-    return new TailraceError("not_ready", { what, ...words }, { stream, fate: "nothing_written" });
   }
 
   #label(verb: string): RequestLabel {

@@ -24,7 +24,7 @@ import { fromPosition, toPosition } from "../../wire/position.ts";
 import { settingsMessage } from "../handlers/settings-message.ts";
 import { ClusterStream } from "./cluster-stream.ts";
 import { describe, settingsIn } from "./describe.ts";
-import { groupOf, LeaderRoute, type LeaderWork, type RouteContext } from "./leader-route.ts";
+import { groupOf, LeaderRoute, type LeaderWork, type RouteContext, rejectionOfChange } from "./leader-route.ts";
 import { callPeer, itself, type PeerCallOptions, type UnaryMethod } from "./peers.ts";
 import { hasReason, notKnownYet } from "./rejections.ts";
 import type { RemoteView } from "./remote-view.ts";
@@ -205,9 +205,12 @@ export class ClusterStreams implements Streams<ServedStream> {
 
   /** Deletes the stream with this id. Retries are safe: they don't affect a later stream of the same name. */
   async #delete(name: string, id: number, client: Client): Promise<number> {
+    const label = { what: `Cannot delete stream "${name}"`, stream: name };
+    const rejection = rejectionOfChange(this.#context, label);
+    if (rejection) throw rejection;
     try {
       await this.#metaRoute(client).lead<unknown>({
-        label: { what: `Cannot delete stream "${name}"`, stream: name },
+        label,
         here: () => this.#local.delete(name, id, client),
         there: this.#rpc(StreamService.method.deleteStream, { name, streamId: fromPosition(id) }),
         repeats: true,
@@ -229,6 +232,8 @@ export class ClusterStreams implements Streams<ServedStream> {
   ): Promise<{ stream: ServedStream; created: boolean }> {
     const { peers } = this.#context;
     const label = { what: `Cannot create stream "${name}"`, stream: name };
+    const rejection = rejectionOfChange(this.#context, label);
+    if (rejection && !this.#isKnown(name)) throw rejection;
     const { id, created } = await this.#metaRoute(client).lead({
       label,
       here: async () => {

@@ -39,7 +39,7 @@ export interface RouteContext {
   readonly clock: Clock;
   readonly limits: Limits;
   readonly waits: Waits;
-  /** Returns why this node accepts no appends or other changes of streams now, if that is so. */
+  /** Returns why this node accepts no changes of streams, cursors and groups now, if that is so. */
   readonly whyNoChanges?: () => { readonly why: string; readonly todo: string } | undefined;
   /** Nodes that hold a group, in the order in which to ask them. This node may be among them. */
   readonly holders: (group: number) => readonly string[];
@@ -437,4 +437,10 @@ export function failureThere(error: unknown): Failure {
     default:
       return { kind: "rejected" };
   }
+}
+
+/** The error for a change, if this node accepts none now. */
+export function rejectionOfChange(context: RouteContext, { what, stream }: RequestLabel): TailraceError | undefined {
+  const words = context.whyNoChanges?.();
+  return words && new TailraceError("not_ready", { what, ...words }, { stream, fate: "nothing_written" });
 }

@@ -28,6 +28,8 @@ export interface LeaderRequest<T> extends StreamRequest<T> {
   readonly repeats: boolean;
   /** Whether the client can always retry it, like a read. */
   readonly isRead?: boolean;
+  /** Whether it changes stored data. By default, all requests do except those with `isRead`. */
+  readonly isChange?: boolean;
 }
 
 /** A unary RPC to another node. */

@@ -4,7 +4,15 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import { create, type DescMessage, type MessageInitShape, type MessageShape, toBinary } from "@bufbuild/protobuf";
+import {
+  create,
+  type DescMessage,
+  type DescMethod,
+  type MessageInitShape,
+  type MessageShape,
+  toBinary,
+} from "@bufbuild/protobuf";
+import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
 import { TailraceError } from "../../base/errors.ts";
 import { checkStreamName } from "../../base/stream-name.ts";
 import type { PageRequest } from "../../stream/consumer-log.ts";
@@ -63,6 +71,8 @@ const owners = new WeakMap<Caller, bigint>();
 export interface ConsumerRequest<T> {
   readonly here: (log: Stream) => Promise<T>;
   readonly there: ForwardedRequest<T>;
+  /** Whether it changes a cursor or group for a client. */
+  readonly isChange: boolean;
 }
 
 /**
@@ -71,7 +81,7 @@ export interface ConsumerRequest<T> {
  * @param serve Runs on the leader, and returns the fields of the response.
  */
 export function consumerRequest<I extends DescMessage, O extends DescMessage>(
-  method: UnaryMethod<I, O>,
+  method: UnaryMethod<I, O> & Pick<DescMethod, "idempotency">,
   request: MessageShape<I> & StreamNamed,
   streamId: number | undefined,
   serve: (log: Stream) => Promise<MessageInitShape<O>>,
@@ -79,7 +89,8 @@ export function consumerRequest<I extends DescMessage, O extends DescMessage>(
   const there = forwarded(method, request);
   // The forwarded request must carry the id of the consumed stream. By default it would carry the id of `_consumers`.
   const message = () => (streamId === undefined ? toBinary(method.input, request) : there.message(streamId));
-  return { here: async (log) => create(method.output, await serve(log)), there: { ...there, message } };
+  const isChange = method.idempotency !== MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS;
+  return { here: async (log) => create(method.output, await serve(log)), there: { ...there, message }, isChange };
 }
 
 /** Serves a request on the leader of `_consumers`, and creates that stream if it doesn't exist. */

@@ -81,6 +81,8 @@ export async function endRoutes(api: ApiContext, request: EndRoutesRequest, call
 
 function ending(api: ApiContext, request: EndRoutesRequest): ConsumerRequest<unknown> {
   return {
+    // A revocation must also work on a node that rejects changes.
+    isChange: false,
     here: (log) => api.groups.endRoutes(log, request.tokenId),
     there: {
       path: pathOf(method),

@@ -428,6 +428,7 @@ function leasing(api: ApiContext, request: LeaseRecordsRequest, call: Call): Con
     return granted;
   };
   return {
+    isChange: true,
     here: async (log) => {
       const facts = {
         logStart: toPosition(request.logStart, "log_start"),

@@ -33,6 +33,11 @@ export class DiskError extends Error {
   }
 }
 
+/** Whether a system error code of a read means that the stored bytes are lost, as on a bad sector. */
+export function isBadMedium(code: string | undefined): boolean {
+  return code === "EIO" || code === "EBADMSG" || code === "EUCLEAN";
+}
+
 /** The data folder is unusable: locked, not writable, corrupt or of another version. */
 export class DataFolderError extends HintedError {
   override readonly name = "DataFolderError";

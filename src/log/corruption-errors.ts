@@ -2,7 +2,7 @@
  * The errors that report corrupt or missing data of a running log.
  * @module
  */
-import { DiskError } from "../base/disk-errors.ts";
+import { DiskError, isBadMedium } from "../base/disk-errors.ts";
 import { TailraceError } from "../base/errors.ts";
 import { inDataFolder } from "./format.ts";
 import type { LogState } from "./log-state.ts";
@@ -23,6 +23,15 @@ export function corruptAt(
 ): TailraceError {
   const why = at.why === undefined ? "" : `: ${at.why}`;
   return unreadable(group, `${where} is corrupt at byte ${at.position}${why}`);
+}
+
+/**
+ * Converts the error of a read into corruption, if the disk has lost the bytes. Undefined for other errors.
+ * @param where Path of the file within the data folder.
+ */
+export function lostByDisk(error: unknown, where: string, group: number): TailraceError | undefined {
+  if (!(error instanceof DiskError && isBadMedium(error.code))) return undefined;
+  return unreadable(group, `${where} can't be read: the disk reports ${error.code}`);
 }
 
 /** The error for a missing batch: its file is gone, or belongs to another log. */

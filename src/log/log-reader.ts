@@ -10,7 +10,7 @@ import { joinBytes } from "../base/bytes.ts";
 import type { TailraceError } from "../base/errors.ts";
 import { batchBytes, readBatch, readHeader } from "./batch-reader.ts";
 import type { LogContext } from "./context.ts";
-import { corruptAt, isCorruption, missingIn } from "./corruption-errors.ts";
+import { corruptAt, isCorruption, lostByDisk, missingIn } from "./corruption-errors.ts";
 import { batchHeader } from "./format.ts";
 import type { LogState } from "./log-state.ts";
 import { readRing } from "./ring-reader.ts";
@@ -146,7 +146,7 @@ export class LogReader {
   /** Header of a durable batch. */
   async headerAt(index: number): Promise<BatchHeader> {
     const { unflushed, group } = this.#log;
-    const { journal, hash } = this.#context;
+    const { hash } = this.#context;
     for (;;) {
       if (index < unflushed.startIndex) {
         const header = await this.#segments.headerAt(index);
@@ -154,7 +154,7 @@ export class LogReader {
         return header;
       }
       const { ringPosition } = unflushed.entry(index);
-      const header = readHeader(await journal.read(ringPosition, batchHeaderBytes), group, hash);
+      const header = readHeader(await this.#readJournal(ringPosition, batchHeaderBytes), group, hash);
       // The batch may have been flushed during the read.
       if (index < unflushed.startIndex) continue;
       if (header?.index !== index) throw this.#corruptInJournal(ringPosition);
@@ -248,7 +248,7 @@ export class LogReader {
   /** Returns `undefined` if the batches were flushed during the read. */
   async #readUnflushed(wanted: Wanted, limit: ReadLimit): Promise<StoredBatch[] | undefined> {
     const { unflushed, group } = this.#log;
-    const { journal, hash } = this.#context;
+    const { hash } = this.#context;
     const batches: StoredBatch[] = [];
     let bytes = 0;
     for (let index = this.#firstUnflushed(wanted); index < Math.min(unflushed.endIndex, limit.belowIndex); index++) {
@@ -256,7 +256,7 @@ export class LogReader {
       if (index < unflushed.startIndex) return batches.length > 0 ? batches : undefined;
       const entry = unflushed.entry(index);
       if (batches.length > 0 && bytes + entry.bytes > limit.maxBytes) return batches;
-      const stored = await journal.read(entry.ringPosition, entry.bytes);
+      const stored = await this.#readJournal(entry.ringPosition, entry.bytes);
       const batch = readBatch(stored, group, hash);
       if (!batch || batch.index !== index) {
         if (batches.length > 0) return batches;
@@ -303,6 +303,13 @@ export class LogReader {
       if (index !== next) throw this.#missing(`batch ${next}`);
       next += 1;
     }
+  }
+
+  #readJournal(ringPosition: number, bytes: number): Promise<Uint8Array> {
+    const { journal } = this.#context;
+    return journal.read(ringPosition, bytes).catch((error: unknown) => {
+      throw lostByDisk(error, `journal/${journal.slotOf(ringPosition)}`, this.#log.group) ?? error;
+    });
   }
 
   #corruptInJournal(ringPosition: number): TailraceError {

@@ -33,7 +33,7 @@ interface RepairedBatch {
  * Repairs a log from `index` on, with as many of the given batches as needed. Returns the index after the last repaired
  * batch.
  * @throws {BatchRejectedError} The batches are not the lost ones.
- * @throws {TailraceError} `damaged`: earlier batches are corrupt, too.
+ * @throws {TailraceError} `damaged`: earlier batches are corrupt, too, or the disk can't read the segment.
  */
 export async function repairLog(log: ChangedLog, index: number, bytes: Uint8Array): Promise<number> {
   const { state, segments, context } = log;
@@ -105,7 +105,10 @@ async function isFollowed(log: ChangedLog, { end }: VerifiedBatch, following: Pl
 }
 
 async function write({ state, segments, context }: ChangedLog, repaired: readonly RepairedBatch[]): Promise<void> {
-  for (const segment of new Set(repaired.map(({ place }) => place.segment))) {
+  const written = new Set(repaired.map(({ place }) => place.segment));
+  // A write to a bad sector may fail too, which would stop the node. Such a replica is rebuilt in new files.
+  for (const { readFailure } of written) if (readFailure) throw readFailure;
+  for (const segment of written) {
     await context.handles.use(segment.path, false, async (file) => {
       if (!file) throw missingIn(segments.folder, `batch ${segment.firstIndex}`, state.group);
       for (const { place, batch } of repaired) {

@@ -8,10 +8,11 @@
 
 import type { BatchHeader, StoredBatch } from "../base/batch.ts";
 import { borrowBytes } from "../base/buffer-pool.ts";
+import type { TailraceError } from "../base/errors.ts";
 import type { Disk, DiskFile } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
 import { batchBytes, readBatch, readHeader, whyMisnamed, whyNoHeader } from "./batch-reader.ts";
-import { corruptAt, isCorruption, unreadable } from "./corruption-errors.ts";
+import { corruptAt, isCorruption, lostByDisk, unreadable } from "./corruption-errors.ts";
 import type { FileHandles } from "./file-handles.ts";
 import { isDiskFailure, readAt } from "./files.ts";
 import { batchHeader, inDataFolder, indexFile, indexName, segmentName } from "./format.ts";
@@ -72,6 +73,7 @@ export class Segment {
   #ignoresIndexFile = false;
   /** The segment was removed from the log. Reads that are still running may fail. */
   #isGone = false;
+  #readFailure: TailraceError | undefined;
 
   constructor(
     folder: string,
@@ -90,6 +92,11 @@ export class Segment {
 
   get sizeBytes(): number {
     return this.#sizeBytes;
+  }
+
+  /** The error of a read that the disk failed, if there was one. */
+  get readFailure(): TailraceError | undefined {
+    return this.#readFailure;
   }
 
   /** Whether the index in memory has changes that should be written to its file. */
@@ -480,8 +487,14 @@ export class Segment {
     return readBatch(bytes, this.group, this.#context.hash) ?? this.#corrupt(position, why);
   }
 
-  #withFile<T>(work: (file: DiskFile) => Promise<T>): Promise<T> {
-    return this.#context.handles.use(this.path, false, async (file) => await work(file ?? this.#corrupt(0)));
+  async #withFile<T>(work: (file: DiskFile) => Promise<T>): Promise<T> {
+    try {
+      return await this.#context.handles.use(this.path, false, async (file) => await work(file ?? this.#corrupt(0)));
+    } catch (error) {
+      const lost = lostByDisk(error, inDataFolder(this.path), this.group);
+      this.#readFailure ??= lost;
+      throw lost ?? error;
+    }
   }
 
   #corrupt(position: number, why?: string): never {

@@ -1,15 +1,22 @@
 /** Readers don't notice corruption that another replica can repair. Nothing here retries a failed read. */
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/connection.ts";
 import { connect, text } from "../../src/client/index.ts";
+import { segmentsOf } from "../offline/folders.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { EventReader } from "../support/events.ts";
+import { ServerProcess } from "../support/node-process.ts";
+import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "./support/cluster.ts";
+import { agreed } from "./support/judge.ts";
 import type { ClusterNode } from "./support/node-process.ts";
+import { votesIn } from "./support/servers.ts";
 import {
   assertValues,
   changeBatch,
@@ -23,6 +30,10 @@ import {
 /** Without the scrub, the readers are the first to meet the corruption. */
 const cluster = { nodes: 3, args: ["--scrub-bytes-per-s", "none"] };
 const timeout = 120_000;
+const hasStrace = unless(
+  spawnSync("strace", ["-qq", "-o", "/dev/null", "true"]).status === 0,
+  "strace can't attach here, and nothing else makes a disk fail",
+);
 
 const readers: Record<string, (url: string, stream: string) => Promise<unknown[]>> = {
   rest: readByRest,
@@ -77,6 +88,21 @@ async function corruptEach(nodes: readonly ClusterNode[], id: number): Promise<v
   for (const [i, { data }] of nodes.entries()) await changeBatch(data, { id, offset: 3 * i }, flipBit);
 }
 
+/** Runs `work` while these system calls of a process fail with EIO on one file, as on a bad sector. */
+async function whileFailing(
+  { pid, file, calls }: { pid: number; file: string; calls: string },
+  work: () => Promise<void>,
+): Promise<void> {
+  const inject = ["-P", file, "-e", `trace=${calls}`, "-e", `inject=${calls}:error=EIO`];
+  const strace = new ServerProcess(["strace", "-f", "-p", `${pid}`, ...inject]);
+  try {
+    await strace.until("it was attached", () => /attached/.exec(strace.output()) ?? undefined);
+    await work();
+  } finally {
+    await strace.end("SIGKILL");
+  }
+}
+
 test("every kind of reader gets all records from a node with a flipped bit, and so does a backup", {
   timeout,
 }, async () => {
@@ -91,6 +117,68 @@ test("every kind of reader gets all records from a node with a flipped bit, and 
     const place = path.join(temporaryFolder(), "backups");
     const { code, stderr } = await runCli(first.url, ["backup", place]);
     assert.equal(code, 0, stderr);
+  });
+});
+
+test("readers get all records from a node whose disk can't read a segment, and the replica is rebuilt", {
+  timeout,
+  ...hasStrace,
+}, async () => {
+  await withCluster(cluster, async ({ nodes }) => {
+    const [, , node] = nodes;
+    assert.ok(node);
+    const id = await fillStream(node.url, "orders");
+    await until(() => storedBatch(node.data, id, values.length - 1) !== undefined);
+    const file = path.join(node.data, segmentsOf(node.data, id)[1] ?? "");
+    await whileFailing({ pid: node.pid, file, calls: "pread64,pwrite64,pwritev" }, async () => {
+      assertValues(await readByRest(node.url, "orders"), "before the rebuild");
+      await until(() => /can't be read: the disk reports EIO.*copying it again/s.test(node.output));
+      await until(() => votesIn(node, "orders"));
+      assertValues(await readByRest(node.url, "orders"), "after the rebuild");
+    });
+  });
+});
+
+test("a batch that the disk can't read from the journal counts as corrupt", { timeout, ...hasStrace }, async () => {
+  await withCluster({ ...cluster, nodes: 1 }, async ({ nodes: [node] }) => {
+    assert.ok(node);
+    const records = `${node.url}/v1/streams/orders/records`;
+    assert.ok((await fetch(records, { method: "POST", body: "journaled" })).ok);
+    // After a restart, the node has no batch in memory.
+    await node.end("SIGTERM");
+    node.start();
+    await node.ready();
+    await whileFailing({ pid: node.pid, file: path.join(node.data, "journal/0"), calls: "pread64" }, async () => {
+      assert.match(await (await fetch(records)).text(), /DAMAGED.*journal\/0 can't be read: the disk reports EIO/);
+    });
+  });
+});
+
+test("readers get all records from a node with a flipped bit in its journal, and the replica is rebuilt", {
+  timeout,
+}, async () => {
+  await withCluster(cluster, async ({ nodes }) => {
+    const [, , node] = nodes;
+    assert.ok(node);
+    const records = () => `${node.url}/v1/streams/orders/records`;
+    const read = async () => await (await fetch(`${records()}?format=text&consistency=linearizable`)).text();
+    for (const body of ["first", "journaled", "last"]) assert.ok((await fetch(records(), { method: "POST", body })).ok);
+    await agreed(nodes, "orders");
+    // After a restart, the node has no batch in memory.
+    await node.end("SIGTERM");
+    const file = path.join(node.data, "journal/0");
+    const handle = fs.openSync(file, "r+");
+    fs.writeSync(handle, "J", fs.readFileSync(file).lastIndexOf("journaled"));
+    fs.closeSync(handle);
+    node.start();
+    await node.ready();
+
+    const early = await read();
+    assert.ok(early.startsWith("first\n") && "first\njournaled\nlast\n".startsWith(early), early);
+    assert.equal(await (await fetch(`${records()}?format=text&from=1`)).text(), "journaled\nlast\n");
+    await until(() => /copying it again/.test(node.output));
+    await until(() => votesIn(node, "orders"));
+    assert.equal(await read(), "first\njournaled\nlast\n");
   });
 });
 

@@ -84,6 +84,10 @@ export class ClusterNode {
     return this.#process !== undefined && this.#process.ending === undefined;
   }
 
+  get pid(): number {
+    return this.#running().pid;
+  }
+
   /** The peak memory of its current process, in bytes. Linux only. */
   get peakBytes(): number {
     const status = fs.readFileSync(`/proc/${this.#running().pid}/status`, "utf8");

@@ -103,7 +103,8 @@ export class PendingWork {
 
 /** An `AbortController` that any caller may abort or listen to. It can be created outside of a request. */
 export class SharedAbort {
-  readonly #controller = isWorkerd ? undefined : new AbortController();
+  /** Each listener has its own signal, because Node warns of a leak if one signal has more than ten listeners. */
+  readonly #listeners = new Set<AbortController>();
   #aborted = false;
 
   get aborted(): boolean {
@@ -112,14 +113,19 @@ export class SharedAbort {
 
   abort(): void {
     this.#aborted = true;
-    this.#controller?.abort();
+    for (const listener of this.#listeners) listener.abort();
+    this.#listeners.clear();
   }
 
   /** Returns a signal that aborts with this object or with `other`. Call `stop` when the signal is no longer needed. */
   listen(other?: AbortSignal): { readonly signal: AbortSignal; readonly stop: () => void } {
-    if (this.#controller !== undefined) return { signal: either(other, this.#controller.signal), stop: () => {} };
     const own = new AbortController();
     const signal = either(other, own.signal);
+    if (!isWorkerd) {
+      if (this.#aborted) own.abort();
+      else this.#listeners.add(own);
+      return { signal, stop: () => this.#listeners.delete(own) };
+    }
     let isStopped = false;
     void (async () => {
       while (!this.#aborted && !isStopped && !signal.aborted) await nextHeartbeat();

@@ -33,7 +33,7 @@ import { type Membership, openMembership } from "../membership/membership.ts";
 import { clusterOf, createMeta, firstBatchOf, newMetaLog } from "../membership/meta-creation.ts";
 import { ThrottledLog } from "../membership/throttled-log.ts";
 import type { JoinResponse } from "../membership/types.ts";
-import { loadsOf, place } from "../placement/place.ts";
+import { loadsOf, type PlaceRequest, place } from "../placement/place.ts";
 import { Reconciler } from "../placement/reconciler.ts";
 import { diskOf, lanSettings, type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
 import { ClusterReplicas } from "../replica/cluster-replicas.ts";
@@ -701,7 +701,10 @@ export class ClusterNode {
       folder,
       isObserver: cluster.role === "observer",
       shared: sharedLimits(this.#options.limits),
-      place: ({ replicationFactor }) => this.#placeNew(replicationFactor, driver, membership),
+      place: ({ replicationFactor }, pending) => {
+        const load = loadsOf([...(this.#streams?.stored() ?? []), ...pending]);
+        return this.#placeNew({ factor: replicationFactor, load }, driver, membership);
+      },
       endLog: (group, replica) =>
         this.#clusterStreams?.endLog(group, replica) ?? Promise.reject(new NotLeaderError(group, null)),
       rebuilt: (group) => {
@@ -727,11 +730,14 @@ export class ClusterNode {
     return logs;
   }
 
-  #placeNew(factor: number, driver: RaftDriver, membership: Membership): readonly NodeId[] {
+  #placeNew(
+    { factor, load }: Pick<PlaceRequest, "factor" | "load">,
+    driver: RaftDriver,
+    membership: Membership,
+  ): readonly NodeId[] {
     const meta = driver.core.group(metaGroup);
     const members = membership.members();
     const up = new Set(members.filter(({ state }) => state === "alive").map(({ id }) => id));
-    const load = loadsOf(this.#streams?.stored() ?? []);
     return place({
       factor,
       load,

@@ -30,7 +30,7 @@ export interface ClusterReplicasOptions {
   readonly isObserver: boolean;
   readonly shared: SharedLimits;
   /** Chooses nodes for a new stream among the voters of `_meta`. The first one is the preferred leader. */
-  readonly place: (settings: VersionedSettings) => readonly NodeId[];
+  readonly place: (settings: VersionedSettings, pending: readonly NewStream[]) => readonly NodeId[];
   /** Closes a log to appends, whichever node leads it. @param replica The local replica, if any. */
   readonly endLog: (group: number, replica: Replica | undefined) => Promise<void>;
   /** Called when a corrupt log has been replaced by an empty one. */
@@ -125,8 +125,8 @@ export class ClusterReplicas implements Replicas {
     return replica;
   }
 
-  describeNew(state: GroupState, startOffset: number): NewStream {
-    const nodes = this.#options.place(state.settings);
+  describeNew(state: GroupState, startOffset: number, pending: readonly NewStream[] = []): NewStream {
+    const nodes = this.#options.place(state.settings, pending);
     const members = this.#options.driver.core.group(metaGroup)?.log.voters ?? [];
     const voters = nodes.flatMap((node) => {
       const member = members.findLast((voter) => nodeOf(voter) === node);

@@ -143,8 +143,11 @@ export interface Replicas {
   isHere(group: number): boolean;
   /** Opens a group's local log. Undefined if the log can't be opened yet, for example until `prepare` rebuilds it. */
   open(stream: Pick<StoredStream, "id" | "nodes">, machine: GroupMachine): Replica | undefined;
-  /** Chooses the voters of a new stream. */
-  describeNew(state: GroupState, startOffset: number): NewStream;
+  /**
+   * Chooses the voters of a new stream.
+   * @param pending Streams that are placed, but not in the catalogue yet. They count towards the load of their nodes.
+   */
+  describeNew(state: GroupState, startOffset: number, pending?: readonly NewStream[]): NewStream;
   /** Whether this node should hold the stream's log. False for a missing log while the catalogue may be outdated. */
   holds(stream: Pick<StoredStream, "id" | "nodes" | "creation">): boolean;
   /**

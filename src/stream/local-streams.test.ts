@@ -16,7 +16,7 @@ import { streamNameMaxBytes } from "../base/stream-name.ts";
 import { batchHeader, batchMaxBytes } from "../log/format.ts";
 import { NotLeaderError } from "../replica/replica-errors.ts";
 import { StandaloneReplicas } from "../replica/standalone.ts";
-import { emptyState } from "../replica/types.ts";
+import { emptyState, type Replicas } from "../replica/types.ts";
 import { decodeMetaChange, noneChosen, type StoredPolicy, type StoredStream } from "../wire/catalogue.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, encodeCheckpoint } from "../wire/checkpoint.ts";
 import { CheckpointSchema } from "../wire/gen/tailrace/storage/v1/storage_pb.ts";
@@ -660,4 +660,20 @@ test("a retried deletion adds nothing to the catalogue until the stream's nodes 
   await streams.delete("a");
   assert.deepEqual(names(streams), []);
   assert.equal((folder.log(0)?.batches.length ?? 0) - before, 2, "one batch begins the deletion, and one ends it");
+});
+
+test("the placement of a new stream takes unfinished creations into account", async () => {
+  const folder = new MemoryFolder();
+  const logs = new StandaloneReplicas(folder, defaultLimits);
+  const streams = await streamsOf(folder, { logs });
+  const { describeNew } = logs;
+  const pendingCounts: number[] = [];
+  const counting: Replicas["describeNew"] = (state, startOffset, pending = []) => {
+    pendingCounts.push(pending.length);
+    return describeNew.call(logs, state, startOffset);
+  };
+  logs.describeNew = counting;
+  await Promise.all(["a", "b", "c"].map((name) => streams.create(name, {})));
+  await streams.create("d", {});
+  assert.deepEqual(pendingCounts, [0, 1, 2, 0]);
 });

@@ -13,7 +13,7 @@ import { type Limits, limitName, streamsMaxHint } from "../base/limits.ts";
 import { checkNoSecret, checkStreamName, isSystemName } from "../base/stream-name.ts";
 import type { StreamSettings } from "../base/stream-settings.ts";
 import type { Clock } from "../host/clock.ts";
-import { emptyState, type Replicas } from "../replica/types.ts";
+import { emptyState, type NewStream, type Replicas } from "../replica/types.ts";
 import type { ChosenVoters, GatedFeature, Placement, StoredPolicy, StoredStream } from "../wire/catalogue.ts";
 import { CatalogueTokens, type TokenChanges } from "./access-tokens.ts";
 import { auditName, auditSettings } from "./audit-settings.ts";
@@ -90,6 +90,8 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   readonly #byName = new Map<string, LocalStream>();
   readonly #names: SortedNames;
   readonly #creations = new Map<string, Creation>();
+  /** The placements of the creations that are not committed yet. */
+  readonly #placed = new Set<NewStream>();
   readonly #creationRate: CreationRate;
   readonly #retention: RetentionSchedule;
   readonly #deletions = new Map<number, Promise<number>>();
@@ -449,15 +451,18 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
 
   async #create(name: string, settings: StreamSettings): Promise<LocalStream> {
     const state = { name, settings: { version: 1, ...settings }, ...emptyState };
-    const { creation, nodes } = this.#options.logs.describeNew(state, 0);
+    const placed = this.#options.logs.describeNew(state, 0, [...this.#placed]);
+    this.#placed.add(placed);
     try {
-      const id = await this.#meta.append({ kind: "created", creation, nodes });
+      const id = await this.#meta.append({ kind: "created", ...placed });
       // Find the stream by name, not by `id`: another leader may have created a stream of that name first.
       const stream = this.#byName.get(name);
       if (stream === undefined) throw streamNotFound(name, `it was deleted (its id was ${id})`);
       return stream;
     } catch (error) {
       throw explainNoSpace(error, cannotCreate(name), { stream: name });
+    } finally {
+      this.#placed.delete(placed);
     }
   }
 

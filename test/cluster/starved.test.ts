@@ -3,6 +3,8 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
 import { connect } from "../../src/client/index.ts";
+import { runtimeCommand } from "../support/runtime.ts";
+import { until } from "../support/until.ts";
 import { withCluster } from "./support/cluster.ts";
 import { untilReported } from "./support/servers.ts";
 import { passed } from "./support/under-load.ts";
@@ -10,20 +12,21 @@ import { passed } from "./support/under-load.ts";
 const names = Array.from({ length: 12 }, (_, number) => `s${number}`);
 
 test("a wiped node gets its votes back after its peers were starved", { timeout: 240_000 }, async () => {
-  await withCluster({ nodes: 3 }, async (cluster) => {
+  await withCluster({ nodes: 3, start: 0 }, async (cluster) => {
     const [a, b, c] = [cluster.node("a"), cluster.node("b"), cluster.node("c")];
+    for (const node of [a, b]) node.start({ program: runtimeCommand("./support/starving-node", import.meta.url) });
+    c.start();
+    await Promise.all(cluster.nodes.map((node) => node.ready()));
     await using client = connect(a.url);
     const appendToAll = () => Promise.all(names.map((name) => client.stream(name).append(new Uint8Array(1))));
     await appendToAll();
     await c.end("SIGKILL");
     fs.rmSync(c.data, { recursive: true });
-    // Overdue housekeeping begins as soon as a node resumes, so the next pause is likely to interrupt it.
-    for (const runMs of [1, 2, 4, 8]) {
-      for (const node of [a, b]) node.pause();
-      await passed(2_000);
-      for (const node of [a, b]) node.resume();
-      await passed(runMs);
-    }
+    const triggers = [a, b].map(({ data }) => `${data}.starve`);
+    for (const trigger of triggers) fs.writeFileSync(trigger, "");
+    await until(() => !triggers.some((trigger) => fs.existsSync(trigger)));
+    await passed(8_000);
+    for (const node of [a, b]) node.resume();
     c.start();
     await c.ready();
     await untilReported(c, "all streams have a leader", ({ cluster }) => cluster?.leaderless === 0n);

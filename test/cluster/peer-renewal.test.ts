@@ -33,8 +33,8 @@ async function startCluster(trusted: "root" | "intermediate") {
   const issue = async (nodeId: string, lifetimeMs = 3_600_000) => {
     const { certificate, key } = await authority.make({ kind: "peer", nodeId, hosts: [] }, "valid", lifetimeMs);
     const chain = certificate.includes(authority.pem) ? certificate : certificate + authority.pem;
-    const { serialNumber } = new X509Certificate(certificate);
-    return { ...authority.write(nodeId, { certificate: chain, key }), serialNumber };
+    const { serialNumber, validTo } = new X509Certificate(certificate);
+    return { ...authority.write(nodeId, { certificate: chain, key }), serialNumber, expiresMs: Date.parse(validTo) };
   };
   const ports = await freePorts("127.0.0.1", 2 * ids.length);
   const sockets = new Set<net.Socket>();
@@ -57,14 +57,14 @@ async function startCluster(trusted: "root" | "intermediate") {
   const nodes = await Promise.all(ids.map(start));
   const [first, , third] = nodes;
   assert.ok(first && third);
-  /** Resolves with the new serial number once the node uses it. */
+  /** Resolves with the new certificate once the node uses it. */
   const renew = async (id: string, lifetimeMs?: number) => {
     const node = nodes[ids.indexOf(id)];
     const reloads = () => node?.output().split("New connections between nodes use the changed ").length;
     const earlier = reloads();
-    const { serialNumber } = await issue(id, lifetimeMs);
+    const issued = await issue(id, lifetimeMs);
     await until(() => reloads() !== earlier, node?.output.bind(node));
-    return serialNumber;
+    return issued;
   };
   const open = () => [...sockets].filter(({ destroyed }) => !destroyed);
   return { nodes, first, third, renew, open, end: () => Promise.all(nodes.map((node) => node.end("SIGKILL"))) };
@@ -87,9 +87,16 @@ async function keepsUp(first: NodeProcess, { url }: NodeProcess): Promise<boolea
   return answer?.ok === true;
 }
 
+async function isReady({ url }: NodeProcess): Promise<boolean> {
+  return (await fetch(`${url}/readyz`)).ok;
+}
+
+/** The node must have been ready before. Otherwise its not being ready says nothing about its connections. */
 async function untilCutOff(first: NodeProcess, node: NodeProcess): Promise<void> {
-  const hasNoLeader = async () => !(await fetch(`${node.url}/readyz`)).ok;
-  await until(hasNoLeader, () => node.output());
+  await until(
+    async () => !(await isReady(node)),
+    () => node.output(),
+  );
   assert.deepEqual([await keepsUp(first, node), await keepsUp(first, first)], [false, true]);
 }
 
@@ -126,11 +133,18 @@ test("a node stops replicating when its renewed certificate is blocked or expire
   await run(first, ["acl", "allow", "anonymous", "append,read,create", "*"]);
   await until(() => keepsUp(first, third));
 
-  await run(first, ["acl", "block", `serial:${await renew("n3")}`]);
+  await run(first, ["acl", "block", `serial:${(await renew("n3")).serialNumber}`]);
   await untilCutOff(first, third);
+  const blamesBlock = async () =>
+    /"blockedSerialNumber":"\w/.test(await (await fetch(`${first.url}/v1/cluster`)).text());
+  await until(blamesBlock);
 
-  await renew("n3", 25_000);
-  await until(() => keepsUp(first, third));
+  const { expiresMs } = await renew("n3", 25_000);
+  // A node can serve a stream again before it has heard from the leader of the cluster.
+  await until(async () => (await keepsUp(first, third)) && (await isReady(third)));
+  await until(async () => Date.now() > expiresMs || !(await blamesBlock()));
+  assert.equal(await blamesBlock(), false);
+  await until(() => Date.now() > expiresMs);
   await untilCutOff(first, third);
   await end();
 });

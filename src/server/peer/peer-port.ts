@@ -73,7 +73,7 @@ export interface PeerPort {
   listen(address: { host: string; port: number }): Promise<Address>;
   /**
    * The serial number of a node's certificate, if that certificate is blocked and recently caused a request to be
-   * rejected.
+   * rejected, and no request of that node was accepted since.
    */
   blockedSerialNumberOf(node: NodeId): string | undefined;
   /** Closes all connections, even those with open calls. Connections still open after `graceMs` are destroyed. */
@@ -110,11 +110,13 @@ export function createPeerPort(options: PeerPortOptions): PeerPort {
    * cluster's authority issued.
    */
   const rejected = new Map<NodeId, { readonly serialNumber: string; readonly atMs: number }>();
-  const listener = createListener(options, ({ certificate }) => {
-    if (certificate === undefined || certificate.problem !== undefined || !isBlocked(certificate.serialNumber)) return;
+  const listener = createListener(options, ({ certificate }, isAccepted) => {
+    if (certificate === undefined || certificate.problem !== undefined || (isAccepted && rejected.size === 0)) return;
     const { serialNumber } = certificate;
     const node = nodeIdOf(certificate);
-    if (node !== undefined) rejected.set(node, { serialNumber, atMs: clock.monotonicMs() });
+    if (node === undefined) return;
+    if (isAccepted) rejected.delete(node);
+    else if (isBlocked(serialNumber)) rejected.set(node, { serialNumber, atMs: clock.monotonicMs() });
   });
   const port: Port = new Port({
     clock,
@@ -146,7 +148,7 @@ export function createPeerPort(options: PeerPortOptions): PeerPort {
 
 function createListener(
   options: PeerPortOptions,
-  rejected: (exchange: Exchange) => void,
+  checked: (exchange: Exchange, isAccepted: boolean) => void,
 ): (exchange: Exchange) => void {
   const own = new Map(handlers(options).map((handler) => [handler.requestPath, serveByConnect(handler)]));
   own.set(sessionPath, (exchange, { body, signal, call }) => {
@@ -155,12 +157,12 @@ function createListener(
   const { serveForwarded, tls, isBlocked = () => false } = options;
   return (exchange) => {
     const why = tls && whyNoPeer(exchange, tls.isRequired, isBlocked);
+    checked(exchange, why === undefined);
     if (why !== undefined) {
       // Otherwise the node would keep this connection: it would never present a renewed certificate, and its present
       // one would never be verified against new authorities.
       exchange.closeConnection();
       rejectUntrusted(exchange, why, options);
-      rejected(exchange);
       return;
     }
     const [path = ""] = exchange.url.split("?", 1);

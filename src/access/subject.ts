@@ -1,3 +1,4 @@
+import { holderOf } from "../base/holder.ts";
 import type { Operation } from "./operations.ts";
 
 /** The caller of a request, as identified by its credential. Immutable. */
@@ -53,9 +54,4 @@ export function isFromJwt({ name }: Pick<Subject, "name">): boolean {
  */
 export function clientOf(subject: Subject): string | undefined {
   return subject.name === anonymous.name ? undefined : holderOf(subject.creator ?? subject);
-}
-
-/** Tells the holders of credentials apart. Certificates with a role and no name differ only in their serial numbers. */
-export function holderOf({ name, serialNumber }: Pick<Subject, "name" | "serialNumber">): string {
-  return name === "cert:" && serialNumber !== undefined ? `serial:${serialNumber}` : name;
 }

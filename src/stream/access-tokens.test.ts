@@ -43,6 +43,18 @@ describe("access tokens of the catalogue", () => {
     await assertRejectsWith(again.tokens.revoke("1"), { reason: "invalid_field", facts: { field: "id" } });
   });
 
+  test("of certificates without a name count for each certificate's own share", async () => {
+    const { tokens } = await streamsOf(new MemoryFolder(), { limits: { clientShareMaxPercent: 1 } });
+    const streams = Array.from({ length: 12 }, (_, at) => `${at}`.padEnd(200, "x"));
+    const create = (id: string, serialNumber: string) =>
+      tokens.create(
+        tokenOf(id, { streams, creator: { name: "cert:", roles: [], isAdministrator: false, serialNumber } }),
+      );
+    await create("1", "0a");
+    await assertRejectsWith(create("2", "0a"), { reason: "limit" });
+    await create("3", "0b");
+  });
+
   test("are removed by the first creation after they expire", async () => {
     const folder = new MemoryFolder();
     const streams = await streamsOf(folder);

@@ -3,6 +3,7 @@
  * @module
  */
 import { limitExceeded, TailraceError } from "../base/errors.ts";
+import { holderOf } from "../base/holder.ts";
 import type { Limits } from "../base/limits.ts";
 import { type StoredToken, type StoredTokens, tokenBytes } from "../wire/catalogue.ts";
 import { shareOf, shareUsed } from "./client-share.ts";
@@ -77,7 +78,7 @@ export class CatalogueTokens implements TokenChanges {
     // Expired tokens don't count, because this creation removes them.
     const valid = [...(this.all?.values() ?? [])].filter(({ expiresMicros }) => expiresMicros > token.createdMicros);
     const others = [...valid, ...this.#creations];
-    const own = others.filter(({ creator }) => creator.name === token.creator.name);
+    const own = others.filter(({ creator }) => holderOf(creator) === holderOf(token.creator));
     const todo = "Revoke tokens that are no longer needed, or give new tokens a shorter lifetime";
     check("tokens_of_creator_max", own.length + 1, todo);
     const allBytes = others.reduce((sum, other) => sum + sizeOf(other), sizeOf(token));

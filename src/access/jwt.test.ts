@@ -195,6 +195,15 @@ describe("the roles of a JWT", () => {
   }
 
   const many = Array.from({ length: 257 }, (_, number) => `marked-${number}`);
+  test("are at most 256, and the error names that limit", async () => {
+    const withRoles = (role: readonly string[]) => signToken(keyFor("ES256"), { ...claims, role });
+    const use = async (verifier: JwtVerifier) => {
+      assert.deepEqual((await verifier.verify(await withRoles(many.slice(1)))).subject.roles, many.slice(1));
+      await assertRejected(verifier, await withRoles(many), "malformed", "roles_max of 256. Configure the issuer");
+    };
+    await withVerifier(use, { rolesClaim: "role" });
+  });
+
   for (const role of [7, { marked: true }, ["marked", 7], ["marked\n"], many]) {
     test(`cannot be ${JSON.stringify(role).slice(0, 30)}`, async () => {
       const use = async (verifier: JwtVerifier) =>

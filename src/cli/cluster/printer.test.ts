@@ -1,7 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create } from "@bufbuild/protobuf";
-import { ClusterSchema, ServerHealth, ServerRole, ServerSchema } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import {
+  ClusterSchema,
+  GetServersResponseSchema,
+  ServerHealth,
+  ServerRole,
+  ServerSchema,
+} from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import { assemble } from "./overview.ts";
 import { statusText } from "./printer.ts";
 
 test("status doesn't show a node as up to date if no node can report its lag", () => {
@@ -18,4 +25,20 @@ test("status doesn't show a node as up to date if no node can report its lag", (
     rows.map((row) => row.split(" ").at(-1)),
     ["-", "-", "unknown", "unknown"],
   );
+});
+
+function downgradeLines(blockedBy: string[] | undefined): readonly string[] {
+  const cluster = blockedBy ? { downgrade: { version: "0.1.0", blockedBy } } : {};
+  const text = statusText(assemble([create(GetServersResponseSchema, { cluster })], []), 0);
+  return text.split("\n").filter((line) => line.startsWith("downgrade"));
+}
+
+test("the status names, for each release, the features that rule out a downgrade to it", () => {
+  assert.deepEqual(downgradeLines(undefined), []);
+  assert.deepEqual(downgradeLines([]), ["downgrade to 0.1.0: possible"]);
+  assert.deepEqual(downgradeLines(["policy"]), ["downgrade to 0.1.0: not possible, because an access policy was set"]);
+  assert.deepEqual(downgradeLines(["policy", "view", "later"]), [
+    'downgrade to 1e7a800: not possible, because the operation "view" was granted, and the feature "later" was used',
+    'downgrade to 0.1.0: not possible, because an access policy was set, and the operation "view" was granted, and the feature "later" was used',
+  ]);
 });

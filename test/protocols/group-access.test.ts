@@ -124,6 +124,21 @@ describe("a caller that may configure a stream but not read it", () => {
     await rpc("CommitCursor", cursor, worker);
     assert.equal((await rpc("SetCursor", cursor, ana)).cursor.committed, undefined);
   });
+
+  test("can't find the end of the stream by trying offsets", async () => {
+    allow(["configure"]);
+    const cursor = { stream, cursor: "c", offset: "9" };
+    assert.equal((await rpc("SetCursor", cursor, ana)).cursor?.offset, "9");
+    assert.equal((await onGroup("SetGroup", ana, { offset: "9" })).group?.nextOffset, "9");
+    assert.equal((await rpc("GetCursor", { stream, cursor: "c" }, worker)).cursor.offset, "1");
+    assert.equal((await onGroup("GetGroup", worker)).group.nextOffset, "1");
+
+    for (const seesOffsets of ["view", "append"] as const) {
+      allow(["configure", seesOffsets]);
+      assert.equal((await rpc("SetCursor", cursor, ana)).code, "out_of_range");
+      assert.equal((await onGroup("SetGroup", ana, { offset: "9" })).code, "out_of_range");
+    }
+  });
 });
 
 describe("a dead-letter route", { timeout: 30_000 }, () => {

@@ -66,7 +66,8 @@ const groups: ConsumerKind<Group> = {
   row(group) {
     const { stream, name, lag, open, oldestOffset, leaseMs, deliveriesMax } = group;
     const target = group.deadLetterStreamHidden ? "(hidden)" : group.deadLetterStream;
-    const when = group.deadLettersStopped ? "stopped: set it again" : `after ${deliveriesMax}`;
+    const mark = group.deadLettersSetterUnknown ? ", setter unknown: set it again" : "";
+    const when = group.deadLettersStopped ? "stopped: set it again" : `after ${deliveriesMax}${mark}`;
     const deadLetters = target === "" ? "-" : `${target} ${when}`;
     const counts = [lag ?? "unknown", open, oldestOffset].map(String);
     return [stream, name, ...counts, formatDuration(leaseMs), deadLetters];
@@ -84,6 +85,7 @@ const groups: ConsumerKind<Group> = {
     ...(group.deadLetterStream === "" ? {} : { deadLetterStream: group.deadLetterStream }),
     ...(group.deadLetterStreamHidden ? { deadLetterStreamHidden: true } : {}),
     ...(group.deadLettersStopped ? { deadLettersStopped: true } : {}),
+    ...(group.deadLettersSetterUnknown ? { deadLettersSetterUnknown: true } : {}),
     deliveriesMax: group.deliveriesMax,
   }),
 };

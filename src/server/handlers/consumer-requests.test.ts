@@ -4,7 +4,7 @@ import { MemoryFolder } from "../../../test/support/memory-folder.ts";
 import { payloadOf, streamsOf } from "../../../test/support/streams.ts";
 import type { LocalStream } from "../../stream/local-stream.ts";
 import type { ApiContext } from "../api/context.ts";
-import { checkEnd } from "./consumer-requests.ts";
+import { limitToEnd } from "./consumer-requests.ts";
 
 test("a position that the leader has is accepted by a node that lags", async () => {
   const streams = await streamsOf(new MemoryFolder());
@@ -19,7 +19,7 @@ test("a position that the leader has is accepted by a node that lags", async () 
   });
   const state = () => ({ kind: "serving", streams: { get: () => led } });
   const api = { state, drain: { isDraining: false } } as unknown as ApiContext;
-  await checkEnd(api, lagging, 3, "the cursor");
-  await assert.rejects(checkEnd(api, lagging, 4, "the cursor"), /this node lags/);
-  await assert.rejects(checkEnd(api, led, 4, "the cursor"), /Cannot move the cursor to offset 4/);
+  assert.equal(await limitToEnd(api, lagging, 3), 3);
+  await assert.rejects(limitToEnd(api, lagging, 4), /this node lags/);
+  assert.equal(await limitToEnd(api, led, 4), 3);
 });

@@ -150,19 +150,35 @@ export async function listConsumers<T>(
 }
 
 /**
- * Checks that an offset is not past the end of the stream.
+ * The offset to store for a cursor or group. For a caller that can't see the stream's offsets, one past the end counts
+ * as the end: an error would reveal the stream's length by bisection.
  * @param subject Names the consumer in the error, such as `the cursor`.
  * @throws {TailraceError} `past_end`
  */
-export async function checkEnd(api: ApiContext, stream: ServedStream, offset: number, subject: string): Promise<void> {
-  const { name, id } = stream;
-  if (offset <= stream.highWatermark) return;
+export async function offsetToStore(
+  api: ApiContext,
+  stream: ServedStream,
+  offset: number,
+  subject: string,
+  call: Call,
+): Promise<number> {
+  // The forwarding node has checked: the leader of `_consumers` may have no copy of this stream.
+  if (call.routing === "forwarded") return offset;
+  const within = await call.race(limitToEnd(api, stream, offset));
+  if (within === offset) return offset;
+  const { name, logStart } = stream;
+  if (!api.permissions.allows(call, "view", name) && !api.permissions.allows(call, "append", name)) return within;
+  throw positionPastEnd(subject, name, offset, { logStart, nextOffset: within });
+}
+
+/** The lower of an offset and the end of the stream. */
+export async function limitToEnd(api: ApiContext, stream: ServedStream, offset: number): Promise<number> {
+  if (offset <= stream.highWatermark) return offset;
   // This node may lag, so it asks the leader. It uses its own identity, because the caller may lack read permission.
-  const { highWatermark: end } = await describeAtLeader(openStreams(api).get(name, id, itself));
-  if (offset <= Number(end)) return;
+  const { highWatermark: end } = await describeAtLeader(openStreams(api).get(stream.name, stream.id, itself));
+  if (offset <= Number(end)) return offset;
   await stream.confirm();
-  const { logStart, highWatermark } = stream;
-  if (offset > highWatermark) throw positionPastEnd(subject, name, offset, { logStart, nextOffset: highWatermark });
+  return Math.min(offset, Math.max(Number(end), stream.highWatermark));
 }
 
 /** A cursor or group in a response. */

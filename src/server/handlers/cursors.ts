@@ -30,9 +30,9 @@ import {
   atConsumersLeader,
   atConsumersLeaderIfExists,
   type ConsumerRequest,
-  checkEnd,
   consumerRequest,
   listConsumers,
+  offsetToStore,
   ownerOf,
   withNamedStream,
 } from "./consumer-requests.ts";
@@ -60,13 +60,22 @@ export async function setCursor(api: ApiContext, request: SetCursorRequest, call
   call.stream = request.stream;
   api.permissions.require(call, "configure", request.stream, "set a cursor of");
   const setting = (moved: MovedCursor) =>
-    consumerRequest(method.setCursor, request, moved.streamId, async (log) => {
-      return { cursor: messageOf(await api.cursors.commit(log, moved, true)) };
-    });
+    consumerRequest(
+      method.setCursor,
+      { ...request, offset: fromPosition(moved.offset) },
+      moved.streamId,
+      async (log) => {
+        return { cursor: messageOf(await api.cursors.commit(log, moved, true)) };
+      },
+    );
   return await changeStream(api, request.stream, call, async () => {
     const response = await move(api, request, call, setting);
-    // If the cursor was already at this offset, the time is that of a consumer's commit.
-    if (response.cursor && !api.permissions.allows(call, "read", request.stream)) delete response.cursor.committed;
+    if (response.cursor && !api.permissions.allows(call, "read", request.stream)) {
+      // If the cursor was already at this offset, the time and the digest are those of a consumer's commit.
+      delete response.cursor.committed;
+      delete response.cursor.previousDigest;
+      response.cursor.offset = request.offset;
+    }
     return response;
   });
 }
@@ -136,10 +145,9 @@ async function move<T>(
   );
   const checked = digest?.length ? { offset, digest: digest.slice(0, shortDigestBytes) } : undefined;
   return await withNamedStream(api, request, call, async (stream) => {
-    // Check before forwarding: the leader of `_consumers`, which stores the cursors, may have no copy of this stream.
-    if (call.routing !== "forwarded") await call.race(checkEnd(api, stream, offset, "the cursor"));
+    const stored = await offsetToStore(api, stream, offset, "the cursor", call);
     if (call.routing !== "forwarded" && checked) await call.race(api.history.check(stream, offset, checked.digest));
-    const moved = { stream: stream.name, streamId: stream.id, name: request.cursor, offset, checked };
+    const moved = { stream: stream.name, streamId: stream.id, name: request.cursor, offset: stored, checked };
     return await atConsumersLeader(api, call, moving({ ...moved, owner: ownerOf(api, call) }));
   });
 }

@@ -47,6 +47,15 @@ export function isRouteStopped(api: ApiContext, { stream, deadLetterStream, sett
   );
 }
 
+/**
+ * Whether a group's route would outlast the trust in its setter's key: an earlier release set it, or an access token
+ * without signers did. False if the node allows everything, because setting the route again would record nothing.
+ */
+export function isSetterUnknown(api: ApiContext, { deadLetterStream, setter }: StoredGroup, call: Call): boolean {
+  if (deadLetterStream === "" || setterOf(api, call) === undefined) return false;
+  return setter === undefined || (setter.holder.name !== anonymous.name && setter.holder.signers === undefined);
+}
+
 /** Whether this node's catalogue lacks a token that has not expired. */
 export function isMissing(api: ApiContext, { id, expiresMicros }: NonNullable<RouteSetter["token"]>): boolean {
   return expiresMicros > api.clock.nowMicros() && openCluster(api).tokens.all?.has(id) !== true;

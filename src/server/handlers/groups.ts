@@ -40,13 +40,13 @@ import {
   atConsumersLeaderAsNode,
   atConsumersLeaderIfExists,
   type ConsumerRequest,
-  checkEnd,
   consumerRequest,
   listConsumers,
+  offsetToStore,
   ownerOf,
   withNamedStream,
 } from "./consumer-requests.ts";
-import { isMissing, isRouteStopped, setterOf } from "./dead-letter-routes.ts";
+import { isMissing, isRouteStopped, isSetterUnknown, setterOf } from "./dead-letter-routes.ts";
 import { changeStream } from "./streams.ts";
 
 const { method } = ConsumerService;
@@ -122,7 +122,7 @@ export async function setGroup(api: ApiContext, request: SetGroupRequest, call: 
     throw invalidField("deliveries_max", `${deliveriesMax} is out of range`, `Use 1 to ${deliveriesMaxLimit}`);
   }
   const leaseMs = request.leaseMs === undefined ? undefined : leaseMsOf(request.leaseMs);
-  const nextOffset = optionalPosition(request.offset, "offset");
+  const offset = optionalPosition(request.offset, "offset");
   const setter = deadLetterStream ? await checkRoute(api, request, deadLetterStream, call) : undefined;
   const check = (group: StoredGroup) => {
     call.authorize();
@@ -134,14 +134,13 @@ export async function setGroup(api: ApiContext, request: SetGroupRequest, call: 
   return await changeStream(api, request.stream, call, () =>
     withNamedStream(api, request, call, async (stream) => {
       const name = { streamId: stream.id, stream: stream.name, name: request.group, owner: ownerOf(api, call) };
-      if (nextOffset !== undefined && call.routing !== "forwarded") {
-        await call.race(checkEnd(api, stream, nextOffset, "the group"));
-      }
+      const nextOffset = offset === undefined ? undefined : await offsetToStore(api, stream, offset, "the group", call);
+      const checked = nextOffset === undefined ? request : { ...request, offset: fromPosition(nextOffset) };
       // Uses the node's own identity: the lookup may go to another node, and the caller may lack read permission.
       const findLogStart = () => openStreams(api).get(stream.name, stream.id, itself).resolve({ at: "earliest" });
-      const setting = consumerRequest(method.setGroup, request, stream.id, async (log) => {
+      const setting = consumerRequest(method.setGroup, checked, stream.id, async (log) => {
         const change = { leaseMs, deadLetterStream, deliveriesMax, nextOffset, setter, check };
-        return { group: messageOf(api, await api.groups.set(log, name, change, findLogStart)) };
+        return { group: messageOf(api, await api.groups.set(log, name, change, findLogStart), call) };
       });
       const response = await atConsumersLeader(api, call, setting);
       api.receivers.of(stream.id, request.group).waker.wake();
@@ -218,7 +217,7 @@ export async function getGroup(api: ApiContext, request: GetGroupRequest, call: 
   return await withNamedStream(api, request, call, async ({ id: streamId }) => {
     const getting = consumerRequest(method.getGroup, request, streamId, async (log) => {
       const group = await api.groups.get(log, { streamId, name: request.group });
-      return { group: group && messageOf(api, group) };
+      return { group: group && messageOf(api, group, call) };
     });
     const response = await atConsumersLeaderIfExists(api, call, getting);
     const groups = response?.group === undefined ? [] : [response.group];
@@ -232,7 +231,7 @@ export async function listGroups(api: ApiContext, request: ListGroupsRequest, ca
   const response = await listConsumers(api, request, call, (page) =>
     consumerRequest(method.listGroups, request, page.streamId, async (log) => {
       const { items, next = "" } = await api.groups.list(log, page);
-      return { groups: items.map((group) => messageOf(api, group)), nextPageToken: next };
+      return { groups: items.map((group) => messageOf(api, group, call)), nextPageToken: next };
     }),
   );
   const { groups = [], nextPageToken = "" } = response ?? {};
@@ -260,7 +259,7 @@ export async function deleteGroup(
   });
 }
 
-function messageOf(api: ApiContext, group: Group): GroupMessage {
+function messageOf(api: ApiContext, group: Group, call: Call): GroupMessage {
   const { stream, name, leaseMs, deadLetterStream, deliveriesMax, open } = group;
   return create(GroupSchema, {
     stream,
@@ -268,6 +267,7 @@ function messageOf(api: ApiContext, group: Group): GroupMessage {
     leaseMs,
     deadLetterStream,
     deadLettersStopped: isRouteStopped(api, group),
+    deadLettersSetterUnknown: isSetterUnknown(api, group, call),
     deliveriesMax,
     streamId: fromPosition(group.streamId),
     nextOffset: fromPosition(group.nextOffset),

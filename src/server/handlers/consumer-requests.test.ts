@@ -3,7 +3,6 @@ import { test } from "node:test";
 import { MemoryFolder } from "../../../test/support/memory-folder.ts";
 import { payloadOf, streamsOf } from "../../../test/support/streams.ts";
 import type { LocalStream } from "../../stream/local-stream.ts";
-import type { ApiContext } from "../api/context.ts";
 import { limitToEnd } from "./consumer-requests.ts";
 
 test("a position that the leader has is accepted by a node that lags", async () => {
@@ -14,12 +13,11 @@ test("a position that the leader has is accepted by a node that lags", async () 
     get(_, name) {
       if (name === "highWatermark") return 1;
       if (name === "confirm") return () => Promise.reject(new Error("this node lags"));
-      return Reflect.get(led, name, led);
+      const value = Reflect.get(led, name, led);
+      return typeof value === "function" ? value.bind(led) : value;
     },
   });
-  const state = () => ({ kind: "serving", streams: { get: () => led } });
-  const api = { state, drain: { isDraining: false } } as unknown as ApiContext;
-  assert.equal(await limitToEnd(api, lagging, 3), 3);
-  await assert.rejects(limitToEnd(api, lagging, 4), /this node lags/);
-  assert.equal(await limitToEnd(api, led, 4), 3);
+  assert.equal(await limitToEnd(lagging, 3), 3);
+  await assert.rejects(limitToEnd(lagging, 4), /this node lags/);
+  assert.equal(await limitToEnd(led, 4), 3);
 });

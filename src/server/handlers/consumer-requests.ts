@@ -163,19 +163,19 @@ export async function offsetToStore(
   call: Call,
 ): Promise<number> {
   // The forwarding node has checked: the leader of `_consumers` may have no copy of this stream.
-  if (call.routing === "forwarded") return offset;
-  const within = await call.race(limitToEnd(api, stream, offset));
+  if (call.routing === "forwarded" || offset <= stream.highWatermark) return offset;
+  // Uses the node's own identity: the lookup may go to another node, and the caller may lack read permission.
+  const asNode = openStreams(api).get(stream.name, stream.id, itself);
+  const within = await call.race(limitToEnd(asNode, offset));
   if (within === offset) return offset;
-  const { name, logStart } = stream;
+  const { name, logStart } = asNode;
   if (!api.permissions.allows(call, "view", name) && !api.permissions.allows(call, "append", name)) return within;
   throw positionPastEnd(subject, name, offset, { logStart, nextOffset: within });
 }
 
-/** The lower of an offset and the end of the stream. */
-export async function limitToEnd(api: ApiContext, stream: ServedStream, offset: number): Promise<number> {
-  if (offset <= stream.highWatermark) return offset;
-  // This node may lag, so it asks the leader. It uses its own identity, because the caller may lack read permission.
-  const { highWatermark: end } = await describeAtLeader(openStreams(api).get(stream.name, stream.id, itself));
+/** The lower of an offset and the end of the stream. This node may lag, so it asks the leader. */
+export async function limitToEnd(stream: ServedStream, offset: number): Promise<number> {
+  const { highWatermark: end } = await describeAtLeader(stream);
   if (offset <= Number(end)) return offset;
   await stream.confirm();
   return Math.min(offset, Math.max(Number(end), stream.highWatermark));

@@ -56,6 +56,17 @@ for (const { runtime, program } of runtimePrograms) {
   });
 }
 
+test("an archived object counts as damage of that object alone", async () => {
+  const bucket = await MemoryBucket.start();
+  await runOk(url, ["backup", bucket.place], bucket.program());
+  bucket.before = ({ line }, response) => {
+    if (/^GET .*logs\/[1-9]/.test(line)) rejectWith(response, 403, "InvalidObjectState");
+  };
+  const { code, stdout, stderr } = await run("", ["restore", bucket.place, "--check"], bucket.program());
+  assert.deepEqual([code, /^stream "s": offsets up to 1 are damaged/.test(stdout)], [1, true], stderr);
+  assert.match(stderr, /is unreadable: InvalidObjectState/);
+});
+
 test("a redirect names the bucket's region", async () => {
   const bucket = await MemoryBucket.start();
   bucket.before = (_, response) =>

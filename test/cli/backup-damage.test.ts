@@ -63,6 +63,36 @@ test("--check lists all damage by stream and offsets, and --accept-loss restores
   await runOk("", ["restore", location, "--check", "--backup", (await backUp(copy, location)).name]);
 });
 
+test("--salvage prints every intact record that a restore loses", async () => {
+  const { location, piece } = copyOfPlace();
+  flipBit(piece("large", 1));
+  // With a corrupt header, the next batch must be searched for.
+  const bytes = fs.readFileSync(piece("large", 0));
+  const header = bytes.lastIndexOf("TR\x01\x00", bytes.indexOf("large 1 "));
+  fs.writeFileSync(piece("large", 0), bytes.fill(0, header, header + 20));
+  const salvaged = async (...args: string[]) => {
+    const lines = (await runOk("", ["restore", location, "--salvage", ...args])).trimEnd().split("\n");
+    return lines.map((line) => JSON.parse(line)).map(({ stream, offset, value }) => [stream, offset, value.trimEnd()]);
+  };
+  const records = (...offsets: number[]) => offsets.map((offset) => ["large", offset, `large ${offset}`]);
+  assert.deepEqual(await salvaged(), records(0, 2, 3, 4, 6, 7));
+  assert.deepEqual(await salvaged("--part", "first"), records(2, 3, 4, 6, 7, 8, 9, 10, 11, 12, 13, 14));
+  assert.match((await run("", ["restore", location, newPath(), "--accept-loss"])).stderr, /--salvage/);
+});
+
+test("a file that can't be read counts as damage of that file alone", async () => {
+  const { location, piece } = copyOfPlace();
+  for (const name of ["small", "large"]) fs.rmSync(piece(name, 0));
+  fs.mkdirSync(piece("small", 0));
+  fs.symlinkSync(piece("large", 0), piece("large", 0));
+  const { code, stdout, stderr } = await run("", ["restore", location, "--check"]);
+  assert.deepEqual([code, stdout.match(/^stream "\w+"/gm)], [1, ['stream "large"', 'stream "small"']], stderr);
+  assert.match(stderr, /is unreadable: EISDIR/);
+  assert.deepEqual(await valuesOf(await restored(location, "--accept-loss"), "whole"), ["0:whole"]);
+  await backUp(node, location);
+  await runOk("", ["restore", location, "--check", "--backup", firstName]);
+});
+
 test("cursors and groups move back to the end of a stream that has lost its end", async () => {
   const { location, piece } = copyOfPlace();
   flipBit(piece("large", 1));

@@ -12,6 +12,7 @@ import { CommandError, exitCodes } from "../exit.ts";
 import { bucketAddress, escaped, variableIn } from "./bucket-address.ts";
 import { type Answer, BucketConnection } from "./bucket-connection.ts";
 import type { Listed, Store } from "./store.ts";
+import { UnreadableError } from "./unreadable-error.ts";
 
 /** Retrying stops once this much time has passed since a request's first failure. */
 const retryingMaxMs = 30_000;
@@ -19,6 +20,8 @@ const retryingMaxMs = 30_000;
 const retryableStatuses = [408, 429, 500, 502, 503, 504];
 /** S3 reports these transient failures with status 400 or 409. */
 const retryableCodes = ["RequestTimeout", "IncompleteBody", "BadDigest", "OperationAborted"];
+/** An object can have its own permissions or encryption key, or be archived. */
+const singleObjectCodes = ["AccessDenied", "InvalidObjectState"];
 
 export class Bucket implements Store {
   readonly name: string;
@@ -69,7 +72,8 @@ export class Bucket implements Store {
     const answer = await this.#request("GET", this.#pathOf(key));
     if (answer.status === 200) return answer.body;
     if (codeIn(answer) === "NoSuchKey") return undefined;
-    throw this.#rejected("read", key, answer);
+    const [error, code = ""] = [this.#rejected("read", key, answer), codeIn(answer)];
+    throw singleObjectCodes.includes(code) ? new UnreadableError(error.message, code) : error;
   }
 
   async put(key: string, bytes: Uint8Array): Promise<void> {

@@ -8,7 +8,7 @@ import { openBar } from "../progress.ts";
 import { counted, formatBytes } from "../units.ts";
 import { type ChoiceOptions, chooseBackup } from "./choice.ts";
 import { concurrently } from "./concurrently.ts";
-import { damageJson, damageLines, reportFiles } from "./damage-report.ts";
+import { damageJson, damageLines, reportFiles, salvageHint } from "./damage-report.ts";
 import { countOf, jsonOf } from "./manifest.ts";
 import type { Verified } from "./pieces.ts";
 import { openStore } from "./store.ts";
@@ -37,7 +37,7 @@ export async function checkBackup(place: string, options: CheckOptions): Promise
   await printResult(options, facts, damageLines(damaged, options.part).join("\n"));
   const files = counted(damaged.flatMap(({ damage }) => damage).length, "damaged file");
   throw new CommandError(
-    `Backup ${manifest.name} of cluster ${manifest.clusterId} has ${files}. ${hint}. Otherwise restore the rest with --accept-loss.`,
+    `Backup ${manifest.name} of cluster ${manifest.clusterId} has ${files}. ${hint}. Otherwise restore the rest with --accept-loss. ${salvageHint}.`,
   );
 }
 

@@ -84,12 +84,19 @@ export function addBackup(program: Command, ended: Ended): void {
         "retention",
       ]),
     )
+    .addOption(
+      new Option(
+        "--salvage",
+        "only print the intact records that --accept-loss drops, as JSON; needs no data folder",
+      ).conflicts(["check", "nodeId", "acceptLoss", "retention"]),
+    )
     .option("--json", jsonHelp)
     .action(async (place, folder, options) => {
-      if ((folder === undefined) !== (options.check === true)) {
-        throw new CommandError("Give either the data folder to restore to, or --check.", exitCodes.usage);
+      if ((folder === undefined) !== (options.check === true || options.salvage === true)) {
+        throw new CommandError("Give either the data folder to restore to, or --check or --salvage.", exitCodes.usage);
       }
-      if (folder === undefined) await (await import("./check.ts")).checkBackup(place, options);
+      if (options.salvage) await (await import("./salvage.ts")).salvage(place, options);
+      else if (folder === undefined) await (await import("./check.ts")).checkBackup(place, options);
       else await (await import("./restore.ts")).restore(place, folder, options);
     });
 }

@@ -12,6 +12,9 @@ import { consumersName } from "./selection.ts";
 import type { Store } from "./store.ts";
 import { keptPart, type Offsets, type PartChoice, type Survey } from "./survey.ts";
 
+export const salvageHint =
+  'Some of the lost offsets may be intact: "tailrace restore PLACE --salvage" prints their records';
+
 /**
  * Names the damaged files on standard error, and notes them in the store. Returns a hint on how to replace them.
  * @throws {CommandError} The files are missing because the backup has been removed.

@@ -11,7 +11,8 @@ import { readBatch } from "../../log/batch-reader.ts";
 import { verifyStored } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
 import { hex } from "../units.ts";
-import { type Store, UnreadableError } from "./store.ts";
+import type { Store } from "./store.ts";
+import { UnreadableError } from "./unreadable-error.ts";
 
 export interface Piece {
   readonly streamId: number;
@@ -95,7 +96,7 @@ export async function readPiece(store: Store, piece: Piece, before: Before): Pro
     return bytes === undefined ? { fault: "missing", intact: undefined } : examined(piece, bytes, before);
   } catch (error) {
     if (!(error instanceof UnreadableError)) throw error;
-    return { fault: "unreadable: its disk reports an error", intact: undefined };
+    return { fault: `unreadable: ${error.why}`, intact: undefined };
   }
 }
 

@@ -30,7 +30,7 @@ import { printResult } from "../output.ts";
 import { counted } from "../units.ts";
 import { type CheckOptions, withProgress } from "./check.ts";
 import { chooseBackup } from "./choice.ts";
-import { damageJson, damageLines } from "./damage-report.ts";
+import { damageJson, damageLines, salvageHint } from "./damage-report.ts";
 import { expiryWarnings } from "./expiry.ts";
 import { countOf, jsonOf } from "./manifest.ts";
 import { type RestoredLogs, restoreLogs, type Source } from "./restore-logs.ts";
@@ -78,6 +78,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
     }
   });
   for (const warning of expiryWarnings(expiring)) notice(warning);
+  if (damaged.length > 0) notice(`${salvageHint}.`);
   const start = policy
     ? "The backup has an access policy: start a node on the folder with --tls-cert, --tls-key and --client-ca, and with --peer-cert, --peer-key and --peer-ca if it has a peer port"
     : "Start a node on the folder";

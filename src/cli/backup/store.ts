@@ -4,9 +4,11 @@
  */
 import * as fs from "node:fs/promises";
 import * as path from "node:path";
+import { isBadMedium } from "../../base/disk-errors.ts";
 import { codeOf } from "../../host/system-errors.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { Bucket } from "./bucket.ts";
+import { UnreadableError } from "./unreadable-error.ts";
 
 /** Objects by key, such as `backups/NAME.json`. All methods throw `CommandError`. */
 export interface Store {
@@ -28,8 +30,8 @@ export interface Listed {
   readonly modifiedMs: number;
 }
 
-/** The disk reports that a file is corrupt. */
-export class UnreadableError extends CommandError {}
+/** Besides a bad medium: something else is at the file's path, or the file is not accessible. */
+const singleFileCodes = ["EISDIR", "ENOTDIR", "ELOOP", "EACCES", "EPERM"];
 
 const writeTriesMax = 5;
 
@@ -92,11 +94,17 @@ class Folder implements Store {
     try {
       return await work(file);
     } catch (error) {
-      const code = codeOf(error);
-      const hint = code === "ENOSPC" ? "Free some space" : `Check that ${this.#root} is a folder that you can access`;
-      const Failure = ["EIO", "EBADMSG", "EUCLEAN"].includes(code ?? "") ? UnreadableError : CommandError;
-      throw new Failure(`Cannot ${verb} ${file}: ${code ?? error}. ${hint}, then run the command again.`);
+      const code = codeOf(error) ?? String(error);
+      const message = `Cannot ${verb} ${file}: ${code}. ${this.#hintFor(code)}, then run the command again.`;
+      const isSingleFile = isBadMedium(code) || singleFileCodes.includes(code);
+      throw isSingleFile ? new UnreadableError(message, code) : new CommandError(message);
     }
+  }
+
+  #hintFor(code: string): string {
+    if (code === "ENOSPC") return "Free some space";
+    if (code === "EISDIR") return "Remove the folder that has this file's name";
+    return `Check that ${this.#root} is a folder that you can access`;
   }
 }
 
@@ -104,7 +112,10 @@ class Folder implements Store {
 async function filesBelow(folder: string, prefix: string): Promise<Listed[]> {
   const listed: Listed[][] = [];
   for (const name of (await fs.readdir(folder).catch(ifMissing)) ?? []) {
-    const entry = await fs.stat(path.join(folder, name)).catch(ifMissing);
+    const entry = await fs.stat(path.join(folder, name)).catch((error: unknown) => {
+      // A loop of links leads to no file, like a dangling link.
+      if (codeOf(error) !== "ELOOP") ifMissing(error);
+    });
     if (entry?.isFile()) listed.push([{ key: prefix + name, bytes: entry.size, modifiedMs: entry.mtimeMs }]);
     if (entry?.isDirectory()) listed.push(await filesBelow(path.join(folder, name), `${prefix}${name}/`));
   }
@@ -118,7 +129,12 @@ async function writeDurably(file: string, bytes: Uint8Array): Promise<void> {
   const draft = path.join(folder, `draft-${crypto.randomUUID()}`);
   await fs.writeFile(draft, bytes, { mode: 0o600 });
   await sync(draft);
-  await fs.rename(draft, file);
+  await fs.rename(draft, file).catch(async (error: unknown) => {
+    if (codeOf(error) !== "EISDIR") throw error;
+    // Replace a folder of the same name only if it is empty.
+    await fs.rmdir(file).catch(() => Promise.reject(error));
+    await fs.rename(draft, file);
+  });
   const top = made === undefined ? folder : path.dirname(made);
   for (let each = folder; each.length >= top.length; each = path.dirname(each)) {
     await sync(each);

@@ -24,7 +24,12 @@ export class JsonPrinter extends RecordPrinter {
 }
 
 /** Formats `take` records of the batch as JSON lines, after skipping the first `skip` records. */
-export function jsonLines(batch: Batch, skip: number, take: number, stream?: string): string {
+export function jsonLines(
+  batch: Pick<Batch, "payload" | "startOffset" | "appendTime">,
+  skip: number,
+  take: number,
+  stream?: string,
+): string {
   const firstOffset = toPosition(batch.startOffset, "start_offset") + skip;
   const appended = batch.appendTime === undefined ? "" : isoOf(batch.appendTime);
   const { records } = fromBinary(RecordsSchema, batch.payload);

@@ -1,0 +1,71 @@
+/**
+ * `tailrace restore --salvage`: prints the intact records that a restore of a damaged backup loses. A log can begin
+ * only with a checkpoint and has no gaps, so such records can't be restored at their offsets.
+ * @module
+ */
+import { BatchKind, type StoredBatch } from "../../base/batch.ts";
+import { systemHash } from "../../host/hash.ts";
+import { batchBytes, readBatch, readHeader } from "../../log/batch-reader.ts";
+import { fromPosition } from "../../wire/position.ts";
+import { fromMicros } from "../../wire/timestamp.ts";
+import { notice } from "../notice.ts";
+import { metaGroup } from "../offline/streams-seen.ts";
+import { standardOutput } from "../output.ts";
+import { jsonLines } from "../read/json-printer.ts";
+import { counted } from "../units.ts";
+import type { CheckOptions } from "./check.ts";
+import { chooseBackup } from "./choice.ts";
+import { keyOf, type Piece } from "./pieces.ts";
+import { consumersName } from "./selection.ts";
+import { openStore, type Store } from "./store.ts";
+import { keptPart, surveyLog } from "./survey.ts";
+import { UnreadableError } from "./unreadable-error.ts";
+
+export async function salvage(place: string, options: CheckOptions): Promise<void> {
+  const store = openStore(place);
+  const manifest = await chooseBackup(store, options);
+  const output = standardOutput();
+  let total = 0;
+  for (const log of manifest.logs.filter(({ id, name }) => id !== metaGroup && name !== consumersName)) {
+    const kept = keptPart(await surveyLog(store, log, () => {}), options.part);
+    const isKept = (start: number, end: number) => kept && kept.start.index <= start && end <= kept.end.index;
+    for (const piece of log.pieces.filter(({ startIndex, endIndex }) => !isKept(startIndex, endIndex))) {
+      for (const batch of validBatches(piece, await bytesOf(store, piece))) {
+        if (batch.kind !== BatchKind.records || isKept(batch.index, batch.index + 1)) continue;
+        await output.write(linesOf(batch, log.name));
+        total += batch.recordCount;
+      }
+    }
+  }
+  notice(`Salvaged ${counted(total, "record")} that a restore of backup ${manifest.name} loses.`);
+}
+
+/** Empty if the piece is missing or unreadable. */
+async function bytesOf(store: Store, piece: Piece): Promise<Uint8Array> {
+  const bytes = await store.get(keyOf(piece)).catch((error: unknown) => {
+    if (!(error instanceof UnreadableError)) throw error;
+  });
+  return bytes ?? new Uint8Array();
+}
+
+/** The batches of a piece whose checksums match, also those after corrupt bytes. */
+function* validBatches({ streamId, startIndex, endIndex }: Piece, bytes: Uint8Array): Generator<StoredBatch> {
+  let nextIndex = startIndex;
+  for (let at = 0; at < bytes.length; ) {
+    const rest = bytes.subarray(at);
+    const header = readHeader(rest, streamId, systemHash);
+    if (header === undefined || header.index < nextIndex || header.index >= endIndex) {
+      at += 1;
+      continue;
+    }
+    const batch = readBatch(rest, streamId, systemHash);
+    if (batch !== undefined) yield batch;
+    nextIndex = header.index + 1;
+    at += batchBytes(header);
+  }
+}
+
+function linesOf({ payload, baseOffset, appendTimeMicros, recordCount }: StoredBatch, stream: string): string {
+  const fields = { payload, startOffset: fromPosition(baseOffset), appendTime: fromMicros(appendTimeMicros) };
+  return jsonLines(fields, 0, recordCount, stream);
+}

@@ -1,0 +1,12 @@
+import { CommandError } from "../exit.ts";
+
+/** An error that concerns only one object of a store. The other objects may be readable. */
+export class UnreadableError extends CommandError {
+  /** The code of the system or the server. */
+  readonly why: string;
+
+  constructor(message: string, why: string) {
+    super(message);
+    this.why = why;
+  }
+}

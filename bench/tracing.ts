@@ -10,7 +10,7 @@ import type { AddressInfo } from "node:net";
 import * as path from "node:path";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { freePorts } from "../src/cli/serve/free-ports.ts";
-import { enveloped } from "../src/server/rpc/hot-unary.ts";
+import { enveloped } from "../src/server/front/rpc/hot-unary.ts";
 import { AppendRequestSchema } from "../src/wire/gen/tailrace/v1/log_pb.ts";
 import { BenchNode, host, startStandalone } from "./cluster/node.ts";
 import { http2Load } from "./peers/http2-load.ts";

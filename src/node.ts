@@ -41,27 +41,27 @@ import type { LogOptions } from "./log/settings.ts";
 import type { DataFolder } from "./log/types.ts";
 import { hasOtherVoters, StandaloneReplicas } from "./replica/standalone.ts";
 import { type Api, createApi } from "./server/api/api.ts";
-import type { ServerHealth } from "./server/api/cluster-view.ts";
-import type { NodeState } from "./server/api/context.ts";
+import type { ServerHealth } from "./server/forward/cluster-view.ts";
+import type { NodeState } from "./server/service/context.ts";
 import type { ApiSettings } from "./server/api/settings.ts";
 import { StandaloneCluster } from "./server/api/standalone-cluster.ts";
-import { AuditLog } from "./server/audit/audit-log.ts";
-import { type AuditAppend, AuditStream } from "./server/audit/audit-stream.ts";
-import { NodeSecurity } from "./server/auth/node-security.ts";
-import { OpenCalls } from "./server/auth/open-calls.ts";
-import { Permissions } from "./server/auth/permissions.ts";
-import { PolicyWatch } from "./server/auth/policy-watch.ts";
+import { AuditLog } from "./server/service/audit/audit-log.ts";
+import { type AuditAppend, AuditStream } from "./server/service/audit/audit-stream.ts";
+import { NodeSecurity } from "./server/service/auth/node-security.ts";
+import { OpenCalls } from "./server/service/auth/open-calls.ts";
+import { Permissions } from "./server/service/auth/permissions.ts";
+import { PolicyWatch } from "./server/service/auth/policy-watch.ts";
 import type { ServedStream } from "./server/forward/served-stream.ts";
-import type { DebugContext } from "./server/handlers/debug.ts";
-import { registerConsumerMetrics } from "./server/metrics/consumer-metrics.ts";
-import { registerLogMetrics } from "./server/metrics/log-metrics.ts";
+import type { DebugContext } from "./server/service/operations/debug.ts";
+import { registerConsumerMetrics } from "./server/service/metrics/consumer-metrics.ts";
+import { registerLogMetrics } from "./server/service/metrics/log-metrics.ts";
 import {
   registerAuditMetric,
   registerDefaultMetrics,
   registerProcessMetrics,
   registerRuntimeMetrics,
-} from "./server/metrics/process-metrics.ts";
-import { Distribution, secondsBuckets } from "./server/metrics/scraped-metrics.ts";
+} from "./server/service/metrics/process-metrics.ts";
+import { Distribution, secondsBuckets } from "./server/service/metrics/scraped-metrics.ts";
 import { checkedSettings, explainStart, fewThreads, openCredentials, openPeerPort } from "./start-checks.ts";
 import { ClockWatch, type LastTime } from "./stream/clock-watch.ts";
 import { type LocalStreams, openStreams } from "./stream/local-streams.ts";

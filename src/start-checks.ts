@@ -17,7 +17,7 @@ import { lookupToConnect } from "./host/name-lookup.ts";
 import { type CertificateUse, type TlsFileError, TlsFiles } from "./host/tls-files.ts";
 import { TrustedProxies, trustedProxiesHint } from "./host/trusted-proxies.ts";
 import type { NodeOptions } from "./node.ts";
-import { withoutKeys } from "./server/auth/security-notices.ts";
+import { withoutKeys } from "./server/service/auth/security-notices.ts";
 import { builtInSettings, fillSettings } from "./stream/settings.ts";
 
 /** The node can't start with the given options. `todo` tells the operator how to fix them. */

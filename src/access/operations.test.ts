@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { describe, test } from "node:test";
 import { type DescFile, type DescMessage, type DescMethod, ScalarType } from "@bufbuild/protobuf";
-import { pagePaths } from "../server/api/pages.ts";
+import { pagePaths } from "../server/front/pages/pages.ts";
 import { pageOperations, type Requirement, restRpcs, rpcRequirements } from "./operations.ts";
 
 const generated = new URL("../wire/gen/tailrace/v1/", import.meta.url);
@@ -33,7 +33,7 @@ describe("every route to the data has a requirement", () => {
   }
 
   test("all REST routes, and no others", () => {
-    const source = fs.readFileSync(new URL("../server/rest/routes.ts", import.meta.url), "utf8");
+    const source = fs.readFileSync(new URL("../server/front/rest/routes.ts", import.meta.url), "utf8");
     const routes = new Set([...source.matchAll(/"(rest\/\w+)"/g)].map(([, route]) => route));
     // These concern only the caller's own credential, or return an error.
     for (const route of ["rest/begin_session", "rest/end_session", "rest/unknown"]) routes.delete(route);

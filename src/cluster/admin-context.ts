@@ -12,7 +12,7 @@ import type { Group } from "../raft/group.ts";
 import type { NodeId, ReplicaId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 import { NotLeaderError, OutcomeUnknownError, RejectedError } from "../replica/replica-errors.ts";
-import type { ServerHealth } from "../server/api/cluster-view.ts";
+import type { ServerHealth } from "../server/forward/cluster-view.ts";
 import type { NodeCopies } from "../server/peer/copies.ts";
 import type { NodeFeature } from "../server/peer/health.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";

@@ -11,7 +11,7 @@ import type {
   LeadershipMoved,
   LeadershipRequest,
   RecoveredStream,
-} from "../server/api/cluster-view.ts";
+} from "../server/forward/cluster-view.ts";
 import { NoResponseError, UnreachableError } from "../server/forward/peers.ts";
 import type { Client } from "../stream/types.ts";
 import { type GatedFeature, grantsView, type StoredPolicy, type StoredToken } from "../wire/catalogue.ts";

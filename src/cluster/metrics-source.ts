@@ -6,7 +6,7 @@ import { type Member, mayBeUp } from "../base/member.ts";
 import { type Group, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
-import type { ClusterFacts, GroupMetrics, GroupRole, NodeState } from "../server/metrics/cluster-metrics.ts";
+import type { ClusterFacts, GroupMetrics, GroupRole, NodeState } from "../server/service/metrics/cluster-metrics.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
 import { behind, followersOf, isLed } from "./group-status.ts";

@@ -6,7 +6,7 @@
 import { mayBeUp } from "../base/member.ts";
 import { sleep } from "../base/sleep.ts";
 import type { NodeId } from "../raft/types.ts";
-import type { ClusterSupport } from "../server/api/cluster-view.ts";
+import type { ClusterSupport } from "../server/forward/cluster-view.ts";
 import type { NodeFeature } from "../server/peer/health.ts";
 import type { AdminContext } from "./admin-context.ts";
 

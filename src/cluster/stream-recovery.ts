@@ -11,7 +11,7 @@
  * @module
  */
 import { diskOf, type NodeId, nodeOf } from "../raft/types.ts";
-import type { RecoveredStream } from "../server/api/cluster-view.ts";
+import type { RecoveredStream } from "../server/forward/cluster-view.ts";
 import type { NodeCopies } from "../server/peer/copies.ts";
 import type { ChosenVoters, Placement, StoredStream } from "../wire/catalogue.ts";
 import { type AdminContext, notReady, rejected } from "./admin-context.ts";

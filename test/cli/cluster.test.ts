@@ -10,7 +10,7 @@ import type {
   LeadershipRequest,
   RecoveredStream,
   ServerStatus,
-} from "../../src/server/api/cluster-view.ts";
+} from "../../src/server/forward/cluster-view.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { runCli, startCli } from "../support/cli.ts";
 import { noTokens } from "../support/no-tokens.ts";

@@ -10,9 +10,9 @@ import { clusterOperations, rpcRequirements, streamOperations } from "../../src/
 import type { Policy } from "../../src/access/policy.ts";
 import { present } from "../../src/base/assert.ts";
 import { systemClock } from "../../src/host/clock.ts";
-import { forwardedHeader } from "../../src/server/api/call.ts";
-import { OpenCalls } from "../../src/server/auth/open-calls.ts";
-import { Permissions } from "../../src/server/auth/permissions.ts";
+import { forwardedHeader } from "../../src/server/service/call/call.ts";
+import { OpenCalls } from "../../src/server/service/auth/open-calls.ts";
+import { Permissions } from "../../src/server/service/auth/permissions.ts";
 import { metaName } from "../../src/stream/meta-log.ts";
 import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";

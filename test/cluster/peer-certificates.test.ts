@@ -13,8 +13,8 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { connectNodeAdapter } from "@connectrpc/connect-node";
 import { serialNumberOf } from "../../src/access/serial-number.ts";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
-import { forwardedCallerHeader, forwardedHeader } from "../../src/server/api/call.ts";
-import { encodeCaller } from "../../src/server/auth/caller.ts";
+import { forwardedCallerHeader, forwardedHeader } from "../../src/server/service/call/call.ts";
+import { encodeCaller } from "../../src/access/caller.ts";
 import {
   CallRequestSchema,
   GossipService,

@@ -19,10 +19,10 @@ import { systemClock } from "../../src/host/clock.ts";
 import { nodeOf } from "../../src/raft/types.ts";
 import { replicaOf } from "../../src/replica/core-batch.ts";
 import { NotLeaderError } from "../../src/replica/replica-errors.ts";
-import type { ClusterChanges, ServerHealth, ServerStatus } from "../../src/server/api/cluster-view.ts";
+import type { ClusterChanges, ServerHealth, ServerStatus } from "../../src/server/forward/cluster-view.ts";
 import { clusterAt } from "../../src/server/forward/cluster-changes.ts";
 import { type PeerCallOptions, type Peers, UnreachableError } from "../../src/server/forward/peers.ts";
-import { registerClusterMetrics } from "../../src/server/metrics/cluster-metrics.ts";
+import { registerClusterMetrics } from "../../src/server/service/metrics/cluster-metrics.ts";
 import { builtInSettings } from "../../src/stream/settings.ts";
 import type { Client } from "../../src/stream/types.ts";
 import {

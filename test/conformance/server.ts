@@ -14,13 +14,13 @@ import { defaultLimits } from "../../src/base/limits.ts";
 import { systemClock } from "../../src/host/clock.ts";
 import type { Exchange } from "../../src/http/exchange.ts";
 import { Port } from "../../src/http/port.ts";
-import { Call } from "../../src/server/api/call.ts";
-import { type ErrorMapper, errorMapper } from "../../src/server/api/errors.ts";
+import { Call } from "../../src/server/service/call/call.ts";
+import { type ErrorMapper, errorMapper } from "../../src/server/protocol/errors.ts";
 import { defaultApiSettings } from "../../src/server/api/settings.ts";
-import { serveByConnect } from "../../src/server/rpc/adapter.ts";
-import { BodyMemory } from "../../src/server/rpc/body-memory.ts";
-import { compressions } from "../../src/server/rpc/compression.ts";
-import { requestKind } from "../../src/server/rpc/protocols.ts";
+import { serveByConnect } from "../../src/server/front/rpc/adapter.ts";
+import { BodyMemory } from "../../src/server/protocol/body-memory.ts";
+import { compressions } from "../../src/server/protocol/compression.ts";
+import { requestKind } from "../../src/server/protocol/protocols.ts";
 import {
   ServerCompatRequestSchema,
   ServerCompatResponseSchema,

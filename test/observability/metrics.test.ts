@@ -9,7 +9,7 @@ import { pino } from "pino";
 import { parsePolicy } from "../../src/access/policy.ts";
 import { type Connection, connectTo } from "../../src/cli/connection.ts";
 import { createNode, type TailraceNode } from "../../src/node.ts";
-import { consumerSeriesMax } from "../../src/server/metrics/consumer-metrics.ts";
+import { consumerSeriesMax } from "../../src/server/service/metrics/consumer-metrics.ts";
 import { audience, Credentials, issuer, storePolicy } from "../protocols/support/secured-node.ts";
 import { runCli } from "../support/cli.ts";
 import { smallLog, temporaryFolder } from "../support/data-folder.ts";

@@ -5,11 +5,11 @@ import { test } from "node:test";
 import { pino } from "pino";
 import { Registry } from "prom-client";
 import { systemClock } from "../../src/host/clock.ts";
-import { TlsFailures } from "../../src/server/auth/tls-failures.ts";
-import { ApiMetrics } from "../../src/server/metrics/api-metrics.ts";
-import { registerClusterMetrics } from "../../src/server/metrics/cluster-metrics.ts";
-import { registerConsumerMetrics } from "../../src/server/metrics/consumer-metrics.ts";
-import { registerLogMetrics } from "../../src/server/metrics/log-metrics.ts";
+import { TlsFailures } from "../../src/server/service/auth/tls-failures.ts";
+import { ApiMetrics } from "../../src/server/service/metrics/api-metrics.ts";
+import { registerClusterMetrics } from "../../src/server/service/metrics/cluster-metrics.ts";
+import { registerConsumerMetrics } from "../../src/server/service/metrics/consumer-metrics.ts";
+import { registerLogMetrics } from "../../src/server/service/metrics/log-metrics.ts";
 import {
   registerAuditMetric,
   registerCertificateMetric,
@@ -18,7 +18,7 @@ import {
   registerProcessMetrics,
   registerReadinessMetric,
   registerRuntimeMetrics,
-} from "../../src/server/metrics/process-metrics.ts";
+} from "../../src/server/service/metrics/process-metrics.ts";
 
 const page = fs.readFileSync(new URL("../../docs/metrics.md", import.meta.url), "utf8");
 

@@ -9,7 +9,7 @@ import { create, type DescMethod, type JsonObject, toBinary } from "@bufbuild/pr
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { formatPolicy, type Policy, parsePolicy } from "../../src/access/policy.ts";
 import { createClient } from "../../src/client/client.ts";
-import { Permissions } from "../../src/server/auth/permissions.ts";
+import { Permissions } from "../../src/server/service/auth/permissions.ts";
 import { AccessService } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
 import { ClusterService } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { Fate, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";

@@ -4,7 +4,7 @@ import { after, before, test } from "node:test";
 import { JwtVerifier } from "../../src/access/jwt.ts";
 import { systemClock } from "../../src/host/clock.ts";
 import { lookupToConnect } from "../../src/host/name-lookup.ts";
-import { Permissions } from "../../src/server/auth/permissions.ts";
+import { Permissions } from "../../src/server/service/auth/permissions.ts";
 import { AccessService } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { asObject } from "./support/callers.ts";

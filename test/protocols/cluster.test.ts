@@ -12,7 +12,7 @@ import type {
   LeadershipRequest,
   RecoveredStream,
   ServerStatus,
-} from "../../src/server/api/cluster-view.ts";
+} from "../../src/server/forward/cluster-view.ts";
 import { GetServersResponseSchema, type WatchServersResponse } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { Http2Session } from "../support/http2-session.ts";

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import type { NodeState } from "../../src/server/api/context.ts";
+import type { NodeState } from "../../src/server/service/context.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { until } from "../support/until.ts";
 import { detailIn, envelope, rawRequest } from "./support/raw-call.ts";

@@ -4,8 +4,8 @@ import * as fs from "node:fs";
 import { after, test } from "node:test";
 import { Validator } from "@seriousme/openapi-schema-validator";
 import { Ajv2020 } from "ajv/dist/2020.js";
-import { pagePaths } from "../../src/server/api/pages.ts";
-import { otherRoutes, streamRoutes } from "../../src/server/rest/routes.ts";
+import { pagePaths } from "../../src/server/front/pages/pages.ts";
+import { otherRoutes, streamRoutes } from "../../src/server/front/rest/routes.ts";
 import { startRealNode } from "./support/real-node.ts";
 
 interface Operation {

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { JsonObject } from "@bufbuild/protobuf";
 import { present } from "../../src/base/assert.ts";
-import { Permissions } from "../../src/server/auth/permissions.ts";
+import { Permissions } from "../../src/server/service/auth/permissions.ts";
 import type { Stream, Streams } from "../../src/stream/types.ts";
 import { Fate, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { payloadOf } from "../support/streams.ts";

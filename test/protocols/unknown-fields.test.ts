@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
-import { apiServices } from "../../src/server/rpc/public-services.ts";
+import { apiServices } from "../../src/server/front/rpc/public-services.ts";
 import { AppendRequestSchema } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { envelope } from "./support/raw-call.ts";
 import { startTestNode, type TestNode } from "./support/test-node.ts";

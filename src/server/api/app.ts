@@ -8,17 +8,17 @@ import type { Registry } from "prom-client";
 import { pageOperations } from "../../access/operations.ts";
 import { withoutTokenSecrets } from "../../base/token-secrets.ts";
 import type { Exchange } from "../../http/exchange.ts";
-import type { Cors } from "../auth/cors.ts";
-import { eventRejection } from "../rest/events.ts";
-import { restError, unsupportedMethod } from "../rest/problems.ts";
-import { rejectedOutcome } from "../rest/request.ts";
-import { addRest } from "../rest/routes.ts";
-import type { RpcServer } from "../rpc/rpc.ts";
-import { Call, traceIdOf } from "./call.ts";
-import { requestIdHeader } from "./call-reports.ts";
-import type { ApiContext } from "./context.ts";
-import { internalError, withDetail } from "./errors.ts";
-import { addPages, pagePaths } from "./pages.ts";
+import type { Cors } from "../front/cors.ts";
+import { eventRejection } from "../front/rest/events.ts";
+import { restError, unsupportedMethod } from "../front/rest/problems.ts";
+import { rejectedOutcome } from "../front/rest/request.ts";
+import { addRest } from "../front/rest/routes.ts";
+import type { RpcServer } from "../front/rpc/rpc.ts";
+import { Call, traceIdOf } from "../service/call/call.ts";
+import { requestIdHeader } from "../service/call-reports.ts";
+import type { ApiContext } from "../service/context.ts";
+import { internalError, withDetail } from "../protocol/errors.ts";
+import { addPages, pagePaths } from "../front/pages/pages.ts";
 
 export interface ApiEnv {
   Bindings: { exchange: Exchange };

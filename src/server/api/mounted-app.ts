@@ -11,10 +11,10 @@ import { sleep } from "../../base/sleep.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import { FetchExchange } from "../../http/fetch-exchange.ts";
 import { type Incoming, NodeExchange, type Outgoing } from "../../http/node-exchange.ts";
-import { grpcTrailers } from "../rpc/grpc-status.ts";
+import { grpcTrailers } from "../protocol/framing.ts";
 import type { ApiApp } from "./app.ts";
-import type { ApiContext } from "./context.ts";
-import { withDetail } from "./errors.ts";
+import type { ApiContext } from "../service/context.ts";
+import { withDetail } from "../protocol/errors.ts";
 
 /** The bindings that host servers pass with a request. */
 interface ServerBindings {

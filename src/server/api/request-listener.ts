@@ -9,15 +9,15 @@ import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import type { Logger } from "pino";
 import { isLoopback } from "../../base/loopback.ts";
 import type { Exchange } from "../../http/exchange.ts";
-import type { PageOrigins } from "../auth/page-origins.ts";
-import { restError } from "../rest/problems.ts";
-import { rejectedOutcome } from "../rest/request.ts";
-import type { RpcServer } from "../rpc/rpc.ts";
+import type { PageOrigins } from "../front/page-origins.ts";
+import { restError } from "../front/rest/problems.ts";
+import { rejectedOutcome } from "../front/rest/request.ts";
+import type { RpcServer } from "../front/rpc/rpc.ts";
 import type { ApiApp } from "./app.ts";
-import { traceIdOf } from "./call.ts";
-import type { ApiContext } from "./context.ts";
-import { withDetail } from "./errors.ts";
-import { webRequest } from "./web-request.ts";
+import { traceIdOf } from "../service/call/call.ts";
+import type { ApiContext } from "../service/context.ts";
+import { withDetail } from "../protocol/errors.ts";
+import { webRequest } from "../front/web-request.ts";
 
 /** Limit on the number of rejected origins that are logged, so that web pages can't flood the log. */
 const loggedOriginsMax = 20;

@@ -9,7 +9,7 @@ import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { AccessService } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { ClusterService, type TransferLeadershipRequestSchema } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
-import type { ClusterChanges, LeadershipRequest } from "../api/cluster-view.ts";
+import type { ClusterChanges, LeadershipRequest } from "./cluster-view.ts";
 import { withinDeadline } from "./leader-route.ts";
 import { callPeer, type Peers, type UnaryMethod } from "./peers.ts";
 

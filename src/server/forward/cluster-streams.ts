@@ -21,7 +21,7 @@ import type { CatalogueListener, Client, StreamPage, Streams } from "../../strea
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { StreamService } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
-import { settingsMessage } from "../handlers/settings-message.ts";
+import { settingsMessage } from "./settings-message.ts";
 import { ClusterStream } from "./cluster-stream.ts";
 import { describe, settingsIn } from "./describe.ts";
 import { groupOf, LeaderRoute, type LeaderWork, type RouteContext, rejectionOfChange } from "./leader-route.ts";

@@ -18,7 +18,7 @@ import {
 } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
-import { givenSettings, settingsMessage } from "../handlers/settings-message.ts";
+import { givenSettings, settingsMessage } from "./settings-message.ts";
 import { pathOf } from "./peers.ts";
 import { behindCatalogue } from "./rejections.ts";
 import { atHolder, atLeader, type ServedStream, type StreamRequest } from "./served-stream.ts";

@@ -14,7 +14,7 @@ import {
 import type { NodeAddress } from "../../base/errors.ts";
 import type { AppendOptions, AppendResult, Client, ReadRequest, ReadResult, Start } from "../../stream/types.ts";
 import type { ReadRequest as ReadMessage } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { nodeIdentity } from "../auth/caller.ts";
+import { nodeIdentity } from "../../access/caller.ts";
 
 /** No part of the request was sent. */
 export class UnreachableError extends Error {

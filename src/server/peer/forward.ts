@@ -16,7 +16,7 @@ import {
   forwardedHeader,
   forwardedIdHeader,
   forwardedSampledHeader,
-} from "../api/call.ts";
+} from "../service/call/call.ts";
 import {
   type ForwardedClient,
   type PeerAppendStream,
@@ -26,7 +26,7 @@ import {
   type StreamRef,
   UnreachableError,
 } from "../forward/peers.ts";
-import { grpcTimeoutHeader } from "../rpc/timeouts.ts";
+import { grpcTimeoutHeader } from "../protocol/timeouts.ts";
 import { ForwardedAppendStream } from "./forwarded-append-stream.ts";
 import { forwardedError } from "./forwarded-errors.ts";
 import type { PeerConnection } from "./peer-transport.ts";

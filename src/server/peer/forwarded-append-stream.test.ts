@@ -6,9 +6,9 @@ import { systemClock } from "../../host/clock.ts";
 import type { ResponseReader } from "../../http/http2-client.ts";
 import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { AppendStreamRequestSchema, AppendStreamResponseSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { withDetail } from "../api/errors.ts";
-import { setGrpcStatus } from "../rpc/grpc-status.ts";
-import { enveloped } from "../rpc/hot-unary.ts";
+import { withDetail } from "../protocol/errors.ts";
+import { setGrpcStatus } from "../protocol/framing.ts";
+import { enveloped } from "../front/rpc/hot-unary.ts";
 import { ForwardedAppendStream } from "./forwarded-append-stream.ts";
 
 /** An invalid position: valid ones are below 2^53. */

@@ -20,8 +20,8 @@ import {
 } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { appendAnswer, conditions } from "../forward/append-messages.ts";
 import { NoResponseError, type PeerAppendStream, pathOf, UnreachableError } from "../forward/peers.ts";
-import { EnvelopedMessages } from "../rpc/enveloped-messages.ts";
-import { enveloped } from "../rpc/hot-unary.ts";
+import { EnvelopedMessages } from "../protocol/enveloped-messages.ts";
+import { enveloped } from "../front/rpc/hot-unary.ts";
 import { forwardedError } from "./forwarded-errors.ts";
 import { headersOf, type PeerConnection } from "./peer-transport.ts";
 

@@ -6,7 +6,7 @@ import { type ErrorFacts, type Reason, TailraceError } from "../../base/errors.t
 import { NotReachedError } from "../../base/http2-errors.ts";
 import { builtInSettings } from "../../stream/settings.ts";
 import { Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
-import { CallEndedError, detailOf, errorMapper, reasons, withDetail } from "../api/errors.ts";
+import { CallEndedError, detailOf, errorMapper, reasons, withDetail } from "../protocol/errors.ts";
 import { NoResponseError, UnreachableError } from "../forward/peers.ts";
 import { forwardedError } from "./forwarded-errors.ts";
 

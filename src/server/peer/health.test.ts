@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { createRouterTransport } from "@connectrpc/connect";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
-import type { ServerHealth } from "../api/cluster-view.ts";
+import type { ServerHealth } from "../forward/cluster-view.ts";
 import { askHealth, healthService } from "./health.ts";
 
 const healths: readonly ServerHealth[] = [

@@ -7,7 +7,7 @@ import { type CatalogueNeed, catalogueNeeds } from "../../wire/catalogue.ts";
 import { fromExposures, toExposures } from "../../wire/exposure.ts";
 import { type HealthResponse, PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromNotices, toNotices } from "../../wire/notice.ts";
-import type { ServerHealth } from "../api/cluster-view.ts";
+import type { ServerHealth } from "../forward/cluster-view.ts";
 
 export interface NodeHealth {
   readonly node: string;

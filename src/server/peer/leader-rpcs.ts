@@ -13,8 +13,8 @@ import type { Client } from "../../stream/types.ts";
 import { decodeMetaChange } from "../../wire/catalogue.ts";
 import type { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { toPosition } from "../../wire/position.ts";
-import type { ClusterChanges } from "../api/cluster-view.ts";
-import { type ErrorMapper, rejectionOf } from "../api/errors.ts";
+import type { ClusterChanges } from "../forward/cluster-view.ts";
+import { type ErrorMapper, rejectionOf } from "../protocol/errors.ts";
 import { asLeader, inCluster } from "./peer-call.ts";
 
 export type SystemStreams = Pick<LocalStreams, "audit" | "cursors" | "get">;

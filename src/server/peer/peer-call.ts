@@ -10,7 +10,7 @@ import { speaksFor } from "../../certs/identity.ts";
 import type { NodeId } from "../../raft/types.ts";
 import { NotLeaderError, RejectedError } from "../../replica/replica-errors.ts";
 import { type ErrorDetailSchema, Fate, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
-import { codes, withDetail } from "../api/errors.ts";
+import { codes, withDetail } from "../protocol/errors.ts";
 
 export interface PeerCall {
   /** Whether the message was parsed. From then on, the RPC handler must report any problem with the message. */

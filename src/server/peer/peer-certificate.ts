@@ -9,7 +9,7 @@ import { nodeIdsIn, speaksFor, urisIn } from "../../certs/identity.ts";
 import { namesIn } from "../../http/certificate-names.ts";
 import type { ClientCertificate, Exchange } from "../../http/exchange.ts";
 import type { NodeId } from "../../raft/types.ts";
-import { forwardedHeader } from "../api/call.ts";
+import { forwardedHeader } from "../service/call/call.ts";
 
 /** Whether the access policy blocks a certificate, by its serial number. */
 export type IsBlocked = (serialNumber: string) => boolean;

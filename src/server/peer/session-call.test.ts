@@ -7,8 +7,8 @@ import type { Exchange } from "../../http/exchange.ts";
 import { Http2Client } from "../../http/http2-client.ts";
 import { Port } from "../../http/port.ts";
 import { SessionRequestSchema, SessionResponseSchema } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
-import { BodyMemory } from "../rpc/body-memory.ts";
-import { RequestBody } from "../rpc/request-body.ts";
+import { BodyMemory } from "../protocol/body-memory.ts";
+import { RequestBody } from "../protocol/request-body.ts";
 import { SessionCall } from "./session-call.ts";
 import { type SessionHandler, serveSession } from "./session-stream.ts";
 

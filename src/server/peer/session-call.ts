@@ -14,8 +14,8 @@ import {
   type SessionResponse,
   SessionResponseSchema,
 } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
-import { Envelopes } from "../rpc/envelopes.ts";
-import { enveloped } from "../rpc/hot-unary.ts";
+import { Envelopes } from "../protocol/envelopes.ts";
+import { enveloped } from "../front/rpc/hot-unary.ts";
 import type { PeerConnection } from "./peer-transport.ts";
 import { messageMaxBytes, sessionPath } from "./session-stream.ts";
 

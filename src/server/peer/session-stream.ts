@@ -16,8 +16,8 @@ import {
   type SessionResponse,
   SessionResponseSchema,
 } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
-import { EnvelopedMessages } from "../rpc/enveloped-messages.ts";
-import { enveloped } from "../rpc/hot-unary.ts";
+import { EnvelopedMessages } from "../protocol/enveloped-messages.ts";
+import { enveloped } from "../front/rpc/hot-unary.ts";
 
 /** Turns the requests of a session into its responses. */
 export type SessionHandler = (requests: AsyncIterator<SessionRequest>) => AsyncIterable<SessionResponse>;

@@ -1,0 +1,45 @@
+import { nodeItself, type Subject } from "./subject.ts";
+import { TailraceError } from "../base/errors.ts";
+import type { Clock } from "../host/clock.ts";
+
+/** The authenticated subject of a request, and the expiry of its credential. */
+export interface Caller {
+  readonly subject: Subject;
+  /** The credential is rejected from this wall time on. */
+  readonly expiresAtMicros: number;
+  /** The expiry stated in the credential, without the clock tolerance. Absent if no tolerance applies. */
+  readonly statedExpiryMicros?: number;
+}
+
+/**
+ * The latest time at which a cookie or access token derived from the caller's credential may expire. This is the
+ * credential's expiry without the tolerance for clock skew.
+ * @throws {TailraceError} `unauthenticated`: that time has passed.
+ */
+export function grantsEndMicros(caller: Caller, clock: Clock): number {
+  const { statedExpiryMicros = caller.expiresAtMicros } = caller;
+  if (statedExpiryMicros > clock.nowMicros()) return statedExpiryMicros;
+  throw new TailraceError("unauthenticated", {
+    what: "Cannot serve the request",
+    why: "the caller's token has expired, so it can't be used to begin a session or to create an access token",
+    todo: "Get a new token from the issuer",
+  });
+}
+
+/** Caches encoded callers, because all requests of a connection with a client certificate share one `Caller`. */
+const encoded = new WeakMap<Caller, string>();
+
+/** Encodes a caller as a header value for another node. The credential is not included. */
+export function encodeCaller(caller: Caller): string {
+  const known = encoded.get(caller) ?? encodeURIComponent(JSON.stringify(caller));
+  encoded.set(caller, known);
+  return known;
+}
+
+/** @param value The result of `encodeCaller` on a node of this cluster. */
+export function decodeCaller(value: string): Caller {
+  return JSON.parse(decodeURIComponent(value));
+}
+
+/** The identity of a node's own requests to other nodes. */
+export const nodeIdentity = encodeCaller({ subject: nodeItself, expiresAtMicros: Number.MAX_SAFE_INTEGER });

@@ -1,0 +1,62 @@
+/**
+ * HTTP caching of reads: `cache-control`, entity tags and conditional requests.
+ * @module
+ */
+import { anonymousCaller } from "../service/auth/callers.ts";
+import type { ReadOutput } from "../service/operations/read.ts";
+import type { ApiContext } from "../service/context.ts";
+
+/**
+ * For responses that may change: empty reads, reads at the end of a stream, errors, and reads without a stream id.
+ */
+export const noStore = "no-store";
+
+/** How long caches may serve records if the node has no access control. */
+const openMaxAgeS = 31_536_000;
+/**
+ * How long caches may serve records that the access policy makes public. This limits how long a policy change takes to
+ * reach the caches.
+ */
+const policyMaxAgeS = 3_600;
+/** Bytes of a digest in an entity tag. */
+const tagDigestBytes = 12;
+
+/**
+ * The `cache-control` header of a GET read. Records below the high watermark never change, but their stream's name may
+ * later belong to another stream. So only reads with a stream id can be cached, and only if the stream is public:
+ * caches can't tell certificates apart, and a browser keeps its cache when its user signs out. The maximum age never
+ * exceeds the stream's retention age.
+ */
+export function cacheControl(
+  { callers, permissions }: ApiContext,
+  answer: ReadOutput,
+  { stream, streamId }: { readonly stream: string; readonly streamId: number | undefined },
+): string {
+  if (!answer.isImmutable || streamId === undefined) return noStore;
+  if (!callers.isOpen && !permissions.allows({ caller: anonymousCaller }, "view", stream)) return noStore;
+  const maxAgeS = Math.min(callers.isOpen ? openMaxAgeS : policyMaxAgeS, answer.retentionAgeS || openMaxAgeS);
+  return `public, max-age=${maxAgeS}, immutable`;
+}
+
+/**
+ * The entity tag of a response that contains the whole requested range. Undefined for other responses. All nodes
+ * compute the same tag. It includes the digest of the last batch, which also covers all earlier batches, so a stream
+ * that was recreated has different tags. The tag is weak, because the response also reports the current end of the
+ * stream, and may be compressed.
+ */
+export function entityTag(
+  { isImmutable, batches, nextOffset }: ReadOutput,
+  representation: string,
+): string | undefined {
+  const first = batches[0];
+  const last = batches.at(-1);
+  if (!isImmutable || first === undefined || last === undefined) return undefined;
+  const digest = Buffer.from(last.batch.digest.subarray(0, tagDigestBytes)).toString("hex");
+  return `W/"${digest}.${first.batch.baseOffset + first.skip}.${nextOffset}.${representation}"`;
+}
+
+/** Whether the header `if-none-match` names the tag, by the weak comparison of RFC 9110. */
+export function matchesTag(header: string | undefined, tag: string): boolean {
+  const named = header?.split(",").map((one) => one.trim()) ?? [];
+  return named.some((one) => one === "*" || one === tag || `W/${one}` === tag);
+}

@@ -1,0 +1,121 @@
+/**
+ * Appends by plain HTTP: `POST` and `PUT /v1/streams/NAME/records`. docs/ingest.md is the reference.
+ *
+ * By default the whole body is the value of one record, whatever its content type. It can instead be split into lines
+ * or array elements. A body that is split may have any size, and is stored as it arrives (`body-batches.ts`,
+ * `body-upload.ts`).
+ * @module
+ */
+import { fromBinary, type JsonObject, toJson } from "@bufbuild/protobuf";
+import { invalidField } from "../../../base/errors.ts";
+import { RecordFields } from "../../../base/record-fields.ts";
+import { RecordsWriter } from "../../../base/records-writer.ts";
+import { type AppendResponse, AppendResponseSchema, Routing } from "../../../wire/gen/tailrace/v1/log_pb.ts";
+import type { RequestContext } from "../../api/app.ts";
+import type { Call } from "../../service/call/call.ts";
+import type { ApiContext } from "../../service/context.ts";
+import { append } from "../../service/operations/append.ts";
+import { decompressChunks, encodingHeader, encodingsIn } from "../../protocol/compression.ts";
+import { RequestBody } from "../../protocol/request-body.ts";
+import { bodyBatches, type Pace, wholePayload } from "./body-batches.ts";
+import type { BodyFormat, SplitFormat } from "./body-splitters.ts";
+import { BodyUpload, type UploadTarget } from "./body-upload.ts";
+import { conditionNames, conditionsIn, idOf, oneOf, type Query, queryOf, routingOf } from "./query.ts";
+import { allFields, bodyOf, json, streamOf } from "./request.ts";
+
+const parameters = ["split", "key_field", "time_field", "stream_id", "routing", ...conditionNames];
+
+/** Content types of newline-delimited JSON. */
+const jsonLinesType = /^application\/(x-)?(ndjson|jsonl|jsonlines|json-lines)$/;
+
+export async function appendBody(c: RequestContext, api: ApiContext, call: Call): Promise<Response> {
+  call.fate = "nothing_written";
+  const stream = streamOf(c);
+  const query = queryOf(c, parameters);
+  const split = splitOf(c, query);
+  const fields = RecordFields.of({ keyField: pathOf(query, "key_field"), timeField: pathOf(query, "time_field") });
+  const options = { ...conditionsIn(query), field: "body" };
+  const target = { stream, ...idOf(query), isRefusedElsewhere: routingOf(query) === Routing.REFUSE, options };
+  // A request with a producer is always stored as one batch. Each batch takes one sequence number, so a second batch
+  // would take the number of the client's next request, which would then be dropped as a duplicate.
+  if (split !== undefined && options.producer === undefined) {
+    const upload = await appendStreamed(c, api, call, target, { split, fields }, paceOf(c, api, query));
+    const { receipt, recordCount, batchCount } = upload;
+    if (receipt === undefined) throw invalidField("body", "it holds no record", "Send at least one record");
+    return receiptResponse(receipt, { ...(batchCount > 1 && { recordCount, batchCount }), ...fields?.missing });
+  }
+  const body = await bodyOf(c, api, call);
+  const payload = split === undefined ? oneRecord(body, fields) : wholePayload(body, { split, fields });
+  const receipt = fromBinary(AppendResponseSchema, await append(api, () => ({ ...target, payload }), call));
+  return receiptResponse(receipt, { ...fields?.missing });
+}
+
+/** How to split the body. Undefined if the body is one record. @throws {TailraceError} `invalid_field`. */
+function splitOf(c: RequestContext, query: Query): SplitFormat | undefined {
+  const type = (c.req.header("content-type")?.split(";", 1)[0] ?? "").trim().toLowerCase();
+  const split = query.has("split") ? oneOf(query, "split", { lines: "lines", array: "array" }) : undefined;
+  // The form content type is accepted with `split`, because it is the default of libcurl, and therefore of syslog-ng.
+  // Without `split` it is rejected: the request probably comes from `curl -d`, which drops line breaks.
+  const isForm = type === "application/x-www-form-urlencoded" && split === undefined;
+  if (isForm || type.startsWith("multipart/")) {
+    const todo = "Set the record's content type. With curl, use -H 'content-type: text/plain' --data-binary @FILE";
+    throw invalidField("content-type", `a form (${type.slice(0, 80)}) can't be stored as a record`, todo);
+  }
+  if (split !== "array" && jsonLinesType.test(type)) return "ndjson";
+  const isCurlUpload = c.req.method === "PUT" && type === "";
+  return split ?? (isCurlUpload ? "lines" : undefined);
+}
+
+function pathOf(query: Query, name: string): string | undefined {
+  const path = query.get(name);
+  if (path === "") throw invalidField(name, "it is empty", "Name a JSON field, such as id or user.id");
+  return path;
+}
+
+/**
+ * Chooses when partly filled batches are appended. A plain POST of NDJSON that fits into one batch must stay atomic,
+ * even if it is chunked and slow. So records are appended as they arrive (`live`) only if the client opts in, with PUT
+ * or `split=lines`.
+ */
+function paceOf(c: RequestContext, api: ApiContext, query: Query): Pace {
+  if (Number(c.req.header("content-length")) <= api.limits.requestMaxBytes) return "sized";
+  return c.req.method === "PUT" || query.get("split") === "lines" ? "live" : "patient";
+}
+
+async function appendStreamed(
+  c: RequestContext,
+  api: ApiContext,
+  call: Call,
+  target: UploadTarget,
+  format: BodyFormat,
+  pace: Pace,
+): Promise<BodyUpload> {
+  const encodings = encodingsIn(c.req.header(encodingHeader));
+  await api.openCalls.follow(call, "append", target.stream);
+  const memory = api.bodyMemory;
+  const received = new RequestBody(call.exchange, call, { memory, framing: "none" });
+  const chunks = decompressChunks(received, encodings, { maxBytes: api.limits.requestMaxBytes, memory });
+  const upload = new BodyUpload(api, call, target);
+  try {
+    for await (const batch of bodyBatches(api, chunks, format, pace)) await upload.append(batch);
+    return upload;
+  } catch (error) {
+    throw upload.explain(error);
+  } finally {
+    // End the body first: a decoder can't end while it waits for input.
+    for (const iterator of [received, chunks]) iterator.return?.().catch(() => {});
+  }
+}
+
+function oneRecord(value: Uint8Array, fields: RecordFields | undefined): Uint8Array {
+  const writer = new RecordsWriter(value.length + 16);
+  writer.add(value, 0, value.length, fields?.encode(value));
+  return writer.take();
+}
+
+/** Counts are strings of digits, like the offsets. */
+function receiptResponse(receipt: AppendResponse, counts: Readonly<Record<string, number>>): Response {
+  const body = toJson(AppendResponseSchema, receipt, allFields) as JsonObject;
+  for (const [name, count] of Object.entries(counts)) body[name] = String(count);
+  return json(JSON.stringify(body), {});
+}

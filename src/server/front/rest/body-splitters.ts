@@ -1,0 +1,232 @@
+/**
+ * Splits a request body into record values, chunk by chunk: its lines, or the elements of its JSON array. The result
+ * doesn't depend on chunk boundaries.
+ * @module
+ */
+import { joinBytes } from "../../../base/bytes.ts";
+import { invalidField, limitExceeded, type TailraceError } from "../../../base/errors.ts";
+import * as json from "../../../base/json-field.ts";
+import { jsonMisshape, type Misshape, misshapeTexts } from "../../../base/line-shape.ts";
+import type { RecordFields } from "../../../base/record-fields.ts";
+import { wideEncoding } from "../../../base/text-file.ts";
+
+/**
+ * `lines` keeps every byte but the newlines. `ndjson` skips empty lines, and drops a carriage return at the end of a
+ * line.
+ */
+export type SplitFormat = "lines" | "ndjson" | "array";
+
+/**
+ * Receives the value `bytes[start, end)`, which is valid only during the call.
+ * @param bodyBytes Length of the body up to and including the value's delimiter.
+ */
+export type OnValue = (bytes: Uint8Array, start: number, end: number, bodyBytes: number) => void;
+
+export interface BodyFormat {
+  readonly split: SplitFormat;
+  readonly fields: RecordFields | undefined;
+}
+
+export function splitterFor({ split, fields }: BodyFormat, valueMaxBytes: number, onValue: OnValue): Splitter {
+  if (split === "array") return new ArraySplitter("element", valueMaxBytes, withoutTrailingSpace(onValue));
+  const expects = fields !== undefined ? "objects" : split === "ndjson" ? "json" : "text";
+  return new LineSplitter(expects, valueMaxBytes, split === "ndjson" ? asNdjson(onValue) : onValue);
+}
+
+function asNdjson(onValue: OnValue): OnValue {
+  return (bytes, start, end, bodyBytes) => {
+    const valueEnd = end > start && bytes[end - 1] === carriageReturn ? end - 1 : end;
+    if (valueEnd > start) onValue(bytes, start, valueEnd, bodyBytes);
+  };
+}
+
+function withoutTrailingSpace(onValue: OnValue): OnValue {
+  return (bytes, start, end, bodyBytes) => {
+    let valueEnd = end;
+    while (json.isJsonSpace(bytes[valueEnd - 1])) valueEnd--;
+    onValue(bytes, start, valueEnd, bodyBytes);
+  };
+}
+
+const newline = 0x0a;
+const carriageReturn = 0x0d;
+const noBytes = new Uint8Array(0);
+/** This many leading bytes are enough to recognize UTF-16 and UTF-32. */
+const headBytes = 8;
+/** This many leading bytes are examined for JSON that is not one value per line. */
+const shapeMaxBytes = 4 << 10;
+
+/** Joins the pieces of values that span chunks. `add` and `finish` throw as soon as the body is known to be invalid. */
+abstract class Splitter {
+  /** Size of the incomplete last value. */
+  partialBytes = 0;
+  readonly #noun: string;
+  readonly #maxBytes: number;
+  readonly #onValue: OnValue;
+  #partial: Uint8Array = noBytes;
+  /** The value's line or element number, counted from 1. */
+  #number = 1;
+
+  /** @param noun What errors call a value. */
+  constructor(noun: string, maxBytes: number, onValue: OnValue) {
+    this.#noun = noun;
+    this.#maxBytes = maxBytes;
+    this.#onValue = onValue;
+  }
+
+  abstract add(chunk: Uint8Array): void;
+
+  /** Call once the body is complete. */
+  abstract finish(): void;
+
+  /** Keeps a piece of a value that continues in the next chunk. */
+  protected keep(piece: Uint8Array): void {
+    const length = this.partialBytes + piece.length;
+    this.#checkLength(length);
+    if (length > this.#partial.length) {
+      const grown = new Uint8Array(Math.max(length, 2 * this.partialBytes));
+      grown.set(this.#partial.subarray(0, this.partialBytes));
+      this.#partial = grown;
+    }
+    this.#partial.set(piece, this.partialBytes);
+    this.partialBytes = length;
+  }
+
+  /** Passes on the value that ends with `chunk[start, end)`, and begins the next one. */
+  protected complete(chunk: Uint8Array, start: number, end: number, bodyBytes: number): void {
+    if (this.partialBytes === 0) {
+      this.#checkLength(end - start);
+      this.#onValue(chunk, start, end, bodyBytes);
+    } else {
+      this.keep(chunk.subarray(start, end));
+      this.#onValue(this.#partial, 0, this.partialBytes, bodyBytes);
+      this.#partial = noBytes;
+      this.partialBytes = 0;
+    }
+    this.#number++;
+  }
+
+  #checkLength(length: number): void {
+    if (length <= this.#maxBytes) return;
+    const limit = { name: "record_max_bytes", value: this.#maxBytes };
+    const what = `Cannot accept ${this.#noun} ${this.#number} of the body`;
+    throw limitExceeded(what, limit, "Make it smaller, or split it into several records", { field: "body" });
+  }
+}
+
+const misshapeHints: Readonly<Record<Misshape, string>> = {
+  array: "Add split=array to store its elements",
+  indented: "Put each value on one line, as jq -c does",
+  "carriage returns": "End each line with LF or CRLF",
+};
+
+class LineSplitter extends Splitter {
+  readonly #expects: "text" | "json" | "objects";
+  #head: Uint8Array = noBytes;
+  /** The start of the body, until its shape is known. */
+  #shapeHead: Uint8Array | undefined;
+  /** Bytes of the body before the current chunk. */
+  #position = 0;
+
+  /** @param expects What each line should be. */
+  constructor(expects: "text" | "json" | "objects", maxBytes: number, onValue: OnValue) {
+    super("line", maxBytes, onValue);
+    this.#expects = expects;
+    this.#shapeHead = expects === "text" ? undefined : noBytes;
+  }
+
+  add(chunk: Uint8Array): void {
+    if (this.#position < headBytes) this.#checkEncoding(chunk);
+    if (this.#shapeHead !== undefined) this.#checkShape(this.#shapeHead, chunk);
+    let start = 0;
+    for (let end = chunk.indexOf(newline); end >= 0; end = chunk.indexOf(newline, start)) {
+      this.complete(chunk, start, end, this.#position + end + 1);
+      start = end + 1;
+    }
+    this.keep(chunk.subarray(start));
+    this.#position += chunk.length;
+  }
+
+  finish(): void {
+    if (this.partialBytes > 0) this.complete(noBytes, 0, 0, this.#position);
+  }
+
+  #checkShape(before: Uint8Array, chunk: Uint8Array): void {
+    const head = joinBytes([before, chunk.subarray(0, shapeMaxBytes - before.length)]);
+    const shape = jsonMisshape(head, this.#expects === "objects");
+    if (shape !== undefined) throw invalidField("body", `it ${misshapeTexts[shape]}`, misshapeHints[shape]);
+    this.#shapeHead = head.length < shapeMaxBytes ? head.slice() : undefined;
+  }
+
+  /** Rejects UTF-16 and UTF-32, whose line breaks are longer than one byte. */
+  #checkEncoding(chunk: Uint8Array): void {
+    const head = this.#head.length === 0 ? chunk : joinBytes([this.#head, chunk]);
+    const encoding = wideEncoding(head);
+    if (encoding) throw invalidField("body", `it is ${encoding} text`, "Send the lines as UTF-8");
+    this.#head = head.slice(0, headBytes);
+  }
+}
+
+/** Checks only enough syntax to find the elements. Like a line, an element is stored even if it is not valid JSON. */
+class ArraySplitter extends Splitter {
+  #state: "before array" | "after bracket" | "after comma" | "in element" | "after array" = "before array";
+  /** Open brackets and braces of the element. */
+  #depth = 0;
+  #isInString = false;
+  #isEscaped = false;
+  /** Bytes of the body before the current chunk. */
+  #position = 0;
+
+  add(chunk: Uint8Array): void {
+    for (let at = 0; at < chunk.length; ) {
+      if (this.#state === "in element") at = this.#takeElement(chunk, at);
+      else if (this.#takePunctuation(chunk[at], this.#position + at)) at++;
+      else this.#state = "in element";
+    }
+    this.#position += chunk.length;
+  }
+
+  finish(): void {
+    if (this.#state !== "after array") throw notArray(`it ends after ${this.#position} bytes, without a closing ]`);
+  }
+
+  /** Consumes a byte outside the elements. Returns false instead if the byte begins an element. */
+  #takePunctuation(byte: number | undefined, position: number): boolean {
+    if (json.isJsonSpace(byte)) return true;
+    if (this.#state === "after array") throw notArray(`there is data after its closing ], at byte ${position}`);
+    if (this.#state === "before array") {
+      if (byte === json.openBracket) this.#state = "after bracket";
+      else if (byte !== json.byteOrderMark[position]) throw notArray("it doesn't begin with [");
+      return true;
+    }
+    if (byte !== json.comma && byte !== json.closeBracket) return false;
+    if (byte === json.comma || this.#state === "after comma")
+      throw notArray(`an element is missing at byte ${position}`);
+    this.#state = "after array";
+    return true;
+  }
+
+  /** Returns the position after the element's delimiter, or the end of the chunk. */
+  #takeElement(chunk: Uint8Array, start: number): number {
+    for (let at = start; at < chunk.length; at++) {
+      const byte = chunk[at];
+      if (this.#isEscaped) this.#isEscaped = false;
+      else if (byte === json.quote) this.#isInString = !this.#isInString;
+      else if (this.#isInString) this.#isEscaped = byte === json.backslash;
+      else if (byte === json.openBrace || byte === json.openBracket) this.#depth++;
+      else if (this.#depth > 0) this.#depth -= byte === json.closeBrace || byte === json.closeBracket ? 1 : 0;
+      else if (byte === json.closeBrace) throw notArray(`the } at byte ${this.#position + at} closes nothing`);
+      else if (byte === json.comma || byte === json.closeBracket) {
+        this.#state = byte === json.comma ? "after comma" : "after array";
+        this.complete(chunk, start, at, this.#position + at + 1);
+        return at + 1;
+      }
+    }
+    this.keep(chunk.subarray(start));
+    return chunk.length;
+  }
+}
+
+function notArray(why: string): TailraceError {
+  return invalidField("body", `it is not a JSON array: ${why}`, "Send one JSON array, or use split=lines for lines");
+}

@@ -1,0 +1,141 @@
+/**
+ * Writes the frames of a tail as Server-Sent Events. The data of each event is one line of JSON, so no value can end an
+ * event or add a field to it.
+ * @module
+ */
+import { present, unreachable } from "../../../base/assert.ts";
+import type { BatchSlice } from "../../../stream/types.ts";
+import type { TailFrame, TailHeartbeat } from "../../service/operations/tail.ts";
+import { formatPosition, type ReaderPosition, shortDigest } from "./event-ids.ts";
+import { recordMembers, type ValueForm } from "./record-json.ts";
+
+/** A stream of the request, and the reader's position in it. */
+export interface EventStream {
+  readonly name: string;
+  /**
+   * Batches appended before this time are skipped. If the requested start time is in the future, the tail begins at the
+   * current end of the stream, so it also yields batches from before that time.
+   */
+  readonly notBeforeMicros: number;
+  position: ReaderPosition;
+}
+
+/** Events are sent in chunks of about this many characters, because the events of one batch can add up to 20 MB. */
+const chunkLength = 64 << 10;
+
+export class EventWriter {
+  readonly #all: readonly EventStream[];
+  /** The streams, by their index in the tail. The tail omits streams that had already ended. */
+  readonly #followed: readonly EventStream[];
+  readonly #values: ValueForm;
+  readonly #hasDigests: () => boolean;
+  #lastId: string | undefined;
+
+  /**
+   * @param first The first frame of each stream. Every event id has a position for each stream, so all positions must
+   *   be known before the first event.
+   * @param hasDigests Whether ids may have digests now.
+   */
+  constructor(
+    streams: readonly EventStream[],
+    first: readonly TailFrame[],
+    values: ValueForm,
+    hasDigests: () => boolean,
+  ) {
+    this.#all = streams;
+    this.#followed = streams.filter(({ position }) => position !== "end");
+    this.#values = values;
+    this.#hasDigests = hasDigests;
+    for (const frame of first)
+      if (frame.kind === "heartbeat") this.#stream(frame).position = this.#positionOf(frame.heartbeat);
+  }
+
+  /** The events of a frame, in chunks. */
+  write(frame: TailFrame): Iterable<string> {
+    if (frame.kind === "end_all")
+      return [this.event("reconnect", { message: "The node is stopping", url: frame.retryUrl })];
+    const followed = this.#stream(frame);
+    const stream = followed.name;
+    switch (frame.kind) {
+      case "batch":
+        return frame.slice.batch.appendTimeMicros < followed.notBeforeMicros
+          ? []
+          : this.#records(followed, frame.slice);
+      case "heartbeat": {
+        const { streamId, logStart, nextOffset, highWatermark, caughtUp } = frame.heartbeat;
+        followed.position = this.#positionOf(frame.heartbeat);
+        const offsets = asStrings({ streamId, logStart, nextOffset, highWatermark });
+        return [this.event("heartbeat", { stream, exists: true, ...offsets, caughtUp })];
+      }
+      case "absent":
+        return [this.event("heartbeat", { stream, exists: false, caughtUp: true })];
+      case "gap": {
+        const { startOffset, nextOffset } = frame;
+        followed.position = { nextOffset, streamId: idOf(followed) };
+        return [this.event("gap", { stream, ...asStrings({ startOffset, nextOffset }) })];
+      }
+      case "end": {
+        if (frame.reason === "reconnect") return [];
+        followed.position = "end";
+        const data = { stream, nextOffset: String(frame.nextOffset) };
+        if (frame.reason === "reached_end") return [this.event("end", data)];
+        const message = `Stream "${stream}" was deleted. A new stream with this name is not followed`;
+        return [this.event("deleted", { ...data, message })];
+      }
+      default:
+        return unreachable(frame);
+    }
+  }
+
+  /** An event other than a record. Its id is omitted if unchanged, because browsers remember the last id. */
+  event(type: string, data: object): string {
+    const id = idOfAll(this.#all);
+    const idLine = id === this.#lastId ? "" : `id: ${id}\n`;
+    this.#lastId = id;
+    return `event: ${type}\n${idLine}data: ${JSON.stringify(data)}\n\n`;
+  }
+
+  *#records(followed: EventStream, slice: BatchSlice): Generator<string> {
+    const at = this.#all.indexOf(followed);
+    const before = at === 0 ? "" : `${idOfAll(this.#all.slice(0, at))},`;
+    const after = at === this.#all.length - 1 ? "" : `,${idOfAll(this.#all.slice(at + 1))}`;
+    const streamId = idOf(followed);
+    const digest = this.#shown(slice.batch.digest);
+    let nextOffset = slice.batch.baseOffset + slice.skip;
+    let chunk = "";
+    for (const members of recordMembers(slice, this.#values)) {
+      followed.position = { nextOffset: ++nextOffset, streamId, digest };
+      this.#lastId = before + formatPosition(followed.position) + after;
+      chunk += `id: ${this.#lastId}\ndata: {"stream":"${followed.name}",${members}}\n\n`;
+      if (chunk.length < chunkLength) continue;
+      yield chunk;
+      chunk = "";
+    }
+    if (chunk !== "") yield chunk;
+  }
+
+  #positionOf({ nextOffset, streamId, digest }: TailHeartbeat): ReaderPosition {
+    return { nextOffset, streamId, digest: this.#shown(digest) };
+  }
+
+  #shown(digest: Uint8Array | undefined): string | undefined {
+    return digest !== undefined && this.#hasDigests() ? shortDigest(digest) : undefined;
+  }
+
+  #stream(frame: { readonly stream: number }): EventStream {
+    return present(this.#followed[frame.stream], "a frame belongs to a stream of the tail");
+  }
+}
+
+function idOf({ position }: EventStream): number | undefined {
+  return position === "end" ? undefined : position.streamId;
+}
+
+function idOfAll(streams: readonly EventStream[]): string {
+  return streams.map(({ position }) => formatPosition(position)).join(",");
+}
+
+/** As in protobuf's JSON, 64-bit numbers are strings. */
+function asStrings(numbers: Readonly<Record<string, number>>): Record<string, string> {
+  return Object.fromEntries(Object.entries(numbers).map(([name, value]) => [name, String(value)]));
+}

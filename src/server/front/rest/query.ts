@@ -1,0 +1,162 @@
+/**
+ * Parameters in the query of a REST call.
+ * @module
+ */
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
+import { invalidField } from "../../../base/errors.ts";
+import { parseIsoTime } from "../../../base/iso-time.ts";
+import type { AppendOptions } from "../../../stream/types.ts";
+import { AppendRequestSchema, Consistency, type PositionSchema, Routing } from "../../../wire/gen/tailrace/v1/log_pb.ts";
+import { toPosition } from "../../../wire/position.ts";
+import { fromMicros } from "../../../wire/timestamp.ts";
+import type { RequestContext } from "../../api/app.ts";
+import { conditionsOf } from "../../service/operations/requests.ts";
+import type { ValueForm } from "./record-json.ts";
+
+export type Query = Map<string, string>;
+
+/** The query's parameters. Unknown ones are rejected: a read with a misspelled limit would return too much. */
+export function queryOf(c: RequestContext, known: readonly string[], repeatable: readonly string[] = []): Query {
+  const query: Query = new Map();
+  if (!c.req.url.includes("?")) return query;
+  for (const [name, value] of new URL(c.req.url).searchParams) {
+    if (!known.includes(name)) {
+      const todo = known.length === 0 ? "Leave it out" : `Use ${known.join(", ")}`;
+      throw invalidField(name.slice(0, 40), "there is no such parameter", todo);
+    }
+    if ((query.get(name) ?? value) !== value && !repeatable.includes(name)) {
+      throw invalidField(name, "it is given twice, with different values", "Give it once");
+    }
+    query.set(name, value);
+  }
+  return query;
+}
+
+/** An integer parameter. */
+export function bigintOf(query: Query, name: string): bigint | undefined {
+  const text = query.get(name);
+  if (text === undefined) return undefined;
+  if (!/^\d{1,20}$/.test(text)) throw invalidField(name, `${quoted(text)} is not a whole number`, "Use digits only");
+  return BigInt(text);
+}
+
+/** An integer parameter below 2^32. As in protobuf, the default is 0. */
+export function numberOf(query: Query, name: string): number {
+  const value = bigintOf(query, name) ?? 0n;
+  if (value >= 2n ** 32n) throw invalidField(name, `${value} is too large`, "Use a number below 2^32");
+  return Number(value);
+}
+
+/** The id that the stream must still have. */
+export function idOf(query: Query): { streamId?: number } {
+  const id = bigintOf(query, "stream_id");
+  return id === undefined ? {} : { streamId: toPosition(id, "stream_id") };
+}
+
+/** The digest that a read checks at its start. */
+export function digestOf(query: Query): Uint8Array | undefined {
+  const text = query.get("previous_digest");
+  if (text === undefined) return undefined;
+  if (/^(?:[0-9a-f]{2})*$/i.test(text)) return Buffer.from(text, "hex");
+  throw invalidField(
+    "previous_digest",
+    `${quoted(text)} is not hexadecimal`,
+    "Use the header tailrace-digest of a read",
+  );
+}
+
+/** Query parameters for the conditions of an append. */
+export const conditionNames = [
+  "producer_id",
+  "producer_epoch",
+  "producer_sequence",
+  "fence",
+  "expected_offset",
+] as const;
+
+/** The conditions of an append: the same fields as in an AppendRequest. */
+export function conditionsIn(query: Query): AppendOptions {
+  const fence = query.get("fence");
+  const request = create(AppendRequestSchema, {
+    producer: producerIn(query),
+    fence: fence === undefined ? undefined : new TextEncoder().encode(fence),
+    expectedOffset: bigintOf(query, "expected_offset"),
+  });
+  return conditionsOf(request);
+}
+
+function producerIn(query: Query) {
+  const id = query.get("producer_id");
+  const sequence = bigintOf(query, "producer_sequence");
+  const epoch = numberOf(query, "producer_epoch");
+  if (id === undefined) {
+    if (sequence === undefined && !query.has("producer_epoch")) return undefined;
+    throw invalidField("producer_id", "it is missing", "Add producer_id, or omit producer_epoch and producer_sequence");
+  }
+  if (sequence === undefined) {
+    throw invalidField("producer_sequence", "it is missing", "Number the producer's batches: 0, 1, 2 and so on");
+  }
+  return { id: producerId(id), epoch, sequence };
+}
+
+/** Parses 16 bytes in hexadecimal, with or without dashes, such as a UUID. */
+function producerId(text: string): Uint8Array {
+  const digits = text.replaceAll("-", "");
+  if (!/^[0-9a-fA-F]{32}$/.test(digits)) {
+    throw invalidField("producer_id", "it is not 16 bytes in hexadecimal", "Use 32 hexadecimal digits, or a UUID");
+  }
+  return new Uint8Array(Buffer.from(digits, "hex"));
+}
+
+/** Where a read begins. */
+export function startOf(from = "earliest"): MessageInitShape<typeof PositionSchema> {
+  if (from === "earliest" || from === "latest") return { at: { case: from, value: true } };
+  if (/^\d+$/.test(from)) return { at: { case: "offset", value: BigInt(from) } };
+  if (/^-\d+$/.test(from)) return { at: { case: "beforeEnd", value: BigInt(from.slice(1)) } };
+  // An unescaped + of a time zone offset arrives as a space.
+  const time = parseIsoTime(from.replace(/(\d[T ]\d\d:\d\d\S*) (\d\d(?::?\d\d)?)$/i, "$1+$2"));
+  const shown = quoted(from);
+  if (time === undefined) {
+    const todo =
+      "Use an offset, earliest, latest, -N for N records before the end, or a time such as 2026-01-31T12:00:00Z";
+    throw invalidField("from", `${shown} is not a position in a stream`, todo);
+  }
+  if (time.fault !== undefined) {
+    throw invalidField("from", `${shown} ${time.fault}`, "Use a time such as 2026-01-31T12:00:00Z");
+  }
+  if (!time.hasZone) {
+    throw invalidField("from", `${shown} has no time zone`, "Add Z for UTC, or an offset such as +02:00");
+  }
+  return { at: { case: "appendTime", value: fromMicros(time.micros) } };
+}
+
+export function consistencyOf(query: Query): Consistency {
+  return oneOf(query, "consistency", { local: Consistency.UNSPECIFIED, linearizable: Consistency.LINEARIZABLE });
+}
+
+/** How an append is routed if another node leads the stream. */
+export function routingOf(query: Query): Routing {
+  return oneOf(query, "routing", { pass_on: Routing.UNSPECIFIED, refuse: Routing.REFUSE });
+}
+
+export function valueFormOf(query: Query): ValueForm {
+  return oneOf(query, "values", { text: "text", json: "json", base64: "base64" });
+}
+
+/** Whether the query asks for Server-Sent Events. */
+export function isFollowing(query: Query): boolean {
+  return oneOf(query, "follow", { false: false, true: true });
+}
+
+/** Looks up the parameter's value in `words`. If the parameter is absent, the first entry of `words` is the default. */
+export function oneOf<const T>(query: Query, name: string, words: Readonly<Record<string, T>>): T {
+  const known = Object.keys(words);
+  const word = query.get(name) ?? known[0] ?? "";
+  const meaning = Object.hasOwn(words, word) ? words[word] : undefined;
+  if (meaning !== undefined) return meaning;
+  throw invalidField(name, `${quoted(word)} is not a known value`, `Use ${known.join(" or ")}`);
+}
+
+function quoted(value: string): string {
+  return JSON.stringify(value.slice(0, 40));
+}

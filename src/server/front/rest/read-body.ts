@@ -1,0 +1,251 @@
+/**
+ * Bodies of REST reads. They are built from the stored batches with few copies, so a response that waits for its client
+ * takes little more memory than its batches. A response may have a million small records, so the encoder yields to
+ * other calls between batches.
+ * @module
+ */
+import { Readable } from "node:stream";
+import { buffer } from "node:stream/consumers";
+import { createGzip } from "node:zlib";
+import { type JsonValue, toJson } from "@bufbuild/protobuf";
+import { eachRecord, recordValue, sliceRecords } from "../../../base/records.ts";
+import type { EventLoopTurns } from "../../../http/event-loop-turns.ts";
+import type { BatchSlice } from "../../../stream/types.ts";
+import { ReadResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
+import { BatchSchema, type Record, RecordSchema } from "../../../wire/gen/tailrace/v1/record_pb.ts";
+import type { ReadOutput } from "../../service/operations/read.ts";
+import { decodingCost } from "../../service/operations/response-size.ts";
+import { readResponse } from "../../service/operations/responses.ts";
+import type { Format } from "./format.ts";
+import { recordMembers, type ValueForm } from "./record-json.ts";
+import { allFields } from "./request.ts";
+
+/** Size of the buffers in which lines are written to the socket. */
+const bufferBytes = 64 << 10;
+/** Smaller responses are not compressed, because they arrive in the first round trip of a connection anyway. */
+const gzipMinBytes = 16 << 10;
+/** The fastest level. The next levels take two to four times as long, and make responses only a third smaller. */
+const gzipLevel = 1;
+/**
+ * Fields to skip when writing the rest of a batch's JSON. `records` has been written already, and the other fields
+ * listed here are used only by reads in the forms PAYLOAD and STORED.
+ */
+const notInRecordsForm = ["records", "payload", "header", "codec", "kind", "skip", "take"];
+type HeaderFields = { readonly [name: string]: string };
+const none = new Uint8Array(0);
+
+/** The form of a response body. Without `values`, JSON is a ReadResponse. */
+export interface Representation {
+  readonly format: Exclude<Format, "events">;
+  readonly values: ValueForm | undefined;
+}
+
+interface BodyOptions {
+  readonly turns: EventLoopTurns;
+  readonly headers: HeaderFields;
+  /** Whether the client accepts compressed responses. */
+  readonly acceptsGzip: boolean;
+}
+
+/** A body of known length, whose parts are produced or released while the client reads. */
+interface Body {
+  readonly parts: Iterable<Uint8Array>;
+  readonly length: number;
+}
+
+export async function recordsResponse(
+  answer: ReadOutput,
+  { format, values }: Representation,
+  options: BodyOptions,
+): Promise<Response> {
+  const slices = inTurns(answer, options.turns);
+  switch (format) {
+    case "json": {
+      const body = await (values ? recordsJson(answer, slices, values) : batchesJson(answer, slices));
+      return await response(body, "application/json", options);
+    }
+    case "ndjson":
+      return await response(await ndjson(slices, values ?? "text"), "application/x-ndjson", options);
+    case "text":
+      return await response(lines(await valuesOf(slices)), "text/plain; charset=utf-8", options);
+    case "bytes": {
+      const [value] = await valuesOf(slices);
+      if (value === undefined) return new Response(null, { status: 204, headers: options.headers });
+      const headers = { ...options.headers, "content-type": "application/octet-stream" };
+      return new Response(new Uint8Array(value), { headers });
+    }
+  }
+}
+
+/**
+ * A ReadResponse as JSON, built record by record. Building it as one message and one string would take several times
+ * the memory. Also, on Node the protobuf library is slow with large values.
+ */
+async function batchesJson(answer: ReadOutput, slices: AsyncIterable<BatchSlice>): Promise<Body> {
+  const text = new TextParts();
+  text.add('{"batches":[');
+  for await (const slice of slices) {
+    if (slice !== answer.batches[0]) text.add(",");
+    for (const batch of readResponse({ ...answer, batches: [slice] }, "records", "json").batches) {
+      text.add('{"records":[');
+      for (const [at, record] of batch.records.entries()) {
+        if (at > 0) text.add(",");
+        text.add(recordJson(record));
+      }
+      batch.records = [];
+      text.add(`],${end(toJson(BatchSchema, batch, allFields), notInRecordsForm)}`);
+    }
+  }
+  text.add(`],${positions(answer)}`);
+  return text.take();
+}
+
+/** A list of records, followed by the other fields of a ReadResponse. */
+async function recordsJson(answer: ReadOutput, slices: AsyncIterable<BatchSlice>, form: ValueForm): Promise<Body> {
+  const text = new TextParts();
+  text.add('{"records":[');
+  let comma = "";
+  for await (const slice of slices) {
+    for (const members of recordMembers(slice, form)) {
+      text.add(`${comma}{${members}}`);
+      comma = ",";
+    }
+  }
+  text.add(`],${positions(answer)}`);
+  return text.take();
+}
+
+async function ndjson(slices: AsyncIterable<BatchSlice>, form: ValueForm): Promise<Body> {
+  const text = new TextParts();
+  for await (const slice of slices) for (const members of recordMembers(slice, form)) text.add(`{${members}}\n`);
+  return text.take();
+}
+
+/** The fields of a ReadResponse that follow its batches, and the closing brace. */
+function positions(answer: ReadOutput): string {
+  const response = readResponse({ ...answer, batches: [] }, "records", "json");
+  return end(toJson(ReadResponseSchema, response, allFields), ["batches"]);
+}
+
+/** A record as JSON, with a fast path for records that have only a value. An empty list of headers is omitted. */
+function recordJson(record: Record): string {
+  const { value, headers } = record;
+  const base64 = Buffer.from(value.buffer, value.byteOffset, value.length).toString("base64");
+  const start = `{"value":"${base64}"`;
+  if (record.key === undefined && record.time === undefined && headers.length === 0) return `${start}}`;
+  record.value = none;
+  const json = toJson(RecordSchema, record, allFields);
+  return `${start},${end(json, headers.length === 0 ? ["value", "headers"] : ["value"])}`;
+}
+
+/**
+ * Completes a partly written object with the fields of `json` that are not in `written`. There must be at least one
+ * such field.
+ */
+function end(json: JsonValue, written: readonly string[]): string {
+  const fields = Object.entries(json ?? {}).filter(([name]) => !written.includes(name));
+  return JSON.stringify(Object.fromEntries(fields)).slice(1);
+}
+
+/** Encodes text as UTF-8, in buffers of a suitable size for the socket. */
+class TextParts {
+  readonly #encoder = new TextEncoder();
+  readonly #parts: Uint8Array[] = [];
+  #text = "";
+
+  add(text: string): void {
+    this.#text += text;
+    if (this.#text.length >= bufferBytes) this.#encode();
+  }
+
+  take(): Body {
+    this.#encode();
+    return { parts: released(this.#parts), length: this.#parts.reduce((sum, part) => sum + part.length, 0) };
+  }
+
+  #encode(): void {
+    this.#parts.push(this.#encoder.encode(this.#text));
+    this.#text = "";
+  }
+}
+
+/** The values of a response's records, as views of its batches. */
+async function valuesOf(slices: AsyncIterable<BatchSlice>): Promise<Uint8Array[]> {
+  const values: Uint8Array[] = [];
+  for await (const { batch, skip, take } of slices) {
+    const payload = sliceRecords(batch.payload, skip, take);
+    eachRecord(payload, (start, end) => values.push(recordValue(payload, start, end)));
+  }
+  return values;
+}
+
+async function* inTurns({ batches }: ReadOutput, turns: EventLoopTurns): AsyncGenerator<BatchSlice> {
+  for (const slice of batches) {
+    const turn = turns.take(decodingCost([slice]));
+    if (turn !== undefined) await turn;
+    yield slice;
+  }
+}
+
+/** The values, each followed by a line feed. Empties `values` while the client reads. */
+function lines(values: Uint8Array[]): Body {
+  const length = values.reduce((sum, value) => sum + value.length + 1, 0);
+  return { parts: lineBuffers(values, length), length };
+}
+
+function* lineBuffers(values: Uint8Array[], length: number): Generator<Uint8Array> {
+  let leftBytes = length;
+  let buffer = new Uint8Array(Math.min(bufferBytes, leftBytes));
+  let filled = 0;
+  for (const [number, value] of values.entries()) {
+    // Release each value once it is copied, not at the end.
+    values[number] = none;
+    for (let at = 0; at <= value.length; ) {
+      const part = value.subarray(at, at + buffer.length - filled);
+      buffer.set(part, filled);
+      filled += part.length;
+      at += part.length;
+      if (at === value.length && filled < buffer.length) {
+        buffer[filled++] = 0x0a;
+        at++;
+      }
+      if (filled < buffer.length) continue;
+      yield buffer;
+      leftBytes -= filled;
+      buffer = new Uint8Array(Math.min(bufferBytes, leftBytes));
+      filled = 0;
+    }
+  }
+}
+
+/** Yields the parts, and drops each from the array so that its memory can be freed. */
+function* released(parts: Uint8Array[]): Generator<Uint8Array> {
+  for (const [number, part] of parts.entries()) {
+    parts[number] = none;
+    yield part;
+  }
+}
+
+/** The response, compressed if the client accepts gzip and the body is large enough. */
+async function response(body: Body, contentType: string, { headers, acceptsGzip }: BodyOptions): Promise<Response> {
+  const complete = { ...headers, "content-type": contentType };
+  if (!acceptsGzip || body.length < gzipMinBytes) return streamed(body, complete);
+  const packed = await buffer(Readable.from(body.parts).pipe(createGzip({ level: gzipLevel })));
+  return streamed({ parts: [packed], length: packed.length }, { ...complete, "content-encoding": "gzip" });
+}
+
+/** A response whose body is produced while the client reads it. */
+function streamed({ parts, length }: Body, headers: HeaderFields): Response {
+  const iterator = parts[Symbol.iterator]();
+  const body = new ReadableStream<Uint8Array>(
+    {
+      pull(controller) {
+        const { done, value } = iterator.next();
+        if (done === true) controller.close();
+        else controller.enqueue(value);
+      },
+    },
+    { highWaterMark: 0 },
+  );
+  return new Response(body, { headers: { ...headers, "content-length": String(length) } });
+}

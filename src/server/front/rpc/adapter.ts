@@ -1,0 +1,183 @@
+/**
+ * Serves calls through the handlers of the connect-es library: JSON, gRPC-Web, compressed messages, and all RPCs that
+ * have no fast path in `hot-unary.ts` or `hot-stream.ts`.
+ * @module
+ */
+import { type ConnectError, createContextValues } from "@connectrpc/connect";
+import type { UniversalHandler } from "@connectrpc/connect/protocol";
+import { codeToString } from "@connectrpc/connect/protocol-connect";
+import type { Exchange } from "../../../http/exchange.ts";
+import type { Call } from "../../service/call/call.ts";
+import type { ApiContext } from "../../service/context.ts";
+import { detailOf } from "../../protocol/errors.ts";
+import { headersOf } from "../web-request.ts";
+import type { OpenCalls } from "../../service/auth/open-calls.ts";
+import { completeErrors } from "./complete-errors.ts";
+import {
+  acceptedEncodings,
+  decompress,
+  encodingHeader,
+  encodingName,
+  encodingsIn,
+  isUnsupportedEncoding,
+} from "../../protocol/compression.ts";
+import { binaryTypeOf, decodedText, encodedText, isWebText, textTypeOf } from "../../protocol/grpc-web-text.ts";
+import { PlainBody } from "../../protocol/message-body.ts";
+import type { RequestKind } from "../../protocol/protocols.ts";
+import { RequestBody } from "../../protocol/request-body.ts";
+import { callKey } from "./services.ts";
+import { parseTimeout, timeoutFormats } from "../../protocol/timeouts.ts";
+
+/** The parts of the API context that a call needs. */
+export type AdapterContext = Pick<ApiContext, "bodyMemory" | "bodyTimeoutMs" | "clock" | "limits" | "mapError"> & {
+  readonly openCalls: Pick<OpenCalls, "requireCaller">;
+};
+
+type Chunks = AsyncIterable<Uint8Array>;
+
+/**
+ * Serves one call, from its first byte to its response.
+ * @param isHalfDuplex The method is bidirectional, but the client reads no response before it has sent all its
+ * requests.
+ * @returns The outcome's code. Never rejects.
+ */
+export async function serveByConnect(
+  api: AdapterContext,
+  exchange: Exchange,
+  kind: RequestKind,
+  handler: UniversalHandler,
+  call: Call,
+  isHalfDuplex = false,
+): Promise<string> {
+  const { methodKind } = handler.method;
+  const isOneMessage = methodKind === "unary" || methodKind === "server_streaming" || isHalfDuplex;
+  // gRPC-Web text is not decoded for calls that stream requests, so the connect-es handler rejects those calls.
+  const isText = isOneMessage && isWebText(exchange.contentType);
+  const explain = (reason: unknown): ConnectError => api.mapError(reason, call.context);
+  const abort = new AbortController();
+  call.onEnd((reason) => abort.abort(explain(reason)));
+  const body = new RequestBody(exchange, call, {
+    memory: api.bodyMemory,
+    framing: isOneMessage ? "one message" : "prefixed",
+    timeout: api,
+    explain,
+  });
+  try {
+    const header = handlerHeaders(api, exchange, kind, call);
+    let request = methodKind === "unary" ? checkedRequest(api, body, call) : body;
+    if (isText) {
+      header.set("content-type", binaryTypeOf(exchange.contentType));
+      request = decodedText(request, explain);
+    }
+    // A proxy stops sending the request once the response begins, so the request is received first.
+    if (isHalfDuplex) request = wholeRequest(api, request);
+    // A unary Connect call may have any HTTP content encoding. The connect-es handler gets the decoded body.
+    if (!kind.isEnveloped && header.has(encodingHeader)) {
+      request = wholeRequest(api, request, header.get(encodingHeader), header.get("content-length"));
+      header.delete(encodingHeader);
+      header.delete("content-length");
+    }
+    if (methodKind === "server_streaming") exchange.mayPause = () => true;
+    const response = await handler({
+      // A half-duplex call poses as HTTP/2, because connect-es rejects all bidirectional calls over HTTP/1.1.
+      httpVersion: isHalfDuplex ? "2" : exchange.httpVersion,
+      method: exchange.method,
+      url: `http://localhost${exchange.url}`,
+      header,
+      body: request === body ? body : explained(request, explain),
+      signal: abort.signal,
+      contextValues: createContextValues().set(callKey, call),
+    });
+    const completed = await completeErrors(response, kind, (error) => {
+      call.failure = explain(error);
+      return call.failure;
+    });
+    if (completed.status === 405) completed.header.set("allow", handler.allowedMethods.join(", "));
+    const outcome = () => (call.failure === undefined ? "ok" : codeToString(call.failure.code));
+    const headers = Object.fromEntries(completed.header);
+    const responseBody = isText && completed.status === 200 ? encodedText(completed.body) : completed.body;
+    if (isText) headers["content-type"] = textTypeOf(headers["content-type"] ?? "");
+    if (methodKind === "unary" && kind.protocol !== "grpc") {
+      const chunks: Uint8Array[] = [];
+      for await (const chunk of responseBody) chunks.push(chunk);
+      await exchange.send(completed.status, headers, chunks);
+      return outcome();
+    }
+    // Without this header, nginx holds back a tail's frames until its buffer is full.
+    if (methodKind !== "unary") headers["x-accel-buffering"] = "no";
+    const isSent = await exchange.stream(completed.status, headers, responseBody, completed.trailer);
+    return isSent ? outcome() : "canceled";
+  } catch (error) {
+    // The connect-es handlers turn our errors into responses. So an error here is a bug, unless the client has
+    // disconnected.
+    if (exchange.isClosed) return "canceled";
+    exchange.destroy();
+    return codeToString(api.mapError(error, call.context).code);
+  } finally {
+    void body.return();
+  }
+}
+
+/** Yields the body, then checks that the caller's credential is still valid. */
+async function* checkedRequest(api: AdapterContext, body: Chunks, call: Call): Chunks {
+  yield* body;
+  api.openCalls.requireCaller(call);
+}
+
+/** Yields the whole body as one chunk, decompressed. */
+async function* wholeRequest(
+  api: AdapterContext,
+  body: Chunks,
+  encoding?: string | null,
+  length?: string | null,
+): Chunks {
+  const { requestMaxBytes: maxBytes } = api.limits;
+  const encodings = encodingsIn(encoding ?? undefined);
+  const whole = new PlainBody(maxBytes, length ?? undefined);
+  for await (const chunk of body) whole.add(chunk);
+  const bytes = whole.finish();
+  yield bytes.length === 0 ? bytes : await decompress(bytes, encodings, { maxBytes, memory: api.bodyMemory });
+}
+
+/** Converts the errors of a body. The connect-es handlers would report anything but a ConnectError as INTERNAL. */
+async function* explained(body: Chunks, explain: (reason: unknown) => ConnectError): Chunks {
+  try {
+    yield* body;
+  } catch (reason) {
+    const error = explain(reason);
+    if (isUnsupportedEncoding(detailOf(error))) error.metadata.set("accept-encoding", acceptedEncodings);
+    throw error;
+  }
+}
+
+/**
+ * The pairs of compression headers for gRPC and for Connect streams. The first header names the compression of the
+ * messages, and the second lists the compressions that the client accepts.
+ */
+const messageEncodingHeaders = [
+  ["grpc-encoding", "grpc-accept-encoding"],
+  ["connect-content-encoding", "connect-accept-encoding"],
+] as const;
+
+/**
+ * The request's headers, adjusted for the connect-es handlers.
+ * - The deadline is removed. `Call` enforces it instead, because the connect-es timer can't handle a long deadline.
+ * - Responses are compressed only for clients that compress their requests. Most libraries advertise compression in
+ *   every call. Honouring that would compress the same records once for every tail of a stream.
+ */
+function handlerHeaders(api: AdapterContext, exchange: Exchange, { protocol }: RequestKind, call: Call): Headers {
+  const headers = headersOf(exchange);
+  for (const [name, accepted] of messageEncodingHeaders) {
+    const encoding = encodingName(headers.get(name) ?? "identity");
+    headers.set(name, encoding);
+    if (encoding === "identity") headers.delete(accepted);
+  }
+  const { header } = timeoutFormats[protocol];
+  const value = headers.get(header);
+  const timeout = value === null ? undefined : parseTimeout(protocol, value);
+  // Keep a malformed deadline, so that the connect-es handler rejects it.
+  if (typeof timeout !== "number") return headers;
+  headers.delete(header);
+  call.endAfter(timeout, api.clock);
+  return headers;
+}

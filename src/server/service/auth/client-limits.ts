@@ -1,0 +1,223 @@
+/**
+ * Per-client limits, so that one client can't starve the others. A client is identified by the subject of its
+ * credential, or by its address if it has no credential. Requests with an access token count toward the limits of the
+ * token's creator. Forwarded requests are counted by the forwarding node.
+ * @module
+ */
+import { anonymous, clientOf } from "../../../access/subject.ts";
+import { ClientUsage } from "../../../base/client-usage.ts";
+import { limitExceeded, TailraceError } from "../../../base/errors.ts";
+import { type Limits, limitName } from "../../../base/limits.ts";
+import { RecentValues } from "../../../base/recent-values.ts";
+import type { Clock } from "../../../host/clock.ts";
+import type { TrustedProxies } from "../../../host/trusted-proxies.ts";
+import type { Exchange } from "../../../http/exchange.ts";
+import type { ClientConnection } from "../../../http/port.ts";
+import type { Call } from "../call/call.ts";
+import { authorizationOf, type Callers, proxiesBypassed } from "./callers.ts";
+import { networkOf } from "../call/client-address.ts";
+import { FailedLogins } from "./failed-logins.ts";
+
+/** Limit on the idle clients that are remembered. */
+const clientsMax = 10_000;
+/** How long a client should wait before it retries, after it has reached a concurrency limit. */
+const retryAfterMs = 1_000;
+
+/** Hints for clients that reach a limit. */
+const hints = {
+  clientConnectionsMax: "Send several calls over one connection",
+  clientCallsMax: "Wait until other calls have ended",
+  clientTailsMax: "Follow several streams with one tail",
+  clientRequestsMaxPerS: "Put several records into one request",
+  clientAppendsMaxBytesPerS: "Append more slowly",
+} as const satisfies Partial<Record<keyof Limits, string>>;
+
+export interface ClientLimitsOptions {
+  readonly limits: Limits;
+  readonly clock: Clock;
+  readonly callers: Callers;
+  readonly proxies: TrustedProxies | undefined;
+}
+
+export class ClientLimits {
+  readonly #limits: Limits;
+  readonly #clock: Clock;
+  readonly #callers: Callers;
+  readonly #proxies: TrustedProxies | undefined;
+  readonly #clients = new RecentValues<ClientUsage>(clientsMax, ({ calls, connections }) => calls + connections > 0);
+  readonly #failedLogins: FailedLogins;
+  readonly #connected = new Set<ClientUsage>();
+  /** Caches `networkOf`. */
+  readonly #networks = new RecentValues<string>(clientsMax);
+
+  constructor({ limits, clock, callers, proxies }: ClientLimitsOptions) {
+    this.#limits = limits;
+    this.#clock = clock;
+    this.#callers = callers;
+    this.#proxies = proxies;
+    this.#failedLogins = new FailedLogins(clock, limits.clientRequestsMaxPerS);
+  }
+
+  /** Counts a connection. Connections of trusted proxies carry many clients, and are not limited. */
+  connected(address: string): ClientConnection {
+    if (this.#proxies?.has(address)) return { isExcess: false, closed() {} };
+    const client = this.#byAddress(address);
+    const isExcess = this.#isReached("clientConnectionsMax", client.connections);
+    client.connections++;
+    this.#connected.add(client);
+    return {
+      isExcess,
+      closed: () => {
+        if (--client.connections === 0) this.#connected.delete(client);
+      },
+    };
+  }
+
+  /** The highest number of connections that any one client has open. */
+  get mostConnections(): number {
+    let most = 0;
+    for (const { connections } of this.#connected) most = Math.max(most, connections);
+    return most;
+  }
+
+  /** Calls `serve` if the caller is authenticated and within its limits. */
+  admit(request: Exchange, serve: () => void, reject: (error: unknown) => void): void {
+    const callers = this.#callers;
+    if (request.isForwarded) {
+      callers.admit(request, serve, reject);
+      return;
+    }
+    const begin = () => {
+      const error = this.#begin(request);
+      if (error === undefined) serve();
+      else reject(error);
+    };
+    if (request.isExcess) reject(this.#error("clientConnectionsMax", retryAfterMs));
+    else if (request.hasBypassedProxies) reject(proxiesBypassed());
+    else if (callers.isOpen) begin();
+    else this.#authenticate(request, begin, reject);
+  }
+
+  /**
+   * Like `admit`, for requests that need no credential. No credential is checked, so the client is identified by its
+   * address.
+   */
+  admitAnonymous(exchange: Exchange, serve: () => void, reject: (error: unknown) => void): void {
+    const error = exchange.isExcess ? this.#error("clientConnectionsMax", retryAfterMs) : this.#begin(exchange);
+    if (error === undefined) serve();
+    else reject(error);
+  }
+
+  /**
+   * Counts a request within an open call.
+   * @throws {TailraceError} `limit`.
+   */
+  requesting({ exchange }: Call): void {
+    const waitMs = exchange.client?.requests.take(1, this.#clock.monotonicMs()) ?? 0;
+    if (waitMs > 0) throw this.#error("clientRequestsMaxPerS", waitMs);
+  }
+
+  /**
+   * Counts an append before it is passed to its stream.
+   * @param requests How many requests to charge to the client's request rate, besides the one charged when the call
+   *   began.
+   * @throws {TailraceError} `limit`.
+   */
+  appending({ exchange }: Call, payloadBytes: number, requests = 0): void {
+    const client = exchange.client;
+    if (client === undefined) return;
+    const nowMs = this.#clock.monotonicMs();
+    const requestsWaitMs = requests === 0 ? 0 : client.requests.take(requests, nowMs);
+    if (requestsWaitMs > 0) throw this.#error("clientRequestsMaxPerS", requestsWaitMs);
+    const bytesWaitMs = client.appendedBytes.take(payloadBytes, nowMs);
+    if (bytesWaitMs > 0) throw this.#error("clientAppendsMaxBytesPerS", bytesWaitMs);
+  }
+
+  /**
+   * Counts a tail (a call that follows streams) until the returned function is called.
+   * @throws {TailraceError} `limit`.
+   */
+  tailing({ exchange }: Call): () => void {
+    const client = exchange.client;
+    if (client === undefined) return () => {};
+    if (this.#isReached("clientTailsMax", client.tails)) throw this.#error("clientTailsMax", retryAfterMs);
+    client.tails++;
+    return () => {
+      client.tails--;
+    };
+  }
+
+  /**
+   * Charges a request to its client's request rate, and counts the call until it closes. Returns the error if a limit
+   * is reached.
+   */
+  #begin(exchange: Exchange): TailraceError | undefined {
+    const name = clientOf(this.#callers.of(exchange)?.subject ?? anonymous);
+    const client = name === undefined ? this.#byAddress(exchange.clientAddress) : this.#byName(name);
+    if (this.#isReached("clientCallsMax", client.calls)) return this.#error("clientCallsMax", retryAfterMs);
+    const waitMs = client.requests.take(1, this.#clock.monotonicMs());
+    if (waitMs > 0) return this.#error("clientRequestsMaxPerS", waitMs);
+    client.calls++;
+    exchange.client = client;
+    exchange.whenClosed(() => {
+      client.calls--;
+    });
+    return undefined;
+  }
+
+  /** Failed logins, and requests from blocked callers, are limited by `FailedLogins`. */
+  #authenticate(exchange: Exchange, serve: () => void, reject: (error: unknown) => void): void {
+    const { certificate } = exchange;
+    const token = authorizationOf(exchange);
+    const network = this.#networkOf(exchange.clientAddress);
+    const login = { network, credential: token ?? certificate?.serialNumber ?? "" };
+    // Anyone can create an untrusted certificate, so it is treated as no certificate.
+    const isByCertificate = token === undefined && certificate !== undefined && certificate.problem === undefined;
+    const waitMs = isByCertificate ? 0 : this.#failedLogins.waitMs(login);
+    if (waitMs > 0) {
+      reject(this.#error("clientRequestsMaxPerS", waitMs));
+      return;
+    }
+    const accepted = () => {
+      this.#failedLogins.accepted(login);
+      serve();
+    };
+    this.#callers.admit(exchange, isByCertificate ? serve : accepted, (error) => {
+      // Internal errors count as failed logins too, so that a client can't trigger them at an unlimited rate.
+      const isFailed =
+        !(error instanceof TailraceError) || error.reason === "unauthenticated" || error.reason === "denied";
+      const failedWaitMs = isFailed ? this.#failedLogins.failed(login) : 0;
+      reject(failedWaitMs === 0 ? error : this.#error("clientRequestsMaxPerS", failedWaitMs));
+    });
+  }
+
+  #byAddress(address: string): ClientUsage {
+    return this.#byName(this.#networkOf(address));
+  }
+
+  #networkOf(address: string): string {
+    const known = this.#networks.get(address);
+    const network = known ?? networkOf(address);
+    if (known === undefined) this.#networks.set(address, network);
+    return network;
+  }
+
+  #byName(name: string): ClientUsage {
+    const known = this.#clients.get(name);
+    if (known !== undefined) return known;
+    const client = new ClientUsage(this.#limits, this.#clock.monotonicMs());
+    this.#clients.set(name, client);
+    return client;
+  }
+
+  #isReached(limit: keyof typeof hints, used: number): boolean {
+    const most = this.#limits[limit];
+    return most !== 0 && used >= most;
+  }
+
+  #error(limit: keyof typeof hints, waitMs: number): TailraceError {
+    const facts = { name: limitName(limit), value: this.#limits[limit] };
+    const todo = `Try again in ${waitMs} ms. ${hints[limit]}`;
+    return limitExceeded("Cannot serve the client", facts, todo, { retryAfterMs: waitMs });
+  }
+}

@@ -1,0 +1,136 @@
+/**
+ * Keeps `Permissions` in step with the access policy in the catalogue. After a restart, a node doesn't know which
+ * changes of its log are committed, or what it has missed, until it hears from a leader. See `PolicyKnowledge`.
+ * @module
+ */
+import * as fs from "node:fs";
+import * as path from "node:path";
+import type { Logger } from "pino";
+import { noPolicy, type Policy, parsePolicy } from "../../../access/policy.ts";
+import { sleep } from "../../../base/sleep.ts";
+import type { Clock } from "../../../host/clock.ts";
+import type { LocalStreams } from "../../../stream/local-streams.ts";
+import type { StoredPolicy } from "../../../wire/catalogue.ts";
+import type { Permissions } from "./permissions.ts";
+
+export interface PolicyWatchOptions {
+  readonly dataFolder: string;
+  /** Whether the node authenticates clients or peers. Its cluster may then have a policy that the node hasn't seen. */
+  readonly isSecured: boolean;
+  readonly permissions: Permissions;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+type Catalogue = Pick<LocalStreams, "policy" | "lastPolicy" | "onChange">;
+
+/** Pause between two attempts to catch up with a leader. */
+const retryMs = 100;
+
+export class PolicyWatch {
+  /** Resolves when the node knows the cluster's policy, or that there is none. */
+  readonly current: Promise<void>;
+  #becameCurrent: () => void = () => {};
+  readonly #options: PolicyWatchOptions;
+  /** An empty file. While it exists, a catalogue without a policy doesn't show that the cluster has none. */
+  readonly #marker: string;
+  #isMarked: boolean;
+  #marking: Promise<void> = Promise.resolve();
+  #enforced: StoredPolicy | undefined;
+  #pending: StoredPolicy | undefined;
+  #update: () => void = () => {};
+  #isConfirmed = false;
+  #isStopped = false;
+
+  constructor(options: PolicyWatchOptions) {
+    this.#options = options;
+    this.#marker = path.join(options.dataFolder, "policy");
+    this.#isMarked = fs.existsSync(this.#marker);
+    this.current = new Promise((resolve) => {
+      this.#becameCurrent = resolve;
+    });
+    options.permissions.know(this.#isMarked || options.isSecured ? "none" : "current");
+  }
+
+  /** Call it before an empty data folder joins a cluster: the node may restart before the policy has reached it. */
+  async joining(): Promise<void> {
+    this.#mark(this.#options.isSecured);
+    await this.#marking;
+  }
+
+  /** @param changed Called after each change of the enforced policy. */
+  follow(catalogue: Catalogue, changed: () => void): void {
+    this.#update = () => this.#enforce(catalogue, changed);
+    catalogue.onChange(this.#update);
+    this.#update();
+  }
+
+  /**
+   * Retries until the catalogue has caught up with a leader. Replication alone doesn't show that, because a node may
+   * copy from a peer that has no leader either. Never rejects.
+   * @param caughtUp Absent for a standalone node, whose catalogue is always current.
+   */
+  async confirm(caughtUp?: () => Promise<void>): Promise<void> {
+    while (
+      caughtUp &&
+      !(await caughtUp().then(
+        () => true,
+        () => false,
+      ))
+    ) {
+      await sleep(this.#options.clock, retryMs);
+      if (this.#isStopped) return;
+    }
+    this.#isConfirmed = true;
+    this.#update();
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+  }
+
+  #enforce({ policy, lastPolicy }: Catalogue, changed: () => void): void {
+    const { permissions, isSecured } = this.#options;
+    const isCurrent = this.#isConfirmed;
+    const enforced = isCurrent ? policy : lastPolicy;
+    const pending = isSame(enforced, lastPolicy) ? undefined : lastPolicy;
+    if (!isSame(enforced, this.#enforced)) {
+      this.#enforced = enforced;
+      permissions.use(enforced && this.#parse(enforced));
+      changed();
+    }
+    if (!isSame(pending, this.#pending)) {
+      this.#pending = pending;
+      permissions.expect(pending && this.#parse(pending));
+    }
+    if (lastPolicy !== undefined || isCurrent) this.#mark(lastPolicy !== undefined);
+    if (isCurrent || !(isSecured || this.#isMarked)) {
+      permissions.know("current");
+      this.#becameCurrent();
+    } else permissions.know(lastPolicy === undefined && this.#isMarked ? "none" : "stored");
+  }
+
+  #parse({ text, version }: StoredPolicy): Policy {
+    try {
+      return parsePolicy(text);
+    } catch (error) {
+      const what = "This node can't read the access policy: it serves only administrators";
+      this.#options.logger.error({ err: error, version }, what);
+      return noPolicy;
+    }
+  }
+
+  #mark(isMarked: boolean): void {
+    if (isMarked === this.#isMarked) return;
+    this.#isMarked = isMarked;
+    const marker = this.#marker;
+    this.#marking = this.#marking
+      .then(() => (isMarked ? fs.promises.writeFile(marker, "", { flush: true }) : fs.promises.rm(marker)))
+      .catch((error) => this.#options.logger.warn({ err: error }, `Cannot ${isMarked ? "write" : "remove"} ${marker}`));
+  }
+}
+
+/** Compares the text too: an uncommitted policy may be replaced by another one with the same version. */
+function isSame(one: StoredPolicy | undefined, other: StoredPolicy | undefined): boolean {
+  return one === other || (one?.version === other?.version && one?.text === other?.text);
+}

@@ -1,0 +1,263 @@
+import type { ConnectError } from "@connectrpc/connect";
+import { type Operation, readingOperations } from "../../../access/operations.ts";
+import { clientOf } from "../../../access/subject.ts";
+import type { Span, TracedRequest } from "../../../base/trace.ts";
+import { parseTraceparent } from "../../../base/traceparent.ts";
+import type { Clock, Timer } from "../../../host/clock.ts";
+import type { Exchange } from "../../../http/exchange.ts";
+import type { Client, Routing } from "../../../stream/types.ts";
+import { type Caller, encodeCaller } from "../../../access/caller.ts";
+import { networkOf } from "./client-address.ts";
+import type { OpenCalls } from "../auth/open-calls.ts";
+import type { ApiContext } from "../context.ts";
+import { CallEndedError, type ErrorContext } from "../../protocol/errors.ts";
+
+/** The longest delay that the runtime's timers support. Deadlines that are further away are ignored. */
+const timerMaxMs = 2 ** 31 - 1;
+
+/** Header of a forwarded request: the name of the node that forwarded it. */
+export const forwardedHeader = "tailrace-forwarded";
+/** Header of a forwarded request: the client's address. */
+export const forwardedForHeader = "tailrace-forwarded-for";
+
+/**
+ * Header of a forwarded request: its caller, as `encodeCaller` writes it. Absent if the forwarding node has no
+ * authentication and no policy.
+ */
+export const forwardedCallerHeader = "tailrace-forwarded-caller";
+
+/** Header of a forwarded request: its id on the forwarding node. */
+export const forwardedIdHeader = "tailrace-forwarded-request-id";
+/**
+ * Header of a forwarded request: set if the forwarding node sampled the request for tracing. The sampled flag in
+ * `traceparent` can't serve this purpose, because the client may have set it.
+ */
+export const forwardedSampledHeader = "tailrace-forwarded-sampled";
+
+/** A `traceparent` or `tracestate` header is forwarded only if its value matches this pattern. */
+const traceValue = /^[\x20-\x7e]{1,512}$/;
+
+/** A permission that a call relies on. */
+interface Need {
+  readonly operation: Operation;
+  readonly stream: string | undefined;
+  /** The action to name in an error, if it differs from the operation. */
+  readonly verb?: string | undefined;
+  /** The value of `Permissions.changes` at the last check. */
+  checkedAt: number;
+}
+
+/** One call of a client, from its first byte to its response. */
+export class Call implements Client {
+  /** Identifies the call in its error and in the log. */
+  readonly id: string;
+  /** `Service/Method`, or the REST route. */
+  readonly rpc: string;
+  /**
+   * The outcome to report for the append if the call fails now. Set to `unknown` before the append is passed to the
+   * stream. Undefined for other calls.
+   */
+  fate: "nothing_written" | "unknown" | undefined;
+  /** The stream that the call changes, appends to or reads. */
+  stream: string | undefined;
+  /** The access token or the policy that the call changes, for the audit. Never contains a secret. */
+  target: string | undefined;
+  /** The error that was returned to the client. */
+  failure: ConnectError | undefined;
+  /** Set if the call is traced. */
+  span: Span | undefined;
+  readonly needs: Need[] = [];
+  /** Whether `OpenCalls` ends the call as soon as its caller loses a permission. */
+  isFollowed = false;
+  readonly #guard: Pick<OpenCalls, "requireCaller"> | undefined;
+  #routing: Routing;
+  readonly exchange: Exchange;
+  /** The caller that began the call, if `renew` has replaced it. */
+  firstCaller: Caller | undefined;
+  #caller: Caller | undefined;
+  #ended: Error | undefined;
+  #listeners: Set<(reason: Error) => void> | undefined;
+  #deadline: Timer | undefined;
+  #leftMs: (() => number) | undefined;
+
+  constructor(id: string, rpc: string, exchange: Exchange, caller?: Caller, guard?: Pick<OpenCalls, "requireCaller">) {
+    this.#guard = guard;
+    this.id = id;
+    this.rpc = rpc;
+    this.exchange = exchange;
+    this.#caller = caller;
+    this.#routing = exchange.isForwarded ? "forwarded" : "pass_on";
+  }
+
+  /** Undefined if the node that the client called has no authentication and no policy. */
+  get caller(): Caller | undefined {
+    return this.#caller;
+  }
+
+  /** Replaces the caller after the client has presented a newer credential for the same subject. */
+  renew(caller: Caller): void {
+    this.firstCaller ??= this.#caller;
+    this.#caller = caller;
+  }
+
+  /**
+   * Checks the caller and its permissions again. A call that has waited does this before it changes or reveals anything.
+   * @throws {TailraceError} `denied`, `unauthenticated` or `not_ready`.
+   */
+  authorize(): void {
+    this.#guard?.requireCaller(this);
+  }
+
+  /** The context for errors of this call. */
+  get context(): ErrorContext {
+    return { callId: this.id, traceId: this.traceId, rpc: this.rpc, fate: this.fate };
+  }
+
+  get requestId(): string {
+    return this.id;
+  }
+
+  /**
+   * The trace id of the span, or else of the `traceparent` header: the client may trace a call that the node doesn't
+   * trace.
+   */
+  get traceId(): string | undefined {
+    return this.span?.traceId ?? traceIdOf(this.exchange);
+  }
+
+  /** Whether the call may be forwarded to another node. */
+  get routing(): Routing {
+    return this.#routing;
+  }
+
+  /** Disables forwarding: if another node must serve the call, the call fails. */
+  refuseElsewhere(): void {
+    if (this.#routing === "pass_on") this.#routing = "refuse";
+  }
+
+  /** Milliseconds until the deadline. Undefined if there is none. */
+  get remainingMs(): number | undefined {
+    return this.#leftMs?.();
+  }
+
+  /** The client's address, as `networkOf` returns it. */
+  get address(): string {
+    const { exchange } = this;
+    const forwardedFor = exchange.isForwarded ? exchange.header(forwardedForHeader) : undefined;
+    return forwardedFor ?? networkOf(exchange.clientAddress);
+  }
+
+  get subject(): string | undefined {
+    return this.caller && clientOf(this.caller.subject);
+  }
+
+  get identity(): string | undefined {
+    return this.caller && encodeCaller(this.caller);
+  }
+
+  get trace(): Readonly<Record<string, string>> | undefined {
+    const traceparent = this.exchange.header("traceparent");
+    if (traceparent === undefined || !traceValue.test(traceparent)) return undefined;
+    const tracestate = this.exchange.header("tracestate");
+    return tracestate !== undefined && traceValue.test(tracestate) ? { traceparent, tracestate } : { traceparent };
+  }
+
+  /** Why the call ended before its response. Undefined if it didn't. */
+  get ended(): Error | undefined {
+    return this.#ended;
+  }
+
+  /** Ends the call when `timeoutMs` have passed. */
+  endAfter(timeoutMs: number, clock: Clock): void {
+    if (timeoutMs <= 0) this.end("deadline");
+    else if (timeoutMs <= timerMaxMs) {
+      const endMs = clock.monotonicMs() + timeoutMs;
+      this.#leftMs = () => endMs - clock.monotonicMs();
+      this.#deadline = clock.after(timeoutMs, () => this.end("deadline"));
+    }
+  }
+
+  /** Ends the call early, unless it has ended already. */
+  end(why: "deadline" | "canceled" | Error): void {
+    this.#deadline?.cancel();
+    if (this.#ended !== undefined) return;
+    const reason = typeof why === "string" ? new CallEndedError(why) : why;
+    this.#ended = reason;
+    const listeners = this.#listeners;
+    this.#listeners = undefined;
+    if (listeners !== undefined) for (const listener of listeners) listener(reason);
+  }
+
+  /** Cancels the deadline and drops all listeners, once the response is being sent. */
+  finish(): void {
+    this.#deadline?.cancel();
+    this.#listeners = undefined;
+  }
+
+  /** Calls `listener` if the call ends early, at once if it already has. Returns a function that unsubscribes. */
+  onEnd(listener: (reason: Error) => void): () => void {
+    if (this.#ended !== undefined) {
+      listener(this.#ended);
+      return () => {};
+    }
+    this.#listeners ??= new Set();
+    const listeners = this.#listeners.add(listener);
+    return () => listeners.delete(listener);
+  }
+
+  /**
+   * Like `race`, but skips its overhead if the call has no deadline, and returns `work` itself. A disconnect then
+   * doesn't end the wait, so use this only for work that continues after the client has disconnected.
+   */
+  raceDeadline<T>(work: Promise<T>): Promise<T> {
+    return this.#deadline === undefined && this.#ended === undefined ? work : this.race(work);
+  }
+
+  /**
+   * Resolves with the outcome of `work`, unless the call ends first. A call that only reads is then authorized again.
+   * Other calls are not, because `work` may have made their change.
+   */
+  race<T>(work: Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const stop = this.onEnd(reject);
+      work.then(
+        (value) => {
+          stop();
+          try {
+            if (this.#onlyReads) this.authorize();
+            resolve(value);
+          } catch (error) {
+            reject(error);
+          }
+        },
+        (error: unknown) => {
+          stop();
+          reject(error);
+        },
+      );
+    });
+  }
+
+  get #onlyReads(): boolean {
+    const { needs, isFollowed } = this;
+    return !isFollowed && needs.length > 0 && needs.every(({ operation }) => readingOperations.includes(operation));
+  }
+}
+
+/** Begins the call for an admitted request. A stopping node waits for the call until its HTTP exchange is closed. */
+export function beginCall(api: ApiContext, rpc: string, exchange: Exchange): Call {
+  const call = new Call(api.nextCallId(exchange), rpc, exchange, api.callers.of(exchange), api.openCalls);
+  api.reports.begin(call);
+  api.drain.enter();
+  exchange.whenClosed((isComplete) => {
+    if (isComplete) call.finish();
+    else call.end("canceled");
+    api.drain.leave();
+  });
+  return call;
+}
+
+/** The trace id in the `traceparent` of a request. */
+export function traceIdOf(request: TracedRequest | undefined): string | undefined {
+  return parseTraceparent(request?.header("traceparent"))?.traceId;
+}

@@ -1,0 +1,118 @@
+import { TailraceError } from "../../base/errors.ts";
+import type { Limits } from "../../base/limits.ts";
+import type { StreamSettings } from "../../base/stream-settings.ts";
+import type { Clock } from "../../host/clock.ts";
+import type { TrustedProxies } from "../../host/trusted-proxies.ts";
+import type { EventLoopTurns } from "../../http/event-loop-turns.ts";
+import type { Exchange } from "../../http/exchange.ts";
+import type { Cursors } from "../../stream/cursors.ts";
+import type { Groups } from "../../stream/groups.ts";
+import type { Streams } from "../../stream/types.ts";
+import type { CallAudit } from "./audit/audited-calls.ts";
+import type { Callers } from "./auth/callers.ts";
+import type { ClientLimits } from "./auth/client-limits.ts";
+import type { OpenCalls } from "./auth/open-calls.ts";
+import type { Permissions } from "./auth/permissions.ts";
+import type { ServedStream } from "../forward/served-stream.ts";
+import type { DebugContext } from "./operations/debug.ts";
+import type { History } from "./history.ts";
+import type { Receivers } from "./receivers.ts";
+import type { ApiMetrics } from "./metrics/api-metrics.ts";
+import type { AppendTimes } from "./metrics/append-times.ts";
+import type { BodyMemory } from "../protocol/body-memory.ts";
+import type { AnswerMemory } from "./answer-memory.ts";
+import type { CallReports } from "./call-reports.ts";
+import type { ClusterView } from "../forward/cluster-view.ts";
+import type { Drain } from "./drain.ts";
+import type { ErrorMapper } from "../protocol/errors.ts";
+
+/** The state of a node between startup and shutdown. */
+export type NodeState =
+  | { readonly kind: "recovering"; readonly progress: string }
+  | {
+      readonly kind: "serving";
+      readonly streams: Streams<ServedStream>;
+      readonly cluster: ClusterView;
+      /** Why `/readyz` reports that the node isn't ready, although it serves requests. Undefined if it is ready. */
+      readonly notReadyFor?: (options?: { excludesStopping?: boolean }) => string | undefined;
+      /** Why the node rejects some requests although it is ready. Undefined if it is healthy. */
+      readonly degradedFor?: () => string | undefined;
+    }
+  | { readonly kind: "failed"; readonly why: string };
+
+/** Shared by all handlers. */
+export interface ApiContext {
+  readonly state: () => NodeState;
+  readonly limits: Limits;
+  /** Settings of streams that are created by their first append. Undefined if appends don't create streams. */
+  readonly newStreamSettings: StreamSettings | undefined;
+  readonly clock: Clock;
+  readonly metrics: ApiMetrics;
+  readonly appendTimes: AppendTimes;
+  readonly debug: DebugContext | undefined;
+  readonly drain: Drain;
+  /** URL of another node that clients can use when this one stops. Empty if none is known. */
+  readonly elsewhere: () => string;
+  readonly mapError: ErrorMapper;
+  readonly audit: CallAudit;
+  readonly callers: Callers;
+  readonly clients: ClientLimits;
+  readonly permissions: Permissions;
+  readonly openCalls: OpenCalls;
+  /** Used while this node leads `_consumers`. */
+  readonly cursors: Cursors;
+  /** Used while this node leads `_consumers`. */
+  readonly groups: Groups;
+  /** The workers of consumer groups that are waiting for records. */
+  readonly receivers: Receivers;
+  readonly history: History;
+  /** Undefined if no proxy is trusted. */
+  readonly proxies: TrustedProxies | undefined;
+  /** Time limit for receiving the body of a unary request. */
+  readonly bodyTimeoutMs: number;
+  readonly bodyMemory: BodyMemory;
+  readonly answerMemory: AnswerMemory;
+  /** Called with the size of large buffers that will soon be garbage. */
+  readonly allocated: ((bytes: number) => void) | undefined;
+  /** Memory for the batches that tails are sending. Separate, so that slow tails can't block reads. */
+  readonly tailMemory: AnswerMemory;
+  readonly turns: EventLoopTurns;
+  /** Returns a new call id. A forwarded request keeps its id. */
+  readonly nextCallId: (exchange?: Exchange) => string;
+  readonly reports: CallReports;
+}
+
+/** How long a client should wait before it retries, while the node is starting or stopping. */
+const retryAfterMs = 1000;
+
+/** @throws {TailraceError} `not_ready`: the node is not serving. */
+export function openStreams(api: ApiContext): Streams<ServedStream> {
+  return serving(api).streams;
+}
+
+/** @throws {TailraceError} `not_ready`: the node is not serving. */
+export function openCluster(api: ApiContext): ClusterView {
+  return serving(api).cluster;
+}
+
+function serving({ state, drain }: ApiContext): Extract<NodeState, { kind: "serving" }> {
+  if (drain.isDraining) throw stopping();
+  const now = state();
+  switch (now.kind) {
+    case "serving":
+      return now;
+    case "recovering":
+      throw notReady(`the node is starting (${now.progress})`, "Try again when /readyz returns 200");
+    case "failed":
+      throw notReady(now.why, "See the node's log");
+  }
+}
+
+/** The error for calls that a node rejects or ends because it is stopping. */
+export function stopping(): TailraceError {
+  return notReady("the node is stopping", "Connect to another node, or try again in a moment");
+}
+
+function notReady(why: string, todo: string): TailraceError {
+  return new TailraceError("not_ready", { what: "Cannot serve the request", why, todo }, { retryAfterMs });
+}

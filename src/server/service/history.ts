@@ -1,0 +1,98 @@
+/**
+ * Checks that a reader's position belongs to the stream's current history. After a restore or a recovery, the offsets
+ * of lost records are reused, and a reader that continued by offset alone would skip the new records. So a position
+ * also has the digest of the batch with the record before it, which covers the whole log up to that batch.
+ * @module
+ */
+import { invalidField, TailraceError } from "../../base/errors.ts";
+import { RecentValues } from "../../base/recent-values.ts";
+import type { Clock } from "../../host/clock.ts";
+import type { ServedStream } from "../forward/served-stream.ts";
+import { nodeLags } from "./operations/read.ts";
+
+/** The digest of a position that has none: the record before it was trimmed, or never existed. */
+export const noDigest: Uint8Array = new Uint8Array(0);
+
+/** A reader may keep only this many bytes of a digest. */
+export const shortDigestBytes = 8;
+const digestBytes = 32;
+
+const knownMax = 10_000;
+/** Shorter than any recovery, which can change a stream's history while this node is running. */
+const knownMaxAgeMs = 1_000;
+
+interface KnownDigest {
+  readonly atMs: number;
+  readonly digest: Promise<Uint8Array>;
+}
+
+/** Validates a request's `previous_digest`. @param isAtOffset Whether the request's position is an offset. */
+export function previousDigestOf(digest: Uint8Array | undefined, isAtOffset: boolean, field: string) {
+  if (digest === undefined || digest.length === 0) return digest;
+  if (!isAtOffset) throw invalidField(field, "the start is not an offset", "Start at the offset that came with it");
+  if (digest.length >= shortDigestBytes && digest.length <= digestBytes) return digest;
+  const todo = `Send the digest that came with the offset, or at least its first ${shortDigestBytes} bytes`;
+  throw invalidField(field, `it has ${digest.length} bytes`, todo);
+}
+
+export class History {
+  readonly #clock: Pick<Clock, "monotonicMs">;
+  /** By stream id and offset. Saves a read for the next page of a reader, and for readers at the same position. */
+  readonly #known = new RecentValues<KnownDigest>(knownMax);
+
+  constructor(clock: Pick<Clock, "monotonicMs">) {
+    this.#clock = clock;
+  }
+
+  /**
+   * Returns the digest of a position. If the record before it can't be read any more, returns `expected` unchecked.
+   * @param offset At most the stream's end.
+   * @param expected The reader's digest, or its first bytes. Empty: the reader has none yet.
+   * @throws {TailraceError} `history_changed`
+   */
+  async check(stream: ServedStream, offset: number, expected: Uint8Array): Promise<Uint8Array> {
+    const digest = await this.#digestAt(stream, offset);
+    if (digest.length === 0) return expected;
+    if (expected.every((byte, at) => byte === digest[at])) return digest;
+    const { name, logStart, highWatermark: nextOffset } = stream;
+    const words = {
+      what: `Stream "${name}" has lost records`,
+      why: `it has a different record at offset ${offset - 1} than before`,
+      todo: "Find out at which offset the cluster was restored or recovered, and reread from there",
+    };
+    throw new TailraceError("history_changed", words, { stream: name, logStart, nextOffset });
+  }
+
+  /** Notes the digest of a position that a read has just reached. Returns a copy, which retains no read buffer. */
+  reached(stream: ServedStream, offset: number, digest: Uint8Array): Uint8Array {
+    const copy = new Uint8Array(digest);
+    this.#known.set(`${stream.id} ${offset}`, { atMs: this.#clock.monotonicMs(), digest: Promise.resolve(copy) });
+    return copy;
+  }
+
+  async #digestAt(stream: ServedStream, offset: number): Promise<Uint8Array> {
+    if (offset <= stream.logStart) return noDigest;
+    const [key, atMs] = [`${stream.id} ${offset}`, this.#clock.monotonicMs()];
+    const known = this.#known.get(key);
+    // Another caller's read may have failed for reasons of its own, such as its deadline.
+    const shared = known && atMs - known.atMs < knownMaxAgeMs ? await known.digest.catch(() => undefined) : undefined;
+    if (shared !== undefined) return shared;
+    const digest = readDigest(stream, offset);
+    this.#known.set(key, { atMs, digest });
+    return await digest;
+  }
+}
+
+async function readDigest(stream: ServedStream, offset: number): Promise<Uint8Array> {
+  const read = () => stream.read({ startOffset: offset - 1, maxRecords: 1, maxBytes: 1, controlBatches: false });
+  try {
+    // If this node lags, the first read finds nothing.
+    const slice = (await read()).batches[0] ?? (await stream.confirm().then(read)).batches[0];
+    if (slice !== undefined) return new Uint8Array(slice.batch.digest);
+    throw nodeLags(stream.name, offset, { logStart: stream.logStart, nextOffset: stream.highWatermark });
+  } catch (error) {
+    // The reader doesn't need that record, so it may continue.
+    if (error instanceof TailraceError && ["below_log_start", "damaged"].includes(error.reason)) return noDigest;
+    throw error;
+  }
+}

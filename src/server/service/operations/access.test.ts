@@ -1,0 +1,45 @@
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { create } from "@bufbuild/protobuf";
+import { TailraceError } from "../../../base/errors.ts";
+import { SetPolicyRequestSchema } from "../../../wire/gen/tailrace/v1/access_pb.ts";
+import { setPolicy } from "./access.ts";
+
+describe("a block of a voter's peer certificate", () => {
+  /** The error for a block of "b" at node "a". The third voter, "c", doesn't answer. */
+  async function errorWith(third: { blockedSerialNumber?: string }): Promise<TailraceError> {
+    const servers = [
+      { id: "a", isSelf: true, health: { peerSerialNumber: "a1" } },
+      { id: "b", isSelf: false, health: { peerSerialNumber: "b2" } },
+      { id: "c", isSelf: false, health: undefined, ...third },
+    ];
+    const cluster = { describe: async () => ({ voters: ["a", "b", "c"], servers }) };
+    const api = {
+      permissions: { require() {} },
+      drain: { isDraining: false },
+      state: () => ({ kind: "serving", cluster }),
+    };
+    const subject = { name: "cert:admin", roles: ["admin"], isAdministrator: true };
+    const call = { caller: { subject }, routing: "pass_on", race: <T>(work: Promise<T>) => work };
+    const request = create(SetPolicyRequestSchema, { policy: '{"blocked":["serial:b2"],"rules":[]}' });
+    try {
+      await setPolicy(api as never, request, call as never);
+    } catch (error) {
+      if (error instanceof TailraceError) return error;
+      throw error;
+    }
+    return assert.fail("it was accepted");
+  }
+
+  test("names the unresponsive voter that the majority depends on, and says what to do", async () => {
+    const { message, todo } = await errorWith({});
+    assert.match(message, /certificate of b, and the cluster would have no majority .*, because c did not respond$/);
+    assert.match(todo, /^Renew the certificate .*, then block the old one\. Or try again when c can be reached$/);
+  });
+
+  test("doesn't wait for a voter that an earlier policy blocks", async () => {
+    const { message, todo } = await errorWith({ blockedSerialNumber: "c3" });
+    assert.match(message, /no majority of its voters$/);
+    assert.match(todo, /then block the old one$/);
+  });
+});

@@ -1,0 +1,171 @@
+/**
+ * The handlers of ClusterService.
+ * @module
+ */
+
+import { create } from "@bufbuild/protobuf";
+import { invalidField } from "../../../base/errors.ts";
+import { isNodeId } from "../../../base/node-id.ts";
+import { sleepAtMost } from "../../../base/sleep.ts";
+import { Waker } from "../../../base/waker.ts";
+import {
+  type AddVoterRequest,
+  type AddVoterResponse,
+  AddVoterResponseSchema,
+  type GetServersRequest,
+  type GetServersResponse,
+  GetServersResponseSchema,
+  type RecoverStreamsRequest,
+  type RecoverStreamsResponse,
+  RecoverStreamsResponseSchema,
+  type RemoveVoterRequest,
+  type RemoveVoterResponse,
+  RemoveVoterResponseSchema,
+  type TransferLeadershipRequest,
+  type TransferLeadershipResponse,
+  TransferLeadershipResponseSchema,
+  type WatchServersRequest,
+  type WatchServersResponse,
+  WatchServersResponseSchema,
+} from "../../../wire/gen/tailrace/v1/cluster_pb.ts";
+import type { Call } from "../call/call.ts";
+import type { LeadershipRequest } from "../../forward/cluster-view.ts";
+import { type ApiContext, openCluster } from "../context.ts";
+import { clusterMessage, recoveredMessage, serverMessage } from "./cluster-messages.ts";
+
+const namesMaxDefault = 10;
+const namesMaxLimit = 1000;
+const intervalMsDefault = 5000;
+const intervalMsMin = 200;
+const intervalMsMax = 60_000;
+
+export async function getServers(api: ApiContext, request: GetServersRequest, call: Call): Promise<GetServersResponse> {
+  api.permissions.require(call, "observe");
+  return create(GetServersResponseSchema, await statusOf(api, namesMaxOf(request.namesMax), call));
+}
+
+/** Yields the status after changes, at most once per `intervalMsMin`, and at least once per requested interval. */
+export async function* watchServers(
+  api: ApiContext,
+  request: WatchServersRequest,
+  call: Call,
+): AsyncGenerator<WatchServersResponse> {
+  const waker = new Waker();
+  const stops = [call.onEnd(waker.wake), api.drain.onDrain(waker.wake)];
+  try {
+    await api.openCalls.follow(call, "observe");
+    const namesMax = namesMaxOf(request.namesMax);
+    const intervalMs = intervalMsOf(request.intervalMs);
+    let isChanged = false;
+    stops.push(
+      openCluster(api).onChange(() => {
+        isChanged = true;
+        waker.wake();
+      }),
+    );
+    while (call.ended === undefined) {
+      isChanged = false;
+      yield create(WatchServersResponseSchema, await statusOf(api, namesMax, call));
+      const sentAtMs = api.clock.monotonicMs();
+      const dueMs = () => sentAtMs + (isChanged ? intervalMsMin : intervalMs) - api.clock.monotonicMs();
+      while (call.ended === undefined && !api.drain.isDraining && dueMs() > 0) {
+        await sleepAtMost(api.clock, waker, dueMs());
+      }
+    }
+    throw call.ended;
+  } catch (error) {
+    throw api.mapError(error, call.context);
+  } finally {
+    for (const stop of stops) stop();
+  }
+}
+
+export async function addVoter(api: ApiContext, request: AddVoterRequest, call: Call): Promise<AddVoterResponse> {
+  api.permissions.require(call, "administer");
+  const voters = await call.race(openCluster(api).addVoter(nodeIdOf(request.nodeId, "node_id"), call));
+  return create(AddVoterResponseSchema, { voters: [...voters] });
+}
+
+export async function removeVoter(
+  api: ApiContext,
+  { nodeId, force }: RemoveVoterRequest,
+  call: Call,
+): Promise<RemoveVoterResponse> {
+  api.permissions.require(call, "administer");
+  const voters = await call.race(openCluster(api).removeVoter(nodeIdOf(nodeId, "node_id"), force, call));
+  return create(RemoveVoterResponseSchema, { voters: [...voters] });
+}
+
+export async function transferLeadership(
+  api: ApiContext,
+  request: TransferLeadershipRequest,
+  call: Call,
+): Promise<TransferLeadershipResponse> {
+  api.permissions.require(call, "administer");
+  const requested = leadershipRequest(request);
+  if (requested.kind === "stream") call.stream = requested.name;
+  const { moved, failed, failure } = await call.race(openCluster(api).transferLeadership(requested, call));
+  return create(TransferLeadershipResponseSchema, {
+    moved: BigInt(moved),
+    failed: BigInt(failed),
+    failure: failure ?? "",
+  });
+}
+
+export async function recoverStreams(
+  api: ApiContext,
+  { lostNodeIds, acceptLoss }: RecoverStreamsRequest,
+  call: Call,
+): Promise<RecoverStreamsResponse> {
+  api.permissions.require(call, "administer");
+  const lost = [...new Set(lostNodeIds.map((id) => nodeIdOf(id, "lost_node_ids")))];
+  if (lost.length === 0) {
+    throw invalidField("lost_node_ids", "no node is named", "Name the nodes whose disks are permanently lost");
+  }
+  const streams = await call.race(openCluster(api).recoverStreams(lost, acceptLoss, call));
+  return create(RecoverStreamsResponseSchema, { streams: streams.map(recoveredMessage) });
+}
+
+async function statusOf(api: ApiContext, namesMax: number, call: Call) {
+  const status = await call.race(openCluster(api).describe(namesMax));
+  return {
+    cluster: clusterMessage(status, api.limits.streamsMax),
+    servers: status.servers.map((server) => serverMessage(server, status)),
+  };
+}
+
+function leadershipRequest({ what, to: node }: TransferLeadershipRequest): LeadershipRequest {
+  const to = node === "" ? undefined : nodeIdOf(node, "to");
+  switch (what.case) {
+    case "stream":
+      return { kind: "stream", name: what.value, to };
+    case "nodeId":
+      return { kind: "node", id: nodeIdOf(what.value, "node_id"), to };
+    case "spread":
+      if (!what.value) throw invalidField("spread", "it is false", "Set it to true, or name a stream or a node");
+      if (to !== undefined) throw invalidField("to", "it can't be combined with spread", "Leave it out");
+      return { kind: "spread" };
+    case undefined:
+      throw invalidField("what", "it is missing", "Set one of stream, node_id and spread");
+  }
+}
+
+function nodeIdOf(id: string, field: string): string {
+  if (isNodeId(id)) return id;
+  const todo = "Use an id that GetServers returns: 1 to 63 characters from [a-zA-Z0-9._-]";
+  throw invalidField(field, "it is not a valid node id", todo);
+}
+
+function namesMaxOf(requested: number): number {
+  if (requested > namesMaxLimit) {
+    throw invalidField("names_max", `${requested} is more than ${namesMaxLimit}`, "Ask for fewer names");
+  }
+  return requested === 0 ? namesMaxDefault : requested;
+}
+
+function intervalMsOf(requested: number): number {
+  if (requested === 0) return intervalMsDefault;
+  if (requested >= intervalMsMin && requested <= intervalMsMax) return requested;
+  const why = `${requested} is not between ${intervalMsMin} and ${intervalMsMax}`;
+  throw invalidField("interval_ms", why, "Use an interval in that range, or leave it out");
+}

@@ -1,0 +1,115 @@
+/**
+ * A group's dead-letter route copies records from one stream to another under the node's own identity. So it works only
+ * while the caller that set it could still set it. The expiry of that caller's credential doesn't stop it.
+ * @module
+ */
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { anonymous, type Subject } from "../../../access/subject.ts";
+import { TailraceError } from "../../../base/errors.ts";
+import { sleep } from "../../../base/sleep.ts";
+import { type EndRoutesRequest, LeaseService } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import type { RouteSetter, StoredGroup } from "../../../wire/group.ts";
+import type { Call } from "../call/call.ts";
+import { type ApiContext, openCluster } from "../context.ts";
+import { tokenPrefix } from "../auth/access-tokens.ts";
+import { pathOf } from "../../forward/peers.ts";
+import { atConsumersLeaderAsNode, atConsumersLeaderIfExists, type ConsumerRequest } from "./consumer-requests.ts";
+
+const method = LeaseService.method.endRoutes;
+const retryAfterMs = 1_000;
+/** Limit on the attempts to record a revocation in the groups. */
+const endAttemptsMax = 600;
+
+/** The caller as the setter of a route. Undefined if the node allows everything. */
+export function setterOf({ permissions }: ApiContext, { caller }: Call): RouteSetter | undefined {
+  if (caller === undefined) return permissions.hasPolicy ? { holder: anonymous } : undefined;
+  const { subject, expiresAtMicros: expiresMicros } = caller;
+  if (subject.creator === undefined) return { holder: subject };
+  const id = subject.name.slice(tokenPrefix.length);
+  return { holder: subject.creator, token: { id, expiresMicros, isRevoked: false } };
+}
+
+/** Whether a group's route must not move records now. A route without a known setter always works. */
+export function isRouteStopped(api: ApiContext, { stream, deadLetterStream, setter }: StoredGroup): boolean {
+  if (setter === undefined) return false;
+  const { holder, token } = setter;
+  if (token !== undefined && (token.isRevoked || isMissing(api, token))) return true;
+  // A token's own limits never change, and were checked when it set the route.
+  const subject: Subject =
+    token === undefined ? holder : { name: tokenPrefix + token.id, roles: [], isAdministrator: false, creator: holder };
+  if (api.openCalls.signers.whyNot(subject) !== undefined) return true;
+  const caller = { subject, expiresAtMicros: Number.MAX_SAFE_INTEGER };
+  const { permissions } = api;
+  return !(
+    permissions.allows({ caller }, "configure", stream) &&
+    permissions.allows({ caller }, "read", stream) &&
+    permissions.allows({ caller }, "append", deadLetterStream)
+  );
+}
+
+/**
+ * Whether a group's route would outlast the trust in its setter's key: an earlier release set it, or an access token
+ * without signers did. False if the node allows everything, because setting the route again would record nothing.
+ */
+export function isSetterUnknown(api: ApiContext, { deadLetterStream, setter }: StoredGroup, call: Call): boolean {
+  if (deadLetterStream === "" || setterOf(api, call) === undefined) return false;
+  return setter === undefined || (setter.holder.name !== anonymous.name && setter.holder.signers === undefined);
+}
+
+/** Whether this node's catalogue lacks a token that has not expired. */
+export function isMissing(api: ApiContext, { id, expiresMicros }: NonNullable<RouteSetter["token"]>): boolean {
+  return expiresMicros > api.clock.nowMicros() && openCluster(api).tokens.all?.has(id) !== true;
+}
+
+/**
+ * Records a revocation in the routes that the token has set. The catalogue forgets revoked and expired tokens alike, so
+ * these routes would otherwise work again at the token's expiry. Resolves after the first attempt, and retries in the
+ * background. Never rejects.
+ */
+export async function endRoutesOf(api: ApiContext, tokenId: string): Promise<void> {
+  const attempt = () =>
+    atConsumersLeaderAsNode(api, ending(api, create(method.input, { tokenId }))).then(
+      () => true,
+      (error) => error instanceof TailraceError && error.reason === "stream_not_found",
+    );
+  const retry = async () => {
+    for (let attempts = 1; attempts < endAttemptsMax && !api.drain.isDraining; attempts++) {
+      await sleep(api.clock, retryAfterMs);
+      if (await attempt()) return;
+    }
+  };
+  if (!(await attempt())) void retry();
+}
+
+/** Serves `endRoutesOf` at the leader of `_consumers`, for another node. */
+export async function endRoutes(api: ApiContext, request: EndRoutesRequest, call: Call) {
+  api.permissions.require(call, "administer");
+  await atConsumersLeaderIfExists(api, call, ending(api, request));
+  return create(method.output);
+}
+
+function ending(api: ApiContext, request: EndRoutesRequest): ConsumerRequest<unknown> {
+  return {
+    // A revocation must also work on a node that rejects changes.
+    isChange: false,
+    here: (log) => api.groups.endRoutes(log, request.tokenId),
+    there: {
+      path: pathOf(method),
+      message: () => toBinary(method.input, request),
+      answer: (response) => fromBinary(method.output, response),
+    },
+  };
+}
+
+/** The error of a failed move, for a worker. Only a worker that may append to the dead-letter stream gets the cause. */
+export function moveError(api: ApiContext, call: Call, deadLetterStream: string, error: unknown): unknown {
+  if (!(error instanceof TailraceError) || api.permissions.allows(call, "append", deadLetterStream)) return error;
+  const words = {
+    what: "Cannot move a record to the group's dead-letter stream",
+    why: "that stream did not accept it",
+    todo: "Ask an administrator of the cluster to check that stream",
+  };
+  return error.code === "unavailable"
+    ? new TailraceError("not_ready", words, { retryAfterMs })
+    : new TailraceError("cluster_refused", words);
+}

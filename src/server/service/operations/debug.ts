@@ -1,0 +1,289 @@
+/**
+ * The handlers of DebugService. They don't need the streams or the cluster, so they work on a node that is stuck during
+ * startup.
+ * @module
+ */
+
+import { create } from "@bufbuild/protobuf";
+import type { Registry } from "prom-client";
+import type { ClusterOperation } from "../../../access/operations.ts";
+import { invalidField, TailraceError } from "../../../base/errors.ts";
+import { logLevelMaxS, logLevels } from "../../../base/log-levels.ts";
+import { cpuProfileMaxMs } from "../../../base/profile-limits.ts";
+import { redactedJson } from "../../../base/redact.ts";
+import { sleepAtMost } from "../../../base/sleep.ts";
+import { Waker } from "../../../base/waker.ts";
+import type { Inspection } from "../../../host/inspection.ts";
+import type { LogLevel } from "../../../host/log-level.ts";
+import type { RecentLines } from "../../../host/recent-lines.ts";
+import {
+  type GetActivityRequest,
+  type GetActivityResponse,
+  GetActivityResponseSchema,
+  type GetDiagnosticsRequest,
+  type GetDiagnosticsResponse,
+  GetDiagnosticsResponseSchema,
+  type GetLogLevelRequest,
+  type GetLogLevelResponse,
+  GetLogLevelResponseSchema,
+  type GetRecentLogRequest,
+  type GetRecentLogResponse,
+  GetRecentLogResponseSchema,
+  type LaggingConsumer,
+  LaggingConsumerSchema,
+  type LogLevel as LogLevelMessage,
+  LogLevelSchema,
+  type ProfileRequest,
+  type ProfileResponse,
+  ProfileResponseSchema,
+  type SetLogLevelRequest,
+  type SetLogLevelResponse,
+  SetLogLevelResponseSchema,
+} from "../../../wire/gen/tailrace/v1/debug_pb.ts";
+import { fromMicros } from "../../../wire/timestamp.ts";
+import type { Call } from "../call/call.ts";
+import type { ApiContext, NodeState } from "../context.ts";
+
+/** A setting with its secrets redacted. */
+export interface ShownSetting {
+  readonly name: string;
+  readonly value: string;
+  readonly source: string;
+}
+
+/** The parts of a node that DebugService exposes. */
+export interface DebugContext {
+  /** Empty until the id is known. */
+  readonly nodeId: () => string;
+  readonly version: string;
+  readonly started: { readonly micros: number; readonly monotonicMs: number };
+  readonly registry: Registry;
+  readonly inspection: Inspection;
+  readonly logLevel: LogLevel;
+  readonly recentLog: RecentLines | undefined;
+  readonly settings: (() => readonly ShownSetting[]) | undefined;
+}
+
+const laggingConsumersMax = 20;
+
+export async function getActivity(
+  api: ApiContext,
+  request: GetActivityRequest,
+  call: Call,
+): Promise<GetActivityResponse> {
+  const { started, registry, inspection } = debugContext(api, request, call, "observe");
+  // Reading the lags may wait for other nodes. Do it first, so that no wait separates the counters below from the
+  // uptime.
+  const laggingConsumers = await laggingConsumersIn(registry);
+  const samples = (name: string) => samplesOf(registry, name);
+  const sum = (some: readonly { value: number }[]) => some.reduce((total, { value }) => total + value, 0);
+  const calls = await samples("calls_total");
+  const [disk] = await samples("disk_available_bytes");
+  const { cpuMicros, residentBytes } = inspection.usage();
+  const { appendTimes } = api;
+  return create(GetActivityResponseSchema, {
+    started: fromMicros(started.micros),
+    uptimeMs: toUint64(api.clock.monotonicMs() - started.monotonicMs),
+    calls: toUint64(sum(calls)),
+    failedCalls: toUint64(sum(calls.filter(({ labels }) => labels["code"] !== "ok" && labels["code"] !== "canceled"))),
+    appendedRecords: toUint64(sum(await samples("appended_records_total"))),
+    appendedBytes: toUint64(sum(await samples("appended_bytes_total"))),
+    readRecords: toUint64(sum(await samples("read_records_total"))),
+    readBytes: toUint64(sum(await samples("read_bytes_total"))),
+    timedAppends: toUint64(appendTimes.count),
+    appendMicros: toUint64(appendTimes.sumMs * 1000),
+    cpuMicros: toUint64(cpuMicros),
+    residentBytes: toUint64(residentBytes),
+    ...(disk && Number.isFinite(disk.value) ? { diskAvailableBytes: toUint64(disk.value) } : {}),
+    connections: sum(await samples("connections")),
+    tails: sum(await samples("tails")),
+    slowStreams: appendTimes
+      .slowest()
+      .map(({ stream, longestMs }) => ({ stream, longestAppendMicros: toUint64(longestMs * 1000) })),
+    laggingConsumers,
+  });
+}
+
+async function laggingConsumersIn(registry: Registry): Promise<LaggingConsumer[]> {
+  const lags = await Promise.all(["cursor", "consumer_group"].map((of) => samplesOf(registry, `${of}_lag_records`)));
+  const lagging = lags.flat().filter(({ value }) => value > 0);
+  const largest = lagging.sort((a, b) => b.value - a.value).slice(0, laggingConsumersMax);
+  return largest.map(({ labels: { stream, cursor, group }, value }) =>
+    create(LaggingConsumerSchema, {
+      stream: String(stream),
+      name: String(cursor ?? group),
+      isGroup: group !== undefined,
+      records: toUint64(value),
+    }),
+  );
+}
+
+/** The samples of a metric. Empty during startup, until the metric is registered. */
+async function samplesOf(registry: Registry, name: string) {
+  return (await registry.getSingleMetric(`tailrace_${name}`)?.get())?.values ?? [];
+}
+
+export async function getDiagnostics(
+  api: ApiContext,
+  request: GetDiagnosticsRequest,
+  call: Call,
+): Promise<GetDiagnosticsResponse> {
+  const debug = debugContext(api, request, call, "observe");
+  const facts = debug.inspection.facts();
+  const volume = await call.race(debug.inspection.volume());
+  return create(GetDiagnosticsResponseSchema, {
+    nodeId: debug.nodeId(),
+    version: debug.version,
+    state: stateText(api.state()),
+    started: fromMicros(debug.started.micros),
+    now: fromMicros(api.clock.nowMicros()),
+    logLevel: levelMessage(debug.logLevel),
+    process: {
+      ...facts,
+      memoryMaxBytes: toUint64(facts.memoryMaxBytes),
+      memoryAvailableBytes: toUint64(facts.memoryAvailableBytes),
+      residentBytes: toUint64(facts.residentBytes),
+      heapUsedBytes: toUint64(facts.heapUsedBytes),
+    },
+    ...(volume && {
+      volume: {
+        fileSystemType: volume.fileSystemType,
+        sizeBytes: toUint64(volume.sizeBytes),
+        freeBytes: toUint64(volume.freeBytes),
+        freeInodes: toUint64(Math.min(volume.freeInodes, Number.MAX_SAFE_INTEGER)),
+      },
+    }),
+    settings: [...(debug.settings?.() ?? [])],
+    metrics: await call.race(debug.registry.metrics()),
+  });
+}
+
+export async function getLogLevel(
+  api: ApiContext,
+  request: GetLogLevelRequest,
+  call: Call,
+): Promise<GetLogLevelResponse> {
+  const { logLevel } = debugContext(api, request, call, "observe");
+  return create(GetLogLevelResponseSchema, { logLevel: levelMessage(logLevel) });
+}
+
+export async function setLogLevel(
+  api: ApiContext,
+  request: SetLogLevelRequest,
+  call: Call,
+): Promise<SetLogLevelResponse> {
+  const { logLevel } = debugContext(api, request, call, "administer");
+  const { level, durationS } = request;
+  if (!logLevels.some((known) => known === level)) {
+    throw invalidField("level", "it is not a log level", `Use one of ${logLevels.join(", ")}`);
+  }
+  if (durationS > logLevelMaxS) {
+    const todo = "Use a shorter time, or 0 for no limit";
+    throw invalidField("duration_s", `${durationS} is more than ${logLevelMaxS}`, todo);
+  }
+  call.target = durationS === 0 ? `log level ${level}` : `log level ${level} for ${durationS} s`;
+  logLevel.set(level, { cause: `set by call ${call.id}`, durationS: durationS === 0 ? undefined : durationS });
+  return create(SetLogLevelResponseSchema, { logLevel: levelMessage(logLevel) });
+}
+
+/** Requires the permission `administer`, because the log contains audit entries, which name callers. */
+export async function getRecentLog(
+  api: ApiContext,
+  request: GetRecentLogRequest,
+  call: Call,
+): Promise<GetRecentLogResponse> {
+  const { recentLog } = debugContext(api, request, call, "administer");
+  if (recentLog === undefined) throw embedded("Cannot return the recent log");
+  const { lines, omitted } = recentLog.read();
+  return create(GetRecentLogResponseSchema, {
+    lines: lines.map((line) => redactedJson(JSON.parse(line))),
+    omitted: toUint64(omitted),
+  });
+}
+
+export async function profile(api: ApiContext, request: ProfileRequest, call: Call): Promise<ProfileResponse> {
+  const { inspection } = debugContext(api, request, call, "administer");
+  const { kind } = request;
+  switch (kind.case) {
+    case "cpuMs": {
+      if (kind.value < 1 || kind.value > cpuProfileMaxMs) {
+        const why = `${kind.value} is not between 1 and ${cpuProfileMaxMs}`;
+        throw invalidField("cpu_ms", why, "Use a time in that range");
+      }
+      call.target = `CPU profile of ${kind.value} ms`;
+      const cpuProfile = await inspection.profileCpu(() => sleep(api, kind.value, call));
+      if (call.ended !== undefined) throw call.ended;
+      call.authorize();
+      return create(ProfileResponseSchema, { cpuProfile });
+    }
+    case "heap": {
+      if (!kind.value) throw invalidField("heap", "it is false", "Set it to true, or set cpu_ms");
+      call.target = "heap summary";
+      const types = await inspection.summarizeHeap();
+      call.authorize();
+      const heapTypes = types.map(({ name, count, bytes }) => ({
+        name,
+        count: toUint64(count),
+        bytes: toUint64(bytes),
+      }));
+      return create(ProfileResponseSchema, { heapTypes });
+    }
+    case undefined:
+      throw invalidField("kind", "it is missing", "Set one of cpu_ms and heap");
+  }
+}
+
+/** Resolves early if the client disconnects or the node stops. */
+async function sleep(api: ApiContext, delayMs: number, call: Call): Promise<void> {
+  const waker = new Waker();
+  const stops = [call.onEnd(waker.wake), api.drain.onDrain(waker.wake)];
+  await sleepAtMost(api.clock, waker, delayMs);
+  for (const stop of stops) stop();
+}
+
+/** @throws {TailraceError} The caller lacks the permission, or the request is meant for another node. */
+function debugContext(
+  api: ApiContext,
+  { nodeId }: { nodeId: string },
+  call: Call,
+  needs: ClusterOperation,
+): DebugContext {
+  api.permissions.require(call, needs);
+  const { debug } = api;
+  if (debug === undefined) throw embedded("Cannot inspect the node");
+  const own = debug.nodeId();
+  if (nodeId === "" || nodeId === own) return debug;
+  throw new TailraceError("cluster_refused", {
+    what: `Cannot inspect node ${JSON.stringify(nodeId.slice(0, 63))}`,
+    why:
+      own === "" ? "the request reached a node that is opening its data folder" : `the request reached node "${own}"`,
+    todo: "Connect to the node directly, not through a load balancer",
+  });
+}
+
+function embedded(what: string): TailraceError {
+  const why = "the node is embedded in another program";
+  return new TailraceError("not_built", { what, why, todo: "Use the tools of that program" });
+}
+
+function stateText(state: NodeState): string {
+  switch (state.kind) {
+    case "serving": {
+      const why = state.notReadyFor?.();
+      return why === undefined ? "serving" : `not ready: ${why}`;
+    }
+    case "recovering":
+      return `starting: ${state.progress}`;
+    case "failed":
+      return `failed: ${state.why}`;
+  }
+}
+
+function levelMessage({ state: { level, limit } }: LogLevel): LogLevelMessage {
+  if (limit === undefined) return create(LogLevelSchema, { level });
+  return create(LogLevelSchema, { level, until: fromMicros(limit.untilMicros), returnsTo: limit.returnsTo });
+}
+
+function toUint64(value: number): bigint {
+  return BigInt(Math.max(Math.round(value), 0));
+}

@@ -1,0 +1,226 @@
+import { TailraceError } from "../../../base/errors.ts";
+import { Waker } from "../../../base/waker.ts";
+import type { StreamOffsets } from "../../../stream/stream-errors.ts";
+import type { BatchSlice } from "../../../stream/types.ts";
+import type { Call } from "../call/call.ts";
+import { type ApiContext, openStreams } from "../context.ts";
+import type { ServedReadResult } from "../../forward/peers.ts";
+import type { ServedStream } from "../../forward/served-stream.ts";
+import { countEncoded, memoryPerByte } from "./encoding-memory.ts";
+import type { ReadQuery } from "./requests.ts";
+import { fittingBatches, responseMaxBytes } from "./response-size.ts";
+import { findSuccessor } from "./stream-by-name.ts";
+
+/** The result of a read. */
+export interface ReadOutput {
+  readonly batches: readonly BatchSlice[];
+  /**
+   * A serialized ReadResponse from another node. If it is present, it holds the batches and `batches` is empty. Only
+   * queries that set `ReadQuery.message` get such a response.
+   */
+  readonly response?: Uint8Array | undefined;
+  readonly streamId: number;
+  readonly nextOffset: number;
+  /** The digest of `nextOffset` (see `history.ts`), if the query has a `previousDigest`. */
+  readonly digest?: Uint8Array | undefined;
+  readonly logStart: number;
+  readonly highWatermark: number;
+  /** How long ago this node last had all committed records. Undefined if no leader is known. */
+  readonly lagMs: number | undefined;
+  /** True if every later read with the same stream id, start and end returns the same records. */
+  readonly isImmutable: boolean;
+  /** The stream's retention age in seconds. 0 means no limit. */
+  readonly retentionAgeS: number;
+}
+
+/**
+ * Reads committed records once. Waits up to the query's `waitMs` for the first record. Fails with a ConnectError.
+ * @param request Returns the query, or throws if the request is invalid.
+ * @param sending Whether the response has the batches as they are stored, or encodes their records.
+ */
+export async function read(
+  api: ApiContext,
+  request: () => ReadQuery,
+  call: Call,
+  sending: "stored" | "encoded",
+): Promise<ReadOutput> {
+  try {
+    const query = request();
+    if (query.waitMs > 0) await api.openCalls.follow(call, "view", query.stream);
+    else api.permissions.require(call, "view", query.stream);
+    let stream = await call.race(openStreams(api).find(query.stream, query.streamId, call));
+    call.stream = query.stream;
+    const endMs = api.clock.monotonicMs() + query.waitMs;
+    let startOffset: number | undefined;
+    for (let isLast = query.streamId !== undefined; startOffset === undefined; isLast = true) {
+      try {
+        if (query.isLinearizable) await call.race(stream.confirm());
+        if (query.atLeastOffset !== undefined) await waitForOffset(api, stream, query.atLeastOffset, endMs, call);
+        startOffset = await call.race(stream.resolve(query.start));
+      } catch (error) {
+        if (isLast) throw error;
+        stream = await findSuccessor(api, stream, error, call);
+      }
+    }
+    await waitUntil(api, stream, () => isReadable(stream, startOffset, query), endMs, call);
+    if (query.waitMs > 0 && stream.deleted) throw deleted(stream);
+    // The response to a forwarded read is not limited here: the forwarding node shortens it for its client.
+    const fits = call.routing === "forwarded" ? Number.POSITIVE_INFINITY : responseMaxBytes(query.maxBytes);
+    const copies = sending === "encoded" ? memoryPerByte : 1;
+    await reserveMemory(api, call, copies * Math.min(query.maxBytes, fits));
+    const answer = await call.race(readOnce(api, stream, startOffset, query, fits));
+    const bytes = answer.response?.length ?? answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
+    api.answerMemory.correct(call.exchange, Math.max(bytes, retainedBytes(answer)) + (copies - 1) * bytes);
+    if (sending === "encoded") countEncoded(api, bytes);
+    api.metrics.read(call, answer.nextOffset - startOffset, bytes);
+    call.span?.set({
+      "tailrace.start_offset": startOffset,
+      "tailrace.next_offset": answer.nextOffset,
+      "tailrace.bytes": bytes,
+    });
+    const turn = api.turns.take(bytes);
+    if (turn !== undefined) await turn;
+    return answer;
+  } catch (error) {
+    throw api.mapError(error, call.context);
+  }
+}
+
+/** Reserves memory for the response. A forwarded read doesn't wait: the node that forwarded it has waited already. */
+export async function reserveMemory({ answerMemory }: ApiContext, call: Call, bytes: number): Promise<void> {
+  const { exchange, routing } = call;
+  if (routing === "forwarded") answerMemory.correct(exchange, bytes);
+  else await answerMemory.take(exchange, bytes, call);
+}
+
+/** The memory that a response retains. Payloads are not copied, so a slow client keeps whole read buffers alive. */
+function retainedBytes({ batches }: ReadOutput): number {
+  let bytes = 0;
+  let last: ArrayBufferLike | undefined;
+  for (const { batch } of batches) {
+    if (batch.payload.buffer !== last) bytes += batch.payload.buffer.byteLength;
+    last = batch.payload.buffer;
+  }
+  return bytes;
+}
+
+/** Whether the read can stop waiting: records are available now, or none will ever be. */
+function isReadable(stream: ServedStream, startOffset: number, { endOffset }: ReadQuery): boolean {
+  return stream.deleted || stream.highWatermark > startOffset || (endOffset !== undefined && endOffset <= startOffset);
+}
+
+/** @param fitsBytes Limit for the batches in the response. */
+async function readOnce(
+  api: ApiContext,
+  stream: ServedStream,
+  startOffset: number,
+  query: ReadQuery,
+  fitsBytes: number,
+): Promise<ReadOutput> {
+  const { endOffset, startIndex, maxRecords, form, message } = query;
+  const { highWatermark: seenBefore } = stream;
+  const found: ServedReadResult = await stream.read({
+    startOffset,
+    endOffset,
+    startIndex,
+    maxRecords,
+    maxBytes: Math.min(query.maxBytes, fitsBytes),
+    controlBatches: form === "stored",
+    ...(message === undefined ? {} : { forClient: { request: message, responseMaxBytes: fitsBytes } }),
+  });
+  const batches = fittingBatches(found.batches, form, fitsBytes);
+  const nextOffset = batches === found.batches ? found.nextOffset : endOf(batches, startOffset);
+  const { previousDigest } = query;
+  const last = batches.findLast(({ take }) => take > 0)?.batch.digest;
+  let digest: Uint8Array | undefined;
+  if (previousDigest !== undefined) {
+    // Check after the read, so that the check also covers a recovery during the wait.
+    const isDue = found.digest === undefined && (previousDigest.length > 0 || nextOffset === startOffset);
+    digest = isDue ? await api.history.check(stream, startOffset, previousDigest) : found.digest;
+    if (last !== undefined) digest = api.history.reached(stream, nextOffset, last);
+  }
+  const { id, logStart, highWatermark, lagMs } = stream;
+  // A range is immutable only if all of it was committed before the read: the response may lack batches that were
+  // committed later. So `endOffset` is compared with the high watermark from before the read. That value may be stale
+  // if another node served the read, so a response that reaches `endOffset` also counts as complete.
+  const isBounded = query.start.at === "offset" && endOffset !== undefined;
+  const isWhole = isBounded && (endOffset <= seenBefore || endOffset <= nextOffset);
+  // The response to a linearizable read is never immutable, because it also reports the current end of the stream.
+  const isImmutable = isWhole && batches.length > 0 && !query.isLinearizable;
+  const { response } = found;
+  const { retentionAgeS } = stream.settings;
+  const position = { streamId: id, nextOffset, digest, logStart, highWatermark };
+  return { batches, response, ...position, lagMs, isImmutable, retentionAgeS };
+}
+
+/** The offset after the last record. */
+function endOf(batches: readonly BatchSlice[], startOffset: number): number {
+  const last = batches.findLast(({ take }) => take > 0);
+  return last === undefined ? startOffset : last.batch.baseOffset + last.skip + last.take;
+}
+
+/** Waits until this node has all records below an offset. @throws {TailraceError} `not_ready`: the wait timed out. */
+async function waitForOffset(
+  api: ApiContext,
+  stream: ServedStream,
+  atLeast: number,
+  endMs: number,
+  call: Call,
+): Promise<void> {
+  await call.race(stream.ready());
+  await waitUntil(api, stream, () => stream.deleted || stream.highWatermark >= atLeast, endMs, call);
+  if (stream.deleted) throw deleted(stream);
+  const { highWatermark: nextOffset, name, logStart } = stream;
+  if (nextOffset < atLeast) throw nodeLags(name, atLeast, { nextOffset, logStart });
+}
+
+/** Waits until `isDone` returns true, `endMs` has passed, or the node stops. */
+async function waitUntil(
+  api: ApiContext,
+  stream: ServedStream,
+  isDone: () => boolean,
+  endMs: number,
+  call: Call,
+): Promise<void> {
+  const leftMs = endMs - api.clock.monotonicMs();
+  if (leftMs <= 0 || isDone()) return;
+  const waker = new Waker();
+  let isOver = false;
+  const timer = api.clock.after(leftMs, () => {
+    isOver = true;
+    waker.wake();
+  });
+  const stops = [stream.watch(waker.wake), api.drain.onDrain(waker.wake), call.onEnd(waker.wake)];
+  try {
+    while (!isOver && !isDone()) {
+      if (call.ended !== undefined) throw call.ended;
+      // A stopping node responds at once without records, so that the client asks another node.
+      if (api.drain.isDraining) return;
+      await waker.sleep();
+    }
+  } finally {
+    timer.cancel();
+    for (const stop of stops) stop();
+  }
+}
+
+function deleted({ name }: ServedStream): TailraceError {
+  const words = {
+    what: `Cannot read stream "${name}"`,
+    why: "it was deleted",
+    todo: "Create it again, or read another stream",
+  };
+  return new TailraceError("stream_not_found", words, { stream: name });
+}
+
+/** How long a client should wait before it retries, if this node lags. */
+const lagRetryAfterMs = 200;
+
+export function nodeLags(name: string, atLeast: number, facts: StreamOffsets): TailraceError {
+  const words = {
+    what: `Cannot read stream "${name}" as of offset ${atLeast}`,
+    why: `this node has only the records below offset ${facts.nextOffset}`,
+    todo: "Try again, use a higher wait_ms, or ask the leader of the stream",
+  };
+  return new TailraceError("not_ready", words, { stream: name, ...facts, retryAfterMs: lagRetryAfterMs });
+}

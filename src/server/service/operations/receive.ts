@@ -1,0 +1,508 @@
+/**
+ * The handler of ReceiveRecords, which leases records to a worker (a client) of a consumer group. The node that the
+ * worker called reads the next records that have never been leased (the "window"), and sends their key hashes and sizes
+ * to the leader of `_consumers`. The leader decides which records to lease.
+ * @module
+ */
+import { createHash } from "node:crypto";
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { invalidField, TailraceError } from "../../../base/errors.ts";
+import { eachRecord, recordKey, sliceRecords } from "../../../base/records.ts";
+import { checkStreamName } from "../../../base/stream-name.ts";
+import { checkConsumerName } from "../../../stream/consumer-log.ts";
+import type { GroupName } from "../../../stream/groups.ts";
+import { groupOpenMax, type RecordFacts } from "../../../stream/leases.ts";
+import { streamNotFound } from "../../../stream/stream-errors.ts";
+import type { BatchSlice } from "../../../stream/types.ts";
+import {
+  type LeaseRecordsRequest,
+  LeaseRecordsRequestSchema,
+  type LeaseRecordsResponse,
+  LeaseRecordsResponseSchema,
+  LeaseService,
+} from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import {
+  type ReceivedRecord,
+  ReceivedRecordSchema,
+  type ReceiveRecordsRequest,
+  type ReceiveRecordsResponse,
+  ReceiveRecordsResponseSchema,
+} from "../../../wire/gen/tailrace/v1/consumer_pb.ts";
+import {
+  type Header,
+  HeaderSchema,
+  type Record,
+  RecordSchema,
+  RecordsSchema,
+} from "../../../wire/gen/tailrace/v1/record_pb.ts";
+import { fromPosition, toPosition } from "../../../wire/position.ts";
+import { fromMicros } from "../../../wire/timestamp.ts";
+import type { Call } from "../call/call.ts";
+import { type ApiContext, openStreams } from "../context.ts";
+import { itself, pathOf } from "../../forward/peers.ts";
+import type { ServedStream } from "../../forward/served-stream.ts";
+import { atConsumersLeader, type ConsumerRequest, ownerOf, withNamedStream } from "./consumer-requests.ts";
+import { isRouteStopped, moveError } from "./dead-letter-routes.ts";
+import { acknowledgeDead, leaseMsOf, releaseUnread } from "./groups.ts";
+import { nodeLags, reserveMemory } from "./read.ts";
+import type { GroupReceivers } from "../receivers.ts";
+import { maxBytesOf, waitMsOf } from "./requests.ts";
+import { responseMaxBytes } from "./response-size.ts";
+
+interface ReceiveQuery {
+  readonly maxRecords: number;
+  readonly maxBytes: number;
+  readonly leaseMs: number;
+  /** The monotonic time at which to stop waiting and respond without records. */
+  readonly endMs: number;
+}
+
+const defaultMaxRecords = 100;
+/**
+ * The minimum size of the window. The window may have more records than were requested, because records whose key is
+ * already leased must be skipped.
+ */
+const windowMinRecords = 100;
+/** Limit on the stored bytes of one read. */
+const readMaxBytes = 1 << 20;
+/** Upper bound for the response fields that accompany a record. */
+const recordFieldsMaxBytes = 48;
+/** Workers wait while the node is moving more records than this to the group's dead-letter stream. */
+const movingMax = 100;
+/**
+ * If other workers keep leasing the records first, a request retries for at least this long. It doesn't give up sooner,
+ * because clients take an empty response to mean that no records are available.
+ */
+const contentionRetryMs = 1_000;
+/**
+ * How often to poll while records are unacknowledged. Polling is needed because a worker may acknowledge a record
+ * through another node, which unblocks later records with the same key.
+ */
+const pollMs = 250;
+
+export async function receiveRecords(
+  api: ApiContext,
+  request: ReceiveRecordsRequest,
+  call: Call,
+): Promise<ReceiveRecordsResponse> {
+  checkStreamName(request.stream, "stream");
+  if (request.waitMs > 0) await api.openCalls.follow(call, "read", request.stream);
+  else api.permissions.require(call, "read", request.stream);
+  checkConsumerName("group", request.group);
+  const { maxRecords, group } = request;
+  if (maxRecords > groupOpenMax) {
+    throw invalidField("max_records", `${maxRecords} is more than ${groupOpenMax}`, "Receive fewer records at once");
+  }
+  const waitMs = waitMsOf(request.waitMs, api.limits);
+  const query: ReceiveQuery = {
+    maxRecords: maxRecords === 0 ? defaultMaxRecords : maxRecords,
+    maxBytes: maxBytesOf(request.maxBytes, api.limits),
+    leaseMs: request.leaseMs === 0 ? 0 : leaseMsOf(request.leaseMs),
+    endMs: api.clock.monotonicMs() + waitMs,
+  };
+  return await withNamedStream(api, request, call, async (stream) => {
+    const receivers = api.receivers.of(stream.id, group);
+    const name = { streamId: stream.id, stream: stream.name, name: group };
+    const receiver = new Receiver({ api, call, stream, name, query, receivers });
+    const response = await (waitMs > 0 ? receiver.wait() : receiver.poll());
+    if (call.ended !== undefined) throw call.ended;
+    return response ?? create(ReceiveRecordsResponseSchema, { streamId: fromPosition(stream.id) });
+  });
+}
+
+interface ReceiverOptions {
+  readonly api: ApiContext;
+  readonly call: Call;
+  readonly stream: ServedStream;
+  readonly name: GroupName;
+  readonly query: ReceiveQuery;
+  readonly receivers: GroupReceivers;
+}
+
+/** A record in the payload of its batch. */
+interface StoredRecord {
+  readonly payload: Uint8Array;
+  readonly start: number;
+  readonly end: number;
+  readonly appendTimeMicros: number;
+}
+
+type StoredRecords = Map<number, StoredRecord>;
+
+/** The group's state when nothing could be leased. */
+interface Idle {
+  readonly open: number;
+  /** When to retry even if no change was noticed, in milliseconds. Undefined means never. */
+  readonly retryMs: number | undefined;
+}
+
+class Receiver {
+  readonly #options: ReceiverOptions;
+  #idle: Idle = { open: 0, retryMs: undefined };
+
+  constructor(options: ReceiverOptions) {
+    this.#options = options;
+  }
+
+  /** Resolves with undefined if nothing can be leased now. */
+  async poll(): Promise<ReceiveRecordsResponse | undefined> {
+    const { call, stream } = this.#options;
+    const received = await this.#lease();
+    if (received !== undefined) return received;
+    // This node may lag, so catch up with the leader and check again.
+    await call.race(stream.confirm());
+    return this.#hasNew ? await this.#lease() : undefined;
+  }
+
+  /** Like `poll`, but waits for records. */
+  async wait(): Promise<ReceiveRecordsResponse | undefined> {
+    const received = await this.#lease();
+    if (received !== undefined) return received;
+    const { api, call, query, receivers } = this.#options;
+    const { waker } = receivers;
+    let isOver = false;
+    let end = () => {};
+    const ended = new Promise<void>((resolve) => {
+      end = () => {
+        isOver = true;
+        resolve();
+        waker.wake();
+      };
+    });
+    const timer = api.clock.after(query.endMs - api.clock.monotonicMs(), end);
+    const stops = [api.drain.onDrain(end), call.onEnd(end)];
+    receivers.waiting++;
+    try {
+      if (!(await receivers.watch(ended))) return undefined;
+      try {
+        return await this.#watch(() => isOver);
+      } finally {
+        receivers.leave();
+      }
+    } finally {
+      receivers.waiting--;
+      timer.cancel();
+      for (const stop of stops) stop();
+    }
+  }
+
+  async #watch(isOver: () => boolean): Promise<ReceiveRecordsResponse | undefined> {
+    const { api, stream, receivers } = this.#options;
+    const { waker } = receivers;
+    const stop = stream.watch(() => {
+      if (stream.deleted || this.#hasNew) waker.wake();
+    });
+    try {
+      while (!isOver()) {
+        const received = await this.#lease();
+        if (received !== undefined) return received;
+        const { retryMs } = this.#idle;
+        const timer = retryMs === undefined ? undefined : api.clock.after(retryMs, waker.wake);
+        await waker.sleep();
+        timer?.cancel();
+      }
+      return undefined;
+    } finally {
+      stop();
+    }
+  }
+
+  /**
+   * Whether the stream has records that were never leased, and the group is below its limit on open (unacknowledged)
+   * records.
+   */
+  get #hasNew(): boolean {
+    const { stream, receivers } = this.#options;
+    return this.#idle.open < groupOpenMax && stream.highWatermark > (receivers.nextOffset ?? 0);
+  }
+
+  /** Resolves with undefined if nothing can be leased now. Workers are served in order of arrival. */
+  async #lease(): Promise<ReceiveRecordsResponse | undefined> {
+    const { api, call, query, receivers } = this.#options;
+    await receivers.turns.acquire();
+    let response: ReceiveRecordsResponse | undefined;
+    try {
+      if (call.ended !== undefined) return undefined;
+      await reserveMemory(api, call, query.maxBytes);
+      response = await this.#leaseNow();
+      return response;
+    } finally {
+      // Release the reserved memory. Otherwise this call's next reservation would wait for memory that the call itself
+      // holds.
+      if (response === undefined) api.answerMemory.correct(call.exchange, 0);
+      receivers.turns.release();
+    }
+  }
+
+  async #leaseNow(): Promise<ReceiveRecordsResponse | undefined> {
+    const { api, stream, receivers, query } = this.#options;
+    const giveUpMs = Math.max(query.endMs, api.clock.monotonicMs() + contentionRetryMs);
+    for (;;) {
+      if (stream.deleted) throw streamNotFound(stream.name, "it was deleted");
+      const { facts, records } = await this.#window();
+      const granted = await this.#grant(facts);
+      receivers.nextOffset = toPosition(granted.nextOffset, "next_offset");
+      if (granted.leaseId > 0n) {
+        const received = await this.#load(granted, records);
+        if (received.length > 0) {
+          const { leaseId, leaseMs } = granted;
+          const streamId = fromPosition(stream.id);
+          return create(ReceiveRecordsResponseSchema, { records: received, streamId, leaseId, leaseMs });
+        }
+      } else if (
+        receivers.nextOffset === facts.startOffset ||
+        stream.highWatermark <= receivers.nextOffset ||
+        api.clock.monotonicMs() >= giveUpMs
+      ) {
+        const { open, dueMs } = granted;
+        this.#idle = { open, retryMs: open === 0 ? undefined : Math.min(dueMs ?? pollMs, pollMs) };
+        return undefined;
+      }
+    }
+  }
+
+  /** Reads the first records that were never leased, as far as this node knows. */
+  async #window(): Promise<{ readonly facts: RecordFacts; readonly records: StoredRecords }> {
+    const { call, stream, receivers, query } = this.#options;
+    const next = receivers.nextOffset;
+    const earliest = next === undefined ? await call.race(stream.resolve({ at: "earliest" })) : stream.logStart;
+    receivers.logStart = Math.max(receivers.logStart, earliest);
+    const records: StoredRecords = new Map();
+    for (;;) {
+      const { logStart } = receivers;
+      const startOffset = Math.max(next ?? 0, logStart);
+      const keys: bigint[] = [];
+      const bytes: number[] = [];
+      const facts = { logStart, startOffset, keys, bytes };
+      if (startOffset >= stream.highWatermark) return { facts, records };
+      try {
+        const maxRecords = Math.max(query.maxRecords, windowMinRecords);
+        const read = { startOffset, maxRecords, maxBytes: query.maxBytes, controlBatches: false };
+        const { batches } = await call.race(stream.read(read));
+        for (const slice of batches) addRecords(records, slice);
+      } catch (error) {
+        if (!isTrimmed(error)) throw error;
+        receivers.logStart = Math.max(logStart, error.facts.logStart);
+        continue;
+      }
+      for (const { payload, start, end } of records.values()) {
+        keys.push(hashOf(recordKey(payload, start, end)));
+        bytes.push(end - start + recordFieldsMaxBytes);
+      }
+      return { facts, records };
+    }
+  }
+
+  #grant({ logStart, startOffset, keys, bytes }: RecordFacts): Promise<LeaseRecordsResponse> {
+    const { api, call, stream, name, query } = this.#options;
+    const request = create(LeaseRecordsRequestSchema, {
+      stream: stream.name,
+      streamId: fromPosition(stream.id),
+      group: name.name,
+      maxRecords: query.maxRecords,
+      maxBytes: Math.min(query.maxBytes, responseMaxBytes(query.maxBytes)),
+      leaseMs: query.leaseMs,
+      logStart: fromPosition(logStart),
+      startOffset: fromPosition(startOffset),
+      keys: [...keys],
+      bytes: [...bytes],
+    });
+    return atConsumersLeader(api, call, leasing(api, request, call));
+  }
+
+  /** Loads the leased records. Omits those that were trimmed meanwhile. */
+  async #load(granted: LeaseRecordsResponse, records: StoredRecords): Promise<ReceivedRecord[]> {
+    const { api, call, name, receivers } = this.#options;
+    const offsets = granted.offsets.map(Number);
+    try {
+      await this.#read(offsets, records);
+    } catch (error) {
+      releaseUnread(api, name, granted);
+      throw error;
+    }
+    // A trimmed record that stays leased would block later records with the same key. Release it, so that the next
+    // lease request drops it from the group.
+    const trimmed = granted.offsets.filter((offset) => !records.has(Number(offset)));
+    releaseUnread(api, name, { ...granted, offsets: trimmed });
+    const dead = new Set(granted.deadOffsets.map(Number));
+    const received: ReceivedRecord[] = [];
+    let sumBytes = 0;
+    for (const [at, offset] of offsets.entries()) {
+      const stored = records.get(offset);
+      if (stored === undefined || dead.has(offset)) continue;
+      const bytes = stored.payload.subarray(stored.start, stored.end);
+      sumBytes += bytes.length;
+      const record = create(ReceivedRecordSchema, {
+        offset: fromPosition(offset),
+        deliveries: granted.deliveries[at] ?? 1,
+        record: fromBinary(RecordSchema, bytes),
+        appendTime: fromMicros(stored.appendTimeMicros),
+      });
+      received.push(record);
+    }
+    const moves = Promise.allSettled([...dead].map((offset) => this.#moveDead(granted, offset, records.get(offset))));
+    // A worker that received other records doesn't wait for the moves to the dead-letter stream, unless too many are in
+    // progress. A failed move is reported only to a worker that received no records.
+    if (received.length === 0 || receivers.moving.size > movingMax) {
+      const failed = (await call.race(moves)).find(({ status }) => status === "rejected");
+      if (failed?.status === "rejected" && received.length === 0)
+        throw moveError(api, call, granted.deadLetterStream, failed.reason);
+    }
+    if (received.length > 0) api.answerMemory.correct(call.exchange, sumBytes);
+    api.metrics.read(call, received.length, sumBytes);
+    return received;
+  }
+
+  /**
+   * Moves a record to the dead-letter stream, even if the call ends. The record may be stored there twice if this node
+   * fails meanwhile.
+   */
+  async #moveDead(granted: LeaseRecordsResponse, offset: number, stored: StoredRecord | undefined): Promise<void> {
+    const { api, name, receivers } = this.#options;
+    const { moving } = receivers;
+    const isMoving = moving.has(offset);
+    moving.set(offset, granted.leaseId);
+    if (isMoving) return;
+    try {
+      if (stored !== undefined) {
+        const deliveries = granted.deliveries[granted.offsets.indexOf(fromPosition(offset))] ?? 0;
+        const record = fromBinary(RecordSchema, stored.payload.subarray(stored.start, stored.end));
+        const facts = { stream: name.stream, offset, group: name.name, deliveries };
+        const to = openStreams(api).get(granted.deadLetterStream, undefined, itself);
+        await appendDead(to, record, facts);
+      }
+      await acknowledgeDead(api, name, moving.get(offset) ?? granted.leaseId, offset);
+    } finally {
+      moving.delete(offset);
+    }
+  }
+
+  /**
+   * Reads the records at these ascending offsets into `records`, unless they are there already. Only trimmed records
+   * stay missing.
+   */
+  async #read(offsets: readonly number[], records: StoredRecords): Promise<void> {
+    const { call, stream, receivers } = this.#options;
+    for (const [at, offset] of offsets.entries()) {
+      const isMissing = () => !records.has(offset) && offset >= receivers.logStart;
+      const read = async () => {
+        let maxRecords = 1;
+        while (offsets[at + maxRecords] === offset + maxRecords) maxRecords++;
+        const wanted = { startOffset: offset, maxRecords, maxBytes: readMaxBytes };
+        try {
+          const { batches } = await call.race(stream.read({ ...wanted, controlBatches: false }));
+          for (const slice of batches) addRecords(records, detached(slice));
+        } catch (error) {
+          if (!isTrimmed(error)) throw error;
+          receivers.logStart = Math.max(receivers.logStart, error.facts.logStart);
+        }
+      };
+      if (isMissing()) await read();
+      if (!isMissing()) continue;
+      // The record was first leased through another node, and this node lags. Catch up, then read again.
+      await call.race(stream.confirm());
+      await read();
+      if (isMissing()) {
+        throw nodeLags(stream.name, offset + 1, { nextOffset: stream.highWatermark, logStart: stream.logStart });
+      }
+    }
+  }
+}
+
+/** Leases records at the leader of `_consumers`, for another node. */
+export async function leaseRecords(
+  api: ApiContext,
+  request: LeaseRecordsRequest,
+  call: Call,
+): Promise<LeaseRecordsResponse> {
+  checkStreamName(request.stream, "stream");
+  api.permissions.require(call, "read", request.stream);
+  return await atConsumersLeader(api, call, leasing(api, request, call));
+}
+
+function leasing(api: ApiContext, request: LeaseRecordsRequest, call: Call): ConsumerRequest<LeaseRecordsResponse> {
+  const name = { streamId: toPosition(request.streamId, "stream_id"), stream: request.stream, name: request.group };
+  /** Releases the lease if the client disconnects early, so that other workers get the records at once. */
+  const releaseOnCancel = (granted: LeaseRecordsResponse) => {
+    call.onEnd(() => releaseUnread(api, name, granted));
+    return granted;
+  };
+  return {
+    isChange: true,
+    here: async (log) => {
+      const facts = {
+        logStart: toPosition(request.logStart, "log_start"),
+        startOffset: toPosition(request.startOffset, "start_offset"),
+        keys: request.keys,
+        bytes: request.bytes,
+      };
+      const { maxRecords, maxBytes, leaseMs } = request;
+      const asked = { maxRecords, maxBytes, leaseMs: leaseMs === 0 ? undefined : leaseMs };
+      const granted = await api.groups.lease(log, { ...name, owner: ownerOf(api, call) }, facts, asked, (group) =>
+        isRouteStopped(api, group),
+      );
+      const { group, records, dead, dueMs } = granted;
+      return releaseOnCancel(
+        create(LeaseRecordsResponseSchema, {
+          leaseId: fromPosition(records.length === 0 ? 0 : group.lastLeaseId),
+          offsets: records.map(({ offset }) => fromPosition(offset)),
+          deliveries: records.map(({ deliveries }) => deliveries),
+          leaseMs: granted.leaseMs,
+          nextOffset: fromPosition(group.nextOffset),
+          open: group.open.length,
+          dueMs,
+          deadOffsets: [...dead].map(fromPosition),
+          deadLetterStream: group.deadLetterStream,
+        }),
+      );
+    },
+    there: {
+      path: pathOf(LeaseService.method.leaseRecords),
+      message: () => toBinary(LeaseRecordsRequestSchema, request),
+      answer: (response) => releaseOnCancel(fromBinary(LeaseRecordsResponseSchema, response)),
+    },
+  };
+}
+
+function addRecords(records: StoredRecords, { batch, skip, take }: BatchSlice): void {
+  const { appendTimeMicros, baseOffset } = batch;
+  const payload = sliceRecords(batch.payload, skip, take);
+  let offset = baseOffset + skip;
+  eachRecord(payload, (start, end) => records.set(offset++, { payload, start, end, appendTimeMicros }));
+}
+
+/** Copies the records out of their batch, so that they don't keep the whole batch in memory. */
+function detached({ batch, skip, take }: BatchSlice): BatchSlice {
+  const payload = new Uint8Array(sliceRecords(batch.payload, skip, take));
+  return { batch: { ...batch, baseOffset: batch.baseOffset + skip, payload }, skip: 0, take };
+}
+
+/** The first 64 bits of the key's SHA-256, or 0 if there is no key. All nodes must compute the same hash. */
+function hashOf(key: Uint8Array | undefined): bigint {
+  return key === undefined ? 0n : createHash("sha256").update(key).digest().readBigUInt64LE() || 1n;
+}
+
+/** Appends a dead letter, with headers that name its origin. */
+async function appendDead(
+  to: ServedStream,
+  record: Record,
+  facts: { readonly [name: string]: string | number },
+): Promise<void> {
+  const encoder = new TextEncoder();
+  const origin = Object.entries(facts).map(([name, value]) =>
+    create(HeaderSchema, { name: `tailrace-${name}`, value: encoder.encode(String(value)) }),
+  );
+  const append = (headers: Header[]) =>
+    to.append(toBinary(RecordsSchema, create(RecordsSchema, { records: [{ ...record, headers }] })));
+  try {
+    await append([...record.headers, ...origin]);
+  } catch (error) {
+    if (!(error instanceof TailraceError) || error.reason !== "limit") throw error;
+    // The extra headers exceed a limit.
+    await append(record.headers);
+  }
+}
+
+function isTrimmed(error: unknown): error is TailraceError & { readonly facts: { readonly logStart: number } } {
+  return error instanceof TailraceError && error.reason === "below_log_start" && error.facts.logStart !== undefined;
+}

@@ -1,0 +1,85 @@
+/**
+ * Keeps responses within the default limit of gRPC clients: 4 MiB for a message, headers included. A larger batch is
+ * split into parts, each a batch with some of its records.
+ * - A record that exceeds the limit is sent alone: a part has at least one record.
+ * - Batches in form STORED are never split: their digest covers all their bytes.
+ * @module
+ */
+import { recordsWithin, sliceRecords } from "../../../base/records.ts";
+import type { BatchSlice } from "../../../stream/types.ts";
+import type { ResponseForm } from "./requests.ts";
+
+/** The largest message that gRPC clients accept by default. */
+const clientMaxBytes = 4 << 20;
+/** Reserved for the other fields of a response. */
+const responseFieldsMaxBytes = 16 << 10;
+/** Upper bound for the fields of a batch without its payload. */
+const batchFieldsMaxBytes = 128;
+/** Upper bound for the stored header, which a batch includes only in the form STORED. */
+const storedHeaderMaxBytes = 136;
+/**
+ * The cost of decoding one record. Costs are expressed in bytes: decoding a record takes at least as long as encoding
+ * this many bytes of stored batches.
+ */
+const recordBytes = 256;
+
+/**
+ * Maximum total size of the batches in one response, counting their payloads and their other fields.
+ * @param maxBytes The request's `max_bytes`: a client that asks for more than 4 MiB accepts larger responses.
+ */
+export function responseMaxBytes(maxBytes: number): number {
+  return Math.max(maxBytes, clientMaxBytes) - responseFieldsMaxBytes;
+}
+
+/**
+ * The cost of decoding these batches, for `EventLoopTurns`, which limits the work per turn of the event loop. Each
+ * record, however small, adds a fixed cost.
+ */
+export function decodingCost(slices: readonly BatchSlice[]): number {
+  return slices.reduce((sum, { batch, take }) => sum + batch.payload.length + take * recordBytes, 0);
+}
+
+/** Returns as many leading batches as fit into one response. If even the first is too large, returns its first part. */
+export function fittingBatches(
+  slices: readonly BatchSlice[],
+  form: ResponseForm,
+  maxBytes: number,
+): readonly BatchSlice[] {
+  let bytes = 0;
+  for (const [at, slice] of slices.entries()) {
+    bytes += messageBytes(slice, form);
+    if (bytes <= maxBytes) continue;
+    if (at > 0) return slices.slice(0, at);
+    return [form === "stored" ? slice : firstPart(slice, maxBytes)];
+  }
+  return slices;
+}
+
+/** Splits a slice into as many parts as it needs. */
+export function* partsOf(slice: BatchSlice, form: ResponseForm, maxBytes: number): Generator<BatchSlice> {
+  if (form === "stored" || messageBytes(slice, form) <= maxBytes) {
+    yield slice;
+    return;
+  }
+  const { batch } = slice;
+  let { skip, take } = slice;
+  while (take > 0) {
+    const part = firstPart({ batch, skip, take }, maxBytes);
+    yield part;
+    skip += part.take;
+    take -= part.take;
+  }
+}
+
+function messageBytes({ batch }: BatchSlice, form: ResponseForm): number {
+  return batch.payload.length + batchFieldsMaxBytes + (form === "stored" ? storedHeaderMaxBytes : 0);
+}
+
+/** Returns a batch with as many leading records as fit, but at least one. */
+function firstPart({ batch, skip, take: most }: BatchSlice, maxBytes: number): BatchSlice {
+  const wanted = sliceRecords(batch.payload, skip, most);
+  const { records: take, bytes } = recordsWithin(wanted, maxBytes - batchFieldsMaxBytes);
+  const payload = wanted.subarray(0, bytes);
+  const part = { ...batch, payload, payloadBytes: bytes, baseOffset: batch.baseOffset + skip, recordCount: take };
+  return { batch: part, skip: 0, take };
+}

@@ -1,0 +1,121 @@
+/**
+ * Converts the results of the handlers to messages of the API.
+ * @module
+ */
+import { create, toBinary } from "@bufbuild/protobuf";
+import { AssertionError } from "../../../base/assert.ts";
+import type { AppendResult, BatchSlice } from "../../../stream/types.ts";
+import { encodeAppendResponse } from "../../../wire/append-response.ts";
+import { type BatchForm, toBatchMessage } from "../../../wire/batch-message.ts";
+import { encodeReadBatches, encodeTailBatch } from "../../../wire/batch-responses.ts";
+import {
+  type AppendResponse,
+  AppendResponseSchema,
+  type ReadResponse,
+  ReadResponseSchema,
+  TailEndReason,
+  type TailResponse,
+  TailResponseSchema,
+} from "../../../wire/gen/tailrace/v1/log_pb.ts";
+import type { Batch } from "../../../wire/gen/tailrace/v1/record_pb.ts";
+import { fromPosition } from "../../../wire/position.ts";
+import { fromMicros } from "../../../wire/timestamp.ts";
+import type { ReadOutput } from "./read.ts";
+import type { ResponseForm } from "./requests.ts";
+import type { TailFrame } from "./tail.ts";
+
+/** How a response is encoded. JSON needs decoded records; protobuf takes the stored bytes. */
+export type Encoding = "json" | "protobuf";
+
+const uint32Max = 2 ** 32 - 1;
+
+export function appendResponse(receipt: AppendResult): AppendResponse {
+  const streamId = fromPosition(receipt.streamId);
+  if (receipt.startOffset === undefined) return create(AppendResponseSchema, { streamId, duplicate: true });
+  return create(AppendResponseSchema, {
+    streamId,
+    startOffset: fromPosition(receipt.startOffset),
+    nextOffset: fromPosition(receipt.nextOffset),
+    index: fromPosition(receipt.index),
+    appendTime: fromMicros(receipt.appendTimeMicros),
+    digest: receipt.digest,
+    duplicate: receipt.duplicate ?? false,
+  });
+}
+
+/** A serialized AppendResponse. */
+export function appendResponseBytes(answer: AppendResult): Uint8Array {
+  return answer.duplicate ? toBinary(AppendResponseSchema, appendResponse(answer)) : encodeAppendResponse(answer);
+}
+
+export function readResponse(answer: ReadOutput, form: ResponseForm, encoding: Encoding): ReadResponse {
+  return create(ReadResponseSchema, {
+    batches: answer.batches.map((slice) => batchMessage(slice, form, encoding)),
+    streamId: fromPosition(answer.streamId),
+    nextOffset: fromPosition(answer.nextOffset),
+    digest: answer.digest,
+    logStart: fromPosition(answer.logStart),
+    highWatermark: fromPosition(answer.highWatermark),
+    lagMs: answer.lagMs === undefined ? undefined : Math.min(Math.ceil(answer.lagMs), uint32Max),
+  });
+}
+
+const endReasons = {
+  reached_end: TailEndReason.REACHED_END,
+  deleted: TailEndReason.DELETED,
+  reconnect: TailEndReason.RECONNECT,
+};
+
+export function tailResponse(frame: TailFrame, form: ResponseForm, encoding: Encoding): TailResponse {
+  switch (frame.kind) {
+    case "batch": {
+      const value = batchMessage(frame.slice, form, encoding);
+      return create(TailResponseSchema, { stream: frame.stream, frame: { case: "batch", value } });
+    }
+    case "heartbeat": {
+      const { streamId, nextOffset, highWatermark, caughtUp, logStart, digest } = frame.heartbeat;
+      const value = {
+        streamId: fromPosition(streamId),
+        nextOffset: fromPosition(nextOffset),
+        highWatermark: fromPosition(highWatermark),
+        caughtUp,
+        logStart: fromPosition(logStart),
+        digest,
+      };
+      return create(TailResponseSchema, { stream: frame.stream, frame: { case: "heartbeat", value } });
+    }
+    case "absent":
+      throw new AssertionError("the Tail RPC never waits for a stream to be created");
+    case "gap": {
+      const value = { startOffset: fromPosition(frame.startOffset), nextOffset: fromPosition(frame.nextOffset) };
+      return create(TailResponseSchema, { stream: frame.stream, frame: { case: "gap", value } });
+    }
+    case "end": {
+      const value = { reason: endReasons[frame.reason], nextOffset: fromPosition(frame.nextOffset) };
+      return create(TailResponseSchema, { stream: frame.stream, frame: { case: "end", value } });
+    }
+    case "end_all": {
+      const { retryAfterMs, retryUrl } = frame;
+      const value = { reason: TailEndReason.RECONNECT, all: true, retryAfterMs, retryUrl };
+      return create(TailResponseSchema, { stream: 0, frame: { case: "end", value } });
+    }
+  }
+}
+
+function batchMessage({ batch, skip, take }: BatchSlice, form: ResponseForm, encoding: Encoding): Batch {
+  const batchForm: BatchForm = form === "records" && encoding === "protobuf" ? "recordBytes" : form;
+  return toBatchMessage(batch, skip, take, batchForm);
+}
+
+/** A serialized ReadResponse, in parts. */
+export function readResponseParts(answer: ReadOutput, form: ResponseForm): Uint8Array[] {
+  const parts = encodeReadBatches(answer.batches, form);
+  parts.push(toBinary(ReadResponseSchema, readResponse({ ...answer, batches: [] }, form, "protobuf")));
+  return parts;
+}
+
+/** A serialized TailResponse, in parts. */
+export function tailResponseParts(frame: TailFrame, form: ResponseForm): Uint8Array[] {
+  if (frame.kind === "batch") return encodeTailBatch(frame.stream, frame.slice, form);
+  return [toBinary(TailResponseSchema, tailResponse(frame, form, "protobuf"))];
+}

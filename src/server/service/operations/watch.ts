@@ -1,0 +1,161 @@
+/**
+ * The handler of Watch. It lists the streams under a prefix, then reports each creation and deletion.
+ * - Each node has the whole catalogue, so nothing is forwarded.
+ * - The watch starts queuing changes before it lists the first page, and lists a page only when that queue is empty. So
+ *   no change is missed, and a stream's deletion is sent before the creation of a new stream with the same name.
+ * - When the caller's permissions change, the streams are listed again. Streams that have become readable are sent. If
+ *   a stream that was already sent is no longer readable, the call fails.
+ * @module
+ */
+
+import { create } from "@bufbuild/protobuf";
+import { limitExceeded } from "../../../base/errors.ts";
+import { sleepAtMost } from "../../../base/sleep.ts";
+import { coversStream } from "../../../base/stream-pattern.ts";
+import { Waker } from "../../../base/waker.ts";
+import type { CatalogueEvent } from "../../../stream/catalogue.ts";
+import {
+  type StreamChange,
+  StreamChangeSchema,
+  type WatchRequest,
+  type WatchResponse,
+  WatchResponseSchema,
+} from "../../../wire/gen/tailrace/v1/stream_pb.ts";
+import { fromPosition } from "../../../wire/position.ts";
+import type { Call } from "../call/call.ts";
+import { type ApiContext, openStreams } from "../context.ts";
+import { heartbeatMsOf } from "./requests.ts";
+
+/** Limit on the changes that are queued for a client. */
+const watchMaxChanges = 10_000;
+/** Limit on the streams that are checked for one frame (a WatchResponse): a policy decision can take 0.1 ms. */
+const frameMaxChanges = 100;
+/**
+ * A watch remembers the streams that it has sent, which takes memory. So it counts against the client's limit on tails,
+ * as one tail per `streamsPerTail` streams, rounded up.
+ */
+const streamsPerTail = 1_000;
+/** How long a stopping node waits for a client that doesn't read. */
+const lastFrameStallMaxMs = 2_000;
+
+/** Yields frames until the call ends or the node stops. Fails with a ConnectError. */
+export async function* watch(api: ApiContext, request: WatchRequest, call: Call): AsyncGenerator<WatchResponse> {
+  const { clock } = api;
+  const waker = new Waker();
+  const leave = () => {
+    waker.wake();
+    call.exchange.shortenStallLimit(lastFrameStallMaxMs);
+  };
+  const stops = [call.onEnd(leave), api.drain.onDrain(leave)];
+  try {
+    const heartbeatMs = heartbeatMsOf(request, api.limits);
+    const watched = new WatchedStreams(api, call, request.prefix.replace(/\*$/, ""), waker);
+    api.permissions.requireCurrent();
+    await api.openCalls.followCaller(call, () => watched.listAgain());
+    stops.push(api.clients.tailing(call));
+    await call.race(openStreams(api).listable(call));
+    stops.push(openStreams(api).onChange((events) => watched.add(events)));
+    let heartbeatAtMs = clock.monotonicMs() + heartbeatMs;
+    for (let tails = 1; call.ended === undefined; ) {
+      const wasCaughtUp = watched.isCaughtUp;
+      const changes = watched.next();
+      for (; watched.count > tails * streamsPerTail; tails++) stops.push(api.clients.tailing(call));
+      const caughtUp = watched.isCaughtUp;
+      if (changes.length > 0 || caughtUp !== wasCaughtUp || clock.monotonicMs() >= heartbeatAtMs) {
+        yield create(WatchResponseSchema, { changes, caughtUp });
+        heartbeatAtMs = clock.monotonicMs() + heartbeatMs;
+      }
+      await sleepAtMost(clock, waker, watched.hasMore ? 0 : heartbeatAtMs - clock.monotonicMs());
+    }
+    throw call.ended;
+  } catch (error) {
+    throw api.mapError(error, call.context);
+  } finally {
+    for (const stop of stops) stop();
+  }
+}
+
+/** The streams that have been sent to one client, and the changes that are still pending. */
+class WatchedStreams {
+  /** Whether the initial listing is complete. */
+  isCaughtUp = false;
+  readonly #api: ApiContext;
+  readonly #call: Call;
+  readonly #prefix: string;
+  readonly #waker: Waker;
+  /** Ids of the streams whose creation was sent, and whose deletion wasn't. */
+  readonly #sent = new Set<number>();
+  readonly #queue: CatalogueEvent[] = [];
+  /** The name after which the listing continues. Undefined if the listing is complete. */
+  #listAfter: string | undefined = "";
+
+  constructor(api: ApiContext, call: Call, prefix: string, waker: Waker) {
+    this.#api = api;
+    this.#call = call;
+    this.#prefix = prefix;
+    this.#waker = waker;
+  }
+
+  get count(): number {
+    return this.#sent.size;
+  }
+
+  get hasMore(): boolean {
+    return this.#queue.length > 0 || this.#listAfter !== undefined;
+  }
+
+  add(events: readonly CatalogueEvent[]): void {
+    for (const event of events) {
+      if (event.kind === "changed" || !coversStream(`${this.#prefix}*`, event.stream.creation.name)) continue;
+      if (this.#queue.length === watchMaxChanges) {
+        const limit = { name: "watch_max_changes", value: watchMaxChanges };
+        this.#call.end(
+          limitExceeded("Cannot queue more changes for this watch", limit, "Start a new watch, and read it faster"),
+        );
+        return;
+      }
+      this.#queue.push(event);
+      this.#waker.wake();
+    }
+  }
+
+  listAgain(): void {
+    this.#listAfter = "";
+    this.#waker.wake();
+  }
+
+  /**
+   * The changes of the next frame. There may be none even if `hasMore` is true.
+   * @throws {TailraceError} `denied`, `not_ready`
+   */
+  next(): StreamChange[] {
+    const streams = openStreams(this.#api);
+    if (this.#queue.length > 0) {
+      return this.#queue.splice(0, frameMaxChanges).flatMap(({ kind, stream: { id, creation } }) => {
+        return kind === "deleted" ? this.#deleted(creation.name, id) : this.#found(creation.name, id);
+      });
+    }
+    if (this.#listAfter === undefined) return [];
+    const page = streams.list({ prefix: this.#prefix, after: this.#listAfter, limit: frameMaxChanges });
+    this.#listAfter = page.next;
+    this.isCaughtUp ||= page.next === undefined;
+    return page.streams.flatMap(({ name, id }) => this.#found(name, id));
+  }
+
+  #found(name: string, id: number): StreamChange[] {
+    const { permissions } = this.#api;
+    if (this.#sent.has(id)) {
+      permissions.require(this.#call, "view", name);
+      return [];
+    }
+    if (!permissions.allows(this.#call, "view", name)) return [];
+    this.#sent.add(id);
+    return [create(StreamChangeSchema, { name, id: fromPosition(id) })];
+  }
+
+  #deleted(name: string, id: number): StreamChange[] {
+    if (!this.#sent.delete(id)) return [];
+    this.#api.permissions.require(this.#call, "view", name);
+    return [create(StreamChangeSchema, { name, id: fromPosition(id), deleted: true })];
+  }
+}

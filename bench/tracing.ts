@@ -4,13 +4,14 @@
  * byte.
  * @module
  */
+
 import * as fs from "node:fs";
 import * as http from "node:http";
 import type { AddressInfo } from "node:net";
 import * as path from "node:path";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { freePorts } from "../src/cli/serve/free-ports.ts";
-import { enveloped } from "../src/server/front/rpc/hot-unary.ts";
+import { enveloped } from "../src/server/protocol/framing.ts";
 import { AppendRequestSchema } from "../src/wire/gen/tailrace/v1/log_pb.ts";
 import { BenchNode, host, startStandalone } from "./cluster/node.ts";
 import { http2Load } from "./peers/http2-load.ts";

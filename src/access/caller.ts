@@ -1,6 +1,6 @@
-import { nodeItself, type Subject } from "./subject.ts";
 import { TailraceError } from "../base/errors.ts";
 import type { Clock } from "../host/clock.ts";
+import { nodeItself, type Subject } from "./subject.ts";
 
 /** The authenticated subject of a request, and the expiry of its credential. */
 export interface Caller {

@@ -139,6 +139,32 @@ export class TailraceError extends Error {
     this.todo = withoutTokenSecrets(words.todo);
     this.facts = facts;
   }
+
+  /** The part of the message that says what failed. */
+  get what(): string {
+    return this.message.slice(0, -this.why.length - ": ".length);
+  }
+
+  /** A copy with further facts, which replace those of the same name. */
+  withFacts(facts: ErrorFacts): TailraceError {
+    return new TailraceError(this.reason, this, { ...this.facts, ...facts });
+  }
+}
+
+/** The call ended before its response: its deadline passed, or the client canceled it. */
+export class CallEndedError extends Error {
+  override readonly name = "CallEndedError";
+  readonly kind: "deadline" | "canceled";
+
+  constructor(kind: "deadline" | "canceled") {
+    super(kind === "deadline" ? "The deadline of the call expired" : "The client canceled the call");
+    this.kind = kind;
+  }
+}
+
+/** Names the field of the request that an error is about, unless the error names one already. */
+export function atField(error: unknown, field: string): unknown {
+  return error instanceof TailraceError && error.facts.field === undefined ? error.withFacts({ field }) : error;
 }
 
 /** A field of a request is invalid. `field` is its path in proto names, and `why` completes "Invalid FIELD: ...". */

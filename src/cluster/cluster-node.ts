@@ -7,6 +7,7 @@
 import type { Transport } from "@connectrpc/connect";
 import type { Logger } from "pino";
 import type { Registry } from "prom-client";
+import type { Caller } from "../access/caller.ts";
 import { present } from "../base/assert.ts";
 import { sameBytes } from "../base/bytes.ts";
 import { newClusterId } from "../base/cluster-id.ts";
@@ -42,11 +43,9 @@ import { RaftDriver } from "../replica/raft-driver.ts";
 import { sharedLimits } from "../replica/replica.ts";
 import { isCorruption, NotLeaderError } from "../replica/replica-errors.ts";
 import type { ReplicaGroup } from "../replica/replica-group.ts";
-import type { ClusterView, ServerHealth } from "../server/forward/cluster-view.ts";
-import type { Caller } from "../access/caller.ts";
 import { clusterAt } from "../server/forward/cluster-changes.ts";
 import { ClusterStreams } from "../server/forward/cluster-streams.ts";
-import { type ClusterMetrics, registerClusterMetrics } from "../server/service/metrics/cluster-metrics.ts";
+import type { ClusterView, ServerHealth } from "../server/forward/cluster-view.ts";
 import { CertificateWatch } from "../server/peer/certificate-watch.ts";
 import { askCopies, askDisk, type NodeCopies } from "../server/peer/copies.ts";
 import { Forward } from "../server/peer/forward.ts";
@@ -57,6 +56,7 @@ import { checkPeerServer, type ExpectedServer, whyNotOwn } from "../server/peer/
 import { PeerNetwork } from "../server/peer/peer-network.ts";
 import { createPeerPort, type PeerPort, type PeerPortOptions } from "../server/peer/peer-port.ts";
 import { Transports } from "../server/peer/transports.ts";
+import { type ClusterMetrics, registerClusterMetrics } from "../server/service/metrics/cluster-metrics.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import { logRaftEvents } from "./event-log.ts";

@@ -3,12 +3,18 @@
  * operations that change the cluster are inherited from `ClusterAdmin`.
  * @module
  */
+
 import { type Member, type MemberList, mayBeUp } from "../base/member.ts";
 import { isSystemName } from "../base/stream-name.ts";
 import type { Group } from "../raft/group.ts";
 import { diskOf, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
-import type { ClusterStatus, ClusterView, LeaderlessStream, ServerStatus } from "../server/forward/cluster-view.ts";
-import type { ClusterTokens } from "../server/service/auth/access-tokens.ts";
+import type {
+  ClusterStatus,
+  ClusterTokens,
+  ClusterView,
+  LeaderlessStream,
+  ServerStatus,
+} from "../server/forward/cluster-view.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
 import type { Client, Stream } from "../stream/types.ts";

@@ -417,3 +417,18 @@ export abstract class Exchange {
     });
   }
 }
+
+/** The headers of a request, without HTTP/2 pseudo-headers. */
+export function requestHeadersOf(exchange: Exchange): Headers {
+  const headers = new Headers();
+  for (const [name, value] of Object.entries(exchange.headers)) {
+    if (name.startsWith(":") || value === undefined) continue;
+    if (typeof value === "string") headers.set(name, value);
+    else for (const one of value) headers.append(name, one);
+  }
+  return headers;
+}
+
+export function hostOf(exchange: Exchange): string | undefined {
+  return exchange.header(":authority") ?? exchange.header("host");
+}

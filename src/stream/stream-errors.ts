@@ -205,8 +205,7 @@ export async function orDiskFull<T>(work: Promise<T>, what: string, facts: Error
 
 /** Marks an error's outcome as unknown, because an earlier attempt may have succeeded. */
 export function withUnknownOutcome(error: TailraceError): TailraceError {
-  const { reason, why, todo, facts } = error;
-  return new TailraceError(reason, { what: whatOf(error), why, todo }, { ...facts, fate: "unknown" });
+  return error.withFacts({ fate: "unknown" });
 }
 
 /** Replacement texts for the `why` of errors that would reveal a stream's settings or offsets. */
@@ -225,11 +224,7 @@ export function withoutState(error: TailraceError): TailraceError {
     "To see the stream's settings and offsets, ask an administrator of the cluster for permission to read it";
   const { stream, fate } = facts;
   const known = { ...(stream === undefined ? {} : { stream }), ...(fate === undefined ? {} : { fate }) };
-  return new TailraceError(reason, { what: whatOf(error), why, todo }, known);
-}
-
-function whatOf({ message, why }: TailraceError): string {
-  return message.slice(0, message.length - why.length - 2);
+  return new TailraceError(reason, { what: error.what, why, todo }, known);
 }
 
 /** A trim has removed the file with this batch. */

@@ -1,4 +1,5 @@
 /** The access policy in a cluster, whose nodes forward requests to each other. */
+
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -6,13 +7,12 @@ import * as http2 from "node:http2";
 import * as path from "node:path";
 import { test } from "node:test";
 import { createAccessToken } from "../../src/access/access-token.ts";
-import { rpcRequirements } from "../../src/access/operations.ts";
 import type { Rule } from "../../src/access/policy.ts";
 import { clockToleranceMicros } from "../../src/base/clock-tolerance.ts";
 import { ClusterService } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
-import { allRpcs, requestOn } from "../protocols/support/all-rpcs.ts";
+import { allRpcs, requestOn, rpcRequirements } from "../protocols/support/all-rpcs.ts";
 import { storedEntries } from "../protocols/support/audited-node.ts";
 import { OpenCall } from "../protocols/support/open-call.ts";
 import { rawRequest } from "../protocols/support/raw-call.ts";

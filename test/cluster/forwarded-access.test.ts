@@ -2,21 +2,22 @@
  * Requests that one node forwards to another. The node that executes a request applies its own policy, which may be
  * newer than the forwarding node's.
  */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs/promises";
 import { after, before, test } from "node:test";
 import type { JsonObject } from "@bufbuild/protobuf";
-import { clusterOperations, rpcRequirements, streamOperations } from "../../src/access/operations.ts";
+import { clusterOperations, streamOperations } from "../../src/access/operations.ts";
 import type { Policy } from "../../src/access/policy.ts";
 import { present } from "../../src/base/assert.ts";
 import { systemClock } from "../../src/host/clock.ts";
-import { forwardedHeader } from "../../src/server/service/call/call.ts";
+import { forwardedHeader } from "../../src/server/protocol/forwarded-headers.ts";
 import { OpenCalls } from "../../src/server/service/auth/open-calls.ts";
 import { Permissions } from "../../src/server/service/auth/permissions.ts";
 import { metaName } from "../../src/stream/meta-log.ts";
 import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
-import { allRpcs, requestOn } from "../protocols/support/all-rpcs.ts";
+import { allRpcs, requestOn, rpcRequirements } from "../protocols/support/all-rpcs.ts";
 import { OpenCall } from "../protocols/support/open-call.ts";
 import { type Credential, Credentials, issuer, RpcCaller } from "../protocols/support/secured-node.ts";
 import { until } from "../support/until.ts";

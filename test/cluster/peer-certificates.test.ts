@@ -1,4 +1,5 @@
 /** A peer port with certificates serves only the nodes of its cluster, and each only under its own id. */
+
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
@@ -11,10 +12,10 @@ import { after, before, describe, test } from "node:test";
 import type { TLSSocket } from "node:tls";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { connectNodeAdapter } from "@connectrpc/connect-node";
+import { encodeCaller } from "../../src/access/caller.ts";
 import { serialNumberOf } from "../../src/access/serial-number.ts";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
-import { forwardedCallerHeader, forwardedHeader } from "../../src/server/service/call/call.ts";
-import { encodeCaller } from "../../src/access/caller.ts";
+import { forwardedCallerHeader, forwardedHeader } from "../../src/server/protocol/forwarded-headers.ts";
 import {
   CallRequestSchema,
   GossipService,

@@ -6,6 +6,7 @@
  * input, and reads the server's address from its standard output. Both messages have a length prefix.
  * @module
  */
+
 import { createRegistry, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { ConnectError, createConnectRouter } from "@connectrpc/connect";
 import type { UniversalHandler } from "@connectrpc/connect/protocol";
@@ -14,13 +15,13 @@ import { defaultLimits } from "../../src/base/limits.ts";
 import { systemClock } from "../../src/host/clock.ts";
 import type { Exchange } from "../../src/http/exchange.ts";
 import { Port } from "../../src/http/port.ts";
-import { Call } from "../../src/server/service/call/call.ts";
-import { type ErrorMapper, errorMapper } from "../../src/server/protocol/errors.ts";
 import { defaultApiSettings } from "../../src/server/api/settings.ts";
 import { serveByConnect } from "../../src/server/front/rpc/adapter.ts";
 import { BodyMemory } from "../../src/server/protocol/body-memory.ts";
 import { compressions } from "../../src/server/protocol/compression.ts";
-import { requestKind } from "../../src/server/protocol/protocols.ts";
+import { type ErrorMapper, errorMapper } from "../../src/server/protocol/errors.ts";
+import { requestKindOf } from "../../src/server/protocol/protocols.ts";
+import { Call } from "../../src/server/service/call/call.ts";
 import {
   ServerCompatRequestSchema,
   ServerCompatResponseSchema,
@@ -41,7 +42,6 @@ const api = {
   bodyTimeoutMs: defaultApiSettings.bodyTimeoutMs,
   bodyMemory: new BodyMemory(defaultApiSettings.requestBodiesMaxBytes),
   mapError: mapError(),
-  openCalls: { requireCaller() {} },
 };
 const handlers = createHandlers();
 const port = new Port({
@@ -115,15 +115,14 @@ async function* startingWith(first: IteratorResult<Uint8Array>, rest: AsyncItera
 }
 
 async function serve(exchange: Exchange): Promise<void> {
-  const [path = "", query = ""] = exchange.url.split("?", 2);
+  const [path = ""] = exchange.url.split("?", 2);
   const handler = handlers.get(path);
   if (handler === undefined) {
     await exchange.respond(new Response(null, { status: 404 }));
   } else {
     const call = new Call("0", path, exchange);
     exchange.whenClosed((isComplete) => (isComplete ? call.finish() : call.end("canceled")));
-    const kind = requestKind(exchange.method, exchange.contentType, query);
-    await serveByConnect(api, exchange, kind, handler, call);
+    await serveByConnect(api, call, requestKindOf(exchange), handler);
   }
   exchange.handlerEnded();
 }

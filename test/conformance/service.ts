@@ -3,11 +3,12 @@
  * the rules.
  * @module
  */
+
 import { create, type Message } from "@bufbuild/protobuf";
 import { type Any, anyPack } from "@bufbuild/protobuf/wkt";
 import { ConnectError, type HandlerContext, type ServiceImpl } from "@connectrpc/connect";
 import { present } from "../../src/base/assert.ts";
-import { callKey } from "../../src/server/front/rpc/services.ts";
+import { callKey } from "../../src/server/front/rpc/adapter.ts";
 import {
   BidiStreamRequestSchema,
   ClientStreamRequestSchema,

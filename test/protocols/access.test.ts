@@ -2,6 +2,7 @@
  * Authorization of every RPC, REST route and page, with each kind of credential and in each protocol. RPCs are found by
  * their descriptors, so new ones are covered too.
  */
+
 import assert from "node:assert/strict";
 import { createHmac, createPublicKey } from "node:crypto";
 import * as http2 from "node:http2";
@@ -9,15 +10,7 @@ import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
 import { type DescMethod, fromJson, type JsonObject, type JsonValue, toJson } from "@bufbuild/protobuf";
 import { createAccessToken, parseAccessToken } from "../../src/access/access-token.ts";
-import {
-  clusterOperations,
-  includedIn,
-  operations,
-  pageOperations,
-  restRpcs,
-  rpcRequirements,
-  streamOperations,
-} from "../../src/access/operations.ts";
+import { clusterOperations, includedIn, operations, streamOperations } from "../../src/access/operations.ts";
 import type { StoredToken } from "../../src/wire/catalogue.ts";
 import { type ErrorDetail, ErrorDetailSchema, Fate, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
@@ -25,7 +18,7 @@ import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { TestAuthority } from "../support/certificates.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { encodePart, signingKey } from "../support/key-server.ts";
-import { allRpcs, requestOn } from "./support/all-rpcs.ts";
+import { allRpcs, pageOperations, requestOn, restRpcs, rpcRequirements } from "./support/all-rpcs.ts";
 import type { Outcome } from "./support/callers.ts";
 import { detailIn, rawRequest } from "./support/raw-call.ts";
 import {

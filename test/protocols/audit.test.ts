@@ -1,4 +1,5 @@
 /** The audit records of callers, operations and streams, in the node's log and in the stream `_audit`. */
+
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import * as path from "node:path";
@@ -6,8 +7,9 @@ import { after, before, describe, test } from "node:test";
 import type { JsonObject } from "@bufbuild/protobuf";
 import type { Rule } from "../../src/access/policy.ts";
 import { serialNumberOf } from "../../src/access/serial-number.ts";
+import { routes } from "../../src/server/front/rest/routes.ts";
 import { intervalMs } from "../../src/server/service/audit/audit-log.ts";
-import { changes } from "../../src/server/service/audit/audited-calls.ts";
+import { clientOperations } from "../../src/server/service/operations/all.ts";
 import { auditRetentionAgeS, auditRetentionBytes } from "../../src/stream/audit-settings.ts";
 import { AccessService } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
@@ -60,6 +62,8 @@ async function call(
 }
 
 test("every RPC that changes anything other than records is audited, whatever its outcome", () => {
+  const ofRest = Object.values(routes).flatMap((byMethod) => Object.values(byMethod).map(({ endpoint }) => endpoint));
+  const changes = new Set([...clientOperations, ...ofRest].filter(({ isChange }) => isChange).map(({ name }) => name));
   const recorded = [
     "AccessService/CreateToken",
     "AccessService/RevokeToken",

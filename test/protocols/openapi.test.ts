@@ -1,11 +1,13 @@
 /** /openapi.json and the table in docs/rest.md describe the routes that a node serves, and no others. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { after, test } from "node:test";
 import { Validator } from "@seriousme/openapi-schema-validator";
 import { Ajv2020 } from "ajv/dist/2020.js";
-import { pagePaths } from "../../src/server/front/pages/pages.ts";
-import { otherRoutes, streamRoutes } from "../../src/server/front/rest/routes.ts";
+import { Registry } from "prom-client";
+import { createPages } from "../../src/server/front/pages/pages.ts";
+import { routes } from "../../src/server/front/rest/routes.ts";
 import { startRealNode } from "./support/real-node.ts";
 
 interface Operation {
@@ -26,10 +28,9 @@ const operations = new Map<string, Operation>(
 );
 
 const served = [
-  ...pagePaths.map((path) => `GET ${path}`),
-  ...Object.entries(otherRoutes).flatMap(([path, routes]) => Object.keys(routes).map((method) => `${method} ${path}`)),
-  ...Object.entries(streamRoutes).flatMap(([part, routes]) =>
-    Object.keys(routes).map((method) => `${method} /v1/streams/NAME${part === "stream" ? "" : `/${part}`}`),
+  ...[...createPages(new Registry(), "").keys()].map((path) => `GET ${path}`),
+  ...Object.entries(routes).flatMap(([path, byMethod]) =>
+    Object.keys(byMethod).map((method) => `${method} ${path.replace("{name}", "NAME")}`),
   ),
 ].sort();
 

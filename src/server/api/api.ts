@@ -20,33 +20,31 @@ import { type Address, Port, type PortOptions } from "../../http/port.ts";
 import { ConsumerLog } from "../../stream/consumer-log.ts";
 import { Cursors } from "../../stream/cursors.ts";
 import { Groups } from "../../stream/groups.ts";
+import type { FrontContext } from "../front/context.ts";
+import { createCors } from "../front/cors.ts";
+import { PageOrigins } from "../front/page-origins.ts";
+import { BodyMemory } from "../protocol/body-memory.ts";
+import { errorMapper } from "../protocol/errors.ts";
+import { AnswerMemory, readWaitMaxMs } from "../service/answer-memory.ts";
 import type { AuditLog } from "../service/audit/audit-log.ts";
 import { CallAudit } from "../service/audit/audited-calls.ts";
 import { Callers } from "../service/auth/callers.ts";
 import { ClientLimits } from "../service/auth/client-limits.ts";
-import { createCors } from "../front/cors.ts";
 import { OpenCalls } from "../service/auth/open-calls.ts";
-import { PageOrigins } from "../front/page-origins.ts";
 import { Permissions } from "../service/auth/permissions.ts";
 import { TlsFailures } from "../service/auth/tls-failures.ts";
-import type { DebugContext } from "../service/operations/debug.ts";
+import { CallReports } from "../service/call-reports.ts";
+import type { ApiContext, NodeState } from "../service/context.ts";
+import type { DebugContext } from "../service/debug-context.ts";
+import { Drain } from "../service/drain.ts";
 import { History } from "../service/history.ts";
-import { Receivers } from "../service/receivers.ts";
 import { ApiMetrics } from "../service/metrics/api-metrics.ts";
 import { AppendTimes } from "../service/metrics/append-times.ts";
 import { registerReadinessMetric } from "../service/metrics/process-metrics.ts";
-import { BodyMemory } from "../protocol/body-memory.ts";
-import { createRpcServer } from "../front/rpc/rpc.ts";
-import { AnswerMemory, readWaitMaxMs } from "../service/answer-memory.ts";
-import { createApp } from "./app.ts";
-import { forwardedIdHeader } from "../service/call/call.ts";
-import { CallReports } from "../service/call-reports.ts";
-import type { ApiContext, NodeState } from "../service/context.ts";
-import { Drain } from "../service/drain.ts";
-import { errorMapper } from "../protocol/errors.ts";
-import { createMountedApp } from "./mounted-app.ts";
+import { Pipeline } from "../service/pipeline.ts";
 import { readinessOf } from "../service/readiness.ts";
-import { createRequestListener } from "./request-listener.ts";
+import { Receivers } from "../service/receivers.ts";
+import { createApp } from "./app.ts";
 import { type ApiSettings, defaultApiSettings } from "./settings.ts";
 
 export interface ApiOptions {
@@ -104,8 +102,10 @@ export interface CloseOptions {
 }
 
 export interface Api {
-  /** For mounting in another server. */
+  /** Routes every request to the port. It can be mounted in another server, too. */
   readonly app: Hono;
+  /** For calls from within the process. */
+  readonly pipeline: Pick<Pipeline, "call">;
   /** The cursors and consumer groups that this node serves while it leads `_consumers`. */
   readonly consumers: Pick<ApiContext, "cursors" | "groups">;
   /** Opens the port; 0 picks a free one. @throws {ListenError} */
@@ -171,7 +171,6 @@ export function createApi(options: ApiOptions): Api {
     debug: options.debug,
     drain,
     elsewhere: options.elsewhere ?? (() => ""),
-    mapError: errorMapper(logger, limits.requestMaxBytes),
     permissions,
     openCalls,
     cursors: new Cursors(consumers, clock),
@@ -179,26 +178,31 @@ export function createApi(options: ApiOptions): Api {
     receivers: new Receivers(),
     history: new History(clock),
     allocated: options.allocated,
-    proxies: options.proxies,
-    audit: new CallAudit(options.audit, callers),
     callers,
     clients,
-    bodyTimeoutMs: settings.bodyTimeoutMs,
-    bodyMemory: new BodyMemory(settings.requestBodiesMaxBytes),
     answerMemory: new AnswerMemory(limits.answersMaxBytes, clock, readWaitMaxMs),
     tailMemory: new AnswerMemory(limits.answersMaxBytes, clock, undefined),
     turns: new EventLoopTurns(),
-    nextCallId: callIds(clock),
-    reports: new CallReports(logger, options.tracer),
   };
   registerReadinessMetric(registry, () => readinessOf(api).ready);
   const origins = new PageOrigins(settings.corsOrigins);
-  const cors = createCors(origins);
-  const rpcs = createRpcServer(api, cors);
-  const app = createApp(api, { ...options, rpcs, cors });
-  const isBehindProxies = options.proxies !== undefined && options.tls === undefined;
-  const listener = createRequestListener({ api, app, rpcs, origins, isBehindProxies, logger });
-  const mounted = createMountedApp(api, app, listener);
+  const mapError = errorMapper(logger, limits.requestMaxBytes);
+  const audit = new CallAudit(options.audit, callers);
+  const reports = new CallReports(logger, options.tracer);
+  const pipeline = new Pipeline({ api, mapError, audit, reports });
+  const fronts: FrontContext = {
+    ...api,
+    pipeline,
+    reports,
+    mapError,
+    cors: createCors(origins),
+    bodyTimeoutMs: settings.bodyTimeoutMs,
+    bodyMemory: new BodyMemory(settings.requestBodiesMaxBytes),
+  };
+  const { version, proxies } = options;
+  const onlyFrom = options.tls === undefined ? proxies : undefined;
+  const app = createApp(fronts, { registry, version, proxies, origins, onlyFrom, logger });
+  const { listener } = app;
   const tlsFailures = new TlsFailures(registry, clock, logger);
   const port: Port = new Port({
     listener,
@@ -215,7 +219,8 @@ export function createApi(options: ApiOptions): Api {
     closesBeforeExpiry: true,
   });
   return {
-    app: mounted.app,
+    app: app.hono,
+    pipeline,
     consumers: { cursors: api.cursors, groups: api.groups },
     async listen({ host, port: number }) {
       const address = await port.listen(host, number);
@@ -226,7 +231,7 @@ export function createApi(options: ApiOptions): Api {
       exchange.isForwarded = true;
       listener(exchange);
     },
-    peerDenied: (exchange, failure) => api.audit.peerDenied(exchange, failure),
+    peerDenied: (exchange, failure) => audit.peerDenied(exchange, failure),
     async close({ drainMaxMs = settings.drainGraceMs, answerMaxMs = 0, closeMaxMs, giveUp = () => {} } = {}) {
       const drained = drain.begin();
       port.askAllToReconnect();
@@ -238,19 +243,7 @@ export function createApi(options: ApiOptions): Api {
       openCalls.accessTokens.close();
       const leftMs = closeMaxMs?.();
       const mountedMaxMs = Math.min(leftMs ?? mountedResponsesMaxMs, mountedResponsesMaxMs);
-      await Promise.all([port.close(leftMs, lastResponsesMaxMs), mounted.close(mountedMaxMs)]);
+      await Promise.all([port.close(leftMs, lastResponsesMaxMs), app.close(mountedMaxMs)]);
     },
-  };
-}
-
-/** Generates call ids from a counter and the start time, so that they are unique across restarts. */
-function callIds(clock: Clock): ApiContext["nextCallId"] {
-  const start = Math.floor(clock.nowMicros() / 1000).toString(36);
-  let count = 0;
-  return (exchange) => {
-    const forwarded = exchange?.isForwarded ? exchange.header(forwardedIdHeader) : undefined;
-    return forwarded !== undefined && /^[\w-]{1,64}$/.test(forwarded)
-      ? forwarded
-      : `${start}-${(count++).toString(36)}`;
   };
 }

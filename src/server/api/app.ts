@@ -1,111 +1,122 @@
-import { Code } from "@connectrpc/connect";
-import { codeToString } from "@connectrpc/connect/protocol-connect";
-import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
-import { type Context, Hono, type Next } from "hono";
-import { routePath } from "hono/route";
-import type { Logger } from "pino";
-import type { Registry } from "prom-client";
-import { pageOperations } from "../../access/operations.ts";
-import { withoutTokenSecrets } from "../../base/token-secrets.ts";
-import type { Exchange } from "../../http/exchange.ts";
-import type { Cors } from "../front/cors.ts";
-import { eventRejection } from "../front/rest/events.ts";
-import { restError, unsupportedMethod } from "../front/rest/problems.ts";
-import { rejectedOutcome } from "../front/rest/request.ts";
-import { addRest } from "../front/rest/routes.ts";
-import type { RpcServer } from "../front/rpc/rpc.ts";
-import { Call, traceIdOf } from "../service/call/call.ts";
-import { requestIdHeader } from "../service/call-reports.ts";
-import type { ApiContext } from "../service/context.ts";
-import { internalError, withDetail } from "../protocol/errors.ts";
-import { addPages, pagePaths } from "../front/pages/pages.ts";
+/**
+ * The Hono app: the only router of a node, on its own port as when it is mounted in another server. Each route leads to
+ * a front, which decodes the request for the pipeline.
+ * @module
+ */
 
-export interface ApiEnv {
-  Bindings: { exchange: Exchange };
+import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
+import { type Context, Hono } from "hono";
+import { getPath } from "hono/utils/url";
+import type { Registry } from "prom-client";
+import { present } from "../../base/assert.ts";
+import type { TrustedProxies } from "../../host/trusted-proxies.ts";
+import type { Exchange } from "../../http/exchange.ts";
+import type { FrontContext } from "../front/context.ts";
+import { createPages, servePage } from "../front/pages/pages.ts";
+import { restError } from "../front/rest/problems.ts";
+import { restPaths, serveRest } from "../front/rest/routes.ts";
+import { createRpcFront } from "../front/rpc/rpc.ts";
+import { WebRequest } from "../front/web-request.ts";
+import { traceIdOf } from "../service/call/call.ts";
+import type { GateOptions } from "./gate.ts";
+import { Gate } from "./gate.ts";
+import { Mounting } from "./mounting.ts";
+import { MiddlewareFirstRouter } from "./router.ts";
+
+export interface App {
+  readonly hono: Hono;
+  /** Serves a request to the node's own port. */
+  readonly listener: (exchange: Exchange) => void;
+  /** Waits for the last responses that a host server sends, and aborts those that take longer than `maxMs`. */
+  close(maxMs: number): Promise<void>;
 }
 
-export type ApiApp = Hono<ApiEnv>;
-export type RequestContext = Context<ApiEnv>;
-
-interface AppOptions {
-  readonly rpcs: RpcServer;
-  readonly cors: Cors;
+export interface AppOptions extends GateOptions {
   readonly registry: Registry;
   readonly version: string;
-  readonly logger: Logger;
+  readonly proxies: TrustedProxies | undefined;
 }
 
-/** The end of a path that names an RPC: `/package.Service/Method`. */
-const rpcPath = /\/\w+(\.\w+)+\/\w+$/;
+/** Returns the response, or undefined if the front writes it to the exchange itself. */
+type Serve = (request: WebRequest) => Response | Promise<Response> | undefined;
 
-/** The routes of the API port. */
-export function createApp(api: ApiContext, { rpcs, cors, registry, version, logger }: AppOptions): ApiApp {
-  const app: ApiApp = new Hono();
-  for (const path of rpcs.paths) {
-    // RPCs normally bypass this app. They get routes because `createMountedApp` mounts only the paths that have one.
-    app.on(["POST", "GET"], path, (c) => {
-      rpcs.serve(c.env.exchange);
-      return RESPONSE_ALREADY_SENT;
+export function createApp(api: FrontContext, options: AppOptions): App {
+  const rpcs = createRpcFront(api);
+  const pages = createPages(options.registry, options.version);
+  const gate = new Gate(api, options);
+  const mounting = new Mounting(api, options.proxies);
+  const hono = new Hono({
+    router: new MiddlewareFirstRouter(),
+    getPath: (request) => (request instanceof WebRequest && request.plainPath) || getPath(request),
+  });
+
+  const route = (method: string, path: string, serve: Serve) => hono.on(method, path, (c) => enter(c, path, serve));
+  for (const path of rpcs.paths) route("ALL", path, (request) => serveRpc(request, path));
+  for (const path of restPaths)
+    route("ALL", path, (request) => serveOther(request, () => serveRest(api, request, path)));
+  // A host server keeps the other methods of `/`.
+  for (const page of pages.values()) {
+    route(page.name === "/" ? "GET" : "ALL", page.name, (request) =>
+      serveOther(request, () => servePage(api, request, page)),
+    );
+  }
+  // A host server never gets here, unless this app is its outermost one.
+  hono.notFound((c) =>
+    enter(c, undefined, (request) => {
+      if (rpcs.accepts(request.exchange)) return serveRpc(request, request.path);
+      return serveOther(request, () => servePage(api, request, pages.get(request.path)));
+    }),
+  );
+  hono.onError((error, c) => {
+    if ("getResponse" in error) return error.getResponse();
+    return restError(
+      api.mapError(error, { callId: api.pipeline.nextCallId(), traceId: traceIdOf(c.req), rpc: "rest" }),
+    );
+  });
+
+  return { hono, listener, close: (maxMs) => mounting.close(maxMs) };
+
+  function listener(exchange: Exchange): void {
+    const request = new WebRequest(exchange);
+    respond(request, () => hono.fetch(request as unknown as Request, request));
+  }
+
+  /** @param path The route, without the prefix at which a host server has mounted the app. */
+  function enter(c: Context, path: string | undefined, serve: Serve): Response | Promise<Response> {
+    if (c.env instanceof WebRequest) return serve(c.env) ?? RESPONSE_ALREADY_SENT;
+    return mounting.serve(c, path, (exchange) => {
+      const request = new WebRequest(exchange);
+      respond(request, () => serve(request));
     });
   }
-  // Answer CORS preflights for unknown RPCs too. Otherwise a web page couldn't read the error that says the RPC is
-  // unknown.
-  app.options("*", (c, next) => (rpcPath.test(c.req.path) ? cors.middleware(c, next) : next()));
-  for (const path of [...pagePaths, "/v1/*"]) app.use(path, cors.middleware);
-  app.use((c, next) => authenticate(c, next, api));
-  for (const [path, operation] of pageOperations) {
-    if (operation === "everybody") continue;
-    app.get(path, async (c, next) => {
-      const denial = api.permissions.whyNot({ caller: api.callers.of(c.env.exchange) }, operation, undefined);
-      return denial === undefined ? await next() : rejection(c, api, denial);
-    });
+
+  function serveRpc(request: WebRequest, path: string): Response | undefined {
+    const early = gate.responseTo(request, "rpc");
+    if (early !== undefined) return early;
+    request.isAnswered = true;
+    rpcs.serve(request.exchange, path);
+    return undefined;
   }
-  addPages(app, api, registry, version);
-  addRest(app, api);
-  app.notFound((c) => {
-    const { path } = c.req;
-    const allowed = methodsAt(app, path);
-    const requestId = api.nextCallId();
-    if (allowed.length > 0) return unsupportedMethod(c.req, allowed, { requestId });
-    const message = `There is no route for ${withoutTokenSecrets(path).slice(0, 200)}`;
-    return restError(withDetail(Code.NotFound, message, { requestId, todo: "See /openapi.json for all paths" }));
-  });
-  app.onError((error, c) => {
-    const id = api.nextCallId();
-    logger.error({ err: error, requestId: id, traceId: traceIdOf(c.req), callId: id }, "Internal error in a request");
-    return restError(internalError({ callId: id, rpc: "rest" }));
-  });
-  return app;
-}
 
-/** Rejects unauthenticated callers, except on public pages: load balancers have no credentials. */
-async function authenticate(c: RequestContext, next: Next, api: ApiContext): Promise<Response | undefined> {
-  try {
-    await new Promise<void>((resolve, reject) => api.clients.admit(c.env.exchange, resolve, reject));
-  } catch (error) {
-    if (pageOperations.get(c.req.path) !== "everybody") return rejection(c, api, error);
+  function serveOther(request: WebRequest, serve: () => Promise<Response>): Response | Promise<Response> {
+    return gate.responseTo(request, "other") ?? serve();
   }
-  await next();
-  return undefined;
-}
 
-function rejection(c: RequestContext, api: ApiContext, error: unknown): Response {
-  const fate = rejectedOutcome(c.req.method, c.req.path);
-  const { exchange } = c.env;
-  // Names the call by its route, because the path may contain secrets.
-  const call = new Call(api.nextCallId(), routePath(c, -1), exchange, api.callers.identified(exchange));
-  const failure = api.mapError(error, { ...call.context, rpc: "rest", fate });
-  call.failure = failure;
-  const code = codeToString(failure.code);
-  api.audit.ended(call, code);
-  api.reports.ended(call, "rest", code, 0);
-  const response = eventRejection(c, failure) ?? restError(failure);
-  response.headers.set(requestIdHeader, call.id);
-  return response;
-}
-
-/** The methods that have a handler for a path. Middleware doesn't count. */
-function methodsAt(app: ApiApp, path: string): readonly string[] {
-  const routes = app.routes.filter((route) => route.path === path);
-  return [...new Set(routes.map(({ method }) => method))].filter((method) => method !== "ALL").sort();
+  /** Sends the response that `serve` returns, unless a front has answered the request itself. */
+  function respond(request: WebRequest, serve: () => ReturnType<Serve>): void {
+    const { exchange } = request;
+    let result: ReturnType<Serve>;
+    try {
+      result = serve();
+    } catch (error) {
+      result = gate.invalidUrl(request, error);
+    }
+    if (request.isAnswered) return;
+    const send = async (response: Response | undefined) => {
+      if (request.isAnswered) return;
+      const taken = (bytes: number) => api.answerMemory.taken(exchange, bytes);
+      await exchange.respond(present(response, "a request is answered"), taken).finally(() => exchange.handlerEnded());
+    };
+    void Promise.resolve(result).then(send);
+  }
 }

@@ -3,8 +3,7 @@ import type { LocalStreams } from "../../stream/local-streams.ts";
 import type { Streams } from "../../stream/types.ts";
 import { type GatedFeature, grantsView, type StoredPolicy, type StoredToken } from "../../wire/catalogue.ts";
 import { downgradeOf } from "../../wire/downgrade.ts";
-import type { ClusterTokens } from "../service/auth/access-tokens.ts";
-import type { ClusterStatus, ClusterView, ServerHealth, ServerStatus } from "../forward/cluster-view.ts";
+import type { ClusterStatus, ClusterTokens, ClusterView, ServerHealth, ServerStatus } from "../forward/cluster-view.ts";
 
 export interface StandaloneNode {
   readonly id: string;

@@ -8,9 +8,8 @@ import type { Exposure } from "../../base/exposure.ts";
 import type { Member } from "../../base/member.ts";
 import type { Notice } from "../../base/notice.ts";
 import type { Client } from "../../stream/types.ts";
-import type { GatedFeature, StoredPolicy, StoredToken } from "../../wire/catalogue.ts";
+import type { GatedFeature, StoredPolicy, StoredToken, StoredTokens } from "../../wire/catalogue.ts";
 import type { Downgrade } from "../../wire/downgrade.ts";
-import type { ClusterTokens } from "../service/auth/access-tokens.ts";
 
 /** The cluster, as one of its nodes knows it. */
 export interface ClusterStatus {
@@ -203,4 +202,17 @@ export interface ClusterSupport {
   isOnAllNodes(): boolean | undefined;
   /** Waits briefly for the nodes, unless they have answered recently. Never rejects. */
   refresh(): Promise<void>;
+}
+
+/** This node's view of the access tokens in the catalogue. */
+export interface ClusterTokens {
+  /** The tokens by id. Undefined until the first token is created. */
+  readonly all: StoredTokens | undefined;
+  /**
+   * Resolves once `all` reflects every change that was acknowledged before the call. Rejects if the cluster can't be
+   * reached.
+   */
+  caughtUp(): Promise<void>;
+  /** Calls `listener` after changes, until the returned function is called. */
+  onChange(listener: () => void): () => void;
 }

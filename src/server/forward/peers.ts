@@ -11,10 +11,10 @@ import {
   type MessageShape,
   toBinary,
 } from "@bufbuild/protobuf";
+import { nodeIdentity } from "../../access/caller.ts";
 import type { NodeAddress } from "../../base/errors.ts";
 import type { AppendOptions, AppendResult, Client, ReadRequest, ReadResult, Start } from "../../stream/types.ts";
 import type { ReadRequest as ReadMessage } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { nodeIdentity } from "../../access/caller.ts";
 
 /** No part of the request was sent. */
 export class UnreachableError extends Error {

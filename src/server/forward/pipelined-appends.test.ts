@@ -7,7 +7,7 @@ import { offsetTaken, pipelineBroken } from "../../stream/stream-errors.ts";
 import type { AppendOptions, AppendResult, PipelineState } from "../../stream/types.ts";
 import { failureHere, failureThere } from "./leader-route.ts";
 import { NoResponseError, UnreachableError } from "./peers.ts";
-import { type Pipeline, PipelinedAppends } from "./pipelined-appends.ts";
+import { type AppendPipeline, PipelinedAppends } from "./pipelined-appends.ts";
 import { notLeader } from "./rejections.ts";
 
 const timeout = 60_000;
@@ -35,7 +35,7 @@ class ScriptedLeaders {
   readonly #waiting: (() => void)[] = [];
   #connection: { isCut: boolean } | undefined;
 
-  readonly open = (): Pipeline | undefined => {
+  readonly open = (): AppendPipeline | undefined => {
     const { leader } = this;
     if (leader === undefined) return undefined;
     const connection = { isBroken: false, isCut: false };

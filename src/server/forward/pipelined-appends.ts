@@ -13,7 +13,7 @@ import type { Failure } from "./leader-route.ts";
 import { afterUnknownOutcome, hasReason, type RequestLabel } from "./rejections.ts";
 
 /** Sends appends to one leader, in order. After a rejected append it accepts no more. */
-export interface Pipeline {
+export interface AppendPipeline {
   /** Whether its node is still the leader. */
   readonly isCurrent: boolean;
   append(payload: Uint8Array, options: AppendOptions): Promise<AppendResult>;
@@ -28,7 +28,7 @@ export interface Pipeline {
 export interface PipelinedAppendsOptions {
   readonly label: RequestLabel;
   /** Opens a pipeline to the current leader. Undefined if no leader is known. */
-  readonly open: () => Pipeline | undefined;
+  readonly open: () => AppendPipeline | undefined;
   /** Sends one append to the leader, whichever node that is or becomes. */
   readonly appendOne: (payload: Uint8Array, options: AppendOptions) => Promise<AppendResult>;
 }
@@ -38,7 +38,7 @@ interface Entry {
   readonly options: AppendOptions;
   readonly resolve: (answer: AppendResult) => void;
   readonly reject: (error: unknown) => void;
-  attempt: { readonly pipeline: Pipeline; readonly outcome: Promise<AppendResult> } | undefined;
+  attempt: { readonly pipeline: AppendPipeline; readonly outcome: Promise<AppendResult> } | undefined;
   /** Whether an earlier attempt may have stored the append. Such an append has a producer, so it can be retried. */
   mayBeDone: boolean;
 }
@@ -48,7 +48,7 @@ export class PipelinedAppends {
   readonly #state: PipelineState;
   /** Unanswered appends in order. */
   readonly #waiting: Entry[] = [];
-  #pipeline: Pipeline | undefined;
+  #pipeline: AppendPipeline | undefined;
   #isRunning = false;
   #isEnded = false;
   /** True while appends must be retried because their leader was lost. Later appends wait for them. */
@@ -88,7 +88,7 @@ export class PipelinedAppends {
     this.#pipeline = this.#options.open();
   }
 
-  #send(entry: Entry, pipeline: Pipeline): void {
+  #send(entry: Entry, pipeline: AppendPipeline): void {
     const outcome = pipeline.append(entry.payload, entry.options);
     // The outcome is handled when all earlier appends are answered.
     outcome.catch(() => {});
@@ -146,7 +146,7 @@ export class PipelinedAppends {
   }
 
   /** Whether an append can be retried: it had no effect because the leader was lost, or it is idempotent. */
-  #canRetry(entry: Entry, pipeline: Pipeline, error: unknown): boolean {
+  #canRetry(entry: Entry, pipeline: AppendPipeline, error: unknown): boolean {
     switch (pipeline.failure(error)) {
       case "no effect":
         return true;

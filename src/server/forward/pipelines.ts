@@ -7,10 +7,10 @@ import type { LocalStream } from "../../stream/local-stream.ts";
 import type { Client, PipelineState } from "../../stream/types.ts";
 import type { LeaderRoute, RouteContext } from "./leader-route.ts";
 import { NoResponseError, UnreachableError } from "./peers.ts";
-import type { Pipeline } from "./pipelined-appends.ts";
+import type { AppendPipeline } from "./pipelined-appends.ts";
 import { noLeader, outcomeUnknown, type RequestLabel } from "./rejections.ts";
 
-export function localPipeline(local: LocalStream, route: LeaderRoute, label: RequestLabel): Pipeline {
+export function localPipeline(local: LocalStream, route: LeaderRoute, label: RequestLabel): AppendPipeline {
   const pipeline: PipelineState = { isBroken: false };
   return {
     get isCurrent() {
@@ -32,7 +32,7 @@ interface ForwardedPipelineOptions {
   readonly client: Client;
 }
 
-export function forwardedPipeline(options: ForwardedPipelineOptions): Pipeline {
+export function forwardedPipeline(options: ForwardedPipelineOptions): AppendPipeline {
   const { context, node, local, route, label, client } = options;
   const call = context.peers.openAppendStream(node, { name: local.name, id: local.id }, client);
   let unanswered = 0;

@@ -2,8 +2,10 @@
  * Errors of requests that need the leader of a stream, or another node with a copy.
  * @module
  */
+
 import { type NodeAddress, type Reason, TailraceError } from "../../base/errors.ts";
 import { type Limits, limitName } from "../../base/limits.ts";
+import type { StreamOffsets } from "../../stream/stream-errors.ts";
 import { withUnknownOutcome } from "../../stream/stream-errors.ts";
 
 /** Describes a request in errors. */
@@ -97,4 +99,16 @@ function notReady({ what, stream }: RequestLabel, why: string, todo: string): Ta
 
 function leaderWait({ leaderMaxWaitMs }: Limits): string {
   return `${leaderMaxWaitMs} ms (the limit ${limitName("leaderMaxWaitMs")})`;
+}
+
+/** How long a client should wait before it retries, if this node lags. */
+const lagRetryAfterMs = 200;
+
+export function nodeLags(name: string, atLeast: number, facts: StreamOffsets): TailraceError {
+  const words = {
+    what: `Cannot read stream "${name}" as of offset ${atLeast}`,
+    why: `this node has only the records below offset ${facts.nextOffset}`,
+    todo: "Try again, use a higher wait_ms, or ask the leader of the stream",
+  };
+  return new TailraceError("not_ready", words, { stream: name, ...facts, retryAfterMs: lagRetryAfterMs });
 }

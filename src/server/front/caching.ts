@@ -3,8 +3,8 @@
  * @module
  */
 import { anonymousCaller } from "../service/auth/callers.ts";
-import type { ReadOutput } from "../service/operations/read.ts";
 import type { ApiContext } from "../service/context.ts";
+import type { ReadOutput } from "../service/operations/read.ts";
 
 /**
  * For responses that may change: empty reads, reads at the end of a stream, errors, and reads without a stream id.

@@ -1,7 +1,5 @@
 import { cors as connectCors } from "@connectrpc/connect";
-import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
-import type { MiddlewareHandler } from "hono";
-import type { ResponseHeaders } from "../../http/exchange.ts";
+import type { Exchange, ResponseHeaders } from "../../http/exchange.ts";
 import type { PageOrigins } from "./page-origins.ts";
 
 /** How long browsers may cache a preflight response, in seconds. Chrome allows at most 7,200. */
@@ -22,9 +20,10 @@ const varyByOrigin = Object.freeze({ vary: "Origin" });
 
 /** CORS headers: they tell browsers which pages may read responses. */
 export interface Cors {
-  /** Answers preflights, and adds headers to Hono's responses. */
-  readonly middleware: MiddlewareHandler;
-  /** Headers for responses that don't pass through Hono. Undefined if they need none. */
+  preflight(exchange: Exchange): Response;
+  /** Adds the headers that let a page of this origin read the response. */
+  allow(response: Response, origin: string | undefined): void;
+  /** The same headers, for a response that is written to its exchange. Undefined if they need none. */
   headersFor(origin: string | undefined): ResponseHeaders | undefined;
 }
 
@@ -36,30 +35,26 @@ export function createCors(origins: PageOrigins): Cors {
     return { "access-control-allow-origin": allowed, "access-control-expose-headers": exposedHeaders };
   };
   return {
-    async middleware(c, next) {
-      const granted = grant(c.req.header("origin"));
-      if (c.req.method === "OPTIONS") {
-        // Chrome sends this header when a public page calls a private address.
-        const isPrivate = c.req.header("access-control-request-private-network") === "true";
-        const isGranted = granted["access-control-allow-origin"] !== undefined;
-        const network = isPrivate && isGranted ? { "access-control-allow-private-network": "true" } : {};
+    preflight(exchange) {
+      const granted = grant(exchange.header("origin"));
+      // Chrome sends this header when a public page calls a private address.
+      const isPrivate = exchange.header("access-control-request-private-network") === "true";
+      const isGranted = granted["access-control-allow-origin"] !== undefined;
+      const network = isPrivate && isGranted ? { "access-control-allow-private-network": "true" } : {};
+      const headers = {
+        ...granted,
+        "access-control-allow-methods": "GET,HEAD,POST,PUT,PATCH,DELETE,OPTIONS",
+        "access-control-max-age": String(preflightMaxAgeS),
         // An allowed page may send any header: tracing libraries, for example, add their own.
-        const headers = c.req.header("access-control-request-headers") ?? usualHeaders;
-        return c.body(null, 204, {
-          ...granted,
-          "access-control-allow-methods": "GET,HEAD,POST,PUT,PATCH,DELETE,OPTIONS",
-          "access-control-max-age": String(preflightMaxAgeS),
-          "access-control-allow-headers": headers,
-          ...network,
-          vary: "Origin, Access-Control-Request-Headers",
-        });
-      }
-      await next();
-      if (c.res !== RESPONSE_ALREADY_SENT) {
-        for (const [name, value] of Object.entries(granted)) c.res.headers.set(name, value);
-        if (!origins.isOpen) c.res.headers.append("vary", "Origin");
-      }
-      return undefined;
+        "access-control-allow-headers": exchange.header("access-control-request-headers") ?? usualHeaders,
+        ...network,
+        vary: "Origin, Access-Control-Request-Headers",
+      };
+      return new Response(null, { status: 204, headers });
+    },
+    allow({ headers }, origin) {
+      for (const [name, value] of Object.entries(grant(origin))) headers.set(name, value);
+      if (!origins.isOpen) headers.append("vary", "Origin");
     },
     headersFor(origin) {
       // `Vary` is needed even if the request has no origin, because a cache could later serve the same response to a

@@ -6,9 +6,10 @@
  * Browsers send origin headers that a page can't change. Other programs send none of them, and are always served.
  * @module
  */
+
 import { isLoopback } from "../../base/loopback.ts";
 import type { Exchange } from "../../http/exchange.ts";
-import { hostOf } from "./web-request.ts";
+import { hostOf } from "../../http/exchange.ts";
 
 export class PageOrigins {
   readonly #listed: readonly string[] | undefined;

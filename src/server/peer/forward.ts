@@ -11,13 +11,6 @@ import type { Clock } from "../../host/clock.ts";
 import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { fromPosition } from "../../wire/position.ts";
 import {
-  forwardedCallerHeader,
-  forwardedForHeader,
-  forwardedHeader,
-  forwardedIdHeader,
-  forwardedSampledHeader,
-} from "../service/call/call.ts";
-import {
   type ForwardedClient,
   type PeerAppendStream,
   type PeerCallOptions,
@@ -26,6 +19,13 @@ import {
   type StreamRef,
   UnreachableError,
 } from "../forward/peers.ts";
+import {
+  forwardedCallerHeader,
+  forwardedForHeader,
+  forwardedHeader,
+  forwardedIdHeader,
+  forwardedSampledHeader,
+} from "../protocol/forwarded-headers.ts";
 import { grpcTimeoutHeader } from "../protocol/timeouts.ts";
 import { ForwardedAppendStream } from "./forwarded-append-stream.ts";
 import { forwardedError } from "./forwarded-errors.ts";

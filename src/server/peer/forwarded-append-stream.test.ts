@@ -7,8 +7,7 @@ import type { ResponseReader } from "../../http/http2-client.ts";
 import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { AppendStreamRequestSchema, AppendStreamResponseSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { withDetail } from "../protocol/errors.ts";
-import { setGrpcStatus } from "../protocol/framing.ts";
-import { enveloped } from "../front/rpc/hot-unary.ts";
+import { enveloped, setGrpcStatus } from "../protocol/framing.ts";
 import { ForwardedAppendStream } from "./forwarded-append-stream.ts";
 
 /** An invalid position: valid ones are below 2^53. */

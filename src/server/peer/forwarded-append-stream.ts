@@ -21,7 +21,7 @@ import {
 import { appendAnswer, conditions } from "../forward/append-messages.ts";
 import { NoResponseError, type PeerAppendStream, pathOf, UnreachableError } from "../forward/peers.ts";
 import { EnvelopedMessages } from "../protocol/enveloped-messages.ts";
-import { enveloped } from "../front/rpc/hot-unary.ts";
+import { enveloped } from "../protocol/framing.ts";
 import { forwardedError } from "./forwarded-errors.ts";
 import { headersOf, type PeerConnection } from "./peer-transport.ts";
 

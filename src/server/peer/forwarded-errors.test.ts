@@ -2,12 +2,12 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { pino } from "pino";
-import { type ErrorFacts, type Reason, TailraceError } from "../../base/errors.ts";
+import { CallEndedError, type ErrorFacts, type Reason, TailraceError } from "../../base/errors.ts";
 import { NotReachedError } from "../../base/http2-errors.ts";
 import { builtInSettings } from "../../stream/settings.ts";
 import { Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
-import { CallEndedError, detailOf, errorMapper, reasons, withDetail } from "../protocol/errors.ts";
 import { NoResponseError, UnreachableError } from "../forward/peers.ts";
+import { detailOf, errorMapper, reasons, withDetail } from "../protocol/errors.ts";
 import { forwardedError } from "./forwarded-errors.ts";
 
 const map = errorMapper(pino({ level: "silent" }), 1 << 20);

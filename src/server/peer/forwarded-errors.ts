@@ -11,9 +11,9 @@ import type { VersionedSettings } from "../../base/stream-settings.ts";
 import { builtInSettings } from "../../stream/settings.ts";
 import { type ErrorDetail, Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { toPosition } from "../../wire/position.ts";
-import { detailOf, reasonOf } from "../protocol/errors.ts";
 import { NoResponseError, UnreachableError } from "../forward/peers.ts";
 import { givenSettings } from "../forward/settings-message.ts";
+import { detailOf, reasonOf } from "../protocol/errors.ts";
 
 /** Converts the error of a call to another node. */
 export function forwardedError(error: unknown): unknown {

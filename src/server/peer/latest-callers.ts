@@ -5,8 +5,8 @@
  * @module
  */
 import { createClient, type ServiceImpl, type Transport } from "@connectrpc/connect";
-import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { type Caller, decodeCaller, encodeCaller } from "../../access/caller.ts";
+import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 
 /** Short, because the lookup waits for every node, and must finish before the old token expires and ends the calls. */
 const timeoutMs = 1_000;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { ClientCertificate, Exchange } from "../../http/exchange.ts";
-import { forwardedHeader } from "../service/call/call.ts";
+import { forwardedHeader } from "../protocol/forwarded-headers.ts";
 import { checkSender } from "./peer-call.ts";
 import { whyNoPeer } from "./peer-certificate.ts";
 

@@ -3,13 +3,14 @@
  * cluster.
  * @module
  */
+
 import { X509Certificate } from "node:crypto";
 import type { PeerCertificate } from "node:tls";
 import { nodeIdsIn, speaksFor, urisIn } from "../../certs/identity.ts";
 import { namesIn } from "../../http/certificate-names.ts";
 import type { ClientCertificate, Exchange } from "../../http/exchange.ts";
 import type { NodeId } from "../../raft/types.ts";
-import { forwardedHeader } from "../service/call/call.ts";
+import { forwardedHeader } from "../protocol/forwarded-headers.ts";
 
 /** Whether the access policy blocks a certificate, by its serial number. */
 export type IsBlocked = (serialNumber: string) => boolean;

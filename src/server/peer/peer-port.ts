@@ -9,18 +9,18 @@
 import { Code, ConnectError, createConnectRouter, createContextValues, type Interceptor } from "@connectrpc/connect";
 import type { UniversalHandler } from "@connectrpc/connect/protocol";
 import type { Logger } from "pino";
+import type { Caller } from "../../access/caller.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { Exchange } from "../../http/exchange.ts";
+import { requestHeadersOf } from "../../http/exchange.ts";
 import { type Address, Port, type PortOptions, type PortSettings } from "../../http/port.ts";
 import type { ThrottledLog } from "../../membership/throttled-log.ts";
 import type { MemberService } from "../../membership/types.ts";
 import type { NodeId } from "../../raft/types.ts";
 import { GossipService, LeaseService, PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
-import { forwardedHeader } from "../service/call/call.ts";
-import { errorMapper } from "../protocol/errors.ts";
-import { headersOf } from "../front/web-request.ts";
-import type { Caller } from "../../access/caller.ts";
 import { BodyMemory } from "../protocol/body-memory.ts";
+import { errorMapper } from "../protocol/errors.ts";
+import { forwardedHeader } from "../protocol/forwarded-headers.ts";
 import { RequestBody } from "../protocol/request-body.ts";
 import { copiesService, type NodeCopies } from "./copies.ts";
 import { gossipService } from "./gossip-network.ts";
@@ -294,7 +294,7 @@ function serveByConnect(handler: UniversalHandler): Serve {
       httpVersion: exchange.httpVersion,
       method: exchange.method,
       url: `http://localhost${exchange.url}`,
-      header: headersOf(exchange),
+      header: requestHeadersOf(exchange),
       body,
       signal,
       contextValues: createContextValues().set(peerCallKey, call),

@@ -4,6 +4,7 @@
  * encoding the messages.
  * @module
  */
+
 import { fromBinary, toBinary } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { codeFromHttpStatus, createEndStreamSerialization, endStreamFlag } from "@connectrpc/connect/protocol-connect";
@@ -15,7 +16,7 @@ import {
   SessionResponseSchema,
 } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { Envelopes } from "../protocol/envelopes.ts";
-import { enveloped } from "../front/rpc/hot-unary.ts";
+import { enveloped } from "../protocol/framing.ts";
 import type { PeerConnection } from "./peer-transport.ts";
 import { messageMaxBytes, sessionPath } from "./session-stream.ts";
 

@@ -4,6 +4,7 @@
  * encoding the messages.
  * @module
  */
+
 import { fromBinary, toBinary } from "@bufbuild/protobuf";
 import { ConnectError } from "@connectrpc/connect";
 import { encodeEnvelope } from "@connectrpc/connect/protocol";
@@ -17,7 +18,7 @@ import {
   SessionResponseSchema,
 } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { EnvelopedMessages } from "../protocol/enveloped-messages.ts";
-import { enveloped } from "../front/rpc/hot-unary.ts";
+import { enveloped } from "../protocol/framing.ts";
 
 /** Turns the requests of a session into its responses. */
 export type SessionHandler = (requests: AsyncIterator<SessionRequest>) => AsyncIterable<SessionResponse>;

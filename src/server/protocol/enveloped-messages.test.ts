@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "../../../test/support/properties.ts";
 import { EnvelopedMessages } from "./enveloped-messages.ts";
-import { enveloped } from "../front/rpc/hot-unary.ts";
+import { enveloped } from "./framing.ts";
 
 const maxBytes = 300;
 const message = fc.uint8Array({ maxLength: maxBytes });

@@ -2,11 +2,12 @@
  * Errors for clients: a Connect code, a message, and always a `tailrace.v1.ErrorDetail`.
  * @module
  */
+
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import type { Logger } from "pino";
 import { DiskError } from "../../base/disk-errors.ts";
-import { type ErrorCode, type ErrorFacts, type Reason, TailraceError } from "../../base/errors.ts";
+import { CallEndedError, type ErrorCode, type ErrorFacts, type Reason, TailraceError } from "../../base/errors.ts";
 import { withoutTokenSecrets } from "../../base/token-secrets.ts";
 import {
   type ErrorDetail,
@@ -17,17 +18,6 @@ import {
 import { fromPosition } from "../../wire/position.ts";
 import { settingsMessage } from "../forward/settings-message.ts";
 import { bodyTimeoutName, tooLarge } from "./message-body.ts";
-
-/** The call ended before its response: its deadline passed, or the client canceled it. */
-export class CallEndedError extends Error {
-  override readonly name = "CallEndedError";
-  readonly kind: "deadline" | "canceled";
-
-  constructor(kind: "deadline" | "canceled") {
-    super(kind === "deadline" ? "The deadline of the call expired" : "The client canceled the call");
-    this.kind = kind;
-  }
-}
 
 /** Describes the failed request. */
 export interface ErrorContext {
@@ -41,8 +31,6 @@ export interface ErrorContext {
    * append, so the client gets the `fate` of this context instead of the error's own.
    */
   readonly endsCall?: boolean;
-  /** The invalid field of the request, if the error doesn't name it. */
-  readonly field?: string;
   /** The number of the failed request in an AppendStream call. */
   readonly requestNumber?: number;
   /** The RPC's limit on the size of a request, if it differs from the default limit. */
@@ -58,8 +46,9 @@ export function errorMapper(logger: Logger, requestMaxBytes: number): ErrorMappe
     if (error instanceof ConnectError) {
       const detail = detailOf(error);
       if (detail === undefined) return fromConnect(error, context, context.requestMaxBytes ?? requestMaxBytes);
-      if (detail.requestId !== "" || error.code !== Code.InvalidArgument) return error;
-      // The JSON decoder creates its errors without access to the call, so the id and outcome are added here.
+      const isOfFront = error.code === Code.InvalidArgument || error.code === Code.PermissionDenied;
+      if (detail.requestId !== "" || !isOfFront) return error;
+      // The JSON decoder and the check of origins create their errors without a call, so its id and outcome are added.
       return withDetail(error.code, error.rawMessage, { ...detail, ...common(context) });
     }
     if (error instanceof TailraceError) return fromTailraceError(error, context);
@@ -72,7 +61,7 @@ export function errorMapper(logger: Logger, requestMaxBytes: number): ErrorMappe
 }
 
 /** The error for a bug. Its cause is only in the node's log, under the id of the call. */
-export function internalError(context: ErrorContext): ConnectError {
+function internalError(context: ErrorContext): ConnectError {
   const message = `Internal error in call ${context.callId}: see the node's log`;
   return withDetail(Code.Internal, message, { ...common(context), todo: "Report the call id to the node's operator" });
 }
@@ -206,11 +195,10 @@ function fromDiskError(context: ErrorContext): ConnectError {
 }
 
 /** The fields of a detail that describe the call. */
-function common({ callId, fate, field, requestNumber }: ErrorContext) {
+function common({ callId, fate, requestNumber }: ErrorContext) {
   return {
     requestId: callId,
     fate: fate === undefined ? Fate.UNSPECIFIED : fates[fate],
-    ...(field === undefined ? {} : { field }),
     ...(requestNumber === undefined ? {} : { requestNumber: BigInt(requestNumber) }),
   };
 }

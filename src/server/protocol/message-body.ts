@@ -7,15 +7,31 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { readUint32 } from "../../base/big-endian.ts";
 import { joinBytes } from "../../base/bytes.ts";
 import { limitExceeded, type TailraceError } from "../../base/errors.ts";
-import type { Timer } from "../../host/clock.ts";
-import type { Call } from "../service/call/call.ts";
-import type { ApiContext } from "../service/context.ts";
+import type { Clock, Timer } from "../../host/clock.ts";
+import type { Exchange } from "../../http/exchange.ts";
+import type { BodyMemory } from "./body-memory.ts";
+
+export interface BodyLimits {
+  readonly clock: Clock;
+  readonly bodyMemory: BodyMemory;
+  readonly bodyTimeoutMs: number;
+}
+
+/** A call that may end before its response. */
+export interface EndingCall {
+  /** Returns a function that unsubscribes. */
+  onEnd(listener: (reason: Error) => void): () => void;
+}
 
 /**
  * Resolves with the message that `body` has assembled, once the whole request has arrived.
  * @throws {TailraceError | ConnectError} The body is invalid or too slow, or the call ended.
  */
-export function wholeBody(api: ApiContext, call: Call, body: MessageBody): Promise<Uint8Array> {
+export function wholeBody(
+  api: BodyLimits,
+  call: EndingCall & { readonly channel: Exchange },
+  body: MessageBody,
+): Promise<Uint8Array> {
   return new Promise((resolve, reject) => {
     let heldBytes = 0;
     let isOver = false;
@@ -31,7 +47,7 @@ export function wholeBody(api: ApiContext, call: Call, body: MessageBody): Promi
       settle();
       reject(error);
     };
-    call.exchange.read({
+    call.channel.read({
       data(chunk) {
         if (isOver) return;
         try {

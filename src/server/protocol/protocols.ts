@@ -1,3 +1,5 @@
+import type { Exchange } from "../../http/exchange.ts";
+
 export type RpcProtocol = "grpc" | "grpc-web" | "connect";
 
 /** The protocol and encoding of a request, from its method and content type. */
@@ -14,10 +16,14 @@ const enveloped: [prefix: string, protocol: RpcProtocol][] = [
   ["application/connect", "connect"],
 ];
 
-/** @param query The part of the URL after the `?`. A Connect GET request states its encoding there. */
-export function requestKind(method: string | undefined, type: string, query: string): RequestKind {
+export function requestKindOf({
+  method,
+  contentType: type,
+  url,
+}: Pick<Exchange, "method" | "contentType" | "url">): RequestKind {
+  // A Connect GET request states its encoding in the query.
   if (method === "GET")
-    return { protocol: "connect", isJson: !/(^|&)encoding=proto(&|$)/.test(query), isEnveloped: false };
+    return { protocol: "connect", isJson: !/[?&]encoding=proto(&|$)/.test(url), isEnveloped: false };
   for (const [prefix, protocol] of enveloped) {
     if (type.startsWith(prefix)) return { protocol, isJson: type.includes("+json"), isEnveloped: true };
   }

@@ -1,7 +1,7 @@
 import type { Clock, Timer } from "../../host/clock.ts";
 import type { Exchange } from "../../http/exchange.ts";
-import type { Call } from "../service/call/call.ts";
 import type { BodyMemory } from "./body-memory.ts";
+import type { EndingCall } from "./message-body.ts";
 import { prefixBytes, tooSlow } from "./message-body.ts";
 
 /**
@@ -40,7 +40,7 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
   #waiting: { resolve(result: IteratorResult<Uint8Array>): void; reject(error: unknown): void } | undefined;
 
   /** @param call The body ends when the call ends early. */
-  constructor(exchange: Exchange, call: Pick<Call, "onEnd">, options: RequestBodyOptions) {
+  constructor(exchange: Exchange, call: EndingCall, options: RequestBodyOptions) {
     this.#exchange = exchange;
     this.#memory = options.memory;
     this.#timeout = options.timeout;

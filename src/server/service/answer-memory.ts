@@ -2,8 +2,8 @@ import { present } from "../../base/assert.ts";
 import type { ClientUsage } from "../../base/client-usage.ts";
 import { limitExceeded, type TailraceError } from "../../base/errors.ts";
 import type { Clock } from "../../host/clock.ts";
-import type { Exchange } from "../../http/exchange.ts";
 import type { Call } from "./call/call.ts";
+import type { Channel } from "./call/channel.ts";
 
 /** How long a client should wait before it retries a read that was rejected for lack of memory. */
 const retryAfterMs = 1000;
@@ -13,7 +13,7 @@ export const readWaitMaxMs = 75_000;
 const heldPerFreeByte = 3;
 
 interface Waiting {
-  readonly exchange: Exchange;
+  readonly channel: Channel;
   readonly bytes: number;
   readonly begin: () => void;
 }
@@ -29,7 +29,7 @@ export class AnswerMemory {
   readonly #maxBytes: number;
   readonly #clock: Clock;
   readonly #waitMaxMs: number | undefined;
-  readonly #held = new WeakMap<Exchange, number>();
+  readonly #held = new WeakMap<Channel, number>();
   /** Waiting reads of each client in order of arrival. The first client has the next turn. */
   readonly #waiting = new Map<ClientUsage | undefined, Set<Waiting>>();
   #bytes = 0;
@@ -50,41 +50,41 @@ export class AnswerMemory {
    * Reserves `bytes` for the response to a request, as soon as enough memory is free.
    * @throws {TailraceError} `limit`: no memory became free in time.
    */
-  take(exchange: Exchange, bytes: number, call: Call): Promise<void> | undefined {
+  take(channel: Channel, bytes: number, call: Call): Promise<void> | undefined {
     if (call.ended !== undefined) throw call.ended;
-    if (this.#waiting.size > 0 || !this.#fits(exchange.client, bytes)) return this.#wait(exchange, bytes, call);
-    this.#hold(exchange, bytes);
+    if (this.#waiting.size > 0 || !this.#fits(channel.client, bytes)) return this.#wait(channel, bytes, call);
+    this.#hold(channel, bytes);
     return undefined;
   }
 
   /** Corrects the reservation to the real size of the response. */
-  correct(exchange: Exchange, bytes: number): void {
-    this.#hold(exchange, bytes);
+  correct(channel: Channel, bytes: number): void {
+    this.#hold(channel, bytes);
     this.#wake();
   }
 
   /** Releases `bytes` of the reservation, after the client has received that much of the response. */
-  taken(exchange: Exchange, bytes: number): void {
-    const held = this.#held.get(exchange);
-    if (held !== undefined && held > 0) this.correct(exchange, Math.max(0, held - bytes));
+  taken(channel: Channel, bytes: number): void {
+    const held = this.#held.get(channel);
+    if (held !== undefined && held > 0) this.correct(channel, Math.max(0, held - bytes));
   }
 
-  /** Whether another response is waiting for the memory that this exchange holds. */
-  isWanted(exchange: Exchange): boolean {
-    if (!this.#held.get(exchange)) return false;
+  /** Whether another response is waiting for the memory that this channel holds. */
+  isWanted(channel: Channel): boolean {
+    if (!this.#held.get(channel)) return false;
     // Ignore other waiting clients that hold memory themselves: they are waiting because of their own responses.
-    return [...this.#waiting.keys()].some((client) => client === exchange.client || !client?.answerBytes);
+    return [...this.#waiting.keys()].some((client) => client === channel.client || !client?.answerBytes);
   }
 
-  #hold(exchange: Exchange, wantedBytes: number): void {
-    const bytes = exchange.isClosed ? 0 : wantedBytes;
-    const held = this.#held.get(exchange);
+  #hold(channel: Channel, wantedBytes: number): void {
+    const bytes = channel.isClosed ? 0 : wantedBytes;
+    const held = this.#held.get(channel);
     const moreBytes = bytes - (held ?? 0);
     this.#bytes += moreBytes;
-    if (exchange.client !== undefined) exchange.client.answerBytes += moreBytes;
-    this.#held.set(exchange, bytes);
+    if (channel.client !== undefined) channel.client.answerBytes += moreBytes;
+    this.#held.set(channel, bytes);
     // Release the reservation when the response has been sent, or the client is gone.
-    if (held === undefined) exchange.whenClosed(() => this.correct(exchange, 0));
+    if (held === undefined) channel.whenClosed(() => this.correct(channel, 0));
   }
 
   /** Whether `bytes` can be reserved. A client that holds no memory yet may take all the memory that is left. */
@@ -96,8 +96,8 @@ export class AnswerMemory {
     return freeBytes >= 0 && (heldBytes === 0 || heldBytes + bytes <= heldPerFreeByte * freeBytes);
   }
 
-  #wait(exchange: Exchange, bytes: number, call: Call): Promise<void> {
-    const { client } = exchange;
+  #wait(channel: Channel, bytes: number, call: Call): Promise<void> {
+    const { client } = channel;
     const reads = this.#waiting.get(client) ?? new Set();
     return new Promise((resolve, reject) => {
       const leave = () => {
@@ -116,7 +116,7 @@ export class AnswerMemory {
         leave();
         resolve();
       };
-      const waiting: Waiting = { exchange, bytes, begin };
+      const waiting: Waiting = { channel, bytes, begin };
       const waitMaxMs = this.#waitMaxMs;
       const timer = waitMaxMs === undefined ? undefined : this.#clock.after(waitMaxMs, () => fail(this.#full()));
       const stop = call.onEnd(fail);
@@ -130,13 +130,13 @@ export class AnswerMemory {
   #wake(): void {
     for (const [client, reads] of this.#waiting) {
       const [first] = reads;
-      const { exchange, bytes, begin } = present(first, "a waiting client has a read");
+      const { channel, bytes, begin } = present(first, "a waiting client has a read");
       if (this.#fits(client, bytes)) {
         // The client's next read waits until the other clients have had their turns.
         this.#waiting.delete(client);
         this.#waiting.set(client, reads);
         begin();
-        this.#hold(exchange, bytes);
+        this.#hold(channel, bytes);
       } else if (!client?.answerBytes) {
         // This client holds no memory, so the reads behind it must wait. Otherwise, smaller reads could overtake its
         // large read again and again.

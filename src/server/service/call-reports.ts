@@ -2,14 +2,15 @@
  * Reports each call as a span and a debug log line. Response headers give the client the ids to look up both.
  * @module
  */
+
 import { Code, type ConnectError } from "@connectrpc/connect";
 import type { Logger } from "pino";
 import { withoutTokenSecrets } from "../../base/token-secrets.ts";
 import { rpcSystems, type Tracer } from "../../base/trace.ts";
-import type { ResponseHeaders } from "../../http/exchange.ts";
-import type { Protocol } from "./metrics/api-metrics.ts";
-import { type Call, forwardedHeader, forwardedSampledHeader } from "./call/call.ts";
 import { detailOf } from "../protocol/errors.ts";
+import { forwardedHeader, forwardedSampledHeader } from "../protocol/forwarded-headers.ts";
+import type { Call } from "./call/call.ts";
+import type { Protocol } from "./metrics/api-metrics.ts";
 
 export const requestIdHeader = "tailrace-request-id";
 /** Header of W3C Trace Context, level 2: the span of the call, in the format of `traceparent`. */
@@ -25,6 +26,15 @@ const serverFaults: ReadonlySet<Code> = new Set([
   Code.DataLoss,
 ]);
 
+interface CallResult {
+  readonly protocol: Protocol;
+  /** The Connect code of the outcome, or `ok`. */
+  readonly code: string;
+  /** The error that was returned to the client. */
+  readonly failure: ConnectError | undefined;
+  readonly durationMs: number;
+}
+
 export class CallReports {
   readonly #logger: Logger;
   readonly #tracer: Tracer | undefined;
@@ -38,10 +48,10 @@ export class CallReports {
   /** Starts the call's span, if the call is sampled. */
   begin(call: Call): void {
     if (this.#tracer === undefined) return;
-    const { exchange } = call;
+    const { channel } = call;
     // A forwarded call inherits the sampling decision. If each node sampled independently, traces would be incomplete.
-    const isSampled = call.routing === "forwarded" ? exchange.header(forwardedSampledHeader) !== undefined : undefined;
-    call.span = this.#tracer.call(call.rpc, exchange, isSampled);
+    const isSampled = call.routing === "forwarded" ? channel.header(forwardedSampledHeader) !== undefined : undefined;
+    call.span = this.#tracer.call(call.rpc, channel, isSampled);
   }
 
   /** Whether the call's id will appear in a span or a debug line. */
@@ -49,23 +59,20 @@ export class CallReports {
     return call.span !== undefined || this.#logger.isLevelEnabled("debug");
   }
 
-  headersOf({ id, span }: Call): ResponseHeaders {
+  headersOf({ id, span }: Call): Readonly<Record<string, string>> {
     return span ? { [requestIdHeader]: id, [traceResponseHeader]: span.traceparent } : { [requestIdHeader]: id };
   }
 
-  /**
-   * Ends the span, and logs the call.
-   * @param code The Connect code of the outcome, or `ok`.
-   */
-  ended(call: Call, protocol: Protocol, code: string, durationMs: number): void {
+  /** Ends the span, and logs the call. */
+  ended(call: Call, { protocol, code, failure, durationMs }: CallResult): void {
     if (!this.isReported(call)) return;
-    const { id: requestId, rpc, span, failure, traceId, address, subject } = call;
+    const { id: requestId, rpc, span, traceId, address, subject } = call;
     const named = call.stream ?? (failure && detailOf(failure)?.stream);
     const stream = named ? withoutTokenSecrets(named).slice(0, 256) : undefined;
-    const peer = call.routing === "forwarded" ? call.exchange.header(forwardedHeader) : undefined;
+    const peer = call.routing === "forwarded" ? call.channel.header(forwardedHeader) : undefined;
     const why = failure && whyOf(failure);
     span?.set({
-      ...(protocol === "rest" ? undefined : rpcSystems[protocol]),
+      ...(protocol === "rest" || protocol === "local" ? undefined : rpcSystems[protocol]),
       "rpc.method": rpc,
       "client.address": address || undefined,
       "tailrace.protocol": protocol,

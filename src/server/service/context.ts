@@ -2,29 +2,23 @@ import { TailraceError } from "../../base/errors.ts";
 import type { Limits } from "../../base/limits.ts";
 import type { StreamSettings } from "../../base/stream-settings.ts";
 import type { Clock } from "../../host/clock.ts";
-import type { TrustedProxies } from "../../host/trusted-proxies.ts";
 import type { EventLoopTurns } from "../../http/event-loop-turns.ts";
-import type { Exchange } from "../../http/exchange.ts";
 import type { Cursors } from "../../stream/cursors.ts";
 import type { Groups } from "../../stream/groups.ts";
 import type { Streams } from "../../stream/types.ts";
-import type { CallAudit } from "./audit/audited-calls.ts";
+import type { ClusterView } from "../forward/cluster-view.ts";
+import type { ServedStream } from "../forward/served-stream.ts";
+import type { AnswerMemory } from "./answer-memory.ts";
 import type { Callers } from "./auth/callers.ts";
 import type { ClientLimits } from "./auth/client-limits.ts";
 import type { OpenCalls } from "./auth/open-calls.ts";
 import type { Permissions } from "./auth/permissions.ts";
-import type { ServedStream } from "../forward/served-stream.ts";
-import type { DebugContext } from "./operations/debug.ts";
+import type { DebugContext } from "./debug-context.ts";
+import type { Drain } from "./drain.ts";
 import type { History } from "./history.ts";
-import type { Receivers } from "./receivers.ts";
 import type { ApiMetrics } from "./metrics/api-metrics.ts";
 import type { AppendTimes } from "./metrics/append-times.ts";
-import type { BodyMemory } from "../protocol/body-memory.ts";
-import type { AnswerMemory } from "./answer-memory.ts";
-import type { CallReports } from "./call-reports.ts";
-import type { ClusterView } from "../forward/cluster-view.ts";
-import type { Drain } from "./drain.ts";
-import type { ErrorMapper } from "../protocol/errors.ts";
+import type { Receivers } from "./receivers.ts";
 
 /** The state of a node between startup and shutdown. */
 export type NodeState =
@@ -40,7 +34,7 @@ export type NodeState =
     }
   | { readonly kind: "failed"; readonly why: string };
 
-/** Shared by all handlers. */
+/** Shared by all operations. */
 export interface ApiContext {
   readonly state: () => NodeState;
   readonly limits: Limits;
@@ -53,8 +47,6 @@ export interface ApiContext {
   readonly drain: Drain;
   /** URL of another node that clients can use when this one stops. Empty if none is known. */
   readonly elsewhere: () => string;
-  readonly mapError: ErrorMapper;
-  readonly audit: CallAudit;
   readonly callers: Callers;
   readonly clients: ClientLimits;
   readonly permissions: Permissions;
@@ -66,20 +58,12 @@ export interface ApiContext {
   /** The workers of consumer groups that are waiting for records. */
   readonly receivers: Receivers;
   readonly history: History;
-  /** Undefined if no proxy is trusted. */
-  readonly proxies: TrustedProxies | undefined;
-  /** Time limit for receiving the body of a unary request. */
-  readonly bodyTimeoutMs: number;
-  readonly bodyMemory: BodyMemory;
   readonly answerMemory: AnswerMemory;
   /** Called with the size of large buffers that will soon be garbage. */
   readonly allocated: ((bytes: number) => void) | undefined;
   /** Memory for the batches that tails are sending. Separate, so that slow tails can't block reads. */
   readonly tailMemory: AnswerMemory;
   readonly turns: EventLoopTurns;
-  /** Returns a new call id. A forwarded request keeps its id. */
-  readonly nextCallId: (exchange?: Exchange) => string;
-  readonly reports: CallReports;
 }
 
 /** How long a client should wait before it retries, while the node is starting or stopping. */

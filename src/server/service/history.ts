@@ -4,11 +4,12 @@
  * also has the digest of the batch with the record before it, which covers the whole log up to that batch.
  * @module
  */
+
 import { invalidField, TailraceError } from "../../base/errors.ts";
 import { RecentValues } from "../../base/recent-values.ts";
 import type { Clock } from "../../host/clock.ts";
+import { nodeLags } from "../forward/rejections.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
-import { nodeLags } from "./operations/read.ts";
 
 /** The digest of a position that has none: the record before it was trimmed, or never existed. */
 export const noDigest: Uint8Array = new Uint8Array(0);

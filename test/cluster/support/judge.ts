@@ -2,15 +2,16 @@
  * The final check after faults: all nodes have the same log, and it explains every response that a client got.
  * @module
  */
+
 import assert from "node:assert/strict";
+import { nodeIdentity } from "../../../src/access/caller.ts";
 import { BatchKind } from "../../../src/base/batch.ts";
 import { connectTo } from "../../../src/cli/connection.ts";
 import type { TailraceClient } from "../../../src/client/client.ts";
 import { atOffset } from "../../../src/client/reader.ts";
 import { systemHash } from "../../../src/host/hash.ts";
 import { readHeader } from "../../../src/log/batch-reader.ts";
-import { forwardedCallerHeader, forwardedHeader } from "../../../src/server/service/call/call.ts";
-import { nodeIdentity } from "../../../src/access/caller.ts";
+import { forwardedCallerHeader, forwardedHeader } from "../../../src/server/protocol/forwarded-headers.ts";
 import { checkHistory } from "../../../src/sim/history/check.ts";
 import type { LogBatch, SeenBatch } from "../../../src/sim/history/history.ts";
 import { Form } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";

@@ -2,9 +2,11 @@
  * All RPCs of the API port, found by their descriptors.
  * @module
  */
+
 import * as fs from "node:fs";
 import type { DescFile, DescMethod, JsonObject, JsonValue } from "@bufbuild/protobuf";
-import { rpcRequirements } from "../../../src/access/operations.ts";
+import type { ClusterOperation, StreamOperation } from "../../../src/access/operations.ts";
+import { clientOperations } from "../../../src/server/service/operations/all.ts";
 
 const generated = new URL("../../../src/wire/gen/tailrace/v1/", import.meta.url);
 const modules = await Promise.all(
@@ -20,6 +22,43 @@ export const allRpcs: ReadonlyMap<string, DescMethod> = new Map(
     .flatMap((service) => service.methods)
     .map((method) => [`/${method.parent.typeName}/${method.name}`, method]),
 );
+
+/** The permission that each RPC declares, by its path. */
+export const rpcRequirements = new Map(
+  clientOperations.map(({ method, needs }) => [`/${method.parent.typeName}/${method.name}`, needs as Requirement]),
+);
+
+type Requirement =
+  | { readonly of: "cluster"; readonly operation: ClusterOperation }
+  | { readonly of: "request" | "response"; readonly operation: StreamOperation; readonly field: string }
+  | { readonly of: "caller"; readonly operation?: undefined };
+
+/** The RPC that each REST route stands for, by the route's name in metrics. */
+export const restRpcs: ReadonlyMap<string, string> = new Map([
+  ["rest/append", "/tailrace.v1.LogService/Append"],
+  ["rest/read", "/tailrace.v1.LogService/Read"],
+  ["rest/follow", "/tailrace.v1.LogService/Tail"],
+  ["rest/create_stream", "/tailrace.v1.StreamService/CreateStream"],
+  ["rest/delete_stream", "/tailrace.v1.StreamService/DeleteStream"],
+  ["rest/trim_stream", "/tailrace.v1.StreamService/TrimStream"],
+  ["rest/list_streams", "/tailrace.v1.StreamService/ListStreams"],
+  ["rest/get_stream", "/tailrace.v1.StreamService/GetStream"],
+  ["rest/update_stream", "/tailrace.v1.StreamService/UpdateStream"],
+  ["rest/get_servers", "/tailrace.v1.ClusterService/GetServers"],
+]);
+
+/**
+ * The operation that each HTTP page requires. A page marked `everybody` needs no credential. Such pages exist for
+ * health probes, which can't authenticate and get only the status code.
+ */
+export const pageOperations: ReadonlyMap<string, ClusterOperation | "everybody"> = new Map([
+  ["/", "observe"],
+  ["/version", "observe"],
+  ["/metrics", "observe"],
+  ["/openapi.json", "everybody"],
+  ["/healthz", "everybody"],
+  ["/readyz", "everybody"],
+]);
 
 /** The smallest request that names `stream` where the RPC expects it. */
 export function requestOn(rpc: string, stream: string): JsonObject {

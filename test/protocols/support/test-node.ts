@@ -2,6 +2,7 @@
  * An API port over in-memory streams, for protocol tests. Appends can be delayed or rejected.
  * @module
  */
+
 import { pino } from "pino";
 import { Registry } from "prom-client";
 import type { JwtVerifier } from "../../../src/access/jwt.ts";
@@ -10,12 +11,13 @@ import type { TlsPaths } from "../../../src/base/tls-options.ts";
 import { systemClock } from "../../../src/host/clock.ts";
 import { TlsFiles } from "../../../src/host/tls-files.ts";
 import { type Api, createApi } from "../../../src/server/api/api.ts";
-import type { ClusterView } from "../../../src/server/forward/cluster-view.ts";
-import type { NodeState } from "../../../src/server/service/context.ts";
 import type { ApiSettings } from "../../../src/server/api/settings.ts";
 import { StandaloneCluster } from "../../../src/server/api/standalone-cluster.ts";
+import type { ClusterView } from "../../../src/server/forward/cluster-view.ts";
+import { AuditLog } from "../../../src/server/service/audit/audit-log.ts";
 import type { OpenCalls } from "../../../src/server/service/auth/open-calls.ts";
 import type { Permissions } from "../../../src/server/service/auth/permissions.ts";
+import type { NodeState } from "../../../src/server/service/context.ts";
 import { builtInSettings } from "../../../src/stream/settings.ts";
 import type { Streams } from "../../../src/stream/types.ts";
 import { MemoryFolder } from "../../support/memory-folder.ts";
@@ -30,6 +32,8 @@ export interface TestNode {
   state: NodeState;
   /** Lines of the log, parsed. */
   readonly logged: { msg: string; callId?: string; err?: { message: string } }[];
+  /** Entries of the audit log, if `isAudited` is set. */
+  readonly audited: Record<string, unknown>[];
   readonly api: Api;
   readonly registry: Registry;
   close(): Promise<void>;
@@ -49,6 +53,7 @@ export interface TestNodeOptions {
   readonly tokens?: JwtVerifier;
   readonly permissions?: Permissions;
   readonly openCalls?: OpenCalls;
+  readonly isAudited?: boolean;
 }
 
 export async function startTestNode(options: TestNodeOptions = {}): Promise<TestNode> {
@@ -65,6 +70,9 @@ export async function startTestNode(options: TestNodeOptions = {}): Promise<Test
   const node: { state: NodeState } = { state: { kind: "serving", streams, cluster } };
   const { tls, tokens, permissions, openCalls } = options;
   const files = tls && (await TlsFiles.open(tls, { clock: systemClock, onUnusable: (error) => logger.error(error) }));
+  const audited: TestNode["audited"] = [];
+  const store = (entry: string) => void audited.push(JSON.parse(entry));
+  const audit = options.isAudited ? new AuditLog({ clock: systemClock, logger, node: () => "n1", store }) : undefined;
   const api = createApi({
     state: () => node.state,
     limits,
@@ -76,14 +84,16 @@ export async function startTestNode(options: TestNodeOptions = {}): Promise<Test
     settings: { drainGraceMs: 2000, ...options.settings },
     tls: files && { files, isRequired: true },
     tokens,
+    ...(audit && { audit }),
     ...(permissions === undefined ? {} : { permissions }),
     ...(openCalls === undefined ? {} : { openCalls }),
   });
   const { url, port } = await api.listen({ host: "127.0.0.1", port: options.port ?? 0 });
   const close = async () => {
     await api.close();
+    audit?.close();
     files?.close();
     tokens?.close();
   };
-  return Object.assign(node, { url, port, folder, streams, logged, api, registry, close });
+  return Object.assign(node, { url, port, folder, streams, logged, audited, api, registry, close });
 }

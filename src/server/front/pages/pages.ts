@@ -2,11 +2,21 @@
  * Pages for operators, load balancers and Prometheus: liveness, readiness, version and metrics.
  * @module
  */
+
+import { Code } from "@connectrpc/connect";
 import type { Registry } from "prom-client";
-import type { ApiApp } from "../../api/app.ts";
-import { noStore } from "../caching.ts";
+import { withoutTokenSecrets } from "../../../base/token-secrets.ts";
+import { withDetail } from "../../protocol/errors.ts";
+import type { Call } from "../../service/call/call.ts";
 import type { ApiContext } from "../../service/context.ts";
+import type { Operation } from "../../service/operation.ts";
 import { readinessOf } from "../../service/readiness.ts";
+import { noStore } from "../caching.ts";
+import type { FrontContext } from "../context.ts";
+import { restError, unsupportedMethod } from "../rest/problems.ts";
+import { json } from "../rest/request.ts";
+import { serveUnknown, serveWeb } from "../rest/web-call.ts";
+import type { WebRequest } from "../web-request.ts";
 
 const headers = { "cache-control": noStore };
 
@@ -26,25 +36,54 @@ gRPC, gRPC-Web and Connect serve tailrace.v1, with health checks and reflection:
 Other pages: /v1/cluster /healthz /readyz /version /metrics /openapi.json
 `;
 
-/** The paths of all pages. */
-export const pagePaths = ["/", "/healthz", "/readyz", "/version", "/metrics", "/openapi.json"];
+export type Page = Operation<WebRequest, Response>;
 
-export function addPages(app: ApiApp, api: ApiContext, registry: Registry, version: string): void {
-  app.get("/", (c) => c.text(hello.replaceAll("HOST", new URL(c.req.url).host), 200, headers));
-  app.get("/healthz", (c) => c.text("ok\n", 200, headers));
-  app.get("/readyz", (c) => {
-    const readiness = readinessOf(api, { excludesStopping: c.req.query("exclude") === "stopping" });
-    const credentials = c.env.exchange;
-    // Only authorized callers see the reason, because it may name streams.
-    const seesReason =
-      !api.callers.isUnadmitted(credentials) &&
-      api.permissions.allows({ caller: api.callers.of(credentials) }, "observe");
-    return c.json(seesReason ? readiness : { ready: readiness.ready }, readiness.ready ? 200 : 503, headers);
-  });
-  app.get("/version", (c) => c.json({ name: "tailrace", version }, 200, headers));
-  app.get("/openapi.json", async (c) => c.json((await import("../rest/openapi.ts")).openApiDocument, 200, headers));
-  app.get("/metrics", async (c) => {
-    const text = await registry.metrics();
-    return c.body(text, 200, { ...headers, "content-type": registry.contentType });
-  });
+/** The pages, by their paths. docs/access.md lists their permissions. */
+export function createPages(registry: Registry, version: string): ReadonlyMap<string, Page> {
+  const observing = { of: "cluster", operation: "observe" } as const;
+  const open = { of: "nothing" } as const;
+  const pages: readonly Page[] = [
+    { name: "/", needs: observing, run: (_, web) => text(hello.replaceAll("HOST", new URL(web.url).host)) },
+    { name: "/healthz", needs: open, run: () => text("ok\n") },
+    { name: "/readyz", needs: open, run: readinessPage },
+    { name: "/version", needs: observing, run: () => json(JSON.stringify({ name: "tailrace", version }), headers) },
+    { name: "/metrics", needs: observing, run: async () => text(await registry.metrics(), registry.contentType) },
+    { name: "/openapi.json", needs: open, run: openApiPage },
+  ];
+  return new Map(pages.map((page) => [page.name, { ...page, isQuiet: true }]));
+}
+
+/** @param page Undefined if no route matched. */
+export function servePage(api: FrontContext, web: WebRequest, page: Page | undefined): Promise<Response> {
+  if (page === undefined) {
+    const message = `There is no route for ${withoutTokenSecrets(web.path).slice(0, 200)}`;
+    const todo = "See /openapi.json for all paths";
+    return serveUnknown(api, web, "/*", (requestId) =>
+      restError(withDetail(Code.NotFound, message, { requestId, todo })),
+    );
+  }
+  if (web.method !== "GET") {
+    return serveUnknown(api, web, page.name, (requestId) => unsupportedMethod(web, ["GET"], { requestId }));
+  }
+  return serveWeb(api, web, page, async (call) => await api.pipeline.run(page, web, call));
+}
+
+function readinessPage(api: ApiContext, web: WebRequest, call: Call): Response {
+  const readiness = readinessOf(api, { excludesStopping: web.query.get("exclude") === "stopping" });
+  // Only authorized callers see the reason, because it may name streams.
+  const seesReason = !api.callers.isUnadmitted(web.exchange) && api.permissions.allows(call, "observe");
+  return json(
+    JSON.stringify(seesReason ? readiness : { ready: readiness.ready }),
+    headers,
+    readiness.ready ? 200 : 503,
+  );
+}
+
+async function openApiPage(): Promise<Response> {
+  const { openApiDocument } = await import("../rest/openapi.ts");
+  return json(JSON.stringify(openApiDocument), headers);
+}
+
+function text(body: string, type = "text/plain; charset=UTF-8"): Response {
+  return new Response(body, { headers: { ...headers, "content-type": type } });
 }

@@ -6,17 +6,17 @@
  * `body-upload.ts`).
  * @module
  */
+
 import { fromBinary, type JsonObject, toJson } from "@bufbuild/protobuf";
 import { invalidField } from "../../../base/errors.ts";
 import { RecordFields } from "../../../base/record-fields.ts";
 import { RecordsWriter } from "../../../base/records-writer.ts";
 import { type AppendResponse, AppendResponseSchema, Routing } from "../../../wire/gen/tailrace/v1/log_pb.ts";
-import type { RequestContext } from "../../api/app.ts";
-import type { Call } from "../../service/call/call.ts";
-import type { ApiContext } from "../../service/context.ts";
-import { append } from "../../service/operations/append.ts";
 import { decompressChunks, encodingHeader, encodingsIn } from "../../protocol/compression.ts";
 import { RequestBody } from "../../protocol/request-body.ts";
+import { logService } from "../../service/operations/log-service.ts";
+import type { FrontContext, HttpCall } from "../context.ts";
+import type { WebRequest } from "../web-request.ts";
 import { bodyBatches, type Pace, wholePayload } from "./body-batches.ts";
 import type { BodyFormat, SplitFormat } from "./body-splitters.ts";
 import { BodyUpload, type UploadTarget } from "./body-upload.ts";
@@ -28,31 +28,33 @@ const parameters = ["split", "key_field", "time_field", "stream_id", "routing", 
 /** Content types of newline-delimited JSON. */
 const jsonLinesType = /^application\/(x-)?(ndjson|jsonl|jsonlines|json-lines)$/;
 
-export async function appendBody(c: RequestContext, api: ApiContext, call: Call): Promise<Response> {
-  call.fate = "nothing_written";
-  const stream = streamOf(c);
-  const query = queryOf(c, parameters);
-  const split = splitOf(c, query);
+export async function appendBody(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Response> {
+  const stream = streamOf(web);
+  const query = queryOf(web, parameters);
+  const split = splitOf(web, query);
   const fields = RecordFields.of({ keyField: pathOf(query, "key_field"), timeField: pathOf(query, "time_field") });
   const options = { ...conditionsIn(query), field: "body" };
   const target = { stream, ...idOf(query), isRefusedElsewhere: routingOf(query) === Routing.REFUSE, options };
   // A request with a producer is always stored as one batch. Each batch takes one sequence number, so a second batch
   // would take the number of the client's next request, which would then be dropped as a duplicate.
   if (split !== undefined && options.producer === undefined) {
-    const upload = await appendStreamed(c, api, call, target, { split, fields }, paceOf(c, api, query));
+    const upload = await appendStreamed(web, api, call, target, { split, fields }, paceOf(web, api, query));
     const { receipt, recordCount, batchCount } = upload;
     if (receipt === undefined) throw invalidField("body", "it holds no record", "Send at least one record");
     return receiptResponse(receipt, { ...(batchCount > 1 && { recordCount, batchCount }), ...fields?.missing });
   }
-  const body = await bodyOf(c, api, call);
+  const body = await bodyOf(web, api, call);
   const payload = split === undefined ? oneRecord(body, fields) : wholePayload(body, { split, fields });
-  const receipt = fromBinary(AppendResponseSchema, await append(api, () => ({ ...target, payload }), call));
+  const receipt = fromBinary(
+    AppendResponseSchema,
+    await api.pipeline.run(logService.append, { ...target, payload }, call),
+  );
   return receiptResponse(receipt, { ...fields?.missing });
 }
 
 /** How to split the body. Undefined if the body is one record. @throws {TailraceError} `invalid_field`. */
-function splitOf(c: RequestContext, query: Query): SplitFormat | undefined {
-  const type = (c.req.header("content-type")?.split(";", 1)[0] ?? "").trim().toLowerCase();
+function splitOf(web: WebRequest, query: Query): SplitFormat | undefined {
+  const type = (web.header("content-type")?.split(";", 1)[0] ?? "").trim().toLowerCase();
   const split = query.has("split") ? oneOf(query, "split", { lines: "lines", array: "array" }) : undefined;
   // The form content type is accepted with `split`, because it is the default of libcurl, and therefore of syslog-ng.
   // Without `split` it is rejected: the request probably comes from `curl -d`, which drops line breaks.
@@ -62,7 +64,7 @@ function splitOf(c: RequestContext, query: Query): SplitFormat | undefined {
     throw invalidField("content-type", `a form (${type.slice(0, 80)}) can't be stored as a record`, todo);
   }
   if (split !== "array" && jsonLinesType.test(type)) return "ndjson";
-  const isCurlUpload = c.req.method === "PUT" && type === "";
+  const isCurlUpload = web.method === "PUT" && type === "";
   return split ?? (isCurlUpload ? "lines" : undefined);
 }
 
@@ -77,23 +79,23 @@ function pathOf(query: Query, name: string): string | undefined {
  * even if it is chunked and slow. So records are appended as they arrive (`live`) only if the client opts in, with PUT
  * or `split=lines`.
  */
-function paceOf(c: RequestContext, api: ApiContext, query: Query): Pace {
-  if (Number(c.req.header("content-length")) <= api.limits.requestMaxBytes) return "sized";
-  return c.req.method === "PUT" || query.get("split") === "lines" ? "live" : "patient";
+function paceOf(web: WebRequest, api: FrontContext, query: Query): Pace {
+  if (Number(web.header("content-length")) <= api.limits.requestMaxBytes) return "sized";
+  return web.method === "PUT" || query.get("split") === "lines" ? "live" : "patient";
 }
 
 async function appendStreamed(
-  c: RequestContext,
-  api: ApiContext,
-  call: Call,
+  web: WebRequest,
+  api: FrontContext,
+  call: HttpCall,
   target: UploadTarget,
   format: BodyFormat,
   pace: Pace,
 ): Promise<BodyUpload> {
-  const encodings = encodingsIn(c.req.header(encodingHeader));
-  await api.openCalls.follow(call, "append", target.stream);
+  const encodings = encodingsIn(web.header(encodingHeader));
+  await api.pipeline.hold(logService.append, target.stream, call);
   const memory = api.bodyMemory;
-  const received = new RequestBody(call.exchange, call, { memory, framing: "none" });
+  const received = new RequestBody(call.channel, call, { memory, framing: "none" });
   const chunks = decompressChunks(received, encodings, { maxBytes: api.limits.requestMaxBytes, memory });
   const upload = new BodyUpload(api, call, target);
   try {

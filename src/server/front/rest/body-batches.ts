@@ -5,10 +5,12 @@
  * - The body is not read while the caller processes a batch. This applies backpressure to the client.
  * @module
  */
+
 import type { RecordFields } from "../../../base/record-fields.ts";
 import { RecordsWriter } from "../../../base/records-writer.ts";
-import { type ApiContext, stopping } from "../../service/context.ts";
 import { tooSlow } from "../../protocol/message-body.ts";
+import { stopping } from "../../service/context.ts";
+import type { FrontContext } from "../context.ts";
 import { type BodyFormat, type OnValue, splitterFor } from "./body-splitters.ts";
 
 /** In a `live` body (see `Pace`), how long a partly filled batch waits for more records. */
@@ -52,7 +54,7 @@ export function wholePayload(body: Uint8Array, format: BodyFormat): Uint8Array {
  * @throws {TailraceError} The body is invalid or too slow, there is no memory for it, or the node is stopping.
  */
 export async function* bodyBatches(
-  api: ApiContext,
+  api: FrontContext,
   chunks: AsyncIterator<Uint8Array>,
   format: BodyFormat,
   pace: Pace,
@@ -108,7 +110,7 @@ const never = Number.POSITIVE_INFINITY;
  * Resolves with the outcome of `work`, or with undefined at `endMs`.
  * @throws {TailraceError} `not_ready`: the node is stopping, and can't wait for a body that may never end.
  */
-async function before<T>(endMs: number, work: Promise<T>, api: ApiContext): Promise<T | undefined> {
+async function before<T>(endMs: number, work: Promise<T>, api: FrontContext): Promise<T | undefined> {
   const stops: (() => void)[] = [];
   try {
     const outcome = await new Promise<T | undefined>((resolve, reject) => {
@@ -129,13 +131,13 @@ async function before<T>(endMs: number, work: Promise<T>, api: ApiContext): Prom
 class Batcher {
   /** When the open batch got its first record. */
   firstRecordAtMs = never;
-  readonly #api: ApiContext;
+  readonly #api: FrontContext;
   readonly #fields: RecordFields | undefined;
   readonly #sealed: BodyBatch[] = [];
   #writer = new RecordsWriter(writerStartBytes);
   #bodyEnds: number[] = [];
 
-  constructor(api: ApiContext, fields: RecordFields | undefined) {
+  constructor(api: FrontContext, fields: RecordFields | undefined) {
     this.#api = api;
     this.#fields = fields;
   }

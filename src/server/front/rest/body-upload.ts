@@ -15,11 +15,10 @@ import { recordsWithin } from "../../../base/records.ts";
 import { sleep } from "../../../base/sleep.ts";
 import { AppendedPartSchema, ErrorDetailSchema, Fate, Reason } from "../../../wire/gen/tailrace/v1/error_pb.ts";
 import { type AppendResponse, AppendResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
-import type { Call } from "../../service/call/call.ts";
-import type { ApiContext } from "../../service/context.ts";
 import { detailOf, withDetail } from "../../protocol/errors.ts";
-import { append } from "../../service/operations/append.ts";
+import { logService } from "../../service/operations/log-service.ts";
 import type { AppendCommand } from "../../service/operations/requests.ts";
+import type { FrontContext, HttpCall } from "../context.ts";
 import type { BodyBatch } from "./body-batches.ts";
 
 /** The stream and the conditions of an upload. */
@@ -30,15 +29,15 @@ export class BodyUpload {
   batchCount = 0;
   /** The receipt of the last batch, with the start offset of the first one. */
   receipt: AppendResponse | undefined;
-  readonly #api: ApiContext;
-  readonly #call: Call;
+  readonly #api: FrontContext;
+  readonly #call: HttpCall;
   readonly #target: UploadTarget;
   #bodyBytes = 0;
   #batchMaxBytes = Number.POSITIVE_INFINITY;
   /** A batch whose append failed, but which may have been stored anyway. */
   #uncertain: BodyBatch | undefined;
 
-  constructor(api: ApiContext, call: Call, target: UploadTarget) {
+  constructor(api: FrontContext, call: HttpCall, target: UploadTarget) {
     this.#api = api;
     this.#call = call;
     this.#target = target;
@@ -94,22 +93,23 @@ export class BodyUpload {
     const isOnly = batch.isLast && this.batchCount === 0;
     const endMs = api.clock.monotonicMs() + api.bodyTimeoutMs;
     for (;;) {
-      api.openCalls.requireCaller(call);
+      call.authorize();
       // A body may have any number of batches. Each gets a span of its own, and the number of spans is limited as in
       // AppendStream.
       const span = isOnly ? undefined : whole?.nextAppend();
       if (!isOnly) call.span = span;
       let failure: unknown;
       try {
-        return await append(api, () => this.#command(batch.payload), call);
+        return await api.pipeline.run(logService.append, this.#command(batch.payload), call);
       } catch (error) {
-        failure = error;
-        const detail = detailOf(api.mapError(error, call.context));
+        const mapped = api.mapError(error, call.context);
+        failure = mapped;
+        const detail = detailOf(mapped);
         // If the call ended meanwhile, the error doesn't come from the stream, so the outcome is unknown.
         const isAbandoned = call.ended !== undefined && call.fate === "unknown";
         if (detail?.fate !== Fate.NOTHING_WRITTEN || isAbandoned) this.#uncertain = batch;
         const waitMs = detail?.reason === Reason.LIMIT && !this.#uncertain ? detail.retryAfterMs : undefined;
-        if (isOnly || waitMs === undefined || api.clock.monotonicMs() + waitMs > endMs) throw error;
+        if (isOnly || waitMs === undefined || api.clock.monotonicMs() + waitMs > endMs) throw mapped;
         await call.race(sleep(api.clock, waitMs));
       } finally {
         call.fate = "nothing_written";

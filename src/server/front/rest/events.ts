@@ -4,25 +4,27 @@
  * 200. A permanent error is sent as an event, unless it rejects the first request or the credentials of a reconnect.
  * @module
  */
+
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code, type ConnectError } from "@connectrpc/connect";
 import { invalidField } from "../../../base/errors.ts";
 import { checkStreamName } from "../../../base/stream-name.ts";
 import { TailRequestSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
-import type { RequestContext } from "../../api/app.ts";
-import { noStore } from "../caching.ts";
-import type { Call } from "../../service/call/call.ts";
-import { type ApiContext, openCluster } from "../../service/context.ts";
 import { detailOf } from "../../protocol/errors.ts";
+import { openCluster } from "../../service/context.ts";
 import { noDigest } from "../../service/history.ts";
+import { logService } from "../../service/operations/log-service.ts";
 import { type TailedStream, tailQuery } from "../../service/operations/requests.ts";
-import { type TailFrame, tail } from "../../service/operations/tail.ts";
+import type { TailFrame } from "../../service/operations/tail.ts";
+import { noStore } from "../caching.ts";
+import type { FrontContext, HttpCall } from "../context.ts";
+import type { WebRequest } from "../web-request.ts";
 import { parseEventId, type ReaderPosition } from "./event-ids.ts";
 import { type EventStream, EventWriter } from "./event-writer.ts";
 import { acceptedFormat, eventsType } from "./format.ts";
 import { problemOf } from "./problems.ts";
 import { bigintOf, digestOf, isFollowing, numberOf, type Query, queryOf, startOf, valueFormOf } from "./query.ts";
-import { isHead, streamOf } from "./request.ts";
+import { streamOf } from "./request.ts";
 
 /** A response whose body continues to stream. */
 export interface LiveResponse {
@@ -39,17 +41,17 @@ const commonNames = ["from", "values", "heartbeat_ms", "last_event_id"];
 const headers = { "content-type": `${eventsType}; charset=utf-8`, "cache-control": noStore, "x-accel-buffering": "no" };
 
 /** Whether a GET of a stream's records asks for events. */
-export function wantsEvents(c: RequestContext): boolean {
-  if (isHead(c)) return false;
-  const follow = c.req.query("follow");
-  if (follow !== undefined) return follow === "true";
-  return c.req.query("format") === undefined && acceptedFormat(c) === "events";
+export function wantsEvents(web: WebRequest): boolean {
+  if (web.isHead) return false;
+  const follow = web.query.get("follow");
+  if (follow !== null) return follow === "true";
+  return !web.query.has("format") && acceptedFormat(web) === "events";
 }
 
 /** Follows the stream in the path. */
-export async function followOne(c: RequestContext, api: ApiContext, call: Call): Promise<Response | LiveResponse> {
-  const stream = streamOf(c);
-  const query = queryOf(c, ["follow", "end", "stream_id", "previous_digest", ...commonNames]);
+export async function followOne(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Response | LiveResponse> {
+  const stream = streamOf(web);
+  const query = queryOf(web, ["follow", "end", "stream_id", "previous_digest", ...commonNames]);
   // Called only to validate `follow`.
   isFollowing(query);
   const start = {
@@ -59,16 +61,19 @@ export async function followOne(c: RequestContext, api: ApiContext, call: Call):
     endOffset: bigintOf(query, "end"),
     previousDigest: digestOf(query),
   };
-  return await follow(c, api, call, [start], query);
+  return await follow(web, api, call, [start], query);
 }
 
 /** Follows the streams in the query. */
-export async function followSeveral(c: RequestContext, api: ApiContext, call: Call): Promise<Response | LiveResponse> {
-  const query = queryOf(c, ["stream", ...commonNames], ["stream", "from"]);
-  const { searchParams } = new URL(c.req.url);
-  const names = searchParams.getAll("stream").flatMap((list) => list.split(","));
+export async function followSeveral(
+  web: WebRequest,
+  api: FrontContext,
+  call: HttpCall,
+): Promise<Response | LiveResponse> {
+  const query = queryOf(web, ["stream", ...commonNames], ["stream", "from"]);
+  const names = web.query.getAll("stream").flatMap((list) => list.split(","));
   if (names.length === 0) throw invalidField("stream", "it is missing", "Name the streams: ?stream=NAME&stream=NAME");
-  const positions = searchParams.getAll("from");
+  const positions = web.query.getAll("from");
   if (positions.length > 1 && positions.length !== names.length) {
     const why = `it is given ${positions.length} times for ${names.length} streams`;
     throw invalidField("from", why, "Give one position for all streams, or one for each stream");
@@ -77,34 +82,34 @@ export async function followSeveral(c: RequestContext, api: ApiContext, call: Ca
     checkStreamName(stream, "stream");
     return { stream, start: startOf(positions[at] ?? positions[0]) };
   });
-  return await follow(c, api, call, streams, query);
+  return await follow(web, api, call, streams, query);
 }
 
 /** The response to a failed EventSource request. Undefined if the error should be sent with its own status. */
-export function eventRejection(c: RequestContext, failure: ConnectError): Response | undefined {
-  if (c.req.method !== "GET" || isHead(c) || acceptedFormat(c) !== "events") return undefined;
+export function eventRejection(web: WebRequest, failure: ConnectError): Response | undefined {
+  if (web.method !== "GET" || web.isHead || acceptedFormat(web) !== "events") return undefined;
   if (isTemporary(failure)) {
     // The body has no empty line, because according to the standard that would reset the browser's last event id.
     const waitMs = Math.max(retryMs, detailOf(failure)?.retryAfterMs ?? 0);
     return new Response(`retry: ${waitMs}\n: ${JSON.stringify(problemOf(failure))}\n`, { headers });
   }
-  const isReconnect = c.req.header("last-event-id") !== undefined;
+  const isReconnect = web.header("last-event-id") !== undefined;
   return isReconnect && !isAuthError(failure) ? new Response(finalFailure(failure), { headers }) : undefined;
 }
 
 async function follow(
-  c: RequestContext,
-  api: ApiContext,
-  call: Call,
+  web: WebRequest,
+  api: FrontContext,
+  call: HttpCall,
   starts: NonNullable<MessageInitShape<typeof TailRequestSchema>["streams"]>,
   query: Query,
 ): Promise<Response | LiveResponse> {
   const request = create(TailRequestSchema, { streams: starts, heartbeatMs: numberOf(query, "heartbeat_ms") });
-  if (isHead(c)) return noContent();
+  if (web.isHead) return noContent();
   const asked = tailQuery(request, api.limits);
   const values = valueFormOf(query);
   // The header takes precedence: a browser that reconnects repeats the original URL, but sends its latest id here.
-  const lastId = c.req.header("last-event-id") || query.get("last_event_id");
+  const lastId = web.header("last-event-id") || query.get("last_event_id");
   const resumed = lastId ? parseEventId(lastId, asked.streams.length) : [];
   const followed = asked.streams.flatMap((stream, at) => continued(stream, resumed[at]) ?? []);
   // All streams have ended. Status 204 tells a browser not to reconnect.
@@ -117,7 +122,7 @@ async function follow(
     hadDigests = eventDigests === undefined || (eventDigests.isOnAllNodes() ?? hadDigests);
     return hadDigests;
   };
-  const frames = tail(api, () => ({ ...asked, streams: followed }), call);
+  const frames = await api.pipeline.run(logService.tail, { ...asked, streams: followed }, call);
   const first: TailFrame[] = [];
   while (first.length < followed.length) first.push((await frames.next()).value);
   const streams = asked.streams.map(
@@ -168,7 +173,7 @@ function continued(asked: TailedStream, position: ReaderPosition | undefined): T
  */
 function bodyOf(
   chunks: AsyncGenerator<string>,
-  call: Call,
+  call: HttpCall,
 ): { body: ReadableStream<Uint8Array>; ended: Promise<void> } {
   const encoder = new TextEncoder();
   let end = () => {};
@@ -179,7 +184,7 @@ function bodyOf(
     call.end("canceled");
     void chunks.return(undefined).then(end);
   };
-  call.exchange.whenClosed((isComplete) => isComplete || cancel());
+  call.channel.whenClosed((isComplete) => isComplete || cancel());
   const pull = async (controller: ReadableStreamDefaultController<Uint8Array>) => {
     const { done, value } = await chunks.next();
     if (done === true) {

@@ -2,7 +2,7 @@
  * Content negotiation: the format in which a REST client wants records.
  * @module
  */
-import type { RequestContext } from "../../api/app.ts";
+import type { WebRequest } from "../web-request.ts";
 import { oneOf, type Query } from "./query.ts";
 
 export type Format = "json" | "ndjson" | "text" | "bytes" | "events";
@@ -23,14 +23,14 @@ const formatsByType: ReadonlyMap<string, Format> = new Map([
 ]);
 
 /** The parameter `format`, or else the format that the header `accept` prefers. Defaults to JSON. */
-export function formatOf(c: RequestContext, query: Query): Format {
+export function formatOf(web: WebRequest, query: Query): Format {
   if (query.has("format"))
     return oneOf(query, "format", { json: "json", ndjson: "ndjson", text: "text", bytes: "bytes" });
-  return acceptedFormat(c);
+  return acceptedFormat(web);
 }
 
-export function acceptedFormat(c: RequestContext): Format {
-  const [format = "json"] = acceptedIn(c.req.header("accept")).flatMap((type) => formatsByType.get(type) ?? []);
+export function acceptedFormat(web: WebRequest): Format {
+  const [format = "json"] = acceptedIn(web.header("accept")).flatMap((type) => formatsByType.get(type) ?? []);
   return format;
 }
 

@@ -2,15 +2,12 @@
  * JSON schemas of the bodies of the REST interface. Those of protobuf messages are derived from their descriptors.
  * @module
  */
+
 import { type DescField, type DescMessage, ScalarType } from "@bufbuild/protobuf";
-import { GetServersResponseSchema } from "../../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { ErrorDetailSchema, ReasonSchema } from "../../../wire/gen/tailrace/v1/error_pb.ts";
 import { AppendResponseSchema, ReadResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
-import {
-  DeleteStreamResponseSchema,
-  ListStreamsResponseSchema,
-  TrimStreamResponseSchema,
-} from "../../../wire/gen/tailrace/v1/stream_pb.ts";
+import { ListStreamsResponseSchema } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
+import { messageRoutes } from "./message-route.ts";
 
 export type Schema = Readonly<Record<string, unknown>>;
 
@@ -27,9 +24,7 @@ export function ref(name: string): Schema {
 const messages = [
   ReadResponseSchema,
   ListStreamsResponseSchema,
-  TrimStreamResponseSchema,
-  DeleteStreamResponseSchema,
-  GetServersResponseSchema,
+  ...messageRoutes.map(({ method }) => method.output),
   ErrorDetailSchema,
 ];
 

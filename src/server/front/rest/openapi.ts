@@ -3,7 +3,10 @@
  * @module
  */
 
+import { ScalarType } from "@bufbuild/protobuf";
 import { eventsType } from "./format.ts";
+import type { MessageRoute } from "./message-route.ts";
+import { fieldOf, messageRoutes } from "./message-route.ts";
 import { allSchemas, digits, ref, type Schema, text } from "./openapi-schemas.ts";
 import { problemType } from "./problems.ts";
 import { conditionNames } from "./query.ts";
@@ -12,6 +15,12 @@ import { readNames } from "./read.ts";
 const count: Schema = { type: "integer", minimum: 0 };
 const binary: Schema = { type: "string", format: "binary" };
 const oneOf = (...words: string[]): Schema => ({ type: "string", enum: words });
+
+const schemasByScalar: Partial<Record<ScalarType, Schema>> = {
+  [ScalarType.UINT64]: digits,
+  [ScalarType.UINT32]: count,
+  [ScalarType.BOOL]: { type: "boolean" },
+};
 
 /** Schema and description of each query parameter. */
 const parameters = {
@@ -49,11 +58,9 @@ const parameters = {
   fence: [text, "The current fence token"],
   expected_offset: [digits, "Append only at this offset"],
   expected_version: [digits, "Fail unless the settings have this version"],
-  before: [digits, "The first offset to keep"],
   prefix: [text, "Only names with this prefix"],
   page_size: [count, "Maximum number of streams in the page: 100 by default, at most 1000"],
   page_token: [text, "nextPageToken of the previous page"],
-  names_max: [count, "Maximum number of stream names in each list of the response"],
 } satisfies Record<string, readonly [Schema, string]>;
 
 type Parameter = keyof typeof parameters;
@@ -70,7 +77,7 @@ interface Operation {
 function operation(operationId: string, { summary, query = [], headers = {}, body, responses }: Operation): Schema {
   const inQuery = query.map((name) => {
     const [schema, description] = parameters[name];
-    return { name, in: "query", required: name === "before" || name === "stream", description, schema };
+    return { name, in: "query", required: name === "stream", description, schema };
   });
   const inHeaders = Object.entries(headers).map(([name, description]) => ({
     name,
@@ -183,7 +190,7 @@ function page(operationId: string, summary: string, type: string, more: Operatio
   };
 }
 
-const paths = {
+const paths: Record<string, Schema> = {
   "/v1/streams/{name}/records": {
     parameters: [nameInPath],
     post: operation("appendRecords", append),
@@ -192,11 +199,6 @@ const paths = {
       summary: "Like POST, for curl -T. Without a content type, each line is a record",
     }),
     get: operation("readRecords", read),
-    delete: operation("trimStream", {
-      summary: "Delete the records below an offset",
-      query: ["before", "stream_id"],
-      responses: { 200: jsonResponse("The trim is durable", "TrimStreamResponse") },
-    }),
   },
   "/v1/events": {
     get: operation("followStreams", {
@@ -232,23 +234,11 @@ const paths = {
       responses: { 200: { description: "The stream exists", headers: streamHeaders } },
     }),
     patch: operation("updateStream", configure),
-    delete: operation("deleteStream", {
-      summary: "Delete a stream and its records",
-      query: ["stream_id"],
-      responses: { 200: jsonResponse("The stream is deleted", "DeleteStreamResponse") },
-    }),
   },
   "/v1/streams/{name}/settings": {
     parameters: [nameInPath],
     get: operation("getSettings", describe),
     patch: operation("updateSettings", configure),
-  },
-  "/v1/cluster": {
-    get: operation("getCluster", {
-      summary: "Get the status of all nodes",
-      query: ["names_max"],
-      responses: { 200: jsonResponse("The nodes", "GetServersResponse") },
-    }),
   },
   "/v1/session": {
     post: operation("beginSession", {
@@ -269,6 +259,23 @@ const paths = {
   "/metrics": page("getMetrics", "Metrics for Prometheus", "text/plain"),
   "/openapi.json": page("getOpenApi", "This document", "application/json"),
 };
+
+for (const route of messageRoutes) {
+  const { path, method } = route.rest;
+  paths[path] = { ...paths[path], [method.toLowerCase()]: declaredOperation(route) };
+}
+
+/** The entry of a route that its operation declares. */
+function declaredOperation(route: MessageRoute): Schema {
+  const { operationId = route.method.localName, summary, result, query } = route.rest;
+  const inQuery = Object.entries(query).map(([name, { field, description, ifMissing }]) => {
+    const { scalar } = fieldOf(route, field);
+    const schema = schemasByScalar[scalar ?? ScalarType.STRING] ?? text;
+    return { name, in: "query", required: ifMissing !== undefined, description, schema };
+  });
+  const responses = { 200: jsonResponse(result, route.method.output.name) };
+  return { ...operation(operationId, { summary, responses }), parameters: inQuery };
+}
 
 /** The document is public, so it states the version of the interface, not the node's version. */
 export const openApiDocument: Schema = {

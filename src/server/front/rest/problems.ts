@@ -4,10 +4,10 @@ import { codeToHttpStatus, codeToString } from "@connectrpc/connect/protocol-con
 import { type Limits, limitName } from "../../../base/limits.ts";
 import { withoutTokenSecrets } from "../../../base/token-secrets.ts";
 import { type ErrorDetail, ErrorDetailSchema, Reason, ReasonSchema } from "../../../wire/gen/tailrace/v1/error_pb.ts";
-import { noStore } from "../caching.ts";
-import { detailOf, reasonOf, withDetail } from "../../protocol/errors.ts";
 import { acceptedEncodings, isUnsupportedEncoding } from "../../protocol/compression.ts";
+import { detailOf, reasonOf, withDetail } from "../../protocol/errors.ts";
 import { bodyTimeoutName } from "../../protocol/message-body.ts";
+import { noStore } from "../caching.ts";
 
 /** Maps a request field that is named in an error to its query parameter. */
 const parameters: ReadonlyMap<string, string> = new Map([

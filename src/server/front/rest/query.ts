@@ -2,24 +2,29 @@
  * Parameters in the query of a REST call.
  * @module
  */
+
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { invalidField } from "../../../base/errors.ts";
 import { parseIsoTime } from "../../../base/iso-time.ts";
 import type { AppendOptions } from "../../../stream/types.ts";
-import { AppendRequestSchema, Consistency, type PositionSchema, Routing } from "../../../wire/gen/tailrace/v1/log_pb.ts";
+import {
+  AppendRequestSchema,
+  Consistency,
+  type PositionSchema,
+  Routing,
+} from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { toPosition } from "../../../wire/position.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";
-import type { RequestContext } from "../../api/app.ts";
 import { conditionsOf } from "../../service/operations/requests.ts";
+import type { WebRequest } from "../web-request.ts";
 import type { ValueForm } from "./record-json.ts";
 
 export type Query = Map<string, string>;
 
 /** The query's parameters. Unknown ones are rejected: a read with a misspelled limit would return too much. */
-export function queryOf(c: RequestContext, known: readonly string[], repeatable: readonly string[] = []): Query {
+export function queryOf(web: WebRequest, known: readonly string[], repeatable: readonly string[] = []): Query {
   const query: Query = new Map();
-  if (!c.req.url.includes("?")) return query;
-  for (const [name, value] of new URL(c.req.url).searchParams) {
+  for (const [name, value] of web.query) {
     if (!known.includes(name)) {
       const todo = known.length === 0 ? "Leave it out" : `Use ${known.join(", ")}`;
       throw invalidField(name.slice(0, 40), "there is no such parameter", todo);
@@ -159,4 +164,14 @@ export function oneOf<const T>(query: Query, name: string, words: Readonly<Recor
 
 function quoted(value: string): string {
   return JSON.stringify(value.slice(0, 40));
+}
+
+/**
+ * Parses the query of a request that changes a stream. Conditional headers are rejected, because ignoring them would
+ * mislead the client.
+ */
+export function conditionalQuery(web: WebRequest, known: readonly string[]): Query {
+  const header = ["if-match", "if-unmodified-since"].find((name) => (web.header(name) ?? "*") !== "*");
+  if (header === undefined) return queryOf(web, known);
+  throw invalidField(header, "streams have no entity tags or dates", "Use the parameter stream_id as the condition");
 }

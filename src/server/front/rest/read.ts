@@ -3,14 +3,15 @@
  * caching.
  * @module
  */
+
 import { create } from "@bufbuild/protobuf";
 import { ReadRequestSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
-import type { RequestContext } from "../../api/app.ts";
-import { cacheControl, entityTag, matchesTag } from "../caching.ts";
-import type { Call } from "../../service/call/call.ts";
-import type { ApiContext } from "../../service/context.ts";
-import { type ReadOutput, read } from "../../service/operations/read.ts";
+import { logService } from "../../service/operations/log-service.ts";
+import type { ReadOutput } from "../../service/operations/read.ts";
 import { jsonMaxRecords, readQuery } from "../../service/operations/requests.ts";
+import { cacheControl, entityTag, matchesTag } from "../caching.ts";
+import type { FrontContext, HttpCall } from "../context.ts";
+import type { WebRequest } from "../web-request.ts";
 import { acceptedIn, formatOf } from "./format.ts";
 import {
   bigintOf,
@@ -31,10 +32,10 @@ const rangeNames = ["from", "end", "max_records", "max_bytes", "wait_ms", "strea
 /** The query parameters of a read. */
 export const readNames = [...rangeNames, "consistency", "at_least_offset", "format", "values", "follow"] as const;
 
-export async function readRecords(c: RequestContext, api: ApiContext, call: Call): Promise<Response> {
-  const stream = streamOf(c);
-  const query = queryOf(c, readNames);
-  const representation = representationOf(c, query);
+export async function readRecords(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Response> {
+  const stream = streamOf(web);
+  const query = queryOf(web, readNames);
+  const representation = representationOf(web, query);
   const { streamId } = idOf(query);
   const request = create(ReadRequestSchema, {
     stream,
@@ -48,7 +49,7 @@ export async function readRecords(c: RequestContext, api: ApiContext, call: Call
     consistency: consistencyOf(query),
     previousDigest: digestOf(query),
   });
-  const answer = await read(api, () => readQuery(request, api.limits), call, "encoded");
+  const answer = await api.pipeline.run(logService.read, readQuery(request, api.limits, "encoded"), call);
   const headers = positionHeaders(answer, query);
   headers["cache-control"] = cacheControl(api, answer, { stream, streamId });
   // Send the same `vary` header for all formats. Otherwise nginx replaces one cached format with another.
@@ -58,20 +59,20 @@ export async function readRecords(c: RequestContext, api: ApiContext, call: Call
   const tag = entityTag(answer, `${representation.format}.${representation.values ?? ""}`);
   if (tag !== undefined) {
     headers["etag"] = tag;
-    if (matchesTag(c.req.header("if-none-match"), tag)) return new Response(null, { status: 304, headers });
+    if (matchesTag(web.header("if-none-match"), tag)) return new Response(null, { status: 304, headers });
   }
-  const acceptsGzip = acceptedIn(c.req.header("accept-encoding")).includes("gzip");
+  const acceptsGzip = acceptedIn(web.header("accept-encoding")).includes("gzip");
   const response = await recordsResponse(answer, representation, { turns: api.turns, headers, acceptsGzip });
   // Only the body is left, and each part of it is released when it is sent.
   const length = response.headers.get("content-length");
-  if (length !== null) api.answerMemory.correct(call.exchange, Number(length));
+  if (length !== null) api.answerMemory.correct(call.channel, Number(length));
   return response;
 }
 
-function representationOf(c: RequestContext, query: Query): Representation {
+function representationOf(web: WebRequest, query: Query): Representation {
   // Called only to validate `follow`. Only a HEAD request gets here with `follow=true`.
   isFollowing(query);
-  const format = formatOf(c, query);
+  const format = formatOf(web, query);
   const values = query.has("values") || format === "ndjson" ? valueFormOf(query) : undefined;
   return { format: format === "events" ? "json" : format, values };
 }

@@ -2,13 +2,14 @@
  * Shared by the REST routes: the stream's name in the path, the request body, and JSON responses.
  * @module
  */
+
 import { invalidField } from "../../../base/errors.ts";
 import { checkStreamName } from "../../../base/stream-name.ts";
-import type { RequestContext } from "../../api/app.ts";
-import type { Call } from "../../service/call/call.ts";
-import type { ApiContext } from "../../service/context.ts";
 import { decompress, encodingsIn } from "../../protocol/compression.ts";
-import { PlainBody, wholeBody } from "../../protocol/message-body.ts";
+import { PlainBody } from "../../protocol/message-body.ts";
+import type { FrontContext, HttpCall } from "../context.ts";
+import { receiveMessage } from "../context.ts";
+import type { WebRequest } from "../web-request.ts";
 
 /** The prefix of all stream paths. */
 export const restPrefix = "/v1/streams/";
@@ -20,8 +21,8 @@ export const restPrefix = "/v1/streams/";
 export type RestPart = "stream" | "records" | "settings";
 
 /** To address a stream whose name ends in `/records` or `/settings`, a client escapes the slash: `a%2Frecords`. */
-export function partOf(c: RequestContext): RestPart {
-  const rest = pathOf(c).slice(restPrefix.length);
+export function partOf(web: WebRequest): RestPart {
+  const rest = pathOf(web).slice(restPrefix.length);
   if (rest.endsWith("/records")) return "records";
   return rest.endsWith("/settings") ? "settings" : "stream";
 }
@@ -36,9 +37,9 @@ export function rejectedOutcome(method: string, path: string): "nothing_written"
  * The stream's name: the path after `/v1/streams/`, without a final `/records` or `/settings`. The name is decoded
  * once, so `%2F` and `/` are equivalent.
  */
-export function streamOf(c: RequestContext): string {
-  const part = partOf(c);
-  const encoded = pathOf(c).slice(restPrefix.length, part === "stream" ? undefined : -part.length - 1);
+export function streamOf(web: WebRequest): string {
+  const part = partOf(web);
+  const encoded = pathOf(web).slice(restPrefix.length, part === "stream" ? undefined : -part.length - 1);
   let name: string;
   try {
     name = decodeURIComponent(encoded);
@@ -51,25 +52,19 @@ export function streamOf(c: RequestContext): string {
 }
 
 /** The raw path, because a URL parser would resolve `..` in it. */
-function pathOf(c: RequestContext): string {
-  const received = c.env.exchange.url;
-  const url = received.startsWith(restPrefix) ? received : c.req.url.replace(/^[a-z]+:\/\/[^/]*/, "");
+function pathOf(web: WebRequest): string {
+  const received = web.exchange.url;
+  const url = received.startsWith(restPrefix) ? received : web.url.replace(/^[a-z]+:\/\/[^/]*/, "");
   const [path = ""] = url.split("?", 1);
   return path;
 }
 
-/** Whether the request is a HEAD. Don't use `c.req.method` for this, because it reports HEAD as GET. */
-export function isHead(c: RequestContext): boolean {
-  return c.env.exchange.method === "HEAD";
-}
-
 /** The decompressed body. `request_max_bytes` limits its size before and after decompression. */
-export async function bodyOf(c: RequestContext, api: ApiContext, call: Call): Promise<Uint8Array> {
+export async function bodyOf(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Uint8Array> {
   const { requestMaxBytes: maxBytes } = api.limits;
-  const encodings = encodingsIn(c.req.header("content-encoding"));
-  const body = new PlainBody(maxBytes, c.req.header("content-length"));
-  const bytes = await wholeBody(api, call, body);
-  api.openCalls.requireCaller(call);
+  const encodings = encodingsIn(web.header("content-encoding"));
+  const body = new PlainBody(maxBytes, web.header("content-length"));
+  const bytes = await receiveMessage(api, call, body);
   return await decompress(bytes, encodings, { maxBytes, memory: api.bodyMemory });
 }
 

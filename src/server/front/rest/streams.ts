@@ -1,42 +1,38 @@
 /**
- * StreamService over REST: list, create, describe, configure, trim and delete.
+ * StreamService over REST: list, create, describe and configure.
  * @module
  */
+
 import { create, fromJsonString, toJson, toJsonString } from "@bufbuild/protobuf";
 import { invalidField } from "../../../base/errors.ts";
 import {
   CreateStreamRequestSchema,
-  DeleteStreamRequestSchema,
-  DeleteStreamResponseSchema,
   GetStreamRequestSchema,
   ListStreamsRequestSchema,
   type Stream,
   StreamSchema,
   type StreamSettings,
   StreamSettingsSchema,
-  TrimStreamRequestSchema,
-  TrimStreamResponseSchema,
   UpdateStreamRequestSchema,
 } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
-import type { RequestContext } from "../../api/app.ts";
-import { noStore } from "../caching.ts";
-import type { Call } from "../../service/call/call.ts";
-import type { ApiContext } from "../../service/context.ts";
-import { createStream, deleteStream, getStream, listStreams, trimStream, updateStream } from "../../service/operations/streams.ts";
 import { checkedJsonText } from "../../protocol/json-text.ts";
-import { bigintOf, numberOf, type Query, queryOf } from "./query.ts";
+import { streamService } from "../../service/operations/streams.ts";
+import { noStore } from "../caching.ts";
+import type { FrontContext, HttpCall } from "../context.ts";
+import type { WebRequest } from "../web-request.ts";
+import { bigintOf, conditionalQuery, numberOf, queryOf } from "./query.ts";
 import { allFields, bodyOf, json, streamOf } from "./request.ts";
 
 const uncached = { "cache-control": noStore };
 
-export async function listAll(c: RequestContext, api: ApiContext, call: Call): Promise<Response> {
-  const query = queryOf(c, ["prefix", "page_size", "page_token"]);
+export async function listAll(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Response> {
+  const query = queryOf(web, ["prefix", "page_size", "page_token"]);
   const request = create(ListStreamsRequestSchema, {
     prefix: query.get("prefix") ?? "",
     pageSize: numberOf(query, "page_size"),
     pageToken: query.get("page_token") ?? "",
   });
-  const { streams, nextPageToken } = await listStreams(api, request, call);
+  const { streams, nextPageToken } = await api.pipeline.run(streamService.listStreams, request, call);
   const page = { streams: streams.map((stream) => toJson(StreamSchema, stream, allFields)) };
   // Omit an empty `nextPageToken`, because clients may take its mere presence as a sign that there are more pages.
   if (nextPageToken === "") return json(JSON.stringify(page), uncached);
@@ -45,66 +41,37 @@ export async function listAll(c: RequestContext, api: ApiContext, call: Call): P
 }
 
 /** Creates the stream. The body is optional, and holds the stream's settings. */
-export async function createOne(c: RequestContext, api: ApiContext, call: Call): Promise<Response> {
-  const name = streamOf(c);
-  queryOf(c, []);
-  const body = await bodyOf(c, api, call);
+export async function createOne(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Response> {
+  const name = streamOf(web);
+  queryOf(web, []);
+  const body = await bodyOf(web, api, call);
   const request = create(CreateStreamRequestSchema, {
     name,
     settings: body.length === 0 ? undefined : settingsIn(body),
   });
-  const { stream, created } = await createStream(api, request, call);
+  const { stream, created } = await api.pipeline.run(streamService.createStream, request, call);
   return streamResponse(stream, created ? 201 : 200);
 }
 
-export async function describeOne(c: RequestContext, api: ApiContext, call: Call): Promise<Response> {
-  const name = streamOf(c);
-  queryOf(c, []);
-  const { stream } = await getStream(api, create(GetStreamRequestSchema, { name }), call);
+export async function describeOne(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Response> {
+  const name = streamOf(web);
+  queryOf(web, []);
+  const { stream } = await api.pipeline.run(streamService.getStream, create(GetStreamRequestSchema, { name }), call);
   return streamResponse(stream);
 }
 
 /** Changes the settings that are in the body. */
-export async function changeSettings(c: RequestContext, api: ApiContext, call: Call): Promise<Response> {
-  const name = streamOf(c);
-  const query = conditionalQuery(c, ["expected_version", "stream_id"]);
+export async function changeSettings(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Response> {
+  const name = streamOf(web);
+  const query = conditionalQuery(web, ["expected_version", "stream_id"]);
   const request = create(UpdateStreamRequestSchema, {
     name,
     streamId: bigintOf(query, "stream_id"),
     expectedSettingsVersion: bigintOf(query, "expected_version"),
-    settings: settingsIn(await bodyOf(c, api, call)),
+    settings: settingsIn(await bodyOf(web, api, call)),
   });
-  const { stream } = await updateStream(api, request, call);
+  const { stream } = await api.pipeline.run(streamService.updateStream, request, call);
   return streamResponse(stream);
-}
-
-export async function trimOne(c: RequestContext, api: ApiContext, call: Call): Promise<Response> {
-  const name = streamOf(c);
-  const query = conditionalQuery(c, ["before", "stream_id"]);
-  const logStart = bigintOf(query, "before");
-  if (logStart === undefined) {
-    const todo = "Add ?before=OFFSET to delete the records below that offset. To delete the stream, omit /records";
-    throw invalidField("before", "it is missing", todo);
-  }
-  const request = create(TrimStreamRequestSchema, { name, logStart, streamId: bigintOf(query, "stream_id") });
-  return json(toJsonString(TrimStreamResponseSchema, await trimStream(api, request, call), allFields), uncached);
-}
-
-export async function deleteOne(c: RequestContext, api: ApiContext, call: Call): Promise<Response> {
-  const name = streamOf(c);
-  const streamId = bigintOf(conditionalQuery(c, ["stream_id"]), "stream_id");
-  const request = create(DeleteStreamRequestSchema, { name, streamId });
-  return json(toJsonString(DeleteStreamResponseSchema, await deleteStream(api, request, call), allFields), uncached);
-}
-
-/**
- * Parses the query of a request that changes a stream. Conditional headers are rejected, because ignoring them would
- * mislead the client.
- */
-function conditionalQuery(c: RequestContext, known: readonly string[]): Query {
-  const header = ["if-match", "if-unmodified-since"].find((name) => (c.req.header(name) ?? "*") !== "*");
-  if (header === undefined) return queryOf(c, known);
-  throw invalidField(header, "streams have no entity tags or dates", "Use the parameter stream_id as the condition");
 }
 
 function settingsIn(body: Uint8Array): StreamSettings {

@@ -1,18 +1,13 @@
 /**
  * Serves calls through the handlers of the connect-es library: JSON, gRPC-Web, compressed messages, and all RPCs that
- * have no fast path in `hot-unary.ts` or `hot-stream.ts`.
+ * have no fast path in `hot-path.ts`.
  * @module
  */
-import { type ConnectError, createContextValues } from "@connectrpc/connect";
+
+import { type ConnectError, createContextKey, createContextValues } from "@connectrpc/connect";
 import type { UniversalHandler } from "@connectrpc/connect/protocol";
-import { codeToString } from "@connectrpc/connect/protocol-connect";
 import type { Exchange } from "../../../http/exchange.ts";
-import type { Call } from "../../service/call/call.ts";
-import type { ApiContext } from "../../service/context.ts";
-import { detailOf } from "../../protocol/errors.ts";
-import { headersOf } from "../web-request.ts";
-import type { OpenCalls } from "../../service/auth/open-calls.ts";
-import { completeErrors } from "./complete-errors.ts";
+import { requestHeadersOf } from "../../../http/exchange.ts";
 import {
   acceptedEncodings,
   decompress,
@@ -21,17 +16,23 @@ import {
   encodingsIn,
   isUnsupportedEncoding,
 } from "../../protocol/compression.ts";
+import { detailOf } from "../../protocol/errors.ts";
+import { unbuffered } from "../../protocol/framing.ts";
 import { binaryTypeOf, decodedText, encodedText, isWebText, textTypeOf } from "../../protocol/grpc-web-text.ts";
 import { PlainBody } from "../../protocol/message-body.ts";
 import type { RequestKind } from "../../protocol/protocols.ts";
 import { RequestBody } from "../../protocol/request-body.ts";
-import { callKey } from "./services.ts";
 import { parseTimeout, timeoutFormats } from "../../protocol/timeouts.ts";
+import type { Call } from "../../service/call/call.ts";
+import type { Outcome } from "../../service/pipeline.ts";
+import type { FrontContext, HttpCall } from "../context.ts";
+import { completeErrors } from "./complete-errors.ts";
 
 /** The parts of the API context that a call needs. */
-export type AdapterContext = Pick<ApiContext, "bodyMemory" | "bodyTimeoutMs" | "clock" | "limits" | "mapError"> & {
-  readonly openCalls: Pick<OpenCalls, "requireCaller">;
-};
+export type AdapterContext = Pick<FrontContext, "bodyMemory" | "bodyTimeoutMs" | "clock" | "limits" | "mapError">;
+
+/** Context key of the call that a request belongs to. */
+export const callKey = createContextKey<Call | undefined>(undefined, { description: "the call" });
 
 type Chunks = AsyncIterable<Uint8Array>;
 
@@ -39,16 +40,16 @@ type Chunks = AsyncIterable<Uint8Array>;
  * Serves one call, from its first byte to its response.
  * @param isHalfDuplex The method is bidirectional, but the client reads no response before it has sent all its
  * requests.
- * @returns The outcome's code. Never rejects.
+ * Never rejects.
  */
 export async function serveByConnect(
   api: AdapterContext,
-  exchange: Exchange,
+  call: HttpCall,
   kind: RequestKind,
   handler: UniversalHandler,
-  call: Call,
   isHalfDuplex = false,
-): Promise<string> {
+): Promise<Outcome> {
+  const { channel: exchange } = call;
   const { methodKind } = handler.method;
   const isOneMessage = methodKind === "unary" || methodKind === "server_streaming" || isHalfDuplex;
   // gRPC-Web text is not decoded for calls that stream requests, so the connect-es handler rejects those calls.
@@ -64,7 +65,7 @@ export async function serveByConnect(
   });
   try {
     const header = handlerHeaders(api, exchange, kind, call);
-    let request = methodKind === "unary" ? checkedRequest(api, body, call) : body;
+    let request = methodKind === "unary" ? checkedRequest(body, call) : body;
     if (isText) {
       header.set("content-type", binaryTypeOf(exchange.contentType));
       request = decodedText(request, explain);
@@ -88,12 +89,12 @@ export async function serveByConnect(
       signal: abort.signal,
       contextValues: createContextValues().set(callKey, call),
     });
+    let failure: ConnectError | undefined;
     const completed = await completeErrors(response, kind, (error) => {
-      call.failure = explain(error);
-      return call.failure;
+      failure = explain(error);
+      return failure;
     });
     if (completed.status === 405) completed.header.set("allow", handler.allowedMethods.join(", "));
-    const outcome = () => (call.failure === undefined ? "ok" : codeToString(call.failure.code));
     const headers = Object.fromEntries(completed.header);
     const responseBody = isText && completed.status === 200 ? encodedText(completed.body) : completed.body;
     if (isText) headers["content-type"] = textTypeOf(headers["content-type"] ?? "");
@@ -101,27 +102,26 @@ export async function serveByConnect(
       const chunks: Uint8Array[] = [];
       for await (const chunk of responseBody) chunks.push(chunk);
       await exchange.send(completed.status, headers, chunks);
-      return outcome();
+      return failure ?? "ok";
     }
-    // Without this header, nginx holds back a tail's frames until its buffer is full.
-    if (methodKind !== "unary") headers["x-accel-buffering"] = "no";
+    if (methodKind !== "unary") Object.assign(headers, unbuffered);
     const isSent = await exchange.stream(completed.status, headers, responseBody, completed.trailer);
-    return isSent ? outcome() : "canceled";
+    return isSent ? (failure ?? "ok") : "canceled";
   } catch (error) {
     // The connect-es handlers turn our errors into responses. So an error here is a bug, unless the client has
     // disconnected.
     if (exchange.isClosed) return "canceled";
     exchange.destroy();
-    return codeToString(api.mapError(error, call.context).code);
+    return explain(error);
   } finally {
     void body.return();
   }
 }
 
 /** Yields the body, then checks that the caller's credential is still valid. */
-async function* checkedRequest(api: AdapterContext, body: Chunks, call: Call): Chunks {
+async function* checkedRequest(body: Chunks, call: Call): Chunks {
   yield* body;
-  api.openCalls.requireCaller(call);
+  call.authorize();
 }
 
 /** Yields the whole body as one chunk, decompressed. */
@@ -166,7 +166,7 @@ const messageEncodingHeaders = [
  *   every call. Honouring that would compress the same records once for every tail of a stream.
  */
 function handlerHeaders(api: AdapterContext, exchange: Exchange, { protocol }: RequestKind, call: Call): Headers {
-  const headers = headersOf(exchange);
+  const headers = requestHeadersOf(exchange);
   for (const [name, accepted] of messageEncodingHeaders) {
     const encoding = encodingName(headers.get(name) ?? "identity");
     headers.set(name, encoding);

@@ -8,9 +8,9 @@ import { findTrailerError } from "@connectrpc/connect/protocol-grpc";
 import { trailerParse } from "@connectrpc/connect/protocol-grpc-web";
 import { LogService, TailRequestSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { GetStreamRequestSchema, StreamService } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
-import { completeErrors } from "./complete-errors.ts";
 import { compressions } from "../../protocol/compression.ts";
-import { requestKind } from "../../protocol/protocols.ts";
+import { requestKindOf } from "../../protocol/protocols.ts";
+import { completeErrors } from "./complete-errors.ts";
 
 /** Connect's handlers compress messages of 1024 bytes or more. */
 const long = "x".repeat(2000);
@@ -50,7 +50,7 @@ async function answer({ method, message }: typeof unary | typeof stream, content
     seenCodes.push(code);
     return new ConnectError(`completed ${rawMessage}`, Code.Aborted, metadata);
   };
-  const completed = await completeErrors(response, requestKind("POST", contentType, ""), complete);
+  const completed = await completeErrors(response, requestKindOf({ method: "POST", contentType, url: "/" }), complete);
   const chunks: Uint8Array[] = [];
   for await (const chunk of completed.body) chunks.push(chunk);
   assert.deepEqual(seenCodes, [Code.NotFound]);

@@ -1,11 +1,13 @@
 /**
- * The handlers of grpc.health.v1.Health. They need no credential, so they report the status but never its reason.
+ * The operations of grpc.health.v1.Health. They need no credential, so they report the status but never its reason.
  * @module
  */
+
 import { create } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
 import { Waker } from "../../../base/waker.ts";
 import {
+  Health,
   type HealthCheckResponse,
   HealthCheckResponseSchema,
   type HealthListResponse,
@@ -13,10 +15,12 @@ import {
   HealthCheckResponse_ServingStatus as Status,
 } from "../../../wire/gen/health/v1/health_pb.ts";
 import { Reason } from "../../../wire/gen/tailrace/v1/error_pb.ts";
+import { withDetail } from "../../protocol/errors.ts";
 import type { Call } from "../../service/call/call.ts";
 import { type ApiContext, stopping } from "../../service/context.ts";
-import { withDetail } from "../../protocol/errors.ts";
-import { type ReadinessWatch, readinessOf } from "../../service/readiness.ts";
+import type { RpcOperation } from "../../service/operation.ts";
+import { operationsOf } from "../../service/operation.ts";
+import { ReadinessWatch, readinessOf } from "../../service/readiness.ts";
 import { apiServices } from "./public-services.ts";
 
 /** The service name that mirrors `/healthz`. */
@@ -27,7 +31,18 @@ const names = ["", "readiness", liveness, ...apiServices.map(({ typeName }) => t
 /** How long a stopping node waits for a watching client to read its last status. */
 const lastStatusMaxMs = 1_000;
 
-export function checkHealth(api: ApiContext, service: string, call: Call): HealthCheckResponse {
+export function healthOperations(context: ApiContext): readonly RpcOperation[] {
+  const readiness = new ReadinessWatch(context);
+  const needs = { of: "address" } as const;
+  const operations = operationsOf(Health, {
+    check: { needs, run: (api, { service }, call) => checkHealth(api, service, call) },
+    list: { needs, run: listHealth },
+    watch: { needs, run: (api, { service }, call) => watchHealth(api, readiness, service, call) },
+  });
+  return Object.values(operations);
+}
+
+function checkHealth(api: ApiContext, service: string, call: Call): HealthCheckResponse {
   const status = statusOf(service, readinessOf(api).ready);
   if (status !== Status.SERVICE_UNKNOWN) return create(HealthCheckResponseSchema, { status });
   throw withDetail(Code.NotFound, "Cannot check the health of the service: the node has no service with this name", {
@@ -38,14 +53,14 @@ export function checkHealth(api: ApiContext, service: string, call: Call): Healt
   });
 }
 
-export function listHealth(api: ApiContext): HealthListResponse {
+function listHealth(api: ApiContext): HealthListResponse {
   const { ready } = readinessOf(api);
   const statuses = Object.fromEntries(names.map((name) => [name, { status: statusOf(name, ready) }]));
   return create(HealthListResponseSchema, { statuses });
 }
 
 /** Yields the status, and each change of it. When the node stops, the call fails after the last change. */
-export async function* watchHealth(
+async function* watchHealth(
   api: ApiContext,
   readiness: ReadinessWatch,
   service: string,
@@ -56,7 +71,7 @@ export async function* watchHealth(
   const stops = [
     call.onEnd(waker.wake),
     api.drain.onDrain(() => {
-      call.exchange.shortenStallLimit(lastStatusMaxMs);
+      call.channel.shortenStallLimit(lastStatusMaxMs);
       waker.wake();
     }),
     readiness.follow((ready) => {
@@ -75,8 +90,6 @@ export async function* watchHealth(
       await waker.sleep();
     }
     throw call.ended;
-  } catch (error) {
-    throw api.mapError(error, call.context);
   } finally {
     for (const stop of stops) stop();
   }

@@ -1,5 +1,5 @@
 /**
- * The fast ("hot") handlers of Append, AppendStream, Read and Tail. They work on serialized messages: records are never
+ * Decodes and encodes the hot path of Append, AppendStream, Read and Tail. They work on serialized messages: records are never
  * decoded or encoded.
  * @module
  */
@@ -16,28 +16,61 @@ import {
   TailRequestSchema,
 } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { malformedRequest, splitRecords } from "../../../wire/split-records.ts";
-import type { Call } from "../../service/call/call.ts";
-import type { ApiContext } from "../../service/context.ts";
-import { append } from "../../service/operations/append.ts";
-import { appendStream } from "../../service/operations/append-stream.ts";
-import { read } from "../../service/operations/read.ts";
-import { type AppendCommand, appendCommand, type ResponseForm, readQuery, tailQuery } from "../../service/operations/requests.ts";
+import type { Serialized } from "../../protocol/framing.ts";
+import type { Endpoint } from "../../service/call/endpoint.ts";
+import { logService } from "../../service/operations/log-service.ts";
+import { type AppendCommand, appendCommand, readQuery, tailQuery } from "../../service/operations/requests.ts";
 import { appendResponseBytes, readResponseParts, tailResponseParts } from "../../service/operations/responses.ts";
-import { tail } from "../../service/operations/tail.ts";
+import type { FrontContext, HttpCall } from "../context.ts";
 
-/** A serialized message, whole or in parts. Messages with stored batches stay in parts, to avoid a copy. */
-export type HotResponse = Uint8Array | readonly Uint8Array[];
+/** Serves a call on serialized messages. */
+export type HotHandler =
+  | { readonly kind: "unary"; serve(request: Uint8Array, call: HttpCall): Serialized | Promise<Serialized> }
+  | { readonly kind: "server_streaming"; serve(request: Uint8Array, call: HttpCall): AsyncIterable<Serialized> }
+  | {
+      readonly kind: "bidi_streaming";
+      serve(requests: AsyncIterable<Uint8Array>, call: HttpCall): AsyncIterable<Serialized>;
+    };
 
-/** Serves a unary call on serialized messages. Fails with a ConnectError. */
-export type HotHandler = (request: Uint8Array, call: Call) => Promise<HotResponse>;
-
-/** Yields the serialized responses to one request, or to a stream of requests. Fails with a ConnectError. */
-export type HotStreamHandler =
-  | { readonly takes: "one"; responses(request: Uint8Array, call: Call): AsyncIterable<HotResponse> }
-  | { readonly takes: "many"; responses(requests: AsyncIterable<Uint8Array>, call: Call): AsyncIterable<HotResponse> };
-
-export function hotAppend(api: ApiContext): HotHandler {
-  return (request, call) => append(api, () => decodeAppend(request), call);
+export function hotHandlers({ pipeline, limits }: FrontContext): ReadonlyMap<Endpoint, HotHandler> {
+  const append: HotHandler = {
+    kind: "unary",
+    serve: (request, call) => pipeline.run(logService.append, decodeAppend(request), call),
+  };
+  const appendStream: HotHandler = {
+    kind: "bidi_streaming",
+    async *serve(requests, call) {
+      for await (const receipt of await pipeline.run(logService.appendStream, commandsOf(requests), call)) {
+        yield encodeAppendStreamResponse(appendResponseBytes(receipt));
+      }
+    },
+  };
+  const read: HotHandler = {
+    kind: "unary",
+    async serve(request, call) {
+      const message = parse(ReadRequestSchema, request);
+      const query = { ...readQuery(message, limits, "stored"), message };
+      const result = await pipeline.run(logService.read, query, call);
+      const { channel: exchange } = call;
+      if (exchange.copiesChunks && !exchange.isClosed) exchange.whenClosed(() => recycleBatches(result.batches));
+      return result.response ?? readResponseParts(result, query.form);
+    },
+  };
+  const tail: HotHandler = {
+    kind: "server_streaming",
+    async *serve(request, call) {
+      const onSent = call.channel.copiesChunks ? recycleBatches : undefined;
+      const query = { ...tailQuery(parse(TailRequestSchema, request), limits), onSent };
+      for await (const frame of await pipeline.run(logService.tail, query, call))
+        yield tailResponseParts(frame, query.form);
+    },
+  };
+  return new Map<Endpoint, HotHandler>([
+    [logService.append, append],
+    [logService.appendStream, appendStream],
+    [logService.read, read],
+    [logService.tail, tail],
+  ]);
 }
 
 /** Tag of the field `stream` in an AppendRequest. */
@@ -63,17 +96,6 @@ function shortAscii(bytes: Uint8Array): string | undefined {
   return decoder.decode(bytes);
 }
 
-export function hotAppendStream(api: ApiContext): HotStreamHandler {
-  return {
-    takes: "many",
-    async *responses(requests, call) {
-      for await (const answer of appendStream(api, commandsOf(requests), call)) {
-        yield encodeAppendStreamResponse(appendResponseBytes(answer));
-      }
-    },
-  };
-}
-
 async function* commandsOf(requests: AsyncIterable<Uint8Array>): AsyncGenerator<() => AppendCommand> {
   for await (const request of requests) {
     yield () => {
@@ -81,38 +103,6 @@ async function* commandsOf(requests: AsyncIterable<Uint8Array>): AsyncGenerator<
       return appendCommand(parse(AppendStreamRequestSchema, rest), records);
     };
   }
-}
-
-export function hotRead(api: ApiContext): HotHandler {
-  return async (request, call) => {
-    let form: ResponseForm = "records";
-    const query = () => {
-      const message = parse(ReadRequestSchema, request);
-      const checked = readQuery(message, api.limits);
-      form = checked.form;
-      return { ...checked, message };
-    };
-    const answer = await read(api, query, call, "stored");
-    const { exchange } = call;
-    if (exchange.copiesChunks && !exchange.isClosed) exchange.whenClosed(() => recycleBatches(answer.batches));
-    return answer.response ?? readResponseParts(answer, form);
-  };
-}
-
-export function hotTail(api: ApiContext): HotStreamHandler {
-  return {
-    takes: "one",
-    async *responses(request, call) {
-      let form: ResponseForm = "records";
-      const query = () => {
-        const checked = tailQuery(parse(TailRequestSchema, request), api.limits);
-        form = checked.form;
-        return checked;
-      };
-      const onSent = call.exchange.copiesChunks ? recycleBatches : undefined;
-      for await (const frame of tail(api, query, call, onSent)) yield tailResponseParts(frame, form);
-    },
-  };
 }
 
 /**

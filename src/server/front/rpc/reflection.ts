@@ -1,16 +1,21 @@
 /**
- * The handler of server reflection. It needs no permission, because tools use it before any other call.
+ * The operation of server reflection. It needs no permission, because tools use it before any other call.
  * @module
  */
+
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
 import {
+  ServerReflection,
   type ServerReflectionRequest,
   type ServerReflectionResponse,
   ServerReflectionResponseSchema,
 } from "../../../wire/gen/grpc/reflection/v1/reflection_pb.ts";
+import { ServerReflection as AlphaReflection } from "../../../wire/gen/grpc/reflection/v1alpha/reflection_pb.ts";
 import type { Call } from "../../service/call/call.ts";
 import { type ApiContext, stopping } from "../../service/context.ts";
+import type { RpcOperation } from "../../service/operation.ts";
+import { operation } from "../../service/operation.ts";
 import { apiServices, standardServices } from "./public-services.ts";
 import type { SchemaFile } from "./schema-files.ts";
 
@@ -20,15 +25,20 @@ type MessageResponse = NonNullable<MessageInitShape<typeof ServerReflectionRespo
 /** How long a stopping node waits for a client that doesn't read its responses. */
 const lastResponsesMaxMs = 1_000;
 
+/** The two versions differ only in the name of their package. */
+export const reflectionOperations: readonly RpcOperation[] = [ServerReflection, AlphaReflection].map((parent) =>
+  operation({ ...ServerReflection.method.serverReflectionInfo, parent }, { needs: { of: "admission" }, run: reflect }),
+);
+
 /** Answers requests in order. A failed request gets an error response, and the call continues. */
-export async function* reflect(
+async function* reflect(
   api: ApiContext,
   requests: AsyncIterable<ServerReflectionRequest>,
   call: Call,
 ): AsyncGenerator<ServerReflectionResponse> {
   // End this call when the node stops, because tools keep it open for as long as they run.
   const stop = api.drain.onDrain(() => {
-    call.exchange.shortenStallLimit(lastResponsesMaxMs);
+    call.channel.shortenStallLimit(lastResponsesMaxMs);
     call.end(stopping());
   });
   try {
@@ -36,7 +46,7 @@ export async function* reflect(
     const sent = new Set<SchemaFile>();
     for await (const request of requests) {
       if (call.ended !== undefined) throw call.ended;
-      api.openCalls.requireCaller(call);
+      call.authorize();
       api.clients.requesting(call);
       yield create(ServerReflectionResponseSchema, {
         validHost: request.host,
@@ -44,8 +54,6 @@ export async function* reflect(
         messageResponse: responseTo(schema, request, sent),
       });
     }
-  } catch (error) {
-    throw api.mapError(error, call.context);
   } finally {
     stop();
   }

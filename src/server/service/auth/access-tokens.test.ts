@@ -3,7 +3,8 @@ import { describe, test } from "node:test";
 import { ManualClock } from "../../../../test/support/manual-clock.ts";
 import { createAccessToken } from "../../../access/access-token.ts";
 import type { StoredToken } from "../../../wire/catalogue.ts";
-import { AccessTokens, type ClusterTokens, tokensCutOffMaxMs, tokensWaitingMax } from "./access-tokens.ts";
+import type { ClusterTokens } from "../../forward/cluster-view.ts";
+import { AccessTokens, tokensCutOffMaxMs, tokensWaitingMax } from "./access-tokens.ts";
 
 /** The tokens of a cluster that can be unreachable, and this node's view of them. */
 class TestCluster implements ClusterTokens {

@@ -4,27 +4,16 @@
  * current, because a partitioned node would miss revocations.
  * @module
  */
+
 import { hasSecret, parseAccessToken } from "../../../access/access-token.ts";
+import type { Caller } from "../../../access/caller.ts";
 import { operations } from "../../../access/operations.ts";
 import type { Subject } from "../../../access/subject.ts";
 import { TokenError } from "../../../access/token-error.ts";
 import { TailraceError } from "../../../base/errors.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
 import type { StoredToken, StoredTokens } from "../../../wire/catalogue.ts";
-import type { Caller } from "../../../access/caller.ts";
-
-/** This node's view of the access tokens in the catalogue. */
-export interface ClusterTokens {
-  /** The tokens by id. Undefined until the first token is created. */
-  readonly all: StoredTokens | undefined;
-  /**
-   * Resolves once `all` reflects every change that was acknowledged before the call. Rejects if the cluster can't be
-   * reached.
-   */
-  caughtUp(): Promise<void>;
-  /** Calls `listener` after changes, until the returned function is called. */
-  onChange(listener: () => void): () => void;
-}
+import type { ClusterTokens } from "../../forward/cluster-view.ts";
 
 /**
  * A node that has been partitioned from the cluster for longer than this rejects access tokens, and ends the open calls

@@ -3,8 +3,10 @@
  * its own certificate along with the tokens of its users.
  * @module
  */
+
 import { isAccessToken } from "../../../access/access-token.ts";
 import { bearerToken } from "../../../access/bearer-token.ts";
+import { type Caller, decodeCaller } from "../../../access/caller.ts";
 import type { JwtVerifier } from "../../../access/jwt.ts";
 import { serialNumberOf, serialPrefix } from "../../../access/serial-number.ts";
 import { anonymous, type Subject } from "../../../access/subject.ts";
@@ -14,15 +16,19 @@ import { type ErrorFacts, TailraceError } from "../../../base/errors.ts";
 import { administratorRole, rolesIn, subjectNameOf, urisIn, whyNoClient } from "../../../certs/identity.ts";
 import type { Clock } from "../../../host/clock.ts";
 import type { ClientCertificate, Exchange } from "../../../http/exchange.ts";
-import { forwardedCallerHeader } from "../call/call.ts";
+import { forwardedCallerHeader } from "../../protocol/forwarded-headers.ts";
+import type { Channel } from "../call/channel.ts";
 import { hasIgnoredSession, sessionToken } from "./browser-session.ts";
-import { type Caller, decodeCaller } from "../../../access/caller.ts";
 import type { OpenCalls } from "./open-calls.ts";
 import type { Permissions } from "./permissions.ts";
 
 /** The parts of a request that authentication reads. */
 export type Credentials = Pick<Exchange, "certificate" | "header" | "isForwarded"> &
-  Partial<Pick<Exchange, "hasBypassedProxies" | "closeConnection">>;
+  Partial<Pick<Exchange, "hasBypassedProxies" | "closeConnection">> &
+  Pick<Channel, "caller">;
+
+/** A request that waits for admission. */
+export type Arrival = Channel & Credentials;
 
 export interface CallersOptions {
   readonly clock: Clock;
@@ -109,7 +115,7 @@ export class Callers {
     }
     let caller: Caller | Promise<Caller>;
     try {
-      caller = this.identify(request);
+      caller = request.caller ?? this.identify(request);
     } catch (error) {
       rejectCaller(error);
       return;

@@ -4,6 +4,7 @@
  * token's creator. Forwarded requests are counted by the forwarding node.
  * @module
  */
+
 import { anonymous, clientOf } from "../../../access/subject.ts";
 import { ClientUsage } from "../../../base/client-usage.ts";
 import { limitExceeded, TailraceError } from "../../../base/errors.ts";
@@ -11,11 +12,11 @@ import { type Limits, limitName } from "../../../base/limits.ts";
 import { RecentValues } from "../../../base/recent-values.ts";
 import type { Clock } from "../../../host/clock.ts";
 import type { TrustedProxies } from "../../../host/trusted-proxies.ts";
-import type { Exchange } from "../../../http/exchange.ts";
 import type { ClientConnection } from "../../../http/port.ts";
 import type { Call } from "../call/call.ts";
-import { authorizationOf, type Callers, proxiesBypassed } from "./callers.ts";
 import { networkOf } from "../call/client-address.ts";
+import type { Arrival } from "./callers.ts";
+import { authorizationOf, type Callers, proxiesBypassed } from "./callers.ts";
 import { FailedLogins } from "./failed-logins.ts";
 
 /** Limit on the idle clients that are remembered. */
@@ -81,7 +82,7 @@ export class ClientLimits {
   }
 
   /** Calls `serve` if the caller is authenticated and within its limits. */
-  admit(request: Exchange, serve: () => void, reject: (error: unknown) => void): void {
+  admit(request: Arrival, serve: () => void, reject: (error: unknown) => void): void {
     const callers = this.#callers;
     if (request.isForwarded) {
       callers.admit(request, serve, reject);
@@ -102,8 +103,8 @@ export class ClientLimits {
    * Like `admit`, for requests that need no credential. No credential is checked, so the client is identified by its
    * address.
    */
-  admitAnonymous(exchange: Exchange, serve: () => void, reject: (error: unknown) => void): void {
-    const error = exchange.isExcess ? this.#error("clientConnectionsMax", retryAfterMs) : this.#begin(exchange);
+  admitAnonymous(channel: Arrival, serve: () => void, reject: (error: unknown) => void): void {
+    const error = channel.isExcess ? this.#error("clientConnectionsMax", retryAfterMs) : this.#begin(channel);
     if (error === undefined) serve();
     else reject(error);
   }
@@ -112,8 +113,8 @@ export class ClientLimits {
    * Counts a request within an open call.
    * @throws {TailraceError} `limit`.
    */
-  requesting({ exchange }: Call): void {
-    const waitMs = exchange.client?.requests.take(1, this.#clock.monotonicMs()) ?? 0;
+  requesting({ channel }: Call): void {
+    const waitMs = channel.client?.requests.take(1, this.#clock.monotonicMs()) ?? 0;
     if (waitMs > 0) throw this.#error("clientRequestsMaxPerS", waitMs);
   }
 
@@ -123,8 +124,8 @@ export class ClientLimits {
    *   began.
    * @throws {TailraceError} `limit`.
    */
-  appending({ exchange }: Call, payloadBytes: number, requests = 0): void {
-    const client = exchange.client;
+  appending({ channel }: Call, payloadBytes: number, requests = 0): void {
+    const client = channel.client;
     if (client === undefined) return;
     const nowMs = this.#clock.monotonicMs();
     const requestsWaitMs = requests === 0 ? 0 : client.requests.take(requests, nowMs);
@@ -137,8 +138,8 @@ export class ClientLimits {
    * Counts a tail (a call that follows streams) until the returned function is called.
    * @throws {TailraceError} `limit`.
    */
-  tailing({ exchange }: Call): () => void {
-    const client = exchange.client;
+  tailing({ channel }: Call): () => void {
+    const client = channel.client;
     if (client === undefined) return () => {};
     if (this.#isReached("clientTailsMax", client.tails)) throw this.#error("clientTailsMax", retryAfterMs);
     client.tails++;
@@ -151,25 +152,25 @@ export class ClientLimits {
    * Charges a request to its client's request rate, and counts the call until it closes. Returns the error if a limit
    * is reached.
    */
-  #begin(exchange: Exchange): TailraceError | undefined {
-    const name = clientOf(this.#callers.of(exchange)?.subject ?? anonymous);
-    const client = name === undefined ? this.#byAddress(exchange.clientAddress) : this.#byName(name);
+  #begin(channel: Arrival): TailraceError | undefined {
+    const name = clientOf(this.#callers.of(channel)?.subject ?? anonymous);
+    const client = name === undefined ? this.#byAddress(channel.clientAddress) : this.#byName(name);
     if (this.#isReached("clientCallsMax", client.calls)) return this.#error("clientCallsMax", retryAfterMs);
     const waitMs = client.requests.take(1, this.#clock.monotonicMs());
     if (waitMs > 0) return this.#error("clientRequestsMaxPerS", waitMs);
     client.calls++;
-    exchange.client = client;
-    exchange.whenClosed(() => {
+    channel.client = client;
+    channel.whenClosed(() => {
       client.calls--;
     });
     return undefined;
   }
 
   /** Failed logins, and requests from blocked callers, are limited by `FailedLogins`. */
-  #authenticate(exchange: Exchange, serve: () => void, reject: (error: unknown) => void): void {
-    const { certificate } = exchange;
-    const token = authorizationOf(exchange);
-    const network = this.#networkOf(exchange.clientAddress);
+  #authenticate(channel: Arrival, serve: () => void, reject: (error: unknown) => void): void {
+    const { certificate } = channel;
+    const token = authorizationOf(channel);
+    const network = this.#networkOf(channel.clientAddress);
     const login = { network, credential: token ?? certificate?.serialNumber ?? "" };
     // Anyone can create an untrusted certificate, so it is treated as no certificate.
     const isByCertificate = token === undefined && certificate !== undefined && certificate.problem === undefined;
@@ -182,7 +183,7 @@ export class ClientLimits {
       this.#failedLogins.accepted(login);
       serve();
     };
-    this.#callers.admit(exchange, isByCertificate ? serve : accepted, (error) => {
+    this.#callers.admit(channel, isByCertificate ? serve : accepted, (error) => {
       // Internal errors count as failed logins too, so that a client can't trigger them at an unlimited rate.
       const isFailed =
         !(error instanceof TailraceError) || error.reason === "unauthenticated" || error.reason === "denied";

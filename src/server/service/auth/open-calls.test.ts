@@ -4,12 +4,12 @@ import { Socket } from "node:net";
 import { beforeEach, describe, test } from "node:test";
 import { until } from "../../../../test/support/until.ts";
 import { createAccessToken } from "../../../access/access-token.ts";
+import type { Caller } from "../../../access/caller.ts";
 import type { Policy } from "../../../access/policy.ts";
 import { systemClock } from "../../../host/clock.ts";
 import { NodeExchange } from "../../../http/node-exchange.ts";
 import type { StoredToken } from "../../../wire/catalogue.ts";
 import { Call } from "../call/call.ts";
-import type { Caller } from "../../../access/caller.ts";
 import { OpenCalls } from "./open-calls.ts";
 import { Permissions } from "./permissions.ts";
 

@@ -3,13 +3,13 @@
  * @module
  */
 
+import type { Caller } from "../../../access/caller.ts";
 import type { Operation } from "../../../access/operations.ts";
 import type { TailraceError } from "../../../base/errors.ts";
 import { sleep } from "../../../base/sleep.ts";
 import type { Clock } from "../../../host/clock.ts";
 import type { Call } from "../call/call.ts";
 import { AccessTokens } from "./access-tokens.ts";
-import type { Caller } from "../../../access/caller.ts";
 import { expired } from "./callers.ts";
 import type { Permissions } from "./permissions.ts";
 import { isRenewable, Renewals } from "./renewals.ts";
@@ -73,13 +73,12 @@ export class OpenCalls {
   }
 
   /**
-   * Like `follow`, for a call whose handler checks the caller's permissions itself. Ends the call only if the caller is
+   * Like `follow`, for a call whose responses are filtered by the caller's permissions. Ends the call only if the caller is
    * blocked, or if its credential expires or is revoked.
-   * @param onNewRights Called when the policy has changed, or the credential was renewed.
    */
-  followCaller(call: Call, onNewRights: () => void): Promise<void> {
+  followCaller(call: Call): Promise<void> {
     return this.#follow(call, () => {
-      onNewRights();
+      call.onNewRights?.();
       return call.caller && this.#permissions.whyBlocked(call.caller);
     });
   }
@@ -91,11 +90,11 @@ export class OpenCalls {
     }
     const why = whyNot() ?? this.#whyRevoked(call);
     if (why !== undefined) throw why;
-    const { caller, exchange } = call;
+    const { caller, channel } = call;
     const use: Use = { call, whyNot, stop: () => {} };
     this.#open.add(use);
     if (caller !== undefined) this.#endAtExpiry(use, caller);
-    exchange.whenClosed(() => {
+    channel.whenClosed(() => {
       this.#open.delete(use);
       use.stop();
     });
@@ -114,16 +113,16 @@ export class OpenCalls {
       if (why !== undefined) throw why;
       need.checkedAt = permissions.changes;
     }
-    const { caller, exchange } = call;
-    if (caller === undefined || exchange.isForwarded) return;
+    const { caller, channel } = call;
+    if (caller === undefined || channel.isForwarded) return;
     const latest = (call.isFollowed && this.renewals.after(caller)) || caller;
     const why = this.#hasExpired(latest) ? expired() : (this.#whyRevoked(call) ?? permissions.whyBlocked(caller));
     if (why !== undefined) throw why;
   }
 
   /** Only the node that the client called checks for revocation: other nodes may not know the token yet. */
-  #whyRevoked({ caller, firstCaller, exchange }: Call): TailraceError | undefined {
-    if (caller === undefined || exchange.isForwarded) return undefined;
+  #whyRevoked({ caller, firstCaller, channel }: Call): TailraceError | undefined {
+    if (caller === undefined || channel.isForwarded) return undefined;
     // A call that began with a forged token may have been renewed with a token of the rightful owner.
     const forged = firstCaller === undefined ? undefined : this.signers.whyNot(firstCaller.subject);
     return forged ?? this.accessTokens.whyNot(caller) ?? this.signers.whyNot(caller.subject);

@@ -5,11 +5,11 @@
  * @module
  */
 
+import type { Caller } from "../../../access/caller.ts";
 import { isFromJwt } from "../../../access/subject.ts";
 import { RecentValues } from "../../../base/recent-values.ts";
 import { sleep } from "../../../base/sleep.ts";
 import type { Clock } from "../../../host/clock.ts";
-import type { Caller } from "../../../access/caller.ts";
 import type { Signers } from "./signers.ts";
 
 /** Limit on the subjects whose newest token is remembered. */

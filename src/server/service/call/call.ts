@@ -1,38 +1,18 @@
-import type { ConnectError } from "@connectrpc/connect";
+import { type Caller, encodeCaller } from "../../../access/caller.ts";
 import { type Operation, readingOperations } from "../../../access/operations.ts";
 import { clientOf } from "../../../access/subject.ts";
+import { CallEndedError } from "../../../base/errors.ts";
 import type { Span, TracedRequest } from "../../../base/trace.ts";
 import { parseTraceparent } from "../../../base/traceparent.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
-import type { Exchange } from "../../../http/exchange.ts";
 import type { Client, Routing } from "../../../stream/types.ts";
-import { type Caller, encodeCaller } from "../../../access/caller.ts";
+import type { ErrorContext } from "../../protocol/errors.ts";
+import { forwardedForHeader } from "../../protocol/forwarded-headers.ts";
+import type { Channel } from "./channel.ts";
 import { networkOf } from "./client-address.ts";
-import type { OpenCalls } from "../auth/open-calls.ts";
-import type { ApiContext } from "../context.ts";
-import { CallEndedError, type ErrorContext } from "../../protocol/errors.ts";
 
 /** The longest delay that the runtime's timers support. Deadlines that are further away are ignored. */
 const timerMaxMs = 2 ** 31 - 1;
-
-/** Header of a forwarded request: the name of the node that forwarded it. */
-export const forwardedHeader = "tailrace-forwarded";
-/** Header of a forwarded request: the client's address. */
-export const forwardedForHeader = "tailrace-forwarded-for";
-
-/**
- * Header of a forwarded request: its caller, as `encodeCaller` writes it. Absent if the forwarding node has no
- * authentication and no policy.
- */
-export const forwardedCallerHeader = "tailrace-forwarded-caller";
-
-/** Header of a forwarded request: its id on the forwarding node. */
-export const forwardedIdHeader = "tailrace-forwarded-request-id";
-/**
- * Header of a forwarded request: set if the forwarding node sampled the request for tracing. The sampled flag in
- * `traceparent` can't serve this purpose, because the client may have set it.
- */
-export const forwardedSampledHeader = "tailrace-forwarded-sampled";
 
 /** A `traceparent` or `tracestate` header is forwarded only if its value matches this pattern. */
 const traceValue = /^[\x20-\x7e]{1,512}$/;
@@ -47,8 +27,13 @@ interface Need {
   checkedAt: number;
 }
 
+interface Guard {
+  /** @throws {TailraceError} The caller may no longer make the call. */
+  requireCaller(call: Call): void;
+}
+
 /** One call of a client, from its first byte to its response. */
-export class Call implements Client {
+export class Call<C extends Channel = Channel> implements Client {
   /** Identifies the call in its error and in the log. */
   readonly id: string;
   /** `Service/Method`, or the REST route. */
@@ -62,16 +47,18 @@ export class Call implements Client {
   stream: string | undefined;
   /** The access token or the policy that the call changes, for the audit. Never contains a secret. */
   target: string | undefined;
-  /** The error that was returned to the client. */
-  failure: ConnectError | undefined;
+  /** Set by a streaming append that fails. */
+  failedRequest: Pick<ErrorContext, "endsCall" | "requestNumber"> | undefined;
   /** Set if the call is traced. */
   span: Span | undefined;
   readonly needs: Need[] = [];
   /** Whether `OpenCalls` ends the call as soon as its caller loses a permission. */
   isFollowed = false;
-  readonly #guard: Pick<OpenCalls, "requireCaller"> | undefined;
+  /** Called while the call is followed, when the policy has changed or the credential was renewed. */
+  onNewRights: (() => void) | undefined;
+  readonly #guard: Guard | undefined;
   #routing: Routing;
-  readonly exchange: Exchange;
+  readonly channel: C;
   /** The caller that began the call, if `renew` has replaced it. */
   firstCaller: Caller | undefined;
   #caller: Caller | undefined;
@@ -80,13 +67,13 @@ export class Call implements Client {
   #deadline: Timer | undefined;
   #leftMs: (() => number) | undefined;
 
-  constructor(id: string, rpc: string, exchange: Exchange, caller?: Caller, guard?: Pick<OpenCalls, "requireCaller">) {
+  constructor(id: string, rpc: string, channel: C, caller?: Caller, guard?: Guard) {
     this.#guard = guard;
     this.id = id;
     this.rpc = rpc;
-    this.exchange = exchange;
+    this.channel = channel;
     this.#caller = caller;
-    this.#routing = exchange.isForwarded ? "forwarded" : "pass_on";
+    this.#routing = channel.isForwarded ? "forwarded" : "pass_on";
   }
 
   /** Undefined if the node that the client called has no authentication and no policy. */
@@ -110,7 +97,7 @@ export class Call implements Client {
 
   /** The context for errors of this call. */
   get context(): ErrorContext {
-    return { callId: this.id, traceId: this.traceId, rpc: this.rpc, fate: this.fate };
+    return { callId: this.id, traceId: this.traceId, rpc: this.rpc, fate: this.fate, ...this.failedRequest };
   }
 
   get requestId(): string {
@@ -122,7 +109,7 @@ export class Call implements Client {
    * trace.
    */
   get traceId(): string | undefined {
-    return this.span?.traceId ?? traceIdOf(this.exchange);
+    return this.span?.traceId ?? traceIdOf(this.channel);
   }
 
   /** Whether the call may be forwarded to another node. */
@@ -142,9 +129,9 @@ export class Call implements Client {
 
   /** The client's address, as `networkOf` returns it. */
   get address(): string {
-    const { exchange } = this;
-    const forwardedFor = exchange.isForwarded ? exchange.header(forwardedForHeader) : undefined;
-    return forwardedFor ?? networkOf(exchange.clientAddress);
+    const { channel } = this;
+    const forwardedFor = channel.isForwarded ? channel.header(forwardedForHeader) : undefined;
+    return forwardedFor ?? networkOf(channel.clientAddress);
   }
 
   get subject(): string | undefined {
@@ -156,9 +143,9 @@ export class Call implements Client {
   }
 
   get trace(): Readonly<Record<string, string>> | undefined {
-    const traceparent = this.exchange.header("traceparent");
+    const traceparent = this.channel.header("traceparent");
     if (traceparent === undefined || !traceValue.test(traceparent)) return undefined;
-    const tracestate = this.exchange.header("tracestate");
+    const tracestate = this.channel.header("tracestate");
     return tracestate !== undefined && traceValue.test(tracestate) ? { traceparent, tracestate } : { traceparent };
   }
 
@@ -242,19 +229,6 @@ export class Call implements Client {
     const { needs, isFollowed } = this;
     return !isFollowed && needs.length > 0 && needs.every(({ operation }) => readingOperations.includes(operation));
   }
-}
-
-/** Begins the call for an admitted request. A stopping node waits for the call until its HTTP exchange is closed. */
-export function beginCall(api: ApiContext, rpc: string, exchange: Exchange): Call {
-  const call = new Call(api.nextCallId(exchange), rpc, exchange, api.callers.of(exchange), api.openCalls);
-  api.reports.begin(call);
-  api.drain.enter();
-  exchange.whenClosed((isComplete) => {
-    if (isComplete) call.finish();
-    else call.end("canceled");
-    api.drain.leave();
-  });
-  return call;
 }
 
 /** The trace id in the `traceparent` of a request. */

@@ -1,11 +1,11 @@
 import type { Registry } from "prom-client";
 import type { AppendedRange } from "../../../wire/append-response.ts";
-import type { Call } from "../call/call.ts";
 import type { RpcProtocol } from "../../protocol/protocols.ts";
+import type { Call } from "../call/call.ts";
 import { Distribution, scrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
 
-/** Values of the label `protocol`. */
-export type Protocol = RpcProtocol | "rest";
+/** Values of the label `protocol`. A `local` call comes from within the process. */
+export type Protocol = RpcProtocol | "rest" | "local";
 
 /** The port's open calls and connections, read at each scrape, and their limits. */
 export interface OpenCounts {

@@ -3,7 +3,8 @@ import { describe, test } from "node:test";
 import { create } from "@bufbuild/protobuf";
 import { TailraceError } from "../../../base/errors.ts";
 import { SetPolicyRequestSchema } from "../../../wire/gen/tailrace/v1/access_pb.ts";
-import { setPolicy } from "./access.ts";
+import { runAuthorized } from "../authorized-run.ts";
+import { accessService } from "./access.ts";
 
 describe("a block of a voter's peer certificate", () => {
   /** The error for a block of "b" at node "a". The third voter, "c", doesn't answer. */
@@ -23,7 +24,7 @@ describe("a block of a voter's peer certificate", () => {
     const call = { caller: { subject }, routing: "pass_on", race: <T>(work: Promise<T>) => work };
     const request = create(SetPolicyRequestSchema, { policy: '{"blocked":["serial:b2"],"rules":[]}' });
     try {
-      await setPolicy(api as never, request, call as never);
+      await runAuthorized(api as never, accessService.setPolicy, request, call as never);
     } catch (error) {
       if (error instanceof TailraceError) return error;
       throw error;

@@ -1,7 +1,8 @@
 /**
- * The handlers of AccessService.
+ * The operations of AccessService.
  * @module
  */
+
 import { create } from "@bufbuild/protobuf";
 import { Access } from "../../../access/access.ts";
 import { isClusterOperation } from "../../../access/operations.ts";
@@ -19,9 +20,11 @@ import { invalidField, TailraceError } from "../../../base/errors.ts";
 import { checkStreamName } from "../../../base/stream-name.ts";
 import { administratorRole } from "../../../certs/identity.ts";
 import type { StoredPolicy } from "../../../wire/catalogue.ts";
+import type { GetPolicyRequest } from "../../../wire/gen/tailrace/v1/access_pb.ts";
 import {
   type AccessPolicy,
   AccessPolicySchema,
+  AccessService,
   type CheckAccessRequest,
   type CheckAccessResponse,
   CheckAccessResponseSchema,
@@ -32,20 +35,31 @@ import {
   SetPolicyResponseSchema,
 } from "../../../wire/gen/tailrace/v1/access_pb.ts";
 import { fromPosition, toPosition } from "../../../wire/position.ts";
-import type { Call } from "../call/call.ts";
 import type { ClusterStatus, ServerStatus } from "../../forward/cluster-view.ts";
-import { type ApiContext, openCluster } from "../context.ts";
 import { subjectOfToken, tokenPrefix } from "../auth/access-tokens.ts";
+import type { Call } from "../call/call.ts";
+import { type ApiContext, openCluster } from "../context.ts";
+import { operationsOf } from "../operation.ts";
+import { createToken, listTokens, revokeToken } from "./tokens.ts";
 
-export async function getPolicy(api: ApiContext, call: Call): Promise<GetPolicyResponse> {
-  api.permissions.require(call, "administer");
+const administering = { of: "cluster", operation: "administer" } as const;
+
+export const accessService = operationsOf(AccessService, {
+  getPolicy: { needs: administering, run: getPolicy },
+  setPolicy: { needs: administering, run: setPolicy },
+  checkAccess: { needs: administering, run: checkAccess },
+  createToken: { needs: { of: "caller" }, run: createToken },
+  listTokens: { needs: { of: "caller" }, run: listTokens },
+  revokeToken: { needs: { of: "caller" }, run: revokeToken },
+});
+
+async function getPolicy(api: ApiContext, _: GetPolicyRequest, call: Call): Promise<GetPolicyResponse> {
   const policy = await call.race(openCluster(api).policy(call));
   call.authorize();
   return create(GetPolicyResponseSchema, { policy: policy && policyMessage(policy) });
 }
 
-export async function setPolicy(api: ApiContext, request: SetPolicyRequest, call: Call): Promise<SetPolicyResponse> {
-  api.permissions.require(call, "administer");
+async function setPolicy(api: ApiContext, request: SetPolicyRequest, call: Call): Promise<SetPolicyResponse> {
   const parsed = parsePolicy(request.policy);
   const text = formatPolicy(parsed);
   // Check the formatted text too. It may be longer than the original, and SetPolicy must accept whatever GetPolicy
@@ -61,12 +75,11 @@ export async function setPolicy(api: ApiContext, request: SetPolicyRequest, call
   return create(SetPolicyResponseSchema, { policy: policyMessage(policy) });
 }
 
-export async function checkAccess(
+async function checkAccess(
   api: ApiContext,
   { subject: named, roles, operation, stream, serialNumber }: CheckAccessRequest,
   call: Call,
 ): Promise<CheckAccessResponse> {
-  api.permissions.require(call, "administer");
   const name = namedSubject(named);
   checkSubjectName(name, "subject");
   checkOperation(operation, "operation");

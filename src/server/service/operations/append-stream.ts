@@ -7,15 +7,14 @@
  */
 
 import { invalidField, TailraceError } from "../../../base/errors.ts";
-import { checkStreamName } from "../../../base/stream-name.ts";
 import type { Span } from "../../../base/trace.ts";
 import { Waker } from "../../../base/waker.ts";
 import type { AppendResult, PipelineState } from "../../../stream/types.ts";
+import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
-import type { ServedStream } from "../../forward/served-stream.ts";
+import { findSuccessor } from "../stream-by-name.ts";
 import type { AppendCommand } from "./requests.ts";
-import { findSuccessor } from "./stream-by-name.ts";
 import { streamForAppend } from "./stream-for-append.ts";
 
 /**
@@ -30,7 +29,7 @@ interface InFlight {
 }
 
 /**
- * Yields one receipt for each request. Fails with a ConnectError that carries the number of the failed request.
+ * Yields one receipt for each request. If one fails, `call.failedRequest` has its number.
  * @param requests Functions that return the command, or throw if the request is invalid.
  */
 export async function* appendStream(
@@ -61,7 +60,9 @@ export async function* appendStream(
     const isAnswered = endsCall ? intake.isAnswered : error === intake.failure?.error;
     const fate = isAnswered ? "nothing_written" : "unknown";
     const failure = number === 0 ? await intake.firstRequestError(error) : error;
-    throw api.mapError(failure, { ...call.context, fate, endsCall, requestNumber: number });
+    call.fate = fate;
+    call.failedRequest = { endsCall, requestNumber: number };
+    throw failure;
   } finally {
     for (const stop of stops) stop();
     intake.stop();
@@ -179,7 +180,6 @@ class Intake {
     const stream = await this.#streamOf(command);
     if (this.#isStopped) return;
     this.#call.fate = "unknown";
-    this.#call.stream = stream.name;
     const span = this.#call.span?.nextAppend();
     span?.set({ "tailrace.stream": stream.name, "tailrace.bytes": command.payload.length });
     const options = { ...command.options, pipeline: this.#pipeline };
@@ -203,9 +203,6 @@ class Intake {
     if (known === undefined) {
       if (command.isRefusedElsewhere) this.#call.refuseElsewhere();
       this.#first = command;
-      checkStreamName(name, "stream");
-      // Check the credential first, so that an expired credential can't create a stream.
-      await this.#api.openCalls.follow(this.#call, "append", name);
       this.#stream = await this.#call.race(streamForAppend(this.#api, command, this.#call));
       return this.#stream;
     }

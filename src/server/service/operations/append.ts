@@ -1,62 +1,52 @@
 import type { AppendResult } from "../../../stream/types.ts";
 import { appendedRange } from "../../../wire/append-response.ts";
-import type { Call } from "../call/call.ts";
-import type { ApiContext } from "../context.ts";
 import { appendMessage, appendPath, withStreamId } from "../../forward/append-messages.ts";
 import { atLeader, type LeaderRequest } from "../../forward/served-stream.ts";
+import type { Call } from "../call/call.ts";
+import type { ApiContext } from "../context.ts";
+import { findSuccessor } from "../stream-by-name.ts";
 import type { AppendCommand } from "./requests.ts";
 import { appendResponseBytes } from "./responses.ts";
-import { findSuccessor } from "./stream-by-name.ts";
 import { knownStream, streamForAppend } from "./stream-for-append.ts";
 
 /** The result of an append: from the local stream, or a serialized AppendResponse from another node. */
 type Appended = AppendResult | Uint8Array;
 
-/**
- * Appends one batch; resolves with a serialized AppendResponse. Fails with a ConnectError that states the append's
- * outcome.
- * @param request Returns the command, or throws if the request is invalid.
- */
-export async function append(api: ApiContext, request: () => AppendCommand, call: Call): Promise<Uint8Array> {
-  try {
-    const command = request();
-    const { payload, streamId } = command;
-    const { span } = call;
-    const options = span ? { ...command.options, trace: span } : command.options;
-    span?.set({ "tailrace.bytes": payload.length });
-    if (command.isRefusedElsewhere) call.refuseElsewhere();
-    api.clients.appending(call, payload.length);
-    let stream = knownStream(api, command, call) ?? (await call.raceDeadline(streamForAppend(api, command, call)));
-    call.stream = command.stream;
-    call.fate = "unknown";
-    const appending: LeaderRequest<Appended> = {
-      verb: "append to stream",
-      here: (found) => found.append(payload, options),
-      there: {
-        path: appendPath,
-        message: (id) => withStreamId(command.message ?? appendMessage(command.stream, payload, options), id),
-        answer: (response) => response,
-      },
-      repeats: options.producer !== undefined,
-    };
-    for (let isLast = streamId !== undefined; ; isLast = true) {
-      const { name } = stream;
-      const startMs = api.clock.monotonicMs();
-      try {
-        const appended = await call.raceDeadline(atLeader(stream, appending));
-        const isResponse = appended instanceof Uint8Array;
-        const range = isResponse ? appendedRange(appended) : appended;
-        api.metrics.appended(call, range, payload.length);
-        span?.appended(range);
-        return isResponse ? appended : appendResponseBytes(appended);
-      } catch (error) {
-        if (isLast) throw error;
-        stream = await findSuccessor(api, stream, error, call, () => streamForAppend(api, command, call));
-      } finally {
-        api.appendTimes.ended(name, startMs);
-      }
+/** Appends one batch, and resolves with a serialized AppendResponse. `call.fate` is the outcome of a failure. */
+export async function append(api: ApiContext, command: AppendCommand, call: Call): Promise<Uint8Array> {
+  const { payload, streamId } = command;
+  const { span } = call;
+  const options = span ? { ...command.options, trace: span } : command.options;
+  span?.set({ "tailrace.bytes": payload.length });
+  if (command.isRefusedElsewhere) call.refuseElsewhere();
+  api.clients.appending(call, payload.length);
+  let stream = knownStream(api, command, call) ?? (await call.raceDeadline(streamForAppend(api, command, call)));
+  call.fate = "unknown";
+  const appending: LeaderRequest<Appended> = {
+    verb: "append to stream",
+    here: (found) => found.append(payload, options),
+    there: {
+      path: appendPath,
+      message: (id) => withStreamId(command.message ?? appendMessage(command.stream, payload, options), id),
+      answer: (response) => response,
+    },
+    repeats: options.producer !== undefined,
+  };
+  for (let isLast = streamId !== undefined; ; isLast = true) {
+    const { name } = stream;
+    const startMs = api.clock.monotonicMs();
+    try {
+      const appended = await call.raceDeadline(atLeader(stream, appending));
+      const isResponse = appended instanceof Uint8Array;
+      const range = isResponse ? appendedRange(appended) : appended;
+      api.metrics.appended(call, range, payload.length);
+      span?.appended(range);
+      return isResponse ? appended : appendResponseBytes(appended);
+    } catch (error) {
+      if (isLast) throw error;
+      stream = await findSuccessor(api, stream, error, call, () => streamForAppend(api, command, call));
+    } finally {
+      api.appendTimes.ended(name, startMs);
     }
-  } catch (error) {
-    throw api.mapError(error, call.context);
   }
 }

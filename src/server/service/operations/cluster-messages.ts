@@ -20,7 +20,13 @@ import {
 import { fromNotices } from "../../../wire/notice.ts";
 import { fromPosition } from "../../../wire/position.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";
-import type { ClusterStatus, RecoveredStream, ServerHealth, ServerLag, ServerStatus } from "../../forward/cluster-view.ts";
+import type {
+  ClusterStatus,
+  RecoveredStream,
+  ServerHealth,
+  ServerLag,
+  ServerStatus,
+} from "../../forward/cluster-view.ts";
 
 export function clusterMessage(status: ClusterStatus, streamsMax: number): Cluster {
   const { downgrade } = status;

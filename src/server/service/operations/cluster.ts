@@ -1,5 +1,5 @@
 /**
- * The handlers of ClusterService.
+ * The operations of ClusterService.
  * @module
  */
 
@@ -12,6 +12,7 @@ import {
   type AddVoterRequest,
   type AddVoterResponse,
   AddVoterResponseSchema,
+  ClusterService,
   type GetServersRequest,
   type GetServersResponse,
   GetServersResponseSchema,
@@ -28,9 +29,10 @@ import {
   type WatchServersResponse,
   WatchServersResponseSchema,
 } from "../../../wire/gen/tailrace/v1/cluster_pb.ts";
-import type { Call } from "../call/call.ts";
 import type { LeadershipRequest } from "../../forward/cluster-view.ts";
+import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster } from "../context.ts";
+import { operationsOf } from "../operation.ts";
 import { clusterMessage, recoveredMessage, serverMessage } from "./cluster-messages.ts";
 
 const namesMaxDefault = 10;
@@ -39,13 +41,37 @@ const intervalMsDefault = 5000;
 const intervalMsMin = 200;
 const intervalMsMax = 60_000;
 
-export async function getServers(api: ApiContext, request: GetServersRequest, call: Call): Promise<GetServersResponse> {
-  api.permissions.require(call, "observe");
+const observing = { of: "cluster", operation: "observe" } as const;
+const administering = { of: "cluster", operation: "administer" } as const;
+
+export const clusterService = operationsOf(ClusterService, {
+  getServers: {
+    needs: observing,
+    rest: {
+      method: "GET",
+      path: "/v1/cluster",
+      operationId: "getCluster",
+      summary: "Get the status of all nodes",
+      result: "The nodes",
+      query: {
+        names_max: { field: "namesMax", description: "Maximum number of stream names in each list of the response" },
+      },
+    },
+    run: getServers,
+  },
+  watchServers: { needs: observing, run: watchServers },
+  addVoter: { needs: administering, run: addVoter },
+  removeVoter: { needs: administering, run: removeVoter },
+  transferLeadership: { needs: administering, run: transferLeadership },
+  recoverStreams: { needs: administering, run: recoverStreams },
+});
+
+async function getServers(api: ApiContext, request: GetServersRequest, call: Call): Promise<GetServersResponse> {
   return create(GetServersResponseSchema, await statusOf(api, namesMaxOf(request.namesMax), call));
 }
 
 /** Yields the status after changes, at most once per `intervalMsMin`, and at least once per requested interval. */
-export async function* watchServers(
+async function* watchServers(
   api: ApiContext,
   request: WatchServersRequest,
   call: Call,
@@ -53,7 +79,6 @@ export async function* watchServers(
   const waker = new Waker();
   const stops = [call.onEnd(waker.wake), api.drain.onDrain(waker.wake)];
   try {
-    await api.openCalls.follow(call, "observe");
     const namesMax = namesMaxOf(request.namesMax);
     const intervalMs = intervalMsOf(request.intervalMs);
     let isChanged = false;
@@ -73,35 +98,30 @@ export async function* watchServers(
       }
     }
     throw call.ended;
-  } catch (error) {
-    throw api.mapError(error, call.context);
   } finally {
     for (const stop of stops) stop();
   }
 }
 
-export async function addVoter(api: ApiContext, request: AddVoterRequest, call: Call): Promise<AddVoterResponse> {
-  api.permissions.require(call, "administer");
+async function addVoter(api: ApiContext, request: AddVoterRequest, call: Call): Promise<AddVoterResponse> {
   const voters = await call.race(openCluster(api).addVoter(nodeIdOf(request.nodeId, "node_id"), call));
   return create(AddVoterResponseSchema, { voters: [...voters] });
 }
 
-export async function removeVoter(
+async function removeVoter(
   api: ApiContext,
   { nodeId, force }: RemoveVoterRequest,
   call: Call,
 ): Promise<RemoveVoterResponse> {
-  api.permissions.require(call, "administer");
   const voters = await call.race(openCluster(api).removeVoter(nodeIdOf(nodeId, "node_id"), force, call));
   return create(RemoveVoterResponseSchema, { voters: [...voters] });
 }
 
-export async function transferLeadership(
+async function transferLeadership(
   api: ApiContext,
   request: TransferLeadershipRequest,
   call: Call,
 ): Promise<TransferLeadershipResponse> {
-  api.permissions.require(call, "administer");
   const requested = leadershipRequest(request);
   if (requested.kind === "stream") call.stream = requested.name;
   const { moved, failed, failure } = await call.race(openCluster(api).transferLeadership(requested, call));
@@ -112,12 +132,11 @@ export async function transferLeadership(
   });
 }
 
-export async function recoverStreams(
+async function recoverStreams(
   api: ApiContext,
   { lostNodeIds, acceptLoss }: RecoverStreamsRequest,
   call: Call,
 ): Promise<RecoverStreamsResponse> {
-  api.permissions.require(call, "administer");
   const lost = [...new Set(lostNodeIds.map((id) => nodeIdOf(id, "lost_node_ids")))];
   if (lost.length === 0) {
     throw invalidField("lost_node_ids", "no node is named", "Name the nodes whose disks are permanently lost");

@@ -1,8 +1,9 @@
 /**
- * Code shared by the handlers of ConsumerService. The leader of the stream `_consumers` serves the requests. The node
+ * Code shared by the operations of ConsumerService. The leader of the stream `_consumers` serves the requests. The node
  * that the client called adds the fields that depend on the consumed streams, such as the lag.
  * @module
  */
+
 import { createHash } from "node:crypto";
 import {
   create,
@@ -13,6 +14,7 @@ import {
   toBinary,
 } from "@bufbuild/protobuf";
 import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
+import type { Caller } from "../../../access/caller.ts";
 import { TailraceError } from "../../../base/errors.ts";
 import { checkStreamName } from "../../../base/stream-name.ts";
 import type { PageRequest } from "../../../stream/consumer-log.ts";
@@ -21,14 +23,13 @@ import { positionPastEnd } from "../../../stream/stream-errors.ts";
 import type { Client, Stream } from "../../../stream/types.ts";
 import { StreamState } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition } from "../../../wire/position.ts";
-import type { Call } from "../call/call.ts";
-import { type ApiContext, openStreams } from "../context.ts";
-import type { Caller } from "../../../access/caller.ts";
 import { describeAtLeader } from "../../forward/describe.ts";
 import { itself, type UnaryMethod } from "../../forward/peers.ts";
 import { atLeader, type ForwardedRequest, forwarded, type ServedStream } from "../../forward/served-stream.ts";
+import type { Call } from "../call/call.ts";
+import { type ApiContext, openStreams } from "../context.ts";
+import { withStream } from "../stream-by-name.ts";
 import { requestedStreamId } from "./requests.ts";
-import { withStream } from "./stream-by-name.ts";
 import { describeAll, pageClient, pageSizeOf } from "./streams.ts";
 
 const verb = "access the cursors and groups in stream";
@@ -137,7 +138,6 @@ export async function listConsumers<T>(
   call: Call,
   list: (page: PageRequest) => ConsumerRequest<T>,
 ): Promise<T | undefined> {
-  api.permissions.requireCurrent();
   const isShown = (stream: string) => api.permissions.allows(call, "read", stream);
   const page = { after: request.pageToken, limit: pageSizeOf(request), isShown };
   if (request.stream === "") return await atConsumersLeaderIfExists(api, call, list(page));

@@ -1,9 +1,8 @@
 /**
- * The handlers of ConsumerService for cursors.
+ * The operations of ConsumerService for cursors.
  * @module
  */
 import { create } from "@bufbuild/protobuf";
-import { checkStreamName } from "../../../base/stream-name.ts";
 import { checkConsumerName } from "../../../stream/consumer-log.ts";
 import type { Cursor, MovedCursor } from "../../../stream/cursors.ts";
 import {
@@ -25,6 +24,7 @@ import { fromPosition, toPosition } from "../../../wire/position.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";
 import type { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
+import { previousDigestOf, shortDigestBytes } from "../history.ts";
 import {
   addLag,
   atConsumersLeader,
@@ -36,8 +36,6 @@ import {
   ownerOf,
   withNamedStream,
 } from "./consumer-requests.ts";
-import { previousDigestOf, shortDigestBytes } from "../history.ts";
-import { changeStream } from "./streams.ts";
 
 const { method } = ConsumerService;
 
@@ -46,8 +44,6 @@ export async function commitCursor(
   request: CommitCursorRequest,
   call: Call,
 ): Promise<CommitCursorResponse> {
-  checkStreamName(request.stream, "stream");
-  api.permissions.require(call, "read", request.stream, "commit a cursor of");
   return await move(api, request, call, (moved) =>
     consumerRequest(method.commitCursor, request, moved.streamId, async (log) => {
       return { cursor: messageOf(await api.cursors.commit(log, moved, false)) };
@@ -56,9 +52,6 @@ export async function commitCursor(
 }
 
 export async function setCursor(api: ApiContext, request: SetCursorRequest, call: Call): Promise<SetCursorResponse> {
-  checkStreamName(request.stream, "stream");
-  call.stream = request.stream;
-  api.permissions.require(call, "configure", request.stream, "set a cursor of");
   const setting = (moved: MovedCursor) =>
     consumerRequest(
       method.setCursor,
@@ -68,21 +61,17 @@ export async function setCursor(api: ApiContext, request: SetCursorRequest, call
         return { cursor: messageOf(await api.cursors.commit(log, moved, true)) };
       },
     );
-  return await changeStream(api, request.stream, call, async () => {
-    const response = await move(api, request, call, setting);
-    if (response.cursor && !api.permissions.allows(call, "read", request.stream)) {
-      // If the cursor was already at this offset, the time and the digest are those of a consumer's commit.
-      delete response.cursor.committed;
-      delete response.cursor.previousDigest;
-      response.cursor.offset = request.offset;
-    }
-    return response;
-  });
+  const response = await move(api, request, call, setting);
+  if (response.cursor && !api.permissions.allows(call, "read", request.stream)) {
+    // If the cursor was already at this offset, the time and the digest are those of a consumer's commit.
+    delete response.cursor.committed;
+    delete response.cursor.previousDigest;
+    response.cursor.offset = request.offset;
+  }
+  return response;
 }
 
 export async function getCursor(api: ApiContext, request: GetCursorRequest, call: Call): Promise<GetCursorResponse> {
-  checkStreamName(request.stream, "stream");
-  api.permissions.require(call, "read", request.stream);
   checkConsumerName("cursor", request.cursor);
   return await withNamedStream(api, request, call, async ({ id: streamId }) => {
     const getting = consumerRequest(method.getCursor, request, streamId, async (log) => {
@@ -108,9 +97,7 @@ export async function listCursors(
   );
   const { cursors = [], nextPageToken = "" } = response ?? {};
   await addLag(api, cursors, call, progressOf);
-  call.authorize();
-  const shown = cursors.filter(({ stream }) => api.permissions.allows(call, "read", stream));
-  return create(method.listCursors.output, { cursors: shown, nextPageToken });
+  return create(method.listCursors.output, { cursors, nextPageToken });
 }
 
 export async function deleteCursor(
@@ -118,9 +105,6 @@ export async function deleteCursor(
   request: DeleteCursorRequest,
   call: Call,
 ): Promise<DeleteCursorResponse> {
-  checkStreamName(request.stream, "stream");
-  call.stream = request.stream;
-  api.permissions.require(call, "configure", request.stream, "delete a cursor of");
   checkConsumerName("cursor", request.cursor);
   return await withNamedStream(api, request, call, async ({ id: streamId }) => {
     const deleting = consumerRequest(method.deleteCursor, request, streamId, async (log) => {

@@ -9,10 +9,10 @@ import { TailraceError } from "../../../base/errors.ts";
 import { sleep } from "../../../base/sleep.ts";
 import { type EndRoutesRequest, LeaseService } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import type { RouteSetter, StoredGroup } from "../../../wire/group.ts";
+import { pathOf } from "../../forward/peers.ts";
+import { tokenPrefix } from "../auth/access-tokens.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster } from "../context.ts";
-import { tokenPrefix } from "../auth/access-tokens.ts";
-import { pathOf } from "../../forward/peers.ts";
 import { atConsumersLeaderAsNode, atConsumersLeaderIfExists, type ConsumerRequest } from "./consumer-requests.ts";
 
 const method = LeaseService.method.endRoutes;
@@ -83,7 +83,6 @@ export async function endRoutesOf(api: ApiContext, tokenId: string): Promise<voi
 
 /** Serves `endRoutesOf` at the leader of `_consumers`, for another node. */
 export async function endRoutes(api: ApiContext, request: EndRoutesRequest, call: Call) {
-  api.permissions.require(call, "administer");
   await atConsumersLeaderIfExists(api, call, ending(api, request));
   return create(method.output);
 }

@@ -1,22 +1,20 @@
 /**
- * The handlers of DebugService. They don't need the streams or the cluster, so they work on a node that is stuck during
+ * The operations of DebugService. They don't need the streams or the cluster, so they work on a node that is stuck during
  * startup.
  * @module
  */
 
 import { create } from "@bufbuild/protobuf";
 import type { Registry } from "prom-client";
-import type { ClusterOperation } from "../../../access/operations.ts";
 import { invalidField, TailraceError } from "../../../base/errors.ts";
 import { logLevelMaxS, logLevels } from "../../../base/log-levels.ts";
 import { cpuProfileMaxMs } from "../../../base/profile-limits.ts";
 import { redactedJson } from "../../../base/redact.ts";
 import { sleepAtMost } from "../../../base/sleep.ts";
 import { Waker } from "../../../base/waker.ts";
-import type { Inspection } from "../../../host/inspection.ts";
 import type { LogLevel } from "../../../host/log-level.ts";
-import type { RecentLines } from "../../../host/recent-lines.ts";
 import {
+  DebugService,
   type GetActivityRequest,
   type GetActivityResponse,
   GetActivityResponseSchema,
@@ -43,35 +41,26 @@ import {
 import { fromMicros } from "../../../wire/timestamp.ts";
 import type { Call } from "../call/call.ts";
 import type { ApiContext, NodeState } from "../context.ts";
-
-/** A setting with its secrets redacted. */
-export interface ShownSetting {
-  readonly name: string;
-  readonly value: string;
-  readonly source: string;
-}
-
-/** The parts of a node that DebugService exposes. */
-export interface DebugContext {
-  /** Empty until the id is known. */
-  readonly nodeId: () => string;
-  readonly version: string;
-  readonly started: { readonly micros: number; readonly monotonicMs: number };
-  readonly registry: Registry;
-  readonly inspection: Inspection;
-  readonly logLevel: LogLevel;
-  readonly recentLog: RecentLines | undefined;
-  readonly settings: (() => readonly ShownSetting[]) | undefined;
-}
+import type { DebugContext } from "../debug-context.ts";
+import { operationsOf } from "../operation.ts";
 
 const laggingConsumersMax = 20;
 
-export async function getActivity(
-  api: ApiContext,
-  request: GetActivityRequest,
-  call: Call,
-): Promise<GetActivityResponse> {
-  const { started, registry, inspection } = debugContext(api, request, call, "observe");
+const observing = { of: "cluster", operation: "observe" } as const;
+const administering = { of: "cluster", operation: "administer" } as const;
+
+export const debugService = operationsOf(DebugService, {
+  getActivity: { needs: observing, run: getActivity },
+  getDiagnostics: { needs: observing, run: getDiagnostics },
+  getLogLevel: { needs: observing, run: getLogLevel },
+  setLogLevel: { needs: administering, run: setLogLevel },
+  // The log contains audit entries, which name callers.
+  getRecentLog: { needs: administering, run: getRecentLog },
+  profile: { needs: administering, run: profile },
+});
+
+async function getActivity(api: ApiContext, request: GetActivityRequest): Promise<GetActivityResponse> {
+  const { started, registry, inspection } = debugContext(api, request);
   // Reading the lags may wait for other nodes. Do it first, so that no wait separates the counters below from the
   // uptime.
   const laggingConsumers = await laggingConsumersIn(registry);
@@ -123,12 +112,12 @@ async function samplesOf(registry: Registry, name: string) {
   return (await registry.getSingleMetric(`tailrace_${name}`)?.get())?.values ?? [];
 }
 
-export async function getDiagnostics(
+async function getDiagnostics(
   api: ApiContext,
   request: GetDiagnosticsRequest,
   call: Call,
 ): Promise<GetDiagnosticsResponse> {
-  const debug = debugContext(api, request, call, "observe");
+  const debug = debugContext(api, request);
   const facts = debug.inspection.facts();
   const volume = await call.race(debug.inspection.volume());
   return create(GetDiagnosticsResponseSchema, {
@@ -158,21 +147,13 @@ export async function getDiagnostics(
   });
 }
 
-export async function getLogLevel(
-  api: ApiContext,
-  request: GetLogLevelRequest,
-  call: Call,
-): Promise<GetLogLevelResponse> {
-  const { logLevel } = debugContext(api, request, call, "observe");
+async function getLogLevel(api: ApiContext, request: GetLogLevelRequest): Promise<GetLogLevelResponse> {
+  const { logLevel } = debugContext(api, request);
   return create(GetLogLevelResponseSchema, { logLevel: levelMessage(logLevel) });
 }
 
-export async function setLogLevel(
-  api: ApiContext,
-  request: SetLogLevelRequest,
-  call: Call,
-): Promise<SetLogLevelResponse> {
-  const { logLevel } = debugContext(api, request, call, "administer");
+async function setLogLevel(api: ApiContext, request: SetLogLevelRequest, call: Call): Promise<SetLogLevelResponse> {
+  const { logLevel } = debugContext(api, request);
   const { level, durationS } = request;
   if (!logLevels.some((known) => known === level)) {
     throw invalidField("level", "it is not a log level", `Use one of ${logLevels.join(", ")}`);
@@ -186,13 +167,8 @@ export async function setLogLevel(
   return create(SetLogLevelResponseSchema, { logLevel: levelMessage(logLevel) });
 }
 
-/** Requires the permission `administer`, because the log contains audit entries, which name callers. */
-export async function getRecentLog(
-  api: ApiContext,
-  request: GetRecentLogRequest,
-  call: Call,
-): Promise<GetRecentLogResponse> {
-  const { recentLog } = debugContext(api, request, call, "administer");
+async function getRecentLog(api: ApiContext, request: GetRecentLogRequest): Promise<GetRecentLogResponse> {
+  const { recentLog } = debugContext(api, request);
   if (recentLog === undefined) throw embedded("Cannot return the recent log");
   const { lines, omitted } = recentLog.read();
   return create(GetRecentLogResponseSchema, {
@@ -201,8 +177,8 @@ export async function getRecentLog(
   });
 }
 
-export async function profile(api: ApiContext, request: ProfileRequest, call: Call): Promise<ProfileResponse> {
-  const { inspection } = debugContext(api, request, call, "administer");
+async function profile(api: ApiContext, request: ProfileRequest, call: Call): Promise<ProfileResponse> {
+  const { inspection } = debugContext(api, request);
   const { kind } = request;
   switch (kind.case) {
     case "cpuMs": {
@@ -241,14 +217,8 @@ async function sleep(api: ApiContext, delayMs: number, call: Call): Promise<void
   for (const stop of stops) stop();
 }
 
-/** @throws {TailraceError} The caller lacks the permission, or the request is meant for another node. */
-function debugContext(
-  api: ApiContext,
-  { nodeId }: { nodeId: string },
-  call: Call,
-  needs: ClusterOperation,
-): DebugContext {
-  api.permissions.require(call, needs);
+/** @throws {TailraceError} The request is meant for another node. */
+function debugContext(api: ApiContext, { nodeId }: { nodeId: string }): DebugContext {
   const { debug } = api;
   if (debug === undefined) throw embedded("Cannot inspect the node");
   const own = debug.nodeId();

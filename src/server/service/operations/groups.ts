@@ -1,5 +1,5 @@
 /**
- * The handlers of ConsumerService for consumer groups, except ReceiveRecords (`receive.ts`).
+ * The operations of ConsumerService for consumer groups, except ReceiveRecords (`receive.ts`).
  * @module
  */
 import { create } from "@bufbuild/protobuf";
@@ -31,9 +31,9 @@ import {
 } from "../../../wire/gen/tailrace/v1/consumer_pb.ts";
 import type { RouteSetter, StoredGroup } from "../../../wire/group.ts";
 import { fromPosition, optionalPosition, toPosition } from "../../../wire/position.ts";
+import { itself } from "../../forward/peers.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster, openStreams } from "../context.ts";
-import { itself } from "../../forward/peers.ts";
 import {
   addLag,
   atConsumersLeader,
@@ -47,7 +47,6 @@ import {
   withNamedStream,
 } from "./consumer-requests.ts";
 import { isMissing, isRouteStopped, isSetterUnknown, setterOf } from "./dead-letter-routes.ts";
-import { changeStream } from "./streams.ts";
 
 const { method } = ConsumerService;
 
@@ -113,9 +112,6 @@ export async function extendLease(
 }
 
 export async function setGroup(api: ApiContext, request: SetGroupRequest, call: Call): Promise<SetGroupResponse> {
-  checkStreamName(request.stream, "stream");
-  call.stream = request.stream;
-  api.permissions.require(call, "configure", request.stream, "change a group of");
   checkConsumerName("group", request.group);
   const { deadLetterStream, deliveriesMax } = request;
   if (deliveriesMax !== undefined && (deliveriesMax < 1 || deliveriesMax > deliveriesMaxLimit)) {
@@ -131,29 +127,27 @@ export async function setGroup(api: ApiContext, request: SetGroupRequest, call: 
     const why = group.deadLetterStream === "" ? undefined : api.permissions.whyNot(call, "read", group.stream, routing);
     if (why !== undefined) throw why;
   };
-  return await changeStream(api, request.stream, call, () =>
-    withNamedStream(api, request, call, async (stream) => {
-      const name = { streamId: stream.id, stream: stream.name, name: request.group, owner: ownerOf(api, call) };
-      const nextOffset = offset === undefined ? undefined : await offsetToStore(api, stream, offset, "the group", call);
-      const checked = nextOffset === undefined ? request : { ...request, offset: fromPosition(nextOffset) };
-      // Uses the node's own identity: the lookup may go to another node, and the caller may lack read permission.
-      const findLogStart = () => openStreams(api).get(stream.name, stream.id, itself).resolve({ at: "earliest" });
-      const setting = consumerRequest(method.setGroup, checked, stream.id, async (log) => {
-        const change = { leaseMs, deadLetterStream, deliveriesMax, nextOffset, setter, check };
-        return { group: messageOf(api, await api.groups.set(log, name, change, findLogStart), call) };
-      });
-      const response = await atConsumersLeader(api, call, setting);
-      api.receivers.of(stream.id, request.group).waker.wake();
-      if (api.permissions.allows(call, "read", stream.name)) {
-        hideRoutes(api, response.group ? [response.group] : [], call);
-        return response;
-      }
-      const given = { leaseMs: leaseMs ?? 0, deliveriesMax: deliveriesMax ?? 0, nextOffset: request.offset ?? 0n };
-      return create(method.setGroup.output, {
-        group: { stream: stream.name, streamId: fromPosition(stream.id), name: request.group, ...given },
-      });
-    }),
-  );
+  return await withNamedStream(api, request, call, async (stream) => {
+    const name = { streamId: stream.id, stream: stream.name, name: request.group, owner: ownerOf(api, call) };
+    const nextOffset = offset === undefined ? undefined : await offsetToStore(api, stream, offset, "the group", call);
+    const checked = nextOffset === undefined ? request : { ...request, offset: fromPosition(nextOffset) };
+    // Uses the node's own identity: the lookup may go to another node, and the caller may lack read permission.
+    const findLogStart = () => openStreams(api).get(stream.name, stream.id, itself).resolve({ at: "earliest" });
+    const setting = consumerRequest(method.setGroup, checked, stream.id, async (log) => {
+      const change = { leaseMs, deadLetterStream, deliveriesMax, nextOffset, setter, check };
+      return { group: messageOf(api, await api.groups.set(log, name, change, findLogStart), call) };
+    });
+    const response = await atConsumersLeader(api, call, setting);
+    api.receivers.of(stream.id, request.group).waker.wake();
+    if (api.permissions.allows(call, "read", stream.name)) {
+      hideRoutes(api, response.group ? [response.group] : [], call);
+      return response;
+    }
+    const given = { leaseMs: leaseMs ?? 0, deliveriesMax: deliveriesMax ?? 0, nextOffset: request.offset ?? 0n };
+    return create(method.setGroup.output, {
+      group: { stream: stream.name, streamId: fromPosition(stream.id), name: request.group, ...given },
+    });
+  });
 }
 
 const routing = "route dead letters from";
@@ -211,8 +205,6 @@ function hideRoutes({ permissions }: ApiContext, groups: readonly GroupMessage[]
 }
 
 export async function getGroup(api: ApiContext, request: GetGroupRequest, call: Call): Promise<GetGroupResponse> {
-  checkStreamName(request.stream, "stream");
-  api.permissions.require(call, "read", request.stream);
   checkConsumerName("group", request.group);
   return await withNamedStream(api, request, call, async ({ id: streamId }) => {
     const getting = consumerRequest(method.getGroup, request, streamId, async (log) => {
@@ -236,10 +228,8 @@ export async function listGroups(api: ApiContext, request: ListGroupsRequest, ca
   );
   const { groups = [], nextPageToken = "" } = response ?? {};
   await addLag(api, groups, call, (group) => group);
-  call.authorize();
-  const shown = groups.filter(({ stream }) => api.permissions.allows(call, "read", stream));
-  hideRoutes(api, shown, call);
-  return create(method.listGroups.output, { groups: shown, nextPageToken });
+  hideRoutes(api, groups, call);
+  return create(method.listGroups.output, { groups, nextPageToken });
 }
 
 export async function deleteGroup(
@@ -247,9 +237,6 @@ export async function deleteGroup(
   request: DeleteGroupRequest,
   call: Call,
 ): Promise<DeleteGroupResponse> {
-  checkStreamName(request.stream, "stream");
-  call.stream = request.stream;
-  api.permissions.require(call, "configure", request.stream, "delete a group of");
   checkConsumerName("group", request.group);
   return await withNamedStream(api, request, call, async ({ id: streamId }) => {
     const deleting = consumerRequest(method.deleteGroup, request, streamId, async (log) => {
@@ -319,8 +306,6 @@ async function changeLease<T>(
   call: Call,
   change: (leased: LeasedRecords) => ConsumerRequest<T>,
 ): Promise<T | undefined> {
-  checkStreamName(request.stream, "stream");
-  api.permissions.require(call, "read", request.stream);
   checkConsumerName("group", request.group);
   const { delayMs = 0, leaseMs = 0 } = request;
   if (delayMs > leaseMaxMs) throw invalidField("delay_ms", `${delayMs} is too long`, `Use ${leaseMaxMs} or less`);

@@ -1,7 +1,8 @@
 /**
- * The handler of ReadLog, which backups use to copy a log byte for byte.
+ * The operation ReadLog, which backups use to copy a log byte for byte.
  * @module
  */
+
 import { create } from "@bufbuild/protobuf";
 import { joinBytes } from "../../../base/bytes.ts";
 import { invalidField } from "../../../base/errors.ts";
@@ -14,19 +15,17 @@ import {
   StreamService,
 } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../../../wire/position.ts";
+import { atLeader, forwarded } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
-import { atLeader, forwarded } from "../../forward/served-stream.ts";
+import { withStream } from "../stream-by-name.ts";
 import { reserveMemory } from "./read.ts";
 import { requestedStreamId } from "./requests.ts";
-import { withStream } from "./stream-by-name.ts";
 
 /** Soft limit: a larger first batch is returned alone. */
 const responseMaxBytes = 2 << 20;
 
 export async function readLog(api: ApiContext, request: ReadLogRequest, call: Call): Promise<ReadLogResponse> {
-  // Requires the permission `administer`, because the response includes records that a trim has hidden from readers.
-  api.permissions.require(call, "administer");
   checkStreamName(request.name, "name");
   const streamId = requestedStreamId(request);
   const startIndex = toPosition(request.startIndex, "start_index");

@@ -1,15 +1,15 @@
 import { TailraceError } from "../../../base/errors.ts";
 import { Waker } from "../../../base/waker.ts";
-import type { StreamOffsets } from "../../../stream/stream-errors.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
+import type { ServedReadResult } from "../../forward/peers.ts";
+import { nodeLags } from "../../forward/rejections.ts";
+import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
-import type { ServedReadResult } from "../../forward/peers.ts";
-import type { ServedStream } from "../../forward/served-stream.ts";
+import { findSuccessor } from "../stream-by-name.ts";
 import { countEncoded, memoryPerByte } from "./encoding-memory.ts";
 import type { ReadQuery } from "./requests.ts";
 import { fittingBatches, responseMaxBytes } from "./response-size.ts";
-import { findSuccessor } from "./stream-by-name.ts";
 
 /** The result of a read. */
 export interface ReadOutput {
@@ -33,64 +33,48 @@ export interface ReadOutput {
   readonly retentionAgeS: number;
 }
 
-/**
- * Reads committed records once. Waits up to the query's `waitMs` for the first record. Fails with a ConnectError.
- * @param request Returns the query, or throws if the request is invalid.
- * @param sending Whether the response has the batches as they are stored, or encodes their records.
- */
-export async function read(
-  api: ApiContext,
-  request: () => ReadQuery,
-  call: Call,
-  sending: "stored" | "encoded",
-): Promise<ReadOutput> {
-  try {
-    const query = request();
-    if (query.waitMs > 0) await api.openCalls.follow(call, "view", query.stream);
-    else api.permissions.require(call, "view", query.stream);
-    let stream = await call.race(openStreams(api).find(query.stream, query.streamId, call));
-    call.stream = query.stream;
-    const endMs = api.clock.monotonicMs() + query.waitMs;
-    let startOffset: number | undefined;
-    for (let isLast = query.streamId !== undefined; startOffset === undefined; isLast = true) {
-      try {
-        if (query.isLinearizable) await call.race(stream.confirm());
-        if (query.atLeastOffset !== undefined) await waitForOffset(api, stream, query.atLeastOffset, endMs, call);
-        startOffset = await call.race(stream.resolve(query.start));
-      } catch (error) {
-        if (isLast) throw error;
-        stream = await findSuccessor(api, stream, error, call);
-      }
+/** Reads committed records once. Waits up to the query's `waitMs` for the first record. */
+export async function read(api: ApiContext, query: ReadQuery, call: Call): Promise<ReadOutput> {
+  const { sending } = query;
+  let stream = await call.race(openStreams(api).find(query.stream, query.streamId, call));
+  const endMs = api.clock.monotonicMs() + query.waitMs;
+  let startOffset: number | undefined;
+  for (let isLast = query.streamId !== undefined; startOffset === undefined; isLast = true) {
+    try {
+      if (query.isLinearizable) await call.race(stream.confirm());
+      if (query.atLeastOffset !== undefined) await waitForOffset(api, stream, query.atLeastOffset, endMs, call);
+      startOffset = await call.race(stream.resolve(query.start));
+    } catch (error) {
+      if (isLast) throw error;
+      stream = await findSuccessor(api, stream, error, call);
     }
-    await waitUntil(api, stream, () => isReadable(stream, startOffset, query), endMs, call);
-    if (query.waitMs > 0 && stream.deleted) throw deleted(stream);
-    // The response to a forwarded read is not limited here: the forwarding node shortens it for its client.
-    const fits = call.routing === "forwarded" ? Number.POSITIVE_INFINITY : responseMaxBytes(query.maxBytes);
-    const copies = sending === "encoded" ? memoryPerByte : 1;
-    await reserveMemory(api, call, copies * Math.min(query.maxBytes, fits));
-    const answer = await call.race(readOnce(api, stream, startOffset, query, fits));
-    const bytes = answer.response?.length ?? answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
-    api.answerMemory.correct(call.exchange, Math.max(bytes, retainedBytes(answer)) + (copies - 1) * bytes);
-    if (sending === "encoded") countEncoded(api, bytes);
-    api.metrics.read(call, answer.nextOffset - startOffset, bytes);
-    call.span?.set({
-      "tailrace.start_offset": startOffset,
-      "tailrace.next_offset": answer.nextOffset,
-      "tailrace.bytes": bytes,
-    });
-    const turn = api.turns.take(bytes);
-    if (turn !== undefined) await turn;
-    return answer;
-  } catch (error) {
-    throw api.mapError(error, call.context);
   }
+  await waitUntil(api, stream, () => isReadable(stream, startOffset, query), endMs, call);
+  if (query.waitMs > 0 && stream.deleted) throw deleted(stream);
+  // The response to a forwarded read is not limited here: the forwarding node shortens it for its client.
+  const fits = call.routing === "forwarded" ? Number.POSITIVE_INFINITY : responseMaxBytes(query.maxBytes);
+  const copies = sending === "encoded" ? memoryPerByte : 1;
+  await reserveMemory(api, call, copies * Math.min(query.maxBytes, fits));
+  const answer = await call.race(readOnce(api, stream, startOffset, query, fits));
+  const bytes = answer.response?.length ?? answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
+  api.answerMemory.correct(call.channel, Math.max(bytes, retainedBytes(answer)) + (copies - 1) * bytes);
+  if (sending === "encoded") countEncoded(api, bytes);
+  api.metrics.read(call, answer.nextOffset - startOffset, bytes);
+  call.span?.set({
+    "tailrace.start_offset": startOffset,
+    "tailrace.next_offset": answer.nextOffset,
+    "tailrace.bytes": bytes,
+  });
+  const turn = api.turns.take(bytes);
+  if (turn !== undefined) await turn;
+  return answer;
 }
 
 /** Reserves memory for the response. A forwarded read doesn't wait: the node that forwarded it has waited already. */
 export async function reserveMemory({ answerMemory }: ApiContext, call: Call, bytes: number): Promise<void> {
-  const { exchange, routing } = call;
-  if (routing === "forwarded") answerMemory.correct(exchange, bytes);
-  else await answerMemory.take(exchange, bytes, call);
+  const { channel, routing } = call;
+  if (routing === "forwarded") answerMemory.correct(channel, bytes);
+  else await answerMemory.take(channel, bytes, call);
 }
 
 /** The memory that a response retains. Payloads are not copied, so a slow client keeps whole read buffers alive. */
@@ -211,16 +195,4 @@ function deleted({ name }: ServedStream): TailraceError {
     todo: "Create it again, or read another stream",
   };
   return new TailraceError("stream_not_found", words, { stream: name });
-}
-
-/** How long a client should wait before it retries, if this node lags. */
-const lagRetryAfterMs = 200;
-
-export function nodeLags(name: string, atLeast: number, facts: StreamOffsets): TailraceError {
-  const words = {
-    what: `Cannot read stream "${name}" as of offset ${atLeast}`,
-    why: `this node has only the records below offset ${facts.nextOffset}`,
-    todo: "Try again, use a higher wait_ms, or ask the leader of the stream",
-  };
-  return new TailraceError("not_ready", words, { stream: name, ...facts, retryAfterMs: lagRetryAfterMs });
 }

@@ -15,11 +15,11 @@ import type { Stream } from "../../../stream/types.ts";
 import { LeaseRecordsRequestSchema } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { ReceiveRecordsRequestSchema } from "../../../wire/gen/tailrace/v1/consumer_pb.ts";
 import { AnswerMemory } from "../answer-memory.ts";
+import { Permissions } from "../auth/permissions.ts";
 import { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
-import { Permissions } from "../auth/permissions.ts";
-import { leaseRecords, receiveRecords } from "./receive.ts";
 import { Receivers } from "../receivers.ts";
+import { leaseRecords, receiveRecords } from "./receive.ts";
 
 /** A node's view of a stream. */
 type Here = {

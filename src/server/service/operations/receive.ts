@@ -1,14 +1,14 @@
 /**
- * The handler of ReceiveRecords, which leases records to a worker (a client) of a consumer group. The node that the
+ * The operation ReceiveRecords, which leases records to a worker (a client) of a consumer group. The node that the
  * worker called reads the next records that have never been leased (the "window"), and sends their key hashes and sizes
  * to the leader of `_consumers`. The leader decides which records to lease.
  * @module
  */
+
 import { createHash } from "node:crypto";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { invalidField, TailraceError } from "../../../base/errors.ts";
 import { eachRecord, recordKey, sliceRecords } from "../../../base/records.ts";
-import { checkStreamName } from "../../../base/stream-name.ts";
 import { checkConsumerName } from "../../../stream/consumer-log.ts";
 import type { GroupName } from "../../../stream/groups.ts";
 import { groupOpenMax, type RecordFacts } from "../../../stream/leases.ts";
@@ -37,15 +37,16 @@ import {
 } from "../../../wire/gen/tailrace/v1/record_pb.ts";
 import { fromPosition, toPosition } from "../../../wire/position.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";
+import { itself, pathOf } from "../../forward/peers.ts";
+import { nodeLags } from "../../forward/rejections.ts";
+import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
-import { itself, pathOf } from "../../forward/peers.ts";
-import type { ServedStream } from "../../forward/served-stream.ts";
+import type { GroupReceivers } from "../receivers.ts";
 import { atConsumersLeader, type ConsumerRequest, ownerOf, withNamedStream } from "./consumer-requests.ts";
 import { isRouteStopped, moveError } from "./dead-letter-routes.ts";
 import { acknowledgeDead, leaseMsOf, releaseUnread } from "./groups.ts";
-import { nodeLags, reserveMemory } from "./read.ts";
-import type { GroupReceivers } from "../receivers.ts";
+import { reserveMemory } from "./read.ts";
 import { maxBytesOf, waitMsOf } from "./requests.ts";
 import { responseMaxBytes } from "./response-size.ts";
 
@@ -85,9 +86,6 @@ export async function receiveRecords(
   request: ReceiveRecordsRequest,
   call: Call,
 ): Promise<ReceiveRecordsResponse> {
-  checkStreamName(request.stream, "stream");
-  if (request.waitMs > 0) await api.openCalls.follow(call, "read", request.stream);
-  else api.permissions.require(call, "read", request.stream);
   checkConsumerName("group", request.group);
   const { maxRecords, group } = request;
   if (maxRecords > groupOpenMax) {
@@ -229,7 +227,7 @@ class Receiver {
     } finally {
       // Release the reserved memory. Otherwise this call's next reservation would wait for memory that the call itself
       // holds.
-      if (response === undefined) api.answerMemory.correct(call.exchange, 0);
+      if (response === undefined) api.answerMemory.correct(call.channel, 0);
       receivers.turns.release();
     }
   }
@@ -348,7 +346,7 @@ class Receiver {
       if (failed?.status === "rejected" && received.length === 0)
         throw moveError(api, call, granted.deadLetterStream, failed.reason);
     }
-    if (received.length > 0) api.answerMemory.correct(call.exchange, sumBytes);
+    if (received.length > 0) api.answerMemory.correct(call.channel, sumBytes);
     api.metrics.read(call, received.length, sumBytes);
     return received;
   }
@@ -415,8 +413,6 @@ export async function leaseRecords(
   request: LeaseRecordsRequest,
   call: Call,
 ): Promise<LeaseRecordsResponse> {
-  checkStreamName(request.stream, "stream");
-  api.permissions.require(call, "read", request.stream);
   return await atConsumersLeader(api, call, leasing(api, request, call));
 }
 

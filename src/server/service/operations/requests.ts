@@ -1,13 +1,14 @@
 /**
- * Converts requests to the form that the handlers use: validated, and with numbers instead of bigints.
+ * Converts requests to the form that the operations use: validated, and with numbers instead of bigints.
  * @module
  */
+
 import type { ProducerPosition } from "../../../base/batch.ts";
 import { allZero } from "../../../base/bytes.ts";
 import { invalidField, limitExceeded, TailraceError } from "../../../base/errors.ts";
 import { type Limits, limitName } from "../../../base/limits.ts";
 import { checkStreamName } from "../../../base/stream-name.ts";
-import type { AppendOptions, Start } from "../../../stream/types.ts";
+import type { AppendOptions, BatchSlice, Start } from "../../../stream/types.ts";
 import {
   type AppendRequest,
   type AppendStreamRequest,
@@ -52,6 +53,8 @@ export interface ReadQuery {
   readonly maxBytes: number;
   readonly waitMs: number;
   readonly form: ResponseForm;
+  /** Whether the response has the batches as they are stored, or encodes their records. */
+  readonly sending: "stored" | "encoded";
   /** The read must see everything that was acknowledged before it. */
   readonly isLinearizable: boolean;
   /** Wait until this node has the records below this offset. */
@@ -90,6 +93,11 @@ export interface TailQuery {
   readonly form: ResponseForm;
   readonly maxBytes: number;
   readonly heartbeatMs: number;
+  /**
+   * Called with the batches of a read after all their frames were consumed, so that their buffers can be recycled. Set
+   * it only if payloads are sent without being re-encoded.
+   */
+  readonly onSent?: ((slices: readonly BatchSlice[]) => void) | undefined;
 }
 
 const producerIdBytes = 16;
@@ -156,7 +164,7 @@ export function fenceToken(token: Uint8Array, field: string): Uint8Array {
   throw invalidField(field, why, `Use a token of ${fenceTokenMaxBytes} bytes or less`);
 }
 
-export function readQuery(request: ReadRequest, limits: Limits): ReadQuery {
+export function readQuery(request: ReadRequest, limits: Limits, sending: ReadQuery["sending"]): ReadQuery {
   if (request.consistency > Consistency.LINEARIZABLE) throw unsupportedField("consistency");
   checkStreamName(request.stream, "stream");
   const waitMs = waitMsOf(request.waitMs, limits);
@@ -170,6 +178,7 @@ export function readQuery(request: ReadRequest, limits: Limits): ReadQuery {
     maxBytes: maxBytesOf(request.maxBytes, limits),
     waitMs,
     form: formOf(request.form),
+    sending,
     isLinearizable: request.consistency === Consistency.LINEARIZABLE,
     atLeastOffset: optionalPosition(request.atLeastOffset, "at_least_offset"),
     startIndex: optionalPosition(request.startIndex, "start_index"),

@@ -6,14 +6,14 @@
 import { TailraceError } from "../../../base/errors.ts";
 import type { Limits } from "../../../base/limits.ts";
 import { checkRecords } from "../../../base/records.ts";
-import { checkStreamName, isSystemName } from "../../../base/stream-name.ts";
+import { isSystemName } from "../../../base/stream-name.ts";
 import type { StreamSettings } from "../../../base/stream-settings.ts";
 import { emptyState } from "../../../replica/types.ts";
 import { RecordsProposal } from "../../../stream/records-proposal.ts";
 import { StreamMachine } from "../../../stream/stream-machine.ts";
+import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
-import type { ServedStream } from "../../forward/served-stream.ts";
 import type { AppendCommand } from "./requests.ts";
 
 /** The synchronous fast path. Undefined if the lookup would wait or fail; `streamForAppend` handles these cases. */
@@ -24,9 +24,7 @@ export function knownStream(
 ): ServedStream | undefined {
   if (call.ended !== undefined || isSystemName(stream)) return undefined;
   try {
-    const known = openStreams(api).get(stream, streamId, call);
-    api.permissions.require(call, "append", stream);
-    return known;
+    return openStreams(api).get(stream, streamId, call);
   } catch {
     return undefined;
   }
@@ -35,8 +33,6 @@ export function knownStream(
 /** @throws {TailraceError} */
 export async function streamForAppend(api: ApiContext, command: AppendCommand, call: Call): Promise<ServedStream> {
   const { stream: name, streamId } = command;
-  checkStreamName(name, "stream");
-  api.permissions.require(call, "append", name);
   const streams = openStreams(api);
   if (api.newStreamSettings === undefined || streamId !== undefined || isSystemName(name)) {
     return await streams.getForAppend(name, streamId, call);

@@ -1,13 +1,11 @@
 /**
- * The handlers of StreamService.
+ * The operations of StreamService.
  * @module
  */
 
 import { create } from "@bufbuild/protobuf";
 import { invalidField, TailraceError } from "../../../base/errors.ts";
 import { sleep } from "../../../base/sleep.ts";
-import { checkStreamName } from "../../../base/stream-name.ts";
-import { withoutState } from "../../../stream/stream-errors.ts";
 import type { Client, StreamPage } from "../../../stream/types.ts";
 import {
   type CreateStreamRequest,
@@ -26,21 +24,22 @@ import {
   StreamSchema,
   StreamService,
   StreamState,
-  type TrimStreamRequest,
-  type TrimStreamResponse,
   TrimStreamResponseSchema,
   type UpdateStreamRequest,
-  type UpdateStreamResponse,
   UpdateStreamResponseSchema,
 } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, optionalPosition, toPosition } from "../../../wire/position.ts";
+import { describe, streamMessage } from "../../forward/describe.ts";
+import type { ServedStream } from "../../forward/served-stream.ts";
+import { givenSettings, settingsMessage } from "../../forward/settings-message.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
-import { describe, streamMessage } from "../../forward/describe.ts";
-import { atLeader, forwarded, type LeaderRequest, type ServedStream } from "../../forward/served-stream.ts";
+import { operationsOf } from "../operation.ts";
+import { withStream } from "../stream-by-name.ts";
+import { readLog } from "./read-log.ts";
 import { requestedStreamId } from "./requests.ts";
-import { givenSettings, settingsMessage } from "../../forward/settings-message.ts";
-import { withStream } from "./stream-by-name.ts";
+
+import { watch } from "./watch.ts";
 
 const pageSizeMax = 1000;
 const pageSizeDefault = 100;
@@ -49,102 +48,104 @@ const describedAtOnce = 16;
 /** Time limit for describing each remaining stream, once a page has used up its time budget (see `pageClient`). */
 const lateStreamMs = 100;
 
-export async function createStream(
-  api: ApiContext,
-  request: CreateStreamRequest,
-  call: Call,
-): Promise<CreateStreamResponse> {
-  checkStreamName(request.name, "name");
-  call.stream = request.name;
-  api.permissions.require(call, "create", request.name);
+const streamIdParameter = { field: "streamId", description: "Fail unless the stream still has this id" } as const;
+
+export const streamService = operationsOf(StreamService, {
+  createStream: { needs: { of: "request", operation: "create", field: "name" }, run: createStream },
+  updateStream: {
+    needs: { of: "request", operation: "configure", field: "name" },
+    at: "leader",
+    verb: "change the settings of stream",
+    // A retry could undo a change that another client made in between.
+    repeats: false,
+    confirms: true,
+    check: settingsChange,
+    async run(stream, request) {
+      const { settings, version } = settingsChange(request);
+      await stream.update(settings, version);
+      return create(UpdateStreamResponseSchema, { stream: streamMessage(await stream.describe()) });
+    },
+    withoutView: ({ stream }, request) =>
+      create(UpdateStreamResponseSchema, { stream: givenStream(request, stream?.id ?? 0n) }),
+  },
+  getStream: { needs: { of: "request", operation: "view", field: "name" }, run: getStream },
+  listStreams: { needs: { of: "response", operation: "view", field: "streams.name" }, run: listStreams },
+  watch: { needs: { of: "response", operation: "view", field: "changes.name" }, run: watch },
+  deleteStream: {
+    needs: { of: "request", operation: "delete", field: "name" },
+    rest: {
+      method: "DELETE",
+      path: "/v1/streams/{name}",
+      summary: "Delete a stream and its records",
+      result: "The stream is deleted",
+      query: { stream_id: streamIdParameter },
+    },
+    run: deleteStream,
+  },
+  trimStream: {
+    needs: { of: "request", operation: "delete", field: "name", verb: "trim" },
+    rest: {
+      method: "DELETE",
+      path: "/v1/streams/{name}/records",
+      summary: "Delete the records below an offset",
+      result: "The trim is durable",
+      query: {
+        before: {
+          field: "logStart",
+          description: "The first offset to keep",
+          ifMissing: "Add ?before=OFFSET to delete the records below that offset. To delete the stream, omit /records",
+        },
+        stream_id: streamIdParameter,
+      },
+    },
+    at: "leader",
+    verb: "trim stream",
+    repeats: true,
+    check: ({ logStart }) => toPosition(logStart, "log_start"),
+    async run(stream, request) {
+      const logStart = await stream.trim(Number(request.logStart));
+      return create(TrimStreamResponseSchema, { streamId: fromPosition(stream.id), logStart: fromPosition(logStart) });
+    },
+    withoutView: ({ streamId }, { logStart }) => create(TrimStreamResponseSchema, { streamId, logStart }),
+  },
+  // The response includes records that a trim has hidden from readers.
+  readLog: { needs: { of: "cluster", operation: "administer" }, run: readLog },
+});
+
+async function createStream(api: ApiContext, request: CreateStreamRequest, call: Call): Promise<CreateStreamResponse> {
   const settings = givenSettings(request.settings);
-  return await changeStream(api, request.name, call, async (mayRead) => {
-    const { stream, created } = await call.race(openStreams(api).create(request.name, settings, call));
-    const described = mayRead() ? await call.race(describe(stream)) : givenStream(request, stream.id);
-    return create(CreateStreamResponseSchema, { stream: described, created });
-  });
+  const { stream, created } = await call.race(openStreams(api).create(request.name, settings, call));
+  const mayView = api.permissions.allows(call, "view", request.name);
+  const described = mayView ? await call.race(describe(stream)) : givenStream(request, fromPosition(stream.id));
+  return create(CreateStreamResponseSchema, { stream: described, created });
 }
 
-/**
- * Runs a change to a stream. If the caller may not read the stream, errors don't reveal its state.
- * @param change Must leave the stream's state out of its result unless `mayRead` returns true.
- */
-export async function changeStream<T>(
-  { permissions }: ApiContext,
-  name: string,
-  call: Call,
-  change: (mayRead: () => boolean) => Promise<T>,
-): Promise<T> {
-  const mayRead = () => permissions.allows(call, "view", name);
-  try {
-    return await change(mayRead);
-  } catch (error) {
-    throw mayRead() || !(error instanceof TailraceError) ? error : withoutState(error);
-  }
-}
-
-/** The stream description for a caller without read permission: only its id and the fields of the request. */
-function givenStream({ name, settings }: CreateStreamRequest | UpdateStreamRequest, id: number): StreamMessage {
-  return create(StreamSchema, { name, id: fromPosition(id), settings });
-}
-
-export async function updateStream(
-  api: ApiContext,
-  request: UpdateStreamRequest,
-  call: Call,
-): Promise<UpdateStreamResponse> {
-  checkStreamName(request.name, "name");
-  call.stream = request.name;
-  api.permissions.require(call, "configure", request.name);
-  const streamId = requestedStreamId(request);
+function settingsChange(request: UpdateStreamRequest) {
   const settings = givenSettings(request.settings);
   if (Object.keys(settings).length === 0) {
     throw invalidField("settings", "it is empty", "Include at least one setting to change");
   }
-  const version = optionalPosition(request.expectedSettingsVersion, "expected_settings_version");
-  const updating: LeaderRequest<UpdateStreamResponse> = {
-    verb: "change the settings of stream",
-    here: async (stream) => {
-      await stream.update(settings, version);
-      return create(UpdateStreamResponseSchema, { stream: streamMessage(await stream.describe()) });
-    },
-    there: forwarded(StreamService.method.updateStream, request),
-    // A retry could undo a change that another client made in between.
-    repeats: false,
-  };
-  return await changeStream(api, request.name, call, (mayRead) =>
-    withStream(api, { name: request.name, streamId }, call, async (stream) => {
-      const response = await call.race(atLeader(stream, updating));
-      // Waits until the change is visible on this node. If the wait fails, the change has still been made.
-      await call.race(stream.confirm()).catch(() => {});
-      if (mayRead()) return response;
-      return create(UpdateStreamResponseSchema, { stream: givenStream(request, stream.id) });
-    }),
-  );
+  return { settings, version: optionalPosition(request.expectedSettingsVersion, "expected_settings_version") };
 }
 
-export async function getStream(api: ApiContext, request: GetStreamRequest, call: Call): Promise<GetStreamResponse> {
-  checkStreamName(request.name, "name");
-  api.permissions.require(call, "view", request.name);
+/** The stream description for a caller without read permission: only its id and the fields of the request. */
+function givenStream({ name, settings }: CreateStreamRequest | UpdateStreamRequest, id: bigint): StreamMessage {
+  return create(StreamSchema, { name, id, settings });
+}
+
+async function getStream(api: ApiContext, request: GetStreamRequest, call: Call): Promise<GetStreamResponse> {
   const stream = await withStream(api, { name: request.name }, call, (found) => call.race(describe(found)));
   return create(GetStreamResponseSchema, { stream });
 }
 
-export async function listStreams(
-  api: ApiContext,
-  request: ListStreamsRequest,
-  call: Call,
-): Promise<ListStreamsResponse> {
+async function listStreams(api: ApiContext, request: ListStreamsRequest, call: Call): Promise<ListStreamsResponse> {
   // Accepts a trailing `*`, as in policy patterns. Stream names can't contain `*`.
   const prefix = request.prefix.replace(/\*$/, "");
   const limit = pageSizeOf(request);
   const client = pageClient(api, call);
-  api.permissions.requireCurrent();
   await call.race(openStreams(api).listable(client));
   const page = await readablePage(api, { prefix, after: request.pageToken, limit }, client, call);
-  const described = await describeAll(page.streams, call);
-  call.authorize();
-  const streams = described.filter(({ name }) => api.permissions.allows(call, "view", name));
+  const streams = await describeAll(page.streams, call);
   return create(ListStreamsResponseSchema, { streams, nextPageToken: page.next ?? "" });
 }
 
@@ -200,40 +201,10 @@ async function readablePage(
   }
 }
 
-export async function deleteStream(
-  api: ApiContext,
-  request: DeleteStreamRequest,
-  call: Call,
-): Promise<DeleteStreamResponse> {
-  checkStreamName(request.name, "name");
-  call.stream = request.name;
-  api.permissions.require(call, "delete", request.name);
+async function deleteStream(api: ApiContext, request: DeleteStreamRequest, call: Call): Promise<DeleteStreamResponse> {
   const streamId = requestedStreamId(request);
   const deletedId = await call.race(openStreams(api).delete(request.name, streamId, call));
   return create(DeleteStreamResponseSchema, { streamId: fromPosition(deletedId) });
-}
-
-export async function trimStream(api: ApiContext, request: TrimStreamRequest, call: Call): Promise<TrimStreamResponse> {
-  checkStreamName(request.name, "name");
-  call.stream = request.name;
-  api.permissions.require(call, "delete", request.name, "trim");
-  const streamId = requestedStreamId(request);
-  const offset = toPosition(request.logStart, "log_start");
-  const trimming: LeaderRequest<TrimStreamResponse> = {
-    verb: "trim stream",
-    here: async (stream) => {
-      const logStart = await stream.trim(offset);
-      return create(TrimStreamResponseSchema, { streamId: fromPosition(stream.id), logStart: fromPosition(logStart) });
-    },
-    there: forwarded(StreamService.method.trimStream, request),
-    repeats: true,
-  };
-  return await changeStream(api, request.name, call, (mayRead) =>
-    withStream(api, { name: request.name, streamId }, call, async (stream) => {
-      const { streamId: id, logStart } = await call.race(atLeader(stream, trimming));
-      return create(TrimStreamResponseSchema, { streamId: id, logStart: mayRead() ? logStart : request.logStart });
-    }),
-  );
 }
 
 /** The `Client` for one page of a list. All streams of the page share a time budget of `leaderMaxWaitMs`. */

@@ -8,20 +8,20 @@
  * @module
  */
 
-import { TailraceError } from "../../../base/errors.ts";
+import { atField, TailraceError } from "../../../base/errors.ts";
 import { sleepAtMost } from "../../../base/sleep.ts";
 import { Waker } from "../../../base/waker.ts";
 import type { CatalogueEvent } from "../../../stream/catalogue.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
+import type { ServedStream } from "../../forward/served-stream.ts";
 import type { AnswerMemory } from "../answer-memory.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
-import type { ServedStream } from "../../forward/served-stream.ts";
-import { countEncoded, memoryPerByte } from "./encoding-memory.ts";
 import { noDigest } from "../history.ts";
+import { withStream } from "../stream-by-name.ts";
+import { countEncoded, memoryPerByte } from "./encoding-memory.ts";
 import type { TailedStream, TailQuery } from "./requests.ts";
 import { partsOf, responseMaxBytes } from "./response-size.ts";
-import { withStream } from "./stream-by-name.ts";
 
 /** A frame of a tail. `stream` is the stream's number in the request. */
 export type TailFrame =
@@ -68,8 +68,6 @@ const bulkBatchMinBytes = 16 << 10;
  */
 const keptMaxBytes = 16 << 10;
 
-type SentListener = (slices: readonly BatchSlice[]) => void;
-
 /** State that the streams of one tail share. */
 interface TailContext {
   readonly api: ApiContext;
@@ -77,40 +75,29 @@ interface TailContext {
   readonly call: Call;
   readonly memory: ReadMemory;
   readonly waker: Waker;
-  readonly onSent: SentListener | undefined;
   /** Called when the tail ends. */
   readonly stops: (() => void)[];
 }
 
 /**
- * Yields frames until all streams have ended, the node stops, or the call ends. Fails with a ConnectError.
+ * Yields frames until all streams have ended, the node stops, or the call ends.
  * The tail begins with one frame for each stream, in the order of the request.
- * @param onSent Called with the batches of a read after the caller has consumed all their frames, so that it can
- *   recycle their buffers. Pass it only if payloads are sent without being re-encoded.
  */
-export async function* tail(
-  api: ApiContext,
-  request: () => TailQuery,
-  call: Call,
-  onSent?: SentListener,
-): AsyncGenerator<TailFrame> {
+export async function* tail(api: ApiContext, query: TailQuery, call: Call): AsyncGenerator<TailFrame> {
   const waker = new Waker();
   const memory = new ReadMemory(api.tailMemory, call, waker);
   const leave = () => {
     waker.wake();
-    call.exchange.shortenStallLimit(lastFramesStallMaxMs);
+    call.channel.shortenStallLimit(lastFramesStallMaxMs);
   };
   const stops = [call.onEnd(waker.wake), api.drain.onDrain(leave)];
   api.metrics.tailOpened();
   try {
-    const query = request();
     stops.push(api.clients.tailing(call));
-    const context = { api, query, call, memory, waker, stops, onSent };
+    const context = { api, query, call, memory, waker, stops };
     const followed: Followed[] = [];
     for (const [number, stream] of query.streams.entries()) followed.push(await begin(context, number, stream));
     yield* follow(context, followed);
-  } catch (error) {
-    throw api.mapError(error, call.context);
   } finally {
     for (const stop of stops) stop();
     api.metrics.tailClosed();
@@ -157,16 +144,16 @@ class ReadMemory {
     this.#memory = memory;
     this.#call = call;
     this.#waker = waker;
-    const { exchange } = call;
+    const { channel } = call;
     // A client that has stopped reading may stay connected, unless another response is waiting for this tail's memory.
-    exchange.mayPause = () => !memory.isWanted(exchange);
+    channel.mayPause = () => !memory.isWanted(channel);
   }
 
   /** Returns whether there is memory for `bytes` of batches. If not, wakes the tail once the memory is available. */
   take(bytes: number): boolean {
-    const { exchange } = this.#call;
+    const { channel } = this.#call;
     if (this.#state === "none") {
-      const reserved = this.#memory.take(exchange, memoryPerByte * bytes, this.#call);
+      const reserved = this.#memory.take(channel, memoryPerByte * bytes, this.#call);
       this.#state = reserved === undefined ? "held" : "waiting";
       const begin = () => {
         this.#state = "held";
@@ -180,7 +167,7 @@ class ReadMemory {
 
   /** Adjusts the reservation to the memory that the read actually uses. */
   correct(memoryBytes: number): void {
-    this.#memory.correct(this.#call.exchange, memoryBytes);
+    this.#memory.correct(this.#call.channel, memoryBytes);
   }
 
   release(): void {
@@ -271,7 +258,8 @@ class FollowedStream {
 
   /** Returns the number of bytes that were sent. */
   async *#batches(): AsyncGenerator<TailFrame, number> {
-    const { api, call, query, memory, onSent } = this.#context;
+    const { api, call, query, memory } = this.#context;
+    const { onSent } = query;
     const slices = await this.#read();
     if (!Array.isArray(slices)) {
       yield slices;
@@ -395,12 +383,6 @@ class MissingStream {
 }
 
 async function begin(context: TailContext, number: number, request: TailedStream): Promise<Followed> {
-  const { api, call } = context;
-  try {
-    await api.openCalls.follow(call, "view", request.stream);
-  } catch (error) {
-    throw api.mapError(error, { ...call.context, field: `streams[${number}].stream` });
-  }
   return (await find(context, number, request)) ?? new MissingStream(context, number, request);
 }
 
@@ -426,7 +408,7 @@ async function find(context: TailContext, number: number, request: TailedStream)
     });
   } catch (error) {
     if (ifMissing !== "fail" && error instanceof TailraceError && error.code === "not_found") return undefined;
-    throw api.mapError(error, { ...call.context, field: `streams[${number}].${field}` });
+    throw atField(error, `streams[${number}].${field}`);
   }
 }
 

@@ -1,17 +1,20 @@
 /**
- * The handlers of AccessService for access tokens.
+ * The operations of AccessService for access tokens.
  * @module
  */
+
 import { create } from "@bufbuild/protobuf";
 import { accessTokenId, createAccessToken } from "../../../access/access-token.ts";
+import { type Caller, grantsEndMicros } from "../../../access/caller.ts";
 import { isClusterOperation, type Operation } from "../../../access/operations.ts";
 import { checkOperation } from "../../../access/policy.ts";
-import { anonymous, type Subject } from "../../../access/subject.ts";
-import { holderOf } from "../../../base/holder.ts";
+import type { Subject } from "../../../access/subject.ts";
 import { invalidField, TailraceError } from "../../../base/errors.ts";
+import { holderOf } from "../../../base/holder.ts";
 import { checkStreamPattern } from "../../../base/stream-pattern.ts";
 import { checkTokenStreams, noSuchToken } from "../../../stream/access-tokens.ts";
 import type { StoredToken } from "../../../wire/catalogue.ts";
+import type { ListTokensRequest } from "../../../wire/gen/tailrace/v1/access_pb.ts";
 import {
   type AccessToken,
   AccessTokenSchema,
@@ -25,11 +28,9 @@ import {
   RevokeTokenResponseSchema,
 } from "../../../wire/gen/tailrace/v1/access_pb.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";
+import { subjectOfToken } from "../auth/access-tokens.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster } from "../context.ts";
-import { subjectOfToken } from "../auth/access-tokens.ts";
-import { type Caller, grantsEndMicros } from "../../../access/caller.ts";
-import { noCredential } from "../auth/callers.ts";
 import { endRoutesOf } from "./dead-letter-routes.ts";
 
 const expiresInDefaultS = 3_600;
@@ -42,7 +43,6 @@ export async function createToken(
   request: CreateTokenRequest,
   call: Call,
 ): Promise<CreateTokenResponse> {
-  requireAuthenticated(api, call);
   // The catalogue's leader doesn't check the caller's permissions again, so this node's catalogue must be current.
   await call.race(openCluster(api).tokens.caughtUp());
   api.permissions.requireCurrent();
@@ -71,8 +71,7 @@ export async function createToken(
   return create(CreateTokenResponseSchema, { token: text, accessToken: tokenMessage(api, token) });
 }
 
-export async function listTokens(api: ApiContext, call: Call): Promise<ListTokensResponse> {
-  requireAuthenticated(api, call);
+export async function listTokens(api: ApiContext, _: ListTokensRequest, call: Call): Promise<ListTokensResponse> {
   const tokens = await call.race(tokensOf(api, call));
   return create(ListTokensResponseSchema, { tokens: tokens.map((token) => tokenMessage(api, token)) });
 }
@@ -83,7 +82,6 @@ export async function revokeToken(
   call: Call,
 ): Promise<RevokeTokenResponse> {
   const id = accessTokenId(request.id);
-  requireAuthenticated(api, call);
   const tokens = await call.race(tokensOf(api, call));
   // Report other subjects' tokens as missing, so that the caller can't learn whether they exist.
   if (!tokens.some((token) => token.id === id)) throw noSuchToken(id);
@@ -108,11 +106,6 @@ async function tokensOf(api: ApiContext, call: Call): Promise<readonly StoredTok
   return [...(tokens.all?.values() ?? [])].filter(
     ({ creator, expiresMicros }) => expiresMicros > nowMicros && (seesAll || holderOf(creator) === own),
   );
-}
-
-/** @throws {TailraceError} `unauthenticated`: anonymous callers can't manage tokens, whatever the policy says. */
-function requireAuthenticated({ permissions }: ApiContext, { caller }: Call): void {
-  if (caller?.subject.name === anonymous.name) throw noCredential(permissions.checkedCredentials);
 }
 
 /** Tokens can be created during a rolling upgrade, too: without signers, as the earlier release stores them. */

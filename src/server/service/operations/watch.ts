@@ -1,5 +1,5 @@
 /**
- * The handler of Watch. It lists the streams under a prefix, then reports each creation and deletion.
+ * The operation Watch. It lists the streams under a prefix, then reports each creation and deletion.
  * - Each node has the whole catalogue, so nothing is forwarded.
  * - The watch starts queuing changes before it lists the first page, and lists a page only when that queue is empty. So
  *   no change is missed, and a stream's deletion is sent before the creation of a new stream with the same name.
@@ -38,20 +38,19 @@ const streamsPerTail = 1_000;
 /** How long a stopping node waits for a client that doesn't read. */
 const lastFrameStallMaxMs = 2_000;
 
-/** Yields frames until the call ends or the node stops. Fails with a ConnectError. */
+/** Yields frames until the call ends or the node stops. */
 export async function* watch(api: ApiContext, request: WatchRequest, call: Call): AsyncGenerator<WatchResponse> {
   const { clock } = api;
   const waker = new Waker();
   const leave = () => {
     waker.wake();
-    call.exchange.shortenStallLimit(lastFrameStallMaxMs);
+    call.channel.shortenStallLimit(lastFrameStallMaxMs);
   };
   const stops = [call.onEnd(leave), api.drain.onDrain(leave)];
   try {
     const heartbeatMs = heartbeatMsOf(request, api.limits);
     const watched = new WatchedStreams(api, call, request.prefix.replace(/\*$/, ""), waker);
-    api.permissions.requireCurrent();
-    await api.openCalls.followCaller(call, () => watched.listAgain());
+    call.onNewRights = () => watched.listAgain();
     stops.push(api.clients.tailing(call));
     await call.race(openStreams(api).listable(call));
     stops.push(openStreams(api).onChange((events) => watched.add(events)));
@@ -68,8 +67,6 @@ export async function* watch(api: ApiContext, request: WatchRequest, call: Call)
       await sleepAtMost(clock, waker, watched.hasMore ? 0 : heartbeatAtMs - clock.monotonicMs());
     }
     throw call.ended;
-  } catch (error) {
-    throw api.mapError(error, call.context);
   } finally {
     for (const stop of stops) stop();
   }

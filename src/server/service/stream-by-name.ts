@@ -5,11 +5,11 @@
  * (`tail.ts`, `read.ts`).
  * @module
  */
-import { TailraceError } from "../../../base/errors.ts";
-import type { Streams } from "../../../stream/types.ts";
-import type { Call } from "../call/call.ts";
-import { type ApiContext, openStreams } from "../context.ts";
-import type { ServedStream } from "../../forward/served-stream.ts";
+import { TailraceError } from "../../base/errors.ts";
+import type { Streams } from "../../stream/types.ts";
+import type { ServedStream } from "../forward/served-stream.ts";
+import type { Call } from "./call/call.ts";
+import { type ApiContext, openStreams } from "./context.ts";
 
 /**
  * Runs `work` on the named stream. If that stream was deleted and the work had no effect, retries with the new stream

@@ -1,0 +1,41 @@
+import type { Context, Next } from "hono";
+import type { Result, Router } from "hono/router";
+import { RegExpRouter } from "hono/router/reg-exp-router";
+import { SmartRouter } from "hono/router/smart-router";
+import { TrieRouter } from "hono/router/trie-router";
+import type { H, RouterRoute } from "hono/types";
+import { WebRequest } from "../front/web-request.ts";
+
+type Entry = [H, RouterRoute];
+
+/**
+ * Hono runs handlers in the order in which they were added, and a program gets the app when it already has its routes.
+ * This router runs the middleware that a program adds before those routes, and accepts it after the first request, too.
+ */
+export class MiddlewareFirstRouter implements Router<Entry> {
+  readonly name = "MiddlewareFirstRouter";
+  readonly #middleware: Parameters<Router<Entry>["add"]>[] = [];
+  readonly #routes: Parameters<Router<Entry>["add"]>[] = [];
+  #built: Router<Entry> | undefined;
+
+  add(method: string, path: string, [handler, route]: Entry): void {
+    // As in Hono's own helpers, a handler that takes `next` counts as middleware.
+    if (handler.length > 1) this.#middleware.push([method, path, [unlessForwarded(handler), route]]);
+    else this.#routes.push([method, path, [handler, route]]);
+    this.#built = undefined;
+  }
+
+  match(method: string, path: string): Result<Entry> {
+    if (this.#built === undefined) {
+      this.#built = new SmartRouter<Entry>({ routers: [new RegExpRouter(), new TrieRouter()] });
+      for (const added of [...this.#middleware, ...this.#routes]) this.#built.add(...added);
+    }
+    return this.#built.match(method, path);
+  }
+}
+
+/** A call that another node forwards has passed the middleware of that node, and no longer has the client's headers. */
+function unlessForwarded(middleware: H): H {
+  return (c: Context, next: Next) =>
+    c.env instanceof WebRequest && c.env.exchange.isForwarded ? next() : middleware(c, next);
+}

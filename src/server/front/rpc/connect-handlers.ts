@@ -1,0 +1,157 @@
+/**
+ * Builds the connect-es handlers of an operation. Most operations take and return their RPC's messages. The four that
+ * carry records are converted here.
+ * @module
+ */
+
+import { create, type DescMethod, fromBinary, isMessage, type Message, toBinary } from "@bufbuild/protobuf";
+import { createConnectRouter, type HandlerContext } from "@connectrpc/connect";
+import type { UniversalHandler } from "@connectrpc/connect/protocol";
+import { assert, present } from "../../../base/assert.ts";
+import type { ReadRequest, ReadResponse, TailRequest } from "../../../wire/gen/tailrace/v1/log_pb.ts";
+import {
+  AppendRequestSchema,
+  AppendResponseSchema,
+  AppendStreamRequestSchema,
+  AppendStreamResponseSchema,
+} from "../../../wire/gen/tailrace/v1/log_pb.ts";
+import { type Record, RecordsSchema } from "../../../wire/gen/tailrace/v1/record_pb.ts";
+import { appendMethod, appendStreamMethod, undecodedRecords } from "../../../wire/undecoded-records.ts";
+import { compressions } from "../../protocol/compression.ts";
+import { jsonTextDecoder } from "../../protocol/json-text.ts";
+import type { Call } from "../../service/call/call.ts";
+import type { RpcOperation } from "../../service/operation.ts";
+import { logService } from "../../service/operations/log-service.ts";
+import type { AppendCommand } from "../../service/operations/requests.ts";
+import { appendCommand, jsonMaxRecords, readQuery, tailQuery } from "../../service/operations/requests.ts";
+import { decodingCost } from "../../service/operations/response-size.ts";
+import type { Encoding } from "../../service/operations/responses.ts";
+import { appendResponse, readResponse, tailResponse } from "../../service/operations/responses.ts";
+import { cacheControl } from "../caching.ts";
+import type { FrontContext } from "../context.ts";
+import { callKey } from "./adapter.ts";
+
+export interface ConnectHandlers {
+  readonly json: UniversalHandler;
+  readonly protobuf: UniversalHandler;
+}
+
+interface Conversion {
+  /** The method as connect-es should decode it. */
+  readonly method: DescMethod;
+  /** Resolves with the response, or with the responses of a streaming call. */
+  run(request: never, call: Call, context: HandlerContext): unknown;
+}
+
+export function connectHandlers(api: FrontContext, operation: RpcOperation, readMaxBytes: number): ConnectHandlers {
+  const plain: Conversion = {
+    method: operation.method,
+    run: (request, call) => api.pipeline.run(operation, request, call),
+  };
+  const [json, protobuf] = [recordConversion(api, operation, "json"), recordConversion(api, operation, "protobuf")];
+  const forJson = handlerOf(api, json ?? plain, readMaxBytes);
+  return { json: forJson, protobuf: protobuf === undefined ? forJson : handlerOf(api, protobuf, readMaxBytes) };
+}
+
+function handlerOf(api: FrontContext, { method, run }: Conversion, readMaxBytes: number): UniversalHandler {
+  const unary = async (request: never, context: HandlerContext) => {
+    const call = callOf(context);
+    try {
+      return await run(request, call, context);
+    } catch (error) {
+      throw api.mapError(error, call.context);
+    }
+  };
+  async function* streaming(request: never, context: HandlerContext) {
+    const call = callOf(context);
+    try {
+      yield* (await run(request, call, context)) as AsyncIterable<unknown>;
+    } catch (error) {
+      throw api.mapError(error, call.context);
+    }
+  }
+  // The connect-es serialization accepts `textDecoder`, although the router's option type doesn't declare it.
+  const jsonOptions = { ignoreUnknownFields: true, textDecoder: jsonTextDecoder(method) };
+  const router = createConnectRouter({ acceptCompression: [...compressions], readMaxBytes, jsonOptions });
+  router.rpc(method, (method.methodKind === "unary" ? unary : streaming) as never);
+  return present(router.handlers[0], "the router has the RPC");
+}
+
+function callOf(context: HandlerContext): Call {
+  return present(context.values.get(callKey), "each request belongs to a call");
+}
+
+/**
+ * Undefined for an operation that carries no records. Records in protobuf requests are stored as the client serialized
+ * them. Records in JSON requests are converted to protobuf.
+ */
+function recordConversion(api: FrontContext, operation: RpcOperation, encoding: Encoding): Conversion | undefined {
+  const { pipeline, limits } = api;
+  const { method } = operation;
+  const isJson = encoding === "json";
+  const commandOf = (request: Message): AppendCommand => {
+    const isAppend = isMessage(request, AppendRequestSchema) || isMessage(request, AppendStreamRequestSchema);
+    assert(isAppend, "the request is an append");
+    return appendCommand(request, isJson ? encoded(request.records) : undecodedRecords(request));
+  };
+  // Validation is deferred, so that a streaming call answers the earlier requests before it fails on an invalid one.
+  async function* commandsOf(requests: AsyncIterable<Message>) {
+    for await (const request of requests) yield () => commandOf(request);
+  }
+  switch (operation) {
+    case logService.append:
+      return {
+        method: isJson ? method : appendMethod,
+        run: async (request: Message, call) =>
+          fromBinary(AppendResponseSchema, await pipeline.run(logService.append, commandOf(request), call)),
+      };
+    case logService.appendStream:
+      return {
+        method: isJson ? method : appendStreamMethod,
+        async *run(requests: AsyncIterable<Message>, call) {
+          for await (const receipt of await pipeline.run(logService.appendStream, commandsOf(requests), call)) {
+            yield create(AppendStreamResponseSchema, { appended: appendResponse(receipt) });
+          }
+        },
+      };
+    case logService.read:
+      return { method, run: (request: ReadRequest, call, context) => readOnce(api, request, call, context, encoding) };
+    case logService.tail:
+      return {
+        method,
+        async *run(request: TailRequest, call) {
+          const query = tailQuery(request, limits);
+          for await (const frame of await pipeline.run(logService.tail, query, call)) {
+            yield tailResponse(frame, query.form, encoding);
+          }
+        },
+      };
+    default:
+      return undefined;
+  }
+}
+
+async function readOnce(
+  api: FrontContext,
+  request: ReadRequest,
+  call: Call,
+  context: HandlerContext,
+  encoding: Encoding,
+): Promise<ReadResponse> {
+  const query = readQuery(request, api.limits, "encoded");
+  const isLimited = encoding === "json" && query.form === "records";
+  const maxRecords = isLimited ? Math.min(query.maxRecords ?? jsonMaxRecords, jsonMaxRecords) : query.maxRecords;
+  const result = await api.pipeline.run(logService.read, { ...query, maxRecords }, call);
+  if (encoding === "json") await api.turns.take(decodingCost(result.batches));
+  if (context.requestMethod === "GET") {
+    context.responseHeader.set(
+      "cache-control",
+      cacheControl(api, result, { stream: query.stream, streamId: query.streamId }),
+    );
+  }
+  return readResponse(result, query.form, encoding);
+}
+
+function encoded(records: Record[]): Uint8Array {
+  return records.length === 0 ? new Uint8Array(0) : toBinary(RecordsSchema, create(RecordsSchema, { records }));
+}

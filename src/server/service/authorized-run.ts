@@ -1,0 +1,178 @@
+/**
+ * The middle of the pipeline: enforces what an operation declares, its permission and where it runs.
+ * @module
+ */
+
+import type { DescMethod, Message } from "@bufbuild/protobuf";
+import { anonymous } from "../../access/subject.ts";
+import { assert, present } from "../../base/assert.ts";
+import { atField, TailraceError } from "../../base/errors.ts";
+import { checkStreamName } from "../../base/stream-name.ts";
+import { withoutState } from "../../stream/stream-errors.ts";
+import type { Stream } from "../../stream/types.ts";
+import { optionalPosition } from "../../wire/position.ts";
+import { atLeader, forwarded } from "../forward/served-stream.ts";
+import { noCredential } from "./auth/callers.ts";
+import type { Call } from "./call/call.ts";
+import type { ApiContext } from "./context.ts";
+import type { Needs, Operation } from "./operation.ts";
+import { withStream } from "./stream-by-name.ts";
+
+/** The declarations of an operation, without the types that tie them to its messages. */
+type Declared = Operation<unknown, unknown> & { readonly method?: DescMethod };
+type NeedsOf<Of> = Extract<Declared["needs"], { of: Of }>;
+type Fields = Record<string, unknown>;
+
+/**
+ * Runs an operation if the caller may. The call keeps its permissions, so that it is authorized again after each wait.
+ * @throws {TailraceError}
+ */
+export function runAuthorized<I, O>(api: ApiContext, operation: Operation<I, O>, input: I, call: Call): O | Promise<O> {
+  // The types of `Definition` guarantee that the fields that `needs` names exist.
+  return runDeclared(api, operation as Declared, input, call) as O | Promise<O>;
+}
+
+function runDeclared(api: ApiContext, operation: Declared, input: unknown, call: Call): unknown {
+  const needs: Needs<unknown, unknown> = operation.needs;
+  switch (needs.of) {
+    case "request":
+      return runOnStreams(api, operation, needs, input, call);
+    case "response":
+      return runFiltered(api, operation, needs, input, call);
+    case "cluster":
+      if (operation.isStream) {
+        return api.openCalls.follow(call, needs.operation).then(() => runHere(api, operation, input, call));
+      }
+      api.permissions.require(call, needs.operation);
+      return runHere(api, operation, input, call);
+    case "caller":
+      // Anonymous callers own nothing, whatever the policy says.
+      if (call.caller?.subject.name === anonymous.name) throw noCredential(api.permissions.checkedCredentials);
+      return runHere(api, operation, input, call);
+    case "admission":
+    case "address":
+    case "nothing":
+      return runHere(api, operation, input, call);
+  }
+}
+
+function runHere(api: ApiContext, operation: Declared, input: unknown, call: Call): unknown {
+  assert(operation.at === undefined, "an operation runs at a leader only if its request names one stream");
+  return operation.run(api, input, call);
+}
+
+function runOnStreams(api: ApiContext, operation: Declared, needs: NeedsOf<"request">, input: unknown, call: Call) {
+  if (needs.field.includes("."))
+    return followEach(api, needs, input, call).then(() => runHere(api, operation, input, call));
+  if (operation.method?.methodKind === "bidi_streaming") {
+    const check = (first: unknown) => api.openCalls.follow(call, needs.operation, streamIn(first, needs.field, call));
+    return runHere(api, operation, checkingFirst(input as AsyncIterable<() => unknown>, check), call);
+  }
+  const name = streamIn(input, needs.field, call);
+  if (operation.isStream || needs.waits?.(input)) {
+    return api.openCalls.follow(call, needs.operation, name).then(() => runRouted(api, operation, name, input, call));
+  }
+  api.permissions.require(call, needs.operation, name, needs.verb);
+  return operation.isChange
+    ? runChange(api, operation, name, input, call)
+    : runRouted(api, operation, name, input, call);
+}
+
+/** The valid name in a field of the request. It becomes the call's stream. */
+function streamIn(request: unknown, field: string, call: Call): string {
+  const name = (request as Fields)[field] as string;
+  checkStreamName(name, field);
+  call.stream = name;
+  return name;
+}
+
+/** Follows the permission for each stream that a list in the request names. */
+async function followEach(api: ApiContext, needs: NeedsOf<"request">, request: unknown, call: Call): Promise<void> {
+  const [list = "", key = ""] = needs.field.split(".");
+  for (const [at, item] of ((request as Fields)[list] as readonly Fields[]).entries()) {
+    const field = `${list}[${at}].${key}`;
+    const name = item[key] as string;
+    checkStreamName(name, field);
+    await api.openCalls.follow(call, needs.operation, name).catch((error) => Promise.reject(atField(error, field)));
+  }
+}
+
+/**
+ * Passes requests on, the first one only after `check`. The first request names the stream of the whole call. This is
+ * not a generator, because a generator that throws would close the client's stream before the error is sent.
+ */
+function checkingFirst<T>(
+  requests: AsyncIterable<() => T>,
+  check: (first: T) => Promise<void>,
+): AsyncIterable<() => T> {
+  const iterator = requests[Symbol.asyncIterator]();
+  const first = async (): Promise<IteratorResult<() => T>> => {
+    const result = await iterator.next();
+    if (result.done === true) return result;
+    const request = result.value();
+    await check(request);
+    next = () => iterator.next();
+    return { done: false, value: () => request };
+  };
+  let next = first;
+  return { [Symbol.asyncIterator]: () => ({ next: () => next() }) };
+}
+
+/** If the caller may change a stream but not view it, errors don't reveal the stream's state. */
+async function runChange(api: ApiContext, operation: Declared, name: string, request: unknown, call: Call) {
+  try {
+    return await runRouted(api, operation, name, request, call);
+  } catch (error) {
+    throw error instanceof TailraceError && !api.permissions.allows(call, "view", name) ? withoutState(error) : error;
+  }
+}
+
+function runRouted(api: ApiContext, operation: Declared, name: string, request: unknown, call: Call): unknown {
+  if (operation.at === undefined) return operation.run(api, request, call);
+  const { verb, repeats, confirms } = operation;
+  const message = request as Message & { readonly streamId?: bigint };
+  const streamId = optionalPosition(message.streamId, "stream_id");
+  operation.check(request);
+  const here = (stream: Stream) => operation.run(stream, request);
+  const there = forwarded(present(operation.method, "only an RPC can be forwarded"), message);
+  return withStream(api, { name, streamId }, call, async (stream) => {
+    const response = await call.race(atLeader<unknown>(stream, { verb, here, there, repeats }));
+    // If this wait fails, the change has still been made.
+    if (confirms) await call.race(stream.confirm()).catch(() => {});
+    if (operation.withoutView === undefined || api.permissions.allows(call, "view", name)) return response;
+    return operation.withoutView(response, request);
+  });
+}
+
+/**
+ * Runs an operation that lists streams. It filters its pages itself, so that hidden streams don't affect their length.
+ * The final filter here applies the permissions that the caller has after all waits.
+ */
+async function runFiltered(
+  api: ApiContext,
+  operation: Declared,
+  needs: NeedsOf<"response">,
+  input: unknown,
+  call: Call,
+) {
+  const { permissions, openCalls } = api;
+  const [list = "", key = ""] = needs.field.split(".");
+  const filtered = (response: Fields) => {
+    const items = response[list] as readonly Fields[];
+    return {
+      ...response,
+      [list]: items.filter((item) => permissions.allows(call, needs.operation, item[key] as string)),
+    };
+  };
+  permissions.requireCurrent();
+  if (!operation.isStream) {
+    const response = await runHere(api, operation, input, call);
+    call.authorize();
+    return filtered(response as Fields);
+  }
+  await openCalls.followCaller(call);
+  const responses = (await runHere(api, operation, input, call)) as AsyncIterable<Fields>;
+  return (async function* () {
+    for await (const response of responses) yield filtered(response);
+  })();
+}

@@ -1,0 +1,35 @@
+import type { Operation } from "../../../access/operations.ts";
+
+/** An RPC, REST route or page, as the pipeline admits and reports its calls. */
+export interface Endpoint {
+  /** The name in metrics, spans and the audit log. Users can't choose it. */
+  readonly name: string;
+  readonly needs: { readonly of: "cluster" | "request" | "response"; readonly operation: Operation } | CallerNeeds;
+  /** Whether a call lasts for as long as its client wants. Its duration then says nothing about the node. */
+  readonly isStream?: boolean;
+  /** Whether every call is audited. Calls of other endpoints are audited only if they are denied. */
+  readonly isChange?: boolean;
+  /** Whether errors state if the records were stored. */
+  readonly isAppend?: boolean;
+  /** Whether only failed calls are reported. Probes and scrapes would otherwise drown the calls of an idle node. */
+  readonly isQuiet?: boolean;
+  /** Replaces `name` in the audit entry of a request that failed authentication. */
+  readonly pattern?: string;
+}
+
+/**
+ * Needs that the policy has no say in.
+ * - `caller`: a credential. The operation acts only on the caller's own resources.
+ * - `admission`: the caller must be admitted, as for any call. The response reveals no data.
+ * - `address`: credentials are ignored, and the limits of the client's address apply.
+ * - `nothing`: a request is served even if it wasn't admitted, because load balancers have no credentials.
+ */
+export interface CallerNeeds {
+  readonly of: "caller" | "admission" | "address" | "nothing";
+}
+
+/** The permission's name in the audit log, which has one name for all reading calls. Empty if none is needed. */
+export function permissionOf(needs: Endpoint["needs"]): string {
+  if (!("operation" in needs)) return "";
+  return needs.operation === "view" ? "read" : needs.operation;
+}

@@ -1,0 +1,15 @@
+import type { RpcOperation } from "../operation.ts";
+import { accessService } from "./access.ts";
+import { clusterService } from "./cluster.ts";
+import { consumerService, leaseService } from "./consumer-service.ts";
+import { debugService } from "./debug.ts";
+import { logService } from "./log-service.ts";
+import { streamService } from "./streams.ts";
+
+const services = [logService, streamService, consumerService, clusterService, debugService, accessService];
+
+/** The operations that clients can call. docs/access.md has the table of their permissions. */
+export const clientOperations: readonly RpcOperation[] = services.flatMap((service) => Object.values(service));
+
+/** The operations that only other nodes can call. */
+export const peerOperations: readonly RpcOperation[] = Object.values(leaseService);

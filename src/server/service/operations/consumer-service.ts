@@ -1,0 +1,44 @@
+/**
+ * The operations of ConsumerService, and those that its nodes call on the leader of `_consumers`.
+ * @module
+ */
+
+import { LeaseService } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { ConsumerService } from "../../../wire/gen/tailrace/v1/consumer_pb.ts";
+import { operationsOf } from "../operation.ts";
+import { commitCursor, deleteCursor, getCursor, listCursors, setCursor } from "./cursors.ts";
+import { endRoutes } from "./dead-letter-routes.ts";
+import {
+  acknowledgeRecords,
+  deleteGroup,
+  extendLease,
+  getGroup,
+  listGroups,
+  releaseRecords,
+  setGroup,
+} from "./groups.ts";
+import { leaseRecords, receiveRecords } from "./receive.ts";
+
+const reading = { of: "request", operation: "read", field: "stream" } as const;
+const configuring = { of: "request", operation: "configure", field: "stream" } as const;
+
+export const consumerService = operationsOf(ConsumerService, {
+  commitCursor: { needs: { ...reading, verb: "commit a cursor of" }, run: commitCursor },
+  setCursor: { needs: { ...configuring, verb: "set a cursor of" }, run: setCursor },
+  getCursor: { needs: reading, run: getCursor },
+  listCursors: { needs: { of: "response", operation: "read", field: "cursors.stream" }, run: listCursors },
+  deleteCursor: { needs: { ...configuring, verb: "delete a cursor of" }, run: deleteCursor },
+  receiveRecords: { needs: { ...reading, waits: ({ waitMs }) => waitMs > 0 }, run: receiveRecords },
+  acknowledgeRecords: { needs: reading, run: acknowledgeRecords },
+  releaseRecords: { needs: reading, run: releaseRecords },
+  extendLease: { needs: reading, run: extendLease },
+  setGroup: { needs: { ...configuring, verb: "change a group of" }, run: setGroup },
+  getGroup: { needs: reading, run: getGroup },
+  listGroups: { needs: { of: "response", operation: "read", field: "groups.stream" }, run: listGroups },
+  deleteGroup: { needs: { ...configuring, verb: "delete a group of" }, run: deleteGroup },
+});
+
+export const leaseService = operationsOf(LeaseService, {
+  leaseRecords: { needs: reading, run: leaseRecords },
+  endRoutes: { needs: { of: "cluster", operation: "administer" }, run: endRoutes },
+});

@@ -1,0 +1,174 @@
+/**
+ * The life cycle of every call, whichever front it arrives at: admit, authorize, route, run, report. A front only
+ * decodes the request, and encodes the result or the error.
+ * @module
+ */
+
+import type { ConnectError } from "@connectrpc/connect";
+import { codeToString } from "@connectrpc/connect/protocol-connect";
+import type { Caller } from "../../access/caller.ts";
+import { assert } from "../../base/assert.ts";
+import type { ErrorMapper } from "../protocol/errors.ts";
+import { forwardedIdHeader } from "../protocol/forwarded-headers.ts";
+import type { CallAudit } from "./audit/audited-calls.ts";
+import type { Arrival } from "./auth/callers.ts";
+import { runAuthorized } from "./authorized-run.ts";
+import { Call } from "./call/call.ts";
+import type { Channel } from "./call/channel.ts";
+import { LocalChannel } from "./call/channel.ts";
+import type { Endpoint } from "./call/endpoint.ts";
+import type { CallReports } from "./call-reports.ts";
+import type { ApiContext } from "./context.ts";
+import type { Protocol } from "./metrics/api-metrics.ts";
+import type { Operation } from "./operation.ts";
+
+/** One protocol's side of a call. */
+export interface Front<C extends Channel> {
+  readonly protocol: Protocol;
+  /** Decodes the request, passes it to `Pipeline.run`, and sends the result. Resolves at the end of the response. */
+  serve(call: Call<C>): Promise<Outcome>;
+  /** Sends the error of a call that wasn't admitted, or whose `serve` rejected. */
+  fail(call: Call<C>, failure: ConnectError): void;
+  /** Called last. */
+  ended?(): void;
+}
+
+/** How a response ended. An error here is one that the front has sent. */
+export type Outcome = "ok" | "canceled" | ConnectError;
+
+export interface PipelineOptions {
+  readonly api: ApiContext;
+  readonly mapError: ErrorMapper;
+  readonly audit: CallAudit;
+  readonly reports: CallReports;
+}
+
+export class Pipeline {
+  readonly #api: ApiContext;
+  readonly #mapError: ErrorMapper;
+  readonly #audit: CallAudit;
+  readonly #reports: CallReports;
+  /** Call ids begin with the start time, so that they are unique across restarts. */
+  readonly #idPrefix: string;
+  #count = 0;
+
+  constructor({ api, mapError, audit, reports }: PipelineOptions) {
+    this.#api = api;
+    this.#mapError = mapError;
+    this.#audit = audit;
+    this.#reports = reports;
+    this.#idPrefix = Math.floor(api.clock.nowMicros() / 1000).toString(36);
+  }
+
+  /** Admits a request, lets its front serve it, and reports the outcome. Synchronous unless a token must be verified. */
+  serve<C extends Arrival>(endpoint: Endpoint, channel: C, front: Front<C>): void {
+    const { clients } = this.#api;
+    const admitted = () => this.#serveAdmitted(endpoint, channel, front);
+    const rejected = (error: unknown) => {
+      const { call, failure } = this.reject(endpoint, channel, front.protocol, error);
+      front.fail(call, failure);
+      front.ended?.();
+    };
+    const { of } = endpoint.needs;
+    if (of === "address") clients.admitAnonymous(channel, admitted, rejected);
+    else clients.admit(channel, admitted, of === "nothing" ? admitted : rejected);
+  }
+
+  /** Reports a request that is not admitted, and returns the error to send. */
+  reject<C extends Arrival>(
+    endpoint: Endpoint,
+    channel: C,
+    protocol: Protocol,
+    error: unknown,
+  ): { readonly call: Call<C>; readonly failure: ConnectError } {
+    const call = this.#newCall(endpoint, channel, this.#api.callers.identified(channel));
+    const failure = this.#mapError(error, call.context);
+    this.#report(endpoint, call, protocol, failure, undefined);
+    return { call, failure };
+  }
+
+  /** Authorizes an operation, and runs it where it must run. May throw synchronously. */
+  run<I, O>(operation: Operation<I, O>, input: I, call: Call): O | Promise<O> {
+    return runAuthorized(this.#api, operation, input, call);
+  }
+
+  /**
+   * Authorizes a call that will run an operation on one stream many times, before its input arrives. The call then ends
+   * as soon as its caller loses the permission.
+   */
+  hold({ needs }: Endpoint, stream: string, call: Call): Promise<void> {
+    assert(needs.of === "request", "the operation names a stream");
+    return this.#api.openCalls.follow(call, needs.operation, stream);
+  }
+
+  /** Makes a unary call from within the process. It is limited, authorized and reported like any other. */
+  call<I, O>(operation: Operation<I, O>, input: I, caller: Caller): Promise<O> {
+    const channel = new LocalChannel(caller);
+    return new Promise((resolve, reject) => {
+      this.serve(operation, channel, {
+        protocol: "local",
+        serve: async (call) => {
+          resolve(await this.run(operation, input, call));
+          return "ok";
+        },
+        fail: (_, failure) => reject(failure),
+        ended: () => channel.close(),
+      });
+    });
+  }
+
+  /** Returns a new call id. A forwarded request keeps its id. */
+  nextCallId(channel?: Channel): string {
+    const forwarded = channel?.isForwarded ? channel.header(forwardedIdHeader) : undefined;
+    if (forwarded !== undefined && /^[\w-]{1,64}$/.test(forwarded)) return forwarded;
+    return `${this.#idPrefix}-${(this.#count++).toString(36)}`;
+  }
+
+  #serveAdmitted<C extends Arrival>(endpoint: Endpoint, channel: C, front: Front<C>): void {
+    const { callers, clock, drain } = this.#api;
+    const call = this.#newCall(endpoint, channel, callers.of(channel));
+    if (!endpoint.isQuiet) {
+      this.#reports.begin(call);
+      // A stopping node waits for the call until its response is complete.
+      drain.enter();
+      channel.whenClosed((isComplete) => {
+        if (isComplete) call.finish();
+        else call.end("canceled");
+        drain.leave();
+      });
+    }
+    const startMs = clock.monotonicMs();
+    const end = (outcome: Outcome) => {
+      front.ended?.();
+      if (endpoint.isQuiet && outcome === "ok") return;
+      this.#report(endpoint, call, front.protocol, outcome, clock.monotonicMs() - startMs);
+    };
+    front.serve(call).then(end, (error: unknown) => {
+      const failure = this.#mapError(error, call.context);
+      front.fail(call, failure);
+      end(failure);
+    });
+  }
+
+  #newCall<C extends Channel>(endpoint: Endpoint, channel: C, caller: Caller | undefined): Call<C> {
+    const call = new Call(this.nextCallId(channel), endpoint.name, channel, caller, this.#api.openCalls);
+    if (endpoint.isAppend) call.fate = "nothing_written";
+    return call;
+  }
+
+  /** @param durationMs Undefined if the call wasn't admitted. */
+  #report(
+    endpoint: Endpoint,
+    call: Call<Arrival>,
+    protocol: Protocol,
+    outcome: Outcome,
+    durationMs: number | undefined,
+  ): void {
+    const failure = typeof outcome === "string" ? undefined : outcome;
+    const code = typeof outcome === "string" ? outcome : codeToString(outcome.code);
+    const isTimed = durationMs !== undefined && !endpoint.isStream && !endpoint.isQuiet;
+    this.#api.metrics.called(call.rpc, protocol, code, isTimed ? durationMs / 1000 : undefined);
+    this.#reports.ended(call, { protocol, code, failure, durationMs: durationMs ?? 0 });
+    if (endpoint.isChange || failure !== undefined) this.#audit.ended(endpoint, call, code, failure);
+  }
+}

@@ -1,0 +1,58 @@
+/** The tests of access try every route of these tables, and docs/access.md shows them. */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import { test } from "node:test";
+import { Registry } from "prom-client";
+import { createPages } from "../../src/server/front/pages/pages.ts";
+import { routes } from "../../src/server/front/rest/routes.ts";
+import { operation, operationsOf } from "../../src/server/service/operation.ts";
+import { LeaseService } from "../../src/wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { allRpcs, pageOperations, restRpcs, rpcRequirements } from "./support/all-rpcs.ts";
+
+test("every RPC of every service has an operation", () => {
+  assert.ok(allRpcs.size > 0);
+  assert.deepEqual([...rpcRequirements.keys()].sort(), [...allRpcs.keys()].sort());
+});
+
+test("every REST route needs the permission of its RPC", () => {
+  const endpoints = Object.values(routes).flatMap((byMethod) =>
+    Object.values(byMethod).map(({ endpoint }) => endpoint),
+  );
+  assert.deepEqual(Object.fromEntries(endpoints.map(({ name, needs }) => [name, needs])), {
+    ...Object.fromEntries([...restRpcs].map(([route, rpc]) => [route, rpcRequirements.get(rpc)])),
+    "rest/begin_session": { of: "admission" },
+    "rest/end_session": { of: "admission" },
+  });
+});
+
+test("the tests know every page, and its permission", () => {
+  const pages = [...createPages(new Registry(), "").values()];
+  const needed = pages.map(({ name, needs }) => [name, "operation" in needs ? needs.operation : "everybody"]);
+  assert.deepEqual(Object.fromEntries(needed), Object.fromEntries(pageOperations));
+});
+
+test("the table in docs/access.md has the permissions that the operations declare", () => {
+  const page = fs.readFileSync(new URL("../../docs/access.md", import.meta.url), "utf8");
+  const rows = [...page.matchAll(/^\| `(\w+\/\w+)` \|[^|]*\| (?:`(\w+)`|none) \| (.*) \|$/gm)];
+  const expected = [...rpcRequirements].map(([path, requirement]) => {
+    const rpc = path.replace("/tailrace.v1.", "");
+    if (requirement.of === "caller") return [rpc, undefined, "the caller's own tokens"];
+    return [rpc, requirement.operation, requirement.of === "cluster" ? "the cluster" : `\`${requirement.field}\``];
+  });
+  assert.deepEqual(
+    rows.map(([, path, needed, field]) => [path, needed, field?.replace(/,.*/, "")]).sort(),
+    expected.sort(),
+  );
+});
+
+/** Never called. The type check fails if one of these mistakes compiles. */
+export function mistakes(run: () => never): void {
+  const needs = { of: "cluster", operation: "administer" } as const;
+  // @ts-expect-error An RPC has no operation.
+  operationsOf(LeaseService, { leaseRecords: { needs, run } });
+  // @ts-expect-error An operation declares no permission.
+  operationsOf(LeaseService, { leaseRecords: { needs, run }, endRoutes: { run } });
+  const onStream = { of: "request", operation: "read", field: "stream" } as const;
+  // @ts-expect-error The request has no field that names a stream.
+  operation<{ name: string }, never>(LeaseService.method.endRoutes, { needs: onStream, run });
+}

@@ -1,0 +1,166 @@
+/** Every call passes through one Hono app and one pipeline, whichever front it arrives at. */
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { create, fromBinary } from "@bufbuild/protobuf";
+import { ConnectError } from "@connectrpc/connect";
+import { bearerAuth } from "hono/bearer-auth";
+import type { Caller } from "../../src/access/caller.ts";
+import { defaultLimits } from "../../src/base/limits.ts";
+import { Permissions } from "../../src/server/service/auth/permissions.ts";
+import { consumerService } from "../../src/server/service/operations/consumer-service.ts";
+import { logService } from "../../src/server/service/operations/log-service.ts";
+import { appendCommand, readQuery } from "../../src/server/service/operations/requests.ts";
+import { streamService } from "../../src/server/service/operations/streams.ts";
+import {
+  AppendRequestSchema,
+  AppendResponseSchema,
+  LogService,
+  ReadRequestSchema,
+} from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { payloadOf } from "../support/streams.ts";
+import { RpcCaller } from "./support/secured-node.ts";
+import { startTestNode, type TestNode } from "./support/test-node.ts";
+
+const protocols = ["gRPC", "gRPC-Web", "Connect JSON"] as const;
+const oneRecord = { stream: "a", records: [{ value: "eA==" }] };
+
+function callerNamed(name: string): Caller {
+  return { subject: { name, roles: [], isAdministrator: false }, expiresAtMicros: Number.MAX_SAFE_INTEGER };
+}
+
+/** A node on which the subject `jwt:app` may do anything with the stream "a", and anonymous callers may only view it. */
+async function securedNode(t: TestContext): Promise<TestNode> {
+  const permissions = new Permissions();
+  permissions.use({
+    roles: new Map(),
+    rules: [
+      { subject: "jwt:app", allow: ["append", "read", "create", "delete"], streams: ["a"] },
+      { subject: "anonymous", allow: ["view"], streams: ["a"] },
+    ],
+  });
+  const node = await startTestNode({ permissions, isAudited: true });
+  t.after(() => node.close());
+  return node;
+}
+
+/** The samples of `tailrace_calls_total`, as `RPC PROTOCOL CODE`. */
+async function countedCalls({ registry }: TestNode): Promise<string[]> {
+  const { values = [] } = (await registry.getSingleMetric("tailrace_calls_total")?.get()) ?? {};
+  return values.map(({ labels }) => `${labels["rpc"]} ${labels["protocol"]} ${labels["code"]}`);
+}
+
+function auditOf({ audited }: TestNode): string[] {
+  return audited.map(
+    ({ subject, method, operation, stream, outcome }) => `${subject} ${method} ${operation} ${stream} ${outcome}`,
+  );
+}
+
+async function appendOver(protocol: (typeof protocols)[number], { url }: TestNode): Promise<string> {
+  const caller = new RpcCaller(url, protocol, { tls: {}, headers: {} });
+  const { error } = await caller.call(LogService.method.append, oneRecord).finally(() => caller.close());
+  return error?.code ?? "ok";
+}
+
+function appendByRest({ url }: TestNode, headers: Record<string, string> = {}): Promise<Response> {
+  return fetch(`${url}/v1/streams/a/records`, {
+    method: "POST",
+    headers: { "content-type": "text/plain", ...headers },
+    body: "x",
+  });
+}
+
+test("calls from within the process are authorized, counted and audited, without any HTTP object", async (t) => {
+  const node = await securedNode(t);
+  const { pipeline } = node.api;
+  const app = callerNamed("jwt:app");
+  const command = appendCommand(create(AppendRequestSchema, { stream: "a" }), payloadOf("x", "y"));
+  const query = readQuery(create(ReadRequestSchema, { stream: "a" }), defaultLimits, "stored");
+  const receiving = create(consumerService.receiveRecords.method.input, { stream: "a", group: "g" });
+  const deleting = create(streamService.deleteStream.method.input, { name: "a" });
+
+  const receipt = fromBinary(AppendResponseSchema, await pipeline.call(logService.append, command, app));
+  const { nextOffset } = await pipeline.call(logService.read, query, app);
+  const { records } = await pipeline.call(consumerService.receiveRecords, receiving as never, app);
+  await assert.rejects(pipeline.call(logService.append, command, callerNamed("jwt:other")), ConnectError);
+  await pipeline.call(streamService.deleteStream, deleting as never, app);
+
+  const values = records.map(({ record }) => new TextDecoder().decode(record?.value));
+  assert.deepEqual([receipt.nextOffset, nextOffset, values], [2n, 2, ["x", "y"]]);
+  assert.deepEqual(await countedCalls(node), [
+    "LogService/Append local ok",
+    "LogService/Read local ok",
+    "ConsumerService/ReceiveRecords local ok",
+    "LogService/Append local permission_denied",
+    "StreamService/DeleteStream local ok",
+  ]);
+  assert.deepEqual(auditOf(node), [
+    "jwt:other LogService/Append append a denied",
+    "jwt:app StreamService/DeleteStream delete a ok",
+  ]);
+  assert.match(await node.registry.metrics(), /^tailrace_open_calls 0$/m);
+});
+
+test("a denied call is counted and audited alike on every front", async (t) => {
+  const counted: string[] = [];
+  const audited: string[] = [];
+  for (const front of [...protocols, "REST"] as const) {
+    // The audit would aggregate equal entries of one node.
+    const node = await securedNode(t);
+    if (front === "REST") assert.equal((await appendByRest(node)).status, 401);
+    else assert.equal(await appendOver(front, node), "unauthenticated");
+    counted.push(...(await countedCalls(node)));
+    audited.push(...auditOf(node));
+  }
+  assert.deepEqual(counted, [
+    "LogService/Append grpc unauthenticated",
+    "LogService/Append grpc-web unauthenticated",
+    "LogService/Append connect unauthenticated",
+    "rest/append rest unauthenticated",
+  ]);
+  const byRpc = "anonymous LogService/Append append a unauthenticated";
+  assert.deepEqual(audited, [byRpc, byRpc, byRpc, "anonymous rest/append append a unauthenticated"]);
+});
+
+test("a request whose credential is rejected is counted, also by REST and on pages", async (t) => {
+  const node = await securedNode(t);
+  const headers = { authorization: "Bearer forged" };
+  assert.equal((await appendByRest(node, headers)).status, 401);
+  assert.equal((await fetch(`${node.url}/metrics`, { headers })).status, 401);
+  assert.equal((await fetch(`${node.url}/healthz`, { headers })).status, 200);
+  assert.deepEqual(await countedCalls(node), ["rest/append rest unauthenticated", "/metrics rest unauthenticated"]);
+});
+
+test("middleware that a program adds to the app sees the calls of every front on the node's own port", async (t) => {
+  const node = await startTestNode();
+  t.after(() => node.close());
+  // The router is built by now.
+  await fetch(`${node.url}/healthz`);
+  const seen: string[] = [];
+  node.api.app.use(async (c, next) => {
+    seen.push(`${c.req.path} ${c.req.header("content-type")}`);
+    await next();
+    c.header("x-seen", "yes");
+  });
+
+  for (const protocol of protocols) assert.equal(await appendOver(protocol, node), "ok");
+  const response = await appendByRest(node);
+
+  assert.deepEqual([response.status, response.headers.get("x-seen")], [200, "yes"]);
+  assert.deepEqual(seen, [
+    "/tailrace.v1.LogService/Append application/grpc+proto",
+    "/tailrace.v1.LogService/Append application/grpc-web+proto",
+    "/tailrace.v1.LogService/Append application/json",
+    "/v1/streams/a/records text/plain",
+  ]);
+});
+
+test("middleware can reject calls before they have any effect", async (t) => {
+  const node = await startTestNode();
+  t.after(() => node.close());
+  node.api.app.use(bearerAuth({ token: "secret" }));
+
+  for (const protocol of protocols) assert.equal(await appendOver(protocol, node), "unauthenticated");
+  assert.equal((await appendByRest(node)).status, 401);
+  assert.deepEqual(node.streams.list({ prefix: "", limit: 1 }).streams, []);
+  assert.equal((await appendByRest(node, { authorization: "Bearer secret" })).status, 200);
+});

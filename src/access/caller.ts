@@ -1,6 +1,6 @@
 import { TailraceError } from "../base/errors.ts";
 import type { Clock } from "../host/clock.ts";
-import { nodeItself, type Subject } from "./subject.ts";
+import { anonymous, nodeItself, type Subject } from "./subject.ts";
 
 /** The authenticated subject of a request, and the expiry of its credential. */
 export interface Caller {
@@ -43,3 +43,6 @@ export function decodeCaller(value: string): Caller {
 
 /** The identity of a node's own requests to other nodes. */
 export const nodeIdentity = encodeCaller({ subject: nodeItself, expiresAtMicros: Number.MAX_SAFE_INTEGER });
+
+/** A caller without a credential. */
+export const anonymousCaller: Caller = { subject: anonymous, expiresAtMicros: Number.MAX_SAFE_INTEGER };

@@ -18,6 +18,7 @@ import type {
   AppendOptions,
   AppendResult,
   BatchRange,
+  LocalRequest,
   LogExtent,
   ReadRequest,
   ReadResult,
@@ -146,6 +147,14 @@ export class LocalStream implements Stream, RetainedStream {
 
   watch(listener: () => void): () => void {
     return this.log.watchers.add(listener);
+  }
+
+  atLeader<T>({ here }: LocalRequest<T>): Promise<T> {
+    return here(this);
+  }
+
+  atHolder<T>({ here }: LocalRequest<T>): Promise<T> {
+    return here(this);
   }
 
   async describe(): Promise<StreamDescription> {

@@ -177,6 +177,9 @@ export interface Stream {
   resolve(start: Start): Promise<number>;
   /** Calls `listener` after each commit and at deletion, until the returned function is called. */
   watch(listener: () => void): () => void;
+  /** Runs a request on this stream. A stream of a cluster has the same methods, which route the request first. */
+  atLeader<T>(request: LocalRequest<T>): Promise<T>;
+  atHolder<T>(request: LocalRequest<T>): Promise<T>;
   describe(): Promise<StreamDescription>;
   /** The range of the stored log, including everything that any node acknowledged before the call. */
   extent(): Promise<LogExtent>;
@@ -185,6 +188,10 @@ export interface Stream {
    * longer stored.
    */
   readLog(range: BatchRange): Promise<readonly StoredBatch[]>;
+}
+
+export interface LocalRequest<T> {
+  readonly here: (stream: Stream) => Promise<T>;
 }
 
 /** The stored part of a log. Both indexes are 0 if nothing was written to it yet. */

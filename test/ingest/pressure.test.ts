@@ -27,7 +27,8 @@ function intercepted(before: () => Promise<void>): (streams: Streams) => Streams
     new Proxy(target, {
       get(_, name) {
         const member: unknown = Reflect.get(target, name);
-        if (typeof member !== "function") return member;
+        // `atLeader` stays unbound, so that its request runs on this proxy.
+        if (typeof member !== "function" || name === "atLeader") return member;
         return (...args: unknown[]) => replace(name, () => member.apply(target, args));
       },
     });

@@ -54,7 +54,7 @@ const layers: readonly Layer[] = [
     part: "server/forward",
     imports: ["access", "stream", "replica", "wire", "base"],
     typesOf: ["host"],
-    packages: ["@bufbuild/protobuf"],
+    packages: ["@bufbuild/protobuf", "node:events"],
   },
   {
     part: "server/protocol",
@@ -81,7 +81,7 @@ const layers: readonly Layer[] = [
   {
     // Operations know neither HTTP nor Connect.
     part: "server/service/operations",
-    imports: ["server/service", "server/forward", "access", "certs/identity", "stream", "wire", "base"],
+    imports: ["server/service", "server/forward", "access", "certs/identity", "stream", "replica", "wire", "base"],
     typesOf: ["host"],
     packages: ["@bufbuild/protobuf", "prom-client", "node:crypto"],
   },

@@ -37,6 +37,8 @@ function trimmed(streams: Streams): Streams {
   const wrap = (stream: Stream): Stream =>
     new Proxy(stream, {
       get(target, name) {
+        // Unbound, so that the request runs on this proxy.
+        if (name === "atLeader" || name === "atHolder") return target[name];
         if (name === "logStart") return logStart;
         if (name === "read") {
           return async (...[request]: Parameters<Stream["read"]>) => {

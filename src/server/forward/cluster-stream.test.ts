@@ -17,7 +17,6 @@ import { Usage } from "../../stream/usage.ts";
 import { ClusterStream } from "./cluster-stream.ts";
 import { describe as describeStream } from "./describe.ts";
 import { UnreachableError } from "./peers.ts";
-import { atLeader } from "./served-stream.ts";
 import { type AskedRead, routeContext, ScriptedGroup, type ScriptedNodes } from "./testdata/scripted-route.ts";
 
 const timeout = 10_000;
@@ -167,7 +166,7 @@ for (const [what, change] of [
       lose = () => reject(new OutcomeUnknownError("it ended"));
     });
     const there = { path: "", message: () => new Uint8Array(0), answer: () => undefined };
-    const done = atLeader<unknown>(stream, { verb: what, here: change, there, repeats: false });
+    const done = stream.atLeader<unknown>({ verb: what, here: change, there, repeats: false });
     await new Promise((resolve) => setImmediate(resolve));
     await log.end();
     lose();

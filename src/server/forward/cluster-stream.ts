@@ -8,6 +8,7 @@
  * (AppendStream) and `cluster-streams.ts` (all streams).
  * @module
  */
+
 import { TailraceError } from "../../base/errors.ts";
 import { sleep } from "../../base/sleep.ts";
 import type { VersionedSettings } from "../../base/stream-settings.ts";
@@ -15,7 +16,7 @@ import type { Replica } from "../../replica/replica.ts";
 import { isCorruption, NotLeaderError, RejectedError } from "../../replica/replica-errors.ts";
 import type { LocalStream } from "../../stream/local-stream.ts";
 import { pastEnd } from "../../stream/stream-errors.ts";
-import type { AppendOptions, AppendResult, Client, PipelineState, Receipt, Start, Stream } from "../../stream/types.ts";
+import type { AppendOptions, AppendResult, Client, PipelineState, Receipt, Start } from "../../stream/types.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { appendMessage, appendPath, readAppendResponse, withStreamId } from "./append-messages.ts";
@@ -32,7 +33,7 @@ import { PipelinedAppends } from "./pipelined-appends.ts";
 import { forwardedPipeline, localPipeline } from "./pipelines.ts";
 import { hasReason, noHolder, noIntactCopy, noLeader, notHereYet, type RequestLabel } from "./rejections.ts";
 import { RemoteView } from "./remote-view.ts";
-import type { ForwardedRequest, LeaderRequest, StreamRequest } from "./served-stream.ts";
+import type { ForwardedRequest, LeaderRequest, ServedStream, StreamRequest } from "./served-stream.ts";
 
 export interface ClusterStreamOptions {
   readonly context: RouteContext;
@@ -47,7 +48,7 @@ export interface ClusterStreamOptions {
 const repairMaxWaitMs = 1_000;
 const repairPollMs = 50;
 
-export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" | "describe" | "extent" | "readLog"> {
+export class ClusterStream implements ServedStream {
   readonly #context: RouteContext;
   readonly #local: LocalStream;
   readonly #views: WeakMap<LocalStream, RemoteView>;
@@ -207,7 +208,6 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     };
   }
 
-  /** Serves a request at the stream's leader. */
   atLeader<T>({ verb, here, there, repeats, isRead = false, isChange = !isRead }: LeaderRequest<T>): Promise<T> {
     const rejection = isChange ? rejectionOfChange(this.#context, this.#label(verb)) : undefined;
     if (rejection) return Promise.reject(rejection);
@@ -219,7 +219,6 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     });
   }
 
-  /** Serves a request at a node that has a copy, preferably at this node. */
   atHolder<T>({ verb, here, there }: StreamRequest<T>): Promise<T> {
     const label = this.#label(verb);
     const forward = (node: string, callOptions: PeerCallOptions) => this.#forward(node, there, callOptions);

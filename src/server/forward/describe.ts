@@ -20,16 +20,16 @@ import { fromPosition, toPosition } from "../../wire/position.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
 import { pathOf } from "./peers.ts";
 import { behindCatalogue } from "./rejections.ts";
-import { atHolder, atLeader, type ServedStream, type StreamRequest } from "./served-stream.ts";
+import type { ServedStream, StreamRequest } from "./served-stream.ts";
 import { givenSettings, settingsMessage } from "./settings-message.ts";
 
 /** Describes a stream at a node that has a copy, preferably at this node. */
 export function describe(stream: ServedStream): Promise<StreamMessage> {
-  return atHolder(stream, describeRequest(stream));
+  return stream.atHolder(describeRequest(stream));
 }
 
 export function describeAtLeader(stream: ServedStream): Promise<StreamMessage> {
-  return atLeader(stream, { ...describeRequest(stream), repeats: true, isRead: true });
+  return stream.atLeader({ ...describeRequest(stream), repeats: true, isRead: true });
 }
 
 function describeRequest({ name, id }: ServedStream): StreamRequest<StreamMessage> {

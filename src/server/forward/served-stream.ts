@@ -3,21 +3,27 @@
  * serialized protobuf message, and the response comes back unchanged.
  * @module
  */
+
 import { clone, type DescMessage, fromBinary, type MessageShape, toBinary } from "@bufbuild/protobuf";
-import type { Stream } from "../../stream/types.ts";
+import type { LocalRequest, Stream } from "../../stream/types.ts";
 import { fromPosition } from "../../wire/position.ts";
-import { ClusterStream } from "./cluster-stream.ts";
 import { pathOf, type UnaryMethod } from "./peers.ts";
 
-/** A standalone node has only local streams. */
-export type ServedStream = Stream | ClusterStream;
+/**
+ * A stream as operations use it, whether it is a `Stream` of a standalone node or a `ClusterStream`. The methods that
+ * only a local log has are reached through `atLeader` and `atHolder`.
+ */
+export interface ServedStream extends Omit<Stream, "fence" | "trim" | "update" | "describe" | "extent" | "readLog"> {
+  /** Serves a request at the stream's leader. @throws {TailraceError} */
+  atLeader<T>(request: LeaderRequest<T>): Promise<T>;
+  /** Serves a request at a node that has a copy of the stream, preferably at this node. @throws {TailraceError} */
+  atHolder<T>(request: StreamRequest<T>): Promise<T>;
+}
 
 /** A request that any node with a copy of the stream can serve. */
-export interface StreamRequest<T> {
+export interface StreamRequest<T> extends LocalRequest<T> {
   /** Completes `Cannot ... "NAME"` in errors, such as `append to stream`. */
   readonly verb: string;
-  /** Serves the request on this node. */
-  readonly here: (stream: Stream) => Promise<T>;
   /** Forwards the request to another node. */
   readonly there: ForwardedRequest<T>;
 }
@@ -40,16 +46,6 @@ export interface ForwardedRequest<T> {
   readonly message: (streamId: number) => Uint8Array;
   /** Decodes the response. */
   readonly answer: (response: Uint8Array) => T;
-}
-
-/** Serves a request at the stream's leader. @throws {TailraceError} */
-export function atLeader<T>(stream: ServedStream, request: LeaderRequest<T>): Promise<T> {
-  return stream instanceof ClusterStream ? stream.atLeader(request) : request.here(stream);
-}
-
-/** Serves a request at a node that has a copy of the stream, preferably at this node. @throws {TailraceError} */
-export function atHolder<T>(stream: ServedStream, request: StreamRequest<T>): Promise<T> {
-  return stream instanceof ClusterStream ? stream.atHolder(request) : request.here(stream);
 }
 
 /** Prepares a decoded request for forwarding. */

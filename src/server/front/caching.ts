@@ -2,7 +2,7 @@
  * HTTP caching of reads: `cache-control`, entity tags and conditional requests.
  * @module
  */
-import { anonymousCaller } from "../service/auth/callers.ts";
+import { anonymousCaller } from "../../access/caller.ts";
 import type { ApiContext } from "../service/context.ts";
 import type { ReadOutput } from "../service/operations/read.ts";
 

@@ -11,8 +11,8 @@ import { checkStreamName } from "../../base/stream-name.ts";
 import { withoutState } from "../../stream/stream-errors.ts";
 import type { Stream } from "../../stream/types.ts";
 import { optionalPosition } from "../../wire/position.ts";
-import { atLeader, forwarded } from "../forward/served-stream.ts";
-import { noCredential } from "./auth/callers.ts";
+import { forwarded } from "../forward/served-stream.ts";
+import { noCredential } from "./auth/caller-errors.ts";
 import type { Call } from "./call/call.ts";
 import type { ApiContext } from "./context.ts";
 import type { Needs, Operation } from "./operation.ts";
@@ -136,7 +136,7 @@ function runRouted(api: ApiContext, operation: Declared, name: string, request: 
   const here = (stream: Stream) => operation.run(stream, request);
   const there = forwarded(present(operation.method, "only an RPC can be forwarded"), message);
   return withStream(api, { name, streamId }, call, async (stream) => {
-    const response = await call.race(atLeader<unknown>(stream, { verb, here, there, repeats }));
+    const response = await call.race(stream.atLeader<unknown>({ verb, here, there, repeats }));
     // If this wait fails, the change has still been made.
     if (confirms) await call.race(stream.confirm()).catch(() => {});
     if (operation.withoutView === undefined || api.permissions.allows(call, "view", name)) return response;

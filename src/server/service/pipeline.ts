@@ -105,14 +105,21 @@ export class Pipeline {
   call<I, O>(operation: Operation<I, O>, input: I, caller: Caller): Promise<O> {
     const channel = new LocalChannel(caller);
     return new Promise((resolve, reject) => {
+      let settle = () => {};
       this.serve(operation, channel, {
         protocol: "local",
         serve: async (call) => {
-          resolve(await this.run(operation, input, call));
+          const result = await this.run(operation, input, call);
+          settle = () => resolve(result);
           return "ok";
         },
-        fail: (_, failure) => reject(failure),
-        ended: () => channel.close(),
+        fail(_, failure) {
+          settle = () => reject(failure);
+        },
+        ended() {
+          channel.close();
+          settle();
+        },
       });
     });
   }
@@ -139,9 +146,9 @@ export class Pipeline {
     }
     const startMs = clock.monotonicMs();
     const end = (outcome: Outcome) => {
+      const isReported = !endpoint.isQuiet || outcome !== "ok";
+      if (isReported) this.#report(endpoint, call, front.protocol, outcome, clock.monotonicMs() - startMs);
       front.ended?.();
-      if (endpoint.isQuiet && outcome === "ok") return;
-      this.#report(endpoint, call, front.protocol, outcome, clock.monotonicMs() - startMs);
     };
     front.serve(call).then(end, (error: unknown) => {
       const failure = this.#mapError(error, call.context);

@@ -21,6 +21,8 @@ export function gated(streams: Streams): { streams: Streams; gate: Gate } {
   const wrap = (stream: Stream): Stream =>
     new Proxy(stream, {
       get(target, name) {
+        // Unbound, so that the request runs on this proxy.
+        if (name === "atLeader" || name === "atHolder") return target[name];
         if (name === "append") {
           return async (payload: Uint8Array, options: AppendOptions) => {
             const number = count++;

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { noCredential } from "./callers.ts";
+import { noCredential } from "./caller-errors.ts";
 
 describe("a caller without a credential gets a hint to use", () => {
   const cases = [

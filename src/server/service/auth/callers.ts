@@ -6,19 +6,20 @@
 
 import { isAccessToken } from "../../../access/access-token.ts";
 import { bearerToken } from "../../../access/bearer-token.ts";
-import { type Caller, decodeCaller } from "../../../access/caller.ts";
+import { anonymousCaller, type Caller, decodeCaller } from "../../../access/caller.ts";
 import type { JwtVerifier } from "../../../access/jwt.ts";
 import { serialNumberOf, serialPrefix } from "../../../access/serial-number.ts";
-import { anonymous, type Subject } from "../../../access/subject.ts";
+import type { Subject } from "../../../access/subject.ts";
 import { TokenError } from "../../../access/token-error.ts";
 import { present } from "../../../base/assert.ts";
-import { type ErrorFacts, TailraceError } from "../../../base/errors.ts";
+import { TailraceError } from "../../../base/errors.ts";
 import { administratorRole, rolesIn, subjectNameOf, urisIn, whyNoClient } from "../../../certs/identity.ts";
 import type { Clock } from "../../../host/clock.ts";
 import type { ClientCertificate, Exchange } from "../../../http/exchange.ts";
 import { forwardedCallerHeader } from "../../protocol/forwarded-headers.ts";
 import type { Channel } from "../call/channel.ts";
 import { hasIgnoredSession, sessionToken } from "./browser-session.ts";
+import { cannotAuthenticateYet, expired, noCredential, policyUnknown, unauthenticated } from "./caller-errors.ts";
 import type { OpenCalls } from "./open-calls.ts";
 import type { Permissions } from "./permissions.ts";
 
@@ -40,11 +41,7 @@ export interface CallersOptions {
   readonly openCalls: Pick<OpenCalls, "renewals" | "accessTokens" | "signers">;
 }
 
-/** A caller without a credential. */
-export const anonymousCaller: Caller = { subject: anonymous, expiresAtMicros: Number.MAX_SAFE_INTEGER };
-const cannot = "Cannot serve the request";
 const useClientCertificate = 'Use a client certificate, such as one from "tailrace certs issue client"';
-const retryAfterMs = 1_000;
 const bearerScheme = /^bearer +(.*)/i;
 
 export class Callers {
@@ -173,7 +170,7 @@ export class Callers {
       if (!(error instanceof TokenError)) throw error;
       const { reason, message: why, todo } = error;
       if (reason !== "key_set_unavailable") throw unauthenticated(why, todo);
-      throw new TailraceError("not_ready", { what: cannot, why, todo }, { retryAfterMs });
+      throw cannotAuthenticateYet(why, todo);
     }
   }
 
@@ -265,63 +262,4 @@ function untrusted(problem: string): TailraceError {
         "Append any intermediate certificates to its file, or use one signed by an authority in this node's --client-ca",
       );
   }
-}
-
-/** The kinds of credentials that a node is configured to verify. It can always verify the cluster's access tokens. */
-export interface CheckedCredentials {
-  readonly certificates: boolean;
-  /** Whether the node verifies JWTs. */
-  readonly tokens: boolean;
-}
-
-/** The error for a request without a credential. */
-export function noCredential(checked: CheckedCredentials, facts: Pick<ErrorFacts, "stream"> = {}): TailraceError {
-  if (!checked.certificates && !checked.tokens) {
-    return unauthenticated(
-      "this node can't authenticate callers, because it was started without --client-ca and --jwt-keys",
-      "Restart it with --tls-cert, --tls-key and --client-ca, or with --jwt-keys. Until then, call another node",
-      facts,
-    );
-  }
-  const token = 'a token in the header "authorization: Bearer TOKEN" (tailrace --token-file)';
-  const todo = checked.certificates
-    ? `Connect with a client certificate (tailrace --cert and --key), or send ${token}`
-    : `Send ${token}`;
-  return unauthenticated("the caller is not authenticated", todo, facts);
-}
-
-/** The error for a direct request to a node that accepts requests only from proxies. */
-export function proxiesBypassed(): TailraceError {
-  return new TailraceError("denied", {
-    what: cannot,
-    why: "this node has no certificate, so it accepts requests only from its --trusted-proxies and its own machine",
-    todo: "Call it through a proxy",
-  });
-}
-
-/**
- * The error while the node can't authorize callers, because it may not have the access policy yet.
- * @param isOnCopy The node will never get the policy, because it runs on a copied data folder.
- */
-export function policyUnknown(isOnCopy: boolean): TailraceError {
-  const words = isOnCopy
-    ? {
-        // Keep the reason vague: this caller may not be an administrator.
-        why: "the node cannot join its cluster",
-        todo: "Call another node. This node's log gives the reason and the remedy",
-      }
-    : {
-        why: "the node is starting or has found no leader, and may not know the access policy yet",
-        todo: "Try again in a moment, or call another node. If this persists, see the node's log",
-      };
-  return new TailraceError("not_ready", { what: cannot, ...words }, { retryAfterMs });
-}
-
-/** The error for a credential that expired after it was accepted. */
-export function expired(): TailraceError {
-  return unauthenticated("the caller's credential has expired", "Retry with a new credential");
-}
-
-function unauthenticated(why: string, todo: string, facts: ErrorFacts = {}): TailraceError {
-  return new TailraceError("unauthenticated", { what: cannot, why, todo }, facts);
 }

@@ -15,8 +15,9 @@ import type { TrustedProxies } from "../../../host/trusted-proxies.ts";
 import type { ClientConnection } from "../../../http/port.ts";
 import type { Call } from "../call/call.ts";
 import { networkOf } from "../call/client-address.ts";
+import { proxiesBypassed } from "./caller-errors.ts";
 import type { Arrival } from "./callers.ts";
-import { authorizationOf, type Callers, proxiesBypassed } from "./callers.ts";
+import { authorizationOf, type Callers } from "./callers.ts";
 import { FailedLogins } from "./failed-logins.ts";
 
 /** Limit on the idle clients that are remembered. */

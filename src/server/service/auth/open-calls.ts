@@ -10,7 +10,7 @@ import { sleep } from "../../../base/sleep.ts";
 import type { Clock } from "../../../host/clock.ts";
 import type { Call } from "../call/call.ts";
 import { AccessTokens } from "./access-tokens.ts";
-import { expired } from "./callers.ts";
+import { expired } from "./caller-errors.ts";
 import type { Permissions } from "./permissions.ts";
 import { isRenewable, Renewals } from "./renewals.ts";
 import { Signers } from "./signers.ts";

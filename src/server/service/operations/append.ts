@@ -1,7 +1,7 @@
 import type { AppendResult } from "../../../stream/types.ts";
 import { appendedRange } from "../../../wire/append-response.ts";
 import { appendMessage, appendPath, withStreamId } from "../../forward/append-messages.ts";
-import { atLeader, type LeaderRequest } from "../../forward/served-stream.ts";
+import type { LeaderRequest } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
 import { findSuccessor } from "../stream-by-name.ts";
@@ -36,7 +36,7 @@ export async function append(api: ApiContext, command: AppendCommand, call: Call
     const { name } = stream;
     const startMs = api.clock.monotonicMs();
     try {
-      const appended = await call.raceDeadline(atLeader(stream, appending));
+      const appended = await call.raceDeadline(stream.atLeader(appending));
       const isResponse = appended instanceof Uint8Array;
       const range = isResponse ? appendedRange(appended) : appended;
       api.metrics.appended(call, range, payload.length);

@@ -25,7 +25,7 @@ import { StreamState } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition } from "../../../wire/position.ts";
 import { describeAtLeader } from "../../forward/describe.ts";
 import { itself, type UnaryMethod } from "../../forward/peers.ts";
-import { atLeader, type ForwardedRequest, forwarded, type ServedStream } from "../../forward/served-stream.ts";
+import { type ForwardedRequest, forwarded, type ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { withStream } from "../stream-by-name.ts";
@@ -120,11 +120,13 @@ export async function atConsumersLeaderIfExists<T>(
 
 /** Serves a request on the leader of `_consumers`, under this node's own identity. */
 export async function atConsumersLeaderAsNode(api: ApiContext, request: ConsumerRequest<unknown>): Promise<void> {
-  await atLeader(openStreams(api).get(consumersName, undefined, itself), { verb, ...request, repeats: true });
+  await openStreams(api)
+    .get(consumersName, undefined, itself)
+    .atLeader({ verb, ...request, repeats: true });
 }
 
 function servedBy<T>(log: ServedStream, call: Call, request: ConsumerRequest<T>): Promise<T> {
-  return call.race(atLeader(log, { verb, ...request, repeats: true, isRead: true }));
+  return call.race(log.atLeader({ verb, ...request, repeats: true, isRead: true }));
 }
 
 /**

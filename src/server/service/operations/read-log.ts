@@ -15,7 +15,7 @@ import {
   StreamService,
 } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../../../wire/position.ts";
-import { atLeader, forwarded } from "../../forward/served-stream.ts";
+import { forwarded } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
 import { withStream } from "../stream-by-name.ts";
@@ -53,7 +53,7 @@ export async function readLog(api: ApiContext, request: ReadLogRequest, call: Ca
   return await withStream(api, { name: request.name, streamId }, call, async (stream) => {
     if (endIndex > 0) await reserveMemory(api, call, responseMaxBytes);
     const response = await call.race(
-      atLeader(stream, { verb: "read the log of stream", here, there, repeats: true, isRead: true }),
+      stream.atLeader({ verb: "read the log of stream", here, there, repeats: true, isRead: true }),
     );
     call.authorize();
     return response;

@@ -1,8 +1,7 @@
 import assert from "node:assert/strict";
-import * as fs from "node:fs";
 import { describe, test } from "node:test";
 import fc from "../../test/support/properties.ts";
-import { Access, model } from "./access.ts";
+import { Access } from "./access.ts";
 import { clusterOperations, isClusterOperation, type Operation, operations, streamOperations } from "./operations.ts";
 import { formatPolicy, type Policy, parsePolicy, type Rule } from "./policy.ts";
 import { anonymous, type Subject } from "./subject.ts";
@@ -261,13 +260,7 @@ test("decisions match a reference implementation, before and after a policy chan
   );
 });
 
-test("the model in docs/access.md is the one in use", () => {
-  const page = fs.readFileSync(new URL("../../docs/access.md", import.meta.url), "utf8");
-  const [, shown = ""] = /```ini\n(.*?)```/s.exec(page) ?? [];
-  assert.equal(shown.trim(), model.trim());
-});
-
-/** The rules as docs/access.md states them, without casbin, indexes or caches. */
+/** The rules as docs/access.md states them, without indexes or caches. */
 function reference(policy: Policy, subject: Subject, operation: Operation, stream: string | undefined): boolean {
   const { limits } = subject;
   const grants = (allowed: readonly Operation[]) =>

@@ -1,13 +1,10 @@
 /**
  * Authorizes subjects according to the policy. An access token has its own permissions plus those of its creator,
  * restricted by the limits that were set when the token was created.
- * casbin evaluates the rules. This module passes casbin every name that a rule could use for the subject (its own name,
- * matching patterns and roles), and caches the decisions. Everything is synchronous, and each policy has its own cache,
- * so no decision outlives its policy.
+ * Everything is synchronous, and each policy has its own cache of decisions, so no decision outlives its policy.
  * @module
  */
-import { type Assertion, Enforcer, newModelFromString } from "casbin";
-import { assert, present } from "../base/assert.ts";
+import { assert } from "../base/assert.ts";
 import { coversStream } from "../base/stream-pattern.ts";
 import { withoutTokenSecrets } from "../base/token-secrets.ts";
 import { BlockedCallers } from "./blocked-callers.ts";
@@ -70,44 +67,18 @@ export class Access {
   }
 }
 
-/**
- * casbin's model. `r.subjects` lists every name that a rule could use for the caller. User input is passed only as
- * values, and never becomes part of an expression.
- */
-export const model = `
-[request_definition]
-r = subjects, operation, stream
-
-[policy_definition]
-p = subject, operation, stream, rule
-
-[policy_effect]
-e = some(where (p.eft == allow))
-
-[matchers]
-m = isOneOf(p.subject, r.subjects) && p.operation == r.operation && covers(p.stream, r.stream)
-`;
-
-/** A policy line in casbin's terms: subject, operation, stream pattern, and the index of the rule. */
-type Grant = [subject: string, operation: Operation, stream: string, rule: string];
-
-class PolicyEnforcer extends Enforcer {
-  /** The grants that the next decision evaluates. */
-  readonly grants: Assertion;
-
-  constructor() {
-    super();
-    this.fm.addFunction("isOneOf", (name: string, names: readonly string[]) => names.includes(name));
-    this.fm.addFunction("covers", coversStream);
-    const parsed = newModelFromString(model);
-    this.setModel(parsed);
-    this.grants = present(parsed.model.get("p")?.get("p"), "the model defines a policy");
-  }
+/** One operation and one stream pattern that a rule allows. */
+interface Grant {
+  /** Index of the rule in the policy. */
+  readonly rule: number;
+  readonly subject: string;
+  readonly operation: Operation;
+  /** Empty for a cluster operation. */
+  readonly pattern: string;
 }
 
 /** Evaluates the rules of a policy. Administrators need no rule. */
 class Rules {
-  readonly #enforcer = new PolicyEnforcer();
   readonly #recent = new RecentDecisions();
   readonly #keys = new WeakMap<Subject, string>();
   readonly #rules: Policy["rules"];
@@ -122,12 +93,12 @@ class Rules {
 
   constructor({ roles, rules }: Policy) {
     this.#rules = rules;
-    for (const [at, { subject, allow, streams }] of rules.entries()) {
+    for (const [rule, { subject, allow, streams }] of rules.entries()) {
       const grants = this.#grants.get(subject) ?? [];
       this.#grants.set(subject, grants);
       for (const operation of new Set(allow.flatMap(includedIn))) {
         const patterns = isClusterOperation(operation) ? [""] : streams;
-        for (const pattern of patterns) grants.push([subject, operation, pattern, String(at)]);
+        for (const pattern of patterns) grants.push({ rule, subject, operation, pattern });
       }
       if (!subject.startsWith(rolePrefix)) this.#addName(subject, subject);
     }
@@ -142,7 +113,7 @@ class Rules {
     const key = `${this.#keyOf(subject)}${operation} ${stream}`;
     const known = this.#recent.get(key);
     if (known !== undefined) return known;
-    const [allowed] = this.#evaluate(subject, operation, stream);
+    const allowed = this.#firstGrant(subject, operation, stream) !== undefined;
     this.#recent.add(key, allowed);
     return allowed;
   }
@@ -161,14 +132,10 @@ class Rules {
     if (subject.isAdministrator) {
       return { allowed: true, why: `${quoted(subject.name)} is an administrator, who may do everything` };
     }
-    const [allowed, grant] = this.#evaluate(subject, operation, stream);
-    if (allowed) {
-      const rule = Number(grant[3]);
-      return {
-        allowed,
-        why: `rules[${rule}] allows ${quoted(grant[0] ?? "")} to ${actionText(operation, grant[2])}`,
-        rule,
-      };
+    const grant = this.#firstGrant(subject, operation, stream);
+    if (grant !== undefined) {
+      const why = `rules[${grant.rule}] allows ${quoted(grant.subject)} to ${actionText(operation, grant.pattern)}`;
+      return { allowed: true, why, rule: grant.rule };
     }
     const names = this.#namesOf(subject);
     const rules = this.#rules.flatMap(({ subject: named }, at) => (names.includes(named) ? [`rules[${at}]`] : []));
@@ -177,22 +144,17 @@ class Rules {
         ? "No rule applies to this subject"
         : `Rules for this subject: ${rules.slice(0, 10).join(", ")}`;
     return {
-      allowed,
+      allowed: false,
       why: `No rule allows ${quoted(subject.name)} to ${actionText(operation, stream)}. ${others}`,
     };
   }
 
-  /**
-   * Evaluates only the grants for the subject's names, in rule order. The other grants can't match, and evaluating one
-   * costs over 1 µs.
-   */
-  #evaluate(subject: Subject, operation: Operation, stream: string): [allowed: boolean, grant: readonly string[]] {
-    const names = this.#namesOf(subject);
-    this.#enforcer.grants.policy = names
+  /** The first grant, in rule order, that allows the request. */
+  #firstGrant(subject: Subject, operation: Operation, stream: string): Grant | undefined {
+    return this.#namesOf(subject)
       .flatMap((name) => this.#grants.get(name) ?? [])
-      .filter((grant) => grant[1] === operation)
-      .sort((one, other) => Number(one[3]) - Number(other[3]));
-    return this.#enforcer.enforceExSync(names, operation, stream);
+      .filter((grant) => grant.operation === operation && coversStream(grant.pattern, stream))
+      .sort((one, other) => one.rule - other.rule)[0];
   }
 
   /** The names that rules use for a subject: the patterns that match its name, and its roles. */

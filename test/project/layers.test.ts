@@ -28,7 +28,7 @@ const layers: readonly Layer[] = [
   { part: "http", imports: ["http/http2", "base"], typesOf: ["host"], packages: ["node:*"], touchesWorld: true },
   { part: "wire", imports: ["base"], packages: ["@bufbuild/protobuf"] },
   { part: "http/http2", imports: ["base"] },
-  { part: "access", imports: ["base"], typesOf: ["host"], packages: ["casbin", "jose", "node:*"] },
+  { part: "access", imports: ["base"], typesOf: ["host"], packages: ["jose", "node:*"] },
   { part: "certs/identity", imports: [] },
   { part: "certs", imports: ["certs/identity", "base"], packages: ["@peculiar/x509", "reflect-metadata"] },
   { part: "log", imports: ["base"], typesOf: ["host"] },

@@ -7,7 +7,7 @@ import { ClusterTransport } from "./cluster-transport.ts";
 import { bytes, type Codec } from "./codec.ts";
 import { type CommitConditions, Committer } from "./cursor.ts";
 import { checkOpen } from "./errors.ts";
-import { createFetchTransport, type Post } from "./fetch-transport.ts";
+import { createFetchTransport } from "./fetch-transport.ts";
 import { Outbox, type Pipeline } from "./outbox.ts";
 import { nearest, type Picker } from "./picker.ts";
 import { PrefixFollower, type PrefixReadOptions } from "./prefix-follower.ts";
@@ -28,7 +28,10 @@ const outboxesMax = 1_000;
 export interface ConnectOptions {
   /** An access token, a JWT, or a function that returns one. The function is called again before the token expires. */
   readonly token?: TokenSource | undefined;
-  /** Replaces `fetch`. Pass `http2()` from `tailrace/client/http2` for more throughput or a client certificate. */
+  /**
+   * Replaces `fetch`. Pass `http2()` from `tailrace/client/http2` for more throughput or a client certificate, or
+   * `grpc()` from `tailrace/client/grpc` to speak gRPC.
+   */
   readonly http?: Http | undefined;
   /**
    * A custom transport, such as one from `@connectrpc/connect-node`. `token` and `http` then have no effect. Pass a
@@ -45,11 +48,11 @@ export interface ConnectOptions {
 }
 
 /**
- * The result of `http2()`. Its members are internal. They are passed in instead of imported, so that browser bundles
- * don't include their code.
+ * The result of `http2()` or `grpc()`. Its members are internal. They are passed in instead of imported, so that browser
+ * bundles don't include their code.
  */
 export interface Http {
-  readonly postTo: (address: string) => Post;
+  readonly transportTo: (address: string, token: Token | undefined) => Transport;
   readonly pipeline: Pipeline;
 }
 
@@ -75,8 +78,9 @@ export class Tailrace {
     const token = options.token === undefined ? undefined : new Token(options.token);
     this.#token = token;
     this.#pipeline = options.transport === undefined ? http?.pipeline : undefined;
-    const { transport = (baseUrl: string) => createFetchTransport({ baseUrl, token, post: http?.postTo(baseUrl) }) } =
-      options;
+    const {
+      transport = (baseUrl: string) => http?.transportTo(baseUrl, token) ?? createFetchTransport({ baseUrl, token }),
+    } = options;
     const addresses = [address].flat().map(String);
     const wrong = addresses.find((each) => !isHttp(each));
     if (wrong !== undefined) throw new TypeError(`"${wrong}" is not a URL that starts with http:// or https://`);

@@ -50,7 +50,7 @@ const flagEnd = 2;
 const prefixBytes = 5;
 const lengthDelimited = 2;
 /** Upper bound for a message from a node: a batch of 8 MiB, plus a margin for the other fields. */
-const messageMaxBytes = 16 << 20;
+export const messageMaxBytes = 16 << 20;
 const timedOut = "the response took too long";
 
 interface Call {
@@ -107,7 +107,7 @@ export function createFetchTransport({ baseUrl, token, post = postByFetch }: Fet
  * Aborts a call when the caller's signal aborts, or at its deadline. `AbortSignal.any()` would do the same, but Node
  * never collects such a signal while it has listeners, and the response would leak with it.
  */
-class CallLimit {
+export class CallLimit {
   readonly #abort = new AbortController();
   readonly #caller: AbortSignal | undefined;
   readonly #timer: ReturnType<typeof setTimeout> | undefined;
@@ -219,7 +219,7 @@ async function postByFetch(url: string, { headers, body, signal }: PostRequest):
 /**
  * Whether to send a request again with a new token: the node has rejected the old one, and the request had no effect.
  */
-function isRenewable(error: unknown, token: Token | undefined): boolean {
+export function isRenewable(error: unknown, token: Token | undefined): boolean {
   if (!(error instanceof ConnectError) || error.code !== Code.Unauthenticated || !token?.isRenewable) return false;
   return error.findDetails(ErrorDetailSchema)[0]?.fate !== Fate.UNKNOWN;
 }
@@ -344,7 +344,7 @@ class Frames {
 }
 
 /** Converts any failure to a ConnectError, including an abort by the caller's signal or the deadline. */
-function failureOf(error: unknown, signal: AbortSignal): ConnectError {
+export function failureOf(error: unknown, signal: AbortSignal): ConnectError {
   if (signal.aborted) {
     const isLate = signal.reason instanceof DOMException && signal.reason.name === "TimeoutError";
     const code = isLate ? Code.DeadlineExceeded : Code.Canceled;

@@ -11,7 +11,9 @@ import { createWebApp } from "../support/web-app.ts";
 
 const pageOf = (name: string) => fs.readFileSync(new URL(`../../docs/${name}`, import.meta.url), "utf8");
 const blocksOf = (page: string) => [...page.matchAll(/```(\w+)\n(.*?)```/gs)].map(([, , code = ""]) => code);
-const [first = "", once, cursor, prefix, worker, overHttp2, ...others] = blocksOf(pageOf("client.md"));
+const [first = "", once, cursor, prefix, worker, overHttp2, overGrpc, stockClient, ...others] = blocksOf(
+  pageOf("client.md"),
+);
 const consumers = pageOf("consumers.md");
 
 const folder = createWebApp();
@@ -60,9 +62,16 @@ test("a follower of a prefix gets the records", async () => {
 
 test("a worker gets the records", () => assertPrints([beginning, worker], ["billed 7", "billed 8"]));
 
-test("the client calls over HTTP/2", async () => {
-  const reading = 'for await (const { offset } of tailrace.stream("orders").read()) console.log(offset)';
-  await assertPrints([overHttp2, reading], ["0", "1"]);
+const reading = 'for await (const { offset } of tailrace.stream("orders").read()) console.log(offset)';
+
+test("the client calls over HTTP/2", () => assertPrints([overHttp2, reading], ["0", "1"]));
+
+test("the client calls over gRPC", () => assertPrints([overGrpc, reading], ["0", "1"]));
+
+test("a stock client calls a generated service", () => {
+  const scope = path.join("node_modules", "@connectrpc");
+  fs.symlinkSync(path.join(folder, "node_modules", "tailrace", scope), path.join(folder, scope));
+  return assertPrints([stockClient], ["orders"]);
 });
 
 test("the commands for cursors and groups print what the page shows", async () => {

@@ -59,7 +59,9 @@ test("a program ends when its calls have ended, and not before, on each runtime"
   const source = "test/client/support/idle-client.ts";
   compileForNode(source);
   const programs = programsOf(source).filter(({ runtime }) => runtime !== "deno" || hasDeno);
-  const running = programs.map(({ program }) => new ServerProcess([...program, node.url, "http2"]));
+  const running = programs.flatMap(({ program }) =>
+    ["http2", "grpc"].map((protocol) => new ServerProcess([...program, node.url, protocol])),
+  );
   // Idle connections are closed after 30 s.
   const lateMs = performance.now() + 25_000;
   for (const program of running) assert.deepEqual([await program.ended, program.output()], [0, "done\n"]);

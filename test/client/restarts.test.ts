@@ -22,6 +22,8 @@ after(async () => {
   await node.end("SIGTERM");
 });
 
+const protocols = ["fetch", "http2", "grpc"];
+
 test("C090, C092: busy and idle clients continue after each restart, without a failed append, a gap or a duplicate", {
   timeout: 300_000,
 }, async () => {
@@ -31,7 +33,7 @@ test("C090, C092: busy and idle clients continue after each restart, without a f
     .map(({ runtime, program }) => new ServerProcess([...program, url, runtime]));
   const read = (program: ServerProcess, protocol: string) =>
     [...program.output().matchAll(new RegExp(`^${protocol} (\\d+)$`, "gm"))].map(([, number]) => Number(number));
-  const counts = () => programs.flatMap((each) => ["fetch", "http2"].map((protocol) => read(each, protocol).length));
+  const counts = () => programs.flatMap((each) => protocols.map((protocol) => read(each, protocol).length));
   const untilProgress = async () => {
     const before = counts();
     await until(
@@ -52,7 +54,7 @@ test("C090, C092: busy and idle clients continue after each restart, without a f
   }
   for (const program of programs) {
     assert.equal(await program.end("SIGTERM"), 0, program.output().slice(-2_000));
-    for (const protocol of ["fetch", "http2"]) {
+    for (const protocol of protocols) {
       const numbers = read(program, protocol);
       assert.deepEqual(numbers, [...numbers.keys()]);
     }

@@ -151,11 +151,23 @@ const layers: readonly Layer[] = [
     touchesWorld: true,
   },
   { part: "client/http2-post.ts", imports: ["client", "base"], typesOf: ["http"] },
+  { part: "client/certificates.ts", imports: [], packages: ["node:*"] },
+  { part: "client/open-calls.ts", imports: ["host"] },
   {
     part: "client/http2.ts",
-    imports: ["client/http2-post.ts", "client", "http", "host", "base"],
+    imports: ["client/certificates.ts", "client/open-calls.ts", "client/http2-post.ts", "client", "http", "host"],
     packages: ["node:*"],
-    touchesWorld: true,
+  },
+  {
+    part: "client/grpc-connection.ts",
+    imports: ["client", "host", "base"],
+    typesOf: ["client/certificates.ts"],
+    packages: ["node:*"],
+  },
+  {
+    part: "client/grpc.ts",
+    imports: ["client/certificates.ts", "client/open-calls.ts", "client/grpc-connection.ts", "client"],
+    packages: ["@connectrpc/connect", "@connectrpc/connect-node"],
   },
   {
     part: "cli",

@@ -95,6 +95,8 @@ describe("the published package", () => {
       `import { createNode } from "tailrace";
        import { createClient } from "tailrace/client";
        export { http2 } from "tailrace/client/http2";
+       export { grpc } from "tailrace/client/grpc";
+       export { type AppendRequest, LogService } from "tailrace/proto";
        export const all: [typeof createNode, typeof createClient] = [createNode, createClient];
        // A type missing from the package would be any, and these lines would compile.
        // @ts-expect-error A limit is a number.

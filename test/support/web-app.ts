@@ -23,7 +23,9 @@ export function createWebApp(): string {
   }
   execFileSync("node", [path.join(root, "scripts/descriptors.mjs"), path.join(installed, "src/wire/gen")]);
   const manifest = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf8"));
-  manifest.exports = { "./client": "./src/client/index.ts", "./client/http2": "./src/client/http2.ts" };
+  for (const [name, entry] of Object.entries<{ default: string }>(manifest.exports)) {
+    manifest.exports[name] = entry.default.replace(/^\.\/dist\/(.*)\.js$/, "./src/$1.ts");
+  }
   fs.writeFileSync(path.join(installed, "package.json"), JSON.stringify(manifest));
   fs.symlinkSync(path.join(root, "node_modules"), path.join(installed, "node_modules"));
   fs.symlinkSync(path.join(root, "node_modules", ".bin"), path.join(folder, "node_modules", ".bin"));

@@ -1,7 +1,8 @@
 /**
- * A program that appends numbers and prints them as it reads them back, until SIGTERM. It uses one stream over `fetch`
- * and one over `http2()`. Any failed append ends it with an error.
+ * A program that appends numbers and prints them as it reads them back, until SIGTERM. It uses one stream for each
+ * transport. Any failed append ends it with an error.
  */
+import { grpc } from "../../../src/client/grpc.ts";
 import { http2 } from "../../../src/client/http2.ts";
 import { connect, json } from "../../../src/client/index.ts";
 
@@ -11,7 +12,7 @@ process.once("SIGTERM", () => {
   isOver = true;
 });
 
-const clients = { fetch: connect(url), http2: connect(url, { http: http2() }) };
+const clients = { fetch: connect(url), http2: connect(url, { http: http2() }), grpc: connect(url, { http: grpc() }) };
 await Promise.all(
   Object.entries(clients).map(async ([protocol, client]) => {
     const stream = client.stream(`${name}/${protocol}`, { codec: json<number>() });

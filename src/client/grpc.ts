@@ -1,0 +1,101 @@
+/**
+ * `tailrace/client/grpc`: gRPC for the client on Node, Bun and Deno. `@connectrpc/connect-node` speaks the protocol.
+ * This module adds what the rest of the client expects of a transport: tokens, and calls that end with their reader.
+ * @module
+ */
+import { Code, ConnectError, type Transport } from "@connectrpc/connect";
+import { createGrpcTransport } from "@connectrpc/connect-node";
+import { type Certificates, renewable } from "./certificates.ts";
+import type { Http } from "./connect.ts";
+import { CallLimit, failureOf, isRenewable, messageMaxBytes } from "./fetch-transport.ts";
+import { GrpcConnection } from "./grpc-connection.ts";
+import { trackCalls } from "./open-calls.ts";
+import { sendPipelined } from "./pipeline.ts";
+import type { Token } from "./token.ts";
+
+export type { Certificates };
+
+/**
+ * Creates the value for the `http` option of `connect()` that makes all calls with gRPC. Import this function from
+ * `tailrace/client/grpc`.
+ * @param certificates The same as for `http2()`.
+ * @throws {Error} The certificates can't be used.
+ */
+export function grpc(certificates: Certificates | (() => Certificates) = {}): Http {
+  const files = renewable(certificates);
+  return {
+    transportTo: (address, token) => transportTo(address, new GrpcConnection(address, files), token),
+    pipeline: sendPipelined,
+  };
+}
+
+function transportTo(baseUrl: string, connection: GrpcConnection, token: Token | undefined): Transport {
+  const transport = createGrpcTransport({
+    baseUrl,
+    sessionManager: connection,
+    readMaxBytes: messageMaxBytes,
+    // Like the other transports, don't make the node compress its responses.
+    acceptCompression: [],
+  });
+  const beginCall = trackCalls(() => connection.close());
+  /** Tells the token if the node has rejected it, so that the next call gets a new one. */
+  const noteRejection = (error: unknown, bearer: string | undefined) => {
+    if (bearer !== undefined && ConnectError.from(error).code === Code.Unauthenticated) token?.reject(bearer);
+  };
+  const withToken = async <T>(header: HeadersInit | undefined, send: (headers: Headers) => Promise<T>) => {
+    const bearer = await token?.forCall();
+    const headers = new Headers(header);
+    if (bearer !== undefined) headers.set("authorization", `Bearer ${bearer}`);
+    try {
+      return { response: await send(headers), bearer };
+    } catch (error) {
+      noteRejection(error, bearer);
+      throw error;
+    }
+  };
+
+  return {
+    async unary(method, signal, timeoutMs, header, input) {
+      const limit = new CallLimit(signal, timeoutMs);
+      const endCall = beginCall();
+      const send = () =>
+        withToken(header, (headers) => transport.unary(method, limit.signal, timeoutMs, headers, input));
+      const sendAgain = (error: unknown) => (isRenewable(error, token) ? send() : Promise.reject(error));
+      try {
+        return (await limit.run(() => send().catch(sendAgain))).response;
+      } finally {
+        limit.end();
+        endCall();
+      }
+    },
+
+    async stream(method, signal, timeoutMs, header, input) {
+      const limit = new CallLimit(signal, timeoutMs);
+      // Connect leaves a call open when its reader stops, so every way in which the call ends aborts this controller.
+      const call = new AbortController();
+      const end = () => {
+        limit.end();
+        call.abort();
+      };
+      call.signal.addEventListener("abort", beginCall());
+      limit.signal.addEventListener("abort", end);
+      const open = () =>
+        withToken(header, (headers) => transport.stream(method, call.signal, timeoutMs, headers, input));
+      const { response, bearer } = await limit.run(open).catch((error) => {
+        end();
+        throw error;
+      });
+      async function* messages() {
+        try {
+          yield* response.message;
+        } catch (error) {
+          noteRejection(error, bearer);
+          throw failureOf(error, limit.signal);
+        } finally {
+          end();
+        }
+      }
+      return { ...response, message: messages() };
+    },
+  };
+}

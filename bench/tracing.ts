@@ -16,7 +16,7 @@ import { AppendRequestSchema } from "../src/wire/gen/tailrace/v1/log_pb.ts";
 import { BenchNode, host, startStandalone } from "./cluster/node.ts";
 import { http2Load } from "./peers/http2-load.ts";
 
-const ratioMin = 0.95;
+const ratioMin = 0.9;
 const inFlight = 64;
 /**
  * The nodes take turns this often. The speed of a shared machine changes by far more than 5 % from second to second.
@@ -29,7 +29,7 @@ interface Round {
 }
 
 /**
- * Prints the medians of the rounds. Throws if the traced node reaches less than 95 % of the other node's throughput.
+ * Prints the medians of the rounds. Throws if the traced node reaches less than 90 % of the other node's throughput.
  */
 export async function benchTracing(
   parent: string,

@@ -1,17 +1,15 @@
 /**
- * Exports spans by OTLP/HTTP. After a failed export the collector counts as down: spans are dropped, the node records
- * no new spans, and the node probes the collector with empty exports until one succeeds.
+ * Wraps the SDK's OTLP/HTTP exporter in a circuit breaker. After a failed export the collector counts as down: spans are
+ * dropped, the node records no new spans, and the node probes the collector with empty exports until one succeeds. The
+ * SDK alone would keep recording spans that it can't deliver, and report each failure to a global handler.
  * @module
  */
 import { type ExportResult, ExportResultCode } from "@opentelemetry/core";
-import { OTLPExporterBase } from "@opentelemetry/otlp-exporter-base";
-import { convertLegacyHttpOptions, createOtlpHttpExportDelegate } from "@opentelemetry/otlp-exporter-base/node-http";
-import { ProtobufTraceSerializer, TraceExporterMetricsHelper } from "@opentelemetry/otlp-transformer";
+import { OTLPTraceExporter } from "@opentelemetry/exporter-trace-otlp-proto";
 import type { ReadableSpan, SpanExporter } from "@opentelemetry/sdk-trace";
 import type { Logger } from "pino";
 import type { TracingOptions } from "../base/trace.ts";
 import type { Clock, Timer } from "../host/clock.ts";
-import { serializeRequest } from "./otlp-request.ts";
 
 const probeIntervalMs = 5_000;
 
@@ -38,7 +36,7 @@ export class Collector implements SpanExporter {
   constructor({ endpoint, isEndpointExact, headers, clock, logger }: CollectorOptions) {
     const url = new URL(endpoint);
     if (url.pathname === "/" && !isEndpointExact) url.pathname = "/v1/traces";
-    this.#exporter = otlpExporter(url.href, { ...headers });
+    this.#exporter = new OTLPTraceExporter({ url: url.href, headers: { ...headers } });
     this.#clock = clock;
     this.#logger = logger;
     this.#shownUrl = `${url.origin}${url.pathname}`;
@@ -97,17 +95,6 @@ export class Collector implements SpanExporter {
       });
     });
   }
-}
-
-/** The SDK's protobuf exporter, which honors the SDK's environment variables, but with our own serializer. */
-function otlpExporter(url: string, headers: Record<string, string>): SpanExporter {
-  const contentType = { "Content-Type": "application/x-protobuf" };
-  const options = convertLegacyHttpOptions({ url, headers }, "TRACES", "v1/traces", contentType);
-  const serializer = { ...ProtobufTraceSerializer, serializeRequest };
-  const name = "otlp_http_span_exporter";
-  return new OTLPExporterBase(
-    createOtlpHttpExportDelegate(options, serializer, name, TraceExporterMetricsHelper, undefined),
-  );
 }
 
 function whyOf(error: (Error & { code?: unknown }) | undefined): string {

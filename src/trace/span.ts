@@ -1,13 +1,10 @@
 /**
- * Records spans, and hands them to the SDK's processor when they end. Parents are passed explicitly, because an
- * implicit context would slow down every call. The SDK's own tracer is not used: it makes a trace a third more
- * expensive.
+ * The spans of a call and of the steps of its append, recorded by the SDK's tracer. Parents are passed explicitly,
+ * because an implicit context would slow down every call.
  * @module
  */
 
 import * as otel from "@opentelemetry/api";
-import { millisToHrTime } from "@opentelemetry/core";
-import { RandomIdGenerator, type ReadableSpan, type SpanProcessor } from "@opentelemetry/sdk-trace";
 import { present } from "../base/assert.ts";
 import { errorMessageOf } from "../base/thrown.ts";
 import { TokenBucket } from "../base/token-bucket.ts";
@@ -26,17 +23,6 @@ const streamedAppendsMaxPerS = 100;
  */
 const clockDriftMaxMs = 2;
 
-/** String attributes are truncated to this length, because they contain names that callers choose. */
-const attributeMaxChars = 256;
-const ids = new RandomIdGenerator();
-const unset: otel.SpanStatus = { code: otel.SpanStatusCode.UNSET };
-const none: never[] = [];
-
-/** Where spans go, and the node that they describe. */
-export interface SpanOutput extends Pick<ReadableSpan, "resource" | "instrumentationScope"> {
-  readonly processor: SpanProcessor;
-}
-
 export interface RecorderOptions {
   readonly clock: Clock;
   readonly isPaused: () => boolean;
@@ -49,7 +35,7 @@ export class Recorder {
   readonly options: RecorderOptions;
   readonly streamedAppends: TokenBucket;
   /** Undefined until recording starts. */
-  output: SpanOutput | undefined;
+  tracer: otel.Tracer | undefined;
   #originMs = performance.timeOrigin;
 
   constructor(options: RecorderOptions) {
@@ -59,11 +45,14 @@ export class Recorder {
 
   /** Starts a child of `parent`, or a new trace if there is no parent. Undefined while recording is off or paused. */
   begin(name: string, kind: otel.SpanKind, parent: otel.SpanContext | undefined): RecordedSpan | undefined {
-    if (this.output === undefined || this.options.isPaused()) return undefined;
+    if (this.tracer === undefined || this.options.isPaused()) return undefined;
     return new RecordedSpan(this, name, kind, parent);
   }
 
-  /** Wall time with sub-millisecond precision: most spans are shorter than a millisecond. */
+  /**
+   * Wall time with sub-millisecond precision. The SDK would start each span at a whole millisecond, but most spans are
+   * shorter than that, so the steps of an append would appear out of order.
+   */
   nowMs(): number {
     const { clock } = this.options;
     const monotonicMs = clock.monotonicMs();
@@ -81,13 +70,7 @@ export function remoteParent({ traceId, spanId }: Traceparent): otel.SpanContext
 
 export class RecordedSpan implements Span {
   readonly #recorder: Recorder;
-  readonly #name: string;
-  readonly #kind: otel.SpanKind;
-  readonly #parent: otel.SpanContext | undefined;
-  readonly #context: otel.SpanContext;
-  readonly #startMs: number;
-  readonly #attributes: otel.Attributes = {};
-  #hasEnded = false;
+  readonly #span: otel.Span;
   /** The child span for the current step of this span's batch, such as `log.write` or `log.sync`. */
   #step: RecordedSpan | undefined;
 
@@ -99,30 +82,23 @@ export class RecordedSpan implements Span {
     startMs = recorder.nowMs(),
   ) {
     this.#recorder = recorder;
-    this.#name = name;
-    this.#kind = kind;
-    this.#parent = parent;
-    const traceId = parent?.traceId ?? ids.generateTraceId();
-    this.#context = { traceId, spanId: ids.generateSpanId(), traceFlags: otel.TraceFlags.SAMPLED };
-    if (parent?.traceState !== undefined) this.#context.traceState = parent.traceState;
-    this.#startMs = startMs;
+    const tracer = present(recorder.tracer, "a span begins only after recording has started");
+    // Never the active context: it belongs to the program that embeds the node.
+    const context = parent === undefined ? otel.ROOT_CONTEXT : otel.trace.setSpanContext(otel.ROOT_CONTEXT, parent);
+    this.#span = tracer.startSpan(name, { kind, startTime: startMs }, context);
   }
 
   get traceId(): string {
-    return this.#context.traceId;
+    return this.#span.spanContext().traceId;
   }
 
   get traceparent(): string {
-    return `00-${this.#context.traceId}-${this.#context.spanId}-01`;
+    const { traceId, spanId } = this.#span.spanContext();
+    return `00-${traceId}-${spanId}-01`;
   }
 
   set(attributes: Attributes): void {
-    if (this.#hasEnded) return;
-    for (const name in attributes) {
-      const value = attributes[name];
-      if (value === undefined) continue;
-      this.#attributes[name] = typeof value === "string" ? value.slice(0, attributeMaxChars) : value;
-    }
+    if (this.#span.isRecording()) this.#span.setAttributes(attributes);
   }
 
   forward(peer: string, path: string): Span {
@@ -143,7 +119,7 @@ export class RecordedSpan implements Span {
 
   writing(group: number, position: TracedPosition): void {
     this.beginWrite(position);
-    this.#recorder.options.onWriting?.(group, position, this.#context);
+    this.#recorder.options.onWriting?.(group, position, this.#span.spanContext());
   }
 
   syncing(): void {
@@ -166,29 +142,9 @@ export class RecordedSpan implements Span {
   #endAt(nowMs: number, error?: unknown): void {
     if (this.#step !== undefined) this.#step.#endAt(nowMs, error);
     this.#step = undefined;
-    if (this.#hasEnded) return;
-    this.#hasEnded = true;
-    const output = present(this.#recorder.output, "a span begins only after recording has started");
-    const endMs = Math.max(this.#startMs, nowMs);
-    const span: ReadableSpan = {
-      name: this.#name,
-      kind: this.#kind,
-      spanContext: () => this.#context,
-      startTime: millisToHrTime(this.#startMs),
-      endTime: millisToHrTime(endMs),
-      duration: millisToHrTime(endMs - this.#startMs),
-      status: error === undefined ? unset : failed(error),
-      attributes: this.#attributes,
-      links: none,
-      events: none,
-      ended: true,
-      resource: output.resource,
-      instrumentationScope: output.instrumentationScope,
-      droppedAttributesCount: 0,
-      droppedEventsCount: 0,
-      droppedLinksCount: 0,
-    };
-    output.processor.onEnd(this.#parent ? Object.assign(span, { parentSpanContext: this.#parent }) : span);
+    if (!this.#span.isRecording()) return;
+    if (error !== undefined) this.#span.setStatus({ code: otel.SpanStatusCode.ERROR, message: errorMessageOf(error) });
+    this.#span.end(nowMs);
   }
 
   beginWrite(position: TracedPosition): void {
@@ -204,12 +160,8 @@ export class RecordedSpan implements Span {
   }
 
   #child(name: string, kind = otel.SpanKind.INTERNAL, startMs?: number): RecordedSpan {
-    return new RecordedSpan(this.#recorder, name, kind, this.#context, startMs);
+    return new RecordedSpan(this.#recorder, name, kind, this.#span.spanContext(), startMs);
   }
-}
-
-function failed(error: unknown): otel.SpanStatus {
-  return { code: otel.SpanStatusCode.ERROR, message: errorMessageOf(error) };
 }
 
 export function positionAttributes({ index, baseOffset, nextOffset }: TracedPosition): Attributes {

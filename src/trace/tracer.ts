@@ -6,7 +6,7 @@
 import { type SpanContext, SpanKind } from "@opentelemetry/api";
 import { TraceState } from "@opentelemetry/core";
 import { defaultResource, detectResources, envDetector, resourceFromAttributes } from "@opentelemetry/resources";
-import { BatchSpanProcessor } from "@opentelemetry/sdk-trace";
+import { AlwaysOnSampler, BatchSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 import type { Logger } from "pino";
 import { TokenBucket } from "../base/token-bucket.ts";
 import type { Span, TracedRequest, Tracer, TracingOptions } from "../base/trace.ts";
@@ -24,6 +24,8 @@ const exportMaxSpans = 1_024;
 const exportDelayMs = 2_000;
 /** Longest wait for the collector when the node stops. */
 const closeMaxMs = 2_000;
+/** String attributes are truncated to this length, because they contain names that callers choose. */
+const attributeMaxChars = 256;
 
 export interface NodeTracerOptions extends TracingOptions {
   readonly clock: Clock;
@@ -40,6 +42,8 @@ export class NodeTracer implements Tracer {
   readonly #callerBudget: TokenBucket | undefined;
   readonly #collector: Collector;
   readonly #recorder: Recorder;
+  /** Undefined until recording starts. */
+  #provider: TracerProvider | undefined;
 
   constructor(options: NodeTracerOptions) {
     const { clock, isInCluster, sampleRatio = 0.01, callerMaxPerS = 100 } = options;
@@ -65,8 +69,14 @@ export class NodeTracer implements Tracer {
       maxExportBatchSize: exportMaxSpans,
       scheduledDelayMillis: exportDelayMs,
     });
-    const resource = defaultResource().merge(resourceFromAttributes(own)).merge(fromEnvironment);
-    this.#recorder.output = { processor, resource, instrumentationScope: { name: "tailrace", version } };
+    this.#provider = new TracerProvider({
+      resource: defaultResource().merge(resourceFromAttributes(own)).merge(fromEnvironment),
+      // `call` samples before the SDK is involved, which would create ids and a span even for a call that it drops.
+      sampler: new AlwaysOnSampler(),
+      spanLimits: { attributeValueLengthLimit: attributeMaxChars },
+      spanProcessors: [processor],
+    });
+    this.#recorder.tracer = this.#provider.getTracer("tailrace", version);
   }
 
   call(name: string, request: TracedRequest, isSampled: boolean | undefined): Span | undefined {
@@ -86,7 +96,7 @@ export class NodeTracer implements Tracer {
         resolve();
       };
       // `Collector` has already logged any failure.
-      (this.#recorder.output?.processor.shutdown() ?? Promise.resolve()).then(done, done);
+      (this.#provider?.shutdown() ?? Promise.resolve()).then(done, done);
     });
     this.#collector.stop();
   }

@@ -1,17 +1,20 @@
 /** The limits of the tracer, which a node reaches only under load or after faults. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { test } from "node:test";
+import { after, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { pino } from "pino";
 import { systemClock } from "../../src/host/clock.ts";
 import { NodeTracer } from "../../src/trace/tracer.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { ServerProcess } from "../support/node-process.ts";
+import { compileForNode, hasDeno, programsOf, removeCompiled } from "../support/runtimes.ts";
 import { until } from "../support/until.ts";
 import { startReceiver } from "./support/receiver.ts";
 
 const slow = { timeout: 120_000 };
 const folder = temporaryFolder();
+after(removeCompiled);
 
 async function startTracer() {
   const receiver = await startReceiver();
@@ -67,6 +70,37 @@ test("a batch that the follower never acknowledges has a failed span", slow, asy
       [2, "the session with the follower ended"],
     ],
   );
+});
+
+test("each runtime exports spans with their parent, their error and truncated attributes", slow, async () => {
+  const source = "test/trace/support/traced-call.ts";
+  compileForNode(source);
+  for (const { runtime, program } of programsOf(source).filter(({ runtime }) => runtime !== "deno" || hasDeno)) {
+    const receiver = await startReceiver();
+    const tracing = new ServerProcess([...program, receiver.url, runtime]);
+    const status = await tracing.ended;
+    await receiver.close();
+    assert.deepEqual([status, tracing.output()], [0, ""]);
+    const failed = { node: runtime, error: "the disk is full" };
+    assert.deepEqual(
+      receiver.spans.map(({ name, parentId, attributes, node, error }) => ({
+        name,
+        parentId,
+        attributes,
+        node,
+        error,
+      })),
+      [
+        { name: "log.queue", parentId: receiver.spans[1]?.spanId, attributes: {}, ...failed },
+        {
+          name: "call",
+          parentId: "",
+          attributes: { "tailrace.stream": "s".repeat(256), "tailrace.bytes": 7 },
+          ...failed,
+        },
+      ],
+    );
+  }
 });
 
 test("a node loads the SDK only if it traces", slow, () => {

@@ -39,6 +39,7 @@ import { FullDiskWatch } from "./log/full-disk-watch.ts";
 import { Scrubber } from "./log/scrubber.ts";
 import type { LogOptions } from "./log/settings.ts";
 import type { DataFolder } from "./log/types.ts";
+import { checkedSettings, explainStart, fewThreads, openCredentials, openPeerPort } from "./node/start-checks.ts";
 import { hasOtherVoters, StandaloneReplicas } from "./replica/standalone.ts";
 import { type Api, createApi } from "./server/api/api.ts";
 import type { ApiSettings } from "./server/api/settings.ts";
@@ -62,14 +63,13 @@ import {
   registerRuntimeMetrics,
 } from "./server/service/metrics/process-metrics.ts";
 import { Distribution, secondsBuckets } from "./server/service/metrics/scraped-metrics.ts";
-import { checkedSettings, explainStart, fewThreads, openCredentials, openPeerPort } from "./start-checks.ts";
 import { ClockWatch, type LastTime } from "./stream/clock-watch.ts";
 import { type LocalStreams, openStreams } from "./stream/local-streams.ts";
 import { metaGroup } from "./stream/meta-log.ts";
 import type { Streams } from "./stream/types.ts";
 import type { NodeTracer } from "./trace/tracer.ts";
 
-export { StartError } from "./start-checks.ts";
+export { StartError } from "./node/start-checks.ts";
 
 /** Options of `createNode`. */
 export interface NodeOptions {

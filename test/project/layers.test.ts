@@ -217,7 +217,7 @@ const layers: readonly Layer[] = [
     // The doctor runs the startup checks, so it imports the parts that implement them.
     part: "cli/doctor",
     imports: [
-      "start-checks.ts",
+      "node",
       "cli/serve",
       "cli/settings",
       "cli",
@@ -258,7 +258,7 @@ const layers: readonly Layer[] = [
   },
   { part: "sim", imports: "all", packages: ["commander", "pino", "node:*"], touchesWorld: true },
   { part: "sim/history", imports: ["base"] },
-  { part: "start-checks.ts", imports: "all", packages: ["pino"] },
+  { part: "node", imports: "all", packages: ["hono", "pino", "prom-client", "node:*"] },
   { part: "node.ts", imports: "all", packages: ["hono", "pino", "pino-pretty", "prom-client", "node:*"] },
 ];
 

@@ -3,8 +3,8 @@
  * @module
  */
 import { pino } from "pino";
+import { checkedSettings } from "../../node/start-checks.ts";
 import type { NodeOptions } from "../../node.ts";
-import { checkedSettings } from "../../start-checks.ts";
 import { CommandError, exitCodes, OutputClosedError } from "../exit.ts";
 import { sentences } from "../failure.ts";
 import { printResult } from "../output.ts";

@@ -4,21 +4,21 @@
  */
 
 import type { Logger } from "pino";
-import { issuerKeysOf, type JwtSettings, JwtVerifier } from "./access/jwt.ts";
-import { diskAdvice } from "./base/disk-advice.ts";
-import { DiskError, NoSpaceError } from "./base/disk-errors.ts";
-import { HintedError } from "./base/hinted-error.ts";
-import { defaultLimits, type Limits, limitName, limitsAtMost, optionalLimits } from "./base/limits.ts";
-import type { StreamSettings } from "./base/stream-settings.ts";
-import type { TlsOptions } from "./base/tls-options.ts";
-import type { TracingOptions } from "./base/trace.ts";
-import { systemClock } from "./host/clock.ts";
-import { lookupToConnect } from "./host/name-lookup.ts";
-import { type CertificateUse, type TlsFileError, TlsFiles } from "./host/tls-files.ts";
-import { TrustedProxies, trustedProxiesHint } from "./host/trusted-proxies.ts";
-import type { NodeOptions } from "./node.ts";
-import { withoutKeys } from "./server/service/auth/security-notices.ts";
-import { builtInSettings, fillSettings } from "./stream/settings.ts";
+import { issuerKeysOf, type JwtSettings, JwtVerifier } from "../access/jwt.ts";
+import { diskAdvice } from "../base/disk-advice.ts";
+import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
+import { HintedError } from "../base/hinted-error.ts";
+import { defaultLimits, type Limits, limitName, limitsAtMost, optionalLimits } from "../base/limits.ts";
+import type { StreamSettings } from "../base/stream-settings.ts";
+import type { TlsOptions } from "../base/tls-options.ts";
+import type { TracingOptions } from "../base/trace.ts";
+import { systemClock } from "../host/clock.ts";
+import { lookupToConnect } from "../host/name-lookup.ts";
+import { type CertificateUse, type TlsFileError, TlsFiles } from "../host/tls-files.ts";
+import { TrustedProxies, trustedProxiesHint } from "../host/trusted-proxies.ts";
+import type { NodeOptions } from "../node.ts";
+import { withoutKeys } from "../server/service/auth/security-notices.ts";
+import { builtInSettings, fillSettings } from "../stream/settings.ts";
 
 /** The node can't start with the given options. `todo` tells the operator how to fix them. */
 export class StartError extends HintedError {

@@ -16,3 +16,11 @@ export async function sleepAtMost(clock: Timers, waker: Waker, delayMs: number):
   await waker.sleep();
   timer.cancel();
 }
+
+/** Waits for `work`, but for at most `delayMs`. Unlike a race with `sleep`, it leaves no timer behind. */
+export async function waitAtMost(clock: Timers, work: Promise<unknown>, delayMs: number): Promise<void> {
+  await new Promise((resolve, reject) => {
+    const timer = clock.after(delayMs, () => resolve(undefined));
+    work.finally(() => timer.cancel()).then(resolve, reject);
+  });
+}

@@ -7,3 +7,8 @@ export interface Random {
 
 /** The system's cryptographic source. */
 export const systemRandom: Random = { bytes: (count) => new Uint8Array(randomBytes(count)) };
+
+/** A random number from 0 up to, but not including, 1. */
+export function randomFraction(): number {
+  return new DataView(systemRandom.bytes(4).buffer).getUint32(0) / 2 ** 32;
+}

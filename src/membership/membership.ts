@@ -23,6 +23,7 @@ import { shellWord } from "../base/shell-word.ts";
 import { errorMessageOf } from "../base/thrown.ts";
 import { infoBytes } from "../gossip/message-size.ts";
 import type { Message } from "../gossip/types.ts";
+import type { Timer } from "../host/clock.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
 import { hexOf } from "../replica/core-batch.ts";
 import type { BootstrapMessage } from "./bootstrap.ts";
@@ -87,6 +88,7 @@ export class Membership implements MemberList, MemberService {
    * the seeds may never resolve.
    */
   readonly #seedsDeadlineMs: number;
+  readonly #seedsTimer: Timer | undefined;
   /** A restarted node waits until this time for peers that accept connections but don't answer. */
   readonly #slowPeersDeadlineMs: number;
   #loggedWait = "";
@@ -121,7 +123,7 @@ export class Membership implements MemberList, MemberService {
     const seedsWaitMs = seedsWaitIntervals * probeIntervalMs;
     this.#seedsDeadlineMs = clock.monotonicMs() + seedsWaitMs;
     this.#slowPeersDeadlineMs = clock.monotonicMs() + slowPeersWaitIntervals * probeIntervalMs;
-    if (clusterId !== undefined) clock.after(seedsWaitMs, () => this.#advance());
+    this.#seedsTimer = clusterId === undefined ? undefined : clock.after(seedsWaitMs, () => this.#advance());
     if (this.#expect > 0 && this.#expect % 2 === 0) {
       logger.warn(
         { bootstrapExpect },
@@ -270,6 +272,7 @@ export class Membership implements MemberList, MemberService {
   /** Stops without an announcement. */
   stop(): void {
     this.#isStopped = true;
+    this.#seedsTimer?.cancel();
     this.#discovery.stop();
     this.#bootstrap.stop();
     this.#gossip?.driver.stop();

@@ -3,22 +3,15 @@
  * @module
  */
 
-import type { Logger } from "pino";
-import { issuerKeysOf, type JwtSettings, JwtVerifier } from "../access/jwt.ts";
 import { diskAdvice } from "../base/disk-advice.ts";
 import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import { HintedError } from "../base/hinted-error.ts";
 import { defaultLimits, type Limits, limitName, limitsAtMost, optionalLimits } from "../base/limits.ts";
 import type { StreamSettings } from "../base/stream-settings.ts";
-import type { TlsOptions } from "../base/tls-options.ts";
 import type { TracingOptions } from "../base/trace.ts";
-import { systemClock } from "../host/clock.ts";
-import { lookupToConnect } from "../host/name-lookup.ts";
-import { type CertificateUse, type TlsFileError, TlsFiles } from "../host/tls-files.ts";
 import { TrustedProxies, trustedProxiesHint } from "../host/trusted-proxies.ts";
-import type { NodeOptions } from "../node.ts";
-import { withoutKeys } from "../server/service/auth/security-notices.ts";
 import { builtInSettings, fillSettings } from "../stream/settings.ts";
+import type { NodeOptions } from "./options.ts";
 
 /** The node can't start with the given options. `todo` tells the operator how to fix them. */
 export class StartError extends HintedError {
@@ -26,7 +19,7 @@ export class StartError extends HintedError {
 }
 
 /** The error for a peer port without certificates. Such a port can't distinguish nodes from other callers. */
-export function openPeerPort(what: string): StartError {
+export function openPeerPortError(what: string): StartError {
   return new StartError(
     `The node can't ${what}, because anyone who can reach its peer port can impersonate any caller`,
     "Add --peer-cert, --peer-key and --peer-ca. If an open peer port is intended, add --insecure-no-tls and --insecure-no-authentication",
@@ -51,7 +44,7 @@ export function checkedSettings(options: NodeOptions): CheckedSettings {
   const authenticates = options.tokens !== undefined || options.tls?.ca !== undefined;
   const hasOpenPeerPort = options.cluster !== undefined && options.cluster.peerTls === undefined;
   const isIntended = options.insecure?.noTls && options.insecure.noAuthentication;
-  if (authenticates && hasOpenPeerPort && !isIntended) throw openPeerPort("require authentication");
+  if (authenticates && hasOpenPeerPort && !isIntended) throw openPeerPortError("require authentication");
   if (options.tracing !== undefined) checkTracing(options.tracing);
   const limits = checkedLimits(options.limits ?? {});
   const defaults = fillSettings(options.streamDefaults ?? {}, builtInSettings, limits);
@@ -116,75 +109,6 @@ function openProxies(ranges: readonly string[]): TrustedProxies {
     if (!(error instanceof RangeError)) throw error;
     throw new StartError(`Cannot use the trusted proxies: ${error.message}`, trustedProxiesHint);
   }
-}
-
-interface OpenTls {
-  readonly files: TlsFiles;
-  readonly isRequired: boolean;
-}
-
-/** Certificates and key sets of the node, for clients and for other nodes. */
-export interface Credentials {
-  readonly tls: OpenTls | undefined;
-  readonly peerTls: OpenTls | undefined;
-  readonly tokens: JwtVerifier | undefined;
-  close(): void;
-}
-
-/** @throws {TlsFileError | StartError} A file can't be used. */
-export async function openCredentials(options: NodeOptions & { logger: Logger }): Promise<Credentials> {
-  const { tls, cluster, tokens, logger } = options;
-  const opened: { close(): void }[] = [];
-  const close = () => {
-    for (const one of opened) one.close();
-  };
-  const openTls = async ({ isRequired = true, ...paths }: TlsOptions, use: CertificateUse): Promise<OpenTls> => {
-    const onUnusable = ({ message, todo }: TlsFileError) =>
-      logger.error(`Ignoring the changed certificate files: ${message}. ${todo}`);
-    const files = await TlsFiles.open(paths, { clock: systemClock, use, onUnusable });
-    opened.push(files);
-    const connections = use === "peer" ? "connections between nodes" : "client connections";
-    files.onChange((changed) => logger.info(`New ${connections} use the changed ${changed.join(", ")}`));
-    return { files, isRequired };
-  };
-  try {
-    return {
-      tls: tls && (await openTls(tls, "server")),
-      peerTls: cluster?.peerTls && (await openTls(cluster.peerTls, "peer")),
-      tokens: tokens && (await openTokens(tokens, (verifier) => opened.push(verifier))),
-      close,
-    };
-  } catch (error) {
-    close();
-    throw error;
-  }
-}
-
-/**
- * Creates the JWT verifier. An unreachable key server doesn't prevent startup, because it may be down only briefly. An
- * unusable key file prevents startup, because that is a configuration error.
- * @throws {StartError}
- */
-async function openTokens(settings: JwtSettings, opened: (verifier: JwtVerifier) => void): Promise<JwtVerifier> {
-  let verifier: JwtVerifier;
-  try {
-    verifier = new JwtVerifier(settings, { clock: systemClock, lookup: lookupToConnect });
-  } catch (error) {
-    if (!(error instanceof RangeError)) throw error;
-    throw new StartError(`Cannot accept tokens: ${error.message}`, "Change the flags that begin with --jwt");
-  }
-  opened(verifier);
-  for (const { keySet, issuers } of issuerKeysOf(settings)) {
-    if ("url" in keySet) continue;
-    const status = await verifier.nextKeySetStatus(issuers[0] ?? "");
-    const { source, keys, failure } = status;
-    if (keys > 0) continue;
-    throw new StartError(
-      `Cannot use the key set ${source} (--jwt-keys): ${failure ?? `it ${withoutKeys(status)}`}`,
-      "Name a file with the public keys of the issuer (JWKS)",
-    );
-  }
-  return verifier;
 }
 
 /** Converts a system error about the data folder into a `StartError` with a hint. */

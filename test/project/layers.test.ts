@@ -259,7 +259,7 @@ const layers: readonly Layer[] = [
   { part: "sim", imports: "all", packages: ["commander", "pino", "node:*"], touchesWorld: true },
   { part: "sim/history", imports: ["base"] },
   { part: "node", imports: "all", packages: ["hono", "pino", "prom-client", "node:*"] },
-  { part: "node.ts", imports: "all", packages: ["hono", "pino", "pino-pretty", "prom-client", "node:*"] },
+  { part: "node.ts", imports: ["node"] },
 ];
 
 const world = /\b(?:Date\.now|new Date\(\)|(?:performance\.now|setTimeout|setInterval|setImmediate|Math\.random)\b)/;
@@ -343,8 +343,8 @@ describe("the test itself", () => {
     { file: "base/x.ts", from: "./x.test.ts", typesOnly: false, ok: false },
     { file: "cli/read/read.ts", from: "../../node.ts", typesOnly: false, ok: false },
     { file: "cli/serve/serve.ts", from: "../../node.ts", typesOnly: false, ok: true },
-    { file: "node.ts", from: "./sim/disk.ts", typesOnly: false, ok: false },
-    { file: "node.ts", from: "./sim/history/check.ts", typesOnly: false, ok: false },
+    { file: "node/x.ts", from: "../sim/disk.ts", typesOnly: false, ok: false },
+    { file: "node/x.ts", from: "../sim/history/check.ts", typesOnly: false, ok: false },
     { file: "sim/x.ts", from: "./history/check.ts", typesOnly: false, ok: true },
     { file: "sim/history/x.ts", from: "../disk.ts", typesOnly: false, ok: false },
     { file: "server/api/x.ts", from: "@connectrpc/connect/protocol", typesOnly: false, ok: true },

@@ -8,7 +8,7 @@ import { Registry } from "prom-client";
 import { exposureWords } from "../../base/exposure.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { TlsFiles, TlsKeys } from "../../host/tls-files.ts";
-import { type Credentials, openCredentials } from "../../node/start-checks.ts";
+import { type Credentials, openCredentials } from "../../node/credentials.ts";
 import { whyNotOwn } from "../../server/peer/peer-certificate.ts";
 import { NodeSecurity } from "../../server/service/auth/node-security.ts";
 import { Permissions } from "../../server/service/auth/permissions.ts";

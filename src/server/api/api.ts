@@ -9,7 +9,7 @@ import type { Logger } from "pino";
 import type { Registry } from "prom-client";
 import type { JwtVerifier } from "../../access/jwt.ts";
 import type { Limits } from "../../base/limits.ts";
-import { sleep } from "../../base/sleep.ts";
+import { waitAtMost } from "../../base/sleep.ts";
 import type { StreamSettings } from "../../base/stream-settings.ts";
 import type { Tracer } from "../../base/trace.ts";
 import type { Clock } from "../../host/clock.ts";
@@ -235,10 +235,10 @@ export function createApi(options: ApiOptions): Api {
     async close({ drainMaxMs = settings.drainGraceMs, answerMaxMs = 0, closeMaxMs, giveUp = () => {} } = {}) {
       const drained = drain.begin();
       port.askAllToReconnect();
-      await Promise.race([drained, sleep(clock, drainMaxMs)]);
+      await waitAtMost(clock, drained, drainMaxMs);
       if (drain.openCalls > 0) {
         giveUp();
-        await Promise.race([drained, sleep(clock, Math.max(answerMaxMs, answerMinMs))]);
+        await waitAtMost(clock, drained, Math.max(answerMaxMs, answerMinMs));
       }
       openCalls.accessTokens.close();
       const leftMs = closeMaxMs?.();

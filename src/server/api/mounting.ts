@@ -7,7 +7,7 @@
 import { Code } from "@connectrpc/connect";
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import type { Context } from "hono";
-import { sleep } from "../../base/sleep.ts";
+import { waitAtMost } from "../../base/sleep.ts";
 import type { TrustedProxies } from "../../host/trusted-proxies.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import { FetchExchange } from "../../http/fetch-exchange.ts";
@@ -52,7 +52,7 @@ export class Mounting {
   /** Waits for the last responses, and aborts those that take longer than `maxMs`. */
   async close(maxMs: number): Promise<void> {
     const answered = [...this.#open].map((exchange) => new Promise((resolve) => exchange.whenClosed(resolve)));
-    await Promise.race([Promise.all(answered), sleep(this.#api.clock, maxMs)]);
+    await waitAtMost(this.#api.clock, Promise.all(answered), maxMs);
     for (const exchange of this.#open) exchange.destroy();
   }
 

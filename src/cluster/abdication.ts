@@ -1,0 +1,53 @@
+/**
+ * How a stopping node gives up the groups that it leads: gradually once the stop is announced, then all at once.
+ * @module
+ */
+import { sleep, waitAtMost } from "../base/sleep.ts";
+import type { ClusterReplicas } from "../replica/cluster-replicas.ts";
+import type { RaftDriver } from "../replica/raft-driver.ts";
+import type { ReplicaGroup } from "../replica/replica-group.ts";
+import { LeadershipDrain, type LeadershipDrainOptions, transfersAtOnce } from "./leadership-drain.ts";
+
+export interface AbdicationOptions extends Omit<LeadershipDrainOptions, "led"> {
+  readonly driver: RaftDriver;
+  readonly logs: ClusterReplicas;
+}
+
+/** Pause between two rounds of transfers. */
+const pauseMs = 20;
+
+export class Abdication {
+  readonly #options: AbdicationOptions;
+  /** Undefined unless the stop was announced. */
+  #drain: LeadershipDrain | undefined;
+
+  constructor(options: AbdicationOptions) {
+    this.#options = options;
+  }
+
+  begin(): void {
+    const { canLead, clock } = this.#options;
+    this.#drain ??= new LeadershipDrain({ led: () => this.#led(), canLead, clock });
+  }
+
+  /** Transfers leadership of as many groups as possible within `maxMs`. */
+  async finish(maxMs: number): Promise<void> {
+    const { clock } = this.#options;
+    this.#drain?.stop();
+    const endMs = clock.monotonicMs() + maxMs;
+    for (let led = this.#led(); led.length > 0 && clock.monotonicMs() < endMs; led = this.#led()) {
+      const transfers = Promise.allSettled(led.slice(0, transfersAtOnce).map((group) => group.transfer()));
+      await waitAtMost(clock, transfers, Math.max(endMs - clock.monotonicMs(), 1));
+      await sleep(clock, pauseMs);
+    }
+  }
+
+  /** The groups that this node leads and that have another voter. */
+  #led(): ReplicaGroup[] {
+    const { driver, logs } = this.#options;
+    return [...logs.replicas()].flatMap(({ group }) => {
+      const g = driver.core.group(group);
+      return g?.role.kind === "leader" && g.log.voters.length > 1 ? (driver.group(group) ?? []) : [];
+    });
+  }
+}

@@ -1,0 +1,86 @@
+/**
+ * What this node knows of the other members, and the questions that it asks them.
+ * @module
+ */
+import type { Transport } from "@connectrpc/connect";
+import type { Caller } from "../access/caller.ts";
+import { type Member, type MemberList, mayBeUp } from "../base/member.ts";
+import { randomFraction } from "../host/random.ts";
+import type { NodeId } from "../raft/types.ts";
+import type { ServerHealth } from "../server/forward/cluster-view.ts";
+import type { CertificateWatch } from "../server/peer/certificate-watch.ts";
+import { askHealth } from "../server/peer/health.ts";
+import { askLatestCallers } from "../server/peer/latest-callers.ts";
+import type { IsBlocked } from "../server/peer/peer-certificate.ts";
+import type { Transports } from "../server/peer/transports.ts";
+import { canLead } from "./peer-health.ts";
+
+export interface OtherNodesOptions {
+  readonly membership: Pick<MemberList, "members">;
+  readonly transports: Transports;
+  /** Undefined without TLS. */
+  readonly certificates: CertificateWatch | undefined;
+  readonly isBlocked: IsBlocked;
+}
+
+export class OtherNodes {
+  readonly #options: OtherNodesOptions;
+
+  constructor(options: OtherNodesOptions) {
+    this.#options = options;
+  }
+
+  member(node: NodeId): Member | undefined {
+    return this.#options.membership.members().find(({ id }) => id === node);
+  }
+
+  /** The API URL of another live node, preferably in `region`. Empty if none is known. */
+  apiUrlNear(region: string): string {
+    const alive = this.#mayBeUp().filter(({ state, apiUrl }) => state === "alive" && apiUrl !== "");
+    const near = alive.filter((member) => member.region === region);
+    const choice = near.length > 0 ? near : alive;
+    return choice[Math.floor(randomFraction() * choice.length)]?.apiUrl ?? "";
+  }
+
+  /** Sends a request to the peer port of another node. Undefined if the node's address isn't known. */
+  async ask<T>(node: NodeId, request: (transport: Transport) => Promise<T>): Promise<T | undefined> {
+    const address = this.member(node)?.peerAddress;
+    return address === undefined ? undefined : await request(this.#options.transports.to(address, node));
+  }
+
+  askHealth(node: NodeId): Promise<ServerHealth | undefined> {
+    return this.ask(node, (transport) => askHealth(transport, node));
+  }
+
+  async canLead(node: NodeId): Promise<boolean> {
+    return canLead(await this.askHealth(node));
+  }
+
+  /**
+   * Asks the other nodes about these clients' tokens, to learn whether a client has renewed its token elsewhere. For
+   * each subject (a client's name), a node returns the identity from the token that expires last. Never rejects.
+   */
+  async latestCallers(subjects: readonly string[]): Promise<readonly Caller[]> {
+    const { transports } = this.#options;
+    const ask = ({ id, peerAddress }: Member) => askLatestCallers(transports.to(peerAddress, id), subjects);
+    return (await Promise.all(this.#mayBeUp().map(ask))).flat();
+  }
+
+  /** Closes the connections to and from nodes that the changed access policy blocks. */
+  endBlocked(): void {
+    const { certificates, isBlocked } = this.#options;
+    if (certificates === undefined) return;
+    certificates.check();
+    // A node of an earlier release keeps the connections that it made before its certificate was renewed.
+    for (const { id } of this.#mayBeUp()) {
+      void this.askHealth(id).then((health) => {
+        const serialNumber = health?.peerSerialNumber;
+        if (serialNumber !== undefined && isBlocked(serialNumber)) certificates.closeAllWith(id);
+      });
+    }
+  }
+
+  #mayBeUp(): readonly Member[] {
+    return this.#options.membership.members().filter((member) => !member.isSelf && mayBeUp(member));
+  }
+}

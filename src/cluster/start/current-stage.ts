@@ -1,0 +1,82 @@
+/**
+ * The only way in which an earlier stage sees a later one. Two circles make that necessary: the peer port must answer
+ * before the node has joined, and replication consults the catalogue, which is itself a replicated log.
+ * @module
+ */
+import type { Membership } from "../../membership/membership.ts";
+import type { NodeId } from "../../raft/types.ts";
+import type { RaftDriver } from "../../replica/raft-driver.ts";
+import type { ClusterStreams } from "../../server/forward/cluster-streams.ts";
+import type { TokenChanges } from "../../server/peer/leader-rpcs.ts";
+import type { PeerSessions } from "../../server/peer/peer-service.ts";
+import type { ClusterMetrics } from "../../server/service/metrics/cluster-metrics.ts";
+import type { LocalStreams } from "../../stream/local-streams.ts";
+import { metaGroup } from "../../stream/meta-log.ts";
+
+/** The data folder is open. */
+interface Identified {
+  readonly node: NodeId;
+}
+
+interface Joining extends Identified {
+  readonly membership: Membership;
+}
+
+interface Replicating extends Joining {
+  readonly clusterId: string;
+  readonly driver: RaftDriver;
+  readonly sessions: PeerSessions;
+}
+
+interface Routing extends Replicating {
+  readonly streams: LocalStreams;
+  readonly routed: ClusterStreams;
+}
+
+interface Serving extends Routing {
+  readonly tokens: TokenChanges;
+  readonly metrics: ClusterMetrics;
+}
+
+/** Each getter returns undefined until the node has reached that stage. */
+export class CurrentStage {
+  #stage: Identified | Joining | Replicating | Routing | Serving | undefined;
+
+  reach(stage: Identified | Joining | Replicating | Routing | Serving): void {
+    this.#stage = stage;
+  }
+
+  get identified(): Identified | undefined {
+    return this.#stage;
+  }
+
+  get joining(): Joining | undefined {
+    return this.#stage && "membership" in this.#stage ? this.#stage : undefined;
+  }
+
+  get replicating(): Replicating | undefined {
+    return this.#stage && "driver" in this.#stage ? this.#stage : undefined;
+  }
+
+  get routing(): Routing | undefined {
+    return this.#stage && "routed" in this.#stage ? this.#stage : undefined;
+  }
+
+  get serving(): Serving | undefined {
+    return this.#stage && "metrics" in this.#stage ? this.#stage : undefined;
+  }
+
+  /** Whether an operator has declared a disk lost. `disk` has the form `NODE/DISK`. */
+  isLost(disk: string): boolean {
+    return this.routing?.streams.chosenVoters.lostDisks.includes(disk) ?? false;
+  }
+
+  /** Describes a stream for a log line. */
+  describeStream(id: number): string {
+    if (id === metaGroup) return "the catalogue";
+    for (const stored of this.routing?.streams.stored() ?? []) {
+      if (stored.id === id) return `stream ${JSON.stringify(stored.creation.name)} (id ${id})`;
+    }
+    return `the stream with id ${id}`;
+  }
+}

@@ -1,0 +1,245 @@
+/**
+ * The second stage of the cluster: the node creates, joins or rejoins its cluster, and has an intact catalogue log.
+ * @module
+ */
+import { present } from "../../base/assert.ts";
+import { sameBytes } from "../../base/bytes.ts";
+import { newClusterId } from "../../base/cluster-id.ts";
+import type { ClusterOptions } from "../../base/cluster-options.ts";
+import { waitAtMost } from "../../base/sleep.ts";
+import { machineAddresses } from "../../host/addresses.ts";
+import { systemClock, type Timer } from "../../host/clock.ts";
+import { systemHash } from "../../host/hash.ts";
+import { resolveHost } from "../../host/name-lookup.ts";
+import { nodeDisk } from "../../host/node-disk.ts";
+import { systemRandom } from "../../host/random.ts";
+import { loadId } from "../../log/folder-id.ts";
+import type { DataFolder } from "../../log/types.ts";
+import { advertisedAddress } from "../../membership/advertised-address.ts";
+import { type Membership, openMembership } from "../../membership/membership.ts";
+import { clusterOf, createMeta, firstBatchOf, newMetaLog } from "../../membership/meta-creation.ts";
+import type { Found, JoinResponse } from "../../membership/types.ts";
+import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../../raft/types.ts";
+import { hexOf } from "../../replica/core-batch.ts";
+import { isCorruption } from "../../replica/replica-errors.ts";
+import { MemberNetwork } from "../../server/peer/member-network.ts";
+import { whyNotOwn } from "../../server/peer/peer-certificate.ts";
+import { metaGroup } from "../../stream/meta-log.ts";
+import { checkSameCluster, needsMetaRebuild, rebuildMeta } from "../meta-rebuild.ts";
+import { OtherNodes } from "../other-nodes.ts";
+import type { Listening } from "./listen.ts";
+import type { ClusterNodeOptions } from "./options.ts";
+
+export interface Joined extends Listening {
+  readonly folder: DataFolder;
+  readonly node: NodeId;
+  readonly clusterId: string;
+  readonly membership: Membership;
+  readonly others: OtherNodes;
+  /** Whether the local catalogue was corrupt, and has to be copied from another node. */
+  readonly isMetaRebuilt: boolean;
+  /** Whether the node may start serving while the cluster has no leader. True if it has its own, intact catalogue. */
+  readonly mayServeLeaderless: boolean;
+}
+
+/** What a member tells a node that joins. */
+interface Origin extends JoinResponse {
+  readonly clusterId: string;
+}
+
+/** Interval at which a node that is not active yet reports what it is waiting for. */
+const progressIntervalMs = 500;
+
+/** Resolves when the node is an active member of a cluster. That takes for ever if it finds none. */
+export async function joinCluster(listening: Listening, folder: DataFolder): Promise<Joined> {
+  const { options, current, transports, certificates } = listening;
+  const { tls, isBlocked, logger } = options;
+  const node = folder.nodeId;
+  tls?.files.checkEach((cert) => whyNotOwn(cert, node));
+  current.reach({ node });
+  const isMetaCorrupt = await needsMetaRebuild(folder);
+  const stored = await storedOrigin(folder, isMetaCorrupt);
+  if (isMetaCorrupt) {
+    const damage = folder.log(metaGroup)?.corruption;
+    logger.error(
+      { damage },
+      `The list of streams is corrupt on this node: ${damage}. Copying it again from another node`,
+    );
+  }
+  const { seeds, bootstrapExpect = 1 } = options.cluster;
+  const mayCreate = !isMetaCorrupt && seeds.length === 0 && bootstrapExpect === 1;
+  const origin = stored ?? (mayCreate ? await createCluster(folder, options) : undefined);
+  const { clusterId, membership } = origin
+    ? await rejoin(listening, folder, origin, isMetaCorrupt)
+    : await findCluster(listening, folder, isMetaCorrupt);
+  return {
+    ...listening,
+    folder,
+    node,
+    clusterId,
+    membership,
+    others: new OtherNodes({ membership, transports, certificates, isBlocked }),
+    isMetaRebuilt: isMetaCorrupt,
+    // A node whose catalogue was rebuilt must wait for a leader, because it knows no streams until it hears from one.
+    mayServeLeaderless: origin !== undefined && !isMetaCorrupt,
+  };
+}
+
+/** Undefined for a new data folder, and if corruption has made the cluster id unreadable. */
+async function storedOrigin(folder: DataFolder, isMetaCorrupt: boolean): Promise<Origin | undefined> {
+  try {
+    const stored = await clusterOf(folder);
+    return stored && { clusterId: stored.clusterId, firstBatch: stored.firstBatch, voters: [selfOf(folder)] };
+  } catch (error) {
+    if (isMetaCorrupt && isCorruption(error)) return undefined;
+    throw error;
+  }
+}
+
+async function createCluster(folder: DataFolder, { logger }: ClusterNodeOptions): Promise<Origin> {
+  const clusterId = newClusterId(systemClock.nowMicros(), systemRandom.bytes(16));
+  const voters = [selfOf(folder)];
+  const firstBatch = firstBatchOf(clusterId, voters);
+  await createMeta(folder, firstBatch);
+  logger.info({ clusterId }, `Bootstrapped the cluster ${clusterId}`);
+  return { clusterId, firstBatch, voters };
+}
+
+async function rejoin(
+  listening: Listening,
+  folder: DataFolder,
+  origin: Origin,
+  isMetaCorrupt: boolean,
+): Promise<Pick<Joined, "clusterId" | "membership">> {
+  const { options } = listening;
+  const { cluster, fault } = options;
+  const { clusterId } = origin;
+  const { membership, net } = await startMembership(listening, folder, cluster, () => origin);
+  await waitFor(membership.becameActive, membership, options);
+  if (isMetaCorrupt) {
+    options.progress("the list of streams is corrupt on this node: waiting to copy it from another node");
+    await rebuildMeta({ folder, clusterId, membership, net, clock: systemClock, isStopped: () => fault.isRaised });
+    fault.throwIfRaised();
+  }
+  return { clusterId, membership };
+}
+
+/**
+ * Joins the cluster of the seeds, or bootstraps one with other new nodes.
+ * @param isIdUnreadable The folder belongs to a cluster, but its id is lost. The node must not bootstrap a new cluster,
+ *   and compares the voters stored in the folder with those of the cluster that it finds.
+ */
+async function findCluster(
+  listening: Listening,
+  folder: DataFolder,
+  isIdUnreadable: boolean,
+): Promise<Pick<Joined, "clusterId" | "membership">> {
+  const { options } = listening;
+  const { cluster, logger } = options;
+  const { bootstrapExpect: _, ...joinOnly } = cluster;
+  // Other nodes can join through this one only once it has stored the first batch.
+  let stored: Origin | undefined;
+  const { membership } = await startMembership(listening, folder, isIdUnreadable ? joinOnly : cluster, () => stored);
+  const found = await waitFor(membership.found, membership, options);
+  const { clusterId, firstBatch, voters } = originOf(found);
+  if (isIdUnreadable) {
+    const { note } = present(folder.log(metaGroup), "a corrupt log exists");
+    checkSameCluster(note, { clusterId, voters });
+    await folder.rebuild(newMetaLog(firstBatch));
+  } else await createMeta(folder, firstBatch);
+  stored = { clusterId, firstBatch, voters };
+  const verb = found.kind === "bootstrapped" ? "Bootstrapped" : "Joined";
+  logger.info({ clusterId, voters }, `${verb} the cluster ${clusterId}`);
+  if (voters.some((voter) => nodeOf(voter) === folder.nodeId && voter !== selfOf(folder))) {
+    logger.warn(
+      { voters },
+      `Node ${folder.nodeId} was a voter of this cluster with another disk. It now has an empty disk, so it joins as a new replica ` +
+        "and becomes a voter again when it has caught up",
+    );
+  }
+  return { clusterId, membership };
+}
+
+function originOf(found: Found): Origin {
+  if (found.kind === "joined") return found;
+  const { clusterId, replicas } = found;
+  return { clusterId, firstBatch: firstBatchOf(clusterId, replicas), voters: replicas };
+}
+
+/** @param origin Returns the cluster that the data folder belongs to, if any. */
+async function startMembership(
+  { options, current, port, peerAddress, transports, throttledLog }: Listening,
+  folder: DataFolder,
+  cluster: ClusterOptions,
+  origin: () => Origin | undefined,
+): Promise<{ membership: Membership; net: MemberNetwork }> {
+  const { version, api, logger, dataFolder, fault, disposal } = options;
+  const clusterId = origin()?.clusterId;
+  const net = new MemberNetwork(transports);
+  const membership = await openMembership({
+    nodeId: folder.nodeId,
+    diskId: hexOf(folder.diskId),
+    options: cluster,
+    version,
+    folder: dataFolder,
+    logger,
+    ...(clusterId === undefined ? {} : { clusterId }),
+    peerAddress,
+    apiUrl: cluster.advertiseApi ?? `${api.scheme}://${advertisedAddress(api.host, api.port, machineAddresses())}`,
+    firstBatch() {
+      const known = origin();
+      const latestVoters = current.replicating?.driver.core.group(metaGroup)?.log.voters;
+      return known && { firstBatch: known.firstBatch, voters: latestVoters ?? known.voters };
+    },
+    throttledLog,
+    clock: systemClock,
+    isLost: (node, disk) => current.isLost(`${node}/${disk}`),
+    hasFolder: () => isAtPath(folder, dataFolder),
+    mustEnd(why) {
+      current.replicating?.driver.stop();
+      fault.raise(why);
+    },
+    net,
+    resolve: resolveHost,
+    random: systemRandom,
+    disk: nodeDisk(),
+    hash: systemHash,
+  });
+  disposal.defer("membership", async (limits) => {
+    // Without the announcement, the other nodes would declare this one dead.
+    await waitAtMost(systemClock, membership.leave(), limits.leaveMaxMs());
+    membership.stop();
+  });
+  current.reach({ node: folder.nodeId, membership });
+  void membership.staysOut.then(() => port.close());
+  return { membership, net };
+}
+
+/** Waits for a promise, and reports the progress of membership meanwhile. */
+async function waitFor<T>(
+  what: Promise<T>,
+  membership: Membership,
+  { progress, fault }: ClusterNodeOptions,
+): Promise<T> {
+  let timer: Timer | undefined;
+  const report = () => {
+    progress(membership.waitsFor ?? "looking for other nodes", membership.isCopy);
+    timer = systemClock.after(progressIntervalMs, report);
+  };
+  report();
+  try {
+    return await fault.race(what);
+  } finally {
+    timer?.cancel();
+  }
+}
+
+function selfOf({ nodeId, diskId }: DataFolder): ReplicaId {
+  return replicaId(nodeId, hexOf(diskId), 0);
+}
+
+/** Whether the open data folder is still at `path`, that is, it has not been moved or unmounted. */
+async function isAtPath({ diskId }: DataFolder, path: string): Promise<boolean> {
+  const found = await loadId(nodeDisk(), path, systemHash);
+  return found !== undefined && sameBytes(found.diskId, diskId);
+}

@@ -1,0 +1,111 @@
+/**
+ * The first stage of the cluster: the peer port, and the means to connect to other nodes.
+ * @module
+ */
+import { roundTripMaxMs } from "../../base/round-trip.ts";
+import { machineAddresses } from "../../host/addresses.ts";
+import { systemClock } from "../../host/clock.ts";
+import { lookupToConnect } from "../../host/name-lookup.ts";
+import { Http2Client } from "../../http/http2-client.ts";
+import { advertisedAddress } from "../../membership/advertised-address.ts";
+import { ThrottledLog } from "../../membership/throttled-log.ts";
+import { CertificateWatch } from "../../server/peer/certificate-watch.ts";
+import { checkPeerServer, type ExpectedServer } from "../../server/peer/peer-certificate.ts";
+import { createPeerPort, type PeerPort, type PeerPortOptions } from "../../server/peer/peer-port.ts";
+import { Transports } from "../../server/peer/transports.ts";
+import { localCopies } from "../local-copies.ts";
+import { CurrentStage } from "./current-stage.ts";
+import type { ClusterNodeOptions } from "./options.ts";
+
+export interface Listening {
+  readonly options: ClusterNodeOptions;
+  readonly current: CurrentStage;
+  readonly port: PeerPort;
+  /** `HOST:PORT` at which other nodes reach this node. */
+  readonly peerAddress: string;
+  /**
+   * @param url `http://HOST:PORT` of a peer port.
+   * @param expected The node that should answer, if known.
+   */
+  readonly connect: (url: string, expected: Omit<ExpectedServer, "isBlocked">) => Http2Client;
+  readonly transports: Transports;
+  /** Undefined without TLS. */
+  readonly certificates: CertificateWatch | undefined;
+  readonly throttledLog: ThrottledLog;
+}
+
+/** Options for connections to other nodes. */
+const connectionOptions = {
+  clock: systemClock,
+  connectMaxMs: roundTripMaxMs,
+  pingIntervalMs: 2_000,
+  lookup: lookupToConnect,
+};
+
+/** Opens the peer port. It rejects a request as "not ready" until the stage that serves it. @throws {ListenError} */
+export async function listenForPeers(options: ClusterNodeOptions): Promise<Listening> {
+  const { logger, tls, isBlocked, disposal } = options;
+  const { peerListen, advertisePeer } = options.cluster;
+  const current = new CurrentStage();
+  const certificates = tls && new CertificateWatch({ files: tls.files, isBlocked, clock: systemClock });
+  const throttledLog = new ThrottledLog(logger, systemClock);
+  const port = createPeerPort({
+    ...servicesOf(current, options),
+    throttledLog,
+    clock: systemClock,
+    logger,
+    tls: tls && { ...tls, connections: certificates?.connections },
+    isBlocked,
+    latestCallers: options.latestCallers,
+    serveForwarded: options.serveForwarded,
+    denied: options.denied,
+  });
+  const address = await port.listen(peerListen);
+  disposal.defer("peers", (limits) => port.close(limits.leaveMaxMs()));
+  certificates?.start();
+  disposal.defer("peers", () => certificates?.stop());
+
+  const connect = connector(options, certificates);
+  // If TLS is required, remember which node the certificate at each address belongs to. If TLS is optional, don't:
+  // the next server at the same address may have no certificate.
+  const transports = new Transports((url, reached) => connect(url, tls?.isRequired ? { reached } : {}), systemClock);
+  disposal.defer("peers", () => transports.close());
+
+  const peerAddress = advertisePeer ?? advertisedAddress(peerListen.host, address.port, machineAddresses());
+  logger.info({ peerAddress }, `Other nodes reach this node at ${peerAddress}`);
+  return { options, current, port, peerAddress, connect, transports, certificates, throttledLog };
+}
+
+function servicesOf(
+  current: CurrentStage,
+  { health }: ClusterNodeOptions,
+): Pick<PeerPortOptions, "health" | "members" | "sessions" | "copies" | "systemStreams" | "tokens"> {
+  return {
+    health: () => current.identified && { node: current.identified.node, health: health() },
+    members: () => current.joining?.membership,
+    sessions: () => current.replicating?.sessions,
+    copies(clusterId, nodes) {
+      const { replicating, routing } = current;
+      if (replicating?.clusterId !== clusterId) return undefined;
+      return localCopies(replicating.driver, routing?.streams.stored() ?? [], nodes);
+    },
+    systemStreams: (clusterId) => (current.routing?.clusterId === clusterId ? current.routing.streams : undefined),
+    tokens: (clusterId) => (current.serving?.clusterId === clusterId ? current.serving.tokens : undefined),
+  };
+}
+
+function connector(
+  { tls, isBlocked }: ClusterNodeOptions,
+  certificates: CertificateWatch | undefined,
+): Listening["connect"] {
+  if (tls === undefined) return (url) => new Http2Client(url, connectionOptions);
+  return (url, expected) =>
+    new Http2Client(url.replace(/^http:/, "https:"), {
+      ...connectionOptions,
+      tls: {
+        ...tls,
+        checkServer: (host, certificate) => checkPeerServer(host, certificate, { isBlocked, ...expected }),
+        connections: certificates?.connections,
+      },
+    });
+}

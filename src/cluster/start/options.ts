@@ -1,0 +1,62 @@
+/**
+ * What the cluster side of a node gets from the rest of the node. It starts in five stages, each in a file of this
+ * folder: `listen`, `join`, `replicate`, `route`, `view`. A node without seeds forms a cluster of one.
+ * @module
+ */
+import type { Logger } from "pino";
+import type { Registry } from "prom-client";
+import type { Caller } from "../../access/caller.ts";
+import type { ClusterOptions } from "../../base/cluster-options.ts";
+import type { Fault } from "../../base/fault.ts";
+import type { Limits } from "../../base/limits.ts";
+import type { ReplicationTraces } from "../../base/trace.ts";
+import type { TlsFiles } from "../../host/tls-files.ts";
+import type { Exchange } from "../../http/exchange.ts";
+import type { ServerHealth } from "../../server/forward/cluster-view.ts";
+import type { PeerPortOptions } from "../../server/peer/peer-port.ts";
+
+export interface ClusterNodeOptions {
+  readonly cluster: ClusterOptions;
+  /** Absolute path of the data folder. */
+  readonly dataFolder: string;
+  readonly version: string;
+  /** Where the API port listens. */
+  readonly api: { readonly scheme: "http" | "https"; readonly host: string; readonly port: number };
+  /** Certificates for the peer port. Without them, nodes connect without TLS. */
+  readonly tls?: { readonly files: TlsFiles; readonly isRequired: boolean } | undefined;
+  /** Whether the access policy blocks a certificate, by its serial number. */
+  readonly isBlocked: (serialNumber: string) => boolean;
+  /**
+   * For each subject (a client's name), returns the identity from that client's token. If this node has seen several
+   * tokens of the client, it uses the one that expires last.
+   */
+  readonly latestCallers: (subjects: readonly string[]) => readonly Caller[];
+  readonly logger: Logger;
+  /** Undefined if tracing is off. */
+  readonly traces?: ReplicationTraces | undefined;
+  /** Where the metrics of the cluster are registered. */
+  readonly registry: Registry;
+  /** Serves a client's request that another node has forwarded. */
+  readonly serveForwarded: (exchange: Exchange) => void;
+  /** Audits a request to the peer port that was denied because of its sender. */
+  readonly denied: PeerPortOptions["denied"];
+  readonly limits: Limits;
+  readonly createOnAppend: boolean;
+  /** This node's current health. */
+  readonly health: () => ServerHealth;
+  /**
+   * Reports what the node is waiting for during startup.
+   * @param isOnCopy True if the node stays out of the cluster because its data folder is a copy of another node's.
+   */
+  readonly progress: (text: string, isOnCopy?: boolean) => void;
+  readonly fault: Fault;
+  readonly disposal: ClusterDisposal;
+}
+
+/** The part of the node's disposal stack that the cluster uses. The steps run in this order. */
+export interface ClusterDisposal {
+  defer(
+    step: "streams" | "membership" | "peers",
+    dispose: (limits: { readonly leaveMaxMs: () => number }) => Promise<void> | void,
+  ): void;
+}

@@ -1,0 +1,132 @@
+/**
+ * The third stage of the cluster: the Raft driver and its network. After it, the node's logs may be opened.
+ * @module
+ */
+import { errorMessageOf } from "../../base/thrown.ts";
+import { systemClock } from "../../host/clock.ts";
+import { systemHash } from "../../host/hash.ts";
+import { randomFraction } from "../../host/random.ts";
+import { loadsOf, place } from "../../placement/place.ts";
+import { diskOf, lanSettings, nodeOf } from "../../raft/types.ts";
+import { ClusterReplicas } from "../../replica/cluster-replicas.ts";
+import { hexOf } from "../../replica/core-batch.ts";
+import { RaftDriver } from "../../replica/raft-driver.ts";
+import { sharedLimits } from "../../replica/replica.ts";
+import { NotLeaderError } from "../../replica/replica-errors.ts";
+import { PeerNetwork } from "../../server/peer/peer-network.ts";
+import type { PeerSessions } from "../../server/peer/peer-service.ts";
+import { metaGroup } from "../../stream/meta-log.ts";
+import { logRaftEvents } from "../event-log.ts";
+import { LagLog } from "../lag-log.ts";
+import { ReplicationWatch } from "../replication-watch.ts";
+import type { Joined } from "./join.ts";
+
+export interface Replicating extends Joined {
+  readonly driver: RaftDriver;
+  readonly sessions: PeerSessions;
+  readonly logs: ClusterReplicas;
+  readonly watch: ReplicationWatch;
+}
+
+/** A heartbeat counts as missed if it gets no response within this many heartbeat intervals. */
+const missedAfterHeartbeats = 2;
+
+export function startReplication(joined: Joined): Replicating {
+  const { options, current, folder, node, clusterId, membership, connect, throttledLog } = joined;
+  const { logger, traces, disposal } = options;
+  const describe = (id: number) => current.describeStream(id);
+  const watch = new ReplicationWatch({
+    missedAfterMs: missedAfterHeartbeats * lanSettings.heartbeatMs,
+    nowMs: () => systemClock.monotonicMs(),
+    roundTrip: (peer, ms) => current.serving?.metrics.roundTrip(peer, ms),
+  });
+  if (joined.isMetaRebuilt) watch.renewed += 1;
+  // The network and the driver call each other. Neither does so before this function returns.
+  const network = new PeerNetwork(
+    {
+      clusterId,
+      node,
+      hash: systemHash,
+      addressOf: (peer) => membership.addressOf(peer),
+      connect: (url, peer) => connect(url, { node: peer }),
+      traces,
+      isLost: (replica) => current.isLost(diskOf(replica)),
+      endLog: (group) => logs.replica(group)?.end() ?? Promise.reject(new NotLeaderError(group, null)),
+      onProtocolError: (peer, error) => {
+        const sender = peer === "" ? "another node" : `node ${JSON.stringify(peer)}`;
+        throttledLog.report(sender, `Invalid message from ${sender}: ${errorMessageOf(error)}`);
+      },
+    },
+    () => driver,
+  );
+  disposal.defer("peers", () => network.close());
+  const driver: RaftDriver = new RaftDriver({
+    node,
+    disk: hexOf(folder.diskId),
+    incarnation: folder.incarnation,
+    folder,
+    net: network,
+    clock: systemClock,
+    hash: systemHash,
+    random: randomFraction,
+    settings: lanSettings,
+    broken: options.fault.raise,
+    traces,
+    stepped: (input, effects) => {
+      watch.stepped(input, effects);
+      logRaftEvents(effects, logger, describe);
+    },
+  });
+  disposal.defer("peers", () => driver.stop());
+  const lagLog = new LagLog({ groups: () => driver.core.groups(), describe, clock: systemClock, logger });
+  disposal.defer("streams", () => lagLog.stop());
+  const logs: ClusterReplicas = replicasOf(joined, driver, watch);
+  const replicating = { ...joined, driver, sessions: network.sessions, logs, watch };
+  current.reach(replicating);
+  return replicating;
+}
+
+function replicasOf(
+  { options, current, folder, membership }: Joined,
+  driver: RaftDriver,
+  watch: ReplicationWatch,
+): ClusterReplicas {
+  const { cluster, limits, logger } = options;
+  return new ClusterReplicas({
+    driver,
+    folder,
+    isObserver: cluster.role === "observer",
+    shared: sharedLimits(limits),
+    place: ({ replicationFactor }, pending) => {
+      const members = membership.members();
+      const up = new Set(members.filter(({ state }) => state === "alive").map(({ id }) => id));
+      return place({
+        factor: replicationFactor,
+        load: loadsOf([...(current.routing?.streams.stored() ?? []), ...pending]),
+        voters: [...new Set((driver.core.group(metaGroup)?.log.voters ?? []).map(nodeOf))],
+        regions: new Map(members.map(({ id, region }) => [id, region])),
+        alive: (node) => up.has(node),
+      });
+    },
+    endLog: (group, replica) =>
+      current.routing?.routed.endLog(group, replica) ?? Promise.reject(new NotLeaderError(group, null)),
+    rebuilt: (group) => {
+      watch.renewed += 1;
+      logger.warn(
+        { streamId: group },
+        `The log of ${current.describeStream(group)} is corrupt on this node: copying it again from another node`,
+      );
+    },
+    repairFailed: (group, { offset, why, isElsewhere }) => {
+      const what = `The log of ${current.describeStream(group)} is corrupt from offset ${offset} on, and can't be repaired from other nodes`;
+      logger.warn({ streamId: group, offset, why, isElsewhere }, `${what}: ${why}`);
+    },
+    left: ({ id, creation }) => {
+      watch.left += 1;
+      logger.info(
+        { streamId: id },
+        `The stream "${creation.name}" was moved to other nodes: the copy on this node was removed`,
+      );
+    },
+  });
+}

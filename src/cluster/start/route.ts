@@ -1,0 +1,132 @@
+/**
+ * The fourth stage of the cluster: request forwarding, the reconciler and readiness, on top of the open catalogue.
+ * @module
+ */
+import { sleep } from "../../base/sleep.ts";
+import { systemClock } from "../../host/clock.ts";
+import { Reconciler } from "../../placement/reconciler.ts";
+import { type NodeId, nodeOf } from "../../raft/types.ts";
+import { ClusterStreams } from "../../server/forward/cluster-streams.ts";
+import { Forward } from "../../server/peer/forward.ts";
+import type { LocalStreams } from "../../stream/local-streams.ts";
+import { metaGroup } from "../../stream/meta-log.ts";
+import { foreignSeedsWords } from "../foreign-seeds.ts";
+import { Readiness } from "../readiness.ts";
+import type { Replicating } from "./replicate.ts";
+
+export interface Routing extends Replicating {
+  readonly streams: LocalStreams;
+  /** All streams of the cluster, on whichever nodes they are. */
+  readonly routed: ClusterStreams;
+  readonly forward: Forward;
+  readonly reconciler: Reconciler;
+  readonly readiness: Readiness;
+}
+
+/** A restarted node waits this long for a leader of `_meta`, then starts serving without one. */
+const leaderWaitMs = 10_000;
+const leaderCheckIntervalMs = 20;
+
+/**
+ * Resolves once the node has heard from a leader of the catalogue, and so knows all streams. A restarted node stops
+ * waiting after `leaderWaitMs`.
+ */
+export async function startRouting(replicating: Replicating, streams: LocalStreams): Promise<Routing> {
+  const { options, current, node, clusterId, membership, others, driver, watch, connect } = replicating;
+  const { cluster, logger, limits, createOnAppend, fault, disposal } = options;
+  const forward = new Forward({
+    clusterId,
+    node,
+    addressOf: (peer) => membership.addressOf(peer),
+    apiUrlOf: (peer) => others.member(peer)?.apiUrl ?? "",
+    connect: (url, peer) => connect(url, { node: peer }),
+    clock: systemClock,
+    answerMaxMs: limits.forwardMaxMs,
+  });
+  disposal.defer("peers", () => forward.close());
+  const routed = new ClusterStreams({
+    local: streams,
+    peers: forward,
+    clock: systemClock,
+    limits,
+    createOnAppend,
+    whyNoChanges: () => (isSoleVoter(replicating) ? foreignSeedsWords(membership.foreignSeeds, true) : undefined),
+    holders: (group) => holdersOf(group, streams, replicating),
+    isAlive: (peer) => membership.isAlive(peer),
+    onMembers: (listener) => membership.onChange(listener),
+  });
+  current.reach({ ...replicating, streams, routed });
+  const reconciler = new Reconciler({
+    driver,
+    streams,
+    membership,
+    clock: systemClock,
+    logger,
+    votersWanted: cluster.votersWanted,
+    isObserver: cluster.role === "observer",
+    hasSeeds: cluster.seeds.length > 0,
+    settingsOf: async ({ creation, id }, matters) => await routed.settingsOf(creation.name, id, matters),
+    canLead: (peer) => others.canLead(peer),
+    replaced: () => {
+      watch.replaced += 1;
+    },
+  });
+  disposal.defer("streams", () => reconciler.stop());
+  await waitForLeader(replicating);
+  // A node that can't read its catalogue never catches up, so its start would wait for ever.
+  await fault.race(streams.caughtUp());
+  const readiness = new Readiness({
+    node,
+    meta: () => driver.core.group(metaGroup),
+    clock: systemClock,
+    group: (id) => driver.core.group(id),
+    streams: () => streams.stored(),
+    isUp: (peer) => others.member(peer)?.state === "alive",
+    obstacle: () => (isSoleVoter(replicating) ? seedsProblem(replicating) : undefined),
+    // This is also how long an append waits for a new leader.
+    leaderlessMaxMs: limits.leaderMaxWaitMs,
+    catchUpMaxBatches: driver.options.settings.catchUpMaxBatches,
+  });
+  disposal.defer("streams", () => readiness.stop());
+  return { ...replicating, streams, routed, forward, reconciler, readiness };
+}
+
+/** The problem with the node's seeds, and a hint. Undefined if the seeds are fine. */
+export function seedsProblem(replicating: Replicating): string | undefined {
+  const words = foreignSeedsWords(replicating.membership.foreignSeeds, isSoleVoter(replicating));
+  return words && `${words.why}. ${words.todo}`;
+}
+
+async function waitForLeader({ options, driver, mayServeLeaderless }: Replicating): Promise<void> {
+  const sinceMs = systemClock.monotonicMs();
+  options.progress("waiting for a leader of the cluster");
+  while (driver.core.group(metaGroup)?.commitIsCurrent !== true) {
+    if (mayServeLeaderless && systemClock.monotonicMs() > sinceMs + leaderWaitMs) {
+      options.logger.error(
+        "No leader of the cluster was found. Streams can be neither read nor written until there is one. " +
+          "A majority of the voters must be up and reach each other",
+      );
+      return;
+    }
+    await sleep(systemClock, leaderCheckIntervalMs);
+    options.fault.throwIfRaised();
+  }
+}
+
+function isSoleVoter({ driver }: Replicating): boolean {
+  const meta = driver.core.group(metaGroup);
+  return meta?.log.voters.every((voter) => voter === meta.self) === true;
+}
+
+/** The nodes that hold a group, in the order in which to ask them: live nodes first. */
+function holdersOf(group: number, streams: LocalStreams, { driver, membership }: Replicating): readonly NodeId[] {
+  const named = streams.nodesOf(group);
+  const voters = (driver.core.group(group)?.log.voters ?? []).map(nodeOf);
+  const members = membership.members();
+  // A stream that a standalone node created stays on that node until it gets a placement. The catalogue doesn't say
+  // which node that is, so all members are asked.
+  const unplaced = named.length > 0 ? [] : members.filter(({ isSelf }) => !isSelf).map(({ id }) => id);
+  const all = [...new Set([...named, ...voters, ...unplaced])].filter((node) => node !== "");
+  const up = new Set(members.filter(({ state }) => state === "alive").map(({ id }) => id));
+  return [...all.filter((node) => up.has(node)), ...all.filter((node) => !up.has(node))];
+}

@@ -1,0 +1,105 @@
+/**
+ * The last stage of the cluster: its status, administration and metrics.
+ * @module
+ */
+import { systemClock } from "../../host/clock.ts";
+import type { NodeId } from "../../raft/types.ts";
+import { clusterAt } from "../../server/forward/cluster-changes.ts";
+import type { ClusterView } from "../../server/forward/cluster-view.ts";
+import { askCopies, askDisk } from "../../server/peer/copies.ts";
+import { askWhetherReads } from "../../server/peer/health.ts";
+import { registerClusterMetrics } from "../../server/service/metrics/cluster-metrics.ts";
+import { metaGroup } from "../../stream/meta-log.ts";
+import { Abdication } from "../abdication.ts";
+import { localCopies } from "../local-copies.ts";
+import { LocalView, withDeparted } from "../local-view.ts";
+import { metricsSource } from "../metrics-source.ts";
+import { PeerHealthCache } from "../peer-health.ts";
+import { type Routing, seedsProblem } from "./route.ts";
+
+/** The cluster side of a running node. */
+export interface ClusterNode {
+  readonly view: ClusterView;
+  /** Resolves when the node is ready for the first time. */
+  readonly ready: Promise<void>;
+  /**
+   * Why the node is not ready, or undefined if it is ready. An unready node still serves requests, but clients should
+   * use other nodes, and a rolling restart should wait.
+   */
+  notReadyFor(): string | undefined;
+  /** The problem with the node's seeds, and a hint. Undefined if the seeds are fine. */
+  degradedFor(): string | undefined;
+  /** The API URL of another live node, preferably in the same region. Empty if none is known. */
+  elsewhere(): string;
+  /** From now on, transfers leadership of every group away from this node. The node keeps serving. */
+  drainLeadership(): void;
+  /** Transfers leadership of as many groups as possible within `maxMs`. */
+  handOver(maxMs: number): Promise<void>;
+  /** Fails all requests that are waiting for a leader, a majority or another node. Their outcome is unknown. */
+  giveUp(): void;
+}
+
+export function serveCluster(routing: Routing): ClusterNode {
+  const { options, driver, logs, others, routed, forward, reconciler, readiness } = routing;
+  const abdication = new Abdication({ driver, logs, canLead: (node) => others.canLead(node), clock: systemClock });
+  return {
+    view: openView(routing),
+    ready: readiness.ready,
+    notReadyFor: () => readiness.reason,
+    degradedFor: () => seedsProblem(routing),
+    elsewhere: () => others.apiUrlNear(options.cluster.region),
+    drainLeadership: () => abdication.begin(),
+    async handOver(maxMs) {
+      reconciler.stop();
+      await abdication.finish(maxMs);
+    },
+    giveUp() {
+      routed.giveUp();
+      driver.stop();
+      forward.close();
+    },
+  };
+}
+
+function openView(routing: Routing): ClusterView {
+  const { options, current, port, clusterId, membership, others, driver, watch } = routing;
+  const { streams, routed, forward, reconciler } = routing;
+  const { cluster, health, registry, disposal } = options;
+  const nodes = withDeparted(membership, streams, () => driver.core.group(metaGroup));
+  const askHealthOf = (node: NodeId) => others.askHealth(node);
+  const view = new LocalView({
+    clusterId,
+    driver,
+    streams,
+    nodes,
+    health,
+    askHealthOf,
+    clock: systemClock,
+    at: (node) => clusterAt(forward, node),
+    leadersChosen: () => reconciler.leadersChosen(),
+    askWhetherReads: (node, need) => others.ask(node, (transport) => askWhetherReads(transport, node, need)),
+    copiesOf: async (node, voters) =>
+      node === routing.node
+        ? localCopies(driver, streams.stored(), voters)
+        : await others.ask(node, (transport) => askCopies(transport, clusterId, node, voters)),
+    votersWanted: cluster.votersWanted,
+    watch,
+    healths: new PeerHealthCache(askHealthOf, systemClock),
+    streamOf: (id) => streams.byId(id),
+    askDiskOf: (node) => others.ask(node, (transport) => askDisk(transport, clusterId, node)),
+    caughtUp: (client, what) => routed.caughtUp(client, "", what),
+    blockedSerialNumberOf: (node) => port.blockedSerialNumberOf(node),
+  });
+  disposal.defer("streams", () => view.stop());
+  const source = metricsSource({
+    driver,
+    streams,
+    watch,
+    underReplicated: () => view.underReplicated(),
+    members: nodes.members,
+    votersWanted: cluster.votersWanted,
+    foreignSeeds: () => membership.foreignSeeds.length,
+  });
+  current.reach({ ...routing, tokens: view, metrics: registerClusterMetrics(registry, source) });
+  return view;
+}

@@ -1,0 +1,64 @@
+/**
+ * The stage in which a node joins its cluster, unless it is standalone, and opens the catalogue and its streams.
+ * @module
+ */
+import { joinCluster } from "../cluster/start/join.ts";
+import type { Listening } from "../cluster/start/listen.ts";
+import { type Replicating, startReplication } from "../cluster/start/replicate.ts";
+import { systemClock } from "../host/clock.ts";
+import { collectAfterEach } from "../host/garbage.ts";
+import { systemRandom } from "../host/random.ts";
+import type { DataFolder } from "../log/types.ts";
+import { StandaloneReplicas } from "../replica/standalone.ts";
+import { type LocalStreams, openStreams } from "../stream/local-streams.ts";
+import { metaGroup } from "../stream/meta-log.ts";
+import type { NodeContext } from "./context.ts";
+import { warnOfUsage } from "./log-texts.ts";
+import type { Ports } from "./ports.ts";
+import type { Storage } from "./storage.ts";
+
+/** The streams as the local disk has them. In a cluster, they may be outdated. */
+export interface Catalogue {
+  readonly streams: LocalStreams;
+  /** Undefined for a standalone node. */
+  readonly replicating: Replicating | undefined;
+}
+
+/** @throws {DataFolderError} The catalogue can't be read, or the node must stay out of its cluster. */
+export async function openCatalogue(context: NodeContext, ports: Ports, { folder }: Storage): Promise<Catalogue> {
+  const { options, logger, status, limits, defaults, createOnAppend, disposal } = context;
+  const replicating = ports.peers && (await join(ports.peers, folder, ports));
+  const streams = await openStreams({
+    logs: replicating?.logs ?? new StandaloneReplicas(folder, limits),
+    limits,
+    defaults,
+    clock: systemClock,
+    broken: context.fault.raise,
+    createOnAppend,
+    nearLimit: (usedBytes, maxBytes) => warnOfUsage(logger, usedBytes, maxBytes),
+    retentionIntervalMs: options.retentionIntervalMs ?? 10_000,
+    clusterId: () => systemRandom.bytes(16),
+    nowMicros: systemClock.nowMicros,
+  });
+  disposal.defer("streams", () => streams.stop());
+  status.reach({ kind: "catalogue", folder, streams });
+  keepHeapDense(streams);
+  return { streams, replicating };
+}
+
+async function join(peers: Listening, folder: DataFolder, { policy, openCalls }: Ports): Promise<Replicating> {
+  if (folder.log(metaGroup) === undefined) await policy.joining();
+  const joined = await joinCluster(peers, folder);
+  openCalls.renewals.askOthers = (names) => joined.others.latestCallers(names);
+  return startReplication(joined);
+}
+
+/** A garbage collection is requested after this many new streams. Creating them leaves a few megabytes of garbage. */
+const streamsPerCollection = 250;
+
+function keepHeapDense(streams: LocalStreams): void {
+  const created = collectAfterEach(streamsPerCollection);
+  streams.onChange((events) => {
+    for (const { kind } of events) if (kind === "created") created();
+  });
+}

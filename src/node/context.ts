@@ -1,0 +1,53 @@
+/**
+ * What all stages of a node share: its checked options, its telemetry, and the means to report and to stop.
+ * @module
+ */
+import * as path from "node:path";
+import type { Logger } from "pino";
+import { Registry } from "prom-client";
+import { Fault } from "../base/fault.ts";
+import { systemClock } from "../host/clock.ts";
+import { registerDefaultMetrics, registerProcessMetrics } from "../server/service/metrics/process-metrics.ts";
+import type { NodeTracer } from "../trace/tracer.ts";
+import type { NodeOptions } from "./options.ts";
+import type { DisposalStack } from "./shutdown.ts";
+import { type CheckedSettings, checkedSettings, fewThreads } from "./start-checks.ts";
+import type { NodeStatus } from "./status.ts";
+
+export interface NodeContext extends CheckedSettings {
+  readonly options: NodeOptions;
+  readonly logger: Logger;
+  readonly status: NodeStatus;
+  readonly disposal: DisposalStack;
+  /** Absolute path of the data folder. */
+  readonly dataFolder: string;
+  readonly createOnAppend: boolean;
+  readonly registry: Registry;
+  /** Undefined if tracing is off. */
+  readonly tracer: NodeTracer | undefined;
+  readonly fault: Fault;
+}
+
+/** @throws {StartError} The options are invalid or conflict with each other. */
+export async function createContext(
+  given: Pick<NodeContext, "options" | "logger" | "status" | "disposal">,
+): Promise<NodeContext> {
+  const { options, logger, disposal } = given;
+  const settings = checkedSettings(options);
+  const few = fewThreads();
+  if (few !== undefined) logger.warn({ threads: few.threads }, `${few.why}. ${few.todo}`);
+  const dataFolder = path.resolve(options.dataFolder);
+  const registry = new Registry();
+  registerDefaultMetrics(registry);
+  if (options.lostLogLines !== undefined) registerProcessMetrics(registry, options.lostLogLines);
+  const tracer = await openTracer(options, logger);
+  disposal.defer("traces", (limits) => tracer?.close(limits.exportMaxMs()));
+  const createOnAppend = options.createOnAppend ?? true;
+  return { ...given, ...settings, dataFolder, createOnAppend, registry, tracer, fault: new Fault() };
+}
+
+async function openTracer({ tracing, cluster }: NodeOptions, logger: Logger): Promise<NodeTracer | undefined> {
+  if (tracing === undefined) return undefined;
+  const { NodeTracer } = await import("../trace/tracer.ts");
+  return new NodeTracer({ ...tracing, clock: systemClock, logger, isInCluster: cluster !== undefined });
+}

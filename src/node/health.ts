@@ -1,0 +1,54 @@
+/**
+ * Finds out why a serving node is degraded or not ready.
+ * @module
+ */
+import { freeSpaceReserve } from "../base/disk-advice.ts";
+import type { Limits } from "../base/limits.ts";
+import type { DataFolder } from "../log/types.ts";
+import { hasOtherVoters } from "../replica/standalone.ts";
+import type { ServerHealth } from "../server/forward/cluster-view.ts";
+import type { LocalStreams } from "../stream/local-streams.ts";
+import { metaGroup } from "../stream/meta-log.ts";
+
+export const corruptJournalAdvice =
+  "The node serves the batches that it can verify, but would not start after a crash. " +
+  'Run "tailrace backup" now. If other nodes have all its streams, restart it with an empty data folder instead';
+
+/** @param degradedFor A problem outside the data folder, if there is one. */
+export function servingHealth(folder: DataFolder, degradedFor: string | undefined): ServerHealth {
+  const { noSpace, journalCorruption } = folder;
+  if (noSpace) {
+    const what = noSpace.code === freeSpaceReserve ? "accepts no appends" : "rejects some appends";
+    return { kind: "degraded", why: `it ${what}: ${noSpace.message}`, rejectsAppends: true };
+  }
+  if (journalCorruption !== undefined)
+    return { kind: "degraded", why: `its journal is corrupt (${journalCorruption}). ${corruptJournalAdvice}` };
+  if (degradedFor !== undefined) return { kind: "degraded", why: degradedFor };
+  const corruptCount = [...folder.groups()].filter((group) => folder.log(group)?.corruption !== undefined).length;
+  if (corruptCount === 0) return { kind: "serving" };
+  return {
+    kind: "degraded",
+    why: `corruption keeps ${corruptCount} of its streams from accepting appends. If this persists, stop the node and run "tailrace verify" on its data folder`,
+  };
+}
+
+/**
+ * If the data folder belongs to a cluster, returns the reason why a standalone node must not serve it. The other nodes
+ * may have more records, and may still accept appends.
+ */
+export function whyNotStandalone(folder: DataFolder): string | undefined {
+  const catalogue = folder.log(metaGroup);
+  if (!catalogue || !hasOtherVoters(catalogue, folder.diskId)) return undefined;
+  return "the data folder belongs to a cluster of several nodes. Start the node with --peer-listen and --seeds, as before";
+}
+
+/**
+ * Explains that the node rejects appends, or soon will, because of `stored_max_bytes`. Undefined if the node's usage is
+ * well below that limit.
+ */
+export function nearLimit({ storedBytes }: LocalStreams, { storedMaxBytes }: Limits): string | undefined {
+  if (storedMaxBytes === 0 || storedBytes < almostFull * storedMaxBytes) return undefined;
+  return `its streams hold ${storedBytes} bytes, and the limit stored_max_bytes is ${storedMaxBytes}: appends that don't fit are rejected`;
+}
+
+const almostFull = 0.95;

@@ -1,0 +1,112 @@
+/**
+ * What a node writes to its log about its data folder and about fatal errors.
+ * @module
+ */
+import type { Logger } from "pino";
+import { diskAdvice, freeSpaceReserve } from "../base/disk-advice.ts";
+import { DataFolderError, DiskError, type NoSpaceError } from "../base/disk-errors.ts";
+import { costlyFileSystem } from "../host/file-system.ts";
+import { isOutOfMemory, outOfMemoryMessage } from "../host/out-of-memory.ts";
+import type { DataFolder } from "../log/types.ts";
+import type { LocalStreams } from "../stream/local-streams.ts";
+
+/** Logs the result of opening the data folder: a summary line, and one line for each corrupt log. */
+export function logStart(folder: DataFolder, streams: LocalStreams, logger: Logger): void {
+  const { report } = folder;
+  const seconds = (report.durationMs / 1000).toFixed(3);
+  switch (report.kind) {
+    case "created":
+      logger.info("Created the data folder");
+      break;
+    case "clean":
+      logger.info(report, `Opened the data folder after a clean stop: ${report.groups} streams, in ${seconds} s`);
+      break;
+    case "recovered":
+      logger.info(
+        report,
+        `Recovered the data folder after an unclean stop, in ${seconds} s: kept ${report.unflushedBatches} batches in the journal and ` +
+          `${report.keptBytes} bytes in segments, removed ${report.truncatedBytes} bytes and ${report.droppedBatches} batches of ` +
+          `interrupted writes`,
+      );
+      break;
+  }
+  if (!report.isEndChecked) {
+    logger.warn(
+      "Cannot check that the journal still has its newest appends: journal/synced is missing or invalid. " +
+        "That is normal if an older version wrote this data folder. Otherwise check the disk, and verify your latest receipts",
+    );
+  }
+  for (const group of folder.groups()) {
+    const damage = folder.log(group)?.corruption;
+    if (damage !== undefined) logCorruption(logger, streams, group, damage);
+  }
+}
+
+export function warnOfFileSystem(dataFolder: string, logger: Logger): void {
+  const costly = costlyFileSystem(dataFolder);
+  if (costly === undefined) return;
+  logger.warn({ dataFolder, fileSystem: costly.name }, `The data folder is on ${costly.name}: ${costly.cost}`);
+}
+
+export function warnOfUsage(logger: Logger, usedBytes: number, maxBytes: number): void {
+  const percent = Math.round((100 * usedBytes) / maxBytes);
+  logger.warn(
+    { usedBytes, maxBytes },
+    `The streams hold ${usedBytes} bytes, ${percent} % of the limit stored_max_bytes. At ${maxBytes} bytes ` +
+      "appends are rejected. Trim or delete streams, shorten their retention, or raise the limit",
+  );
+}
+
+export function logDiscarded(
+  logger: Logger,
+  streams: LocalStreams | undefined,
+  id: number,
+  range: { readonly startOffset: number; readonly endOffset: number },
+): void {
+  logger.warn(
+    { streamId: id, ...range },
+    `${describeStream(streams, id)}: this node discarded its records at offsets ${range.startOffset} to ${range.endOffset - 1}, ` +
+      "because the new leader doesn't have them. They were never acknowledged, unless another node has lost data",
+  );
+}
+
+export function logCorruption(logger: Logger, streams: LocalStreams | undefined, id: number, damage: string): void {
+  const stream = describeStream(streams, id);
+  logger.error({ streamId: id, damage }, `${stream} is corrupt and accepts no appends: ${damage}`);
+}
+
+/** @param streamId Undefined for the journal. */
+export function logUnreadable(logger: Logger, streams: LocalStreams, streamId: number | undefined, err: unknown): void {
+  const what = streamId === undefined ? "The journal" : describeStream(streams, streamId);
+  logger.error({ err, streamId }, `${what} can't be read. Check the disk, and replace it if it is failing`);
+}
+
+export function logFullDisk(why: NoSpaceError, logger: Logger): void {
+  const which = why.code === freeSpaceReserve ? "Appends" : "Some appends";
+  logger.error(`${which} are rejected: ${why.message}. ${diskAdvice(why.code).todo}`);
+}
+
+export function logDiskFailure(error: Error, logger: Logger): void {
+  const { why, todo } = diskAdvice(error instanceof DiskError ? error.code : "unknown");
+  logger.fatal({ err: error }, `The node is stopping: ${why}. ${error.message}. ${todo}`);
+}
+
+/** Logs a fatal error, and returns the reason that `/readyz` reports. */
+export function logFault(error: Error, logger: Logger): string {
+  if (error instanceof DataFolderError) {
+    logger.fatal(`${error.message}. ${error.todo}`);
+    return error.message;
+  }
+  if (isOutOfMemory(error)) {
+    logger.fatal({ err: error }, outOfMemoryMessage);
+    return "the node is out of memory";
+  }
+  logger.fatal({ err: error }, "The node is stopping after an internal error. Please report it");
+  return "the node had an internal error";
+}
+
+/** @param streams Undefined until the catalogue is open. */
+function describeStream(streams: LocalStreams | undefined, id: number): string {
+  const name = [...(streams?.stored() ?? [])].find((stored) => stored.id === id)?.creation.name;
+  return name === undefined ? `The stream with id ${id}` : `Stream ${JSON.stringify(name)} (id ${id})`;
+}

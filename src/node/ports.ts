@@ -1,0 +1,160 @@
+/**
+ * The stage that opens the API port and the peer port. They answer at once, with the progress of the start.
+ * @module
+ */
+import { version } from "../base/version.ts";
+import { type Listening, listenForPeers } from "../cluster/start/listen.ts";
+import { systemClock } from "../host/clock.ts";
+import { collectAfterBytes } from "../host/garbage.ts";
+import { inspectionOf } from "../host/inspection.ts";
+import { LogLevel } from "../host/log-level.ts";
+import type { Address } from "../http/port.ts";
+import { type Api, createApi } from "../server/api/api.ts";
+import type { ServerHealth } from "../server/forward/cluster-view.ts";
+import { NodeSecurity } from "../server/service/auth/node-security.ts";
+import { OpenCalls } from "../server/service/auth/open-calls.ts";
+import { Permissions } from "../server/service/auth/permissions.ts";
+import { PolicyWatch } from "../server/service/auth/policy-watch.ts";
+import { type NodeAudit, openAudit } from "./audit.ts";
+import type { NodeContext } from "./context.ts";
+import type { Credentials } from "./credentials.ts";
+
+/** Decides who may use the ports. */
+interface Guard {
+  readonly permissions: Permissions;
+  readonly policy: PolicyWatch;
+  readonly openCalls: OpenCalls;
+  readonly audit: NodeAudit;
+}
+
+interface ApiPort extends Guard {
+  readonly api: Api;
+  /** Empty if the node has no API port of its own. */
+  readonly address: Address;
+  readonly security: NodeSecurity;
+  /** The node's health, as other nodes and `tailrace cluster status` see it. */
+  readonly health: () => ServerHealth;
+}
+
+export interface Ports extends ApiPort {
+  /** Undefined for a standalone node. */
+  readonly peers: Listening | undefined;
+}
+
+const noAddress: Address = { url: "", host: "", port: 0, addresses: [] };
+
+/** A garbage collection runs after large responses have left this much garbage. */
+const garbageMaxBytes = 32 << 20;
+
+/** @throws {ListenError} */
+export async function openPorts(context: NodeContext, credentials: Credentials): Promise<Ports> {
+  const { options, logger, dataFolder } = context;
+  const apiPort = await openApiPort(context, credentials, createGuard(context, credentials));
+  const { url } = apiPort.address;
+  const opening = options.listen ? `Listening at ${url}, opening` : "Opening";
+  logger.info({ url, dataFolder }, `${opening} the data folder ${dataFolder}`);
+  return { ...apiPort, peers: await openPeerPort(context, credentials, apiPort) };
+}
+
+/** If the cluster may have an access policy, the guard allows nothing until the stage `policy` has read it. */
+function createGuard(context: NodeContext, { tokens, peerTls }: Credentials): Guard {
+  const { options, logger, dataFolder, disposal } = context;
+  const checked = { certificates: options.tls?.ca !== undefined, tokens: tokens !== undefined };
+  const permissions = new Permissions(checked);
+  const isSecured = checked.certificates || checked.tokens || peerTls !== undefined;
+  const policy = new PolicyWatch({ dataFolder, isSecured, permissions, clock: systemClock, logger });
+  disposal.defer("background", () => policy.stop());
+  return { permissions, policy, openCalls: new OpenCalls(systemClock, permissions), audit: openAudit(context) };
+}
+
+async function openApiPort(context: NodeContext, credentials: Credentials, guard: Guard): Promise<ApiPort> {
+  const { options, logger, registry, status, disposal } = context;
+  const { tls, peerTls, tokens } = credentials;
+  const api = apiOf(context, credentials, guard);
+  const address = options.listen === undefined ? noAddress : await api.listen(options.listen);
+  disposal.defer("calls", (limits) => api.close(limits.calls()));
+  const security = new NodeSecurity(
+    {
+      clients: { addresses: address.addresses, tls },
+      peers: options.cluster && { addresses: [options.cluster.peerListen.host], tls: peerTls },
+      hasProxies: context.proxies !== undefined,
+      hasTcpProxies: context.proxyProtocolFrom !== undefined,
+      accepted: options.insecure ?? { noTls: false, noAuthentication: false },
+      tokens,
+      permissions: guard.permissions,
+      clock: systemClock,
+      logger,
+    },
+    registry,
+  );
+  disposal.defer("background", () => security.close());
+  return { ...guard, api, address, security, health: () => ({ ...status.health, ...security.report }) };
+}
+
+function apiOf(context: NodeContext, { tls, tokens }: Credentials, { permissions, openCalls, audit }: Guard): Api {
+  const { options, logger, registry, status, limits, proxies, proxyProtocolFrom, tracer } = context;
+  return createApi({
+    elsewhere: () => status.elsewhere,
+    state: () => status.state,
+    limits,
+    newStreamSettings: context.createOnAppend ? context.defaults : undefined,
+    clock: systemClock,
+    logger,
+    registry,
+    version,
+    // Without its own port the node can't tell who can reach it, so cross-origin pages must be allowed explicitly.
+    settings: options.listen ? (options.api ?? {}) : { ...options.api, corsOrigins: options.api?.corsOrigins ?? [] },
+    tls,
+    tokens,
+    permissions,
+    openCalls,
+    proxies,
+    proxyProtocolFrom,
+    allocated: collectAfterBytes(garbageMaxBytes),
+    audit: audit.log,
+    tracer,
+    debug: {
+      nodeId: () => status.nodeId,
+      version,
+      started: { micros: systemClock.nowMicros(), monotonicMs: systemClock.monotonicMs() },
+      registry,
+      inspection: inspectionOf(context.dataFolder),
+      logLevel: options.debug?.logLevel ?? new LogLevel(logger, systemClock),
+      recentLog: options.debug?.recentLog,
+      settings: options.debug?.settings,
+    },
+  });
+}
+
+async function openPeerPort(
+  context: NodeContext,
+  { tls, peerTls }: Credentials,
+  { api, address, permissions, openCalls, health }: ApiPort,
+): Promise<Listening | undefined> {
+  const { options, logger, registry, status, dataFolder, limits, createOnAppend, fault, disposal } = context;
+  if (options.cluster === undefined) return undefined;
+  return await listenForPeers({
+    cluster: options.cluster,
+    dataFolder,
+    version,
+    api: { scheme: tls ? "https" : "http", host: address.host, port: address.port },
+    tls: peerTls,
+    isBlocked: (serialNumber) => permissions.blocksCertificate(serialNumber),
+    latestCallers: (names) => openCalls.renewals.latest(names),
+    logger,
+    traces: context.tracer?.replication,
+    registry,
+    serveForwarded: (exchange) => api.serve(exchange),
+    denied: api.peerDenied,
+    limits,
+    createOnAppend,
+    health,
+    progress(text, isOnCopy = false) {
+      permissions.isOnCopy = isOnCopy;
+      if (isOnCopy) status.fail(text);
+      else status.progress(text);
+    },
+    fault,
+    disposal,
+  });
+}

@@ -1,0 +1,139 @@
+/**
+ * The last stage: the node starts its background work, and serves requests.
+ * @module
+ */
+import { version } from "../base/version.ts";
+import { type ClusterNode, serveCluster } from "../cluster/start/view.ts";
+import { systemClock } from "../host/clock.ts";
+import { memoryLimitBytes } from "../host/memory-limit.ts";
+import { randomFraction } from "../host/random.ts";
+import { FullDiskWatch } from "../log/full-disk-watch.ts";
+import { Scrubber } from "../log/scrubber.ts";
+import type { DataFolder } from "../log/types.ts";
+import { StandaloneCluster } from "../server/api/standalone-cluster.ts";
+import type { ClusterView } from "../server/forward/cluster-view.ts";
+import { registerConsumerMetrics } from "../server/service/metrics/consumer-metrics.ts";
+import { registerLogMetrics } from "../server/service/metrics/log-metrics.ts";
+import { registerRuntimeMetrics } from "../server/service/metrics/process-metrics.ts";
+import { ClockWatch, type LastTime } from "../stream/clock-watch.ts";
+import type { LocalStreams } from "../stream/local-streams.ts";
+import { auditAppend } from "./audit.ts";
+import type { NodeContext } from "./context.ts";
+import { corruptJournalAdvice, nearLimit, servingHealth, whyNotStandalone } from "./health.ts";
+import { logDiskFailure, logFault, logFullDisk, logStart, logUnreadable, warnOfFileSystem } from "./log-texts.ts";
+import type { TailraceNode } from "./options.ts";
+import type { GuardedStreams } from "./policy.ts";
+import type { Ports } from "./ports.ts";
+import type { Storage } from "./storage.ts";
+
+export interface Service extends Pick<TailraceNode, "app" | "url" | "addresses" | "ready" | "failed"> {
+  /** Undefined for a standalone node. */
+  readonly cluster: ClusterNode | undefined;
+}
+
+export function startService(context: NodeContext, ports: Ports, storage: Storage, guarded: GuardedStreams): Service {
+  const { options, logger, registry, status, limits, disposal } = context;
+  const { api, address, permissions, policy, security } = ports;
+  const { folder, syncSeconds } = storage;
+  const { streams, routing } = guarded;
+  const served = routing?.routed ?? streams;
+  ports.audit.begin(auditAppend(streams, routing?.routed));
+
+  const scrubber = startScrubber(context, folder, streams);
+  registerLogMetrics(registry, { folder, streams, limits, syncSeconds, scrubber });
+  registerConsumerMetrics(registry, { ...api.consumers, local: streams, served, clock: systemClock, logger });
+  disposal.defer("background", registerRuntimeMetrics(registry, systemClock, memoryLimitBytes));
+  warnOfFileSystem(context.dataFolder, logger);
+  logStart(folder, streams, logger);
+  startWatches(context, folder, streams);
+
+  const cluster = routing && serveCluster(routing);
+  const view = cluster?.view ?? standaloneView(ports, folder, streams);
+  const missingCluster = cluster ? undefined : whyNotStandalone(folder);
+  if (missingCluster !== undefined) logger.error(`Appends and linearizable reads are rejected: ${missingCluster}`);
+  const behind = () => (permissions.knowledge === "current" ? undefined : "the node is catching up with the catalogue");
+  status.serve({
+    folder,
+    streams,
+    served,
+    view,
+    notReadyFor: () => missingCluster ?? cluster?.notReadyFor() ?? behind(),
+    health: () => servingHealth(folder, cluster?.degradedFor() ?? nearLimit(streams, limits)),
+    elsewhere: () => cluster?.elsewhere() ?? "",
+  });
+  disposal.defer("leadership", (stop) => cluster?.handOver(stop.handOverMaxMs()));
+  const reason = cluster?.notReadyFor();
+  if (reason !== undefined) {
+    logger.info(`Serving${options.listen ? ` at ${address.url}` : ""}, but not ready yet: ${reason}`);
+  }
+  // A node that belongs to a cluster but was started standalone never becomes ready.
+  const ready =
+    missingCluster === undefined
+      ? Promise.all([cluster?.ready, policy.current]).then(() => security.checkAdministrators(view))
+      : new Promise<void>(() => {});
+  const { url, addresses } = address;
+  return { app: api.app, url, addresses, ready, failed: firstFailure(context, folder), cluster };
+}
+
+/** Checks the journal and the logs for corruption in the background. */
+function startScrubber(
+  { options, logger, disposal }: NodeContext,
+  folder: DataFolder,
+  streams: LocalStreams,
+): Scrubber {
+  const scrubber = new Scrubber({
+    folder,
+    clock: systemClock,
+    bytesPerS: options.scrubBytesPerS,
+    startAt: randomFraction(),
+    corruptJournal: (place) => logger.error(`The journal is corrupt: ${place}. ${corruptJournalAdvice}`),
+    unreadable: (error, id) => logUnreadable(logger, streams, id, error),
+  });
+  disposal.defer("background", () => scrubber.stop());
+  return scrubber;
+}
+
+/** Warns of a wrong clock and of a full disk. */
+function startWatches({ logger, disposal }: NodeContext, folder: DataFolder, streams: LocalStreams): void {
+  const clockWatch = new ClockWatch({
+    clock: systemClock,
+    streams: () => lastTimes(folder, streams),
+    warn: (text) => logger.warn(text),
+  });
+  disposal.defer("background", () => clockWatch.stop());
+  const diskWatch = new FullDiskWatch({
+    clock: systemClock,
+    noSpace: () => folder.noSpace,
+    becameFull: (why) => logFullDisk(why, logger),
+    hasSpaceAgain: () => logger.info("The disk has enough free space again: appends are accepted"),
+  });
+  disposal.defer("background", () => diskWatch.stop());
+}
+
+/** The time of the last append to each local stream. */
+function* lastTimes(folder: DataFolder, streams: LocalStreams): Generator<LastTime> {
+  for (const { id, creation } of streams.stored()) {
+    const log = folder.log(id);
+    if (log) yield { name: creation.name, micros: log.durableEnd.appendTimeMicros };
+  }
+}
+
+function standaloneView({ address, health }: Ports, folder: DataFolder, streams: LocalStreams): ClusterView {
+  const clusterId = Buffer.from(streams.clusterId).toString("hex");
+  return new StandaloneCluster({ id: folder.nodeId, clusterId, apiUrl: address.url, version, streams, health });
+}
+
+/** After a fatal error, the node rejects all requests. */
+function firstFailure({ logger, status, fault }: NodeContext, folder: DataFolder): Promise<Error> {
+  return Promise.race([
+    folder.failed.then((error) => {
+      status.fail("the node's disk failed");
+      logDiskFailure(error, logger);
+      return error;
+    }),
+    fault.raised.then((error) => {
+      status.fail(logFault(error, logger));
+      return error;
+    }),
+  ]);
+}

@@ -1,38 +1,176 @@
 /**
- * The settings of a stream, shared by all layers.
+ * The settings of a stream, one row each. The type of the settings, their validation, their encodings, their flags and
+ * their table in docs/settings.md all follow from the rows.
+ *
+ * To add a setting, add a row, and a field of the same name to `tailrace.v1.StreamSettings` and to
+ * `tailrace.storage.v1.Settings`. Then run `npm run generate`. A new setting needs a `feature`.
  * @module
  */
 
-/** All settings of a stream. Each name ends with its unit: `Bytes`, or `S` for seconds. Counts have no unit. */
-export interface StreamSettings {
-  /** Size at which a new segment starts: 1 MiB to 1 GiB. */
-  readonly segmentMaxBytes: number;
-  /** Age at which a new segment starts: 60 seconds to 366 days. */
-  readonly segmentMaxAgeS: number;
-  /** The oldest segments are deleted as long as at least this many bytes remain; 0: no limit. */
-  readonly retentionBytes: number;
-  /** A segment is deleted when its newest record is older than this; 0: no limit. */
-  readonly retentionAgeS: number;
-  /** Maximum size of a record; 0: the node's limit. */
-  readonly recordMaxBytes: number;
-  /** Maximum size of a batch's payload; 0: the node's limit. */
-  readonly batchMaxBytes: number;
-  /** Number of replicas; 0: three. A cluster with fewer voters uses all of them. */
-  readonly replicationFactor: number;
+export type Setting = NumberSetting | TextSetting;
+
+/** A whole number: a size in bytes, a time in seconds, or a count. */
+export type NumberSetting = Described &
+  Default<number, 0> & {
+    readonly min: number;
+    /** A fixed bound, or the name of the node's limit that the setting can only lower. */
+    readonly max: number | NodeLimit;
+    /** What 0 means, in errors and in `streams describe`. Absent if 0 is out of bounds. */
+    readonly zero?: { readonly means: string; readonly shown: string };
+  } & (
+    | { readonly type: "size"; readonly unit: "bytes" }
+    | { readonly type: "time"; readonly unit: "seconds" }
+    | { readonly type: "count"; readonly unit: string }
+  );
+
+export type NodeLimit = "recordMaxBytes" | "batchMaxBytes";
+
+/** Empty text means that the setting is not set. */
+export type TextSetting = Described & Default<string, ""> & { readonly type: "text"; readonly maxBytes: number };
+
+interface Described {
+  /** If false, the setting keeps the value that the stream was created with. */
+  readonly canChange: boolean;
+  /** The help of its flag. */
+  readonly help: string;
+  /** Its description in docs/settings.md, if that differs from `help`. */
+  readonly docs?: string;
 }
+
+/**
+ * An older node would drop an unknown setting at its next checkpoint. So a setting with a `feature` can't get a value
+ * until all nodes support that feature (`wire/features.ts`). Its default must be the value that protobuf omits.
+ */
+type Default<Value, Omitted> =
+  | { readonly default: Value; readonly feature?: undefined }
+  | { readonly default: Omitted; readonly feature: string };
+
+const dayS = 24 * 60 * 60;
+const noLimit = { means: "no limit", shown: "none" };
+
+/** Each name ends with its unit: `Bytes`, or `S` for seconds. Counts and texts have no unit. */
+export const streamSettings = {
+  /** Size at which a new segment starts. */
+  segmentMaxBytes: {
+    type: "size",
+    unit: "bytes",
+    min: 1 << 20,
+    max: 1 << 30,
+    default: 64 << 20,
+    canChange: true,
+    help: "start a new segment at this size; 1MiB to 1GiB",
+    docs: "size at which a new segment begins: 1 MiB to 1 GiB",
+  },
+  /** Age at which a new segment starts. */
+  segmentMaxAgeS: {
+    type: "time",
+    unit: "seconds",
+    min: 60,
+    max: 366 * dayS,
+    default: 7 * dayS,
+    canChange: true,
+    help: "start a new segment at this age; 60s to 366d",
+    docs: "age at which an append begins a new segment: 60 s to 366 days",
+  },
+  /** The oldest segments are deleted as long as at least this many bytes remain; 0: no limit. */
+  retentionBytes: {
+    type: "size",
+    unit: "bytes",
+    min: 1 << 20,
+    max: 2 ** 50,
+    zero: noLimit,
+    default: 0,
+    canChange: true,
+    help: "keep at least this much data, and delete older segments; 1MiB or more, or none",
+    docs: "keep at least this many bytes, and delete older segments: 1 MiB to 1 PiB; 0: no limit",
+  },
+  /** A segment is deleted when its newest record is older than this; 0: no limit. */
+  retentionAgeS: {
+    type: "time",
+    unit: "seconds",
+    min: 1,
+    max: 100 * 366 * dayS,
+    zero: noLimit,
+    default: 0,
+    canChange: true,
+    help: "delete segments whose newest record is older than this; 1s or more, or none",
+    docs: "delete a segment when its newest record is older than this: 1 s to 100 years; 0: no limit",
+  },
+  /** Maximum size of a record; 0: the node's limit. */
+  recordMaxBytes: {
+    type: "size",
+    unit: "bytes",
+    min: 1,
+    max: "recordMaxBytes",
+    zero: { means: "the node's record_max_bytes", shown: "the node's limit" },
+    default: 0,
+    canChange: true,
+    help: `maximum record size, up to the node's limit; "none" means the node's limit`,
+    docs: "largest record, up to the node's limit of the same name; 0: the node's limit",
+  },
+  /** Maximum size of a batch's payload; 0: the node's limit. */
+  batchMaxBytes: {
+    type: "size",
+    unit: "bytes",
+    min: 1,
+    max: "batchMaxBytes",
+    zero: { means: "the node's batch_max_bytes", shown: "the node's limit" },
+    default: 0,
+    canChange: true,
+    help: `maximum batch size, up to the node's limit; "none" means the node's limit`,
+    docs: "largest payload of a batch, up to the node's limit of the same name; 0: the node's limit",
+  },
+  /** Number of replicas; 0: three. A cluster with fewer voters uses all of them. */
+  replicationFactor: {
+    type: "count",
+    unit: "nodes",
+    min: 1,
+    max: 7,
+    zero: { means: "the default of 3", shown: "default" },
+    default: 0,
+    canChange: true,
+    help: 'number of replicas, 1 to 7; "none" means 3, or the number of voters if that is lower',
+    docs: "number of replicas, 1 to 7; 0: three, or all voters if the cluster has fewer",
+  },
+} as const satisfies Record<string, Setting>;
+
+type Table = typeof streamSettings;
+export type SettingName = keyof Table;
+export type SettingValue = number | string;
+
+/** All settings of a stream. */
+export type StreamSettings = { readonly [Name in keyof Table]: Table[Name]["type"] extends "text" ? string : number };
 
 export interface VersionedSettings extends StreamSettings {
   /** Starts at 1 when the stream is created, and increases with each change of the settings. */
   readonly version: number;
 }
 
-/** Fixed bounds, for those settings that don't depend on a node's limits. Retention can also be 0, for no limit. */
-export const storageBounds = {
-  segmentMaxBytes: { min: 1 << 20, max: 1 << 30 },
-  segmentMaxAgeS: { min: 60, max: 366 * 24 * 60 * 60 },
-  retentionBytes: { min: 1 << 20, max: 2 ** 50 },
-  retentionAgeS: { min: 1, max: 100 * 366 * 24 * 60 * 60 },
-} as const;
+export interface SettingRow {
+  readonly name: SettingName;
+  /** The field of a request that holds the setting, as errors name it. */
+  readonly field: string;
+  readonly setting: Setting;
+}
+
+export const settingRows: readonly SettingRow[] = (Object.keys(streamSettings) as SettingName[]).map((name) => ({
+  name,
+  field: `settings.${settingName(name)}`,
+  setting: streamSettings[name],
+}));
+
+/** Settings of a new stream unless its creator or the node's defaults override them. */
+export const builtInSettings: StreamSettings = settingsFrom(({ setting }) => setting.default);
+
+/** @param valueFor Must return a value of the row's type. */
+export function settingsFrom(valueFor: (row: SettingRow) => SettingValue): StreamSettings {
+  return Object.fromEntries(settingRows.map((row) => [row.name, valueFor(row)])) as StreamSettings;
+}
+
+/** The settings that have a value. Only these are stored, because protobuf omits 0 and empty text. */
+export function settingsInUse(settings: Partial<StreamSettings>): Setting[] {
+  return settingRows.filter(({ name }) => Boolean(settings[name])).map(({ setting }) => setting);
+}
 
 /** A setting's name as users see it: `segmentMaxBytes` is `segment_max_bytes`. */
 export function settingName(setting: string): string {

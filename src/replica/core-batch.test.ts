@@ -6,7 +6,8 @@ import { BatchKind } from "../base/batch.ts";
 import { joinBytes } from "../base/bytes.ts";
 import { systemHash } from "../host/hash.ts";
 import { builtInSettings } from "../stream/settings.ts";
-import { encodeCheckpoint, encodeTrim, encodeVoters } from "../wire/checkpoint.ts";
+import { encodeCheckpoint, encodeVoters } from "../wire/checkpoint.ts";
+import { controlKinds } from "../wire/control-kinds.ts";
 import { replicaOf, unverifiedBatch } from "./core-batch.ts";
 import { emptyState } from "./types.ts";
 
@@ -35,7 +36,7 @@ const noMessage = new Uint8Array([255]);
 
 test("unverifiedBatch() rejects trims and voter sets that can't be decoded", async () => {
   for (const { kind, payload, isOne } of [
-    { kind: BatchKind.trim, payload: encodeTrim({ logStart: 1, baseIndex: 0 }), isOne: true },
+    { kind: BatchKind.trim, payload: controlKinds.trim.encode({ logStart: 1, baseIndex: 0 }), isOne: true },
     { kind: BatchKind.trim, payload: noMessage, isOne: false },
     { kind: BatchKind.voters, payload: encodeVoters(voters), isOne: true },
     { kind: BatchKind.voters, payload: noMessage, isOne: false },

@@ -2,13 +2,15 @@
  * Converts stored batches and replica ids to the types of the Raft core, and back.
  * @module
  */
+
 import { BatchKind, type StoredBatch } from "../base/batch.ts";
 import { getU64, joinBytes, viewOf } from "../base/bytes.ts";
 import type { Hash } from "../host/hash.ts";
 import { readBatch } from "../log/batch-reader.ts";
 import type { VerifiedBatch } from "../log/stored-batch.ts";
 import { type Batch, type BatchInfo, type ReplicaId, replicaId } from "../raft/types.ts";
-import { decodeTrim, decodeVoters, type StoredReplica } from "../wire/checkpoint.ts";
+import { decodeVoters, type StoredReplica } from "../wire/checkpoint.ts";
+import { controlKinds } from "../wire/control-kinds.ts";
 import { decodeStoredCheckpoint } from "./checkpoints.ts";
 
 /** A batch from another node that was verified to continue the local log. */
@@ -48,7 +50,7 @@ export function unverifiedBatch(bytes: Uint8Array, group: number, hash: Hash): B
   if (!batch) return undefined;
   try {
     // Check now that a trim can be decoded. It is decoded again in the middle of a step, where nothing may fail.
-    if (batch.kind === BatchKind.trim) decodeTrim(batch.payload);
+    if (batch.kind === BatchKind.trim) controlKinds.trim.decode(batch.payload);
     return { ...infoOf(batch), bytes };
   } catch {
     return undefined;

@@ -2,13 +2,14 @@
  * Reads the log state that the Raft core needs before the group can vote or fetch.
  * @module
  */
+
 import { present } from "../base/assert.ts";
 import { BatchKind } from "../base/batch.ts";
 import type { GroupLog } from "../log/types.ts";
 import type { OpenedGroup } from "../raft/group.ts";
 import type { TermStart, VoterSet } from "../raft/log-view.ts";
 import type { ReplicaId } from "../raft/types.ts";
-import { decodeTrim } from "../wire/checkpoint.ts";
+import { controlKinds } from "../wire/control-kinds.ts";
 import { beforeOf, hexOf, votersIn } from "./core-batch.ts";
 
 export interface LoadedGroup {
@@ -30,7 +31,8 @@ export async function loadGroup(log: GroupLog, self: ReplicaId): Promise<LoadedG
     if (term > (terms.at(-1)?.term ?? -1)) terms.push({ term, index });
     const voters = votersIn(control);
     if (voters) sets.push({ index, voters: voters.map((voter) => (isUnnamed(voter, self) ? self : voter)) });
-    if (control.kind === BatchKind.trim) trims.push({ index, baseIndex: decodeTrim(control.payload).baseIndex });
+    if (control.kind === BatchKind.trim)
+      trims.push({ index, baseIndex: controlKinds.trim.decode(control.payload).baseIndex });
   }
   const commit = Math.max(log.commit.index, base.index + 1);
   const digests: Uint8Array[] = [];

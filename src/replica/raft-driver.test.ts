@@ -31,7 +31,8 @@ import type { GroupLog, Proposal } from "../log/types.ts";
 import { upstreamOf } from "../raft/group.ts";
 import type { Hello } from "../raft/inputs.ts";
 import { type Batch, lanSettings, replicaId } from "../raft/types.ts";
-import { encodeCheckpoint, encodeLeaderChange, encodeTrim } from "../wire/checkpoint.ts";
+import { encodeCheckpoint, encodeLeaderChange } from "../wire/checkpoint.ts";
+import { controlKinds } from "../wire/control-kinds.ts";
 import { coreBatch, hexOf, replicaOf } from "./core-batch.ts";
 import type { FailedRepair } from "./log-repair.ts";
 import { RaftDriver } from "./raft-driver.ts";
@@ -143,7 +144,11 @@ describe("RaftDriver", () => {
       return (await log.read({ from: { index: 1 }, belowIndex: log.end.index, maxBytes: 1 << 20 })).map(coreBatch);
     };
     const anyBatch = records("z");
-    const trim = { kind: BatchKind.trim, payload: encodeTrim({ logStart: 0, baseIndex: 4 }), recordCount: 0 };
+    const trim = {
+      kind: BatchKind.trim,
+      payload: controlKinds.trim.encode({ logStart: 0, baseIndex: 4 }),
+      recordCount: 0,
+    };
     const lost = await written(1, 2, [trim]);
     const [, checkpoint, ...kept] = await written(2, 1, [anyBatch, anyBatch, anyBatch]);
     assert.deepEqual(lost.map(({ kind }) => kind).slice(3), [BatchKind.checkpoint, BatchKind.records, BatchKind.trim]);

@@ -3,6 +3,7 @@
  * serves requests. Other replicas reject them, and name the leader if they know it.
  * @module
  */
+
 import { present } from "../base/assert.ts";
 import { type BatchHeader, BatchKind } from "../base/batch.ts";
 import { sameBytes } from "../base/bytes.ts";
@@ -17,7 +18,8 @@ import type { Group } from "../raft/group.ts";
 import type { GroupInput } from "../raft/inputs.ts";
 import { takesAppends } from "../raft/leader.ts";
 import { type LeaderMessage, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
-import { decodeTrim, decodeVoters, encodeCheckpoint, encodeVoters } from "../wire/checkpoint.ts";
+import { decodeVoters, encodeCheckpoint, encodeVoters } from "../wire/checkpoint.ts";
+import { controlKinds } from "../wire/control-kinds.ts";
 import { ControlProposal } from "./control-proposal.ts";
 import { beforeOf, nameOf, replicaOf } from "./core-batch.ts";
 import type { FailedRepair } from "./log-repair.ts";
@@ -223,7 +225,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
   apply(batch: BatchHeader, payload: Uint8Array, isProposed: boolean): void {
     const { kind, index } = batch;
     if (isProposed) this.#appended(batch, payload);
-    else if (kind === BatchKind.trim) this.addTrim(index, decodeTrim(payload).baseIndex);
+    else if (kind === BatchKind.trim) this.addTrim(index, controlKinds.trim.decode(payload).baseIndex);
     this.#replica?.apply(batch, payload);
   }
 

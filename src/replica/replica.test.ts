@@ -4,7 +4,7 @@ import { anyState, gate, idleMachine, ReplicaNode, records, second, until } from
 import { type BatchHeader, BatchKind } from "../base/batch.ts";
 import { NoSpaceError } from "../base/disk-errors.ts";
 import { defaultLimits } from "../base/limits.ts";
-import { decodeFence, encodeFence } from "../wire/checkpoint.ts";
+import { controlKinds } from "../wire/control-kinds.ts";
 import { replicaOf } from "./core-batch.ts";
 import { Replica, sharedLimits } from "./replica.ts";
 import type { ReplicaGroup } from "./replica-group.ts";
@@ -38,7 +38,7 @@ class RecordingMachine implements GroupMachine {
   admit(): undefined {}
 
   apply({ kind }: BatchHeader, payload: Uint8Array): void {
-    if (kind === BatchKind.fence) this.fence = new TextDecoder().decode(decodeFence(payload));
+    if (kind === BatchKind.fence) this.fence = new TextDecoder().decode(controlKinds.fence.decode(payload));
   }
 
   truncate(): void {}
@@ -61,7 +61,11 @@ describe("Replica", () => {
     const [reader, recall] = [gate(), gate()];
     let isOpen = false;
     let checkpoints = 0;
-    const fence = { kind: BatchKind.fence, payload: encodeFence(new TextEncoder().encode("new")), recordCount: 0 };
+    const fence = {
+      kind: BatchKind.fence,
+      payload: controlKinds.fence.encode(new TextEncoder().encode("new")),
+      recordCount: 0,
+    };
     const node = await ReplicaNode.make(
       (log) => ({
         lastCheckpoint: async () => {

@@ -16,7 +16,8 @@ import { none, orNone, pushed } from "../base/lists.ts";
 import { Semaphore } from "../base/semaphore.ts";
 import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { AppendedBatch, GroupLog, LogPosition, LogReadRequest, Proposal, SegmentSize } from "../log/types.ts";
-import { type CheckpointState, decodeTrim } from "../wire/checkpoint.ts";
+import type { CheckpointState } from "../wire/checkpoint.ts";
+import { controlKinds } from "../wire/control-kinds.ts";
 import { decodeStoredCheckpoint, segmentLimitsOf } from "./checkpoints.ts";
 import { MachineLoader } from "./machine-loader.ts";
 import { ClosedError, isCorruption, RejectedError } from "./replica-errors.ts";
@@ -325,7 +326,7 @@ export class Replica implements ReplicaMachine {
    */
   #checkTrim({ kind, payload }: Proposal): Error | undefined {
     if (kind !== BatchKind.trim) return undefined;
-    const { baseIndex } = decodeTrim(payload);
+    const { baseIndex } = controlKinds.trim.decode(payload);
     const hasSegment = () => this.#log.segmentSizes().some(({ firstIndex }) => firstIndex === baseIndex);
     if (baseIndex <= this.#log.base.index || hasSegment()) return undefined;
     return new RejectedError(`no segment begins at index ${baseIndex} any more`);

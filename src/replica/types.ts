@@ -4,11 +4,13 @@
  * Positions are numbers below 2^53. Ends are exclusive. Times are microseconds since 1970.
  * @module
  */
+
 import type { BatchHeader } from "../base/batch.ts";
 import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { AppendedBatch, GroupLog, LogPosition, Proposal } from "../log/types.ts";
 import type { StoredCreation, StoredStream } from "../wire/catalogue.ts";
 import type { CheckpointState, StoredProducer, StoredReplica } from "../wire/checkpoint.ts";
+import { initialFacts } from "../wire/control-kinds.ts";
 import type { Replica } from "./replica.ts";
 
 export type {
@@ -25,7 +27,7 @@ export type {
 export type GroupState = Omit<CheckpointState, "voters" | "termStarts">;
 
 /** State of an empty stream, apart from its name and settings. */
-export const emptyState = { logStart: 0, fence: new Uint8Array(0), producers: [] } as const;
+export const emptyState = { ...initialFacts, producers: [] } as const;
 
 /** The state machine of a group's log: a stream's state, or the catalogue. */
 export interface GroupMachine {

@@ -8,6 +8,8 @@
 import type { StoredBatch } from "../base/batch.ts";
 import { TailraceError } from "../base/errors.ts";
 import type { StreamSettings, VersionedSettings } from "../base/stream-settings.ts";
+import type { StateChange } from "../wire/control-kinds.ts";
+import { controlKinds } from "../wire/control-kinds.ts";
 import { appendRecords } from "./append-records.ts";
 import type { RetainedStream } from "./retention-schedule.ts";
 import { readSlices } from "./slices.ts";
@@ -86,7 +88,11 @@ export class LocalStream implements Stream, RetainedStream {
   }
 
   fence(token: Uint8Array): Promise<number> {
-    return this.#changes.fence(token);
+    return this.change(controlKinds.fence, token);
+  }
+
+  change<Value>(kind: StateChange<Value>, value: Value): Promise<number> {
+    return this.#changes.change(kind, value);
   }
 
   trim(offset: number, options?: { readonly bySystem?: true }): Promise<number> {

@@ -3,6 +3,7 @@
  * take effect in log order.
  * @module
  */
+
 import { present } from "../base/assert.ts";
 import { type BatchHeader, BatchKind } from "../base/batch.ts";
 import { NoSpaceError } from "../base/disk-errors.ts";
@@ -11,6 +12,7 @@ import type { Replica } from "../replica/replica.ts";
 import { emptyState, type GroupMachine, type GroupState, type Replicas } from "../replica/types.ts";
 import { decodeMetaChange, encodeMetaChange, type MetaChange, noneChosen } from "../wire/catalogue.ts";
 import type { CheckpointState } from "../wire/checkpoint.ts";
+import { factsIn } from "../wire/control-kinds.ts";
 import { Catalogue, type CatalogueEvent, differences, unreadable } from "./catalogue.ts";
 import { builtInSettings } from "./settings.ts";
 
@@ -159,11 +161,12 @@ class MetaMachine implements GroupMachine {
    * If a checkpoint has replaced the log, the individual changes are not available. The listener then gets the
    * differences between the old and the new catalogue.
    */
-  restore({ name, settings, logStart, fence, catalogue }: CheckpointState, index: number): void {
+  restore(checkpoint: CheckpointState, index: number): void {
+    const { name, catalogue } = checkpoint;
     if (catalogue === undefined)
       throw unreadable(`its checkpoint at index ${index} has no catalogue that this version can read`);
     const before = this.#catalogue;
-    this.#state = { name, settings, logStart, fence, producers: [] };
+    this.#state = { name, ...factsIn(checkpoint), producers: [] };
     this.#catalogue = new Catalogue(catalogue, index + 1);
     if (before) this.listener?.changed(differences(before, this.#catalogue));
   }

@@ -7,7 +7,7 @@ import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { BatchKind } from "../base/batch.ts";
 import type { VersionedSettings } from "../base/stream-settings.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../wire/checkpoint.ts";
-import { decodeSettings } from "../wire/settings.ts";
+import { controlKinds } from "../wire/control-kinds.ts";
 import { builtInSettings } from "./settings.ts";
 import type { Stream } from "./types.ts";
 
@@ -30,7 +30,7 @@ function checkpoints(
 ): { stored: VersionedSettings; replayed: VersionedSettings }[] {
   let replayed = first;
   return (folder.log(group)?.batches ?? []).flatMap(({ kind, payload }) => {
-    if (kind === BatchKind.settings) replayed = decodeSettings(payload);
+    if (kind === BatchKind.settings) replayed = controlKinds.settings.decode(payload);
     if (kind !== BatchKind.checkpoint) return [];
     return [{ stored: decodeCheckpoint(payload.subarray(checkpointPrefixBytes)).settings, replayed }];
   });

@@ -1,18 +1,18 @@
 /**
- * Applies one stream's trims, retention, settings changes and fences. They run one at a time, in the order of the
+ * Applies one stream's control batches: trims, retention, settings changes and fences. They run one at a time, in the order of the
  * calls, so that each sees the result of the one before it.
  * @module
  */
-import { BatchKind } from "../base/batch.ts";
+
 import { NoSpaceError } from "../base/disk-errors.ts";
 import { TailraceError } from "../base/errors.ts";
 import type { StreamSettings } from "../base/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { AppendedBatch, Proposal } from "../replica/types.ts";
-import { encodeFence, encodeTrim } from "../wire/checkpoint.ts";
-import { encodeSettings } from "../wire/settings.ts";
+import type { StateChange, StoredTrim } from "../wire/control-kinds.ts";
+import { controlKinds } from "../wire/control-kinds.ts";
 import { consumersName } from "./consumer-settings.ts";
-import { fillSettings, sameSettings } from "./settings.ts";
+import { changeSettings, sameSettings } from "./settings.ts";
 import { explainNoSpace, orDiskFull, settingsChanged, systemStream, trimPastEnd } from "./stream-errors.ts";
 import type { StreamLog } from "./stream-log.ts";
 
@@ -21,8 +21,6 @@ import type { StreamLog } from "./stream-log.ts";
  * because starting a new one costs as much as ten trims.
  */
 const emptiedSegmentMinBytes = 1 << 20;
-
-type ControlBatch = Pick<Proposal, "kind" | "payload" | "startsSegment">;
 
 export class StreamChanges {
   readonly #log: StreamLog;
@@ -34,14 +32,14 @@ export class StreamChanges {
 
   /** Trims the stream. Resolves with the new log start, after the trimmed files are removed. */
   async trim(offset: number, { bySystem }: { readonly bySystem?: true } = {}): Promise<number> {
-    if (!bySystem) this.#checkNotSystem("trimmed");
+    if (!bySystem) this.#checkNotSystem(controlKinds.trim);
     return await this.#serialized(() => this.#trim(offset));
   }
 
   async update(given: Partial<StreamSettings>, expectedVersion: number | undefined): Promise<void> {
     const { name, isCatalogue } = this.#log;
     // The settings of these streams are fixed. In `_consumers`, retention would remove cursors that are in use.
-    if (isCatalogue || name === consumersName) throw systemStream(name, "name", "changed");
+    if (isCatalogue || name === consumersName) throw systemStream(name, "name", controlKinds.settings.words.participle);
     await this.#serialized(() => this.#update(given, expectedVersion));
   }
 
@@ -50,13 +48,15 @@ export class StreamChanges {
     return this.#serialized(() => this.#retain(nowMicros), false);
   }
 
-  async fence(token: Uint8Array): Promise<number> {
-    this.#checkNotSystem("fenced");
-    return await this.#serialized(() => this.#fence(token), false);
+  /** Appends a batch whose content doesn't depend on the state. Resolves with the offset of the next record. */
+  async change<Value>(kind: StateChange<Value>, value: Value): Promise<number> {
+    this.#checkNotSystem(kind);
+    const { baseOffset } = await this.#serialized(() => this.#createAndAppend(kind, value), false);
+    return baseOffset;
   }
 
-  #checkNotSystem(verb: string): void {
-    if (this.#log.isSystem) throw systemStream(this.#log.name, "name", verb);
+  #checkNotSystem({ words }: StateChange<unknown>): void {
+    if (this.#log.isSystem) throw systemStream(this.#log.name, "name", words.participle);
   }
 
   /**
@@ -90,19 +90,9 @@ export class StreamChanges {
     if (expectedVersion !== undefined && expectedVersion !== now.version) {
       throw settingsChanged(name, expectedVersion, now);
     }
-    const settings = fillSettings(given, now, log.context.limits);
+    const settings = changeSettings(given, now, log.context.limits);
     if (sameSettings(settings, now)) return;
-    const payload = encodeSettings({ ...settings, version: now.version + 1 });
-    await this.#createAndAppend(
-      { kind: BatchKind.settings, payload },
-      `Cannot change the settings of stream "${name}"`,
-    );
-  }
-
-  async #fence(token: Uint8Array): Promise<number> {
-    const change = { kind: BatchKind.fence, payload: encodeFence(token) };
-    const { baseOffset } = await this.#createAndAppend(change, `Cannot fence stream "${this.#log.name}"`);
-    return baseOffset;
+    await this.#createAndAppend(controlKinds.settings, { ...settings, version: now.version + 1 });
   }
 
   async #trim(offset: number): Promise<number> {
@@ -149,9 +139,10 @@ export class StreamChanges {
     const log = this.#log;
     let checkpoint: { index: number; offset: number } = await log.unlessDeleted(replica.lastCheckpoint());
     if (log.logStart < end || checkpoint.offset < end) {
-      const payload = encodeTrim({ logStart: end, baseIndex: replica.base.index });
-      const change = { kind: BatchKind.trim, payload, startsSegment: true };
-      const { index, baseOffset: offset } = await this.#append(replica, change, this.#trimming);
+      const trim = { logStart: end, baseIndex: replica.base.index };
+      const { index, baseOffset: offset } = await this.#append(replica, controlKinds.trim, trim, {
+        startsSegment: true,
+      });
       log.watchers.wake();
       checkpoint = { index: index - 1, offset };
     }
@@ -161,9 +152,8 @@ export class StreamChanges {
     if (baseIndex > replica.base.index) await this.#moveStart(replica, { logStart, baseIndex });
   }
 
-  async #moveStart(replica: Replica, { logStart, baseIndex }: { logStart: number; baseIndex: number }): Promise<void> {
-    const payload = encodeTrim({ logStart, baseIndex: Math.max(baseIndex, replica.base.index) });
-    await this.#append(replica, { kind: BatchKind.trim, payload }, this.#trimming);
+  async #moveStart(replica: Replica, { logStart, baseIndex }: StoredTrim): Promise<void> {
+    await this.#append(replica, controlKinds.trim, { logStart, baseIndex: Math.max(baseIndex, replica.base.index) });
     this.#log.watchers.wake();
     if (baseIndex <= replica.base.index) return;
     await this.#truncatePrefix(replica, baseIndex);
@@ -171,29 +161,35 @@ export class StreamChanges {
     this.#log.recount();
   }
 
-  get #trimming(): string {
-    return `Cannot trim stream "${this.#log.name}"`;
-  }
-
   /** Like `#append`, but first creates the log if the stream has none yet. */
-  async #createAndAppend(change: ControlBatch, what: string): Promise<AppendedBatch> {
+  async #createAndAppend<Value>(kind: StateChange<Value>, value: Value): Promise<AppendedBatch> {
     const log = this.#log;
-    await orDiskFull(log.createLog(), what, { stream: log.name });
-    return await this.#append(log.ensureReplica(), change, what);
+    await orDiskFull(log.createLog(), this.#cannot(kind), { stream: log.name });
+    return await this.#append(log.ensureReplica(), kind, value);
   }
 
   /** Appends a control batch. It has taken effect when this resolves. */
-  async #append(replica: Replica, change: ControlBatch, what: string): Promise<AppendedBatch> {
+  async #append<Value>(
+    replica: Replica,
+    kind: StateChange<Value>,
+    value: Value,
+    options: Pick<Proposal, "startsSegment"> = {},
+  ): Promise<AppendedBatch> {
     const log = this.#log;
+    const batch = { kind: kind.number, payload: kind.encode(value), recordCount: 0, freesSpace: true, ...options };
     try {
-      const appended = await replica.append({ ...change, recordCount: 0, freesSpace: true });
+      const appended = await replica.append(batch);
       log.retention.changed();
       log.recount();
       return appended;
     } catch (error) {
       if (log.isDeleted) throw log.deletedDuringAppend(error);
-      throw explainNoSpace(error, what, { stream: log.name });
+      throw explainNoSpace(error, this.#cannot(kind), { stream: log.name });
     }
+  }
+
+  #cannot({ words }: StateChange<unknown>): string {
+    return `Cannot ${words.verb} stream "${this.#log.name}"`;
   }
 
   /** The trim succeeds even if the files can't be dropped now: the next trim or restart drops them. */

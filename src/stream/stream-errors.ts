@@ -10,7 +10,7 @@ import { type StreamSettings, settingName, type VersionedSettings } from "../bas
 import { auditName } from "./audit-settings.ts";
 import { consumersName } from "./consumer-settings.ts";
 import type { Verdict } from "./producers.ts";
-import { settingNames } from "./settings.ts";
+import { differentSettings } from "./settings.ts";
 
 /** Where a stream starts and ends. */
 export interface StreamOffsets {
@@ -98,8 +98,9 @@ export function streamExists(name: string, has: StreamSettings, asked: StreamSet
 }
 
 function differences(has: StreamSettings, asked: StreamSettings): string {
-  const different = settingNames.filter((setting) => has[setting] !== asked[setting]);
-  return different.map((setting) => `${settingName(setting)} is ${has[setting]}, not ${asked[setting]}`).join("; ");
+  return differentSettings(has, asked)
+    .map(({ name }) => `${settingName(name)} is ${JSON.stringify(has[name])}, not ${JSON.stringify(asked[name])}`)
+    .join("; ");
 }
 
 /** Another client changed the settings first. */

@@ -25,13 +25,14 @@ import {
 } from "../replica/types.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { type CheckpointState, createdStateBytes, decodeCheckpoint, type StoredProducer } from "../wire/checkpoint.ts";
+import type { StreamFacts } from "../wire/control-kinds.ts";
 import { AppendTimes } from "./append-times.ts";
 import { metaGroup } from "./meta-log.ts";
 import type { RecentBatches } from "./producers.ts";
 import { NotAdmitted, RecordsProposal } from "./records-proposal.ts";
 import { StreamRetention } from "./retention.ts";
 import { explainNoSpace, nodeStopping, streamNotFound, streamReplaced, withUnknownOutcome } from "./stream-errors.ts";
-import { type StreamFacts, StreamMachine } from "./stream-machine.ts";
+import { StreamMachine } from "./stream-machine.ts";
 import type { CountedLog, Usage } from "./usage.ts";
 import { Watchers } from "./watchers.ts";
 

@@ -13,22 +13,13 @@ import type { Limits } from "../base/limits.ts";
 import { checkRecords } from "../base/records.ts";
 import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { GroupState, LogPosition } from "../replica/types.ts";
-import { decodeFence, decodeTrim, type StoredProducer } from "../wire/checkpoint.ts";
-import { decodeSettings } from "../wire/settings.ts";
+import type { StoredProducer } from "../wire/checkpoint.ts";
+import { controlKindOf, factsIn, type StreamFacts } from "../wire/control-kinds.ts";
 import { type ProducedBatch, Producers, producerLimits, RecentBatches, type Verdict } from "./producers.ts";
 import type { RecordsProposal } from "./records-proposal.ts";
 import { limitsOf } from "./settings.ts";
 import { fenced, notNext, offsetTaken, pipelineBroken } from "./stream-errors.ts";
 import { UndoList } from "./undo-list.ts";
-
-/** The state that is set by control batches. */
-export interface StreamFacts {
-  readonly settings: VersionedSettings;
-  /** First readable offset. */
-  readonly logStart: number;
-  /** The current fence token; empty if there is none. */
-  readonly fence: Uint8Array;
-}
 
 /** Why a batch is not appended. */
 export type Denial =
@@ -78,9 +69,9 @@ export class StreamMachine {
     return this.#limits;
   }
 
-  restore({ settings, logStart, fence }: StreamFacts): void {
+  restore(checkpoint: StreamFacts): void {
     this.#undo.clear();
-    this.#committed = { settings, logStart, fence };
+    this.#committed = factsIn(checkpoint);
     this.#setLatest(this.#committed);
   }
 
@@ -138,26 +129,13 @@ export class StreamMachine {
 
   apply(batch: BatchHeader, payload: Uint8Array): void {
     const { kind, index } = batch;
-    switch (kind) {
-      case BatchKind.records:
-        this.addProduced(batch);
-        return;
-      case BatchKind.checkpoint:
-        this.#producers?.checkpointed(index, this.#checkpointTimeMicros);
-        return;
-      case BatchKind.settings: {
-        const settings = decodeSettings(payload);
-        if (settings.version > this.#latest.settings.version) this.#change(index, { ...this.#latest, settings });
-        return;
-      }
-      case BatchKind.trim: {
-        const { logStart } = decodeTrim(payload);
-        this.#change(index, { ...this.#latest, logStart: Math.max(logStart, this.#latest.logStart) });
-        return;
-      }
-      case BatchKind.fence:
-        this.#change(index, { ...this.#latest, fence: decodeFence(payload) });
-        return;
+    if (kind === BatchKind.records) {
+      this.addProduced(batch);
+    } else if (kind === BatchKind.checkpoint) {
+      this.#producers?.checkpointed(index, this.#checkpointTimeMicros);
+    } else {
+      const after = controlKindOf(kind)?.apply?.(this.#latest, payload) ?? this.#latest;
+      if (after !== this.#latest) this.#change(index, after);
     }
   }
 

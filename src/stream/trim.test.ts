@@ -5,7 +5,8 @@ import fc from "../../test/support/properties.ts";
 import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { BatchKind } from "../base/batch.ts";
-import { checkpointPrefixBytes, decodeCheckpoint, decodeTrim } from "../wire/checkpoint.ts";
+import { checkpointPrefixBytes, decodeCheckpoint } from "../wire/checkpoint.ts";
+import { controlKinds } from "../wire/control-kinds.ts";
 import { LocalStream } from "./local-stream.ts";
 import type { Stream } from "./types.ts";
 
@@ -21,7 +22,7 @@ async function appendMany(stream: Stream, count: number): Promise<void> {
 function checkpoints(folder: MemoryFolder, group: number): { stored: number; replayed: number }[] {
   let replayed = 0;
   return (folder.log(group)?.batches ?? []).flatMap(({ kind, payload }) => {
-    if (kind === BatchKind.trim) replayed = decodeTrim(payload).logStart;
+    if (kind === BatchKind.trim) replayed = controlKinds.trim.decode(payload).logStart;
     if (kind !== BatchKind.checkpoint) return [];
     return [{ stored: decodeCheckpoint(payload.subarray(checkpointPrefixBytes)).logStart, replayed }];
   });

@@ -10,6 +10,7 @@
 import type { ProducerPosition, StoredBatch } from "../base/batch.ts";
 import type { StreamSettings, VersionedSettings } from "../base/stream-settings.ts";
 import type { Span, WriteTrace } from "../base/trace.ts";
+import type { StateChange } from "../wire/control-kinds.ts";
 import type { CatalogueEvent } from "./catalogue.ts";
 
 /** The response to a committed append. */
@@ -156,6 +157,11 @@ export interface Stream {
    * carry no token. Resolves once the fence has taken effect, with the offset of the first record after the fence.
    */
   fence(token: Uint8Array): Promise<number>;
+  /**
+   * Appends a control batch of a kind in `controlKinds`. Resolves once it has taken effect, with the offset of the next
+   * record. For trims and settings, which depend on the current state, use `trim` and `update`.
+   */
+  change<Value>(kind: StateChange<Value>, value: Value): Promise<number>;
   /**
    * Removes the records below `offset`, and the files that contain only such records; resolves with the log start. The
    * log start never decreases, so a lower offset changes nothing. Throws `past_end`.

@@ -1,27 +1,23 @@
 /**
- * Payloads of control batches, which hold a stream's metadata instead of records. A checkpoint is the control batch
- * that stores a snapshot of the state. These types have numbers where `tailrace.storage.v1` has 64-bit integers.
+ * Payloads of the control batches that a replica writes: checkpoints, which store a snapshot of the state, leader
+ * changes and voters. These types have numbers where `tailrace.storage.v1` has 64-bit integers.
  * @module
  */
 
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { RecentValues } from "../base/recent-values.ts";
-import type { VersionedSettings } from "../base/stream-settings.ts";
 import { decodeCatalogue, encodeCatalogue, type StoredCatalogue } from "./catalogue.ts";
+import { fromStoredFacts, type StreamFacts, toStoredFacts } from "./control-kinds.ts";
 import {
   CheckpointSchema,
-  FenceSchema,
   LeaderChangeSchema,
   type ProducerState as Producer,
   ProducerStateSchema,
   type Replica,
   ReplicaSchema,
-  SettingsSchema,
-  TrimSchema,
   VotersSchema,
 } from "./gen/tailrace/storage/v1/storage_pb.ts";
 import { fromPosition, toPosition } from "./position.ts";
-import { settingsMessage, settingsOf } from "./settings.ts";
 
 /** A checkpoint's payload starts with a prefix that `log/` writes: the term and digest of the previous batch. */
 export const checkpointPrefixBytes = 40;
@@ -56,16 +52,11 @@ export interface StoredProducer {
 }
 
 /** The state that results from all batches before a checkpoint. */
-export interface CheckpointState {
+export interface CheckpointState extends StreamFacts {
   readonly name: string;
   readonly voters: readonly StoredReplica[];
-  readonly settings: VersionedSettings;
-  /** The first readable offset. */
-  readonly logStart: number;
   readonly termStarts: readonly TermStart[];
   readonly producers: readonly StoredProducer[];
-  /** The current fence token. Empty if there is none. */
-  readonly fence: Uint8Array;
   /** Set only for the internal stream `_meta`, and only if this version of tailrace can read the catalogue. */
   readonly catalogue?: StoredCatalogue;
 }
@@ -78,11 +69,9 @@ export function encodeCheckpoint(state: CheckpointState): Uint8Array {
     create(CheckpointSchema, {
       name: state.name,
       voters: state.voters.map(toReplica),
-      settings: settingsMessage(state.settings),
-      logStart: fromPosition(state.logStart),
+      ...toStoredFacts(state),
       termStarts: state.termStarts.map(({ term, index }) => ({ term: fromPosition(term), index: fromPosition(index) })),
       producers: state.producers.map(producerMessage),
-      fence: state.fence,
       ...(catalogue && (catalogue.needs.length === 0 ? { catalogue } : { extendedCatalogue: catalogue })),
     }),
   );
@@ -114,25 +103,20 @@ function producerOf({ id, epoch, recordCount, digest, ...positions }: Producer):
   };
 }
 
-const noFence = new Uint8Array(0);
-
 /** Decodes a checkpoint's payload after its first 40 bytes. All decoders in this file throw on invalid bytes. */
 export function decodeCheckpoint(bytes: Uint8Array): CheckpointState {
   const message = fromBinary(CheckpointSchema, bytes);
-  const { settings } = message;
   const stored = message.extendedCatalogue ?? message.catalogue;
   const catalogue = stored && decodeCatalogue(stored);
   return {
     name: message.name,
     voters: message.voters.map(fromReplica),
-    settings: settingsOf(settings ?? create(SettingsSchema)),
-    logStart: toPosition(message.logStart, "log_start"),
+    ...fromStoredFacts(message),
     termStarts: message.termStarts.map(({ term, index }) => ({
       term: toPosition(term, "term_starts.term"),
       index: toPosition(index, "term_starts.index"),
     })),
     producers: message.producers.map(producerOf),
-    fence: message.fence.length === 0 ? noFence : new Uint8Array(message.fence),
     ...(catalogue === undefined ? {} : { catalogue }),
   };
 }
@@ -148,33 +132,6 @@ export function encodeVoters(voters: readonly StoredReplica[]): Uint8Array {
 
 export function decodeVoters(payload: Uint8Array): StoredReplica[] {
   return fromBinary(VotersSchema, payload).voters.map(fromReplica);
-}
-
-/** The start of a log after a trim. */
-export interface StoredTrim {
-  /** The first readable offset. */
-  readonly logStart: number;
-  /** Index of the checkpoint at which the log's files start. */
-  readonly baseIndex: number;
-}
-
-export function encodeTrim({ logStart, baseIndex }: StoredTrim): Uint8Array {
-  const message = create(TrimSchema, { logStart: fromPosition(logStart), baseIndex: fromPosition(baseIndex) });
-  return toBinary(TrimSchema, message);
-}
-
-export function decodeTrim(payload: Uint8Array): StoredTrim {
-  const { logStart, baseIndex } = fromBinary(TrimSchema, payload);
-  return { logStart: toPosition(logStart, "log_start"), baseIndex: toPosition(baseIndex, "base_index") };
-}
-
-/** @param token The new fence token. Empty for none. */
-export function encodeFence(token: Uint8Array): Uint8Array {
-  return toBinary(FenceSchema, create(FenceSchema, { token }));
-}
-
-export function decodeFence(payload: Uint8Array): Uint8Array {
-  return fromBinary(FenceSchema, payload).token;
 }
 
 function toReplica({ diskId, generation, nodeId = "" }: StoredReplica): Replica {

@@ -2,27 +2,27 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
-import { settingName } from "../../src/base/stream-settings.ts";
+import { settingName, settingRows } from "../../src/base/stream-settings.ts";
 import { settings } from "../../src/cli/settings/schema.ts";
-import { builtInSettings, settingNames } from "../../src/stream/settings.ts";
+import { builtInSettings } from "../../src/stream/settings.ts";
 
 const page = fs.readFileSync(new URL("../../docs/settings.md", import.meta.url), "utf8");
 
 /** Names and defaults of the table whose first column has this heading. */
-function table(head: string): [string, number][] {
+function table(head: string): [string, unknown][] {
   const at = page.indexOf(`| ${head} | default | what |`);
   assert.ok(at >= 0, `the page has no table with the heading "${head}"`);
   const [, , ...rows] = page.slice(at).split("\n\n", 1)[0]?.split("\n") ?? [];
   return rows.map((row) => {
-    const [, name = "", value = ""] = /^\| `(\w+)` \| (\d+) \|/.exec(row) ?? [];
-    return [name, Number(value)];
+    const [, name = "", value = ""] = /^\| `(\w+)` \| (\d+|"[^"]*") \|/.exec(row) ?? [];
+    return [name, JSON.parse(value)];
   });
 }
 
 test("the page lists the settings of a stream with their defaults", () => {
   assert.deepEqual(
     table("setting"),
-    settingNames.map((name) => [settingName(name), builtInSettings[name]]),
+    settingRows.map(({ name }) => [settingName(name), builtInSettings[name]]),
   );
 });
 

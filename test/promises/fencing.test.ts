@@ -2,11 +2,12 @@
  * Two writers on different protocols take over a stream from each other as fast as they can. Between two fences, the
  * log must contain only the records of the writer that set the earlier fence.
  */
+
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { JsonObject } from "@bufbuild/protobuf";
 import { fromBinary } from "@bufbuild/protobuf";
-import { decodeFence } from "../../src/wire/checkpoint.ts";
+import { controlKinds } from "../../src/wire/control-kinds.ts";
 import { RecordsSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";
 import { allCallers, type Caller } from "../protocols/support/callers.ts";
 import { type RealNode, startRealNode } from "../protocols/support/real-node.ts";
@@ -88,7 +89,7 @@ async function readLog(caller: Caller, stream: string): Promise<{ fence?: string
       lastIndex = index;
       const payload = new Uint8Array(Buffer.from(String(batch["payload"] ?? ""), "base64"));
       const kind = batch["kind"] ?? kinds.records;
-      if (kind === kinds.fence) found.push({ fence: Buffer.from(decodeFence(payload)).toString() });
+      if (kind === kinds.fence) found.push({ fence: Buffer.from(controlKinds.fence.decode(payload)).toString() });
       if (kind !== kinds.records) continue;
       const { records } = fromBinary(RecordsSchema, payload);
       for (const { value } of records) found.push({ value: Buffer.from(value).toString() });

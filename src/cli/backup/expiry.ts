@@ -3,10 +3,11 @@
  * backup may lose all its records as soon as a node starts.
  * @module
  */
+
 import { BatchKind, type StoredBatch } from "../../base/batch.ts";
 import type { VersionedSettings } from "../../base/stream-settings.ts";
-import { checkpointPrefixBytes, decodeCheckpoint, decodeTrim } from "../../wire/checkpoint.ts";
-import { decodeSettings } from "../../wire/settings.ts";
+import { checkpointPrefixBytes, decodeCheckpoint } from "../../wire/checkpoint.ts";
+import { controlKinds } from "../../wire/control-kinds.ts";
 import { counted, formatDuration } from "../units.ts";
 
 /** Records that expire within this time are reported too: it takes a while to start a cluster and to read from it. */
@@ -38,9 +39,10 @@ export class ExpirySeen {
       this.settings = settings;
       this.#segment = index;
     } else if (kind === BatchKind.settings) {
-      const settings = decodeSettings(payload);
+      const settings = controlKinds.settings.decode(payload);
       if (settings.version > (this.settings?.version ?? 0)) this.settings = settings;
-    } else if (kind === BatchKind.trim) this.#logStart = Math.max(this.#logStart, decodeTrim(payload).logStart);
+    } else if (kind === BatchKind.trim)
+      this.#logStart = Math.max(this.#logStart, controlKinds.trim.decode(payload).logStart);
   }
 
   /** Retention deletes a segment when its newest record has expired. */

@@ -3,6 +3,7 @@
  * accepted, a damaged stream keeps one intact part (see `survey.ts`).
  * @module
  */
+
 import { present } from "../../base/assert.ts";
 import { BatchKind, type StoredBatch } from "../../base/batch.ts";
 import type { VersionedSettings } from "../../base/stream-settings.ts";
@@ -10,7 +11,7 @@ import { systemClock } from "../../host/clock.ts";
 import type { Disk } from "../../host/disk.ts";
 import type { LogPosition } from "../../log/types.ts";
 import type { StoredPolicy, StoredStream } from "../../wire/catalogue.ts";
-import { encodeSettings } from "../../wire/settings.ts";
+import { controlKinds } from "../../wire/control-kinds.ts";
 import { CommandError } from "../exit.ts";
 import { notice } from "../notice.ts";
 import type { SnapshotLog } from "../offline/new-journal.ts";
@@ -178,7 +179,7 @@ function learnCreation(seen: StreamsSeen, [first]: readonly StoredBatch[]): void
 
 function withoutRetention(settings: VersionedSettings | undefined): NewBatch[] {
   if (settings === undefined || settings.retentionAgeS === 0) return [];
-  const payload = encodeSettings({ ...settings, version: settings.version + 1, retentionAgeS: 0 });
+  const payload = controlKinds.settings.encode({ ...settings, version: settings.version + 1, retentionAgeS: 0 });
   return [{ kind: BatchKind.settings, recordCount: 0, payload }];
 }
 

@@ -1,4 +1,4 @@
-import type { VersionedSettings } from "../../base/stream-settings.ts";
+import { builtInSettings, type VersionedSettings } from "../../base/stream-settings.ts";
 import type { Hash } from "../../host/hash.ts";
 import { firstCheckpoint } from "../../log/batch-writer.ts";
 import { noneChosen, type StoredStream } from "../../wire/catalogue.ts";
@@ -8,20 +8,12 @@ import {
   encodeCheckpoint,
   type StoredReplica,
 } from "../../wire/checkpoint.ts";
+import { initialFacts } from "../../wire/control-kinds.ts";
 import type { NewCatalogue } from "./repair-plan.ts";
 import { metaGroup } from "./streams-seen.ts";
 
 /** Used if no checkpoint of the catalogue has survived. */
-const defaultSettings: VersionedSettings = {
-  version: 1,
-  segmentMaxBytes: 64 << 20,
-  segmentMaxAgeS: 7 * 86_400,
-  retentionBytes: 0,
-  retentionAgeS: 0,
-  recordMaxBytes: 0,
-  batchMaxBytes: 0,
-  replicationFactor: 0,
-};
+const defaultSettings: VersionedSettings = { version: 1, ...builtInSettings };
 
 /**
  * Builds the first checkpoint of the new catalogue, encoded as a stored batch.
@@ -37,11 +29,11 @@ export function catalogueCheckpoint(
   const state = encodeCheckpoint({
     name: "_meta",
     voters: [voter],
+    ...initialFacts,
     settings: plan.settings ?? defaultSettings,
     logStart: offset,
     termStarts: [],
     producers: [],
-    fence: new Uint8Array(0),
     catalogue: {
       clusterId: plan.clusterId ?? options.clusterId,
       streams: plan.streams.map((stream) => (made.has(stream.id) ? votedBy(stream, voter) : stream)),

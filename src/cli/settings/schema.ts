@@ -5,7 +5,7 @@
  */
 import { defaultLimits, type Limits, limitsAtMost, optionalLimits } from "../../base/limits.ts";
 import { logLevels } from "../../base/log-levels.ts";
-import { storageBounds } from "../../base/stream-settings.ts";
+import { streamSettings } from "../../base/stream-settings.ts";
 import { type KindName, kinds, type ValueOfKind } from "./kinds.ts";
 
 /** Headings in the help and in the docs. */
@@ -66,14 +66,16 @@ const entries = {
     kind: "size",
     default: "64MiB",
     help: "default for new streams: start a new segment at this size",
-    ...storageBounds.segmentMaxBytes,
+    min: streamSettings.segmentMaxBytes.min,
+    max: streamSettings.segmentMaxBytes.max,
   },
   segmentMaxAge: {
     group: "node",
     kind: "time",
     default: "7d",
     help: "default for new streams: start a new segment at this age",
-    ...storageBounds.segmentMaxAgeS,
+    min: streamSettings.segmentMaxAgeS.min,
+    max: streamSettings.segmentMaxAgeS.max,
   },
   retentionBytes: {
     group: "node",
@@ -81,7 +83,8 @@ const entries = {
     default: "none",
     takesNone: true,
     help: "default for new streams: keep at least this much data, and delete older segments",
-    ...storageBounds.retentionBytes,
+    min: streamSettings.retentionBytes.min,
+    max: streamSettings.retentionBytes.max,
   },
   retentionAge: {
     group: "node",
@@ -89,7 +92,8 @@ const entries = {
     default: "none",
     takesNone: true,
     help: "default for new streams: delete segments whose newest record is older than this",
-    ...storageBounds.retentionAgeS,
+    min: streamSettings.retentionAgeS.min,
+    max: streamSettings.retentionAgeS.max,
   },
   retentionInterval: { group: "node", kind: "time", default: "10s", help: "interval of retention checks" },
   journalFiles: {

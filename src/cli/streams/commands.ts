@@ -1,7 +1,8 @@
 import { type Command, Option } from "commander";
 import { clientCommand, subcommand } from "../declare.ts";
 import { CommandError, exitCodes } from "../exit.ts";
-import { durationBetween, orNone, parseCount, parseFence, parseOffset, parseSeconds, parseSize } from "../options.ts";
+import { durationBetween, parseCount, parseFence, parseOffset } from "../options.ts";
+import { addStreamSettings } from "./settings.ts";
 
 const load = () => import("./streams.ts");
 
@@ -50,7 +51,7 @@ export function addStreams(program: Command): void {
       from the node's defaults.`,
     examples: ["tailrace streams create orders --retention-age 30d"],
   });
-  addSettings(create)
+  addStreamSettings(create, "create")
     .argument("<stream>", "name of 1 to 255 characters from a-z A-Z 0-9 . _ / -, not beginning with _")
     .option("--json", "print JSON")
     .action(async (name, options) => (await load()).createStream(name, options));
@@ -76,7 +77,7 @@ export function addStreams(program: Command): void {
       "tailrace streams set orders --record-max-bytes 64KiB --expect-version 3",
     ],
   });
-  addSettings(set)
+  addStreamSettings(set, "change")
     .argument("<stream>", "name of the stream")
     .option("--expect-version <n>", "change the settings only if they have this version", parseCount)
     .option("--json", "print JSON")
@@ -131,31 +132,3 @@ export function addStreams(program: Command): void {
     .option("--json", "print one JSON object for each deleted stream")
     .action(async (names, options) => (await load()).deleteStreams(names, options));
 }
-
-/** Adds a flag for each stream setting. */
-function addSettings(command: Command): Command {
-  const orNode = `"none" means the node's limit`;
-  return command
-    .option(
-      "--retention-bytes <size>",
-      "keep at least this much data, and delete older segments; 1MiB or more, or none",
-      sizeOrNone,
-    )
-    .option(
-      "--retention-age <time>",
-      "delete segments whose newest record is older than this; 1s or more, or none",
-      timeOrNone,
-    )
-    .option("--segment-max-bytes <size>", "start a new segment at this size; 1MiB to 1GiB", parseSize)
-    .option("--segment-max-age <time>", "start a new segment at this age; 60s to 366d", parseSeconds)
-    .option("--record-max-bytes <size>", `maximum record size, up to the node's limit; ${orNode}`, sizeOrNone)
-    .option("--batch-max-bytes <size>", `maximum batch size, up to the node's limit; ${orNode}`, sizeOrNone)
-    .option(
-      "--replication-factor <n>",
-      'number of replicas, 1 to 7; "none" means 3, or the number of voters if that is lower',
-      orNone(parseCount),
-    );
-}
-
-const sizeOrNone = orNone(parseSize);
-const timeOrNone = orNone(parseSeconds);

@@ -9,6 +9,7 @@ import { fenceStream as fence } from "../../client/index.ts";
 import { systemClock } from "../../host/clock.ts";
 import { type Stream, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { toPosition } from "../../wire/position.ts";
+import { settingsMessage } from "../../wire/settings.ts";
 import { pagesOf, withClient } from "../connection.ts";
 import { shownCredential } from "../credentials.ts";
 import type { ClientOptions } from "../declare.ts";
@@ -18,7 +19,7 @@ import { onOneLine, terminalSafeJson } from "../one-line.ts";
 import { jsonLine, printResult, standardOutput } from "../output.ts";
 import { isoOf, textOrBase64 } from "../read/json-printer.ts";
 import { formatBytes, formatCount, hex } from "../units.ts";
-import { givenSettings, jsonOfSettings, type SettingsOptions, settingLines } from "./settings.ts";
+import { jsonOfSettings, type SettingsOptions, settingLines, settingsOfFlags } from "./settings.ts";
 
 export interface ListOptions extends ClientOptions {
   readonly prefix?: string;
@@ -42,7 +43,7 @@ export async function listStreams({ server, prefix = "", json }: ListOptions): P
 }
 
 export async function createStream(name: string, options: ClientOptions & SettingsOptions): Promise<void> {
-  const request = { name, settings: givenSettings(options) };
+  const request = { name, settings: settingsMessage(settingsOfFlags(options)) };
   const { stream, created } = await withClient(options.server, ({ streams }) => streams.createStream(request));
   const line = `${created ? "created" : "already exists:"} ${name} (id ${stream?.id})`;
   await printResult(options, { isNew: created, ...(stream && jsonOf(stream)) }, line);
@@ -59,11 +60,12 @@ interface SetOptions extends ClientOptions, SettingsOptions {
 }
 
 export async function setStream(name: string, options: SetOptions): Promise<void> {
-  const settings = givenSettings(options);
-  if (Object.keys(settings).length === 0) {
+  const given = settingsOfFlags(options);
+  if (Object.keys(given).length === 0) {
     throw new CommandError("no setting was given. Add --help to see the settings.", exitCodes.usage);
   }
   const { server, expectVersion } = options;
+  const settings = settingsMessage(given);
   const expected = expectVersion === undefined ? {} : { expectedSettingsVersion: BigInt(expectVersion) };
   const response = await withClient(server, ({ streams }) => streams.updateStream({ name, settings, ...expected }));
   const stream = present(response.stream, "the response has no stream");

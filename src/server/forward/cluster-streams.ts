@@ -21,6 +21,7 @@ import type { CatalogueListener, Client, StreamPage, Streams } from "../../strea
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { StreamService } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
+import { settingsMessage } from "../../wire/settings.ts";
 import { ClusterStream } from "./cluster-stream.ts";
 import { describe, settingsIn } from "./describe.ts";
 import { groupOf, LeaderRoute, type LeaderWork, type RouteContext, rejectionOfChange } from "./leader-route.ts";
@@ -28,7 +29,6 @@ import { callPeer, itself, type PeerCallOptions, type UnaryMethod } from "./peer
 import { hasReason, notKnownYet } from "./rejections.ts";
 import type { RemoteView } from "./remote-view.ts";
 import type { ServedStream } from "./served-stream.ts";
-import { settingsMessage } from "./settings-message.ts";
 import { Waits } from "./waits.ts";
 
 /** The streams that this node knows from its copy of the catalogue. */

@@ -17,11 +17,11 @@ import {
   StreamState,
 } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
+import { givenSettings, settingsMessage } from "../../wire/settings.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
 import { pathOf } from "./peers.ts";
 import { behindCatalogue } from "./rejections.ts";
 import type { ServedStream, StreamRequest } from "./served-stream.ts";
-import { givenSettings, settingsMessage } from "./settings-message.ts";
 
 /** Describes a stream at a node that has a copy, preferably at this node. */
 export function describe(stream: ServedStream): Promise<StreamMessage> {

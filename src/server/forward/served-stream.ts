@@ -13,7 +13,8 @@ import { pathOf, type UnaryMethod } from "./peers.ts";
  * A stream as operations use it, whether it is a `Stream` of a standalone node or a `ClusterStream`. The methods that
  * only a local log has are reached through `atLeader` and `atHolder`.
  */
-export interface ServedStream extends Omit<Stream, "fence" | "trim" | "update" | "describe" | "extent" | "readLog"> {
+export interface ServedStream
+  extends Omit<Stream, "fence" | "change" | "trim" | "update" | "describe" | "extent" | "readLog"> {
   /** Serves a request at the stream's leader. @throws {TailraceError} */
   atLeader<T>(request: LeaderRequest<T>): Promise<T>;
   /** Serves a request at a node that has a copy of the stream, preferably at this node. @throws {TailraceError} */

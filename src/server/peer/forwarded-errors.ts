@@ -11,8 +11,8 @@ import type { VersionedSettings } from "../../base/stream-settings.ts";
 import { builtInSettings } from "../../stream/settings.ts";
 import { type ErrorDetail, Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { toPosition } from "../../wire/position.ts";
+import { givenSettings } from "../../wire/settings.ts";
 import { NoResponseError, UnreachableError } from "../forward/peers.ts";
-import { givenSettings } from "../forward/settings-message.ts";
 import { detailOf, reasonOf } from "../protocol/errors.ts";
 
 /** Converts the error of a call to another node. */

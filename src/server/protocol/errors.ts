@@ -16,7 +16,7 @@ import {
   Reason as WireReason,
 } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { fromPosition } from "../../wire/position.ts";
-import { settingsMessage } from "../forward/settings-message.ts";
+import { settingsMessage } from "../../wire/settings.ts";
 import { bodyTimeoutName, tooLarge } from "./message-body.ts";
 
 /** Describes the failed request. */

@@ -3,9 +3,11 @@
  * obviously right. Tests compare the responses of real streams with it.
  * @module
  */
+
 import { BatchKind, type ProducerPosition, type StoredBatch } from "../../../src/base/batch.ts";
 import { sameBytes } from "../../../src/base/bytes.ts";
-import { checkpointPrefixBytes, decodeCheckpoint, decodeFence, decodeTrim } from "../../../src/wire/checkpoint.ts";
+import { checkpointPrefixBytes, decodeCheckpoint } from "../../../src/wire/checkpoint.ts";
+import { controlKinds } from "../../../src/wire/control-kinds.ts";
 
 /** The conditions of an append. */
 export interface Conditions {
@@ -89,10 +91,10 @@ export class NaiveState {
         this.#addCheckpoint(batch, before);
         return;
       case BatchKind.trim:
-        this.logStart = Math.max(this.logStart, decodeTrim(batch.payload).logStart);
+        this.logStart = Math.max(this.logStart, controlKinds.trim.decode(batch.payload).logStart);
         return;
       case BatchKind.fence:
-        this.fence = decodeFence(batch.payload);
+        this.fence = controlKinds.fence.decode(batch.payload);
         return;
       default:
         return;

@@ -29,9 +29,9 @@ import {
   UpdateStreamResponseSchema,
 } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, optionalPosition, toPosition } from "../../../wire/position.ts";
+import { givenSettings, settingsMessage } from "../../../wire/settings.ts";
 import { describe, streamMessage } from "../../forward/describe.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
-import { givenSettings, settingsMessage } from "../../forward/settings-message.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { operationsOf } from "../operation.ts";

@@ -1,0 +1,150 @@
+/**
+ * The kinds of control batches, one row each, and the state of a stream that they change. The state machine,
+ * checkpoints, the gate for older nodes and `tailrace inspect` all follow from this file.
+ *
+ * To add a kind, describe it in docs/format.md, number it in both `BatchKind`s (`base/batch.ts` and record.proto), and
+ * add its message to storage.proto and its row here. `Stream.change` appends it. A new kind needs a `feature`.
+ * @module
+ */
+import {
+  create,
+  type DescMessage,
+  fromBinary,
+  type MessageInitShape,
+  type MessageShape,
+  toBinary,
+} from "@bufbuild/protobuf";
+import { BatchKind } from "../base/batch.ts";
+import type { VersionedSettings } from "../base/stream-settings.ts";
+import {
+  type Checkpoint,
+  CheckpointSchema,
+  FenceSchema,
+  LeaderChangeSchema,
+  SettingsSchema,
+  TrimSchema,
+  VotersSchema,
+} from "./gen/tailrace/storage/v1/storage_pb.ts";
+import { fromPosition, toPosition } from "./position.ts";
+import { fromStoredSettings, toStoredSettings } from "./settings.ts";
+
+/** The state that control batches set. A checkpoint has a field of the same name for each part. */
+export interface StreamFacts {
+  readonly settings: VersionedSettings;
+  /** First readable offset. */
+  readonly logStart: number;
+  /** The current fence token; empty if there is none. */
+  readonly fence: Uint8Array;
+}
+
+/** The state of a new stream, apart from its settings. */
+export const initialFacts: Omit<StreamFacts, "settings"> = { logStart: 0, fence: new Uint8Array(0) };
+
+/** Omits the other parts of a checkpoint's state, so that they aren't retained. */
+export function factsIn({ settings, logStart, fence }: StreamFacts): StreamFacts {
+  return { settings, logStart, fence };
+}
+
+export function toStoredFacts(facts: StreamFacts): Required<Pick<Checkpoint, keyof StreamFacts>> {
+  return { settings: toStoredSettings(facts.settings), logStart: fromPosition(facts.logStart), fence: facts.fence };
+}
+
+export function fromStoredFacts(stored: Checkpoint): StreamFacts {
+  return {
+    settings: fromStoredSettings(stored.settings ?? create(SettingsSchema)),
+    logStart: toPosition(stored.logStart, "log_start"),
+    // A copy, because a view would retain the whole read buffer.
+    fence: stored.fence.length === 0 ? initialFacts.fence : new Uint8Array(stored.fence),
+  };
+}
+
+export interface ControlKind {
+  readonly number: BatchKind;
+  /** Absent if the batch has no payload. */
+  readonly message?: DescMessage;
+  /** An older node rejects a batch of an unknown kind. So none is appended until all nodes support this feature. */
+  readonly feature?: string;
+  /** Returns the state after a batch: `facts` itself if nothing changes. Absent if only the replica acts on the kind. */
+  apply?(facts: StreamFacts, payload: Uint8Array): StreamFacts;
+}
+
+/** A kind of batch that changes the state of a stream. Its payload holds a `Value`. */
+export interface StateChange<Value> extends ControlKind {
+  /** For errors: `Cannot VERB stream "NAME"`, and a system stream `can't be PARTICIPLE`. */
+  readonly words: { readonly verb: string; readonly participle: string };
+  encode(value: Value): Uint8Array;
+  /** Throws on invalid bytes. */
+  decode(payload: Uint8Array): Value;
+}
+
+/** The start of a log after a trim. */
+export interface StoredTrim {
+  /** The first readable offset. */
+  readonly logStart: number;
+  /** Index of the checkpoint at which the log's files start. */
+  readonly baseIndex: number;
+}
+
+export const controlKinds = {
+  checkpoint: { number: BatchKind.checkpoint, message: CheckpointSchema },
+  leaderChange: { number: BatchKind.leaderChange, message: LeaderChangeSchema },
+  voters: { number: BatchKind.voters, message: VotersSchema },
+  settings: stateChange({
+    number: BatchKind.settings,
+    message: SettingsSchema,
+    words: { verb: "change the settings of", participle: "changed" },
+    toMessage: toStoredSettings,
+    fromMessage: fromStoredSettings,
+    change: (facts, settings) => (settings.version > facts.settings.version ? { ...facts, settings } : facts),
+  }),
+  trim: stateChange({
+    number: BatchKind.trim,
+    message: TrimSchema,
+    words: { verb: "trim", participle: "trimmed" },
+    toMessage: ({ logStart, baseIndex }: StoredTrim) => ({
+      logStart: fromPosition(logStart),
+      baseIndex: fromPosition(baseIndex),
+    }),
+    fromMessage: ({ logStart, baseIndex }) => ({
+      logStart: toPosition(logStart, "log_start"),
+      baseIndex: toPosition(baseIndex, "base_index"),
+    }),
+    change: (facts, { logStart }) => ({ ...facts, logStart: Math.max(logStart, facts.logStart) }),
+  }),
+  fence: stateChange({
+    number: BatchKind.fence,
+    message: FenceSchema,
+    words: { verb: "fence", participle: "fenced" },
+    toMessage: (token: Uint8Array) => ({ token }),
+    fromMessage: ({ token }) => token,
+    change: (facts, fence) => ({ ...facts, fence }),
+  }),
+  closed: { number: BatchKind.closed },
+} as const satisfies Record<Exclude<keyof typeof BatchKind, "records">, ControlKind>;
+
+const byNumber = new Map<BatchKind, ControlKind>(Object.values(controlKinds).map((kind) => [kind.number, kind]));
+
+/** Undefined for a batch of records. */
+export function controlKindOf(number: BatchKind): ControlKind | undefined {
+  return byNumber.get(number);
+}
+
+interface StateChangeRow<Message extends DescMessage, Value>
+  extends Pick<StateChange<Value>, "number" | "feature" | "words"> {
+  readonly message: Message;
+  toMessage(value: Value): MessageInitShape<Message>;
+  fromMessage(message: MessageShape<Message>): Value;
+  change(facts: StreamFacts, value: Value): StreamFacts;
+}
+
+function stateChange<Message extends DescMessage, Value>(row: StateChangeRow<Message, Value>): StateChange<Value> {
+  const { toMessage, fromMessage, change, ...kind } = row;
+  const { message } = row;
+  const decode = (payload: Uint8Array) => fromMessage(fromBinary(message, payload));
+  return {
+    ...kind,
+    encode: (value) => toBinary(message, create(message, toMessage(value))),
+    decode,
+    apply: (facts, payload) => change(facts, decode(payload)),
+  };
+}

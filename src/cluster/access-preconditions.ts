@@ -1,32 +1,13 @@
 /**
- * The checks that must pass before a cluster stores its first access policy or its first access token.
+ * The check of the peer ports, which must pass before a cluster stores its first access policy.
  * @module
  */
 import type { Exposure } from "../base/exposure.ts";
 import { mayBeUp } from "../base/member.ts";
-import type { CatalogueNeed } from "../wire/catalogue.ts";
 import { type AdminContext, listed, rejected } from "./admin-context.ts";
-import { askNodes } from "./node-support.ts";
 
 /** Maximum number of nodes listed in an error. */
 const namesMax = 10;
-
-/**
- * Checks that every node's version supports a new kind of catalogue change. An older node would either stop when it
- * reads such a change, or lose the change. A node that doesn't respond fails the check, unless an operator removed it
- * and it holds no streams.
- * @throws {TailraceError} `cluster_refused`, naming the nodes that fail.
- */
-export async function checkReaders(context: AdminContext, what: string, need: CatalogueNeed): Promise<void> {
-  const versions = new Map(context.members().map(({ id, version }) => [id, version]));
-  const unable = [...(await askNodes(context, need))].flatMap(([node, answer]) => {
-    if (answer === undefined) return [`${node} (doesn't answer)`];
-    return answer ? [] : [`${node} (version ${versions.get(node) ?? "unknown"})`];
-  });
-  if (unable.length === 0) return;
-  const why = `all nodes must confirm support for this feature, and these nodes can't: ${listed(unable, namesMax)}`;
-  throw rejected(what, why, "Upgrade or start them. If a node is permanently gone, run tailrace cluster remove NODE");
-}
 
 /**
  * Checks that every running node requires certificates on its peer port. Otherwise anyone who reaches the port can

@@ -14,9 +14,9 @@ import type { RaftDriver } from "../replica/raft-driver.ts";
 import { NotLeaderError, OutcomeUnknownError, RejectedError } from "../replica/replica-errors.ts";
 import type { ServerHealth } from "../server/forward/cluster-view.ts";
 import type { NodeCopies } from "../server/peer/copies.ts";
-import type { NodeFeature } from "../server/peer/health.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
+import type { Feature } from "../wire/features.ts";
 import { nodesOf } from "./group-status.ts";
 
 export interface AdminDependencies {
@@ -41,7 +41,7 @@ export interface AdminDependencies {
   /** Asks a node for its copies of the streams that have a voter on one of `nodes`. Undefined if it doesn't answer. */
   readonly copiesOf: (node: NodeId, nodes: readonly NodeId[]) => Promise<NodeCopies | undefined>;
   /** Asks another node whether its version supports a feature. Undefined if it doesn't answer. Never rejects. */
-  readonly askWhetherReads: (node: NodeId, need: NodeFeature) => Promise<boolean | undefined>;
+  readonly askWhetherReads: (node: NodeId, feature: Feature) => Promise<boolean | undefined>;
   /** This node's health. */
   readonly health: () => ServerHealth;
   /** Asks another node for its health. Undefined if it doesn't answer. Never rejects. */

@@ -4,6 +4,7 @@
  * complete.
  * @module
  */
+
 import { TailraceError } from "../base/errors.ts";
 import type { NodeId } from "../raft/types.ts";
 import type {
@@ -14,12 +15,13 @@ import type {
 } from "../server/forward/cluster-view.ts";
 import { NoResponseError, UnreachableError } from "../server/forward/peers.ts";
 import type { Client } from "../stream/types.ts";
-import { type GatedFeature, grantsView, type StoredPolicy, type StoredToken } from "../wire/catalogue.ts";
-import { checkPeerPorts, checkReaders } from "./access-preconditions.ts";
+import { grantsView, type StoredPolicy, type StoredToken } from "../wire/catalogue.ts";
+import type { GatedFeature } from "../wire/features.ts";
+import { checkPeerPorts } from "./access-preconditions.ts";
 import { AdminContext, type AdminDependencies, notReady } from "./admin-context.ts";
+import { FeatureGate } from "./feature-gate.ts";
 import { leaderOf } from "./group-status.ts";
 import { transfer } from "./leader-changes.ts";
-import { NodeSupport } from "./node-support.ts";
 import { recoverStreams } from "./stream-recovery.ts";
 import { addVoter, removeVoter } from "./voter-changes.ts";
 
@@ -32,14 +34,14 @@ export interface ClusterAdminOptions extends AdminDependencies {
 }
 
 export class ClusterAdmin implements ClusterChanges {
-  readonly eventDigests: NodeSupport;
+  readonly features: FeatureGate;
   readonly #context: AdminContext;
   readonly #at: ClusterAdminOptions["at"];
 
   constructor(options: ClusterAdminOptions) {
     this.#context = new AdminContext(options);
     this.#at = options.at;
-    this.eventDigests = new NodeSupport(this.#context, "event_digests");
+    this.features = new FeatureGate(this.#context);
   }
 
   addVoter(node: string, client: Client): Promise<readonly string[]> {
@@ -76,7 +78,7 @@ export class ClusterAdmin implements ClusterChanges {
     if (streams.policy === undefined) {
       // The node that the client called runs the checks too, because the leader may run an older version that lacks
       // these checks.
-      await checkReaders(context, set, "policy");
+      await this.features.check("policy", set);
       await checkPeerPorts(context, set);
     }
     if (grantsView(policy)) await this.useFeature("view", `${set} with the operation "view"`, client);
@@ -93,7 +95,7 @@ export class ClusterAdmin implements ClusterChanges {
     const context = this.#context;
     const create = "Cannot create an access token";
     const { tokens } = context.streams;
-    if (tokens.all === undefined) await checkReaders(context, create, "tokens");
+    await this.features.check("tokens", create);
     await this.#onLeader(
       client,
       () => context.committed(create, tokens.create(token)),
@@ -105,7 +107,7 @@ export class ClusterAdmin implements ClusterChanges {
     const context = this.#context;
     const { streams } = context;
     if (streams.features.includes(feature)) return;
-    await checkReaders(context, action, feature);
+    await this.features.check(feature, action);
     await this.#onLeader(
       client,
       () => context.committed(action, streams.useFeature(feature)),

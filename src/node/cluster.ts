@@ -2,6 +2,7 @@
  * The stage in which a node joins its cluster, unless it is standalone, and opens the catalogue and its streams.
  * @module
  */
+import { present } from "../base/assert.ts";
 import { joinCluster } from "../cluster/start/join.ts";
 import type { Listening } from "../cluster/start/listen.ts";
 import { type Replicating, startReplication } from "../cluster/start/replicate.ts";
@@ -34,6 +35,9 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
     defaults,
     clock: systemClock,
     broken: context.fault.raise,
+    useFeature:
+      replicating &&
+      ((...use) => present(replicating.current.serving, "only a serving node changes streams").useFeature(...use)),
     createOnAppend,
     nearLimit: (usedBytes, maxBytes) => warnOfUsage(logger, usedBytes, maxBytes),
     retentionIntervalMs: options.retentionIntervalMs ?? 10_000,

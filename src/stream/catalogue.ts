@@ -5,16 +5,17 @@
  * See also: how a node reacts to a change (`local-streams.ts`).
  * @module
  */
+
 import { DataFolderError } from "../base/disk-errors.ts";
 import type {
   ChosenVoters,
-  GatedFeature,
   MetaChange,
   StoredCatalogue,
   StoredPolicy,
   StoredStream,
   StoredTokens,
 } from "../wire/catalogue.ts";
+import type { GatedFeature } from "../wire/features.ts";
 
 /**
  * Maximum size of all stream entries in a checkpoint of `_meta`, which is a batch of at most 8 MiB. The access policy

@@ -6,15 +6,18 @@
  * - Concurrent requests to create or delete the same stream share one record in `_meta`.
  * @module
  */
-import { present } from "../base/assert.ts";
+
+import { assert, present } from "../base/assert.ts";
 import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import { limitExceeded, TailraceError } from "../base/errors.ts";
 import { type Limits, limitName, streamsMaxHint } from "../base/limits.ts";
 import { checkNoSecret, checkStreamName, isSystemName } from "../base/stream-name.ts";
 import type { StreamSettings } from "../base/stream-settings.ts";
+import { settingsInUse } from "../base/stream-settings.ts";
 import type { Clock } from "../host/clock.ts";
 import { emptyState, type NewStream, type Replicas } from "../replica/types.ts";
-import type { ChosenVoters, GatedFeature, Placement, StoredPolicy, StoredStream } from "../wire/catalogue.ts";
+import type { ChosenVoters, Placement, StoredPolicy, StoredStream } from "../wire/catalogue.ts";
+import { featuresOf, type GatedFeature, type UseFeature } from "../wire/features.ts";
 import { CatalogueTokens, type TokenChanges } from "./access-tokens.ts";
 import { auditName, auditSettings } from "./audit-settings.ts";
 import { type CatalogueEvent, catalogueMaxBytes } from "./catalogue.ts";
@@ -54,6 +57,8 @@ export interface StreamsOptions extends FirstStart {
   readonly nearLimit: UsageOptions["nearLimit"];
   /** Called if changes to the catalogue can't be applied. The node must exit. */
   readonly broken: (error: unknown) => void;
+  /** The cluster's gate. Undefined on a standalone node, which records a feature without asking other nodes. */
+  readonly useFeature: UseFeature | undefined;
 }
 
 export type LocalStreams = Omit<CatalogueStreams, keyof MetaListener>;
@@ -117,6 +122,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       recentBatches: new RecentBatches(),
       idOf: (name) => this.#byName.get(name)?.id,
       segmentStarted: (log) => this.#segmentStarted(log),
+      useFeature: options.useFeature ?? ((feature) => this.#useFeatureStandalone(feature)),
       isStopped: false,
     };
     this.#retention = new RetentionSchedule({ clock, intervalMs, streams: () => this.#byName.values() });
@@ -244,6 +250,11 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   async useFeature(feature: GatedFeature): Promise<void> {
     if (this.features.includes(feature)) return;
     await orDiskFull(this.#meta.append({ kind: "featureUsed", feature }), `Cannot use the feature "${feature}"`);
+  }
+
+  #useFeatureStandalone(feature: GatedFeature): Promise<void> {
+    assert(this.#options.logs.isStandalone, "a node of a cluster has a gate");
+    return this.useFeature(feature);
   }
 
   /** Resolves once all committed changes of the catalogue are applied on this node. */
@@ -450,6 +461,8 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   }
 
   async #create(name: string, settings: StreamSettings): Promise<LocalStream> {
+    for (const feature of featuresOf(settingsInUse(settings)))
+      await this.#context.useFeature(feature, cannotCreate(name));
     const state = { name, settings: { version: 1, ...settings }, ...emptyState };
     const placed = this.#options.logs.describeNew(state, 0, [...this.#placed]);
     this.#placed.add(placed);

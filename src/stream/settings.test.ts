@@ -3,12 +3,14 @@ import { describe, test } from "node:test";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import fc from "../../test/support/properties.ts";
 import { assertRejectsWith } from "../../test/support/rejection.ts";
+import { withSettingRow } from "../../test/support/setting-rows.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { BatchKind } from "../base/batch.ts";
+import { defaultLimits } from "../base/limits.ts";
 import type { VersionedSettings } from "../base/stream-settings.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../wire/checkpoint.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
-import { builtInSettings } from "./settings.ts";
+import { builtInSettings, checkSetting } from "./settings.ts";
 import type { Stream } from "./types.ts";
 
 const first: VersionedSettings = { version: 1, ...builtInSettings };
@@ -275,5 +277,28 @@ describe("settings in force", () => {
     await assertRejectsWith(stream.update({ segmentMaxBytes: 1 << 30 }), { reason: "disk_full" });
     for (let at = 0; at < 2; at++) await stream.append(half);
     assert.equal(segments(), 4, "a rejected change is not in force");
+  });
+});
+
+describe("the row of a setting", () => {
+  test("can fix its value at creation", () =>
+    withSettingRow("retentionAgeS", { canChange: false }, async () => {
+      const { stream } = await (await streamsOf(new MemoryFolder())).create("a", { retentionAgeS: 60 });
+      await assertRejectsWith(stream.update({ retentionAgeS: 0 }), {
+        reason: "invalid_field",
+        message: /settings\.retention_age_s.*it was set to 60 when the stream was created/,
+      });
+      await stream.update({ retentionAgeS: 60, segmentMaxAgeS: 60 });
+      assert.deepEqual(stream.settings, { ...first, version: 2, retentionAgeS: 60, segmentMaxAgeS: 60 });
+    }));
+
+  test("limits a text in bytes, not in characters", () => {
+    const setting = { type: "text", maxBytes: 4, default: "", canChange: true, help: "" } as const;
+    const check = (value: string) => checkSetting({ field: "settings.label", setting }, value, defaultLimits);
+    check("éé");
+    assert.throws(() => check("ééa"), {
+      message: "Invalid settings.label: it has 5 bytes",
+      todo: "Use a text of at most 4 bytes",
+    });
   });
 });

@@ -7,10 +7,12 @@
 import { NoSpaceError } from "../base/disk-errors.ts";
 import { TailraceError } from "../base/errors.ts";
 import type { StreamSettings } from "../base/stream-settings.ts";
+import { settingsInUse } from "../base/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { AppendedBatch, Proposal } from "../replica/types.ts";
 import type { StateChange, StoredTrim } from "../wire/control-kinds.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
+import { featuresOf } from "../wire/features.ts";
 import { consumersName } from "./consumer-settings.ts";
 import { changeSettings, sameSettings } from "./settings.ts";
 import { explainNoSpace, orDiskFull, settingsChanged, systemStream, trimPastEnd } from "./stream-errors.ts";
@@ -92,6 +94,14 @@ export class StreamChanges {
     }
     const settings = changeSettings(given, now, log.context.limits);
     if (sameSettings(settings, now)) return;
+    const features = featuresOf(settingsInUse(settings));
+    if (features.length > 0) {
+      for (const feature of features) await log.context.useFeature(feature, this.#cannot(controlKinds.settings));
+      // The gate may take seconds. Another node may have led the stream meanwhile, and changed its settings.
+      await log.replica?.confirm();
+      await log.ready();
+      if (log.machine.facts.settings.version !== now.version) return await this.#update(given, expectedVersion);
+    }
     await this.#createAndAppend(controlKinds.settings, { ...settings, version: now.version + 1 });
   }
 
@@ -176,6 +186,7 @@ export class StreamChanges {
     options: Pick<Proposal, "startsSegment"> = {},
   ): Promise<AppendedBatch> {
     const log = this.#log;
+    for (const feature of featuresOf([kind])) await log.context.useFeature(feature, this.#cannot(kind));
     const batch = { kind: kind.number, payload: kind.encode(value), recordCount: 0, freesSpace: true, ...options };
     try {
       const appended = await replica.append(batch);

@@ -26,6 +26,7 @@ import {
 import type { StoredStream } from "../wire/catalogue.ts";
 import { type CheckpointState, createdStateBytes, decodeCheckpoint, type StoredProducer } from "../wire/checkpoint.ts";
 import type { StreamFacts } from "../wire/control-kinds.ts";
+import type { UseFeature } from "../wire/features.ts";
 import { AppendTimes } from "./append-times.ts";
 import { metaGroup } from "./meta-log.ts";
 import type { RecentBatches } from "./producers.ts";
@@ -45,6 +46,7 @@ export interface StreamContext {
   readonly idOf: (name: string) => number | undefined;
   /** Called when a segment of a stream begins. */
   readonly segmentStarted: (log: StreamLog) => void;
+  readonly useFeature: UseFeature;
   /** The node is stopping, and rejects requests. */
   isStopped: boolean;
 }

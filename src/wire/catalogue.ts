@@ -4,7 +4,9 @@
  * with numbers instead of 64-bit integers.
  * @module
  */
+
 import { create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
+import { type GatedFeature, gatedFeature, gatedFeatures, storedFeatures, usedFeatures } from "./features.ts";
 import {
   type AccessPolicy,
   type AccessPolicySchema,
@@ -118,23 +120,6 @@ export interface StoredPolicy {
   readonly text: string;
 }
 
-/**
- * Features that an older node would get wrong without noticing. The catalogue records their first use with a change that
- * such a node can't read, so it stops instead.
- * - `view`: it would ignore a whole policy with this operation, blocks included.
- * - `route_setters`: it would drop the setter of a dead-letter route, and the route would never stop.
- * - `token_signers`: it would drop the signers of an access token, and the token would outlive the trust in them.
- */
-const gatedFeatures = ["view", "route_setters", "token_signers"] as const;
-export type GatedFeature = (typeof gatedFeatures)[number];
-
-/**
- * Features of the catalogue that were added after the first release, named as in `Catalogue.needs`. Each node reports
- * which of them it can read. Before the first use of a feature, the leader checks that all nodes can read it.
- */
-export const catalogueNeeds = ["policy", "tokens", ...gatedFeatures] as const;
-export type CatalogueNeed = (typeof catalogueNeeds)[number];
-
 /** Whether a policy has a rule with the operation `view`. Relies on the layout of `formatPolicy()`. */
 export function grantsView({ text }: StoredPolicy): boolean {
   return /"allow": \[[^\]]*"view"/.test(text);
@@ -201,7 +186,7 @@ export function decodeMetaChange(payload: Uint8Array): MetaChange | undefined {
       return { kind: "placed", placements };
     }
     case "featureUsed": {
-      const feature = gatedFeatures.find((known) => known === change.value);
+      const feature = gatedFeature(change.value);
       return feature && { kind: "featureUsed", feature };
     }
     case "votersChosen":
@@ -253,13 +238,10 @@ export function encodeCatalogue({
   policy,
   tokens,
 }: StoredCatalogue): Catalogue {
-  const needs: CatalogueNeed[] = [];
-  if (policy !== undefined) needs.push("policy");
-  if (tokens !== undefined) needs.push("tokens");
   // A restore or a repair builds a catalogue with the policy, but without the list of features.
   const isUsed = (feature: GatedFeature) =>
     features.includes(feature) || (feature === "view" && policy !== undefined && grantsView(policy));
-  needs.push(...gatedFeatures.filter(isUsed));
+  const needs = usedFeatures({ policy, tokens: { all: tokens }, features: gatedFeatures.filter(isUsed) });
   const isNoneChosen = chosen.added.length + chosen.removed.length + chosen.lostDisks.length === 0;
   return create(CatalogueSchema, {
     clusterId,
@@ -283,7 +265,7 @@ export function encodeCatalogue({
 /** The catalogue of a checkpoint. Undefined if it needs a newer version. */
 export function decodeCatalogue(catalogue: Catalogue): StoredCatalogue | undefined {
   const { clusterId, streams, chosen, policy, tokens, needs } = catalogue;
-  if (!needs.every((need) => (catalogueNeeds as readonly string[]).includes(need))) return undefined;
+  if (!needs.every((need) => storedFeatures.some((known) => known === need))) return undefined;
   const features = gatedFeatures.filter((feature) => needs.includes(feature));
   return {
     clusterId,

@@ -3,7 +3,8 @@
  * test/cluster/upgrade-back.test.ts tests each of them with that release.
  * @module
  */
-import type { CatalogueNeed, ChosenVoters, GatedFeature, StoredPolicy, StoredTokens } from "./catalogue.ts";
+import type { ChosenVoters } from "./catalogue.ts";
+import { type FeatureUses, type StoredFeature, usedFeatures } from "./features.ts";
 
 const previousRelease = "0.1.0";
 
@@ -14,20 +15,15 @@ export interface Downgrade {
   readonly blockedBy: readonly DowngradeBlocker[];
 }
 
-export type DowngradeBlocker = CatalogueNeed | "recover";
+export type DowngradeBlocker = StoredFeature | "recover";
 
 /** The parts of a catalogue that the previous release doesn't know. */
-export interface NewerContents {
-  readonly policy: StoredPolicy | undefined;
-  readonly tokens: { readonly all: StoredTokens | undefined };
+export interface NewerContents extends FeatureUses {
   readonly chosenVoters: ChosenVoters;
-  readonly features: readonly GatedFeature[];
 }
 
 export function downgradeOf({ policy, tokens, chosenVoters, features }: NewerContents): Downgrade {
-  const blockedBy: DowngradeBlocker[] = [];
-  if (policy !== undefined) blockedBy.push("policy");
-  if (tokens.all !== undefined) blockedBy.push("tokens");
+  const blockedBy: DowngradeBlocker[] = usedFeatures({ policy, tokens, features: [] });
   // The previous release can start with a catalogue that has `lostDisks`, but ignores that field, so it would let the
   // lost disks rejoin.
   if (chosenVoters.lostDisks.length > 0) blockedBy.push("recover");

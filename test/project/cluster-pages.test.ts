@@ -2,6 +2,7 @@
  * The pages about clusters agree with the code: the 16 invariants, the steps of fly.toml, and the features that rule
  * out a downgrade.
  */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -9,6 +10,7 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { noneChosen } from "../../src/wire/catalogue.ts";
 import { downgradeOf } from "../../src/wire/downgrade.ts";
+import { gatedFeatures } from "../../src/wire/features.ts";
 
 const root = path.resolve(fileURLToPath(new URL("../..", import.meta.url)));
 const read = (name: string) => fs.readFileSync(path.join(root, name), "utf8");
@@ -32,7 +34,7 @@ test("docs/upgrades.md has each feature that rules out a downgrade", () => {
     policy: { version: 1, text: "{}" },
     tokens: { all: new Map() },
     chosenVoters: { ...noneChosen, lostDisks: ["a/00"] },
-    features: ["view", "route_setters", "token_signers"],
+    features: gatedFeatures,
   });
   const page = read("docs/upgrades.md");
   assert.deepEqual(

@@ -7,6 +7,7 @@ import { StandaloneReplicas } from "../../src/replica/standalone.ts";
 import type { Replicas } from "../../src/replica/types.ts";
 import { type LocalStreams, openStreams } from "../../src/stream/local-streams.ts";
 import { builtInSettings } from "../../src/stream/settings.ts";
+import type { UseFeature } from "../../src/wire/features.ts";
 
 /** Absent options have their defaults. Retention runs by itself only if an interval is given. */
 export interface StreamsTestOptions {
@@ -17,6 +18,7 @@ export interface StreamsTestOptions {
   readonly retentionIntervalMs?: number;
   /** Default: the replicas of a standalone node. */
   readonly logs?: Replicas;
+  readonly useFeature?: UseFeature;
   readonly nearLimit?: (usedBytes: number, maxBytes: number) => void;
 }
 
@@ -30,6 +32,7 @@ export function streamsOf(folder: DataFolder, options: StreamsTestOptions = {}):
     createOnAppend: options.createOnAppend ?? true,
     clock: options.clock ?? systemClock,
     retentionIntervalMs: options.retentionIntervalMs ?? 2 ** 31 - 1,
+    useFeature: options.useFeature,
     nearLimit: options.nearLimit ?? (() => {}),
     broken: (error) => {
       throw error;

@@ -3,6 +3,7 @@
  * before the node has joined, and replication consults the catalogue, which is itself a replicated log.
  * @module
  */
+
 import type { Membership } from "../../membership/membership.ts";
 import type { NodeId } from "../../raft/types.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
@@ -12,6 +13,7 @@ import type { PeerSessions } from "../../server/peer/peer-service.ts";
 import type { ClusterMetrics } from "../../server/service/metrics/cluster-metrics.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
+import type { UseFeature } from "../../wire/features.ts";
 
 /** The data folder is open. */
 interface Identified {
@@ -35,6 +37,7 @@ interface Routing extends Replicating {
 
 interface Serving extends Routing {
   readonly tokens: TokenChanges;
+  readonly useFeature: UseFeature;
   readonly metrics: ClusterMetrics;
 }
 

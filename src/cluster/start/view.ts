@@ -2,14 +2,17 @@
  * The last stage of the cluster: its status, administration and metrics.
  * @module
  */
+
 import { systemClock } from "../../host/clock.ts";
 import type { NodeId } from "../../raft/types.ts";
 import { clusterAt } from "../../server/forward/cluster-changes.ts";
 import type { ClusterView } from "../../server/forward/cluster-view.ts";
+import { itself } from "../../server/forward/peers.ts";
 import { askCopies, askDisk } from "../../server/peer/copies.ts";
 import { askWhetherReads } from "../../server/peer/health.ts";
 import { registerClusterMetrics } from "../../server/service/metrics/cluster-metrics.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
+import type { UseFeature } from "../../wire/features.ts";
 import { Abdication } from "../abdication.ts";
 import { localCopies } from "../local-copies.ts";
 import { LocalView, withDeparted } from "../local-view.ts";
@@ -100,6 +103,7 @@ function openView(routing: Routing): ClusterView {
     votersWanted: cluster.votersWanted,
     foreignSeeds: () => membership.foreignSeeds.length,
   });
-  current.reach({ ...routing, tokens: view, metrics: registerClusterMetrics(registry, source) });
+  const useFeature: UseFeature = (feature, action) => view.useFeature(feature, action, itself);
+  current.reach({ ...routing, tokens: view, useFeature, metrics: registerClusterMetrics(registry, source) });
   return view;
 }

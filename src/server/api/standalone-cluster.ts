@@ -1,8 +1,9 @@
 import { TailraceError } from "../../base/errors.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import type { Streams } from "../../stream/types.ts";
-import { type GatedFeature, grantsView, type StoredPolicy, type StoredToken } from "../../wire/catalogue.ts";
+import { grantsView, type StoredPolicy, type StoredToken } from "../../wire/catalogue.ts";
 import { downgradeOf } from "../../wire/downgrade.ts";
+import type { GatedFeature } from "../../wire/features.ts";
 import type { ClusterStatus, ClusterTokens, ClusterView, ServerHealth, ServerStatus } from "../forward/cluster-view.ts";
 
 export interface StandaloneNode {

@@ -54,6 +54,7 @@ function streamOf(
     recentBatches: new RecentBatches(),
     idOf: () => group.id,
     segmentStarted: () => {},
+    useFeature: async () => {},
     isStopped: false,
   };
   const creation = { name: "s", startOffset: 0, checkpoint: new Uint8Array(0) };

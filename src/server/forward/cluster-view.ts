@@ -8,8 +8,9 @@ import type { Exposure } from "../../base/exposure.ts";
 import type { Member } from "../../base/member.ts";
 import type { Notice } from "../../base/notice.ts";
 import type { Client } from "../../stream/types.ts";
-import type { GatedFeature, StoredPolicy, StoredToken, StoredTokens } from "../../wire/catalogue.ts";
+import type { StoredPolicy, StoredToken, StoredTokens } from "../../wire/catalogue.ts";
 import type { Downgrade } from "../../wire/downgrade.ts";
+import type { GatedFeature, StoredFeature, TransientFeature } from "../../wire/features.ts";
 
 /** The cluster, as one of its nodes knows it. */
 export interface ClusterStatus {
@@ -192,8 +193,19 @@ export interface ClusterView extends ClusterChanges {
   /** Returns the access policy, including all changes made before the call. Undefined until a policy is set. */
   policy(client: Client): Promise<StoredPolicy | undefined>;
   readonly tokens: ClusterTokens;
-  /** Whether all nodes accept event ids with digests. Absent on a standalone node. */
-  readonly eventDigests?: ClusterSupport;
+  /** Absent on a standalone node, which supports all its own features. */
+  readonly features?: ClusterFeatures;
+}
+
+/** Which features the other nodes support. */
+export interface ClusterFeatures {
+  /**
+   * Resolves if the feature was used before, or if all nodes support it. Records nothing.
+   * @param action Begins the error message.
+   * @throws {TailraceError} `cluster_refused`, naming the nodes that lack the feature or don't respond.
+   */
+  check(feature: StoredFeature, action: string): Promise<void>;
+  readonly transient: Readonly<Record<TransientFeature, ClusterSupport>>;
 }
 
 /** Whether all nodes support a feature. */

@@ -3,8 +3,8 @@
  * @module
  */
 import { Code, ConnectError, createClient, type ServiceImpl, type Transport } from "@connectrpc/connect";
-import { type CatalogueNeed, catalogueNeeds } from "../../wire/catalogue.ts";
 import { fromExposures, toExposures } from "../../wire/exposure.ts";
+import { type Feature, supportedFeatures } from "../../wire/features.ts";
 import { type HealthResponse, PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromNotices, toNotices } from "../../wire/notice.ts";
 import type { ServerHealth } from "../forward/cluster-view.ts";
@@ -13,9 +13,6 @@ export interface NodeHealth {
   readonly node: string;
   readonly health: ServerHealth;
 }
-
-/** A feature that a node reports in `HealthResponse.reads`. */
-export type NodeFeature = CatalogueNeed | "event_digests";
 
 /** Long enough for a distant node. */
 const featuresTimeoutMs = 3_000;
@@ -35,7 +32,7 @@ export function healthService(own: () => NodeHealth | undefined): Pick<ServiceIm
         nodeId,
         kind: health.kind,
         why: health.kind === "serving" ? "" : health.why,
-        reads: [...catalogueNeeds, "event_digests"] satisfies NodeFeature[],
+        reads: [...supportedFeatures],
         rejectsAppends: health.kind === "degraded" && health.rejectsAppends === true,
         exposures: fromExposures(health.exposures ?? []),
         notices: fromNotices(health.notices ?? []),
@@ -67,11 +64,7 @@ export async function askHealth(transport: Transport, node: string): Promise<Ser
  * Asks a node whether its version can read a feature of the cluster's metadata, such as access tokens. Undefined if it
  * doesn't respond.
  */
-export async function askWhetherReads(
-  transport: Transport,
-  node: string,
-  need: NodeFeature,
-): Promise<boolean | undefined> {
+export async function askWhetherReads(transport: Transport, node: string, need: Feature): Promise<boolean | undefined> {
   return (await requestHealth(transport, node, featuresTimeoutMs))?.reads.includes(need);
 }
 

@@ -14,7 +14,7 @@ import { optionalPosition } from "../../wire/position.ts";
 import { forwarded } from "../forward/served-stream.ts";
 import { noCredential } from "./auth/caller-errors.ts";
 import type { Call } from "./call/call.ts";
-import type { ApiContext } from "./context.ts";
+import { type ApiContext, openCluster } from "./context.ts";
 import type { Needs, Operation } from "./operation.ts";
 import { withStream } from "./stream-by-name.ts";
 
@@ -70,12 +70,12 @@ function runOnStreams(api: ApiContext, operation: Declared, needs: NeedsOf<"requ
   }
   const name = streamIn(input, needs.field, call);
   if (operation.isStream || needs.waits?.(input)) {
-    return api.openCalls.follow(call, needs.operation, name).then(() => runRouted(api, operation, name, input, call));
+    return api.openCalls.follow(call, needs.operation, name).then(() => runGated(api, operation, name, input, call));
   }
   api.permissions.require(call, needs.operation, name, needs.verb);
   return operation.isChange
     ? runChange(api, operation, name, input, call)
-    : runRouted(api, operation, name, input, call);
+    : runGated(api, operation, name, input, call);
 }
 
 /** The valid name in a field of the request. It becomes the call's stream. */
@@ -121,10 +121,18 @@ function checkingFirst<T>(
 /** If the caller may change a stream but not view it, errors don't reveal the stream's state. */
 async function runChange(api: ApiContext, operation: Declared, name: string, request: unknown, call: Call) {
   try {
-    return await runRouted(api, operation, name, request, call);
+    return await runGated(api, operation, name, request, call);
   } catch (error) {
     throw error instanceof TailraceError && !api.permissions.allows(call, "view", name) ? withoutState(error) : error;
   }
+}
+
+function runGated(api: ApiContext, operation: Declared, name: string, request: unknown, call: Call): unknown {
+  const features = operation.needs.of === "request" ? operation.needs.features?.(request) : undefined;
+  if (features === undefined || features.length === 0) return runRouted(api, operation, name, request, call);
+  const gate = openCluster(api).features;
+  const checks = features.map((feature) => gate?.check(feature, `Cannot use the feature "${feature}" on "${name}"`));
+  return call.race(Promise.all(checks)).then(() => runRouted(api, operation, name, request, call));
 }
 
 function runRouted(api: ApiContext, operation: Declared, name: string, request: unknown, call: Call): unknown {

@@ -10,6 +10,7 @@ import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
 import type { ClusterOperation, StreamOperation } from "../../access/operations.ts";
 import { present } from "../../base/assert.ts";
 import type { Stream } from "../../stream/types.ts";
+import type { GatedFeature } from "../../wire/features.ts";
 import type { Call } from "./call/call.ts";
 import type { CallerNeeds, Endpoint } from "./call/endpoint.ts";
 import { permissionOf } from "./call/endpoint.ts";
@@ -59,6 +60,11 @@ export type Needs<I, O> =
       readonly verb?: string;
       /** Whether a unary call may stay open for long. Like a streaming call, it then ends when the permission does. */
       waits?(input: I): boolean;
+      /**
+       * The gated features that the request uses. An older leader would ignore the fields that it doesn't know, so the
+       * request is not forwarded unless all nodes support these features.
+       */
+      features?(input: I): readonly GatedFeature[];
     }
   /** Any caller is served, and the response's list omits the streams on which the caller lacks the permission. */
   | { readonly of: "response"; readonly operation: StreamOperation; readonly field: TextField<Item<O>> }

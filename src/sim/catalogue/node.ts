@@ -157,6 +157,7 @@ export class CatalogueNode {
       broken,
       limits: defaultLimits,
       defaults: builtInSettings,
+      useFeature: undefined,
       createOnAppend: false,
       retentionIntervalMs: 10_000,
       nearLimit: () => {},

@@ -240,5 +240,15 @@ function contextOfOne(segmentStarted: () => void): StreamContext {
   const usage = new Usage({ maxBytes: 0, nearLimit: () => {} });
   const recentBatches = new RecentBatches();
   const limits = defaultLimits;
-  return { logs: noLogs, limits, usage, recentBatches, idOf: () => undefined, segmentStarted, isStopped: false };
+  const useFeature = () => Promise.reject(new Error("runs use no gated feature"));
+  return {
+    logs: noLogs,
+    limits,
+    usage,
+    recentBatches,
+    idOf: () => undefined,
+    segmentStarted,
+    useFeature,
+    isStopped: false,
+  };
 }

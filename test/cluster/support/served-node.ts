@@ -164,6 +164,7 @@ export class ServedNode {
         nowMicros: () => 1,
       },
       broken: (error) => driver.broken(error),
+      useFeature: undefined,
     });
     const forward = new Forward({
       ...{ ...way, clock: systemClock, answerMaxMs: limits.forwardMaxMs },

@@ -114,7 +114,7 @@ async function follow(
   const followed = asked.streams.flatMap((stream, at) => continued(stream, resumed[at]) ?? []);
   // All streams have ended. Status 204 tells a browser not to reconnect.
   if (followed.length === 0) return noContent();
-  const { eventDigests } = openCluster(api);
+  const eventDigests = openCluster(api).features?.transient.event_digests;
   await eventDigests?.refresh();
   // An older node would reject an id with a digest. While a node is silent, a reader keeps the form that it has.
   let hadDigests = resumed.some((position) => position !== "end" && position.digest !== undefined);

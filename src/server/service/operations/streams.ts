@@ -6,7 +6,9 @@
 import { create } from "@bufbuild/protobuf";
 import { invalidField, TailraceError } from "../../../base/errors.ts";
 import { sleep } from "../../../base/sleep.ts";
+import { settingsInUse } from "../../../base/stream-settings.ts";
 import type { Client, StreamPage } from "../../../stream/types.ts";
+import { featuresOf, type GatedFeature } from "../../../wire/features.ts";
 import {
   type CreateStreamRequest,
   type CreateStreamResponse,
@@ -51,9 +53,12 @@ const lateStreamMs = 100;
 const streamIdParameter = { field: "streamId", description: "Fail unless the stream still has this id" } as const;
 
 export const streamService = operationsOf(StreamService, {
-  createStream: { needs: { of: "request", operation: "create", field: "name" }, run: createStream },
+  createStream: {
+    needs: { of: "request", operation: "create", field: "name", features: settingFeatures },
+    run: createStream,
+  },
   updateStream: {
-    needs: { of: "request", operation: "configure", field: "name" },
+    needs: { of: "request", operation: "configure", field: "name", features: settingFeatures },
     at: "leader",
     verb: "change the settings of stream",
     // A retry could undo a change that another client made in between.
@@ -118,6 +123,10 @@ async function createStream(api: ApiContext, request: CreateStreamRequest, call:
   const mayView = api.permissions.allows(call, "view", request.name);
   const described = mayView ? await call.race(describe(stream)) : givenStream(request, fromPosition(stream.id));
   return create(CreateStreamResponseSchema, { stream: described, created });
+}
+
+function settingFeatures({ settings }: CreateStreamRequest | UpdateStreamRequest): GatedFeature[] {
+  return featuresOf(settingsInUse(givenSettings(settings)));
 }
 
 function settingsChange(request: UpdateStreamRequest) {

@@ -1,0 +1,123 @@
+/**
+ * The one gate for all that older nodes can't read (`wire/features.ts`). It asks the other nodes which features they
+ * support. The result can change in both directions, because nodes may be downgraded, and older ones may join.
+ * @module
+ */
+import { mayBeUp } from "../base/member.ts";
+import { sleep } from "../base/sleep.ts";
+import type { NodeId } from "../raft/types.ts";
+import type { ClusterFeatures, ClusterSupport } from "../server/forward/cluster-view.ts";
+import { type StoredFeature, type TransientFeature, usedFeatures } from "../wire/features.ts";
+import { type AdminContext, listed, rejected } from "./admin-context.ts";
+
+/** Maximum number of nodes listed in an error. */
+const namesMax = 10;
+/** Minimum time between two rounds of questions. */
+const askAgainMs = 3_000;
+/** An older verdict is not used. */
+const verdictMaxAgeMs = 30_000;
+/** How long `refresh` waits for a round. */
+const roundMaxWaitMs = 1_000;
+
+export class FeatureGate implements ClusterFeatures {
+  readonly transient: ClusterFeatures["transient"];
+  readonly #context: AdminContext;
+
+  constructor(context: AdminContext) {
+    this.#context = context;
+    this.transient = { event_digests: new TrackedSupport(context, "event_digests") };
+  }
+
+  /**
+   * A first use can't be undone, so each node is asked anew. A node that doesn't respond fails the check, unless an
+   * operator removed it and it holds no streams.
+   */
+  async check(feature: StoredFeature, action: string): Promise<void> {
+    const context = this.#context;
+    if (usedFeatures(context.streams).includes(feature)) return;
+    const versions = new Map(context.members().map(({ id, version }) => [id, version]));
+    const obstacleAt = async (node: NodeId) => {
+      const isSupported = await context.dependencies.askWhetherReads(node, feature);
+      if (isSupported === undefined) return [`${node} (doesn't answer)`];
+      return isSupported ? [] : [`${node} (version ${versions.get(node) ?? "unknown"})`];
+    };
+    const unable = (await Promise.all(otherReaders(context).map(obstacleAt))).flat();
+    if (unable.length === 0) return;
+    const why = `all nodes must confirm support for this feature, and these nodes can't: ${listed(unable, namesMax)}`;
+    const hint = "Upgrade or start them. If a node is permanently gone, run tailrace cluster remove NODE";
+    throw rejected(action, why, hint);
+  }
+}
+
+/** Tracks a feature for frequent callers. Each node is asked when it first appears, and again while there are callers. */
+class TrackedSupport implements ClusterSupport {
+  readonly #context: AdminContext;
+  readonly #feature: TransientFeature;
+  /** The last response of each node. It still counts while the node is down. */
+  readonly #supports = new Map<NodeId, boolean>();
+  readonly #asking = new Set<NodeId>();
+  #verdict: boolean | undefined;
+  #verdictAtMs = Number.NEGATIVE_INFINITY;
+  #round: Promise<void> | undefined;
+
+  constructor(context: AdminContext, feature: TransientFeature) {
+    this.#context = context;
+    this.#feature = feature;
+    context.dependencies.nodes.onChange(() => this.#onMembers());
+    this.#onMembers();
+  }
+
+  isOnAllNodes(): boolean | undefined {
+    const ageMs = this.#ageMs;
+    if (ageMs >= askAgainMs) this.#round ??= this.#askAll();
+    return ageMs < verdictMaxAgeMs ? this.#verdict : undefined;
+  }
+
+  async refresh(): Promise<void> {
+    this.isOnAllNodes();
+    if (this.#ageMs < verdictMaxAgeMs) return;
+    await Promise.race([this.#round, sleep(this.#context.dependencies.clock, roundMaxWaitMs)]);
+  }
+
+  get #ageMs(): number {
+    return this.#context.dependencies.clock.monotonicMs() - this.#verdictAtMs;
+  }
+
+  #onMembers(): void {
+    // A node may have joined, or restarted with another version.
+    this.#verdictAtMs = Number.NEGATIVE_INFINITY;
+    for (const { id, state, isSelf } of this.#context.members()) {
+      if (isSelf || state !== "alive" || this.#supports.has(id) || this.#asking.has(id)) continue;
+      this.#asking.add(id);
+      void this.#ask(id).then(() => this.#asking.delete(id));
+    }
+  }
+
+  async #askAll(): Promise<void> {
+    const context = this.#context;
+    const others = otherReaders(context);
+    const up = new Set(context.members().flatMap((member) => (mayBeUp(member) ? member.id : [])));
+    await Promise.all(others.filter((node) => up.has(node)).map((node) => this.#ask(node)));
+    const supports = others.map((node) => this.#supports.get(node));
+    if (supports.includes(false)) this.#verdict = false;
+    else this.#verdict = supports.includes(undefined) ? undefined : true;
+    this.#verdictAtMs = context.dependencies.clock.monotonicMs();
+    this.#round = undefined;
+  }
+
+  async #ask(node: NodeId): Promise<void> {
+    const isSupported = await this.#context.dependencies.askWhetherReads(node, this.#feature);
+    if (isSupported !== undefined) this.#supports.set(node, isSupported);
+  }
+}
+
+/** The other nodes that replicate the catalogue, including those that are down and may start again. Sorted by id. */
+function otherReaders(context: AdminContext): readonly NodeId[] {
+  const { streams } = context;
+  const holders = [...streams.stored()].flatMap(({ nodes }) => nodes);
+  const needed = new Set([...context.voters(), ...holders]);
+  const removed = new Set(streams.chosenVoters.removed);
+  const isGone = (node: NodeId) => removed.has(node) && !needed.has(node) && !context.isUp(node);
+  const members = context.members().map(({ id }) => id);
+  return [...new Set([...members, ...needed])].filter((node) => node !== context.self && !isGone(node)).sort();
+}

@@ -1,0 +1,80 @@
+/**
+ * The features that older nodes lack. Each node reports the features of its version, and a cluster first uses one when
+ * all its nodes support it (`cluster/feature-gate.ts`). From then on the catalogue lists the feature in
+ * `Catalogue.needs`, so an older node stops instead of misreading the data.
+ *
+ * A row of `streamSettings` or `controlKinds` introduces a feature just by naming it. Rows may share a name, but never
+ * with a feature that is released: that release would claim to support the new row. docs/upgrades.md lists the names.
+ * @module
+ */
+import { present } from "../base/assert.ts";
+import { settingRows } from "../base/stream-settings.ts";
+import { controlKinds } from "./control-kinds.ts";
+
+/** Features whose first use is a change of the catalogue that an older node can't read, so it needs no other record. */
+const catalogueContents = ["policy", "tokens"] as const;
+
+/**
+ * Features that an older node would get wrong without noticing. A `featureUsed` change records their first use.
+ * - `view`: it would ignore a whole policy with this operation, blocks included.
+ * - `route_setters`: it would drop the setter of a dead-letter route, and the route would never stop.
+ * - `token_signers`: it would drop the signers of an access token, and the token would outlive the trust in them.
+ */
+const accessFeatures = ["view", "route_setters", "token_signers"] as const;
+
+/** Features that leave nothing in the data folder. They are used only while all nodes support them. */
+const transientFeatures = ["event_digests"] as const;
+
+/** A row of `streamSettings` or `controlKinds`. */
+export type GatedRow = object & { readonly feature?: string | undefined };
+
+/** Only this module creates such names, so code can't record a misspelled feature that no node could read. */
+type RowFeature = string & { readonly namedByRow: true };
+
+export type GatedFeature = (typeof accessFeatures)[number] | RowFeature;
+/** A feature that the catalogue lists once it was used. */
+export type StoredFeature = (typeof catalogueContents)[number] | GatedFeature;
+export type TransientFeature = (typeof transientFeatures)[number];
+export type Feature = StoredFeature | TransientFeature;
+
+const tableRows: readonly GatedRow[] = [...settingRows.map(({ setting }) => setting), ...Object.values(controlKinds)];
+
+export const gatedFeatures: readonly GatedFeature[] = [
+  ...new Set([...accessFeatures, ...(namedBy(tableRows) as RowFeature[])]),
+];
+export const storedFeatures: readonly StoredFeature[] = [...catalogueContents, ...gatedFeatures];
+/** What a node of this version reports in `HealthResponse.reads`. */
+export const supportedFeatures: readonly Feature[] = [...storedFeatures, ...transientFeatures];
+
+/**
+ * Must precede each write that an older node would misread. Records the first use of the feature, or rejects it unless
+ * all nodes support the feature.
+ * @param action Begins the error message.
+ */
+export type UseFeature = (feature: GatedFeature, action: string) => Promise<void>;
+
+/** The features that gate these rows. */
+export function featuresOf(rows: readonly GatedRow[]): GatedFeature[] {
+  return namedBy(rows).map((name) => present(gatedFeature(name), "the feature of a row is known"));
+}
+
+/** Undefined if this version doesn't know the feature. */
+export function gatedFeature(name: string): GatedFeature | undefined {
+  return gatedFeatures.find((known) => known === name);
+}
+
+/** The parts of a catalogue that show which features were used. */
+export interface FeatureUses {
+  readonly policy: object | undefined;
+  readonly tokens: { readonly all: object | undefined };
+  readonly features: readonly GatedFeature[];
+}
+
+export function usedFeatures({ policy, tokens, features }: FeatureUses): StoredFeature[] {
+  const contents = { policy, tokens: tokens.all };
+  return [...catalogueContents.filter((name) => contents[name] !== undefined), ...features];
+}
+
+function namedBy(rows: readonly GatedRow[]): string[] {
+  return [...new Set(rows.flatMap(({ feature }) => feature ?? []))];
+}

@@ -7,7 +7,7 @@ import { BatchKind, type StoredBatch } from "../base/batch.ts";
 import { sameBytes } from "../base/bytes.ts";
 import type { Hash } from "../host/hash.ts";
 import { checkpointPrefix, digestFollows } from "./batch-reader.ts";
-import type { LogPosition } from "./types.ts";
+import type { LogPosition } from "./log-position.ts";
 
 /**
  * End of a chain of batches. The digest is undefined if the previous batch is unknown, because it was trimmed or lost.

@@ -5,7 +5,8 @@
  * @module
  */
 import { FrameReader } from "./frame-reader.ts";
-import { endOf, openJournalFiles, type RingPlace } from "./ring-scan.ts";
+import type { RingPlace } from "./ring-place.ts";
+import { endOf, openJournalFiles } from "./ring-scan.ts";
 
 /** Small enough that checking a window doesn't delay requests. */
 const windowBytes = 256 << 10;

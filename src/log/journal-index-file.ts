@@ -6,7 +6,7 @@ import { readU32, readU64 } from "../base/bytes.ts";
 import type { DiskFile } from "../host/disk.ts";
 import { isDiskFailure, withFile } from "./files.ts";
 import { journalIndexFile as at } from "./format.ts";
-import type { RingPlace } from "./ring-scan.ts";
+import type { RingPlace } from "./ring-place.ts";
 
 export interface IndexFile {
   readonly bytes: Uint8Array;

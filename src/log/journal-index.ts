@@ -15,7 +15,8 @@ import { journalIndexFile as at, FrameKind, frameHeader } from "./format.ts";
 import { FrameReader } from "./frame-reader.ts";
 import { ignoringDiskErrors, indexPathIn, readIndexFile } from "./journal-index-file.ts";
 import { JournalReplay } from "./journal-replay.ts";
-import { type FoundJournal, type JournalFile, openJournalFiles, type RingPlace } from "./ring-scan.ts";
+import type { RingPlace } from "./ring-place.ts";
+import { type FoundJournal, type JournalFile, openJournalFiles } from "./ring-scan.ts";
 import { UnflushedBatches } from "./unflushed.ts";
 
 /** The state of the journal once a clean stop has synced the clean frame. */

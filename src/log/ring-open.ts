@@ -16,14 +16,8 @@ import { FrameBuilder } from "./frame-writer.ts";
 import { readJournalIndex } from "./journal-index.ts";
 import { JournalReplay } from "./journal-replay.ts";
 import type { RingState } from "./ring.ts";
-import {
-  endOf,
-  type FoundJournal,
-  type JournalFile,
-  openJournalFiles,
-  type RingPlace,
-  replayJournal,
-} from "./ring-scan.ts";
+import type { RingPlace } from "./ring-place.ts";
+import { endOf, type FoundJournal, type JournalFile, openJournalFiles, replayJournal } from "./ring-scan.ts";
 import { type LogOptions, type LogSettings, logSettings } from "./settings.ts";
 import { readSyncedFrame } from "./synced-frame.ts";
 import type { SyncCounts } from "./types.ts";

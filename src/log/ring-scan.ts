@@ -16,13 +16,13 @@
 import { present } from "../base/assert.ts";
 import { roundUp } from "../base/bytes.ts";
 import { DataFolderError } from "../base/disk-errors.ts";
-import type { DiskFile, DiskReads } from "../host/disk.ts";
-import type { Hash } from "../host/hash.ts";
+import type { DiskFile } from "../host/disk.ts";
 import { numberedNames } from "./files.ts";
 import { FrameKind, frameHeader } from "./format.ts";
-import { type Frame, type FrameOwner, FrameReader } from "./frame-reader.ts";
+import { type Frame, FrameReader } from "./frame-reader.ts";
 import { readIndexFile } from "./journal-index-file.ts";
 import { JournalReplay } from "./journal-replay.ts";
+import type { RingPlace } from "./ring-place.ts";
 import { readSyncedFrame } from "./synced-frame.ts";
 
 /** An open journal file. */
@@ -72,14 +72,6 @@ export interface RingCorruption {
   readonly why: string;
   /** Whether frames after the newest valid one may be lost. */
   readonly mayHideNewest?: true;
-}
-
-/** Location and owner of a journal. */
-export interface RingPlace {
-  readonly folder: string;
-  readonly owner: FrameOwner;
-  readonly disk: DiskReads;
-  readonly hash: Hash;
 }
 
 /** The state that a starting node needs to continue writing a journal. */

@@ -13,7 +13,7 @@ import type { Hash } from "../host/hash.ts";
 import { predecessorOf, whyNotAfter } from "./batch-chain.ts";
 import { batchBytes, readHeader, whyNoHeader, withPayload } from "./batch-reader.ts";
 import { batchHeader } from "./format.ts";
-import type { LogPosition } from "./types.ts";
+import type { LogPosition } from "./log-position.ts";
 
 /**
  * A batch that was verified to continue the log at a certain position. Its bytes must not change until its append has

@@ -15,7 +15,7 @@ import type { Disk, DiskFile } from "../host/disk.ts";
 import { createFile, readAt, withFile } from "./files.ts";
 import { syncedFrameFile as at } from "./format.ts";
 import { ignoringDiskErrors } from "./journal-index-file.ts";
-import type { RingPlace } from "./ring-scan.ts";
+import type { RingPlace } from "./ring-place.ts";
 import type { LogSettings } from "./settings.ts";
 import type { SyncCounts } from "./types.ts";
 

@@ -1,7 +1,10 @@
 import type { BatchHeader, BatchKind, ProducerPosition, StoredBatch } from "../base/batch.ts";
 import type { NoSpaceError } from "../base/disk-errors.ts";
 import type { WriteTrace } from "../base/trace.ts";
+import type { LogPosition } from "./log-position.ts";
 import type { VerifiedBatch } from "./stored-batch.ts";
+
+export type { LogPosition };
 
 /** A copy of a group's log on one disk. */
 export interface Replica {
@@ -9,20 +12,6 @@ export interface Replica {
   readonly diskId: Uint8Array;
   /** Generation of the replica: how many times this group's log was lost on that disk and rebuilt. */
   readonly generation: number;
-}
-
-/** A position between two batches, with the term, time and digest of the preceding batch. */
-export interface LogPosition {
-  /** Index of the next batch. */
-  readonly index: number;
-  /** Offset of the next record. */
-  readonly offset: number;
-  /** Append time of the previous batch; 0 at the start of a log. */
-  readonly appendTimeMicros: number;
-  /** Term of the previous batch. */
-  readonly term: number;
-  /** Digest of the previous batch: 32 bytes, zeros at the start of a log. */
-  readonly digest: Uint8Array;
 }
 
 /** The current term, and the candidate that this replica voted for in that term. */

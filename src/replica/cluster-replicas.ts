@@ -15,13 +15,13 @@ import type { StoredCreation, StoredStream } from "../wire/catalogue.ts";
 import { createdStateBytes, decodeCheckpoint, decodeVoters, encodeVoters } from "../wire/checkpoint.ts";
 import { creationOf, firstVotersOf } from "./checkpoints.ts";
 import { hexOf, replicaOf } from "./core-batch.ts";
-import type { FailedRepair } from "./log-repair.ts";
 import type { RaftDriver } from "./raft-driver.ts";
 import { Replica, type ReplicaOptions, type SharedLimits } from "./replica.ts";
 import { isCorruption } from "./replica-errors.ts";
 import type { ReplicaGroup } from "./replica-group.ts";
+import type { NewLog, NewStream, Replicas } from "./replicas.ts";
 import { becomeSoleVoter } from "./sole-voter.ts";
-import type { GroupMachine, GroupState, NewLog, NewStream, Replicas } from "./types.ts";
+import type { FailedRepair, GroupMachine, GroupState } from "./types.ts";
 
 export interface ClusterReplicasOptions {
   readonly driver: RaftDriver;

@@ -18,18 +18,6 @@ const rangeMaxBytes = 8 << 20;
 const retryMinMs = 100;
 const retryMaxMs = 10_000;
 
-/** Why a log is still corrupt after the other voters were asked for its batches. */
-export interface FailedRepair {
-  /** The first corrupt offset. */
-  readonly offset: number;
-  readonly why: string;
-  /**
-   * Whether a majority of the voters, not counting this replica, has committed everything in this log. If so, this
-   * replica can safely be rebuilt.
-   */
-  readonly isElsewhere: boolean;
-}
-
 /**
  * Repairs a log from `index` on until its chain is valid. Keeps asking the voters in turn, because all of them may be
  * unavailable for a while.

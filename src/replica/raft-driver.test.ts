@@ -34,10 +34,10 @@ import { type Batch, lanSettings, replicaId } from "../raft/types.ts";
 import { encodeCheckpoint, encodeLeaderChange } from "../wire/checkpoint.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
 import { coreBatch, hexOf, replicaOf } from "./core-batch.ts";
-import type { FailedRepair } from "./log-repair.ts";
 import { RaftDriver } from "./raft-driver.ts";
 import { Replica, sharedLimits } from "./replica.ts";
 import type { ReplicaGroup } from "./replica-group.ts";
+import type { FailedRepair } from "./types.ts";
 
 function replicaOfGroup(consensus: ReplicaGroup, isComplete = false): Replica {
   return new Replica({ consensus, machine: idleMachine, shared: sharedLimits(defaultLimits), isComplete });

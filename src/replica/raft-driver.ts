@@ -8,56 +8,24 @@
 import { joinBytes } from "../base/bytes.ts";
 import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import { TailraceError } from "../base/errors.ts";
-import type { ReplicationTraces } from "../base/trace.ts";
-import type { Clock, Timer } from "../host/clock.ts";
-import type { Hash } from "../host/hash.ts";
-import type { DataFolder, GroupLog } from "../log/types.ts";
+import type { Timer } from "../host/clock.ts";
+import type { GroupLog } from "../log/types.ts";
 import type { Effect } from "../raft/effects.ts";
 import type { GroupInput, Hello, Input } from "../raft/inputs.ts";
 import { RaftNode } from "../raft/node.ts";
-import type {
-  BatchInfo,
-  Call,
-  FollowerMessage,
-  LeaderMessage,
-  NodeId,
-  RaftSettings,
-  ReplicaId,
-} from "../raft/types.ts";
+import type { BatchInfo, Call, FollowerMessage, LeaderMessage, NodeId, ReplicaId } from "../raft/types.ts";
+import type { RaftDriverOptions } from "./driver-options.ts";
 import { loadGroup } from "./load-group.ts";
 import { receive, runLogEffect } from "./log-effects.ts";
-import type { PeerNet, StoredRange } from "./peer-net.ts";
-import { ReplicaGroup } from "./replica-group.ts";
-
-export interface RaftDriverOptions {
-  readonly node: NodeId;
-  /** The data folder's disk id in hexadecimal, as in the names of replicas. */
-  readonly disk: string;
-  /** How many times the node has been started. */
-  readonly incarnation: number;
-  readonly folder: DataFolder;
-  readonly net: PeerNet;
-  readonly clock: Clock;
-  readonly hash: Hash;
-  readonly random: () => number;
-  readonly settings: RaftSettings;
-  /** Called after each step, before its effects run: for logs and metrics. */
-  readonly stepped?: (input: Input, effects: readonly Effect[]) => void;
-  /** Undefined if tracing is off. */
-  readonly traces?: Pick<ReplicationTraces, "take"> | undefined;
-  /**
-   * Called with an error that indicates a bug, after which the process must exit. By default the error is thrown as an
-   * uncaught exception.
-   */
-  readonly broken?: (error: unknown) => void;
-}
+import type { StoredRange } from "./peer-net.ts";
+import { type GroupDriver, ReplicaGroup } from "./replica-group.ts";
 
 type GroupEffect = Exclude<
   Effect,
   { kind: "openSession" | "closeSession" | "endSession" | "toLeader" | "toFollower" | "call" | "wake" | "event" }
 >;
 
-export class RaftDriver {
+export class RaftDriver implements GroupDriver {
   readonly core: RaftNode;
   readonly options: RaftDriverOptions;
   readonly #groups = new Map<number, ReplicaGroup>();

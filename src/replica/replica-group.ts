@@ -15,17 +15,18 @@ import { RolledBackError } from "../log/rolled-back.ts";
 import type { AppendedBatch, GroupLog, LogPosition, Proposal, StateMachine } from "../log/types.ts";
 import type { Effect } from "../raft/effects.ts";
 import type { Group } from "../raft/group.ts";
-import type { GroupInput } from "../raft/inputs.ts";
+import type { GroupInput, Input } from "../raft/inputs.ts";
 import { takesAppends } from "../raft/leader.ts";
+import type { RaftNode } from "../raft/node.ts";
+import type { BatchInfo } from "../raft/types.ts";
 import { type LeaderMessage, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import { decodeVoters, encodeCheckpoint, encodeVoters } from "../wire/checkpoint.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
 import { ControlProposal } from "./control-proposal.ts";
 import { beforeOf, nameOf, replicaOf } from "./core-batch.ts";
-import type { FailedRepair } from "./log-repair.ts";
-import type { RaftDriver } from "./raft-driver.ts";
+import type { RaftDriverOptions } from "./driver-options.ts";
 import { isCorruption, NotLeaderError, OutcomeUnknownError, RejectedError } from "./replica-errors.ts";
-import type { Consensus, Leadership, ReplicaMachine } from "./types.ts";
+import type { Consensus, FailedRepair, Leadership, ReplicaMachine } from "./types.ts";
 
 /** Settles a pending request. */
 interface Pending<T> {
@@ -45,8 +46,23 @@ export interface HeldBatches {
   readonly message: Extract<LeaderMessage, { kind: "batches" }>;
 }
 
+/** What a group and its log effects need from the `RaftDriver`, which documents these members. */
+export interface GroupDriver {
+  readonly core: RaftNode;
+  readonly options: RaftDriverOptions;
+  readonly isStopped: boolean;
+  group(group: number): ReplicaGroup | undefined;
+  submit(input: Input): void;
+  submitLater(group: number, input: GroupInput): void;
+  appended(group: number, batch: BatchInfo): void;
+  changed(replica: ReplicaGroup): void;
+  broken(error: unknown): void;
+  reportIfBug(error: unknown): void;
+  sleep(ms: number): Promise<void>;
+}
+
 export class ReplicaGroup implements StateMachine, Consensus {
-  readonly driver: RaftDriver;
+  readonly driver: GroupDriver;
   readonly self: ReplicaId;
   readonly log: GroupLog;
   readonly canRepair = true;
@@ -79,7 +95,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
   /** Set when the group has ended: the reason for rejecting requests. */
   #ended: string | undefined;
 
-  constructor(driver: RaftDriver, log: GroupLog, self: ReplicaId) {
+  constructor(driver: GroupDriver, log: GroupLog, self: ReplicaId) {
     this.driver = driver;
     this.log = log;
     this.self = self;

@@ -24,16 +24,8 @@ import { creationOf } from "./checkpoints.ts";
 import { ControlProposal } from "./control-proposal.ts";
 import { Replica, type SharedLimits, sharedLimits } from "./replica.ts";
 import { NotLeaderError } from "./replica-errors.ts";
-import type {
-  Consensus,
-  GroupMachine,
-  GroupState,
-  Leadership,
-  NewLog,
-  NewStream,
-  ReplicaMachine,
-  Replicas,
-} from "./types.ts";
+import type { NewLog, NewStream, Replicas } from "./replicas.ts";
+import type { Consensus, GroupMachine, GroupState, Leadership, ReplicaMachine } from "./types.ts";
 
 export class StandaloneReplicas implements Replicas {
   readonly isStandalone = true;

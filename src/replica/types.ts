@@ -8,10 +8,8 @@
 import type { BatchHeader } from "../base/batch.ts";
 import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { AppendedBatch, GroupLog, LogPosition, Proposal } from "../log/types.ts";
-import type { StoredCreation, StoredStream } from "../wire/catalogue.ts";
 import type { CheckpointState, StoredProducer, StoredReplica } from "../wire/checkpoint.ts";
 import { initialFacts } from "../wire/control-kinds.ts";
-import type { Replica } from "./replica.ts";
 
 export type {
   AppendedBatch,
@@ -119,63 +117,14 @@ export interface ReplicaMachine {
   roleChanged(): void;
 }
 
-/** A group to create, with its catalogue entry and the append time of that entry. */
-export interface NewLog {
-  readonly group: number;
-  readonly creation: StoredCreation;
-  readonly appendTimeMicros: number;
-}
-
-/** The catalogue's entry for a new stream. */
-export interface NewStream {
-  readonly creation: StoredCreation;
-  /** The nodes that hold the stream, with the preferred leader first. Empty on a standalone node. */
-  readonly nodes: readonly string[];
-}
-
-/** The replicas of this node. */
-export interface Replicas {
-  /** If true, no other node creates groups, so a group that is missing from the catalogue will never appear in it. */
-  readonly isStandalone: boolean;
-  /** Groups that have a log on this node. */
-  groups(): Iterable<number>;
-  /** Rebuilds the corrupt logs of these streams, if other nodes have replicas. The logs must not be open. */
-  prepare(streams: Iterable<StoredStream>): Promise<void>;
-  /** Whether a group has a log on this node, in any state. */
-  isHere(group: number): boolean;
-  /** Opens a group's local log. Undefined if the log can't be opened yet, for example until `prepare` rebuilds it. */
-  open(stream: Pick<StoredStream, "id" | "nodes">, machine: GroupMachine): Replica | undefined;
+/** Why a log is still corrupt after the other voters were asked for its batches. */
+export interface FailedRepair {
+  /** The first corrupt offset. */
+  readonly offset: number;
+  readonly why: string;
   /**
-   * Chooses the voters of a new stream.
-   * @param pending Streams that are placed, but not in the catalogue yet. They count towards the load of their nodes.
+   * Whether a majority of the voters, not counting this replica, has committed everything in this log. If so, this
+   * replica can safely be rebuilt.
    */
-  describeNew(state: GroupState, startOffset: number, pending?: readonly NewStream[]): NewStream;
-  /** Whether this node should hold the stream's log. False for a missing log while the catalogue may be outdated. */
-  holds(stream: Pick<StoredStream, "id" | "nodes" | "creation">): boolean;
-  /**
-   * Creates a group. The group accepts appends at once, and they share a journal frame with its creation. `made`
-   * resolves when the creation is durable. If `made` rejects, the group doesn't exist and may be created again.
-   */
-  create(log: NewLog, machine: GroupMachine): { replica: Replica; made: Promise<void> };
-  /** Closes a log to appends, whichever node leads it. Idempotent. */
-  close(group: number): Promise<void>;
-  /** Removes a group permanently. Resolves when the removal is durable. */
-  remove(group: number): Promise<void>;
-  /**
-   * Removes the local log of a stream that moved to other nodes. The replica leaves replication at once. Resolves when
-   * its files are removed. If the stream is placed here again, the replica starts with an empty log and catches up.
-   * @throws {NoSpaceError} The log is unchanged, and may be opened again.
-   */
-  leave(stream: StoredStream): Promise<void>;
-  /**
-   * Makes this node's replica the only voter of a stream, as recorded in the catalogue. The group is closed meanwhile.
-   * Resolves when the change is durable and the log may be opened again.
-   * @throws {NoSpaceError} The log is unchanged, and may be opened again.
-   */
-  forceSoleVoter(stream: StoredStream): Promise<void>;
-  /**
-   * Reports that this node knows the catalogue (`_meta`) below this index. A group's id is the index of the catalogue
-   * batch that created it. So if a group with a lower id has no log here, it was deleted or is placed on other nodes.
-   */
-  known(belowIndex: number): void;
+  readonly isElsewhere: boolean;
 }

@@ -3,10 +3,21 @@
  * and retention needs the time of the last record in the oldest segment.
  * @module
  */
+import type { TailraceError } from "../base/errors.ts";
 import { none } from "../base/lists.ts";
+import type { Replica } from "../replica/replica.ts";
 import { readSlices } from "./slices.ts";
 import { belowLogStart } from "./stream-errors.ts";
-import type { StreamLog } from "./stream-log.ts";
+
+/** What the cache needs from a `StreamLog`. */
+export interface TimedLog {
+  readonly name: string;
+  readonly replica: Replica | undefined;
+  readonly logStart: number;
+  readonly highWatermark: number;
+  unlessDeleted<T>(work: Promise<T>): Promise<T>;
+  deletedError(): TailraceError;
+}
 
 interface KnownTime {
   readonly offset: number;
@@ -14,13 +25,13 @@ interface KnownTime {
 }
 
 export class AppendTimes {
-  readonly #log: StreamLog;
+  readonly #log: TimedLog;
   #newestOffset = -1;
   #newestMicros = 0;
   /** The last two lookups: usually the first record, and the last record of the oldest segment. */
   #lookedUp: readonly KnownTime[] = none;
 
-  constructor(log: StreamLog) {
+  constructor(log: TimedLog) {
     this.#log = log;
   }
 

@@ -15,7 +15,8 @@ import { checkNoSecret, checkStreamName, isSystemName } from "../base/stream-nam
 import type { StreamSettings } from "../base/stream-settings.ts";
 import { settingsInUse } from "../base/stream-settings.ts";
 import type { Clock } from "../host/clock.ts";
-import { emptyState, type NewStream, type Replicas } from "../replica/types.ts";
+import type { NewStream, Replicas } from "../replica/replicas.ts";
+import { emptyState } from "../replica/types.ts";
 import type { ChosenVoters, Placement, StoredPolicy, StoredStream } from "../wire/catalogue.ts";
 import { featuresOf, type GatedFeature, type UseFeature } from "../wire/features.ts";
 import { CatalogueTokens, type TokenChanges } from "./access-tokens.ts";

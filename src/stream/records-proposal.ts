@@ -3,7 +3,7 @@ import type { TailraceError } from "../base/errors.ts";
 import type { Limits } from "../base/limits.ts";
 import type { WriteTrace } from "../base/trace.ts";
 import type { Proposal } from "../replica/types.ts";
-import type { Denial } from "./stream-machine.ts";
+import type { ProducedBatch } from "./producers.ts";
 import type { AppendOptions, PipelineState } from "./types.ts";
 
 interface ProposalOptions {
@@ -49,6 +49,11 @@ export class RecordsProposal implements Proposal {
     if (pipeline) breakPipeline(pipeline, this.number);
   }
 }
+
+/** Why a batch is not appended. */
+export type Denial =
+  | { readonly kind: "duplicate"; readonly first: ProducedBatch | undefined }
+  | { readonly kind: "rejected"; readonly error: TailraceError };
 
 /** The error for records that the log did not accept. */
 export class NotAdmitted extends Error {

@@ -10,8 +10,22 @@
  * @module
  */
 import type { Replica } from "../replica/replica.ts";
+import type { Replicas } from "../replica/replicas.ts";
 import type { SegmentSize } from "../replica/types.ts";
-import type { StreamLog } from "./stream-log.ts";
+import type { StreamFacts } from "../wire/control-kinds.ts";
+import type { AppendTimes } from "./append-times.ts";
+
+/** What retention needs from a `StreamLog`. */
+export interface RetainedLog {
+  readonly replica: Replica | undefined;
+  readonly isDeleted: boolean;
+  readonly isDeleting: boolean;
+  readonly isCatalogue: boolean;
+  readonly logStart: number;
+  readonly times: AppendTimes;
+  readonly machine: { readonly facts: StreamFacts };
+  readonly context: { readonly logs: Pick<Replicas, "isStandalone"> };
+}
 
 /**
  * The part of a log to keep: everything, the segments from batch `index` on, or no records at all. In the last
@@ -43,7 +57,7 @@ interface SkipUntil {
 }
 
 export class StreamRetention {
-  readonly #log: StreamLog;
+  readonly #log: RetainedLog;
   #skip: SkipUntil | undefined;
   /**
    * When this node first saw the newest record of each segment, keyed by the segment's first index. Needed only if
@@ -51,7 +65,7 @@ export class StreamRetention {
    */
   #firstSeen: ReadonlyMap<number, FirstSeen> | undefined;
 
-  constructor(log: StreamLog) {
+  constructor(log: RetainedLog) {
     this.#log = log;
   }
 

@@ -15,14 +15,8 @@ import { isSystemName } from "../base/stream-name.ts";
 import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
 import { OutcomeUnknownError } from "../replica/replica-errors.ts";
-import {
-  emptyState,
-  type GroupMachine,
-  type GroupState,
-  type LogPosition,
-  type Proposal,
-  type Replicas,
-} from "../replica/types.ts";
+import type { Replicas } from "../replica/replicas.ts";
+import { emptyState, type GroupMachine, type GroupState, type LogPosition, type Proposal } from "../replica/types.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { type CheckpointState, createdStateBytes, decodeCheckpoint, type StoredProducer } from "../wire/checkpoint.ts";
 import type { StreamFacts } from "../wire/control-kinds.ts";

@@ -15,16 +15,11 @@ import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { GroupState, LogPosition } from "../replica/types.ts";
 import type { StoredProducer } from "../wire/checkpoint.ts";
 import { controlKindOf, factsIn, type StreamFacts } from "../wire/control-kinds.ts";
-import { type ProducedBatch, Producers, producerLimits, RecentBatches, type Verdict } from "./producers.ts";
-import type { RecordsProposal } from "./records-proposal.ts";
+import { Producers, producerLimits, RecentBatches, type Verdict } from "./producers.ts";
+import type { Denial, RecordsProposal } from "./records-proposal.ts";
 import { limitsOf } from "./settings.ts";
 import { fenced, notNext, offsetTaken, pipelineBroken } from "./stream-errors.ts";
 import { UndoList } from "./undo-list.ts";
-
-/** Why a batch is not appended. */
-export type Denial =
-  | { readonly kind: "duplicate"; readonly first: ProducedBatch | undefined }
-  | { readonly kind: "rejected"; readonly error: TailraceError };
 
 const noToken = new Uint8Array(0);
 

@@ -21,8 +21,9 @@ import {
   replicaId,
 } from "../../src/raft/types.ts";
 import { coreBatch, hexOf, replicaOf } from "../../src/replica/core-batch.ts";
+import type { RaftDriverOptions } from "../../src/replica/driver-options.ts";
 import type { PeerNet, StoredRange } from "../../src/replica/peer-net.ts";
-import { RaftDriver, type RaftDriverOptions } from "../../src/replica/raft-driver.ts";
+import { RaftDriver } from "../../src/replica/raft-driver.ts";
 import type { ReplicaGroup } from "../../src/replica/replica-group.ts";
 import { emptyState, type GroupMachine } from "../../src/replica/types.ts";
 import { builtInSettings } from "../../src/stream/settings.ts";

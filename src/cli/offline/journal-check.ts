@@ -12,7 +12,8 @@ import { FrameKind, RecordKind } from "../../log/format.ts";
 import { type FrameRecord, recordsOf } from "../../log/frame-reader.ts";
 import type { SegmentPosition } from "../../log/group-state.ts";
 import { JournalReplay, type ReplayedGroup } from "../../log/journal-replay.ts";
-import { type RingPlace, type Run, type SurveyedRing, surveyRing } from "../../log/ring-scan.ts";
+import type { RingPlace } from "../../log/ring-place.ts";
+import { type Run, type SurveyedRing, surveyRing } from "../../log/ring-scan.ts";
 import type { UnflushedBatch } from "../../log/unflushed.ts";
 import type { Finding } from "./finding.ts";
 import {

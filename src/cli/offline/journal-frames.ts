@@ -7,7 +7,8 @@
 import { getU64, roundUp, viewOf } from "../../base/bytes.ts";
 import { frameHeader, recordHeader } from "../../log/format.ts";
 import { type Frame, FrameReader, type FrameRecord } from "../../log/frame-reader.ts";
-import { endOf, type RingPlace, type Run, replay, type SurveyedRing } from "../../log/ring-scan.ts";
+import type { RingPlace } from "../../log/ring-place.ts";
+import { endOf, type Run, replay, type SurveyedRing } from "../../log/ring-scan.ts";
 
 /** A frame (one checksummed write to the journal), with its location and the journal records that it contains. */
 export interface PlacedFrame {

@@ -14,7 +14,8 @@ import { openDataFolder } from "../../../src/log/data-folder.ts";
 import type { DataFolder } from "../../../src/log/types.ts";
 import { lanSettings, type ReplicaId, replicaId } from "../../../src/raft/types.ts";
 import { hexOf } from "../../../src/replica/core-batch.ts";
-import { RaftDriver, type RaftDriverOptions } from "../../../src/replica/raft-driver.ts";
+import type { RaftDriverOptions } from "../../../src/replica/driver-options.ts";
+import { RaftDriver } from "../../../src/replica/raft-driver.ts";
 import { PeerNetwork } from "../../../src/server/peer/peer-network.ts";
 import { openPeerPort } from "./peer-port.ts";
 

@@ -1,12 +1,14 @@
 /**
  * Three replicas of a group on real disks, with real sockets between them, in one process.
  */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs/promises";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { present } from "../../src/base/assert.ts";
 import { BatchKind } from "../../src/base/batch.ts";
 import { replicaOf } from "../../src/replica/core-batch.ts";
+import { emptyState } from "../../src/replica/types.ts";
 import { builtInSettings } from "../../src/stream/settings.ts";
 import { encodeCheckpoint, encodeVoters } from "../../src/wire/checkpoint.ts";
 import { until } from "../support/until.ts";
@@ -25,7 +27,7 @@ describe("three replicas on sockets and disks", () => {
     nodes = [];
     for (const id of ["a", "b", "c"]) nodes.push(await TestNode.start(id, `${folder}/${id}`, addresses, 1));
     const voters = nodes.map(({ replica }) => replicaOf(replica));
-    const state = { ...{ name: "s", voters, termStarts: [], producers: [], logStart: 0, fence: new Uint8Array(0) } };
+    const state = { ...emptyState, name: "s", voters, termStarts: [] };
     const checkpointState = encodeCheckpoint({ ...state, settings: { ...builtInSettings, version: 1 } });
     for (const node of nodes) {
       const create = { group, checkpointState, startOffset: 0, appendTimeMicros: 1, note: encodeVoters(voters) };

@@ -19,6 +19,7 @@ import { systemClock } from "../../src/host/clock.ts";
 import { nodeOf } from "../../src/raft/types.ts";
 import { replicaOf } from "../../src/replica/core-batch.ts";
 import { NotLeaderError } from "../../src/replica/replica-errors.ts";
+import { emptyState } from "../../src/replica/types.ts";
 import { clusterAt } from "../../src/server/forward/cluster-changes.ts";
 import type { ClusterChanges, ServerHealth, ServerStatus } from "../../src/server/forward/cluster-view.ts";
 import { type PeerCallOptions, type Peers, UnreachableError } from "../../src/server/forward/peers.ts";
@@ -288,7 +289,7 @@ describe("a cluster of three", () => {
 
   async function make(node: ViewedNode, group: number, replicas?: readonly string[]): Promise<void> {
     const voters = (replicas ?? founders.map((id) => get(id).node.replica)).map(replicaOf);
-    const state = { ...{ name: "s", voters, termStarts: [], producers: [], logStart: 0, fence: new Uint8Array(0) } };
+    const state = { ...emptyState, name: "s", voters, termStarts: [] };
     const checkpointState = encodeCheckpoint({ ...state, settings: { ...builtInSettings, version: 1 } });
     const create = { group, checkpointState, startOffset: 0, appendTimeMicros: 1, note: encodeVoters(voters) };
     const { folder: data, driver, replica } = node.node;

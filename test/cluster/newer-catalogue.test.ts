@@ -11,7 +11,7 @@ import { until } from "../support/until.ts";
 
 /** A plugin for Bun that turns the sources into a later version: it gives a gated feature a name that we don't know. */
 const laterVersion = `Bun.plugin({
-  setup: (build) => build.onLoad({ filter: /src\\/(wire\\/catalogue|server\\/service\\/operations\\/groups)\\.ts$/ }, async ({ path }) => ({
+  setup: (build) => build.onLoad({ filter: /src\\/(wire\\/features|server\\/service\\/operations\\/groups)\\.ts$/ }, async ({ path }) => ({
     contents: (await Bun.file(path).text()).replaceAll('"route_setters"', '"later"'),
     loader: "ts",
   })),

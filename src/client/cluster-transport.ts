@@ -29,7 +29,8 @@ export interface ClusterTransportOptions {
   /** Whether the client may call a discovered address. */
   readonly mayCall: (address: string) => boolean;
   readonly resolver: Resolver;
-  readonly picker: Picker;
+  /** With "configured", every call goes to `#anyNode`. */
+  readonly picker: Picker | "configured";
   /** Aborts when the client is closed. */
   readonly closed: SharedAbort;
 }
@@ -176,19 +177,23 @@ export class ClusterTransport implements Transport {
         throw error;
       }
     };
-    if (!isWorkerd) await Promise.race([this.#discovered, pause(nodesMaxWaitMs, signal)]);
+    const picks = this.#options.picker !== "configured";
+    if (picks && !isWorkerd) await Promise.race([this.#discovered, pause(nodesMaxWaitMs, signal)]);
     const requests = input[Symbol.asyncIterator]();
-    const first = await requests.next();
-    if (method.methodKind === "server_streaming" && !first.done) {
-      return await this.#send(method.name, first.value, signal, (node, sent) => open(node, once(sent)));
+    const first = requests.next();
+    if (method.methodKind === "server_streaming") {
+      const { done, value } = await first;
+      if (!done) return await this.#send(method.name, value, signal, (node, sent) => open(node, once(sent)));
     }
-    const call = callOf(method.name, first.value ?? {});
-    const known = this.#known(call?.stream ?? "");
-    // The call may acknowledge an append at any time, so `isJustAppended` must be true until the call ends.
-    known.appendedAtMs = Number.POSITIVE_INFINITY;
-    const ended = () => {
-      known.appendedAtMs = Date.now();
-    };
+    const named = first.then(({ value }) => callOf(method.name, value ?? {}));
+    const known = named.then((call) => {
+      // The call may acknowledge an append at any time, so `isJustAppended` must be true until the call ends.
+      return Object.assign(this.#known(call?.stream ?? ""), { appendedAtMs: Number.POSITIVE_INFINITY });
+    });
+    known.catch(() => {}); // The call fails with the same error.
+    const ended = () => known.then((stream) => Object.assign(stream, { appendedAtMs: Date.now() })).catch(() => {});
+    // If the node doesn't depend on the first request, open the call at once, so an unreachable node is noticed early.
+    const call = picks ? await named : undefined;
     return await open(this.#pick(call, new Set(), true).node, resumed(first, requests), ended);
   };
 
@@ -244,14 +249,15 @@ export class ClusterTransport implements Transport {
 
   #pick(call: Omit<PickedCall, "leader"> | undefined, tried: ReadonlySet<Node>, mayRedirect: boolean) {
     const nodes = [...this.#nodes.values()].filter((node) => node.isReachable && !tried.has(node));
-    if (call !== undefined && nodes.length > 0 && mayRedirect) {
+    const { picker } = this.#options;
+    if (picker !== "configured" && call !== undefined && nodes.length > 0 && mayRedirect) {
       const known = this.#known(call.stream);
       const leader = nodes.find(({ url }) => url === known.leaderUrl);
       const isRead = call.kind === "read";
       const { reader, recoveries } = known;
       const keepsReader = isRead && reader !== undefined && recoveries === this.#recoveries && nodes.includes(reader);
       if (keepsReader) return { node: reader, isDirect: false };
-      const choice = this.#options.picker({ ...call, leader }, nodes);
+      const choice = picker({ ...call, leader }, nodes);
       const picked = nodes.find((node) => node === choice);
       if (isRead && picked) Object.assign(known, { reader: picked, recoveries: this.#recoveries });
       if (picked) return { node: picked, isDirect: picked === leader && !isRead };
@@ -459,8 +465,8 @@ function withFields<Message>(input: Message, fields: object): Message {
  * Returns an iterable that yields `first`, then the results of `rest`. It is not a generator, because a generator can't
  * be closed while it waits for the next request.
  */
-function resumed<T>(first: IteratorResult<T>, rest: AsyncIterator<T>): AsyncIterable<T> {
-  let next: (() => Promise<IteratorResult<T>>) | undefined = async () => first;
+function resumed<T>(first: Promise<IteratorResult<T>>, rest: AsyncIterator<T>): AsyncIterable<T> {
+  let next: (() => Promise<IteratorResult<T>>) | undefined = () => first;
   const iterator: AsyncIterator<T> = {
     next() {
       const take = next ?? (() => rest.next());

@@ -43,8 +43,11 @@ export interface ConnectOptions {
   readonly region?: string | undefined;
   /** Discovers the nodes. Default: `clusterNodes`. */
   readonly resolver?: Resolver | undefined;
-  /** Chooses the node for each append and read. */
-  readonly picker?: Picker | undefined;
+  /**
+   * Chooses the node for each append and read. With "configured", all calls go to the first given address that is up,
+   * and discovered nodes are only a fallback.
+   */
+  readonly picker?: Picker | "configured" | undefined;
 }
 
 /**

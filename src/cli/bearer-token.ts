@@ -13,9 +13,7 @@ export interface BearerToken {
   /** The variable or file that the token comes from. */
   readonly source: string;
   /** The token for a new call. */
-  forCall(): string;
-  /** Whether the token has changed since the last call. */
-  hasNew(): boolean;
+  current(): string;
 }
 
 /** Larger than any header that a node accepts. */
@@ -24,7 +22,7 @@ const fileMaxBytes = 64 << 10;
 /** @throws {CommandError} The text is not a valid token. */
 export function tokenOf(text: string, source: string): BearerToken {
   const token = tokenIn(text, source);
-  return { source, forCall: () => token, hasNew: () => false };
+  return { source, current: () => token };
 }
 
 /**
@@ -37,27 +35,28 @@ export function tokenInFile(file: string): BearerToken {
   let used = read();
   // A pipe, as in --token-file <(command), can be read only once.
   if (!fs.statSync(file).isFile()) return tokenOf(used, file);
-  const newest = () => {
-    try {
-      return read();
-    } catch {
-      return used;
-    }
-  };
   return {
     source: file,
-    forCall() {
-      used = newest();
+    current() {
+      try {
+        used = read();
+      } catch {
+        // The file is being replaced.
+      }
       return used;
     },
-    hasNew: () => newest() !== used,
   };
+}
+
+/** Whether a connection to this URL keeps the token off the network, or encrypts it. */
+export function mayHaveToken(server: string): boolean {
+  const { protocol, hostname } = new URL(server);
+  return protocol === "https:" || isLoopback(hostname);
 }
 
 /** @throws {CommandError} A connection to this URL would expose the token on the network. */
 export function checkMayHaveToken(server: string): void {
-  const { protocol, hostname } = new URL(server);
-  if (protocol === "https:" || isLoopback(hostname)) return;
+  if (mayHaveToken(server)) return;
   throw new CommandError(
     `the access token is not sent to ${server}: without TLS, others on the network can read it. Use https:// in --server.`,
     exitCodes.usage,

@@ -141,7 +141,7 @@ async function valuesOf(
  * @param given The values of the flags on the line.
  */
 async function streamNames(given: ReadonlyMap<string, string>, prefix: string): Promise<string[]> {
-  const { withClient } = await import("./connection.ts");
+  const { withCluster } = await import("./cluster-connection.ts");
   const caller = new Command()
     .addOption(serverOption())
     .exitOverride()
@@ -149,7 +149,7 @@ async function streamNames(given: ReadonlyMap<string, string>, prefix: string): 
   addCredentialFlags(caller);
   const names = new Set<string>();
   caller.action(({ server }) =>
-    withClient(server, async ({ streams }) => {
+    withCluster(server, async ({ streams }) => {
       // Use Watch: unlike ListStreams, it doesn't make the node contact other nodes.
       for await (const { changes, caughtUp } of streams.watch({ prefix })) {
         for (const { name, deleted } of changes) {

@@ -1,14 +1,15 @@
 import * as fs from "node:fs";
 import { checkServerIdentity } from "node:tls";
-import { type Client, createClient as createServiceClient } from "@connectrpc/connect";
+import { type Client, createClient as createServiceClient, type Transport } from "@connectrpc/connect";
 import type { TlsPaths } from "../base/tls-options.ts";
-import { createFetchTransport, type Post } from "../client/fetch-transport.ts";
+import { createFetchTransport, type PostRequest, type PostResponse } from "../client/fetch-transport.ts";
 import { connectionWindowBytes, postOver } from "../client/http2-post.ts";
 import { createClient, type NodeClient, toRequestError } from "../client/index.ts";
 import { systemClock } from "../host/clock.ts";
 import { readAuthorities, readKeys, type TlsKeys } from "../host/tls-files.ts";
 import { type ClientTls, Http2Client } from "../http/http2-client.ts";
 import type { SecuredConnection } from "../http/secured-connection.ts";
+import { ClusterService } from "../wire/gen/tailrace/v1/cluster_pb.ts";
 import { DebugService } from "../wire/gen/tailrace/v1/debug_pb.ts";
 import { checkMayHaveToken } from "./bearer-token.ts";
 import { givenCredentials } from "./credentials.ts";
@@ -20,9 +21,8 @@ export interface CommandClient extends NodeClient {
   readonly debug: Client<typeof DebugService>;
 }
 
-/** A client of one node. */
-export interface Connection {
-  readonly client: CommandClient;
+export interface Connection<Services = CommandClient> {
+  readonly client: Services;
   /** Whether the next call would present a newer token or certificate than the last one. */
   hasNewCredential(): boolean;
   close(): void;
@@ -51,33 +51,70 @@ export async function readCertificates({ ca, cert, key }: Partial<TlsPaths>): Pr
 }
 
 /**
- * Returns a client that connects on its first request. Speaks uncompressed Connect over HTTP/2, which costs both sides
- * less than gRPC.
+ * Returns a client of exactly one node, which connects on its first request.
  * @throws {CommandError} The connection is not encrypted, and there is a token to send.
  */
-export function connectTo(server: string, { silenceMaxMs = 10_000 }: ConnectOptions = {}): Connection {
-  const credentials = givenCredentials();
-  const { token } = credentials;
-  if (token !== undefined) checkMayHaveToken(server);
-  const tls = new RenewingTls(credentials);
-  const options = { clock: systemClock, tls, connectionWindowBytes, pingIntervalMs: silenceMaxMs / 2 };
-  const http2 = new Http2Client(new URL(server).origin, options);
-  const post: Post = async (url, request) => {
-    await tls.load();
-    if (token !== undefined) request.headers.set("authorization", `Bearer ${token.forCall()}`);
+export function connectTo(server: string, options: ConnectOptions = {}): Connection {
+  const transports = new NodeTransports(options);
+  const transport = transports.to(server);
+  return {
+    client: { ...createClient(transport), debug: createServiceClient(DebugService, transport) },
+    hasNewCredential: () => transports.hasNewCredential(),
+    close: () => transports.close(),
+  };
+}
+
+/**
+ * Transports that present the command's credentials. They speak uncompressed Connect over HTTP/2, which costs both
+ * sides less than gRPC.
+ */
+export class NodeTransports {
+  readonly #token = givenCredentials().token;
+  readonly #tls = new RenewingTls(givenCredentials());
+  readonly #pingIntervalMs: number;
+  /** By origin. */
+  readonly #clients = new Map<string, Http2Client>();
+  /** The credentials of the command's latest call. */
+  #presented = { token: this.#token?.current(), certificateVersion: this.#tls.loadedCertificateVersion };
+
+  constructor({ silenceMaxMs = 10_000 }: ConnectOptions = {}) {
+    this.#pingIntervalMs = silenceMaxMs / 2;
+  }
+
+  /** @throws {CommandError} The connection is not encrypted, and there is a token to send. */
+  to(server: string): Transport {
+    if (this.#token !== undefined) checkMayHaveToken(server);
+    const { origin } = new URL(server);
+    const options = { clock: systemClock, tls: this.#tls, connectionWindowBytes, pingIntervalMs: this.#pingIntervalMs };
+    const http2 = this.#clients.get(origin) ?? new Http2Client(origin, options);
+    this.#clients.set(origin, http2);
+    return createFetchTransport({ baseUrl: server, post: (url, request) => this.#post(http2, url, request) });
+  }
+
+  hasNewCredential(): boolean {
+    const { token, certificateVersion } = this.#presented;
+    return this.#token?.current() !== token || this.#tls.currentCertificateVersion() !== certificateVersion;
+  }
+
+  close(): void {
+    for (const http2 of this.#clients.values()) http2.close();
+  }
+
+  async #post(http2: Http2Client, url: string, request: PostRequest): Promise<PostResponse> {
+    await this.#tls.load();
+    const token = this.#token?.current();
+    if (token !== undefined) request.headers.set("authorization", `Bearer ${token}`);
+    // Discovery runs in the background. If it counted, an open call would not learn that its credential is outdated.
+    if (!url.endsWith(`/${ClusterService.method.getServers.name}`)) {
+      this.#presented = { token, certificateVersion: this.#tls.loadedCertificateVersion };
+    }
     const response = await postOver(http2, url, request);
     // Status 413 on a streaming call must come from a proxy, because a node sends the errors of such calls with status
     // 200. Report it here: the transport handles status 413 only for unary calls.
     if (response.status !== 413 || request.body instanceof Uint8Array) return response;
     await response.body?.cancel();
     throw new BodyTooLargeError(url);
-  };
-  const transport = createFetchTransport({ baseUrl: server, post });
-  return {
-    client: { ...createClient(transport), debug: createServiceClient(DebugService, transport) },
-    hasNewCredential: () => token?.hasNew() === true || tls.hasNewCertificate(),
-    close: () => http2.close(),
-  };
+  }
 }
 
 /** Picks up changes to the certificate files: after a change, the next call opens a new connection. */
@@ -97,19 +134,22 @@ class RenewingTls implements ClientTls {
     this.#authorityVersion = versionOf([paths.ca]);
   }
 
-  hasNewCertificate(): boolean {
-    const { cert, key } = this.#paths;
-    return versionOf([cert, key], this.#certificateVersion) !== this.#certificateVersion;
+  get loadedCertificateVersion(): string {
+    return this.#certificateVersion;
+  }
+
+  currentCertificateVersion(): string {
+    return versionOf([this.#paths.cert, this.#paths.key], this.#certificateVersion);
   }
 
   /** Reads the files for the first call, and again when they have changed. */
   load(): Promise<void> {
-    const { ca, cert, key } = this.#paths;
-    const authorityVersion = versionOf([ca], this.#authorityVersion);
+    const authorityVersion = versionOf([this.#paths.ca], this.#authorityVersion);
+    const certificateVersion = this.currentCertificateVersion();
     if (this.#loaded === undefined) this.#loaded = this.#read();
-    else if (authorityVersion !== this.#authorityVersion || this.hasNewCertificate()) {
+    else if (authorityVersion !== this.#authorityVersion || certificateVersion !== this.#certificateVersion) {
       this.#authorityVersion = authorityVersion;
-      this.#certificateVersion = versionOf([cert, key], this.#certificateVersion);
+      this.#certificateVersion = certificateVersion;
       const previous = this.#loaded;
       // While the files are being replaced, the certificate and key briefly don't match. Keep the previous ones then.
       this.#loaded = this.#read().catch(() => previous);
@@ -144,13 +184,20 @@ export function requestFailure(error: unknown): unknown {
   return error instanceof CommandError || error instanceof OutputClosedError ? error : toRequestError(error);
 }
 
-/** Calls the node, then closes the connection. @throws {RequestError} The request failed. */
+/** Calls exactly one node, then closes the connection. @throws {RequestError} The request failed. */
 export async function withClient<T>(
   server: string,
   call: (client: CommandClient) => Promise<T>,
   options: ConnectOptions = {},
 ): Promise<T> {
-  const { client, close } = connectTo(server, options);
+  return await closingAfter(connectTo(server, options), call);
+}
+
+/** Uses the connection, then closes it. @throws {RequestError} The request failed. */
+export async function closingAfter<Services, T>(
+  { client, close }: Connection<Services>,
+  call: (client: Services) => Promise<T>,
+): Promise<T> {
   try {
     return await call(client);
   } catch (error) {

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
-import { exitCodeHelp, serverOption } from "./options.ts";
+import { type Addresses, exitCodeHelp, serverOption } from "./options.ts";
 
 export interface CommandHelp {
   /** One line for the list of commands. */
@@ -18,7 +18,7 @@ export interface CommandHelp {
 
 /** The flags that nearly all commands for a running node have. */
 export interface ClientOptions {
-  readonly server: string;
+  readonly server: Addresses;
   readonly json?: boolean;
 }
 

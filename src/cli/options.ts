@@ -25,11 +25,21 @@ Exit codes:
   ${exitCodes.terminated}  stopped by SIGTERM; serve and dev exit with 0 after a clean stop
 `;
 
+/** The URLs in `--server`. */
+export type Addresses = readonly [string, ...string[]];
+
+const defaultServer = "http://127.0.0.1:8400";
+
 export function serverOption(): Option {
-  return new Option("--server <url>", "URL of the node")
+  return new Option("--server <url>", "URL of a node, or several URLs separated by commas")
     .env("TAILRACE_SERVER")
-    .default("http://127.0.0.1:8400")
-    .argParser(parseServer);
+    .default([defaultServer], JSON.stringify(defaultServer))
+    .argParser(parseServers);
+}
+
+function parseServers(text: string): Addresses {
+  const [first = "", ...others] = parseList(text);
+  return [parseServer(first), ...others.map(parseServer)];
 }
 
 function parseServer(text: string): string {

@@ -19,15 +19,16 @@ import { administratorRole } from "../../certs/identity.ts";
 import type { AccessPolicy } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { openSources } from "../append/line-source.ts";
-import { withClient } from "../connection.ts";
+import { withCluster } from "../cluster-connection.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { notice } from "../notice.ts";
+import type { Addresses } from "../options.ts";
 import { standardOutput } from "../output.ts";
 import { differenceOf, withBlocked, withoutBlocked, withoutPermission, withPermission } from "./policy-changes.ts";
 import { liftedBlocks, policyHints, remainingBlocks, remainingGrants } from "./policy-hints.ts";
 
 export interface AclOptions {
-  readonly server: string;
+  readonly server: Addresses;
   readonly json?: boolean;
 }
 
@@ -49,7 +50,7 @@ export interface GivenPermission {
 
 /** `tailrace acl show`; resolves with the exit code. */
 export async function showPolicy({ server, json }: AclOptions): Promise<number> {
-  const { policy } = await withClient(server, (client) => client.access.getPolicy({}));
+  const { policy } = await withCluster(server, (client) => client.access.getPolicy({}));
   if (json) await standardOutput().write(`${jsonOf(policy)}\n`);
   else if (policy === undefined) notice("there is no access policy yet. Set one with tailrace acl set or acl allow.");
   else await standardOutput().write(policy.json);
@@ -123,7 +124,7 @@ export async function checkAccess(
 ): Promise<number> {
   const request = { subject, operation, stream, serialNumber };
   const isCertificate = subject.startsWith("cert:") && !roles.includes(administratorRole);
-  const [response, asAdministrator] = await withClient(server, async ({ access }) => {
+  const [response, asAdministrator] = await withCluster(server, async ({ access }) => {
     const first = await access.checkAccess({ ...request, roles: [...roles] });
     if (first.allowed || !isCertificate) return [first];
     return [first, await access.checkAccess({ ...request, roles: [...roles, administratorRole] })];
@@ -148,7 +149,7 @@ async function changePolicy(
   warningsOf: (before: Policy, after: Policy) => readonly string[] = () => [],
   expectVersion?: number,
 ): Promise<number> {
-  const { before, after } = await withClient(server, async ({ access }) => {
+  const { before, after } = await withCluster(server, async ({ access }) => {
     const { policy: before } = await access.getPolicy({});
     const text = changed(policyOf(before));
     const expectedVersion = expectVersion === undefined ? (before?.version ?? 0n) : BigInt(expectVersion);

@@ -2,17 +2,19 @@
  * `tailrace tokens`: create, ls, revoke.
  * @module
  */
+
 import { accessTokenId } from "../../access/access-token.ts";
 import type { AccessToken } from "../../wire/gen/tailrace/v1/access_pb.ts";
-import { withClient } from "../connection.ts";
+import { withCluster } from "../cluster-connection.ts";
 import { exitCodes } from "../exit.ts";
 import { notice } from "../notice.ts";
+import type { Addresses } from "../options.ts";
 import { printResult, standardOutput } from "../output.ts";
 import { isoOf } from "../read/json-printer.ts";
 import { columns } from "../table.ts";
 
 export interface TokensOptions {
-  readonly server: string;
+  readonly server: Addresses;
   readonly json?: boolean;
 }
 
@@ -26,7 +28,7 @@ export interface CreateTokenOptions extends TokensOptions {
 /** `tailrace tokens create`; resolves with the exit code. Only the token goes to standard output, for scripts. */
 export async function createToken({ server, json, allow, streams = [], expires }: CreateTokenOptions): Promise<number> {
   const request = { allow: [...allow], streams: [...streams], expiresInS: expires };
-  const { token, accessToken } = await withClient(server, (client) => client.access.createToken(request));
+  const { token, accessToken } = await withCluster(server, (client) => client.access.createToken(request));
   await standardOutput().write(`${json ? JSON.stringify({ token, ...jsonOf(accessToken) }) : token}\n`);
   if (accessToken?.expires === undefined || accessToken.created === undefined) return exitCodes.ok;
   const lifetimeS = Number(accessToken.expires.seconds - accessToken.created.seconds);
@@ -41,7 +43,7 @@ export async function createToken({ server, json, allow, streams = [], expires }
 
 /** `tailrace tokens ls`; resolves with the exit code. */
 export async function listTokens({ server, json }: TokensOptions): Promise<number> {
-  const { tokens } = await withClient(server, (client) => client.access.listTokens({}));
+  const { tokens } = await withCluster(server, (client) => client.access.listTokens({}));
   const lines = json ? tokens.map((token) => JSON.stringify(jsonOf(token))) : [table(tokens)];
   await standardOutput().write(lines.map((line) => `${line}\n`).join(""));
   return exitCodes.ok;
@@ -49,7 +51,7 @@ export async function listTokens({ server, json }: TokensOptions): Promise<numbe
 
 /** `tailrace tokens revoke`; resolves with the exit code. Stops at the first failure. */
 export async function revokeTokens(ids: readonly string[], options: TokensOptions): Promise<number> {
-  await withClient(options.server, async (client) => {
+  await withCluster(options.server, async (client) => {
     for (const id of ids.map(accessTokenId)) {
       await client.access.revokeToken({ id });
       await printResult(options, { id }, `revoked ${id}`);
@@ -60,7 +62,7 @@ export async function revokeTokens(ids: readonly string[], options: TokensOption
 
 /** `tailrace tokens revoke --all`; resolves with the exit code. */
 export async function revokeAllTokens(options: TokensOptions): Promise<number> {
-  await withClient(options.server, async (client) => {
+  await withCluster(options.server, async (client) => {
     const listed = async () => (await client.access.listTokens({})).tokens.map(({ id }) => id);
     const ids = await listed();
     if (ids.length === 0) notice("there are no tokens to revoke.");

@@ -7,7 +7,7 @@ import { type FieldPaths, RecordFields } from "../../base/record-fields.ts";
 import { checkStreamName, isSystemName } from "../../base/stream-name.ts";
 import { AppendError, appendBatch, RequestError, type TailraceClient, toRequestError } from "../../client/index.ts";
 import { pause } from "../../client/retry.ts";
-import { connectTo } from "../connection.ts";
+import { connectToCluster, reachableFirst } from "../cluster-connection.ts";
 import { connectionNotices } from "../connection-notices.ts";
 import type { ClientOptions } from "../declare.ts";
 import { CommandError, exitCodes } from "../exit.ts";
@@ -48,12 +48,14 @@ const stopGraceMs = 2_000;
 export async function append(stream: string, files: readonly string[], options: AppendCommandOptions): Promise<number> {
   checkFlags(options);
   const sources = openSources(files);
+  const addresses = await reachableFirst(options.server);
   const stop = stopSignal();
   const startedMs = performance.now();
   const tally = new Tally(stream, options.producer !== undefined);
   const totalBytes = sources.reduce((sum, { bytes }) => sum + (bytes ?? Number.NaN), 0);
   const progress = await openBar(totalBytes, options.quiet === true);
-  const connection = connectTo(options.server);
+  // Without a producer nothing is sent again after a lost connection, so other nodes are of no use.
+  const connection = connectToCluster(addresses, { discovers: options.producer !== undefined });
   const notices = options.quiet ? undefined : connectionNotices();
   const { fence, expectedOffset, retries = retriesByDefault } = options;
   const producer = options.producer && { id: options.producer, epoch: options.epoch };

@@ -4,10 +4,12 @@
  * past the end of its stream, or belongs to a stream that the catalogue lacks.
  * @module
  */
+
 import { existsSync } from "node:fs";
 import { present } from "../../base/assert.ts";
+import type { NodeClient } from "../../client/client.ts";
 import type { StoredStream } from "../../wire/catalogue.ts";
-import { withClient } from "../connection.ts";
+import { withCluster } from "../cluster-connection.ts";
 import type { ClientOptions } from "../declare.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { notice } from "../notice.ts";
@@ -56,7 +58,7 @@ const passesMax = 5;
 export async function backUp(place: string, options: BackupOptions): Promise<void> {
   const { server, keep, json, metricsFile } = options;
   const selection = selectionOf(options);
-  const labels = { place, server: new URL(server).origin, selection: flagsOf(selection) };
+  const labels = { place, server: new URL(server[0]).origin, selection: flagsOf(selection) };
   if (metricsFile !== undefined) await recordStart(metricsFile, labels);
   const store = openStore(place);
   if (["id", "journal"].every((name) => existsSync(`${place}/${name}`))) {
@@ -67,7 +69,7 @@ export async function backUp(place: string, options: BackupOptions): Promise<voi
     );
   }
   const earlier = await backupNames(store);
-  const { manifest, copiedBytes, replaced } = await withClient(server, async (client) => {
+  const copy = async (client: NodeClient) => {
     const progress = await openBar(Number.NaN, json === true);
     const copier = new LogCopier(client, store, () => progress.update(copier.copiedBytes, copier.copiedRecords));
     try {
@@ -76,7 +78,8 @@ export async function backUp(place: string, options: BackupOptions): Promise<voi
     } finally {
       progress.stop();
     }
-  });
+  };
+  const { manifest, copiedBytes, replaced } = await withCluster(server, copy, { discovers: true });
   if (metricsFile !== undefined) await recordSuccess(metricsFile, labels, new Date());
   const print = (line: string) => standardOutput().write(`${line}\n`);
   if (!json) {

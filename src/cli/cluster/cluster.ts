@@ -2,10 +2,11 @@
  * The subcommands of `tailrace cluster`. A subcommand that can fail without throwing resolves with its exit code.
  * @module
  */
+
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { TransferLeadershipRequestSchema } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toPosition } from "../../wire/position.ts";
-import { withClient } from "../connection.ts";
+import { reachableFirst, withCluster } from "../cluster-connection.ts";
 import type { ClientOptions } from "../declare.ts";
 import { exitCodes } from "../exit.ts";
 import { sentences } from "../failure.ts";
@@ -22,27 +23,27 @@ export async function clusterStatus(options: ClientOptions & { watch?: boolean; 
   const { server, json, watch, strict } = options;
   exitOnSignals();
   const text = (seen: Overview) => (json ? jsonLine(statusJson(seen, Date.now())) : statusText(seen, Date.now()));
-  if (watch) return await watchCluster(server, text);
-  const seen = await withClient(server, async ({ cluster }) => overview(await cluster.getServers({ namesMax })));
+  if (watch) return await watchCluster((await reachableFirst(server))[0], text);
+  const seen = await withCluster(server, async ({ cluster }) => overview(await cluster.getServers({ namesMax })));
   await standardOutput().write(text(seen));
   const hasFailed = findingsOf(seen, Date.now()).some(({ severity }) => strict || severity === "problem");
   return hasFailed ? exitCodes.failed : exitCodes.ok;
 }
 
 export async function clusterMembers(options: ClientOptions): Promise<void> {
-  const response = await withClient(options.server, ({ cluster }) => cluster.getServers({ namesMax }));
+  const response = await withCluster(options.server, ({ cluster }) => cluster.getServers({ namesMax }));
   const { servers } = assemble([response], []);
   await printResults(options, servers.map(serverJson), membersText(servers, Date.now()));
 }
 
 export async function addVoter(nodeId: string, options: ClientOptions): Promise<void> {
-  const { voters } = await withClient(options.server, ({ cluster }) => cluster.addVoter({ nodeId }));
+  const { voters } = await withCluster(options.server, ({ cluster }) => cluster.addVoter({ nodeId }));
   await printResult(options, { voters }, `node ${nodeId} is a voter; the voters are ${voters.join(", ")}`);
 }
 
 export async function removeVoter(nodeId: string, options: ClientOptions & { force?: boolean }): Promise<void> {
   const { server, force = false } = options;
-  const { voters } = await withClient(server, ({ cluster }) => cluster.removeVoter({ nodeId, force }));
+  const { voters } = await withCluster(server, ({ cluster }) => cluster.removeVoter({ nodeId, force }));
   await printResult(options, { voters }, `node ${nodeId} is not a voter any more; the voters are ${voters.join(", ")}`);
 }
 
@@ -52,7 +53,7 @@ export async function recoverStreams(
   options: ClientOptions & { acceptLoss?: boolean },
 ): Promise<number> {
   const { server, acceptLoss = false } = options;
-  const { streams } = await withClient(server, ({ cluster }) => cluster.recoverStreams({ lostNodeIds, acceptLoss }));
+  const { streams } = await withCluster(server, ({ cluster }) => cluster.recoverStreams({ lostNodeIds, acceptLoss }));
   await printResults(options, streams.map(recoveryJson), recoveryText(streams, lostNodeIds, acceptLoss));
   return !acceptLoss || streams.every(({ recovered }) => recovered) ? exitCodes.ok : exitCodes.failed;
 }
@@ -63,7 +64,7 @@ export async function transferLeadership(
   options: ClientOptions & { from?: string; to?: string },
 ): Promise<number> {
   const request = { what: whatOf(stream, options.from), to: options.to ?? "" };
-  const response = await withClient(options.server, ({ cluster }) => cluster.transferLeadership(request));
+  const response = await withCluster(options.server, ({ cluster }) => cluster.transferLeadership(request));
   const { failure } = response;
   const moved = toPosition(response.moved, "moved");
   const failed = toPosition(response.failed, "failed");

@@ -2,11 +2,14 @@
  * `tailrace cursors` and `tailrace groups`. Both have the same subcommands, and differ mainly in `set`.
  * @module
  */
+
 import { present } from "../../base/assert.ts";
+import type { NodeClient } from "../../client/client.ts";
 import { readParts } from "../../client/index.ts";
 import type { Cursor, Group } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
-import { type CommandClient, pagesOf, withClient } from "../connection.ts";
+import { withCluster } from "../cluster-connection.ts";
+import { pagesOf } from "../connection.ts";
 import type { ClientOptions } from "../declare.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { notice } from "../notice.ts";
@@ -16,7 +19,7 @@ import { parseStartPosition, startPositionWords } from "../read/start-position.t
 import { columns } from "../table.ts";
 import { formatDuration } from "../units.ts";
 
-type Consumers = CommandClient["consumers"];
+type Consumers = NodeClient["consumers"];
 
 /** The RPCs and the output format for one kind of consumer: cursors or groups. */
 interface ConsumerKind<Item> {
@@ -104,14 +107,14 @@ function commandsOf<Item>(kind: ConsumerKind<Item>) {
     /** @param stream Empty for all streams. */
     async list(stream: string, options: ClientOptions): Promise<void> {
       const items: Item[] = [];
-      await withClient(options.server, async ({ consumers }) => {
+      await withCluster(options.server, async ({ consumers }) => {
         for await (const page of kind.list(consumers, stream)) items.push(...page);
       });
       await print(items, options);
     },
 
     async show(stream: string, name: string, options: ClientOptions): Promise<void> {
-      const item = await withClient(options.server, ({ consumers }) => kind.get(consumers, stream, name));
+      const item = await withCluster(options.server, ({ consumers }) => kind.get(consumers, stream, name));
       if (item === undefined) throw notFound(stream, name);
       await print([item], options);
     },
@@ -119,7 +122,7 @@ function commandsOf<Item>(kind: ConsumerKind<Item>) {
     /** If one of the names doesn't exist, this deletes the others and then fails. */
     async remove(stream: string, names: readonly string[], options: ClientOptions): Promise<void> {
       let missing: string | undefined;
-      await withClient(options.server, async ({ consumers }) => {
+      await withCluster(options.server, async ({ consumers }) => {
         for (const name of names) {
           const { deleted } = await kind.remove(consumers, stream, name);
           if (deleted) await printResult(options, { stream, name }, `deleted ${name} of ${stream}`);
@@ -132,7 +135,7 @@ function commandsOf<Item>(kind: ConsumerKind<Item>) {
 }
 
 export async function setCursor(stream: string, name: string, position: string, options: ClientOptions): Promise<void> {
-  const response = await withClient(options.server, async (client) => {
+  const response = await withCluster(options.server, async (client) => {
     const target = await resolvePosition(client, stream, position);
     return await client.consumers.setCursor({ stream, cursor: name, ...target });
   });
@@ -150,7 +153,7 @@ interface SetGroupOptions extends ClientOptions {
 
 export async function setGroup(stream: string, name: string, options: SetGroupOptions): Promise<void> {
   const { lease, deadLetters, deliveries, to } = options;
-  const response = await withClient(options.server, async (client) => {
+  const response = await withCluster(options.server, async (client) => {
     const target = to === undefined ? {} : await resolvePosition(client, stream, to);
     return await client.consumers.setGroup({
       stream,
@@ -173,7 +176,7 @@ export async function setGroup(stream: string, name: string, options: SetGroupOp
 
 /** Resolves a position to an offset. Unless the position is an offset, this needs permission to read the stream. */
 async function resolvePosition(
-  client: CommandClient,
+  client: NodeClient,
   stream: string,
   position: string,
 ): Promise<{ offset: bigint; streamId?: bigint }> {

@@ -55,7 +55,7 @@ export async function collectParts({ targets, answer }: Discovery, options: Part
     parts.missing.push({ what: "the cluster, its streams and the other nodes", why: whyOf(answer) });
   } else {
     await addCluster(parts, answer);
-    await addLists(parts, options.server, Number(answer.cluster?.streams ?? 0n));
+    await addLists(parts, options.server[0], Number(answer.cluster?.streams ?? 0n));
   }
   const { cpuProfile: durationMs } = options;
   if (durationMs !== undefined) {

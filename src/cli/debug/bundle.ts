@@ -26,7 +26,7 @@ const folder = "tailrace-bundle";
 export async function writeBundle(options: BundleOptions): Promise<void> {
   exitOnSignals();
   const file = outputPath(options.output, "bundle", "tar.gz");
-  const found = await discover(options.server);
+  const found = await discover(options.server[0]);
   const parts = await collectParts(found, options);
   if (parts.files.length === 0 && found.answer instanceof RequestError) throw found.answer;
   const contents = contentsText(parts);

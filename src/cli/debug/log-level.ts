@@ -21,7 +21,7 @@ interface LogLevelOptions extends ClientOptions {
 
 /** Runs the command; resolves with the exit code: `failed` unless every node answered. */
 export async function logLevel(level: string | undefined, options: LogLevelOptions): Promise<number> {
-  const found = await discover(options.server);
+  const found = await discover(options.server[0]);
   const targets = options.node === undefined ? found.targets : [targetNamed(found, options.node)];
   const ask = async ({ debug }: CommandClient, nodeId: string) => {
     const limit = { timeoutMs: callMaxMs };

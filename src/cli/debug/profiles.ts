@@ -40,7 +40,7 @@ export async function printHeap(options: HeapOptions): Promise<void> {
   await printResults(options, facts, heapText(types).trimEnd());
 }
 
-async function targetOf({ server, node }: HeapOptions): Promise<Target> {
+async function targetOf({ server: [server], node }: HeapOptions): Promise<Target> {
   return node === undefined ? { id: "", urls: [server] } : targetNamed(await discover(server), node);
 }
 

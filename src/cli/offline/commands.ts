@@ -2,7 +2,9 @@
  * The commands that work on a data folder: their flags and help. The implementation is imported when a command runs.
  * @module
  */
+
 import { type Command, Option } from "commander";
+import type { Addresses } from "../options.ts";
 import { type Ended, exitCodeHelp, parseOffset, serverOption } from "../options.ts";
 import type { VerifyReceiptsOptions } from "../receipts/verify-receipts.ts";
 import { parseName } from "../settings/cluster-flags.ts";
@@ -11,7 +13,7 @@ import type { RepairOptions } from "./repair.ts";
 import type { VerifyOptions } from "./verify.ts";
 
 interface VerifyFlags extends VerifyOptions {
-  readonly server: string;
+  readonly server: Addresses;
   readonly receipt?: string;
 }
 

@@ -9,7 +9,8 @@ export function addRead(program: Command, ended: Ended): void {
       Prints the committed records of a stream, one per line.
 
       A file that was appended with "tailrace append" is reproduced byte for byte. With --follow, the command also prints
-      new records as they arrive. If the node restarts, the command reconnects and resumes after the last record.`,
+      new records as they arrive. If the node goes away, the command resumes after the last record, at another node or
+      when the node is back.`,
     notes: `
 Positions:
   earliest              the oldest record that the stream still has
@@ -74,7 +75,7 @@ export function addTail(program: Command): void {
       stream.
 
       Streams that are created later are printed from their first record. The records of each stream are printed in
-      order, without gaps or duplicates, even if the node restarts. There is no order between streams. Control
+      order, without gaps or duplicates, even if a node fails. There is no order between streams. Control
       characters are escaped, as in \\x1b: use --json for the exact values.`,
     examples: [
       "tailrace tail 'orders/*'",

@@ -1,5 +1,5 @@
 /**
- * Fetches the records for `tailrace read`, and resumes if the node restarts.
+ * Fetches the records for `tailrace read`, and resumes if its node goes away.
  * @module
  */
 import {
@@ -47,7 +47,10 @@ const clockCheckMs = 60_000;
  * Yields the batches from the start of the range on, grouped into parts. May yield records beyond the end of the range.
  * @throws {RequestError}
  */
-export async function* partsOf({ client, hasNewCredential }: Connection, range: ReadRange): AsyncGenerator<ReadPart> {
+export async function* partsOf(
+  { client, hasNewCredential }: Connection<TailraceClient>,
+  range: ReadRange,
+): AsyncGenerator<ReadPart> {
   const { stream, maxRecords, untilMicros, atLeastOffset, signal } = range;
   let { start, streamId, previousDigest, linearizable } = range;
   const endMs = untilMicros === undefined ? Number.POSITIVE_INFINITY : untilMicros / 1_000 + untilGraceMs;

@@ -2,12 +2,15 @@
  * `tailrace read`: prints the records of a stream, or writes them to a file.
  * @module
  */
+
 import { present } from "../../base/assert.ts";
 import { recycle } from "../../base/buffer-pool.ts";
+import type { NodeClient } from "../../client/client.ts";
 import { atOffset, type ReadPart, RequestError, recordsOf } from "../../client/index.ts";
 import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { toMicros } from "../../wire/timestamp.ts";
-import { type Connection, connectTo, requestFailure } from "../connection.ts";
+import { connectToCluster } from "../cluster-connection.ts";
+import { type Connection, requestFailure } from "../connection.ts";
 import type { ClientOptions } from "../declare.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { notice } from "../notice.ts";
@@ -55,7 +58,7 @@ const digestBytes = 32;
 export async function read(stream: string, options: ReadCommandOptions): Promise<number> {
   const { output, atLeastOffset } = options;
   const range = rangeOf(stream, options);
-  const connection = connectTo(options.server);
+  const connection = connectToCluster(options.server, { discovers: true });
   try {
     if (output !== undefined && output !== "-") return await readToFile(connection, range, output, options);
     exitOnSignals();
@@ -106,7 +109,7 @@ function printerOf({ json, raw }: ReadCommandOptions, earlier?: ReadProgress): R
  * Writes a new output file, or resumes an existing one. On SIGINT or SIGTERM, it saves a final checkpoint and returns.
  */
 async function readToFile(
-  connection: Connection,
+  connection: Connection<NodeClient>,
   whole: ReadRange,
   path: string,
   options: ReadCommandOptions,

@@ -2,13 +2,14 @@
  * `tailrace tail`: prints the records of many streams.
  * @module
  */
+
 import { TailraceError } from "../../base/errors.ts";
 import { eachRecord, recordValue } from "../../base/records.ts";
 import { checkStreamPattern } from "../../base/stream-pattern.ts";
 import { recordsOf } from "../../client/index.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { toMicros } from "../../wire/timestamp.ts";
-import { connectTo } from "../connection.ts";
+import { connectToCluster } from "../cluster-connection.ts";
 import type { ClientOptions } from "../declare.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { sentences } from "../failure.ts";
@@ -32,7 +33,7 @@ export async function tail(patterns: readonly string[], options: TailCommandOpti
   const start = startOf(options.from, Date.now());
   const notBeforeMicros = notBeforeOf(options.from);
   exitOnSignals();
-  const { client, close } = connectTo(options.server);
+  const { client, close } = connectToCluster(options.server, { discovers: true });
   const output = standardOutput();
   const labelOf = usesColor() ? colored : (name: string) => name;
   let left = options.count ?? Number.POSITIVE_INFINITY;

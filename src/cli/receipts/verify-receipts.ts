@@ -2,12 +2,13 @@
  * `tailrace verify STREAM --receipt FILE`: compares receipts of appends with what a node has stored.
  * @module
  */
+
 import { create } from "@bufbuild/protobuf";
 import type { TailraceClient } from "../../client/index.ts";
 import { Form, PositionSchema, TailEndReason } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
-import { withClient } from "../connection.ts";
+import { withCluster } from "../cluster-connection.ts";
 import type { ClientOptions } from "../declare.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { standardOutput } from "../output.ts";
@@ -40,7 +41,7 @@ interface Served {
 export async function verifyReceipts(stream: string, options: VerifyReceiptsOptions): Promise<number> {
   const receipts = readReceipts(options.receipt);
   exitOnSignals();
-  const verdicts = await withClient(options.server, (client) => judge(client, stream, receipts));
+  const verdicts = await withCluster(options.server, (client) => judge(client, stream, receipts));
   await printVerdicts(stream, verdicts, options);
   return verdicts.every(({ isProven }) => isProven) ? exitCodes.ok : exitCodes.failed;
 }

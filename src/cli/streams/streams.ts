@@ -2,6 +2,7 @@
  * `tailrace streams`: list, create, describe, set, fence, trim, delete.
  * @module
  */
+
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { present } from "../../base/assert.ts";
 import { clockToleranceMicros } from "../../base/clock-tolerance.ts";
@@ -10,7 +11,8 @@ import { systemClock } from "../../host/clock.ts";
 import { type Stream, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { settingsMessage } from "../../wire/settings.ts";
-import { pagesOf, withClient } from "../connection.ts";
+import { withCluster } from "../cluster-connection.ts";
+import { pagesOf } from "../connection.ts";
 import { shownCredential } from "../credentials.ts";
 import type { ClientOptions } from "../declare.ts";
 import { CommandError, exitCodes } from "../exit.ts";
@@ -31,7 +33,7 @@ export interface ListOptions extends ClientOptions {
 export async function listStreams({ server, prefix = "", json }: ListOptions): Promise<void> {
   let head = `${tableHead()}\n`;
   let isEmpty = true;
-  await withClient(server, async (client) => {
+  await withCluster(server, async (client) => {
     for await (const { streams } of pagesOf((pageToken) => client.streams.listStreams({ prefix, pageToken }))) {
       const lines = streams.map((stream) => (json ? jsonLine(jsonOf(stream)) : `${tableRow(stream)}\n`)).join("");
       await standardOutput().write(json ? lines : head + lines);
@@ -44,13 +46,13 @@ export async function listStreams({ server, prefix = "", json }: ListOptions): P
 
 export async function createStream(name: string, options: ClientOptions & SettingsOptions): Promise<void> {
   const request = { name, settings: settingsMessage(settingsOfFlags(options)) };
-  const { stream, created } = await withClient(options.server, ({ streams }) => streams.createStream(request));
+  const { stream, created } = await withCluster(options.server, ({ streams }) => streams.createStream(request));
   const line = `${created ? "created" : "already exists:"} ${name} (id ${stream?.id})`;
   await printResult(options, { isNew: created, ...(stream && jsonOf(stream)) }, line);
 }
 
 export async function describeStream(name: string, options: ClientOptions): Promise<void> {
-  const response = await withClient(options.server, ({ streams }) => streams.getStream({ name }));
+  const response = await withCluster(options.server, ({ streams }) => streams.getStream({ name }));
   const stream = present(response.stream, "the response has no stream");
   await printResult(options, jsonOf(stream), description(stream));
 }
@@ -67,7 +69,7 @@ export async function setStream(name: string, options: SetOptions): Promise<void
   const { server, expectVersion } = options;
   const settings = settingsMessage(given);
   const expected = expectVersion === undefined ? {} : { expectedSettingsVersion: BigInt(expectVersion) };
-  const response = await withClient(server, ({ streams }) => streams.updateStream({ name, settings, ...expected }));
+  const response = await withCluster(server, ({ streams }) => streams.updateStream({ name, settings, ...expected }));
   const stream = present(response.stream, "the response has no stream");
   const version = isHidden(stream) ? "" : `: settings version ${stream.settingsVersion}`;
   await printResult(options, jsonOf(stream), `set ${name} (id ${stream.id})${version}`);
@@ -75,7 +77,7 @@ export async function setStream(name: string, options: SetOptions): Promise<void
 
 /** @param token An empty token clears the fence. */
 export async function fenceStream(name: string, token: Uint8Array, options: ClientOptions): Promise<void> {
-  const { streamId, nextOffset } = await withClient(options.server, (client) => fence(client, name, token));
+  const { streamId, nextOffset } = await withCluster(options.server, (client) => fence(client, name, token));
   const facts = { name, id: toPosition(streamId, "stream_id"), nextOffset };
   const verb = token.length > 0 ? "fenced" : "cleared the fence of";
   await printResult(options, facts, `${verb} ${name} (id ${facts.id}): from offset ${nextOffset} on`);
@@ -83,14 +85,14 @@ export async function fenceStream(name: string, token: Uint8Array, options: Clie
 
 export async function trimStream(name: string, offset: number, options: ClientOptions): Promise<void> {
   const request = { name, logStart: BigInt(offset) };
-  const { streamId, logStart } = await withClient(options.server, ({ streams }) => streams.trimStream(request));
+  const { streamId, logStart } = await withCluster(options.server, ({ streams }) => streams.trimStream(request));
   const facts = { name, id: toPosition(streamId, "stream_id"), logStart: toPosition(logStart, "log_start") };
   await printResult(options, facts, `trimmed ${name} (id ${facts.id}): begins at ${facts.logStart}`);
 }
 
 /** Stops at the first failure. */
 export async function deleteStreams(names: readonly string[], options: ClientOptions): Promise<void> {
-  await withClient(options.server, async ({ streams }) => {
+  await withCluster(options.server, async ({ streams }) => {
     for (const name of names) {
       const { streamId } = await streams.deleteStream({ name });
       await printResult(options, { name, id: toPosition(streamId, "stream_id") }, `deleted ${name} (id ${streamId})`);

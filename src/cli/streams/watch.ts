@@ -2,10 +2,12 @@
  * `tailrace streams ls --watch`: lists the streams repeatedly, with their growth rates.
  * @module
  */
+
 import { toRequestError } from "../../client/index.ts";
 import { pause } from "../../client/retry.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
-import { connectTo, pagesOf } from "../connection.ts";
+import { connectToCluster } from "../cluster-connection.ts";
+import { pagesOf } from "../connection.ts";
 import { connectionNotices } from "../connection-notices.ts";
 import { sentences, whatFailed } from "../failure.ts";
 import { jsonLine, standardOutput } from "../output.ts";
@@ -38,7 +40,7 @@ const pageMaxMs = 30_000;
 export async function watchStreams(options: ListOptions): Promise<never> {
   const { prefix = "", json, interval: intervalMs = defaultIntervalMs } = options;
   exitOnSignals();
-  const { client } = connectTo(options.server);
+  const { client } = connectToCluster(options.server, { discovers: true });
   const requestPage = (pageToken: string) =>
     client.streams.listStreams({ prefix, pageSize, pageToken }, { timeoutMs: pageMaxMs });
   const output = standardOutput();

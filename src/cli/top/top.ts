@@ -2,9 +2,11 @@
  * `tailrace top`: samples the cluster at an interval, and shows each update on the screen or prints it.
  * @module
  */
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { Code } from "@connectrpc/connect";
 import { RequestError } from "../../client/index.ts";
+import { reachableFirst } from "../cluster-connection.ts";
 import { whyOf } from "../debug/nodes.ts";
 import type { ClientOptions } from "../declare.ts";
 import { notice } from "../notice.ts";
@@ -35,7 +37,7 @@ interface Display {
  */
 export async function top(options: TopOptions): Promise<void> {
   exitOnSignals();
-  const sampler = new Sampler(options.server);
+  const sampler = new Sampler((await reachableFirst(options.server))[0]);
   // Sample before taking over the screen, so that a wrong address prints an ordinary error.
   let last = await sampler.sample();
   const isLive = isTerminal() && !options.once && !options.json;

@@ -1,0 +1,101 @@
+/**
+ * Connects a command to a cluster, through the client library.
+ * - Calls go to the first address of `--server` that is up. So a proxy or a tunnel is not bypassed, and `--routing` and
+ *   `--consistency local` refer to the node that the user named.
+ * - If all those addresses are down, a command that runs for long continues at a node that it has discovered.
+ * @module
+ */
+import { Code } from "@connectrpc/connect";
+import {
+  clusterNodes,
+  connect,
+  type NodeClient,
+  RequestError,
+  type Resolver,
+  toRequestError,
+} from "../client/index.ts";
+import { checkMaxMs } from "../client/resolver.ts";
+import { checkMayHaveToken, mayHaveToken } from "./bearer-token.ts";
+import { type Connection, closingAfter, NodeTransports, withClient } from "./connection.ts";
+import { givenCredentials } from "./credentials.ts";
+import type { Addresses } from "./options.ts";
+
+interface ClusterOptions {
+  /** Whether to discover the other nodes. That needs the permission `observe`, and isn't worth it for a few calls. */
+  readonly discovers: boolean;
+}
+
+/**
+ * Returns a client that connects on its first request.
+ * @throws {CommandError} A connection is not encrypted, and there is a token to send.
+ */
+export function connectToCluster(addresses: Addresses, { discovers }: ClusterOptions): Connection<NodeClient> {
+  checkAddresses(addresses);
+  const transports = new NodeTransports();
+  const tailrace = connect(addresses, {
+    transport: (address) => transports.to(address),
+    resolver: discovers ? otherNodes() : async function* () {},
+    picker: "configured",
+  });
+  return {
+    client: tailrace.services,
+    hasNewCredential: () => transports.hasNewCredential(),
+    close() {
+      void tailrace.close();
+      transports.close();
+    },
+  };
+}
+
+/** Calls the cluster, then closes the connections. @throws {RequestError} The request failed. */
+export async function withCluster<T>(
+  addresses: Addresses,
+  call: (client: NodeClient) => Promise<T>,
+  options: ClusterOptions = { discovers: false },
+): Promise<T> {
+  return await closingAfter(connectToCluster(addresses, options), call);
+}
+
+/**
+ * Moves the first address at which a node responds to the front. This is for calls that the client can't repeat at the
+ * next address, such as `AppendStream`.
+ */
+export async function reachableFirst(addresses: Addresses): Promise<Addresses> {
+  if (addresses.length === 1) return addresses;
+  checkAddresses(addresses);
+  for (const address of addresses) {
+    try {
+      await withClient(address, ({ cluster }) => cluster.getServers({ namesMax: 1 }, { timeoutMs: checkMaxMs }));
+    } catch (error) {
+      if (!(error instanceof RequestError)) throw error;
+      if (error.isPassing || error.kind === "unreachable") continue;
+    }
+    return [address, ...addresses.filter((other) => other !== address)];
+  }
+  return addresses;
+}
+
+function checkAddresses(addresses: Addresses): void {
+  if (givenCredentials().token !== undefined) for (const address of addresses) checkMayHaveToken(address);
+}
+
+/** Polls the list of nodes. A watch would count toward the caller's limit on open calls. */
+function otherNodes(): Resolver {
+  const hasToken = givenCredentials().token !== undefined;
+  let isCluster = false;
+  let isDenied = false;
+  return async function* (client, signal) {
+    // Each denied call is an entry in the audit log, so ask only once.
+    if (isDenied) return yield [];
+    try {
+      for await (const nodes of clusterNodes(client, signal)) {
+        // The address of a standalone node is no fallback: it would only bypass the proxy in front of that node.
+        isCluster ||= nodes.length > 1;
+        return yield nodes.filter(({ url }) => isCluster && (!hasToken || (URL.canParse(url) && mayHaveToken(url))));
+      }
+    } catch (error) {
+      isDenied = toRequestError(error).code === Code.PermissionDenied;
+      throw error;
+    }
+  };
+}

@@ -1,0 +1,95 @@
+/** Commands in a cluster, when the node that they called is dead or dies. */
+import assert from "node:assert/strict";
+import * as path from "node:path";
+import { after, before, test } from "node:test";
+import { freePorts } from "../../src/cli/serve/free-ports.ts";
+import { connect, text } from "../../src/client/index.ts";
+import { runCli, startCli } from "../support/cli.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
+import { cliCommand, ServerProcess } from "../support/node-process.ts";
+import { until } from "../support/until.ts";
+
+const timeout = 180_000;
+const folder = temporaryFolder();
+let urls: string[] = [];
+let nodes: ServerProcess[] = [];
+let deadUrl = "";
+
+before(
+  async () => {
+    const addresses = (await freePorts("127.0.0.1", 7)).map((port) => `127.0.0.1:${port}`);
+    const peers = addresses.slice(3, 6);
+    urls = addresses.slice(0, 3).map((address) => `http://${address}`);
+    deadUrl = `http://${addresses[6]}`;
+    nodes = peers.map((peer, at) => {
+      const own = ["--data", path.join(folder, `n${at}`), "--node-id", `n${at}`, "--listen", `${addresses[at]}`];
+      const cluster = ["--peer-listen", peer, "--seeds", peers.join(), "--bootstrap-expect", "3"];
+      return new ServerProcess([...cliCommand, "serve", ...own, ...cluster]);
+    });
+    await Promise.all(nodes.map((node, at) => node.ready(`${urls[at]}`)));
+  },
+  { timeout },
+);
+after(() => Promise.all(nodes.map((node) => node.end("SIGKILL"))));
+
+test("commands skip the addresses at which no node responds", { timeout }, async () => {
+  const server = `${deadUrl}, ${urls[1]}`;
+  const appended = await runCli(server, ["append", "listed"], Buffer.from("a\n"));
+  assert.equal(appended.code, 0, appended.stderr);
+  const read = await runCli(server, ["read", "listed", "--consistency", "linearizable"]);
+  assert.deepEqual([read.code, read.stdout.toString(), read.stderr], [0, "a\n", ""]);
+  assert.match((await runCli(server, ["streams", "ls"])).stdout.toString(), /listed/);
+  assert.equal((await runCli(server, ["debug", "log-level"])).code, 3);
+  assert.equal((await runCli(`${urls[1]},localhost:8400`, ["streams", "ls"])).code, 2);
+});
+
+test("tail, read --follow and append --producer go on when their only address dies", { timeout }, async () => {
+  const [first = "", ...others] = urls;
+  await using tailrace = connect(others);
+  const stream = tailrace.stream("s/client", { codec: text });
+  await stream.append("0");
+  const reader = startCli(first, ["read", "s/client", "--follow"]);
+  const tail = startCli(first, ["tail", "s/*", "--from", "earliest"]);
+  const writer = startCli(first, ["append", "s/command", "--producer", "failover"]);
+  const runs = [reader, tail, writer];
+  const values = ["0"];
+  const lines: string[] = [];
+  const linesOf = (output: string, label = "") =>
+    output.split("\n").flatMap((line) => (line !== "" && line.startsWith(label) ? [line.slice(label.length)] : []));
+  const printed = () => [
+    linesOf(reader.stdout()),
+    linesOf(tail.stdout(), "s/client  "),
+    linesOf(tail.stdout(), "s/command  "),
+  ];
+  const appendSome = async () => {
+    // With a producer, the command sends only full batches.
+    const batch = Array.from({ length: 10_000 }, (_, at) => `${lines.length + at}`);
+    lines.push(...batch);
+    await writer.write(Buffer.from(`${batch.join("\n")}\n`));
+    for (let left = 20; left > 0; left--) {
+      await stream.append(`${values.length}`);
+      values.push(`${values.length}`);
+    }
+  };
+  const untilPrinted = () =>
+    until(
+      () => printed().flat().length >= 2 * values.length + lines.length,
+      () => runs.map((run) => run.stdout().slice(-200) + run.stderr()).join("\n"),
+    );
+  try {
+    await untilPrinted();
+    // These records come through open tails, so each command has asked for the other nodes by now.
+    await appendSome();
+    await untilPrinted();
+    await Promise.all([appendSome(), nodes[0]?.end("SIGKILL")]);
+    await appendSome();
+    writer.closeInput();
+    assert.equal((await writer.ended).code, 0, writer.stderr());
+    await untilPrinted();
+    assert.deepEqual(printed(), [values, values, lines]);
+    for (const run of [reader, tail])
+      assert.match(run.stderr(), /Connecting again\.\n(.*\n)*tailrace: connected again/);
+  } finally {
+    for (const run of runs) run.kill("SIGKILL");
+  }
+});

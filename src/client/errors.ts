@@ -180,6 +180,11 @@ export function isCopyFailure({ kind, code, detail }: RequestError): boolean {
   return kind === "refused" && (reason === Reason.DAMAGED || (code === Code.Internal && reason === Reason.UNSPECIFIED));
 }
 
+/** Whether the stream was deleted, and perhaps created again. */
+export function isDeletion({ detail }: RequestError): boolean {
+  return detail?.reason === Reason.STREAM_NOT_FOUND || detail?.reason === Reason.STREAM_REPLACED;
+}
+
 /** Thrown by a transport that could not connect: no byte of the request was sent. */
 export class NotConnectedError extends Error {
   override readonly name = "NotConnectedError";

@@ -1,8 +1,8 @@
 /**
  * Follows all streams whose names begin with a prefix, including those that are created later.
- * - The most recently active streams share one open tail. The other streams are polled with `ListStreams` (a
- *   *listing*). Those that have new records are then read, a hundred per call. So thousands of streams need only one
- *   open call, plus a saved position for each stream.
+ * - `ListStreams` (a *listing*) finds the streams. The most recently active ones share the open tails, by default one.
+ *   The other streams are polled with the listing, and those that have new records are read, a hundred per call. So
+ *   thousands of streams need only one open call, plus a saved position for each stream.
  * - A `Watch` call triggers a listing as soon as a stream is created. If the node lacks that RPC (version 0.1), the
  *   next periodic listing finds the stream.
  * - No matter how a call ends, the next call continues at the saved positions, so no record is skipped or repeated.
@@ -11,16 +11,25 @@
  */
 import { create } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
+import { RecentValues } from "../base/recent-values.ts";
 import { ErrorDetailSchema, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
-import { Form, PositionSchema, TailEndReason, type TailResponse } from "../wire/gen/tailrace/v1/log_pb.ts";
-import { StreamState } from "../wire/gen/tailrace/v1/stream_pb.ts";
-import { fromPosition, toPosition } from "../wire/position.ts";
+import { type Stream, StreamState } from "../wire/gen/tailrace/v1/stream_pb.ts";
+import { toPosition } from "../wire/position.ts";
 import type { NodeClient } from "./client.ts";
 import { type CommitConditions, Cursor } from "./cursor.ts";
-import { RequestError, SilenceError, toRequestError } from "./errors.ts";
-import { partOf } from "./follower.ts";
-import { atOffset, noDigest, type ReadPart } from "./reader.ts";
-import { backoffMs, pause, responseMaxMs, silenceMaxMs, Watchdog, whenAnswered } from "./retry.ts";
+import { hasTooManyOpen, isDeletion, RequestError, toRequestError } from "./errors.ts";
+import { noDigest, type StartPosition } from "./reader.ts";
+import {
+  backoffMs,
+  either,
+  pause,
+  responseMaxMs,
+  silenceMaxMs,
+  Watchdog,
+  whenAdmitted,
+  whenAnswered,
+} from "./retry.ts";
+import { type PartOfStream, type StreamPosition, type TailEvents, TailSet } from "./tail-set.ts";
 
 export interface PrefixReadOptions {
   /**
@@ -34,34 +43,38 @@ export interface PrefixReadOptions {
   readonly cursor?: string | undefined;
   /** Where to continue if unread records were deleted. By default that is an error with reason BELOW_LOG_START. */
   readonly ifDeleted?: "earliest" | undefined;
+  /**
+   * Maximum number of open `Tail` calls. Each delivers the new records of 100 streams immediately, and the other streams
+   * are polled. Default: 1, because a browser has few connections. May be `Infinity`.
+   */
+  readonly tailsMax?: number | undefined;
   /** Ends reading, without an error. */
   readonly signal?: AbortSignal | undefined;
 }
 
-interface PrefixOptions extends PrefixReadOptions {
+export interface PrefixOptions extends PrefixReadOptions {
   readonly prefix: string;
   readonly signal: AbortSignal;
+  /** Selects among the streams that have the prefix. Default: all. */
+  readonly includes?: (stream: string) => boolean;
+  /** Overrides `from` with any position but `earliest`. A tail must resolve it, so `tailsMax` must be infinite. */
+  readonly start?: StartPosition | undefined;
+  /** Fail if the first listing reaches no node. By default it is retried for about a minute. */
+  readonly failsFast?: boolean;
+  readonly events?: PrefixEvents;
 }
 
-interface PartOfStream extends ReadPart {
-  readonly stream: string;
+export interface PrefixEvents extends TailEvents {
+  /** The first listing is complete. */
+  onListed(): void;
+  /** The watch has lost its node, and will be retried. */
+  onDisconnected(why: RequestError): void;
+  onReconnected(): void;
 }
 
-/** The follower's position in one stream. */
-interface StreamPosition {
-  readonly stream: string;
-  readonly streamId: bigint;
-  next: number;
-  /** The digest of `next`. Empty until it is known. */
-  previousDigest: Uint8Array;
+interface ListedPosition extends StreamPosition {
   /** The stream's digest in the latest listing. */
-  listed: string;
-  /** Whether the stream has changed since a node last checked the position. */
-  isUnchecked: boolean;
-  /** The end of the stream when it was listed. */
-  end: number;
-  /** When the stream's latest record was received. */
-  activeAtMs: number;
+  listedDigest: string;
   /**
    * Number of consecutive listings that didn't include the stream. A lagging node doesn't know new streams, so a
    * missing stream is not forgotten at once.
@@ -69,22 +82,12 @@ interface StreamPosition {
   missing: number;
 }
 
-type SavedPosition = Pick<StreamPosition, "next" | "previousDigest">;
+type SavedPosition = Pick<StreamPosition, "next" | "start" | "previousDigest">;
 
-interface OpenTail {
-  readonly positions: readonly StreamPosition[];
-  readonly frames: AsyncIterator<TailResponse>;
-  readonly abort: AbortController;
-  /** The pending frame. */
-  next: Promise<IteratorResult<TailResponse>> | undefined;
-  /** Time spent waiting for the pending frame. */
-  waitedMs: number;
-}
-
-/** Maximum number of streams in a tail. By default a node accepts 100 (`tail_max_streams`). */
-const tailedMax = 100;
-/** Interval between periodic listings. */
-const listEveryMs = 2_000;
+/** Interval between periodic listings, and between attempts to open a tail that has failed. */
+const roundMs = 2_000;
+/** Interval between listings while every stream has a tail, and the watch reports no change. */
+const calmListEveryMs = 30_000;
 /** The pause after a listing is at least this many times the listing's duration. */
 const listPauseFactor = 5;
 /** Limit for that pause. The duration includes retries, and any time for which the process was suspended. */
@@ -94,13 +97,19 @@ const pageSize = 1_000;
 const commitsMax = 100;
 /** A stream is forgotten after it was missing from this many listings. */
 const missingMax = 30;
-/** Maximum number of records read from one stream before the others get their turn. */
-const turnMaxRecords = 10_000;
+/**
+ * Maximum number of forgotten streams whose offsets are kept. After a change of the access policy, such a stream may be
+ * listed again, and must not be read twice.
+ */
+const forgottenMax = 10_000;
 
 export class PrefixFollower {
   readonly #client: NodeClient;
   readonly #options: PrefixOptions;
-  readonly #positions = new Map<bigint, StreamPosition>();
+  readonly #tails: TailSet;
+  readonly #positions = new Map<bigint, ListedPosition>();
+  /** By stream id and name. */
+  readonly #forgotten = new RecentValues<SavedPosition>(forgottenMax);
   /** The cursor's offsets when following began, by stream id. */
   #cursors = new Map<bigint, SavedPosition>();
   /**
@@ -109,61 +118,108 @@ export class PrefixFollower {
    */
   readonly #unavailable = new Set<bigint>();
   #isFirstList = true;
-  #tail: OpenTail | undefined;
+  #isWatching = false;
+  /** Until this time, the latest listing is known to be complete. Only polling needs a newer one. */
+  #calmUntilMs = 0;
   /** Aborts when the watch reports a stream that the last listing may have missed. */
   #outdated = new AbortController();
 
   constructor(client: NodeClient, options: PrefixOptions) {
-    const { ifDeleted = "earliest" } = options;
+    const { ifDeleted = "earliest", tailsMax = 1, events, signal } = options;
     if (ifDeleted !== "earliest") throw new TypeError(`ifDeleted is "${ifDeleted}": follow() takes only "earliest"`);
+    if (!(tailsMax >= 1 && tailsMax === Math.floor(tailsMax))) {
+      throw new TypeError(`tailsMax is ${tailsMax}: it must be a whole number, 1 or more`);
+    }
     this.#client = client;
     this.#options = options;
+    const onFailed = (why: RequestError) => {
+      // The next listing shows whether a stream is unavailable, or the caller is rejected.
+      this.#calmUntilMs = 0;
+      events?.onFailed(why);
+    };
+    const skipsDeleted = options.ifDeleted !== undefined;
+    this.#tails = new TailSet(client, { tailsMax, skipsDeleted, signal, events: { ...events, onFailed } });
   }
 
   /** Yields each stream's parts in order and without gaps, until the signal aborts. @throws {RequestError} */
   async *parts(): AsyncGenerator<PartOfStream, void> {
-    const { signal } = this.#options;
     const ended = new AbortController();
-    void this.#watch(AbortSignal.any([signal, ended.signal]));
+    const signal = either(this.#options.signal, ended.signal);
+    void this.#watch(signal);
     try {
-      while (!signal.aborted) {
-        const beginMs = Date.now();
-        this.#outdated = new AbortController();
-        try {
-          await this.#list();
-        } catch (error) {
-          // `#list` has already retried for a minute. After the first listing, transient errors are retried forever.
-          if (this.#isFirstList || !toRequestError(error, signal).isPassing) throw error;
-          continue;
-        }
-        const restMs = Math.min(listPauseFactor * (Date.now() - beginMs), listPauseMaxMs);
-        const earliestMs = Date.now() + restMs;
-        const listAtMs = Date.now() + Math.max(listEveryMs, restMs);
-        let behind = this.#behind();
-        while (behind.length > 0 && Date.now() < listAtMs) {
-          yield* this.#catchUp(behind);
-          behind = this.#behind();
-        }
-        if (behind.length === 0 && Date.now() < listAtMs) yield* this.#follow(earliestMs, listAtMs);
-      }
+      while (!signal.aborted) yield* this.#round(signal);
     } catch (error) {
       if (!signal.aborted) throw toRequestError(error);
     } finally {
       ended.abort();
-      this.#endTail();
+      this.#tails.close();
     }
   }
 
-  async #watch(signal: AbortSignal): Promise<void> {
-    while (!signal.aborted) {
+  /** Lists the streams, polls those without a tail, then reads the tails until the next round is due. */
+  async *#round(signal: AbortSignal): AsyncGenerator<PartOfStream, void> {
+    const tails = this.#tails;
+    let restMs = 0;
+    this.#outdated = new AbortController();
+    if (tails.isLimited || !this.#isWatching || Date.now() >= this.#calmUntilMs) {
+      const beginMs = Date.now();
+      const listing = this.#list(signal).then(() => Date.now() - beginMs);
+      // A listing is slow while a node is down, so the open tails don't wait for it.
+      yield* tails.partsUntil(listing);
       try {
-        for await (const { changes } of this.#client.streams.watch({ prefix: this.#options.prefix }, { signal })) {
-          if (changes.some(({ id }) => !this.#positions.has(id))) this.#outdated.abort();
-        }
-      } catch {
-        // If the problem persists, the next listing reports it.
+        restMs = Math.min(listPauseFactor * (await listing), listPauseMaxMs);
+      } catch (error) {
+        // `#list` has already retried for a minute. After the first listing, transient errors are retried forever.
+        if (this.#isFirstList || !toRequestError(error, signal).isPassing) throw error;
+        this.#calmUntilMs = 0;
+        return;
       }
-      await pause(silenceMaxMs, signal);
+    }
+    const earliestMs = Date.now() + restMs;
+    const endMs = Date.now() + Math.max(roundMs, restMs);
+    while (tails.isLimited) {
+      const behind = this.#takeBehind();
+      if (behind.length === 0) break;
+      yield* tails.catchUp(behind);
+      if (Date.now() >= endMs) return;
+    }
+    tails.assign([...this.#positions.values()]);
+    const due = pause(endMs - Date.now(), either(signal, this.#outdated.signal));
+    yield* tails.partsUntil(due.then(() => pause(earliestMs - Date.now(), signal)));
+  }
+
+  /** Never rejects: if a problem persists, the next listing reports it. */
+  async #watch(signal: AbortSignal): Promise<void> {
+    const { prefix, includes, events } = this.#options;
+    let isLost = false;
+    for (let failedTries = 0; !signal.aborted; ) {
+      const watchdog = new Watchdog(signal);
+      let delayMs = silenceMaxMs;
+      try {
+        for await (const { changes } of this.#client.streams.watch({ prefix }, { signal: watchdog.signal })) {
+          watchdog.reset();
+          if (isLost) events?.onReconnected();
+          [this.#isWatching, isLost, failedTries] = [true, false, 0];
+          for (const { id, name, deleted } of changes) {
+            if (deleted || this.#positions.get(id)?.isListed || includes?.(name) === false) continue;
+            this.#calmUntilMs = 0;
+            this.#outdated.abort();
+          }
+        }
+      } catch (error) {
+        const failure = toRequestError(error, watchdog.signal);
+        const canWait = failure.isPassing || hasTooManyOpen(failure);
+        if (canWait && !this.#isFirstList) {
+          isLost = true;
+          events?.onDisconnected(failure);
+        }
+        // A node also ends a running watch when a permission is revoked or a credential expires.
+        if (canWait || this.#isWatching) delayMs = Math.max(failure.retryAfterMs, backoffMs(failedTries++));
+      }
+      watchdog.end();
+      this.#isWatching = false;
+      this.#calmUntilMs = 0;
+      await pause(delayMs, signal);
     }
   }
 
@@ -181,8 +237,8 @@ export class PrefixFollower {
     }
   }
 
-  async #findCursors(): Promise<Map<bigint, SavedPosition>> {
-    const { cursor, signal } = this.#options;
+  async #findCursors(signal: AbortSignal): Promise<Map<bigint, SavedPosition>> {
+    const { cursor } = this.#options;
     const offsets = new Map<bigint, SavedPosition>();
     if (cursor === undefined) return offsets;
     let pageToken = "";
@@ -199,46 +255,26 @@ export class PrefixFollower {
     return offsets;
   }
 
-  async #list(): Promise<void> {
-    const { prefix, from, signal } = this.#options;
-    if (this.#isFirstList) this.#cursors = await this.#findCursors();
-    for (const position of this.#positions.values()) position.missing += 1;
+  async #list(signal: AbortSignal): Promise<void> {
+    const { prefix, from, includes, failsFast, events } = this.#options;
+    if (this.#isFirstList) this.#cursors = await this.#findCursors(signal);
+    this.#calmUntilMs = Date.now() + calmListEveryMs;
+    const repeat = failsFast && this.#isFirstList ? whenAdmitted : whenAnswered;
+    const chosenNames = new Set<string>();
+    for (const position of this.#positions.values()) {
+      position.missing += 1;
+      if (position.isChosen) chosenNames.add(position.stream);
+    }
     const added: StreamPosition[] = [];
     let pageToken = "";
     do {
       const request = { prefix, pageSize, pageToken };
       const options = { signal, timeoutMs: responseMaxMs };
-      const page = await whenAnswered(() => this.#client.streams.listStreams(request, options), signal);
-      for (const { id, name, state, logStart, highWatermark, digest } of page.streams) {
-        // A restored cluster reuses the ids of lost streams.
-        if ((this.#positions.get(id)?.stream ?? name) !== name) this.#forgetLost(id);
-        const known = this.#positions.get(id);
-        if (state === StreamState.UNAVAILABLE || state === StreamState.DELETING) {
-          if (known !== undefined) known.missing = 1;
-          else if (this.#isFirstList) this.#unavailable.add(id);
-          continue;
-        }
-        const end = toPosition(highWatermark, "high_watermark");
-        const listed = digest.join();
-        if (known !== undefined) {
-          Object.assign(known, { end, listed, missing: 0, isUnchecked: known.isUnchecked || listed !== known.listed });
-          continue;
-        }
-        const isNew = !this.#isFirstList && !this.#unavailable.delete(id);
-        const start = from === "latest" && !isNew ? end : toPosition(logStart, "log_start");
-        const saved = this.#cursors.get(id) ?? { next: start, previousDigest: noDigest };
-        const position = {
-          ...saved,
-          stream: name,
-          streamId: id,
-          end,
-          listed,
-          isUnchecked: true,
-          activeAtMs: 0,
-          missing: 0,
-        };
-        this.#positions.set(id, position);
-        if (!this.#cursors.has(id)) added.push(position);
+      const page = await repeat(() => this.#client.streams.listStreams(request, options), signal);
+      for (const stream of page.streams) {
+        if (includes?.(stream.name) === false) continue;
+        const position = this.#onListed(stream, chosenNames);
+        if (position !== undefined && !this.#cursors.has(stream.id)) added.push(position);
       }
       pageToken = page.nextPageToken;
     } while (pageToken !== "");
@@ -249,13 +285,68 @@ export class PrefixFollower {
         added.splice(0, commitsMax).map((position) => this.commit(position.stream, position.next, position)),
       );
     }
+    if (this.#isFirstList) events?.onListed();
     this.#isFirstList = false;
-    for (const [id, { missing }] of this.#positions) if (missing > missingMax) this.#positions.delete(id);
+    for (const [id, position] of this.#positions) {
+      position.isListed &&= position.missing === 0;
+      if (position.missing <= missingMax || position.isChosen) continue;
+      this.#positions.delete(id);
+      this.#forgotten.set(`${id} ${position.stream}`, position);
+    }
+  }
+
+  /**
+   * Updates a stream's position from a listing. Returns the position if it is new.
+   * @param chosenNames The names of the streams that have a place in a tail.
+   */
+  #onListed(stream: Stream, chosenNames: ReadonlySet<string>): StreamPosition | undefined {
+    const { id, name, state } = stream;
+    if (state === StreamState.DELETING) return undefined;
+    // A restored cluster reuses the ids of lost streams.
+    if ((this.#positions.get(id)?.stream ?? name) !== name) this.#forgetLost(id);
+    const known = this.#positions.get(id);
+    const isUnavailable = state === StreamState.UNAVAILABLE;
+    // A recreated stream waits until the tail of its predecessor has ended, so that their records don't mix.
+    if (isUnavailable || (known === undefined && chosenNames.has(name))) {
+      if (known !== undefined) Object.assign(known, { missing: 1, isListed: false, isChosen: false });
+      else if (this.#isFirstList) this.#unavailable.add(id);
+      this.#calmUntilMs = 0;
+      return undefined;
+    }
+    const end = toPosition(stream.highWatermark, "high_watermark");
+    const listedDigest = stream.digest.join();
+    const isUnchecked = known === undefined || known.isUnchecked || listedDigest !== known.listedDigest;
+    const listed = { end, listedDigest, isUnchecked, missing: 0, isListed: true };
+    if (known !== undefined) {
+      Object.assign(known, listed);
+      return undefined;
+    }
+    const hasExisted = this.#isFirstList || this.#unavailable.delete(id);
+    const { next, start, previousDigest }: SavedPosition = this.#forgotten.get(`${id} ${name}`) ??
+      this.#cursors.get(id) ?? {
+        next: hasExisted && this.#options.from === "latest" ? end : toPosition(stream.logStart, "log_start"),
+        start: hasExisted ? this.#options.start : undefined,
+        previousDigest: noDigest,
+      };
+    const position = {
+      ...listed,
+      stream: name,
+      streamId: id,
+      next,
+      start,
+      previousDigest,
+      activeAtMs: 0,
+      isChosen: false,
+    };
+    this.#positions.set(id, position);
+    return position;
   }
 
   /** Forgets a stream whose id belongs to another stream now. @throws {RequestError} Records of it were read. */
   #forgetLost(id: bigint): void {
-    const { stream = "", activeAtMs } = this.#positions.get(id) ?? {};
+    const lost = this.#positions.get(id);
+    const { stream = "", activeAtMs } = lost ?? {};
+    if (lost) Object.assign(lost, { isListed: false, isChosen: false });
     this.#positions.delete(id);
     this.#cursors.delete(id);
     if (!activeAtMs) return;
@@ -267,144 +358,22 @@ export class PrefixFollower {
     throw new RequestError("refused", Code.DataLoss, `Stream "${stream}" was lost in a restore`, detail);
   }
 
-  /** Streams outside the open tail with unread records or an unchecked position, as many as one call can read. */
-  #behind(): StreamPosition[] {
-    const tailed = new Set(this.#tail?.positions);
-    const behind: StreamPosition[] = [];
+  /**
+   * Streams outside the open tails with unread records or an unchecked position, as many as one call can read. Moves
+   * them to the back, so that the others come first next time.
+   */
+  #takeBehind(): StreamPosition[] {
+    const tailed = this.#tails.tailed();
+    const behind: ListedPosition[] = [];
     for (const position of this.#positions.values()) {
       const isDue = position.next < position.end || (position.isUnchecked && position.next > 0);
-      if (isDue && position.missing === 0 && !tailed.has(position)) behind.push(position);
-      if (behind.length === tailedMax) break;
+      if (isDue && position.isListed && !tailed.has(position)) behind.push(position);
+      if (behind.length === this.#tails.tailMaxStreams) break;
     }
-    return behind;
-  }
-
-  /** Reads the streams up to the ends that the listing reported. */
-  async *#catchUp(positions: readonly StreamPosition[]): AsyncGenerator<PartOfStream, void> {
-    // Move these streams to the back, so that the others come first next time.
-    for (const position of positions) {
+    for (const position of behind) {
       this.#positions.delete(position.streamId);
       this.#positions.set(position.streamId, position);
     }
-    const watchdog = new Watchdog(this.#options.signal);
-    try {
-      for await (const frame of this.#open(positions, watchdog.signal, true)) {
-        const part = this.#take(positions, frame);
-        // Heartbeats don't reset the watchdog: a truncated stream may never reach the end that was listed.
-        if (part === undefined) continue;
-        watchdog.rest();
-        yield part;
-        watchdog.reset();
-      }
-    } catch (error) {
-      const failure = toRequestError(error, watchdog.signal);
-      const { reason, stream, logStart } = failure.detail ?? {};
-      const position = positions.find((each) => each.stream === stream);
-      if (position && isDeletion(failure)) position.missing = 1;
-      else if (position && reason === Reason.BELOW_LOG_START && this.#options.ifDeleted !== undefined) {
-        position.next = toPosition(logStart ?? 0n, "log_start");
-        position.previousDigest = noDigest;
-      } else if (failure.isPassing || failure.isThrottled || failure.code === Code.Unauthenticated) {
-        // An authentication error can be ignored here: unless the credential is renewed, the next listing fails with
-        // the same error.
-        await pause(Math.max(failure.retryAfterMs, backoffMs(3)), this.#options.signal);
-      } else throw failure;
-    } finally {
-      watchdog.end();
-    }
+    return behind;
   }
-
-  /**
-   * Tails the most recently active streams until the next listing is due: at `listAtMs`, or as early as `earliestMs` if
-   * a stream was created.
-   */
-  async *#follow(earliestMs: number, listAtMs: number): AsyncGenerator<PartOfStream, void> {
-    const left = new AbortController();
-    const signal = AbortSignal.any([this.#options.signal, left.signal]);
-    const due = pause(listAtMs - Date.now(), AbortSignal.any([signal, this.#outdated.signal])).then(() =>
-      pause(earliestMs - Date.now(), signal),
-    );
-    try {
-      const tail = this.#openTail();
-      while (tail !== undefined && Date.now() < listAtMs) {
-        tail.next ??= tail.frames.next();
-        // Avoid an unhandled rejection while other streams are being read.
-        tail.next.catch(() => {});
-        const beginMs = Date.now();
-        const result = await Promise.race([tail.next, due]);
-        if (result === undefined) {
-          tail.waitedMs += Date.now() - beginMs;
-          if (tail.waitedMs > silenceMaxMs) throw new SilenceError(silenceMaxMs);
-          return;
-        }
-        tail.next = undefined;
-        tail.waitedMs = 0;
-        if (result.done) throw new RequestError("lost", Code.Unavailable, "the tail ended early");
-        const part = this.#take(tail.positions, result.value);
-        if (part !== undefined) yield part;
-      }
-      await due;
-    } catch (error) {
-      const { reason } = toRequestError(error);
-      if (reason === "HISTORY_CHANGED" || reason === "PAST_END") throw error;
-      // If the problem persists, the next listing or the next catch-up read reports it.
-      this.#endTail(error);
-      await due;
-    } finally {
-      left.abort();
-    }
-  }
-
-  #openTail(): OpenTail | undefined {
-    const positions = [...this.#positions.values()]
-      .filter(({ missing }) => missing === 0)
-      .sort((a, b) => b.activeAtMs - a.activeAtMs)
-      .slice(0, tailedMax);
-    const tailed = new Set(this.#tail?.positions);
-    if (positions.length === tailed.size && positions.every((position) => tailed.has(position))) return this.#tail;
-    this.#endTail();
-    if (positions.length === 0) return undefined;
-    const abort = new AbortController();
-    const signal = AbortSignal.any([this.#options.signal, abort.signal]);
-    const frames = this.#open(positions, signal, false)[Symbol.asyncIterator]();
-    this.#tail = { positions, frames, abort, next: undefined, waitedMs: 0 };
-    return this.#tail;
-  }
-
-  #endTail(why?: unknown): void {
-    const tail = this.#tail;
-    this.#tail = undefined;
-    tail?.abort.abort(why);
-    tail?.frames.return?.().catch(() => {});
-  }
-
-  #open(positions: readonly StreamPosition[], signal: AbortSignal, isToEnd: boolean): AsyncIterable<TailResponse> {
-    const streams = positions.map(({ stream, streamId, next, end, previousDigest }) => {
-      const start = create(PositionSchema, { at: atOffset(next) });
-      const endOffset = isToEnd ? fromPosition(Math.min(Math.max(end, next), next + turnMaxRecords)) : undefined;
-      return { stream, streamId, start, endOffset, previousDigest };
-    });
-    return this.#client.log.tail({ streams, form: Form.PAYLOAD }, { signal });
-  }
-
-  #take(positions: readonly StreamPosition[], { stream, frame }: TailResponse): PartOfStream | undefined {
-    const position = positions[stream];
-    if (position === undefined) return undefined;
-    if (frame.case === "end" && frame.value.reason === TailEndReason.DELETED) position.missing = 1;
-    if (frame.case === "end" && frame.value.reason === TailEndReason.RECONNECT) {
-      throw new RequestError("lost", Code.Unavailable, "the node is stopping");
-    }
-    position.isUnchecked = false;
-    if (frame.case === "heartbeat") position.previousDigest = frame.value.digest?.slice() ?? position.previousDigest;
-    if (frame.case !== "batch") return undefined;
-    const part = partOf(frame.value, position.next, position.streamId);
-    position.next = part.nextOffset;
-    position.previousDigest = part.digest ?? noDigest;
-    position.activeAtMs = Date.now();
-    return { ...part, stream: position.stream };
-  }
-}
-
-function isDeletion({ detail }: RequestError): boolean {
-  return detail?.reason === Reason.STREAM_NOT_FOUND || detail?.reason === Reason.STREAM_REPLACED;
 }

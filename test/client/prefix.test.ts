@@ -22,11 +22,16 @@ after(async () => {
 const timeout = 120_000;
 
 /** Follows a prefix until it is stopped; `read` has the values of each stream. */
-function following(prefix: string, from?: "latest") {
+function following(prefix: string, from?: "latest", tailsMax?: number) {
   const read: Record<string, string> = {};
   const stop = new AbortController();
   const ended = (async () => {
-    for await (const { stream, value } of tailrace.follow(prefix, { codec: text, from, signal: stop.signal })) {
+    for await (const { stream, value } of tailrace.follow(prefix, {
+      codec: text,
+      from,
+      tailsMax,
+      signal: stop.signal,
+    })) {
       read[stream] = (read[stream] ?? "") + value;
     }
   })();
@@ -118,6 +123,27 @@ test("many streams share one tail, and each record comes once", { timeout }, asy
   await Promise.all(names.map((name) => append(name, "c")));
   await until(isRead("abc"));
   await stop();
+});
+
+test("tailsMax sets the number of open tails, and each record comes once", { timeout }, async () => {
+  const names = Array.from({ length: 201 }, (_, i) => `spread/${i}`);
+  const openTails = async () => /^tailrace_tails (\d+)/m.exec(await (await fetch(`${node.url}/metrics`)).text())?.[1];
+  let values = "";
+  for (const [tailsMax, open] of [
+    [2, "2"],
+    [Number.POSITIVE_INFINITY, "3"],
+  ] as const) {
+    const { read, stop } = following("spread/", undefined, tailsMax);
+    for (const value of "ab") {
+      await Promise.all(names.map((name) => append(name, value)));
+      values += value;
+      await until(() => names.every((name) => read[name] === values));
+      await until(async () => (await openTails()) === open);
+    }
+    await stop();
+    await until(async () => (await openTails()) === "0");
+  }
+  await assert.rejects(tailrace.follow("spread/", { tailsMax: 0 }).next(), /tailsMax is 0/);
 });
 
 test("if unread records were deleted, the follower fails, or skips them as ifDeleted says", {

@@ -5,20 +5,25 @@
 
 import { TailraceError } from "../../base/errors.ts";
 import { eachRecord, recordValue } from "../../base/records.ts";
-import { checkStreamPattern } from "../../base/stream-pattern.ts";
-import { recordsOf } from "../../client/index.ts";
+import { isSystemName } from "../../base/stream-name.ts";
+import { checkStreamPattern, coversStream } from "../../base/stream-pattern.ts";
+import { hasTooManyOpen } from "../../client/errors.ts";
+import { type NodeClient, recordsOf, type StartPosition } from "../../client/index.ts";
+import { type PrefixEvents, PrefixFollower } from "../../client/prefix-follower.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { toMicros } from "../../wire/timestamp.ts";
 import { connectToCluster } from "../cluster-connection.ts";
+import { connectionNotices } from "../connection-notices.ts";
+import { shownCredential } from "../credentials.ts";
 import type { ClientOptions } from "../declare.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { sentences } from "../failure.ts";
+import { notice } from "../notice.ts";
 import { withoutEscapes } from "../one-line.ts";
 import { standardOutput } from "../output.ts";
 import { exitOnSignals } from "../stop-signal.ts";
 import { colored, usesColor } from "../terminal.ts";
 import { jsonLines } from "./json-printer.ts";
-import { PatternFollower } from "./pattern-follower.ts";
 import { notBeforeOf, startOf } from "./start-position.ts";
 
 interface TailCommandOptions extends ClientOptions {
@@ -37,26 +42,87 @@ export async function tail(patterns: readonly string[], options: TailCommandOpti
   const output = standardOutput();
   const labelOf = usesColor() ? colored : (name: string) => name;
   let left = options.count ?? Number.POSITIVE_INFINITY;
-  const follower: PatternFollower = new PatternFollower(client, {
-    patterns,
-    start,
-    async onBatch(stream, batch) {
-      const take = Math.min(recordsOf(batch), left);
-      if (take === 0 || (batch.appendTime && toMicros(batch.appendTime, "append_time") < notBeforeMicros)) return;
-      left -= take;
-      const isLast = left === 0;
-      const { skip } = batch;
-      await output.write(
-        options.json ? jsonLines(batch, skip, take, stream) : labelledLines(batch, take, labelOf(stream)),
-      );
-      if (isLast) follower.stop();
-    },
-  });
+  const stop = new AbortController();
+  const print = async (some: readonly string[]) => {
+    for await (const { stream, batches } of followerOf(client, some, start, stop.signal).parts()) {
+      for (const batch of batches) {
+        const take = Math.min(recordsOf(batch), left);
+        if (take === 0 || (batch.appendTime && toMicros(batch.appendTime, "append_time") < notBeforeMicros)) continue;
+        left -= take;
+        const isLast = left === 0;
+        await output.write(
+          options.json ? jsonLines(batch, batch.skip, take, stream) : labelledLines(batch, take, labelOf(stream)),
+        );
+        if (isLast) stop.abort();
+      }
+    }
+  };
+  // Only a prefix that begins with "_" lists system streams, so they need a follower of their own.
+  const kinds = [patterns.filter(isSystemName), patterns.filter((pattern) => !isSystemName(pattern))];
   try {
-    await follower.run();
+    await Promise.all(kinds.filter((some) => some.length > 0).map(print));
   } finally {
+    stop.abort();
     close();
   }
+}
+
+/** A follower that gives every stream a tail, and reports problems on stderr. */
+function followerOf(
+  client: NodeClient,
+  patterns: readonly string[],
+  start: StartPosition,
+  signal: AbortSignal,
+): PrefixFollower {
+  const unmatched = new Set(patterns);
+  const includes = (stream: string) => {
+    const covering = patterns.filter((pattern) => coversStream(pattern, stream));
+    for (const pattern of covering) unmatched.delete(pattern);
+    return covering.length > 0;
+  };
+  return new PrefixFollower(client, {
+    prefix: commonPrefix(patterns),
+    includes,
+    start: start.case === "earliest" ? undefined : start,
+    ifDeleted: "earliest",
+    tailsMax: Number.POSITIVE_INFINITY,
+    failsFast: true,
+    events: noticesOf(unmatched),
+    signal,
+  });
+}
+
+/** @param unmatched The patterns that no stream has matched so far. */
+function noticesOf(unmatched: ReadonlySet<string>): PrefixEvents {
+  const { onDisconnected, onReconnected } = connectionNotices();
+  const tailNotices = connectionNotices();
+  return {
+    onDisconnected,
+    onReconnected,
+    onListed() {
+      const which = shownCredential() === undefined ? "" : " that you have permission to read";
+      for (const pattern of unmatched) notice(`no stream${which} matches "${pattern}" yet. Waiting for one.`);
+    },
+    onFailed(why) {
+      // Report only failures that are specific to a tail. If the whole node has failed, `onDisconnected` reports that.
+      if (why.detail?.stream || hasTooManyOpen(why)) tailNotices.onDisconnected(why);
+    },
+    onGone(stream, why) {
+      const what = why === "deleted" ? "was deleted" : "is no longer followed: you have lost the permission to read it";
+      notice(`stream "${stream}" ${what}`);
+    },
+    onSkipped(stream, logStart) {
+      notice(
+        `stream "${stream}" was trimmed before its records below offset ${logStart} were read. Continuing at that offset.`,
+      );
+    },
+  };
+}
+
+function commonPrefix(patterns: readonly string[]): string {
+  let prefix = patterns[0]?.replace(/\*$/, "") ?? "";
+  while (!patterns.every((pattern) => pattern.startsWith(prefix))) prefix = prefix.slice(0, -1);
+  return prefix;
 }
 
 function checkPattern(pattern: string): void {

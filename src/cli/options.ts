@@ -3,6 +3,7 @@
  * @module
  */
 import { InvalidArgumentError, Option } from "commander";
+import { isNodeId } from "../base/node-id.ts";
 import { exitCodes } from "./exit.ts";
 import { parseBytes, parseDurationMs } from "./units.ts";
 
@@ -63,6 +64,14 @@ export function parseFile(text: string): string {
 
 export function parseList(text: string): readonly string[] {
   return text.split(",").map((name) => name.trim());
+}
+
+/** Parses a node id or a region. These appear in replica addresses, file names and metric labels. */
+export function parseName(text: string): string {
+  if (!isNodeId(text)) {
+    throw new InvalidArgumentError("Give 1 to 63 of the characters a-z, A-Z, 0-9, '.', '_' and '-'.");
+  }
+  return text;
 }
 
 /** A positive integer. */

@@ -26,6 +26,7 @@ export {
 } from "./errors.ts";
 export { type FollowOptions, followParts } from "./follower.ts";
 export type { NewRecord, RecordFields } from "./new-record.ts";
+export type { Appended } from "./outbox.ts";
 export { nearest, type PickedCall, type Picker, type ReachableNode } from "./picker.ts";
 export type { PrefixReadOptions } from "./prefix-follower.ts";
 export {
@@ -39,6 +40,6 @@ export {
 } from "./reader.ts";
 export { clusterNodes, type FoundNode, type Resolver } from "./resolver.ts";
 export type { StoredRecord } from "./stored-record.ts";
-export type { AppendConditions, Appended, From, LeasedRecord, Stream, StreamReadOptions } from "./stream.ts";
+export type { AppendConditions, From, LeasedRecord, Stream, StreamReadOptions } from "./stream.ts";
 export type { TokenSource } from "./token.ts";
 export type { WorkOptions } from "./worker.ts";

@@ -19,8 +19,17 @@ import type { AppendQueue, sendPipelined } from "./pipeline.ts";
 import { type PooledProducer, releaseProducer, takeProducer } from "./producer-pool.ts";
 import { patientTriesMax } from "./retry.ts";
 import { isWorkerd, nextPoll, PendingWork, SharedAbort, SharedWork } from "./sharing.ts";
-import type { Appended } from "./stream.ts";
 import type { Token } from "./token.ts";
+
+/** The position of appended records. */
+export interface Appended {
+  /** Offset of the first appended record. */
+  readonly offset: number;
+  /** The offset that follows the last appended record. */
+  readonly nextOffset: number;
+  /** Distinguishes the stream from a later one with the same name. */
+  readonly streamId: bigint;
+}
 
 /** Records to append together, atomically. */
 export interface OutgoingAppend extends Omit<AppendBatch, "payload"> {

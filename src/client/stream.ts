@@ -12,7 +12,7 @@ import { Committer, Cursor } from "./cursor.ts";
 import { checkOpen, toRequestError } from "./errors.ts";
 import { followParts } from "./follower.ts";
 import { type NewRecord, payloadOf, type RecordFields } from "./new-record.ts";
-import type { Outbox } from "./outbox.ts";
+import type { Appended, Outbox } from "./outbox.ts";
 import { atOffset, type ReadPart, readParts, type StartPosition } from "./reader.ts";
 import { whenAnswered } from "./retry.ts";
 import type { PendingWork, SharedAbort } from "./sharing.ts";
@@ -39,16 +39,6 @@ export interface AppendConditions {
    * `nothingWritten`.
    */
   readonly signal?: AbortSignal | undefined;
-}
-
-/** The position of appended records. */
-export interface Appended {
-  /** Offset of the first appended record. */
-  readonly offset: number;
-  /** The offset that follows the last appended record. */
-  readonly nextOffset: number;
-  /** Distinguishes the stream from a later one with the same name. */
-  readonly streamId: bigint;
 }
 
 /** Where reading starts: at an offset, at an append time, or a number of records before the end. */

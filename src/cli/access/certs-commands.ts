@@ -7,14 +7,11 @@ import { isNodeId } from "../../base/node-id.ts";
 import type { CertificateRequest, Host } from "../../certs/authority.ts";
 import { anyNode, isRoleName } from "../../certs/identity.ts";
 import { CommandError, exitCodes } from "../exit.ts";
-import { type Ended, exitCodeHelp, lifetimeOption, parseFolder } from "../options.ts";
-import { parseName } from "../settings/cluster-flags.ts";
+import { type Ended, exitCodeHelp, lifetimeOption, parseFolder, parseName } from "../options.ts";
 import { readHost } from "./certificate-host.ts";
 import type { InitOptions, IssueOptions, RenewOptions } from "./certs.ts";
+import { defaultDataFolder, defaultFolder } from "./default-folders.ts";
 
-export const defaultFolder = "./certs";
-/** The default of `tailrace serve --data`. */
-export const defaultDataFolder = "./data";
 const lifetimeHelp = "lifetime, such as 90d; limited by the expiry of the authority";
 const defaultLifetime = "365d";
 

@@ -41,7 +41,7 @@ import { printResult, standardOutput } from "../output.ts";
 import { formatCount, formatDuration } from "../units.ts";
 import { createFiles, replaceFiles, type WholeFile } from "../whole-files.ts";
 import { readHost } from "./certificate-host.ts";
-import { defaultDataFolder, defaultFolder } from "./certs-commands.ts";
+import { defaultDataFolder, defaultFolder } from "./default-folders.ts";
 
 export interface InitOptions {
   readonly json?: boolean;

@@ -18,9 +18,10 @@ import { openBar } from "../progress.ts";
 import { stopSignal } from "../stop-signal.ts";
 import { findEarlierRun, OtherInputError } from "./earlier-run.ts";
 import type { SentBatch } from "./fitting-appender.ts";
+import { LongLineError } from "./line-batcher.ts";
 import { LineFeed } from "./line-feed.ts";
 import { type LineSource, openSources } from "./line-source.ts";
-import { findLongLine, LongLineError, placeOf } from "./long-line.ts";
+import { findLongLine, placeOf } from "./long-line.ts";
 import type { Rate } from "./rate.ts";
 import { missingNotices, partialAppendError, requestFailed, stoppedWhileDisconnected, Tally } from "./report.ts";
 

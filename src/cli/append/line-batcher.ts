@@ -17,7 +17,7 @@ import type { RecordFields } from "../../base/record-fields.ts";
 import { encodeHeader, RecordsWriter } from "../../base/records-writer.ts";
 import { varintBytes } from "../../base/varint.ts";
 import type { AppendBatch } from "../../client/index.ts";
-import { LongLineError } from "./long-line.ts";
+import { CommandError } from "../exit.ts";
 
 /**
  * A batch is full once it reaches this size; its last record may take it over the limit. Never change this limit or
@@ -84,6 +84,13 @@ export interface RecordFormat {
   /** Whether each input becomes a single record, instead of one record per line. */
   readonly isWhole?: boolean | undefined;
   readonly fields?: RecordFields | undefined;
+}
+
+/** A line is too long. The lines before it can be appended. */
+export class LongLineError extends CommandError {
+  constructor(place: string, maxBytes: number, limitName = "record_max_bytes") {
+    super(`${place} exceeds the maximum record size (${limitName} is ${maxBytes})`);
+  }
 }
 
 export class LineBatcher {

@@ -4,15 +4,7 @@
  */
 import { eachRecord, sliceRecords } from "../../base/records.ts";
 import type { AppendError } from "../../client/index.ts";
-import { CommandError } from "../exit.ts";
-import type { LineBatch } from "./line-batcher.ts";
-
-/** A line is too long. The lines before it can be appended. */
-export class LongLineError extends CommandError {
-  constructor(place: string, maxBytes: number, limitName = "record_max_bytes") {
-    super(`${place} exceeds the maximum record size (${limitName} is ${maxBytes})`);
-  }
-}
+import { type LineBatch, LongLineError } from "./line-batcher.ts";
 
 /** The error for a line that is too long, and the batch's lines before that line. */
 export interface LongLine {

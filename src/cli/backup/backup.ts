@@ -36,10 +36,11 @@ import {
   writeManifest,
 } from "./manifest.ts";
 import { recordStart, recordSuccess } from "./metrics-file.ts";
+import { openStore } from "./open-store.ts";
 import { keyOf } from "./pieces.ts";
 import { prune } from "./prune.ts";
 import { checkMatches, consumersName, flagsOf, isChosen, metaName, type Selection, selectionOf } from "./selection.ts";
-import { openStore, type Store } from "./store.ts";
+import type { Store } from "./store.ts";
 
 interface BackupOptions extends ClientOptions, Partial<Selection> {
   /** Number of the cluster's backups to keep; by default all. */

@@ -10,8 +10,8 @@ import { type ChoiceOptions, chooseBackup } from "./choice.ts";
 import { concurrently } from "./concurrently.ts";
 import { damageJson, damageLines, reportFiles, salvageHint } from "./damage-report.ts";
 import { countOf, jsonOf } from "./manifest.ts";
+import { openStore } from "./open-store.ts";
 import type { Verified } from "./pieces.ts";
-import { openStore } from "./store.ts";
 import { type PartChoice, surveyLog } from "./survey.ts";
 
 export interface CheckOptions extends ChoiceOptions {

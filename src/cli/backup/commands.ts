@@ -3,8 +3,7 @@ import { TailraceError } from "../../base/errors.ts";
 import { checkStreamPattern } from "../../base/stream-pattern.ts";
 import { clientCommand, subcommand } from "../declare.ts";
 import { CommandError, exitCodes } from "../exit.ts";
-import { type Ended, parseCount, parseFile, parseFolder, parseList } from "../options.ts";
-import { parseName } from "../settings/cluster-flags.ts";
+import { type Ended, parseCount, parseFile, parseFolder, parseList, parseName } from "../options.ts";
 
 const placeHelp = "where the backups are kept: a folder, or s3://BUCKET/PREFIX";
 const jsonHelp = "print JSON, with the offset and digest at which each stream ends";

@@ -33,8 +33,8 @@ import { chooseBackup } from "./choice.ts";
 import { damageJson, damageLines, salvageHint } from "./damage-report.ts";
 import { expiryWarnings } from "./expiry.ts";
 import { countOf, jsonOf } from "./manifest.ts";
+import { openStore } from "./open-store.ts";
 import { type RestoredLogs, restoreLogs, type Source } from "./restore-logs.ts";
-import { openStore } from "./store.ts";
 
 interface RestoreOptions extends CheckOptions {
   /** Defaults to a random id. */

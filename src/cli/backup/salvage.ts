@@ -15,9 +15,10 @@ import { jsonLines } from "../read/json-printer.ts";
 import { counted } from "../units.ts";
 import type { CheckOptions } from "./check.ts";
 import { chooseBackup } from "./choice.ts";
+import { openStore } from "./open-store.ts";
 import { keyOf, type Piece } from "./pieces.ts";
 import { consumersName } from "./selection.ts";
-import { openStore, type Store } from "./store.ts";
+import type { Store } from "./store.ts";
 import { keptPart, surveyLog } from "./survey.ts";
 import { UnreadableError } from "./unreadable-error.ts";
 

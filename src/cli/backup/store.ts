@@ -6,8 +6,7 @@ import * as fs from "node:fs/promises";
 import * as path from "node:path";
 import { isBadMedium } from "../../base/disk-errors.ts";
 import { codeOf } from "../../host/system-errors.ts";
-import { CommandError, exitCodes } from "../exit.ts";
-import { Bucket } from "./bucket.ts";
+import { CommandError } from "../exit.ts";
 import { UnreadableError } from "./unreadable-error.ts";
 
 /** Objects by key, such as `backups/NAME.json`. All methods throw `CommandError`. */
@@ -35,22 +34,12 @@ const singleFileCodes = ["EISDIR", "ENOTDIR", "ELOOP", "EACCES", "EPERM"];
 
 const writeTriesMax = 5;
 
-/** @param place A path, or `s3://BUCKET/PREFIX`. */
-export function openStore(place: string): Store {
-  if (place.startsWith("s3://")) return new Bucket(place, process.env);
-  // Reject other URL schemes, so that a mistyped bucket URL is not taken for a local folder.
-  if (!/^[a-z][a-z0-9]*:/i.test(place)) return new Folder(place);
-  const hint =
-    "Give a folder or s3://BUCKET/PREFIX. If the folder's name contains a colon, put ./ before it. For an S3-compatible server, set AWS_ENDPOINT_URL to its address.";
-  throw new CommandError(`Cannot keep backups at ${place}. ${hint}`, exitCodes.usage);
-}
-
 /** Whether an object was left by an interrupted write. */
 export function isDraft(key: string): boolean {
   return /\/draft-[0-9a-f-]{36}$/.test(key);
 }
 
-class Folder implements Store {
+export class Folder implements Store {
   readonly name: string;
   readonly #root: string;
 

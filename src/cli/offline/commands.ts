@@ -4,10 +4,8 @@
  */
 
 import { type Command, Option } from "commander";
-import type { Addresses } from "../options.ts";
-import { type Ended, exitCodeHelp, parseOffset, serverOption } from "../options.ts";
+import { type Addresses, type Ended, exitCodeHelp, parseName, parseOffset, serverOption } from "../options.ts";
 import type { VerifyReceiptsOptions } from "../receipts/verify-receipts.ts";
-import { parseName } from "../settings/cluster-flags.ts";
 import type { InspectOptions } from "./inspect.ts";
 import type { RepairOptions } from "./repair.ts";
 import type { VerifyOptions } from "./verify.ts";

@@ -2,28 +2,13 @@
  * Turns the settings for a cluster into the options of a node.
  * @module
  */
-import { InvalidArgumentError } from "commander";
 import { present } from "../../base/assert.ts";
 import { bootstrapVotersMax, type ClusterOptions } from "../../base/cluster-options.ts";
-import { isNodeId } from "../../base/node-id.ts";
 import type { TlsOptions } from "../../base/tls-options.ts";
 import { SettingsConflict } from "./conflict.ts";
 import { parseAddress } from "./listen-address.ts";
 import type { Settings } from "./schema.ts";
-
-/** An address at which other nodes can be found. The port defaults to this node's peer port. */
-interface Seed {
-  readonly host: string;
-  readonly port: number | undefined;
-}
-
-/** Parses a node id or a region. These appear in replica addresses, file names and metric labels. */
-export function parseName(text: string): string {
-  if (!isNodeId(text)) {
-    throw new InvalidArgumentError("Give 1 to 63 of the characters a-z, A-Z, 0-9, '.', '_' and '-'.");
-  }
-  return text;
-}
+import { parseSeed, type Seed } from "./seed.ts";
 
 /**
  * Undefined for a standalone node.
@@ -72,20 +57,6 @@ export function clusterWarnings(cluster: ClusterOptions | undefined): string[] {
   }
   if (votersWanted % 2 === 0) warnings.push(even("--voters-wanted", votersWanted));
   return warnings;
-}
-
-/** @throws {InvalidArgumentError} */
-export function parseSeed(text: string): Seed {
-  const address = parseAddress(text);
-  if (address !== undefined && address.port > 0) return address;
-  // Validate a bare host by adding a port to it.
-  const bareHost = parseAddress(`${text}:1`);
-  if (bareHost === undefined || address !== undefined) {
-    throw new InvalidArgumentError(
-      `"${text}" is not a valid seed. Give NAME, NAME:PORT, 10.0.0.1:PORT or [fd00::1]:PORT.`,
-    );
-  }
-  return { host: bareHost.host, port: undefined };
 }
 
 function seedText({ host, port }: Seed, ownPort: number): string {

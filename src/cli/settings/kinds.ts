@@ -5,9 +5,9 @@
 import * as path from "node:path";
 import { InvalidArgumentError } from "commander";
 import { TrustedProxies, trustedProxiesHint } from "../../host/trusted-proxies.ts";
-import { parseCount, parseFile, parseFolder, parseSeconds, parseSize } from "../options.ts";
-import { parseName, parseSeed } from "./cluster-flags.ts";
+import { parseCount, parseFile, parseFolder, parseName, parseSeconds, parseSize } from "../options.ts";
 import { parseAddress } from "./listen-address.ts";
+import { parseSeed } from "./seed.ts";
 
 export type Value = string | number | boolean | readonly string[];
 

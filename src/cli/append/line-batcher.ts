@@ -15,6 +15,7 @@ import { joinBytes } from "../../base/bytes.ts";
 import { defaultLimits } from "../../base/limits.ts";
 import type { RecordFields } from "../../base/record-fields.ts";
 import { encodeHeader, RecordsWriter } from "../../base/records-writer.ts";
+import { ValueSplitter } from "../../base/value-splitter.ts";
 import { varintBytes } from "../../base/varint.ts";
 import type { AppendBatch } from "../../client/index.ts";
 import { CommandError } from "../exit.ts";
@@ -102,9 +103,13 @@ export class LineBatcher {
   #source = "";
   /** Number of the line that comes next, from 1. */
   #line = 1;
-  /** The line whose newline has not arrived yet. */
-  #rest: Uint8Array[] = [];
-  #restBytes = 0;
+  readonly #lines = new ValueSplitter({
+    checkLength: (lineBytes) => this.#checkLength(lineBytes),
+    onValue: (bytes, start, end) => {
+      this.#add(bytes, start, end);
+      this.#inputBytes++; // The newline.
+    },
+  });
   #inputBytes = 0;
   #origins: LineOrigin[] = [];
   /** The input position at which the current batch begins. */
@@ -156,24 +161,20 @@ export class LineBatcher {
    * @throws {LongLineError} A line exceeds the maximum record size. The lines before it are in the batch.
    */
   take(chunk: Uint8Array, start: number): number {
+    if (this.#isWhole && !this.isFull) {
+      this.#lines.keep(chunk.subarray(start));
+      return chunk.length;
+    }
     let at = start;
     for (let hasTriedBulk = false; at < chunk.length && !this.isFull; ) {
       // The bulk path can't take the first line of a batch or of an input: that line needs an origin, and may need
       // headers.
-      if (!hasTriedBulk && this.#isPlain && this.#restBytes === 0 && !this.isEmpty && this.#line > 1) {
+      if (!hasTriedBulk && this.#isPlain && this.#lines.partialBytes === 0 && !this.isEmpty && this.#line > 1) {
         hasTriedBulk = true;
         at = this.#takeInBulk(chunk, at);
         continue;
       }
-      const end = this.#isWhole ? -1 : chunk.indexOf(newline, at);
-      if (end < 0) {
-        this.#keep(new Uint8Array(chunk.subarray(at)));
-        return chunk.length;
-      }
-      if (this.#restBytes === 0) this.#add(chunk, at, end);
-      else this.#addWithRest(chunk.subarray(at, end));
-      this.#inputBytes++;
-      at = end + 1;
+      at = this.#lines.takeLine(chunk, at);
     }
     return at;
   }
@@ -191,8 +192,8 @@ export class LineBatcher {
 
   /** Ends the input: bytes after the last newline become a record. The batch must not be full. */
   end(): void {
-    if (this.#restBytes === 0 && !this.#isWhole) return;
-    const line = this.#joinRest();
+    if (this.#lines.partialBytes === 0 && !this.#isWhole) return;
+    const line = this.#lines.takePartial();
     this.#add(line, 0, line.length, noNewline);
   }
 
@@ -232,25 +233,6 @@ export class LineBatcher {
     const rest = this.#isRest ? restOfLine : new Uint8Array(0);
     this.#isRest = false;
     return Buffer.concat([headers, rest, positionHeader(this.#start)]);
-  }
-
-  #addWithRest(tail: Uint8Array): void {
-    this.#keep(tail);
-    const line = this.#joinRest();
-    this.#add(line, 0, line.length);
-  }
-
-  #keep(bytes: Uint8Array): void {
-    this.#checkLength(this.#restBytes + bytes.length);
-    this.#rest.push(bytes);
-    this.#restBytes += bytes.length;
-  }
-
-  #joinRest(): Uint8Array {
-    const line = this.#rest.length === 1 && this.#rest[0] ? this.#rest[0] : Buffer.concat(this.#rest);
-    this.#rest = [];
-    this.#restBytes = 0;
-    return line;
   }
 
   #checkLength(valueBytes: number): void {

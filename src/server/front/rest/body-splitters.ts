@@ -9,6 +9,7 @@ import * as json from "../../../base/json-field.ts";
 import { jsonMisshape, type Misshape, misshapeTexts } from "../../../base/line-shape.ts";
 import type { RecordFields } from "../../../base/record-fields.ts";
 import { wideEncoding } from "../../../base/text-file.ts";
+import { ValueSplitter } from "../../../base/value-splitter.ts";
 
 /**
  * `lines` keeps every byte but the newlines. `ndjson` skips empty lines, and drops a carriage return at the end of a
@@ -48,7 +49,6 @@ function withoutTrailingSpace(onValue: OnValue): OnValue {
   };
 }
 
-const newline = 0x0a;
 const carriageReturn = 0x0d;
 const noBytes = new Uint8Array(0);
 /** This many leading bytes are enough to recognize UTF-16 and UTF-32. */
@@ -56,62 +56,40 @@ const headBytes = 8;
 /** This many leading bytes are examined for JSON that is not one value per line. */
 const shapeMaxBytes = 4 << 10;
 
-/** Joins the pieces of values that span chunks. `add` and `finish` throw as soon as the body is known to be invalid. */
+/** `add` and `finish` throw as soon as the body is known to be invalid. */
 abstract class Splitter {
-  /** Size of the incomplete last value. */
-  partialBytes = 0;
-  readonly #noun: string;
-  readonly #maxBytes: number;
-  readonly #onValue: OnValue;
-  #partial: Uint8Array = noBytes;
-  /** The value's line or element number, counted from 1. */
-  #number = 1;
+  protected readonly values: ValueSplitter;
+  /** Bytes of the body before the current chunk. */
+  protected position = 0;
+  protected readonly onValue: OnValue;
 
   /** @param noun What errors call a value. */
   constructor(noun: string, maxBytes: number, onValue: OnValue) {
-    this.#noun = noun;
-    this.#maxBytes = maxBytes;
-    this.#onValue = onValue;
+    let completed = 0;
+    this.onValue = onValue;
+    this.values = new ValueSplitter({
+      checkLength(valueBytes) {
+        if (valueBytes <= maxBytes) return;
+        const limit = { name: "record_max_bytes", value: maxBytes };
+        const what = `Cannot accept ${noun} ${completed + 1} of the body`;
+        throw limitExceeded(what, limit, "Make it smaller, or split it into several records", { field: "body" });
+      },
+      onValue: (bytes, start, end, chunkBytes) => {
+        onValue(bytes, start, end, this.position + chunkBytes);
+        completed++;
+      },
+    });
+  }
+
+  /** Size of the incomplete last value. */
+  get partialBytes(): number {
+    return this.values.partialBytes;
   }
 
   abstract add(chunk: Uint8Array): void;
 
   /** Call once the body is complete. */
   abstract finish(): void;
-
-  /** Keeps a piece of a value that continues in the next chunk. */
-  protected keep(piece: Uint8Array): void {
-    const length = this.partialBytes + piece.length;
-    this.#checkLength(length);
-    if (length > this.#partial.length) {
-      const grown = new Uint8Array(Math.max(length, 2 * this.partialBytes));
-      grown.set(this.#partial.subarray(0, this.partialBytes));
-      this.#partial = grown;
-    }
-    this.#partial.set(piece, this.partialBytes);
-    this.partialBytes = length;
-  }
-
-  /** Passes on the value that ends with `chunk[start, end)`, and begins the next one. */
-  protected complete(chunk: Uint8Array, start: number, end: number, bodyBytes: number): void {
-    if (this.partialBytes === 0) {
-      this.#checkLength(end - start);
-      this.#onValue(chunk, start, end, bodyBytes);
-    } else {
-      this.keep(chunk.subarray(start, end));
-      this.#onValue(this.#partial, 0, this.partialBytes, bodyBytes);
-      this.#partial = noBytes;
-      this.partialBytes = 0;
-    }
-    this.#number++;
-  }
-
-  #checkLength(length: number): void {
-    if (length <= this.#maxBytes) return;
-    const limit = { name: "record_max_bytes", value: this.#maxBytes };
-    const what = `Cannot accept ${this.#noun} ${this.#number} of the body`;
-    throw limitExceeded(what, limit, "Make it smaller, or split it into several records", { field: "body" });
-  }
 }
 
 const misshapeHints: Readonly<Record<Misshape, string>> = {
@@ -125,8 +103,6 @@ class LineSplitter extends Splitter {
   #head: Uint8Array = noBytes;
   /** The start of the body, until its shape is known. */
   #shapeHead: Uint8Array | undefined;
-  /** Bytes of the body before the current chunk. */
-  #position = 0;
 
   /** @param expects What each line should be. */
   constructor(expects: "text" | "json" | "objects", maxBytes: number, onValue: OnValue) {
@@ -136,19 +112,15 @@ class LineSplitter extends Splitter {
   }
 
   add(chunk: Uint8Array): void {
-    if (this.#position < headBytes) this.#checkEncoding(chunk);
+    if (this.position < headBytes) this.#checkEncoding(chunk);
     if (this.#shapeHead !== undefined) this.#checkShape(this.#shapeHead, chunk);
-    let start = 0;
-    for (let end = chunk.indexOf(newline); end >= 0; end = chunk.indexOf(newline, start)) {
-      this.complete(chunk, start, end, this.#position + end + 1);
-      start = end + 1;
-    }
-    this.keep(chunk.subarray(start));
-    this.#position += chunk.length;
+    for (let at = 0; at < chunk.length; ) at = this.values.takeLine(chunk, at);
+    this.position += chunk.length;
   }
 
   finish(): void {
-    if (this.partialBytes > 0) this.complete(noBytes, 0, 0, this.#position);
+    const line = this.values.takePartial();
+    if (line.length > 0) this.onValue(line, 0, line.length, this.position);
   }
 
   #checkShape(before: Uint8Array, chunk: Uint8Array): void {
@@ -174,20 +146,18 @@ class ArraySplitter extends Splitter {
   #depth = 0;
   #isInString = false;
   #isEscaped = false;
-  /** Bytes of the body before the current chunk. */
-  #position = 0;
 
   add(chunk: Uint8Array): void {
     for (let at = 0; at < chunk.length; ) {
       if (this.#state === "in element") at = this.#takeElement(chunk, at);
-      else if (this.#takePunctuation(chunk[at], this.#position + at)) at++;
+      else if (this.#takePunctuation(chunk[at], this.position + at)) at++;
       else this.#state = "in element";
     }
-    this.#position += chunk.length;
+    this.position += chunk.length;
   }
 
   finish(): void {
-    if (this.#state !== "after array") throw notArray(`it ends after ${this.#position} bytes, without a closing ]`);
+    if (this.#state !== "after array") throw notArray(`it ends after ${this.position} bytes, without a closing ]`);
   }
 
   /** Consumes a byte outside the elements. Returns false instead if the byte begins an element. */
@@ -215,14 +185,14 @@ class ArraySplitter extends Splitter {
       else if (this.#isInString) this.#isEscaped = byte === json.backslash;
       else if (byte === json.openBrace || byte === json.openBracket) this.#depth++;
       else if (this.#depth > 0) this.#depth -= byte === json.closeBrace || byte === json.closeBracket ? 1 : 0;
-      else if (byte === json.closeBrace) throw notArray(`the } at byte ${this.#position + at} closes nothing`);
+      else if (byte === json.closeBrace) throw notArray(`the } at byte ${this.position + at} closes nothing`);
       else if (byte === json.comma || byte === json.closeBracket) {
         this.#state = byte === json.comma ? "after comma" : "after array";
-        this.complete(chunk, start, at, this.#position + at + 1);
+        this.values.complete(chunk, start, at);
         return at + 1;
       }
     }
-    this.keep(chunk.subarray(start));
+    this.values.keep(chunk.subarray(start));
     return chunk.length;
   }
 }

@@ -13,7 +13,9 @@ export function withoutEscapes(text: string): string {
   return text.replace(/[^\P{Cc}\t\n]/gu, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, "0")}`);
 }
 
-/** Escapes the control characters that `JSON.stringify` leaves as they are: terminals treat U+009B like ESC [. */
+/** The control characters that `JSON.stringify` leaves as they are. Terminals treat U+009B like ESC [. */
+export const unescapedControls = /[\u007f-\u009f]/g;
+
 export function terminalSafeJson(json: string): string {
-  return json.replace(/[\u007f-\u009f]/g, (char) => `\\u00${char.charCodeAt(0).toString(16)}`);
+  return json.replace(unescapedControls, (char) => `\\u00${char.charCodeAt(0).toString(16)}`);
 }

@@ -26,7 +26,7 @@ const layers: readonly Layer[] = [
   { part: "host", imports: ["base"], packages: ["node:*"], touchesWorld: true },
   // This layer buffers output until the end of an event loop turn, and spreads large responses over several turns.
   { part: "http", imports: ["http/http2", "base"], typesOf: ["host"], packages: ["node:*"], touchesWorld: true },
-  { part: "wire", imports: ["base"], packages: ["@bufbuild/protobuf"] },
+  { part: "wire", imports: ["base"], packages: ["@bufbuild/protobuf", "node:buffer"] },
   { part: "http/http2", imports: ["base"] },
   { part: "access", imports: ["base"], typesOf: ["host"], packages: ["jose", "node:*"] },
   { part: "certs/identity", imports: [] },

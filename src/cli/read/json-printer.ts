@@ -1,21 +1,17 @@
 /**
- * Prints records as JSON, one per line. The members, in this order:
- * - `stream`: only in the output of `tailrace tail`.
- * - `offset`: a number.
- * - `time`: the record's timestamp, or the append time if it has none; ISO 8601, UTC.
- * - `appendTime`: only if the record has a timestamp.
- * - `key`: text, or `keyBase64` when it is not UTF-8; neither when the record has no key.
- * - `value`: text, or `valueBase64` when it is not UTF-8.
- * - `headers`: a list of `{ name, value }` or `{ name, valueBase64 }`; left out when there are none.
+ * Prints records as JSON, one per line. `tailrace tail` puts the member `stream` first.
  * @module
  */
-import { fromBinary } from "@bufbuild/protobuf";
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
-import { type Batch, type Record, RecordsSchema } from "../../wire/gen/tailrace/v1/record_pb.ts";
+import { sliceRecords } from "../../base/records.ts";
+import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { toPosition } from "../../wire/position.ts";
+import { type JsonStyle, jsonMembers } from "../../wire/record-json.ts";
 import { toMicros } from "../../wire/timestamp.ts";
-import { terminalSafeJson } from "../one-line.ts";
+import { unescapedControls } from "../one-line.ts";
 import { RecordPrinter } from "./record-printer.ts";
+
+const style: JsonStyle = { values: "text", quotesOffset: false, formatTime: isoOf, escapes: unescapedControls };
 
 export class JsonPrinter extends RecordPrinter {
   override add(batch: Batch, skip: number, take: number): void {
@@ -30,23 +26,15 @@ export function jsonLines(
   take: number,
   stream?: string,
 ): string {
-  const firstOffset = toPosition(batch.startOffset, "start_offset") + skip;
-  const appended = batch.appendTime === undefined ? "" : isoOf(batch.appendTime);
-  const { records } = fromBinary(RecordsSchema, batch.payload);
-  const lines = records.slice(skip, skip + take).map((record, position) => {
-    const json = jsonOf(record, firstOffset + position, appended);
-    return `${JSON.stringify(stream === undefined ? json : { stream, ...json })}\n`;
-  });
-  return terminalSafeJson(lines.join(""));
-}
-
-function jsonOf(record: Record, offset: number, appendTime: string): object {
-  const { key, value, headers, time } = record;
-  const json = { offset, ...(time ? { time: isoOf(time), appendTime } : { time: appendTime }) };
-  if (key !== undefined) Object.assign(json, textOrBase64("key", key));
-  Object.assign(json, textOrBase64("value", value));
-  if (headers.length === 0) return json;
-  return { ...json, headers: headers.map((header) => ({ name: header.name, ...textOrBase64("value", header.value) })) };
+  const run = {
+    payload: sliceRecords(batch.payload, skip, take),
+    firstOffset: toPosition(batch.startOffset, "start_offset") + skip,
+    appendTime: batch.appendTime,
+  };
+  const head = stream === undefined ? "" : `"stream":${JSON.stringify(stream)},`;
+  let lines = "";
+  for (const members of jsonMembers(run, style)) lines += `{${head}${members}}\n`;
+  return lines;
 }
 
 // Without `ignoreBOM` a byte order mark at the beginning would be lost.

@@ -5,9 +5,10 @@
  */
 import { present, unreachable } from "../../../base/assert.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
+import type { ValueForm } from "../../../wire/record-json.ts";
 import type { TailFrame, TailHeartbeat } from "../../service/operations/tail.ts";
 import { formatPosition, type ReaderPosition, shortDigest } from "./event-ids.ts";
-import { recordMembers, type ValueForm } from "./record-json.ts";
+import { recordMembers } from "./record-json.ts";
 
 /** A stream of the request, and the reader's position in it. */
 export interface EventStream {

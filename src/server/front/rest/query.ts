@@ -14,10 +14,10 @@ import {
   Routing,
 } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { toPosition } from "../../../wire/position.ts";
+import type { ValueForm } from "../../../wire/record-json.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";
 import { conditionsOf } from "../../service/operations/requests.ts";
 import type { WebRequest } from "../web-request.ts";
-import type { ValueForm } from "./record-json.ts";
 
 export type Query = Map<string, string>;
 

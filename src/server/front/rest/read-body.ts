@@ -13,11 +13,12 @@ import type { EventLoopTurns } from "../../../http/event-loop-turns.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import { ReadResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { BatchSchema, type Record, RecordSchema } from "../../../wire/gen/tailrace/v1/record_pb.ts";
+import type { ValueForm } from "../../../wire/record-json.ts";
 import type { ReadOutput } from "../../service/operations/read.ts";
 import { decodingCost } from "../../service/operations/response-size.ts";
 import { readResponse } from "../../service/operations/responses.ts";
 import type { Format } from "./format.ts";
-import { recordMembers, type ValueForm } from "./record-json.ts";
+import { recordMembers } from "./record-json.ts";
 import { allFields } from "./request.ts";
 
 /** Size of the buffers in which lines are written to the socket. */

@@ -1,0 +1,98 @@
+/**
+ * A record as JSON, for REST, Server-Sent Events and the command line. The members, in this order:
+ * - `offset`
+ * - `time`: the record's timestamp, or the append time if it has none.
+ * - `appendTime`: only if the record has a timestamp.
+ * - `key`: only if the record has one.
+ * - `value`
+ * - `headers`: a list of `{ name, value }`; left out when there are none.
+ *
+ * No data is lost: bytes that can't be shown in the requested form get another member name, such as `valueBase64`.
+ * @module
+ */
+import { isUtf8 } from "node:buffer";
+import { fromBinary } from "@bufbuild/protobuf";
+import type { Timestamp } from "@bufbuild/protobuf/wkt";
+import { eachRecord, onlyValue } from "../base/records.ts";
+import { type Record, RecordSchema } from "./gen/tailrace/v1/record_pb.ts";
+
+/**
+ * How JSON shows the value of a record. Keys and headers are shown as Base64 in the form `base64`, and as text in the
+ * other forms.
+ */
+export type ValueForm = "text" | "json" | "base64";
+
+export interface JsonStyle {
+  readonly values: ValueForm;
+  /** Whether the offset is a string, as the 64-bit integers of protobuf's JSON are. */
+  readonly quotesOffset: boolean;
+  readonly formatTime: (time: Timestamp) => string;
+  /** Matches the characters to escape besides those that JSON requires. Must have the flag `g`. */
+  readonly escapes: RegExp;
+}
+
+/** Consecutive records of one batch. */
+export interface RecordRun {
+  /** A serialized `Records`. */
+  readonly payload: Uint8Array;
+  readonly firstOffset: number;
+  readonly appendTime: Timestamp | undefined;
+}
+
+/** Yields the members of each record's JSON object, without the braces. Decodes records lazily. */
+export function* jsonMembers(run: RecordRun, style: JsonStyle): Generator<string> {
+  const { payload, firstOffset } = run;
+  const bounds: number[] = [];
+  eachRecord(payload, (start, end) => bounds.push(start, end));
+  const appendTime = `"${run.appendTime === undefined ? "" : style.formatTime(run.appendTime)}"`;
+  const quote = style.quotesOffset ? '"' : "";
+  for (let at = 0; 2 * at < bounds.length; at++) {
+    const start = bounds[2 * at] ?? 0;
+    const end = bounds[2 * at + 1] ?? 0;
+    const value = onlyValue(payload, start, end);
+    const rest =
+      value === undefined
+        ? allMembers(fromBinary(RecordSchema, payload.subarray(start, end)), appendTime, style)
+        : `"time":${appendTime},${member("value", value, style.values)}`;
+    yield `"offset":${quote}${firstOffset + at}${quote},${rest.replace(style.escapes, escaped)}`;
+  }
+}
+
+function allMembers({ key, value, headers, time }: Record, appendTime: string, style: JsonStyle): string {
+  const form = style.values;
+  const otherForm = form === "json" ? "text" : form;
+  const members =
+    time === undefined
+      ? [`"time":${appendTime}`]
+      : [`"time":"${style.formatTime(time)}"`, `"appendTime":${appendTime}`];
+  if (key !== undefined) members.push(member("key", key, otherForm));
+  members.push(member("value", value, form));
+  const objects = headers.map((one) => `{"name":${JSON.stringify(one.name)},${member("value", one.value, otherForm)}}`);
+  if (objects.length > 0) members.push(`"headers":[${objects.join(",")}]`);
+  return members.join(",");
+}
+
+function member(name: string, bytes: Uint8Array, form: ValueForm): string {
+  const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+  if (form === "base64") return `"${name}":"${buffer.toString("base64")}"`;
+  if (!isUtf8(buffer)) return `"${name}Base64":"${buffer.toString("base64")}"`;
+  const text = buffer.toString();
+  if (form === "text") return `"${name}":${JSON.stringify(text)}`;
+  if (!isJson(text)) return `"${name}Text":${JSON.stringify(text)}`;
+  // Embed the original text, so that no number is rounded. Line breaks occur only between tokens, so spaces can
+  // replace them.
+  return `"${name}":${text.replace(/[\r\n]/g, " ")}`;
+}
+
+function escaped(character: string): string {
+  return `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
+}
+
+function isJson(text: string): boolean {
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
+  }
+}

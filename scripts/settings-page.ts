@@ -5,7 +5,8 @@
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { fileURLToPath } from "node:url";
-import { settingName, settingRows } from "../src/base/stream-settings.ts";
+import { settingName } from "../src/base/setting-name.ts";
+import { settingRows } from "../src/base/stream-settings.ts";
 import { kinds } from "../src/cli/settings/kinds.ts";
 import { groups, type Setting, settings } from "../src/cli/settings/schema.ts";
 import { formatValue } from "../src/cli/settings/values.ts";

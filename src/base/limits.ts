@@ -2,7 +2,7 @@
  * All limits of a node that a client can hit, under the names that errors use.
  * @module
  */
-import { settingName } from "./stream-settings.ts";
+import { settingName } from "./setting-name.ts";
 
 /** Limits of one node. Each name ends with its unit, such as `Bytes` or `Ms`. Counts have no unit. */
 export interface Limits {

@@ -6,6 +6,7 @@
  * `tailrace.storage.v1.Settings`. Then run `npm run generate`. A new setting needs a `feature`.
  * @module
  */
+import { settingName } from "./setting-name.ts";
 
 export type Setting = NumberSetting | TextSetting;
 
@@ -170,9 +171,4 @@ export function settingsFrom(valueFor: (row: SettingRow) => SettingValue): Strea
 /** The settings that have a value. Only these are stored, because protobuf omits 0 and empty text. */
 export function settingsInUse(settings: Partial<StreamSettings>): Setting[] {
   return settingRows.filter(({ name }) => Boolean(settings[name])).map(({ setting }) => setting);
-}
-
-/** A setting's name as users see it: `segmentMaxBytes` is `segment_max_bytes`. */
-export function settingName(setting: string): string {
-  return setting.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 }

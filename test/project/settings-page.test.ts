@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
-import { settingName, settingRows } from "../../src/base/stream-settings.ts";
+import { settingName } from "../../src/base/setting-name.ts";
+import { settingRows } from "../../src/base/stream-settings.ts";
 import { settings } from "../../src/cli/settings/schema.ts";
 import { builtInSettings } from "../../src/stream/settings.ts";
 

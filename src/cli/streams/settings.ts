@@ -3,12 +3,12 @@
  * @module
  */
 import type { Command } from "commander";
+import { settingName } from "../../base/setting-name.ts";
 import {
   type Setting,
   type SettingName,
   type SettingValue,
   type StreamSettings,
-  settingName,
   settingRows,
 } from "../../base/stream-settings.ts";
 import type { StreamSettings as SettingsMessage } from "../../wire/gen/tailrace/v1/stream_pb.ts";

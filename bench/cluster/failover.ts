@@ -3,7 +3,7 @@
  * all nodes are killed and restarted.
  * @module
  */
-import { type Connection, connectTo } from "../../src/cli/connection.ts";
+import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
 import type { BenchNode } from "./node.ts";
 
 const pollMs = 20;

@@ -3,7 +3,7 @@
  * @module
  */
 import { Code } from "@connectrpc/connect";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import type { TailraceClient } from "../../src/client/client.ts";
 import { toRequestError } from "../../src/client/errors.ts";
 import type { BenchNode } from "./node.ts";

@@ -1,4 +1,4 @@
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { percentiles } from "./load.ts";
 import type { BenchNode } from "./node.ts";
 

@@ -4,8 +4,8 @@
  * @module
  */
 import { Argument, type Command } from "commander";
-import { subcommand } from "./declare.ts";
-import { standardOutput } from "./output.ts";
+import { subcommand } from "./common/declare.ts";
+import { standardOutput } from "./common/output.ts";
 
 const scripts = {
   // Pass the whole line: bash splits COMP_WORDS at ":" and "=", which occur in URLs.

@@ -8,9 +8,9 @@
  */
 import { homedir } from "node:os";
 import { type Argument, Command, type Option } from "commander";
+import { onOneLine } from "./common/one-line.ts";
+import { serverOption } from "./common/options.ts";
 import { addCredentialFlags } from "./credential-flags.ts";
-import { onOneLine } from "./one-line.ts";
-import { serverOption } from "./options.ts";
 
 /** Timeout for fetching stream names. It is short, because the shell is blocked meanwhile. */
 const streamsMaxMs = 1_000;
@@ -141,7 +141,7 @@ async function valuesOf(
  * @param given The values of the flags on the line.
  */
 async function streamNames(given: ReadonlyMap<string, string>, prefix: string): Promise<string[]> {
-  const { withCluster } = await import("./cluster-connection.ts");
+  const { withCluster } = await import("./common/cluster-connection.ts");
   const caller = new Command()
     .addOption(serverOption())
     .exitOverride()

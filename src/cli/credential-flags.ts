@@ -1,9 +1,9 @@
 import { type Command, Option } from "commander";
-import type { BearerToken } from "./bearer-token.ts";
-import { useCredentials } from "./credentials.ts";
-import { CommandError, exitCodes } from "./exit.ts";
-import { notice } from "./notice.ts";
-import { parseFile } from "./options.ts";
+import type { BearerToken } from "./common/bearer-token.ts";
+import { useCredentials } from "./common/credentials.ts";
+import { CommandError, exitCodes } from "./common/exit.ts";
+import { notice } from "./common/notice.ts";
+import { parseFile } from "./common/options.ts";
 
 /** Adds the flags for certificates and tokens to every command that connects to a node. */
 export function addCredentialFlags(command: Command): void {
@@ -31,7 +31,7 @@ export function addCredentialFlags(command: Command): void {
     const token = await tokenFor(command);
     if (token !== undefined && cert !== undefined) warnOfTokenVariable(command);
     if (ca === undefined && cert === undefined && token === undefined) return;
-    const { readCertificates } = await import("./connection.ts");
+    const { readCertificates } = await import("./common/connection.ts");
     await readCertificates({ ca, cert, key });
     useCredentials({ ca, cert, key, token });
   });
@@ -52,7 +52,7 @@ async function tokenFor(command: Command): Promise<BearerToken | undefined> {
   const text = tokenVariable(command);
   const { tokenFile } = command.opts();
   if (text === undefined && tokenFile === undefined) return undefined;
-  const { tokenInFile, tokenOf } = await import("./bearer-token.ts");
+  const { tokenInFile, tokenOf } = await import("./common/bearer-token.ts");
   return text === undefined ? tokenInFile(tokenFile) : tokenOf(text, "TAILRACE_TOKEN");
 }
 

@@ -1,5 +1,5 @@
+import { endWithParent, exitOnSignalsAsInit } from "./common/stop-signal.ts";
 import { runProgram } from "./program.ts";
-import { endWithParent, exitOnSignalsAsInit } from "./stop-signal.ts";
 
 exitOnSignalsAsInit();
 endWithParent();

@@ -10,18 +10,18 @@ import { addTokens } from "./access/tokens-commands.ts";
 import { addAppend } from "./append/command.ts";
 import { addBackup } from "./backup/commands.ts";
 import { addCluster } from "./cluster/commands.ts";
+import { tidyEnvironment } from "./common/environment.ts";
+import { CommandError, exitCodes, OutputClosedError } from "./common/exit.ts";
+import type { Ending } from "./common/failure.ts";
+import { notice, writeError } from "./common/notice.ts";
+import { type Ended, exitCodeHelp } from "./common/options.ts";
+import { jsonLine, standardOutput } from "./common/output.ts";
 import { addCompletion } from "./completion-command.ts";
 import { addCursors, addGroups } from "./consumers/commands.ts";
 import { addCredentialFlags } from "./credential-flags.ts";
 import { addDebug } from "./debug/commands.ts";
 import { addDoctor } from "./doctor/command.ts";
-import { tidyEnvironment } from "./environment.ts";
-import { CommandError, exitCodes, OutputClosedError } from "./exit.ts";
-import type { Ending } from "./failure.ts";
-import { notice, writeError } from "./notice.ts";
 import { addInspect, addRepair, addVerify } from "./offline/commands.ts";
-import { type Ended, exitCodeHelp } from "./options.ts";
-import { jsonLine, standardOutput } from "./output.ts";
 import { addRead, addTail } from "./read/commands.ts";
 import { addDev, addServe } from "./serve/commands.ts";
 import { addConfig } from "./settings/command.ts";
@@ -67,7 +67,7 @@ export async function runProgram(args: readonly string[]): Promise<number> {
 async function endingOf(error: unknown): Promise<Ending> {
   if (error instanceof OutputClosedError) return { message: "", exitCode: exitCodes.ok };
   if (error instanceof CommandError) return error;
-  return (await import("./failure.ts")).explainFailure(error);
+  return (await import("./common/failure.ts")).explainFailure(error);
 }
 
 /**

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, test } from "node:test";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { executableIn } from "../deploy/support/executable.ts";
 import { assertNoSecrets, parseCpuProfile, unpackBundle } from "../support/bundle.ts";
 import { runCli } from "../support/cli.ts";

@@ -8,7 +8,7 @@ import * as path from "node:path";
 import { after, before, test } from "node:test";
 import { Code } from "@connectrpc/connect";
 import { shellWord } from "../../src/base/shell-word.ts";
-import { type Connection, connectTo } from "../../src/cli/connection.ts";
+import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
 import { parseCpuProfile, unpackBundle } from "../support/bundle.ts";
 import { runCli } from "../support/cli.ts";
 import { check, stepsIn } from "../support/console-steps.ts";

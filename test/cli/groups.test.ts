@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, before, test } from "node:test";
 import { present } from "../../src/base/assert.ts";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { runCli } from "../support/cli.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { temporaryFolder } from "./support.ts";

@@ -5,7 +5,7 @@ import * as path from "node:path";
 import { after, before } from "node:test";
 import { present } from "../../src/base/assert.ts";
 import { shellWord } from "../../src/base/shell-word.ts";
-import { type Connection, connectTo } from "../../src/cli/connection.ts";
+import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 

@@ -6,7 +6,7 @@ import * as path from "node:path";
 import { describe, test } from "node:test";
 import { pino } from "pino";
 import { present } from "../../src/base/assert.ts";
-import { type Connection, connectTo } from "../../src/cli/connection.ts";
+import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
 import { createNode, type TailraceNode } from "../../src/node.ts";
 import type { GetServersResponse, Server } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { ServerHealth, ServerRole, ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";

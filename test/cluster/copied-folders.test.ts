@@ -4,7 +4,7 @@ import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { storePolicy } from "../protocols/support/secured-node.ts";
 import { runCli } from "../support/cli.ts";

@@ -4,7 +4,7 @@ import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { connect, text } from "../../src/client/index.ts";
 import { segmentsOf } from "../offline/folders.ts";
 import { runCli } from "../support/cli.ts";

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { batchHeader } from "../../src/log/format.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "./support/cluster.ts";

@@ -4,7 +4,7 @@ import { randomBytes } from "node:crypto";
 import { test } from "node:test";
 import { Code } from "@connectrpc/connect";
 import { present } from "../../src/base/assert.ts";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { appendBatch } from "../../src/client/append.ts";
 import { toRequestError } from "../../src/client/index.ts";
 import { payloadOf } from "../support/streams.ts";

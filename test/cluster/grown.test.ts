@@ -1,7 +1,7 @@
 /** A standalone node becomes the first node of a cluster, with all its streams. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { systemClock } from "../../src/host/clock.ts";
 import { systemHash } from "../../src/host/hash.ts";
 import { nodeDisk } from "../../src/host/node-disk.ts";

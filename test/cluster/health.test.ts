@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { describe, test } from "node:test";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { type Server, ServerHealth, ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { SmallVolume } from "../durability/support/small-volume.ts";
 import { runCli } from "../support/cli.ts";

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Connection, connectTo } from "../../src/cli/connection.ts";
+import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
 import { toRequestError } from "../../src/client/errors.ts";
 import { StreamState } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { type Cluster, withCluster } from "./support/cluster.ts";

@@ -1,7 +1,7 @@
 /** An isolated leader believes for a while that it still leads. Its local reads report how stale they may be. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { unless } from "../support/skip.ts";
 import { withCluster } from "./support/cluster.ts";
 import { whyNoCuts } from "./support/hosts.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs/promises";
 import { test } from "node:test";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { Metrics } from "../support/metrics.ts";
 import { until } from "../support/until.ts";
 import { temporaryFolder } from "./support/node.ts";

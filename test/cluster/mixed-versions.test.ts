@@ -9,7 +9,7 @@ import * as path from "node:path";
 import { test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { appendBatch } from "../../src/client/append.ts";
 import { Appender } from "../../src/client/appender.ts";

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { atOffset } from "../../src/client/reader.ts";
 import { runCli } from "../support/cli.ts";
 import { chooseSeed, seeded } from "../support/seeded.ts";

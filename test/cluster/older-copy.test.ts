@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { toRequestError } from "../../src/client/errors.ts";
 import { Consistency } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { withCluster } from "./support/cluster.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { StandardClient } from "../protocols/support/standard-services.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "./support/cluster.ts";

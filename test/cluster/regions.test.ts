@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { after, before, describe, test } from "node:test";
 import { defaultLimits } from "../../src/base/limits.ts";
-import { type CommandClient, connectTo } from "../../src/cli/connection.ts";
+import { type CommandClient, connectTo } from "../../src/cli/common/connection.ts";
 import { appendBatch } from "../../src/client/append.ts";
 import { ServerRole } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { Consistency, Routing } from "../../src/wire/gen/tailrace/v1/log_pb.ts";

@@ -1,7 +1,7 @@
 /** The number of a stream's replicas follows its current setting, whichever nodes lead the stream and the catalogue. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { waitMaxMs } from "../support/until.ts";
 import { withCluster } from "./support/cluster.ts";
 import { lead, serversAt } from "./support/servers.ts";

@@ -4,7 +4,7 @@ import * as fs from "node:fs/promises";
 import { after, before, describe, test } from "node:test";
 import { fromBinary, type JsonObject } from "@bufbuild/protobuf";
 import { present } from "../../src/base/assert.ts";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { followParts } from "../../src/client/index.ts";
 import { metaName } from "../../src/stream/meta-log.ts";
 import { Fate, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";

@@ -4,7 +4,7 @@ import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
 import { test } from "node:test";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { between, makeHosts, whyNoCuts } from "./support/hosts.ts";

@@ -1,7 +1,7 @@
 /** An observer's lag counts from a leader's confirmation, not from its last contact with the node that it copies from. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "./support/cluster.ts";

@@ -1,7 +1,7 @@
 /** A node is started on a data folder of another cluster. copied-folders.test.ts covers copies of a folder. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "./support/cluster.ts";
 import { agreed, finalLog } from "./support/judge.ts";

@@ -5,7 +5,7 @@ import * as path from "node:path";
 import { test } from "node:test";
 import { Code } from "@connectrpc/connect";
 import { isLoopback } from "../../src/base/loopback.ts";
-import { useCredentials } from "../../src/cli/credentials.ts";
+import { useCredentials } from "../../src/cli/common/credentials.ts";
 import { defaultTriesMax } from "../../src/client/retry.ts";
 import { TestAuthority } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";

@@ -4,7 +4,7 @@ import * as crypto from "node:crypto";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { toRequestError } from "../../src/client/errors.ts";
 import { atOffset } from "../../src/client/reader.ts";
 import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";

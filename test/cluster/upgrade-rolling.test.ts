@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { test } from "node:test";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { appendBatch } from "../../src/client/append.ts";
 import { runCli } from "../support/cli.ts";

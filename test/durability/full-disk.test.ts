@@ -7,7 +7,7 @@ import { beforeEach, describe, test } from "node:test";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { BatchKind } from "../../src/base/batch.ts";
 import { NoSpaceError } from "../../src/base/disk-errors.ts";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { systemClock } from "../../src/host/clock.ts";
 import type { Disk } from "../../src/host/disk.ts";
 import { systemHash } from "../../src/host/hash.ts";

@@ -10,7 +10,7 @@ import * as path from "node:path";
 import { after, test } from "node:test";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { RecordsWriter } from "../../src/base/records-writer.ts";
-import { type Connection, connectTo } from "../../src/cli/connection.ts";
+import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
 import { Appender } from "../../src/client/index.ts";
 import { type AppendResponse, Form } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { hasPython, python, type ReadByPage, readByPage } from "../format/both-readers.ts";

@@ -8,7 +8,7 @@ import * as net from "node:net";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { RecordsWriter } from "../../src/base/records-writer.ts";
-import { type Connection, connectTo } from "../../src/cli/connection.ts";
+import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
 import { Form } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { isLong } from "../support/long.ts";

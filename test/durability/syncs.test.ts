@@ -6,7 +6,7 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { after, describe, test } from "node:test";
 import { RecordsWriter } from "../../src/base/records-writer.ts";
-import { type Connection, connectTo } from "../../src/cli/connection.ts";
+import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
 import { Metrics } from "../support/metrics.ts";
 import { startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";

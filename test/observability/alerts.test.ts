@@ -9,7 +9,7 @@ import * as net from "node:net";
 import * as path from "node:path";
 import { describe, test } from "node:test";
 import { parsePolicy } from "../../src/access/policy.ts";
-import { withClient } from "../../src/cli/connection.ts";
+import { withClient } from "../../src/cli/common/connection.ts";
 import { flipByte } from "../cluster/support/spoil.ts";
 import { SmallVolume } from "../durability/support/small-volume.ts";
 import { audience, Credentials, issuer, storePolicy } from "../protocols/support/secured-node.ts";

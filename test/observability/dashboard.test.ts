@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
-import { withClient } from "../../src/cli/connection.ts";
+import { withClient } from "../../src/cli/common/connection.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { until } from "../support/until.ts";
 import { launchCluster, withNodes } from "./support/nodes.ts";

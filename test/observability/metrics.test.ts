@@ -7,7 +7,7 @@ import { getHeapSpaceStatistics } from "node:v8";
 import { timestampMs } from "@bufbuild/protobuf/wkt";
 import { pino } from "pino";
 import { parsePolicy } from "../../src/access/policy.ts";
-import { type Connection, connectTo } from "../../src/cli/connection.ts";
+import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
 import { createNode, type TailraceNode } from "../../src/node.ts";
 import { consumerSeriesMax } from "../../src/server/service/metrics/consumer-metrics.ts";
 import { audience, Credentials, issuer, storePolicy } from "../protocols/support/secured-node.ts";

@@ -4,7 +4,7 @@ import * as fs from "node:fs";
 import * as net from "node:net";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
-import { withClient } from "../../src/cli/connection.ts";
+import { withClient } from "../../src/cli/common/connection.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { Metrics } from "../support/metrics.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import type { LocalStreams } from "../../src/stream/local-streams.ts";
 import { checkpointPrefixBytes } from "../../src/wire/checkpoint.ts";
 import { once } from "../format/both-readers.ts";

@@ -9,7 +9,7 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { crc32 } from "node:zlib";
 import { BatchKind } from "../../src/base/batch.ts";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { encodeVoters, type StoredReplica } from "../../src/wire/checkpoint.ts";
 import { openFolder } from "../support/data-folder.ts";
 import { startNode } from "../support/node-process.ts";

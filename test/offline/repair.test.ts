@@ -8,7 +8,7 @@ import * as path from "node:path";
 import { describe, test } from "node:test";
 import { DataFolderError } from "../../src/base/disk-errors.ts";
 import { TailraceError } from "../../src/base/errors.ts";
-import { type Connection, connectTo } from "../../src/cli/connection.ts";
+import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
 import { repairOn } from "../../src/cli/offline/repair.ts";
 import type { Disk, DiskFile } from "../../src/host/disk.ts";
 import { nodeDisk } from "../../src/host/node-disk.ts";

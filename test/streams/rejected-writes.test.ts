@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import * as path from "node:path";
 import { describe, test } from "node:test";
 import { Code, ConnectError } from "@connectrpc/connect";
-import { connectTo } from "../../src/cli/connection.ts";
+import { connectTo } from "../../src/cli/common/connection.ts";
 import { ErrorDetailSchema } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { SmallVolume } from "../durability/support/small-volume.ts";
 import { runCli } from "../support/cli.ts";

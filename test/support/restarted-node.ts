@@ -4,7 +4,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
-import { type Connection, connectTo } from "../../src/cli/connection.ts";
+import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
 import { type ErrorDetail, ErrorDetailSchema, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import type { ReadResponse } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import type { StreamSettingsSchema } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";

@@ -3,7 +3,7 @@
  * @module
  */
 import type { Command } from "commander";
-import { type Ended, exitCodeHelp, parseFile, parseList, parseOffset, serverOption } from "../options.ts";
+import { type Ended, exitCodeHelp, parseFile, parseList, parseOffset, serverOption } from "../common/options.ts";
 import type { AclOptions, CheckOptions, SetPolicyOptions } from "./acl.ts";
 
 export function addAcl(program: Command, ended: Ended): void {

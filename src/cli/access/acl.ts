@@ -19,11 +19,11 @@ import { administratorRole } from "../../certs/identity.ts";
 import type { AccessPolicy } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { openSources } from "../append/line-source.ts";
-import { withCluster } from "../cluster-connection.ts";
-import { CommandError, exitCodes } from "../exit.ts";
-import { notice } from "../notice.ts";
-import type { Addresses } from "../options.ts";
-import { standardOutput } from "../output.ts";
+import { withCluster } from "../common/cluster-connection.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { notice } from "../common/notice.ts";
+import type { Addresses } from "../common/options.ts";
+import { standardOutput } from "../common/output.ts";
 import { differenceOf, withBlocked, withoutBlocked, withoutPermission, withPermission } from "./policy-changes.ts";
 import { liftedBlocks, policyHints, remainingBlocks, remainingGrants } from "./policy-hints.ts";
 

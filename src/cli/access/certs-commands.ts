@@ -6,8 +6,8 @@ import { Argument, type Command, InvalidArgumentError, Option } from "commander"
 import { isNodeId } from "../../base/node-id.ts";
 import type { CertificateRequest, Host } from "../../certs/authority.ts";
 import { anyNode, isRoleName } from "../../certs/identity.ts";
-import { CommandError, exitCodes } from "../exit.ts";
-import { type Ended, exitCodeHelp, lifetimeOption, parseFolder, parseName } from "../options.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { type Ended, exitCodeHelp, lifetimeOption, parseFolder, parseName } from "../common/options.ts";
 import { readHost } from "./certificate-host.ts";
 import type { InitOptions, IssueOptions, RenewOptions } from "./certs.ts";
 import { defaultDataFolder, defaultFolder } from "./default-folders.ts";

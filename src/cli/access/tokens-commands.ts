@@ -3,8 +3,8 @@
  * @module
  */
 import type { Command } from "commander";
-import { CommandError, exitCodes } from "../exit.ts";
-import { type Ended, exitCodeHelp, lifetimeOption, parseList, serverOption } from "../options.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { type Ended, exitCodeHelp, lifetimeOption, parseList, serverOption } from "../common/options.ts";
 import type { CreateTokenOptions, TokensOptions } from "./tokens.ts";
 
 export function addTokens(program: Command, ended: Ended): void {

@@ -5,13 +5,13 @@
 
 import { accessTokenId } from "../../access/access-token.ts";
 import type { AccessToken } from "../../wire/gen/tailrace/v1/access_pb.ts";
-import { withCluster } from "../cluster-connection.ts";
-import { exitCodes } from "../exit.ts";
-import { notice } from "../notice.ts";
-import type { Addresses } from "../options.ts";
-import { printResult, standardOutput } from "../output.ts";
+import { withCluster } from "../common/cluster-connection.ts";
+import { exitCodes } from "../common/exit.ts";
+import { notice } from "../common/notice.ts";
+import type { Addresses } from "../common/options.ts";
+import { printResult, standardOutput } from "../common/output.ts";
+import { columns } from "../common/table.ts";
 import { isoOf } from "../read/json-printer.ts";
-import { columns } from "../table.ts";
 
 export interface TokensOptions {
   readonly server: Addresses;

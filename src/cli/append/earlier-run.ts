@@ -17,8 +17,8 @@ import {
 } from "../../client/index.ts";
 import type { AppendResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { toPosition } from "../../wire/position.ts";
-import { CommandError } from "../exit.ts";
-import { sentences } from "../failure.ts";
+import { CommandError } from "../common/exit.ts";
+import { sentences } from "../common/failure.ts";
 import {
   type InputPosition,
   isFullBatch,

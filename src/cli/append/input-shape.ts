@@ -4,7 +4,7 @@
  */
 import { hasOnlyCarriageReturns, jsonMisshape, type Misshape, misshapeTexts } from "../../base/line-shape.ts";
 import { wideEncoding } from "../../base/text-file.ts";
-import { CommandError } from "../exit.ts";
+import { CommandError } from "../common/exit.ts";
 
 const converters: Readonly<Record<Misshape, string>> = {
   array: "jq -c '.[]' FILE",

@@ -18,7 +18,7 @@ import { encodeHeader, RecordsWriter } from "../../base/records-writer.ts";
 import { ValueSplitter } from "../../base/value-splitter.ts";
 import { varintBytes } from "../../base/varint.ts";
 import type { AppendBatch } from "../../client/index.ts";
-import { CommandError } from "../exit.ts";
+import { CommandError } from "../common/exit.ts";
 
 /**
  * A batch is full once it reaches this size; its last record may take it over the limit. Never change this limit or

@@ -3,8 +3,8 @@
  * @module
  */
 import fs from "node:fs";
-import { CommandError } from "../exit.ts";
-import { cannotRead, standardInput } from "../input-file.ts";
+import { CommandError } from "../common/exit.ts";
+import { cannotRead, standardInput } from "../common/input-file.ts";
 
 /** One input. */
 export interface LineSource {

@@ -2,7 +2,7 @@
  * The URL of a bucket, and the prefix of its keys.
  * @module
  */
-import { CommandError, exitCodes } from "../exit.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
 
 export interface BucketAddress {
   /** Ends with a slash. */

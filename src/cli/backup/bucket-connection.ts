@@ -10,8 +10,8 @@ import { Readable } from "node:stream";
 import { rootCertificates } from "node:tls";
 import { joinBytes } from "../../base/bytes.ts";
 import { codeOf } from "../../host/system-errors.ts";
-import { CommandError, exitCodes } from "../exit.ts";
-import { notice } from "../notice.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { notice } from "../common/notice.ts";
 import { variableIn } from "./bucket-address.ts";
 
 export interface Answer {

@@ -8,7 +8,7 @@ import { AwsV4Signer } from "aws4fetch";
 import { errorMessageOf } from "../../base/thrown.ts";
 import { backoffMs, defaultTriesMax, pause } from "../../client/retry.ts";
 import { codeOf } from "../../host/system-errors.ts";
-import { CommandError, exitCodes } from "../exit.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
 import { bucketAddress, escaped, variableIn } from "./bucket-address.ts";
 import { type Answer, BucketConnection } from "./bucket-connection.ts";
 import type { Listed, Store } from "./store.ts";

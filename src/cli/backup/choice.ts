@@ -2,8 +2,8 @@
  * Chooses the backup and the streams that `restore` reads.
  * @module
  */
-import { CommandError, exitCodes } from "../exit.ts";
-import { notice } from "../notice.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { notice } from "../common/notice.ts";
 import { backupNames, type Manifest, noBackup, readManifest } from "./manifest.ts";
 import { checkMatches, flagsOf, isChosen, type Selection, selectionOf } from "./selection.ts";
 import type { Store } from "./store.ts";

@@ -1,9 +1,9 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { TailraceError } from "../../base/errors.ts";
 import { checkStreamPattern } from "../../base/stream-pattern.ts";
-import { clientCommand, subcommand } from "../declare.ts";
-import { CommandError, exitCodes } from "../exit.ts";
-import { type Ended, parseCount, parseFile, parseFolder, parseList, parseName } from "../options.ts";
+import { clientCommand, subcommand } from "../common/declare.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { type Ended, parseCount, parseFile, parseFolder, parseList, parseName } from "../common/options.ts";
 
 const placeHelp = "where the backups are kept: a folder, or s3://BUCKET/PREFIX";
 const jsonHelp = "print JSON, with the offset and digest at which each stream ends";

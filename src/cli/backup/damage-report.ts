@@ -2,8 +2,8 @@
  * Reports the damage of a backup: to the user, and to the next backup.
  * @module
  */
-import { CommandError, exitCodes } from "../exit.ts";
-import { notice } from "../notice.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { notice } from "../common/notice.ts";
 import { metaGroup } from "../offline/streams-seen.ts";
 import { noteDamage } from "./inventory.ts";
 import { backupNames, type Manifest } from "./manifest.ts";

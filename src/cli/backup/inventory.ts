@@ -3,7 +3,7 @@
  * (docs/format.md, "Backups"): that a piece is damaged, and that pieces are being removed.
  * @module
  */
-import { CommandError } from "../exit.ts";
+import { CommandError } from "../common/exit.ts";
 import { keyOf, type Piece, pieceOf, piecesFolder } from "./pieces.ts";
 import { isDraft, type Listed, type Store } from "./store.ts";
 

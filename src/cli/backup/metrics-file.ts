@@ -3,7 +3,7 @@
  * @module
  */
 import { existsSync } from "node:fs";
-import { replaceFiles } from "../whole-files.ts";
+import { replaceFiles } from "../common/whole-files.ts";
 
 const metric = "tailrace_backup_last_success_timestamp_seconds";
 

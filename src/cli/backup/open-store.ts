@@ -1,4 +1,4 @@
-import { CommandError, exitCodes } from "../exit.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
 import { Bucket } from "./bucket.ts";
 import { Folder, type Store } from "./store.ts";
 

@@ -10,7 +10,7 @@ import { predecessorOf } from "../../log/batch-chain.ts";
 import { readBatch } from "../../log/batch-reader.ts";
 import { verifyStored } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
-import { hex } from "../units.ts";
+import { hex } from "../common/units.ts";
 import type { Store } from "./store.ts";
 import { UnreadableError } from "./unreadable-error.ts";
 

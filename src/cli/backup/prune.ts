@@ -8,7 +8,7 @@
  * So at least one of the two sees the other.
  * @module
  */
-import { CommandError } from "../exit.ts";
+import { CommandError } from "../common/exit.ts";
 import { concurrently } from "./concurrently.ts";
 import { announceRemoval, damagedFolder, keysIn, removalsFolder } from "./inventory.ts";
 import { backupNames, type Manifest, piecesOf, readManifest, removeManifest, writtenAtMs } from "./manifest.ts";

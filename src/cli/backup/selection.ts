@@ -4,7 +4,7 @@
  */
 import { isSystemName } from "../../base/stream-name.ts";
 import { coversStream } from "../../base/stream-pattern.ts";
-import { CommandError, exitCodes } from "../exit.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
 
 export const metaName = "_meta";
 export const consumersName = "_consumers";

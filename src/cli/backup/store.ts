@@ -6,7 +6,7 @@ import * as fs from "node:fs/promises";
 import * as path from "node:path";
 import { isBadMedium } from "../../base/disk-errors.ts";
 import { codeOf } from "../../host/system-errors.ts";
-import { CommandError } from "../exit.ts";
+import { CommandError } from "../common/exit.ts";
 import { UnreadableError } from "./unreadable-error.ts";
 
 /** Objects by key, such as `backups/NAME.json`. All methods throw `CommandError`. */

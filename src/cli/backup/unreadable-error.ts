@@ -1,4 +1,4 @@
-import { CommandError } from "../exit.ts";
+import { CommandError } from "../common/exit.ts";
 
 /** An error that concerns only one object of a store. The other objects may be readable. */
 export class UnreadableError extends CommandError {

@@ -6,12 +6,12 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { TransferLeadershipRequestSchema } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toPosition } from "../../wire/position.ts";
-import { reachableFirst, withCluster } from "../cluster-connection.ts";
-import type { ClientOptions } from "../declare.ts";
-import { exitCodes } from "../exit.ts";
-import { sentences } from "../failure.ts";
-import { jsonLine, printResult, printResults, standardOutput } from "../output.ts";
-import { exitOnSignals } from "../stop-signal.ts";
+import { reachableFirst, withCluster } from "../common/cluster-connection.ts";
+import type { ClientOptions } from "../common/declare.ts";
+import { exitCodes } from "../common/exit.ts";
+import { sentences } from "../common/failure.ts";
+import { jsonLine, printResult, printResults, standardOutput } from "../common/output.ts";
+import { exitOnSignals } from "../common/stop-signal.ts";
 import { findingsOf } from "./findings.ts";
 import { assemble, namesMax, type Overview, overview } from "./overview.ts";
 import { membersText, serverJson, statusJson, statusText } from "./printer.ts";

@@ -1,7 +1,7 @@
 import { type Command, Option } from "commander";
-import { clientCommand, subcommand } from "../declare.ts";
-import { CommandError, exitCodes } from "../exit.ts";
-import type { Ended } from "../options.ts";
+import { clientCommand, subcommand } from "../common/declare.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import type { Ended } from "../common/options.ts";
 
 const load = () => import("./cluster.ts");
 

@@ -14,7 +14,7 @@ import {
 } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toNotices } from "../../wire/notice.ts";
 import { toMicros } from "../../wire/timestamp.ts";
-import { counted, formatBytes, formatCount, formatDuration } from "../units.ts";
+import { counted, formatBytes, formatCount, formatDuration } from "../common/units.ts";
 import { metaName, type Overview } from "./overview.ts";
 
 /** A `problem` affects clients now; a `warning` may do so later. The texts contain no control characters. */

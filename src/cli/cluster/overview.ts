@@ -20,8 +20,8 @@ import {
   ServerHealth,
   ServerState,
 } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
-import { withClient } from "../connection.ts";
-import { tlsHintOf } from "../failure.ts";
+import { withClient } from "../common/connection.ts";
+import { tlsHintOf } from "../common/failure.ts";
 
 /** The answer of one node. */
 export type Answer = Pick<GetServersResponse, "cluster" | "servers">;

@@ -12,11 +12,11 @@ import {
 } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toNotices } from "../../wire/notice.ts";
 import { toPosition } from "../../wire/position.ts";
-import { sentences } from "../failure.ts";
-import { onOneLine } from "../one-line.ts";
+import { sentences } from "../common/failure.ts";
+import { onOneLine } from "../common/one-line.ts";
+import { columns } from "../common/table.ts";
+import { counted, formatCount, formatDuration } from "../common/units.ts";
 import { isoOf } from "../read/json-printer.ts";
-import { columns } from "../table.ts";
-import { counted, formatCount, formatDuration } from "../units.ts";
 import { findingsOf, gossipState, observedState, stateName } from "./findings.ts";
 import type { Overview } from "./overview.ts";
 

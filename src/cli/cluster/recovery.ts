@@ -5,7 +5,7 @@
  */
 import type { RecoveredStream } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toPosition } from "../../wire/position.ts";
-import { columns } from "../table.ts";
+import { columns } from "../common/table.ts";
 
 /** @param isDone Whether the loss was accepted. False for a dry run. */
 export function recoveryText(

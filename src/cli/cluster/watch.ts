@@ -5,10 +5,10 @@
 import { Code } from "@connectrpc/connect";
 import { RequestError } from "../../client/index.ts";
 import { pause } from "../../client/retry.ts";
-import { withClient } from "../connection.ts";
-import { whatFailed } from "../failure.ts";
-import { standardOutput } from "../output.ts";
-import { isTerminal, redrawn } from "../terminal.ts";
+import { withClient } from "../common/connection.ts";
+import { whatFailed } from "../common/failure.ts";
+import { standardOutput } from "../common/output.ts";
+import { isTerminal, redrawn } from "../common/terminal.ts";
 import { namesMax, type Overview, overview } from "./overview.ts";
 
 const intervalMs = 2000;

@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError } from "commander";
-import { clientCommand, subcommand } from "../declare.ts";
-import { parseCount, parseSeconds } from "../options.ts";
+import { clientCommand, subcommand } from "../common/declare.ts";
+import { parseCount, parseSeconds } from "../common/options.ts";
 
 const load = () => import("./consumers.ts");
 const leaseMaxHours = 12;

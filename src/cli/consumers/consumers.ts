@@ -8,16 +8,16 @@ import type { NodeClient } from "../../client/client.ts";
 import { readParts } from "../../client/index.ts";
 import type { Cursor, Group } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
-import { withCluster } from "../cluster-connection.ts";
-import { pagesOf } from "../connection.ts";
-import type { ClientOptions } from "../declare.ts";
-import { CommandError, exitCodes } from "../exit.ts";
-import { notice } from "../notice.ts";
-import { printResult, printResults } from "../output.ts";
+import { withCluster } from "../common/cluster-connection.ts";
+import { pagesOf } from "../common/connection.ts";
+import type { ClientOptions } from "../common/declare.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { notice } from "../common/notice.ts";
+import { printResult, printResults } from "../common/output.ts";
+import { columns } from "../common/table.ts";
+import { formatDuration } from "../common/units.ts";
 import { isoOf } from "../read/json-printer.ts";
 import { parseStartPosition, startPositionWords } from "../read/start-position.ts";
-import { columns } from "../table.ts";
-import { formatDuration } from "../units.ts";
 
 type Consumers = NodeClient["consumers"];
 

@@ -11,10 +11,10 @@ import { GetDiagnosticsResponseSchema } from "../../wire/gen/tailrace/v1/debug_p
 import { type Stream, StreamSchema } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { type Answer, overview } from "../cluster/overview.ts";
 import { statusJson, statusText } from "../cluster/printer.ts";
-import { type CommandClient, pagesOf, withClient } from "../connection.ts";
-import type { ClientOptions } from "../declare.ts";
-import { columns } from "../table.ts";
-import { formatCount } from "../units.ts";
+import { type CommandClient, pagesOf, withClient } from "../common/connection.ts";
+import type { ClientOptions } from "../common/declare.ts";
+import { columns } from "../common/table.ts";
+import { formatCount } from "../common/units.ts";
 import { callMaxMs, callNode, type Discovery, outcomeOf, type Target, whyOf } from "./nodes.ts";
 import { cpuProfileOf, heapOf, heapText } from "./profiles.ts";
 

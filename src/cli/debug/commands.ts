@@ -1,9 +1,9 @@
 import { Argument, type Command, Option } from "commander";
 import { logLevelMaxS, logLevels } from "../../base/log-levels.ts";
 import { cpuProfileMaxMs } from "../../base/profile-limits.ts";
-import { clientCommand, subcommand } from "../declare.ts";
-import { CommandError, exitCodes } from "../exit.ts";
-import { durationBetween, type Ended, parseFile } from "../options.ts";
+import { clientCommand, subcommand } from "../common/declare.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { durationBetween, type Ended, parseFile } from "../common/options.ts";
 
 const parseProfileMs = durationBetween(100, cpuProfileMaxMs, "100ms to 60s");
 const parseLevelMs = durationBetween(1000, logLevelMaxS * 1000, "1s to 7d");

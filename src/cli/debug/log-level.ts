@@ -4,13 +4,13 @@
  */
 import { RequestError } from "../../client/index.ts";
 import type { LogLevel } from "../../wire/gen/tailrace/v1/debug_pb.ts";
-import type { CommandClient } from "../connection.ts";
-import type { ClientOptions } from "../declare.ts";
-import { exitCodes } from "../exit.ts";
-import { notice } from "../notice.ts";
-import { printResults } from "../output.ts";
+import type { CommandClient } from "../common/connection.ts";
+import type { ClientOptions } from "../common/declare.ts";
+import { exitCodes } from "../common/exit.ts";
+import { notice } from "../common/notice.ts";
+import { printResults } from "../common/output.ts";
+import { columns } from "../common/table.ts";
 import { isoOf } from "../read/json-printer.ts";
-import { columns } from "../table.ts";
 import { callMaxMs, callNode, discover, type Outcome, outcomeOf, targetNamed, whyOf } from "./nodes.ts";
 
 interface LogLevelOptions extends ClientOptions {

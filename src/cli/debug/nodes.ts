@@ -8,10 +8,10 @@ import { redacted } from "../../base/redact.ts";
 import { RequestError } from "../../client/index.ts";
 import { type Server, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { type Answer, namesMax } from "../cluster/overview.ts";
-import { type CommandClient, type ConnectOptions, withClient } from "../connection.ts";
-import { CommandError } from "../exit.ts";
-import { isUnknownServer, whatFailed } from "../failure.ts";
-import { onOneLine } from "../one-line.ts";
+import { type CommandClient, type ConnectOptions, withClient } from "../common/connection.ts";
+import { CommandError } from "../common/exit.ts";
+import { isUnknownServer, whatFailed } from "../common/failure.ts";
+import { onOneLine } from "../common/one-line.ts";
 
 /** A node to call. */
 export interface Target {

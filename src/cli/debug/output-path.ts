@@ -1,7 +1,7 @@
 import * as fs from "node:fs";
-import { CommandError } from "../exit.ts";
-import { standardOutput } from "../output.ts";
-import { createFiles } from "../whole-files.ts";
+import { CommandError } from "../common/exit.ts";
+import { standardOutput } from "../common/output.ts";
+import { createFiles } from "../common/whole-files.ts";
 
 /** The value of `--output` that selects standard output. */
 export const toStandardOutput = "-";

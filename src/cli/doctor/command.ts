@@ -1,6 +1,6 @@
 import type { Command } from "commander";
-import { subcommand } from "../declare.ts";
-import type { Ended } from "../options.ts";
+import { subcommand } from "../common/declare.ts";
+import type { Ended } from "../common/options.ts";
 import { addSettingFlags, settingsOf } from "../settings/flags.ts";
 
 export function addDoctor(program: Command, ended: Ended): void {

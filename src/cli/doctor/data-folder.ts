@@ -20,7 +20,7 @@ import { rejectForeignFiles } from "../../log/ring-open.ts";
 import { type LogSettings, logSettings } from "../../log/settings.ts";
 import { explainStart } from "../../node/start-checks.ts";
 import type { NodeOptions } from "../../node.ts";
-import { formatBytes } from "../units.ts";
+import { formatBytes } from "../common/units.ts";
 import { measureDisk } from "./disk-speed.ts";
 import { type Finding, problemOf } from "./finding.ts";
 import { checkFileSystem } from "./volume.ts";

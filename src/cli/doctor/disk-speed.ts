@@ -5,7 +5,7 @@
 import { randomBytes } from "node:crypto";
 import type { DiskFile } from "../../host/disk.ts";
 import type { Mount } from "../../host/mounts.ts";
-import { formatBytes } from "../units.ts";
+import { formatBytes } from "../common/units.ts";
 import type { Finding } from "./finding.ts";
 import { deviceWrites } from "./volume.ts";
 

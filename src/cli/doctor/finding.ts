@@ -2,7 +2,7 @@
  * The result of a check. `--json` prints findings in this form (see docs/production.md).
  * @module
  */
-import { hasHint } from "../failure.ts";
+import { hasHint } from "../common/failure.ts";
 
 export type Check =
   | "settings"

@@ -9,8 +9,8 @@ import { readSystemFile } from "../../host/mounts.ts";
 import { logSettings } from "../../log/settings.ts";
 import { fewThreads } from "../../node/start-checks.ts";
 import { defaultApiSettings } from "../../server/api/settings.ts";
+import { formatBytes, formatCount } from "../common/units.ts";
 import type { Settings } from "../settings/schema.ts";
-import { formatBytes, formatCount } from "../units.ts";
 import type { Finding } from "./finding.ts";
 
 /** File descriptors for the journal, the runtime and peer connections. */

@@ -4,7 +4,7 @@
  */
 
 import { type Command, Option } from "commander";
-import { type Addresses, type Ended, exitCodeHelp, parseName, parseOffset, serverOption } from "../options.ts";
+import { type Addresses, type Ended, exitCodeHelp, parseName, parseOffset, serverOption } from "../common/options.ts";
 import type { VerifyReceiptsOptions } from "../receipts/verify-receipts.ts";
 import type { InspectOptions } from "./inspect.ts";
 import type { RepairOptions } from "./repair.ts";

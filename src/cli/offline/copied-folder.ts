@@ -10,7 +10,7 @@ import type { DiskReads } from "../../host/disk.ts";
 import { systemHash } from "../../host/hash.ts";
 import { loadId } from "../../log/folder-id.ts";
 import { BootstrapFile, type CopyRecord, readCopyRecord } from "../../membership/bootstrap-file.ts";
-import { exitCodes } from "../exit.ts";
+import { exitCodes } from "../common/exit.ts";
 import { changingFolder, noDataFolder, readingFolder } from "./open-folder.ts";
 
 /** Returns `undefined` if the folder is not marked as a copy. */

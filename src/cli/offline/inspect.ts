@@ -7,8 +7,8 @@
 import type { StoredBatch } from "../../base/batch.ts";
 import { formatVersion } from "../../log/format.ts";
 import type { ReplayedGroup } from "../../log/journal-replay.ts";
-import { CommandError, exitCodes } from "../exit.ts";
-import { standardOutput } from "../output.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { standardOutput } from "../common/output.ts";
 import { batchView } from "./batch-view.ts";
 import type { CheckedFolder } from "./folder-check.ts";
 import { JournalFacts } from "./frame-facts.ts";

@@ -5,7 +5,7 @@ import type { SegmentPosition } from "../../log/group-state.ts";
 import type { LogPosition } from "../../log/types.ts";
 import type { StoredPolicy, StoredStream } from "../../wire/catalogue.ts";
 import type { StoredReplica } from "../../wire/checkpoint.ts";
-import { counted } from "../units.ts";
+import { counted } from "../common/units.ts";
 import { describeLoss, type Lost } from "./finding.ts";
 import type { CheckedFolder } from "./folder-check.ts";
 import type { CheckedJournal } from "./journal-check.ts";

@@ -1,6 +1,6 @@
 import { type Command, Option } from "commander";
-import { clientCommand } from "../declare.ts";
-import { type Ended, parseCount, parseFile, parseOffset } from "../options.ts";
+import { clientCommand } from "../common/declare.ts";
+import { type Ended, parseCount, parseFile, parseOffset } from "../common/options.ts";
 
 export function addRead(program: Command, ended: Ended): void {
   clientCommand(program, "read", {

@@ -8,7 +8,7 @@ import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { type JsonStyle, jsonMembers } from "../../wire/record-json.ts";
 import { toMicros } from "../../wire/timestamp.ts";
-import { unescapedControls } from "../one-line.ts";
+import { unescapedControls } from "../common/one-line.ts";
 import { RecordPrinter } from "./record-printer.ts";
 
 const style: JsonStyle = { values: "text", quotesOffset: false, formatTime: isoOf, escapes: unescapedControls };

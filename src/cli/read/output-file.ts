@@ -13,8 +13,8 @@ import { shellWord } from "../../base/shell-word.ts";
 import type { FolderLock } from "../../host/disk.ts";
 import { lockFile } from "../../host/folder-lock.ts";
 import { codeOf, diskFailure } from "../../host/system-errors.ts";
-import { CommandError } from "../exit.ts";
-import { replaceFiles } from "../whole-files.ts";
+import { CommandError } from "../common/exit.ts";
+import { replaceFiles } from "../common/whole-files.ts";
 
 /** Where the file's contents come from. A later run can continue the file only if its origin is the same. */
 export interface Origin {

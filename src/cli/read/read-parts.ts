@@ -13,8 +13,8 @@ import {
   toRequestError,
 } from "../../client/index.ts";
 import { pause } from "../../client/retry.ts";
-import type { Connection } from "../connection.ts";
-import { connectionNotices } from "../connection-notices.ts";
+import type { Connection } from "../common/connection.ts";
+import { connectionNotices } from "../common/connection-notices.ts";
 
 /** The records that the command prints. */
 export interface ReadRange extends Freshness {

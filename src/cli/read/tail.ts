@@ -12,17 +12,17 @@ import { type NodeClient, recordsOf, type StartPosition } from "../../client/ind
 import { type PrefixEvents, PrefixFollower } from "../../client/prefix-follower.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { toMicros } from "../../wire/timestamp.ts";
-import { connectToCluster } from "../cluster-connection.ts";
-import { connectionNotices } from "../connection-notices.ts";
-import { shownCredential } from "../credentials.ts";
-import type { ClientOptions } from "../declare.ts";
-import { CommandError, exitCodes } from "../exit.ts";
-import { sentences } from "../failure.ts";
-import { notice } from "../notice.ts";
-import { withoutEscapes } from "../one-line.ts";
-import { standardOutput } from "../output.ts";
-import { exitOnSignals } from "../stop-signal.ts";
-import { colored, usesColor } from "../terminal.ts";
+import { connectToCluster } from "../common/cluster-connection.ts";
+import { connectionNotices } from "../common/connection-notices.ts";
+import { shownCredential } from "../common/credentials.ts";
+import type { ClientOptions } from "../common/declare.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { sentences } from "../common/failure.ts";
+import { notice } from "../common/notice.ts";
+import { withoutEscapes } from "../common/one-line.ts";
+import { standardOutput } from "../common/output.ts";
+import { exitOnSignals } from "../common/stop-signal.ts";
+import { colored, usesColor } from "../common/terminal.ts";
 import { jsonLines } from "./json-printer.ts";
 import { notBeforeOf, startOf } from "./start-position.ts";
 

@@ -1,4 +1,4 @@
-import { withoutEscapes } from "../one-line.ts";
+import { withoutEscapes } from "../common/one-line.ts";
 
 /**
  * Converts record values for a terminal, which would execute their escape codes. CRLF counts as a newline.

@@ -3,8 +3,8 @@
  * @module
  */
 import { decodeText } from "../../base/text-file.ts";
-import { CommandError, exitCodes } from "../exit.ts";
-import { cannotRead, readAtMost, standardInput } from "../input-file.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { cannotRead, readAtMost, standardInput } from "../common/input-file.ts";
 
 /** The response to an append. */
 export interface Receipt {

@@ -8,12 +8,12 @@ import type { TailraceClient } from "../../client/index.ts";
 import { Form, PositionSchema, TailEndReason } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
-import { withCluster } from "../cluster-connection.ts";
-import type { ClientOptions } from "../declare.ts";
-import { CommandError, exitCodes } from "../exit.ts";
-import { standardOutput } from "../output.ts";
-import { exitOnSignals } from "../stop-signal.ts";
-import { formatCount, hex } from "../units.ts";
+import { withCluster } from "../common/cluster-connection.ts";
+import type { ClientOptions } from "../common/declare.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { standardOutput } from "../common/output.ts";
+import { exitOnSignals } from "../common/stop-signal.ts";
+import { formatCount, hex } from "../common/units.ts";
 import { DigestChain } from "./digest-chain.ts";
 import { type Receipt, readReceipts } from "./receipts.ts";
 

@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError } from "commander";
-import { subcommand } from "../declare.ts";
-import { type Ended, parseCount, parseOffset } from "../options.ts";
+import { subcommand } from "../common/declare.ts";
+import { type Ended, parseCount, parseOffset } from "../common/options.ts";
 import { addSettingFlags, settingsOf } from "../settings/flags.ts";
 
 /** Enough for any experiment on one machine. */

@@ -8,7 +8,7 @@ import * as path from "node:path";
 import * as readline from "node:readline";
 import { fileURLToPath } from "node:url";
 import { pause } from "../../client/retry.ts";
-import { devProcessVariable } from "../stop-signal.ts";
+import { devProcessVariable } from "../common/stop-signal.ts";
 
 export interface DevNodeOptions {
   /** URL of the client port. */

@@ -1,7 +1,7 @@
 import { type Logger, pino } from "pino";
 import type { LineOutput } from "../../host/line-output.ts";
 import type { RecentLines } from "../../host/recent-lines.ts";
-import { usesColor } from "../terminal.ts";
+import { usesColor } from "../common/terminal.ts";
 
 /**
  * Logs readable text to a terminal, and JSON lines otherwise. If the reader falls behind, `output` drops and counts

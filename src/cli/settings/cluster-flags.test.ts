@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Command } from "commander";
 import type { ClusterOptions } from "../../base/cluster-options.ts";
-import { CommandError, exitCodes } from "../exit.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
 import { clusterOptions, clusterWarnings } from "./cluster-flags.ts";
 import { checkCombination } from "./combination.ts";
 import { addSettingFlags, settingsOf } from "./flags.ts";

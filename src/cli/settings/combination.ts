@@ -1,4 +1,4 @@
-import { CommandError, exitCodes } from "../exit.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
 import { clientTls, peerTls, tokenSettings } from "./access-flags.ts";
 import { clusterOptions } from "./cluster-flags.ts";
 import { SettingsConflict } from "./conflict.ts";

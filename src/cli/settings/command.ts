@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import { subcommand } from "../declare.ts";
+import { subcommand } from "../common/declare.ts";
 import { addSettingFlags, settingsOf } from "./flags.ts";
 
 export function addConfig(program: Command): void {

@@ -1,4 +1,4 @@
-import { CommandError, exitCodes } from "../exit.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
 import type { SettingKey } from "./schema.ts";
 
 /** A conflict between settings that are each valid on their own. The message refers to the settings by their flags. */

@@ -16,8 +16,8 @@ import {
 } from "yaml";
 import { nearestName } from "../../base/nearest-name.ts";
 import { codeOf } from "../../host/system-errors.ts";
-import { CommandError, exitCodes } from "../exit.ts";
-import { onOneLine } from "../one-line.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { onOneLine } from "../common/one-line.ts";
 import { type Kind, kinds } from "./kinds.ts";
 import { type Setting, settings } from "./schema.ts";
 import { type FilePlace, type Given, placeText } from "./values.ts";

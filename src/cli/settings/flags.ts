@@ -3,8 +3,8 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import { variableWarnings } from "../environment.ts";
-import { parseFile } from "../options.ts";
+import { variableWarnings } from "../common/environment.ts";
+import { parseFile } from "../common/options.ts";
 import { type ResolvedSettings, resolveSettings, type SettingsInput } from "./resolve.ts";
 import { groups, type Setting, type SettingKey, settings } from "./schema.ts";
 import { flagOf } from "./values.ts";

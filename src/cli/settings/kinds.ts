@@ -5,7 +5,7 @@
 import * as path from "node:path";
 import { InvalidArgumentError } from "commander";
 import { TrustedProxies, trustedProxiesHint } from "../../host/trusted-proxies.ts";
-import { parseCount, parseFile, parseFolder, parseName, parseSeconds, parseSize } from "../options.ts";
+import { parseCount, parseFile, parseFolder, parseName, parseSeconds, parseSize } from "../common/options.ts";
 import { parseAddress } from "./listen-address.ts";
 import { parseSeed } from "./seed.ts";
 

@@ -7,7 +7,7 @@ import * as fs from "node:fs";
 import * as tty from "node:tty";
 import { present } from "../../base/assert.ts";
 import type { LogLevel } from "../../host/log-level.ts";
-import { CommandError } from "../exit.ts";
+import { CommandError } from "../common/exit.ts";
 import type { ResolvedSettings } from "./resolve.ts";
 import { type SettingKey, settings } from "./schema.ts";
 import { formatValue, sourceText } from "./values.ts";

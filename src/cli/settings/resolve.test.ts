@@ -4,7 +4,7 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { after, describe, test } from "node:test";
 import { defaultLimits } from "../../base/limits.ts";
-import { CommandError } from "../exit.ts";
+import { CommandError } from "../common/exit.ts";
 import type { Value } from "./kinds.ts";
 import { resolveSettings, type SettingsInput } from "./resolve.ts";
 import { type Setting, settings } from "./schema.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { CommandError } from "../exit.ts";
+import { CommandError } from "../common/exit.ts";
 import type { FileEntry } from "./file.ts";
 import type { Value } from "./kinds.ts";
 import { type Setting, type SettingKey, type Settings, settings } from "./schema.ts";

@@ -3,9 +3,9 @@
  * @module
  */
 
-import { notice } from "../notice.ts";
-import { printResult } from "../output.ts";
-import { columns } from "../table.ts";
+import { notice } from "../common/notice.ts";
+import { printResult } from "../common/output.ts";
+import { columns } from "../common/table.ts";
 import { checkCombination } from "./combination.ts";
 import type { ResolvedSettings } from "./resolve.ts";
 import { settings } from "./schema.ts";

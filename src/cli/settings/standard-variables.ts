@@ -3,7 +3,7 @@
  * them for all its programs, so an unusable value causes a warning and never prevents the node from starting.
  * @module
  */
-import { CommandError } from "../exit.ts";
+import { CommandError } from "../common/exit.ts";
 import type { Value } from "./kinds.ts";
 import type { Setting } from "./schema.ts";
 import { type Given, parseValue, type Source } from "./values.ts";

@@ -5,8 +5,8 @@
 import * as path from "node:path";
 import { InvalidArgumentError } from "commander";
 import { withoutUrlSecrets } from "../../base/redact.ts";
-import { CommandError, exitCodes } from "../exit.ts";
-import { onOneLine } from "../one-line.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { onOneLine } from "../common/one-line.ts";
 import { type Kind, kinds, type Value } from "./kinds.ts";
 import type { Entry, Setting } from "./schema.ts";
 

@@ -1,7 +1,7 @@
 import { type Command, Option } from "commander";
-import { clientCommand, subcommand } from "../declare.ts";
-import { CommandError, exitCodes } from "../exit.ts";
-import { durationBetween, parseCount, parseFence, parseOffset } from "../options.ts";
+import { clientCommand, subcommand } from "../common/declare.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { durationBetween, parseCount, parseFence, parseOffset } from "../common/options.ts";
 import { addStreamSettings } from "./settings.ts";
 
 const load = () => import("./streams.ts");

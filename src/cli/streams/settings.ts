@@ -12,7 +12,7 @@ import {
   settingRows,
 } from "../../base/stream-settings.ts";
 import type { StreamSettings as SettingsMessage } from "../../wire/gen/tailrace/v1/stream_pb.ts";
-import { orNone, parseCount, parseSeconds, parseSize } from "../options.ts";
+import { orNone, parseCount, parseSeconds, parseSize } from "../common/options.ts";
 
 /** A flag takes a time with any unit, so its name lacks the `S` of the setting's name. */
 type OptionName<Name> = Name extends `${infer Stem}S` ? Stem : Name;

@@ -11,16 +11,16 @@ import { systemClock } from "../../host/clock.ts";
 import { type Stream, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { settingsMessage } from "../../wire/settings.ts";
-import { withCluster } from "../cluster-connection.ts";
-import { pagesOf } from "../connection.ts";
-import { shownCredential } from "../credentials.ts";
-import type { ClientOptions } from "../declare.ts";
-import { CommandError, exitCodes } from "../exit.ts";
-import { notice } from "../notice.ts";
-import { onOneLine, terminalSafeJson } from "../one-line.ts";
-import { jsonLine, printResult, standardOutput } from "../output.ts";
+import { withCluster } from "../common/cluster-connection.ts";
+import { pagesOf } from "../common/connection.ts";
+import { shownCredential } from "../common/credentials.ts";
+import type { ClientOptions } from "../common/declare.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { notice } from "../common/notice.ts";
+import { onOneLine, terminalSafeJson } from "../common/one-line.ts";
+import { jsonLine, printResult, standardOutput } from "../common/output.ts";
+import { formatBytes, formatCount, hex } from "../common/units.ts";
 import { isoOf, textOrBase64 } from "../read/json-printer.ts";
-import { formatBytes, formatCount, hex } from "../units.ts";
 import { jsonOfSettings, type SettingsOptions, settingLines, settingsOfFlags } from "./settings.ts";
 
 export interface ListOptions extends ClientOptions {

@@ -6,14 +6,14 @@
 import { toRequestError } from "../../client/index.ts";
 import { pause } from "../../client/retry.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
-import { connectToCluster } from "../cluster-connection.ts";
-import { pagesOf } from "../connection.ts";
-import { connectionNotices } from "../connection-notices.ts";
-import { sentences, whatFailed } from "../failure.ts";
-import { jsonLine, standardOutput } from "../output.ts";
-import { exitOnSignals } from "../stop-signal.ts";
-import { isTerminal, redrawn } from "../terminal.ts";
-import { counted, formatBytes, formatCount, formatRate } from "../units.ts";
+import { connectToCluster } from "../common/cluster-connection.ts";
+import { pagesOf } from "../common/connection.ts";
+import { connectionNotices } from "../common/connection-notices.ts";
+import { sentences, whatFailed } from "../common/failure.ts";
+import { jsonLine, standardOutput } from "../common/output.ts";
+import { exitOnSignals } from "../common/stop-signal.ts";
+import { isTerminal, redrawn } from "../common/terminal.ts";
+import { counted, formatBytes, formatCount, formatRate } from "../common/units.ts";
 import { isUnavailable, jsonOf, type ListOptions, tableHead, tableRow } from "./streams.ts";
 
 /**

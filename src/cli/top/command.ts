@@ -1,6 +1,6 @@
 import { type Command, Option } from "commander";
-import { clientCommand } from "../declare.ts";
-import { durationBetween } from "../options.ts";
+import { clientCommand } from "../common/declare.ts";
+import { durationBetween } from "../common/options.ts";
 
 export function addTop(program: Command): void {
   clientCommand(program, "top", {

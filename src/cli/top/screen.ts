@@ -3,8 +3,8 @@
  * @module
  */
 import * as fs from "node:fs";
-import { exitCodes } from "../exit.ts";
-import { redrawn, usesColor } from "../terminal.ts";
+import { exitCodes } from "../common/exit.ts";
+import { redrawn, usesColor } from "../common/terminal.ts";
 import type { Window } from "./layout.ts";
 
 /** Switches to the alternate screen, hides the cursor, and turns off line wrapping. */

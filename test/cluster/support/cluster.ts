@@ -6,7 +6,7 @@ import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
 import { Code } from "@connectrpc/connect";
-import { connectTo } from "../../../src/cli/connection.ts";
+import { connectTo } from "../../../src/cli/common/connection.ts";
 import { toRequestError } from "../../../src/client/errors.ts";
 import { Reason } from "../../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { Routing } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { nodeIdentity } from "../../../src/access/caller.ts";
 import { BatchKind } from "../../../src/base/batch.ts";
-import { connectTo } from "../../../src/cli/connection.ts";
+import { connectTo } from "../../../src/cli/common/connection.ts";
 import type { TailraceClient } from "../../../src/client/client.ts";
 import { atOffset } from "../../../src/client/reader.ts";
 import { systemHash } from "../../../src/host/hash.ts";

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { present } from "../../../src/base/assert.ts";
-import { connectTo } from "../../../src/cli/connection.ts";
+import { connectTo } from "../../../src/cli/common/connection.ts";
 import { lanSettings } from "../../../src/raft/types.ts";
 import { unless } from "../../support/skip.ts";
 import type { ClusterNode } from "./node-process.ts";

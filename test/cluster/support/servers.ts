@@ -2,7 +2,7 @@
  * Helpers that read the cluster status from nodes.
  * @module
  */
-import { connectTo } from "../../../src/cli/connection.ts";
+import { connectTo } from "../../../src/cli/common/connection.ts";
 import { type GetServersResponse, ServerState } from "../../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { getSecurely, getText } from "../../support/certificates.ts";
 import { waitMaxMs } from "../../support/until.ts";

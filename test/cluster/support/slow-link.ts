@@ -3,7 +3,7 @@
  * @module
  */
 import { randomBytes } from "node:crypto";
-import { connectTo } from "../../../src/cli/connection.ts";
+import { connectTo } from "../../../src/cli/common/connection.ts";
 import type { GetServersResponse, Lag } from "../../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { getText } from "../../support/certificates.ts";
 import { until } from "../../support/until.ts";

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
-import { connectTo } from "../../../src/cli/connection.ts";
+import { connectTo } from "../../../src/cli/common/connection.ts";
 import { until } from "../../support/until.ts";
 import type { Cluster } from "./cluster.ts";
 import { agreed } from "./judge.ts";

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
-import { withClient } from "../../../src/cli/connection.ts";
+import { withClient } from "../../../src/cli/common/connection.ts";
 import { lead } from "../../cluster/support/servers.ts";
 import { SmallVolume } from "../../durability/support/small-volume.ts";
 import { unless } from "../../support/skip.ts";

@@ -3,7 +3,7 @@
  * reaches nginx's default limit after the first megabyte.
  * @module
  */
-import { CallResetError } from "../http/http2-client.ts";
+import { CallResetError } from "../../http/http2-client.ts";
 
 /** A proxy answered a streaming call with status 413. It may have forwarded the first batches. */
 export class BodyTooLargeError extends Error {

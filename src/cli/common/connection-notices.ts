@@ -1,4 +1,4 @@
-import type { RequestError } from "../client/index.ts";
+import type { RequestError } from "../../client/index.ts";
 import { sentences } from "./failure.ts";
 import { notice } from "./notice.ts";
 

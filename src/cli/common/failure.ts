@@ -3,8 +3,8 @@
  * @module
  */
 import { Code, ConnectError } from "@connectrpc/connect";
-import { isRefused, type TlsProblem, tlsProblem } from "../base/http2-errors.ts";
-import { RequestError } from "../client/index.ts";
+import { isRefused, type TlsProblem, tlsProblem } from "../../base/http2-errors.ts";
+import { RequestError } from "../../client/index.ts";
 import { givenCredentials, shownCredential } from "./credentials.ts";
 import { exitCodes } from "./exit.ts";
 import { onOneLine } from "./one-line.ts";

@@ -1,5 +1,5 @@
-import { errorMessageOf } from "../base/thrown.ts";
-import { codeOf } from "../host/system-errors.ts";
+import { errorMessageOf } from "../../base/thrown.ts";
+import { codeOf } from "../../host/system-errors.ts";
 import { CommandError, OutputClosedError } from "./exit.ts";
 import { terminalSafeJson } from "./one-line.ts";
 

@@ -4,8 +4,8 @@
  * @module
  */
 import * as fs from "node:fs";
-import { isLoopback } from "../base/loopback.ts";
-import { decodeText } from "../base/text-file.ts";
+import { isLoopback } from "../../base/loopback.ts";
+import { decodeText } from "../../base/text-file.ts";
 import { CommandError, exitCodes } from "./exit.ts";
 import { cannotRead, readAtMost } from "./input-file.ts";
 

@@ -1,4 +1,4 @@
-import type { TlsPaths } from "../base/tls-options.ts";
+import type { TlsPaths } from "../../base/tls-options.ts";
 import type { BearerToken } from "./bearer-token.ts";
 
 /** The credentials that the command line presents to nodes, and the authorities that it trusts. */

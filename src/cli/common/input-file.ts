@@ -3,7 +3,7 @@
  * @module
  */
 import * as fs from "node:fs";
-import { codeOf } from "../host/system-errors.ts";
+import { codeOf } from "../../host/system-errors.ts";
 import { CommandError } from "./exit.ts";
 
 export const standardInput = 0;

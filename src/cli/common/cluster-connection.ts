@@ -13,8 +13,8 @@ import {
   RequestError,
   type Resolver,
   toRequestError,
-} from "../client/index.ts";
-import { checkMaxMs } from "../client/resolver.ts";
+} from "../../client/index.ts";
+import { checkMaxMs } from "../../client/resolver.ts";
 import { checkMayHaveToken, mayHaveToken } from "./bearer-token.ts";
 import { type Connection, closingAfter, NodeTransports, withClient } from "./connection.ts";
 import { givenCredentials } from "./credentials.ts";

@@ -6,7 +6,7 @@
 import { randomBytes } from "node:crypto";
 import * as fs from "node:fs/promises";
 import * as path from "node:path";
-import { codeOf, diskFailure } from "../host/system-errors.ts";
+import { codeOf, diskFailure } from "../../host/system-errors.ts";
 import { CommandError } from "./exit.ts";
 
 export interface WholeFile {

@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import { nearestName } from "../base/nearest-name.ts";
+import { nearestName } from "../../base/nearest-name.ts";
 
 /**
  * Strips spaces, carriage returns and a pair of quotes (docker --env-file keeps them) from the values of `TAILRACE_`

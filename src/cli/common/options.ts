@@ -3,7 +3,7 @@
  * @module
  */
 import { InvalidArgumentError, Option } from "commander";
-import { isNodeId } from "../base/node-id.ts";
+import { isNodeId } from "../../base/node-id.ts";
 import { exitCodes } from "./exit.ts";
 import { parseBytes, parseDurationMs } from "./units.ts";
 

@@ -81,23 +81,21 @@ export function sendError(
   status = codeToHttpStatus(error.code),
 ): void {
   const { contentType } = exchange;
-  switch (protocol) {
-    case "grpc":
-      // Over HTTP/1.1 the status goes in the headers, because a proxy that converts to HTTP/2 drops trailers.
-      if (!exchange.isHttp2) return void exchange.send(200, { ...grpcHeaders, ...grpcTrailers(error) }, []);
-      // gRPC also allows the error in the headers, but some clients don't find its details there.
-      exchange.writeHead(200, grpcHeaders);
-      return exchange.end(undefined, grpcTrailers(error));
-    case "grpc-web": {
-      const binaryType = "application/grpc-web+proto";
-      const type = isWebText(contentType) ? textTypeOf(binaryType) : binaryType;
-      return void exchange.send(200, { "content-type": type, ...grpcTrailers(error) }, []);
-    }
-    case "connect":
-      if (contentType.startsWith("application/connect+")) {
-        return void exchange.send(200, { "content-type": contentType }, [endStreamFrame(error)]);
-      }
-      return void exchange.send(status, { "content-type": "application/json" }, [errorToJsonBytes(error, undefined)]);
+  if (protocol === "grpc" && exchange.isHttp2) {
+    // gRPC also allows the error in the headers, but some clients don't find its details there.
+    exchange.writeHead(200, grpcHeaders);
+    exchange.end(undefined, grpcTrailers(error));
+  } else if (protocol === "grpc") {
+    // Over HTTP/1.1 the status goes in the headers, because a proxy that converts to HTTP/2 drops trailers.
+    void exchange.send(200, { ...grpcHeaders, ...grpcTrailers(error) }, []);
+  } else if (protocol === "grpc-web") {
+    const binaryType = "application/grpc-web+proto";
+    const type = isWebText(contentType) ? textTypeOf(binaryType) : binaryType;
+    void exchange.send(200, { "content-type": type, ...grpcTrailers(error) }, []);
+  } else if (contentType.startsWith("application/connect+")) {
+    void exchange.send(200, { "content-type": contentType }, [endStreamFrame(error)]);
+  } else {
+    void exchange.send(status, { "content-type": "application/json" }, [errorToJsonBytes(error, undefined)]);
   }
 }
 

@@ -1,4 +1,5 @@
 /** The choices and notices of `backup` and `restore`, and how they work with the released versions. */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -6,7 +7,7 @@ import { test } from "node:test";
 import { connect, text } from "../../src/client/index.ts";
 import { backUp, backupScene, fill, namesOf, run, runOk, valuesOf } from "../support/backups.ts";
 import { startNode } from "../support/node-process.ts";
-import { hasReleased, releasedCommit, secondReleasedCommit, unpackReleased } from "../support/released.ts";
+import { hasReleased, releasedCommit, repository, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 
@@ -17,7 +18,7 @@ function releasedProgram(commit: string): string[] {
   const folder = newPath();
   fs.mkdirSync(folder);
   unpackReleased(folder, commit);
-  return [path.join(folder, "node_modules/.bin/bun"), path.join(folder, "src/cli/main.ts")];
+  return [path.join(repository, "node_modules/.bin/bun"), path.join(folder, "src/cli/main.ts")];
 }
 
 test("a backup of chosen streams says so, and displaces no backup of all", async () => {

@@ -19,9 +19,29 @@ export function hasReleased(commit = releasedCommit): boolean {
   return spawnSync("git", ["cat-file", "-e", `${commit}^{tree}`], { cwd: repository }).status === 0;
 }
 
-/** Writes the released sources to an empty folder. They use the current version's node_modules. */
+/** Writes the released sources to an empty folder, with the dependencies that the release had. */
 export function unpackReleased(folder: string, commit = releasedCommit): void {
   const source = execFileSync("git", ["archive", commit], { cwd: repository, maxBuffer: 1 << 28 });
   execFileSync("tar", ["-x", "-C", folder], { input: source });
-  fs.symlinkSync(path.join(repository, "node_modules"), path.join(folder, "node_modules"));
+  fs.symlinkSync(dependenciesOf(folder, commit), path.join(folder, "node_modules"));
+}
+
+/** Installs a release's dependencies once for all tests, and returns their folder. */
+function dependenciesOf(sources: string, commit: string): string {
+  const installed = path.join(repository, "node_modules", ".cache", `tailrace-released-${commit}`);
+  if (!fs.existsSync(installed)) {
+    // Test files run in parallel, so each installs in a folder of its own. The first to finish renames it.
+    const own = `${installed}-${process.pid}`;
+    fs.mkdirSync(own, { recursive: true });
+    for (const name of ["package.json", "package-lock.json"]) fs.cpSync(path.join(sources, name), path.join(own, name));
+    const flags = ["--omit=dev", "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund"];
+    execFileSync("npm", ["ci", ...flags], { cwd: own, stdio: "pipe" });
+    try {
+      fs.renameSync(own, installed);
+    } catch (error) {
+      if (!fs.existsSync(installed)) throw error;
+      fs.rmSync(own, { recursive: true });
+    }
+  }
+  return path.join(installed, "node_modules");
 }

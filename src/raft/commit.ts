@@ -4,11 +4,11 @@
  * @module
  */
 
-import { sendCommitToAll } from "./fetches.ts";
-import { countsForQuorum, type Group, isMajority, type LeaderRole, majorityValue } from "./group.ts";
+import { type Group, isMajority, type LeaderRole, majorityValue } from "./group.ts";
+import { durableEndOf } from "./quorum.ts";
 import { answerReads } from "./reads.ts";
+import { sendCommitToAll } from "./send-batches.ts";
 import { emitEvent, type StepContext } from "./step-context.ts";
-import type { ReplicaId } from "./types.ts";
 import { changeAfterCommit } from "./voters.ts";
 
 /** Commits the batches that are durable on a majority. */
@@ -42,14 +42,4 @@ export function commitTo(g: Group, index: number, context: StepContext): void {
 export function confirmCommit(g: Group, role: LeaderRole): void {
   role.confirmed = true;
   g.commitIsCurrent = true;
-}
-
-/**
- * Returns the index below which the leader's batches are durable on a voter, or 0 if the voter doesn't count toward a
- * majority.
- */
-export function durableEndOf(g: Group, role: LeaderRole, voter: ReplicaId): number {
-  // rule leader-counts-synced: like any other voter, the leader counts only for the batches that it has synced
-  if (voter === g.self) return g.log.durable;
-  return countsForQuorum(g, role, voter) ? (role.progress.get(voter)?.durable ?? 0) : 0;
 }

@@ -7,12 +7,14 @@
  * - If both logs are valid, both replicas stop, and neither deletes anything.
  * @module
  */
-import { endFetchOf, sendBatchesToAll } from "./fetches.ts";
-import { type Group, type Mismatch, type Upstream, upstreamOf } from "./group.ts";
+
+import { type Group, type Mismatch, pendingFetchOf, type Upstream, upstreamOf } from "./group.ts";
 import type { GroupInput } from "./inputs.ts";
-import { onTransfer } from "./leader.ts";
+import { checkQuorum } from "./quorum.ts";
+import { sendBatchesToAll } from "./send-batches.ts";
 import { electionTimeout, emitEvent, type StepContext, sendToFollower, sendToLeader } from "./step-context.ts";
-import { rejectAllFetches, stepDown, stop, unfetch } from "./step-down.ts";
+import { endFetch, rejectAllFetches, stepDown, stop, unfetch } from "./step-down.ts";
+import { onTransfer } from "./transfer.ts";
 import type { NodeId } from "./types.ts";
 
 /** Starts to verify this log, unless it is already being verified or repaired. `onLogVerified()` gets the result. */
@@ -104,4 +106,12 @@ export function onRepaired(g: Group, repaired: Extract<GroupInput, { kind: "repa
 function resign(g: Group, context: StepContext): void {
   if (g.role.kind === "leader" && !g.role.transfer) onTransfer(g, undefined, context);
   stepDown(g, "stepped down: corrupt log", context);
+}
+
+/** Ends a node's fetch without notifying that node. */
+export function endFetchOf(g: Group, node: NodeId, context: StepContext): void {
+  const found = pendingFetchOf(g, node);
+  if (!found) return;
+  endFetch(g, found.replica, node, context);
+  if (g.role.kind === "leader") checkQuorum(g, g.role, context);
 }

@@ -152,17 +152,6 @@ function isFarFromOthers({ log }: Group, { upstreams }: StepContext): boolean {
 }
 
 /**
- * Returns this replica's rank among the voters that remain after the leader is lost. Rank 0 campaigns first: the higher
- * the number, the longer a replica waits before it campaigns, so that votes are seldom split. Ranks depend on a hash of
- * group and replica, so the groups of a dead node get leaders on different nodes.
- */
-export function rank(g: Group, lost: ReplicaId | null): number {
-  const own = rankHash(g.group, g.self);
-  const others = g.log.voters.filter((voter) => voter !== lost && voter !== g.self);
-  return others.filter((voter) => rankHash(g.group, voter) < own).length;
-}
-
-/**
  * Grants and saves a vote. A fetch that is already under way in the current term continues, because it goes to a leader
  * that has already won this term.
  */

@@ -1,10 +1,12 @@
 /**
- * Serves the fetches of other replicas: compares their logs, sends batches, and tracks their progress.
+ * Serves the fetches of other replicas: compares their logs, and tracks their progress.
  * - A leader sends all batches to the voters, and committed ones to observers.
  * - A voter that isn't the leader serves only observers, and only up to its own commit index. Such a voter can't tell
  *   whether the observer's log has diverged.
  * @module
  */
+
+import { proposeLeaderChange } from "./announce.ts";
 import { advanceCommit } from "./commit.ts";
 import { verifyOwnLog } from "./corruption.ts";
 import {
@@ -12,14 +14,15 @@ import {
   hasCommittedInTerm,
   type LeaderRole,
   type PendingFetch,
-  type Progress,
-  type WindowName,
+  pendingFetchOf,
+  progressOf,
 } from "./group.ts";
-import type { GroupInput } from "./inputs.ts";
-import { commitMessage, lagsSinceMs, reportedLagMs } from "./lag.ts";
-import { checkQuorum, continueTransfer, proposeLeaderChange, voterLeft } from "./leader.ts";
+import { lagsSinceMs, reportedLagMs } from "./lag.ts";
+import { checkQuorum, voterLeft } from "./quorum.ts";
+import { restartMessage, sendBatches } from "./send-batches.ts";
 import { emitEvent, type StepContext, sendToFollower } from "./step-context.ts";
-import { rejectFetch, releaseInFlight, stop } from "./step-down.ts";
+import { deleteFetch, endFetch, rejectFetch, stop } from "./step-down.ts";
+import { continueTransfer } from "./transfer.ts";
 import type { FollowerMessage, LeaderMessage, NodeId, ReplicaId } from "./types.ts";
 
 type Of<K extends FollowerMessage["kind"]> = Extract<FollowerMessage, { kind: K }>;
@@ -128,120 +131,6 @@ export function sessionEnded(g: Group, node: NodeId, context: StepContext): void
 }
 
 /**
- * Sends the batches that the driver read for a follower. The read returns no batches if they were truncated or trimmed
- * in the meantime.
- */
-export function onRead(g: Group, read: Extract<GroupInput, { kind: "read" }>, context: StepContext): void {
-  const { to, id, generation, batches } = read;
-  const pending = g.pendingFetches.get(to);
-  if (!pending || pending.id !== id) return;
-  const window = pending.reservedIn;
-  context.followers.addInFlight(pending.node, window, -pending.reservedBytes);
-  pending.reservedBytes = 0;
-  if (pending.next < g.log.base.index) {
-    sendToFollower(g, context, pending.node, restartMessage(g, id));
-    return;
-  }
-  if (generation !== g.log.generation) {
-    // The log was truncated after the read began, so the batches that were read may be outdated. Read again.
-    sendBatches(g, pending, context);
-    return;
-  }
-  const [first] = batches;
-  const last = batches.at(-1);
-  if (!first || !last || first.index !== pending.next || last.index >= sendLimitOf(g, to)) return;
-  const bytes = batches.reduce((sum, batch) => sum + batch.bytes.length, 0);
-  pending.hasBacklog = last.index + 1 < pending.readBelow || bytes > context.settings.messageMaxBytes;
-  if (pending.hasBacklog && window === "reserve") {
-    sendBatches(g, pending, context);
-    return;
-  }
-  pending.next = last.index + 1;
-  if (g.role.kind === "leader") g.role.sentEnd = Math.max(g.role.sentEnd, pending.next);
-  pending.inFlight.push({ end: pending.next, bytes, window });
-  pending.inFlightBytes += bytes;
-  context.followers.addInFlight(pending.node, window, bytes);
-  pending.sentCommit = g.log.commit;
-  const { group, term, log } = g;
-  sendToFollower(g, context, pending.node, { kind: "batches", group, term, id, commit: log.commit, batches });
-  sendBatches(g, pending, context);
-}
-
-/** The log was trimmed. Followers that still need the trimmed batches restart from the new base. */
-export function baseMoved(g: Group, context: StepContext): void {
-  for (const { node, id, next, reservedBytes } of g.pendingFetches.values()) {
-    if (next >= g.log.base.index || reservedBytes > 0) continue;
-    sendToFollower(g, context, node, restartMessage(g, id));
-  }
-}
-
-/** Resumes sending for a group that was waiting for space in the node's flow-control window. */
-export function resumeSending(g: Group, node: NodeId, window: WindowName, context: StepContext): void {
-  const found = pendingFetchOf(g, node);
-  if (found && canSend(g, found) && (window === "main" || !found.hasBacklog)) readBatches(g, found, window, context);
-}
-
-/** Sends new batches to all followers. */
-export function sendBatchesToAll(g: Group, context: StepContext): void {
-  for (const pending of g.pendingFetches.values()) sendBatches(g, pending, context);
-}
-
-/** Sends a new commit index to all followers. */
-export function sendCommitToAll(g: Group, context: StepContext): void {
-  const { log } = g;
-  for (const pending of g.pendingFetches.values()) {
-    // Batches carry the commit index, too. It is also sent separately, because large batches take longer to arrive.
-    if (pending.sentCommit < log.commit) {
-      pending.sentCommit = log.commit;
-      sendToFollower(g, context, pending.node, commitMessage(g, pending, context));
-    }
-    sendBatches(g, pending, context);
-  }
-}
-
-/** Returns the leader's view of a replica. Creates it if necessary. */
-export function progressOf(role: LeaderRole, replica: ReplicaId): Progress {
-  const known = role.progress.get(replica);
-  if (known) return known;
-  const progress = { durable: 0, ackedHeartbeat: 0, hasLostData: false, hasLeft: false };
-  role.progress.set(replica, progress);
-  return progress;
-}
-
-/** Returns the pending fetch of a node. A node has at most one replica of a group. */
-export function pendingFetchOf(g: Group, node: NodeId): PendingFetch | undefined {
-  for (const pending of g.pendingFetches.values()) if (pending.node === node) return pending;
-  return undefined;
-}
-
-/** Ends a node's fetch without notifying that node. */
-export function endFetchOf(g: Group, node: NodeId, context: StepContext): void {
-  const found = pendingFetchOf(g, node);
-  if (!found) return;
-  endFetch(g, found.replica, node, context);
-  if (g.role.kind === "leader") checkQuorum(g, g.role, context);
-}
-
-function restartMessage({ group, term, log: { base } }: Group, id: number): LeaderMessage {
-  return { kind: "restart", group, term, id, base: base.index, before: base.before };
-}
-
-function endFetch(g: Group, replica: ReplicaId, node: NodeId, context: StepContext): void {
-  deleteFetch(g, replica, context);
-  context.followers.removeFetch(g.group, node);
-}
-
-/**
- * Deletes a pending fetch. A leader also drops an observer's progress, because there may be any number of observers.
- */
-function deleteFetch(g: Group, replica: ReplicaId, context: StepContext): void {
-  const pending = g.pendingFetches.get(replica);
-  if (pending) releaseInFlight(pending, context);
-  g.pendingFetches.delete(replica);
-  if (g.role.kind === "leader" && !g.log.voters.includes(replica)) g.role.progress.delete(replica);
-}
-
-/**
  * Whether a node may delete its replica: the replica is not a voter, and no pending change would make it one. Always
  * false until this leader has committed a batch of its own term, because until then a change by an earlier leader could
  * still be committed.
@@ -300,44 +189,4 @@ function updateProgress(g: Group, role: LeaderRole, replica: ReplicaId, durable:
     progress.hasLostData = true;
     emitEvent(g, context, "a follower lost data");
   }
-}
-
-/** Returns the index below which batches may be sent to a replica. */
-function sendLimitOf(g: Group, replica: ReplicaId): number {
-  // rule new-voter-gets-all: a new voter's acknowledgement may be needed to commit the very batch that adds it
-  const getsAll = g.role.kind === "leader" && g.log.voters.includes(replica);
-  return getsAll ? g.log.end : g.log.commit;
-}
-
-/** Reads the next batches for a follower, if the flow-control windows of the group and the node allow it. */
-function sendBatches(g: Group, pending: PendingFetch, context: StepContext): void {
-  if (!canSend(g, pending)) return;
-  const { followers } = context;
-  const { node, inFlight, hasBacklog } = pending;
-  const isBusy = inFlight.length > 0;
-  if (followers.mayRead(g.group, node, "main", isBusy)) readBatches(g, pending, "main", context);
-  // On a slow link, large batches can fill the main window for minutes.
-  else if (!hasBacklog && followers.mayRead(g.group, node, "reserve", isBusy))
-    readBatches(g, pending, "reserve", context);
-}
-
-function canSend(g: Group, { replica, reservedBytes, next, credit, inFlight, inFlightBytes }: PendingFetch): boolean {
-  if (reservedBytes > 0 || next >= sendLimitOf(g, replica) || next < g.log.base.index) return false;
-  // rule one-batch-without-credit: one batch may always be in flight, because a batch may be larger than the window
-  return inFlight.length === 0 || inFlightBytes < credit;
-}
-
-function readBatches(g: Group, pending: PendingFetch, window: WindowName, context: StepContext): void {
-  const { group, log } = g;
-  const { replica: to, id, node, next: from, credit, inFlightBytes } = pending;
-  const { creditBytes, messageMaxBytes } = context.settings;
-  const maxBytes = Math.max(1, Math.min(credit - inFlightBytes, messageMaxBytes));
-  // A single batch may exceed `maxBytes`. Reserving the group's whole window limits how many oversized reads can run at
-  // once.
-  pending.reservedBytes = Math.max(maxBytes, creditBytes);
-  pending.reservedIn = window;
-  context.followers.addInFlight(node, window, pending.reservedBytes);
-  const below = sendLimitOf(g, to);
-  pending.readBelow = below;
-  context.effect({ kind: "read", group, to, id, generation: log.generation, from, below, maxBytes });
 }

@@ -3,15 +3,17 @@
  * session, which all groups share.
  * @module
  */
+
 import { nearRoundTripMaxMs } from "../base/round-trip.ts";
-import { resumeSending, sessionEnded } from "./fetches.ts";
+import { sessionEnded } from "./fetches.ts";
 import type { WindowName } from "./group.ts";
 import type { Hello } from "./inputs.ts";
-import { checkQuorum } from "./leader.ts";
+import { checkQuorum } from "./quorum.ts";
 import { onHeartbeatResponse } from "./reads.ts";
 import { RoundTrips } from "./round-trips.ts";
+import { resumeSending } from "./send-batches.ts";
 import { stepFollowerMessage } from "./step.ts";
-import type { NodeContext } from "./step-context.ts";
+import type { Followers, NodeContext } from "./step-context.ts";
 import { diskOf, type FollowerMessage, type LeaderMessage, type NodeId } from "./types.ts";
 
 /** A session that a follower opened to this node. */
@@ -37,7 +39,7 @@ interface FollowerSession {
 const windowNames: readonly WindowName[] = ["main", "reserve"];
 const roundTripsKept = 3;
 
-export class FollowerSessions {
+export class FollowerSessions implements Followers {
   readonly #node: NodeContext;
   readonly #sessions = new Map<NodeId, FollowerSession>();
   /** Sessions with messages to send at the end of the step. */
@@ -80,12 +82,10 @@ export class FollowerSessions {
     for (const window of windowNames) session?.windows[window].remove(group);
   }
 
-  /** Whether batches may be read for a node now. If not, the group waits until `resumeGroups()` resumes it. */
   mayRead(group: number, node: NodeId, window: WindowName, isBusy: boolean): boolean {
     return this.#sessions.get(node)?.windows[window].admit(group, isBusy) ?? true;
   }
 
-  /** Counts bytes that are being read for a node, or that it hasn't acknowledged yet. A negative number subtracts. */
   addInFlight(node: NodeId, window: WindowName, bytes: number): void {
     const session = this.#sessions.get(node);
     session?.windows[window].addInFlight(bytes);
@@ -105,17 +105,14 @@ export class FollowerSessions {
     this.#resumable.clear();
   }
 
-  /** Whether a message from the node has arrived within the election timeout. */
   isAlive(node: NodeId): boolean {
     return this.#sessions.get(node)?.isSilent === false;
   }
 
-  /** Returns when the node's last message arrived. Undefined without a session. */
   contactAtMs(node: NodeId): number | undefined {
     return this.#sessions.get(node)?.contactAtMs;
   }
 
-  /** Returns the round-trip time to a node. Undefined if it hasn't been measured. */
   roundTripMs(node: NodeId): number | undefined {
     const measured = this.#sessions.get(node)?.roundTripsMs ?? [];
     return measured.length === 0 ? undefined : Math.min(...measured);
@@ -128,7 +125,6 @@ export class FollowerSessions {
     }
   }
 
-  /** Sends a new heartbeat to all followers at the end of this step, and returns its number. */
   nextHeartbeat(): number {
     if (!this.#heartbeatIsDue) this.#heartbeat += 1;
     this.#heartbeatIsDue = true;

@@ -4,13 +4,14 @@
  * - Only the leader of the term can make a follower truncate its log.
  * @module
  */
+
 import { assert, present } from "../base/assert.ts";
 import { BatchKind } from "../base/batch.ts";
 import { commitTo } from "./commit.ts";
 import { foundBadBatch } from "./corruption.ts";
-import { rank } from "./election.ts";
 import { type Group, isLeaderOn, type Upstream, upstreamOf } from "./group.ts";
 import { startLag, updateLag, upstreamLags } from "./lag.ts";
+import { rankHash } from "./rank-hash.ts";
 import {
   earlyElectionDelay,
   electionTimeout,
@@ -459,4 +460,15 @@ function updateCommit(g: Group, upstream: Upstream, reported: number, context: S
   if (upstream.restartAt !== undefined) return;
   if (Math.max(commit, g.log.commit) >= Math.max(upstream.initialCommit, g.log.reportedEnd)) g.commitIsCurrent = true;
   if (commit > g.log.commit) commitTo(g, commit, context);
+}
+
+/**
+ * Returns this replica's rank among the voters that remain after the leader is lost. Rank 0 campaigns first: the higher
+ * the number, the longer a replica waits before it campaigns, so that votes are seldom split. Ranks depend on a hash of
+ * group and replica, so the groups of a dead node get leaders on different nodes.
+ */
+export function rank(g: Group, lost: ReplicaId | null): number {
+  const own = rankHash(g.group, g.self);
+  const others = g.log.voters.filter((voter) => voter !== lost && voter !== g.self);
+  return others.filter((voter) => rankHash(g.group, voter) < own).length;
 }

@@ -330,3 +330,18 @@ export function majorityValue(voters: readonly ReplicaId[], reached: (voter: Rep
   const values = voters.map(reached).sort((a, b) => b - a);
   return values[Math.floor(values.length / 2)] ?? 0;
 }
+
+/** Returns the leader's view of a replica. Creates it if necessary. */
+export function progressOf(role: LeaderRole, replica: ReplicaId): Progress {
+  const known = role.progress.get(replica);
+  if (known) return known;
+  const progress = { durable: 0, ackedHeartbeat: 0, hasLostData: false, hasLeft: false };
+  role.progress.set(replica, progress);
+  return progress;
+}
+
+/** Returns the pending fetch of a node. A node has at most one replica of a group. */
+export function pendingFetchOf(g: Group, node: NodeId): PendingFetch | undefined {
+  for (const pending of g.pendingFetches.values()) if (pending.node === node) return pending;
+  return undefined;
+}

@@ -5,7 +5,7 @@
  * @module
  */
 import { type Group, type PendingFetch, type Upstream, upstreamOf } from "./group.ts";
-import { quorumContactAtMs } from "./leader.ts";
+import { quorumContactAtMs } from "./quorum.ts";
 import { type StepContext, sendToFollower } from "./step-context.ts";
 import type { LeaderMessage, RaftSettings } from "./types.ts";
 

@@ -6,8 +6,15 @@
  * @module
  */
 
-import { pendingFetchOf, progressOf } from "./fetches.ts";
-import { countsForQuorum, type Group, isMajority, isOnlyVoter, type LeaderRole } from "./group.ts";
+import {
+  countsForQuorum,
+  type Group,
+  isMajority,
+  isOnlyVoter,
+  type LeaderRole,
+  pendingFetchOf,
+  progressOf,
+} from "./group.ts";
 import { emitEvent, type StepContext } from "./step-context.ts";
 import type { NodeId, ReplicaId } from "./types.ts";
 

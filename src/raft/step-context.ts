@@ -5,8 +5,7 @@
  */
 
 import type { Effect, RaftEvent } from "./effects.ts";
-import type { FollowerSessions } from "./follower-sessions.ts";
-import type { Group } from "./group.ts";
+import type { Group, WindowName } from "./group.ts";
 import {
   type Call,
   type FollowerMessage,
@@ -16,7 +15,6 @@ import {
   type RaftSettings,
 } from "./types.ts";
 import type { OutgoingMessage } from "./unsent-messages.ts";
-import type { UpstreamSessions } from "./upstream-sessions.ts";
 
 /** The context for a step of one group. */
 export interface StepContext {
@@ -24,16 +22,8 @@ export interface StepContext {
   readonly settings: RaftSettings;
   /** Returns a number from 0 (inclusive) to 1 (exclusive). */
   readonly random: () => number;
-  /** The sessions to the nodes that this node follows. */
-  readonly upstreams: Pick<
-    UpstreamSessions,
-    "follow" | "unfollow" | "heardAtMs" | "isSilent" | "slackMs" | "creditBytes"
-  >;
-  /** The sessions from the nodes that follow this node. */
-  readonly followers: Pick<
-    FollowerSessions,
-    "addFetch" | "removeFetch" | "mayRead" | "addInFlight" | "isAlive" | "nextHeartbeat" | "contactAtMs" | "roundTripMs"
-  >;
+  readonly upstreams: Upstreams;
+  readonly followers: Followers;
   /** Whether the limit `campaigningMaxGroups` allows another campaign. */
   readonly mayStartCampaign: boolean;
   /** This node's disk doesn't respond, so other nodes should take over the groups that this node leads. */
@@ -52,6 +42,42 @@ export interface NodeContext extends StepContext {
   inGroup(group: number, step: (group: Group) => void): boolean;
   /** Whether a group that isn't open was deleted. Otherwise it may still be created. */
   isGone(group: number): boolean;
+}
+
+/** The sessions to the nodes that this node follows, as a group uses them. */
+export interface Upstreams {
+  /** Makes a group use the session to a node, and opens the session if necessary. Returns whether it is open now. */
+  follow(group: number, node: NodeId): boolean;
+  unfollow(group: number, node: NodeId): void;
+  /**
+   * Returns the time that the node's last message describes. That is when it arrived, unless it may have been on its way
+   * for long. Undefined if the session isn't open.
+   */
+  heardAtMs(node: NodeId): number | undefined;
+  /** Whether nothing has arrived from a node for an election timeout. Only its slack keeps such a session open. */
+  isSilent(node: NodeId): boolean;
+  /** Returns how much longer than for a near node a response may take. Undefined if there has been no session. */
+  slackMs(node: NodeId): number | undefined;
+  /** Returns the flow-control window of a group. It is larger for a far node if the link can carry more. */
+  creditBytes(node: NodeId): number;
+}
+
+/** The sessions from the nodes that follow this node, as a group uses them. */
+export interface Followers {
+  addFetch(group: number, node: NodeId): void;
+  removeFetch(group: number, node: NodeId): void;
+  /** Whether batches may be read for a node now. If not, the group waits until `resumeGroups()` resumes it. */
+  mayRead(group: number, node: NodeId, window: WindowName, isBusy: boolean): boolean;
+  /** Counts bytes that are being read for a node, or that it hasn't acknowledged yet. A negative number subtracts. */
+  addInFlight(node: NodeId, window: WindowName, bytes: number): void;
+  /** Whether a message from the node has arrived within the election timeout. */
+  isAlive(node: NodeId): boolean;
+  /** Sends a new heartbeat to all followers at the end of this step, and returns its number. */
+  nextHeartbeat(): number;
+  /** Returns when the node's last message arrived. Undefined without a session. */
+  contactAtMs(node: NodeId): number | undefined;
+  /** Returns the round-trip time to a node. Undefined if it hasn't been measured. */
+  roundTripMs(node: NodeId): number | undefined;
 }
 
 export function sendToLeader(g: Group, context: StepContext, node: NodeId, message: FollowerMessage): void {

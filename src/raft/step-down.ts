@@ -112,3 +112,18 @@ function endLeadership(g: Group, role: LeaderRole, why: RaftEvent, context: Step
     context.effect({ kind: "transferred", group, rejection: undefined });
   } else if (role.transfer) context.effect({ kind: "transferred", group, rejection });
 }
+
+export function endFetch(g: Group, replica: ReplicaId, node: NodeId, context: StepContext): void {
+  deleteFetch(g, replica, context);
+  context.followers.removeFetch(g.group, node);
+}
+
+/**
+ * Deletes a pending fetch. A leader also drops an observer's progress, because there may be any number of observers.
+ */
+export function deleteFetch(g: Group, replica: ReplicaId, context: StepContext): void {
+  const pending = g.pendingFetches.get(replica);
+  if (pending) releaseInFlight(pending, context);
+  g.pendingFetches.delete(replica);
+  if (g.role.kind === "leader" && !g.log.voters.includes(replica)) g.role.progress.delete(replica);
+}

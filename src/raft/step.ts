@@ -3,6 +3,7 @@
  * @module
  */
 
+import { proposeLeaderChange } from "./announce.ts";
 import { onBadBatch, onDisagree, onLogVerified, onRepaired, verifyOwnLog } from "./corruption.ts";
 import {
   abandonCampaign,
@@ -13,7 +14,7 @@ import {
   onVoteResponse,
   tryCampaign,
 } from "./election.ts";
-import { baseMoved, onAck, onFetch, onRead, onUnfetch } from "./fetches.ts";
+import { onAck, onFetch, onUnfetch } from "./fetches.ts";
 import {
   appendedAfterLeading,
   awaitsFarNode,
@@ -34,18 +35,12 @@ import {
 } from "./follower.ts";
 import { type Group, isOnlyVoter, upstreamOf } from "./group.ts";
 import type { GroupInput } from "./inputs.ts";
-import {
-  appended,
-  leaderDeadline,
-  leaderSynced,
-  onLeaderTime,
-  onTransfer,
-  proposeLeaderChange,
-  rolledBack,
-} from "./leader.ts";
+import { appended, leaderDeadline, leaderSynced, onLeaderTime, rolledBack } from "./leader.ts";
 import { onLinearize } from "./reads.ts";
+import { baseMoved, onRead } from "./send-batches.ts";
 import { electionTimeout, type StepContext, saved } from "./step-context.ts";
 import { adoptTerm, stepDown } from "./step-down.ts";
+import { onTransfer } from "./transfer.ts";
 import type { Call, FollowerMessage, LeaderMessage, NodeId } from "./types.ts";
 import { onChange } from "./voters.ts";
 

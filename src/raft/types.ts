@@ -161,7 +161,7 @@ export interface RaftSettings {
   /** Delay before an election when the leader is known to be gone: it stepped down, or its node refuses connections. */
   readonly earlyElectionMinMs: number;
   readonly earlyElectionMaxMs: number;
-  /** Additional delay before a campaign, multiplied by the replica's rank: see `rank()` in `election.ts`. */
+  /** Additional delay before a campaign, multiplied by the replica's rank: see `rank()` in `follower.ts`. */
   readonly rankMs: number;
   /** A replica that is more than this many batches behind can't become a voter or the next leader. */
   readonly catchUpMaxBatches: number;

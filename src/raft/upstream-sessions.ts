@@ -3,11 +3,13 @@
  * replaced when messages stop arriving in either direction. Its timeouts grow with the round-trip time to the node.
  * @module
  */
+
 import { slackMaxMs, slackMs } from "../base/round-trip.ts";
 import { sessionClosed, sessionOpened, upstreamLost } from "./follower.ts";
 import { lagToleranceMs } from "./lag.ts";
 import { RoundTrips } from "./round-trips.ts";
 import { stepLeaderMessage } from "./step.ts";
+import type { Upstreams } from "./step-context.ts";
 import { earlyElectionDelay, electionTimeout, type NodeContext } from "./step-context.ts";
 import type { FollowerMessage, LeaderMessage, NodeId, RaftSettings } from "./types.ts";
 
@@ -46,7 +48,7 @@ interface UpstreamSession {
   queue: FollowerMessage[];
 }
 
-export class UpstreamSessions {
+export class UpstreamSessions implements Upstreams {
   readonly #node: NodeContext;
   readonly #sessions = new Map<NodeId, UpstreamSession>();
   /** Sessions with messages to send at the end of the step. */
@@ -65,7 +67,6 @@ export class UpstreamSessions {
     return this.#nextMs;
   }
 
-  /** Makes a group use the session to a node, and opens the session if necessary. Returns whether it is open now. */
   follow(group: number, node: NodeId): boolean {
     const { nowMs } = this.#node;
     const known = this.#sessions.get(node);
@@ -97,10 +98,6 @@ export class UpstreamSessions {
     if (session?.state === "open") this.#queue(session, message);
   }
 
-  /**
-   * Returns the time that the node's last message describes. That is when it arrived, unless it may have been on its way
-   * for long. Undefined if the session isn't open.
-   */
   heardAtMs(node: NodeId): number | undefined {
     const session = this.#sessions.get(node);
     return session?.state === "open" ? heardAtMs(session, this.#node.settings) : undefined;
@@ -113,18 +110,15 @@ export class UpstreamSessions {
     }
   }
 
-  /** Whether nothing has arrived from a node for an election timeout. Only its slack keeps such a session open. */
   isSilent(node: NodeId): boolean {
     const session = this.#sessions.get(node);
     return session === undefined || this.#node.nowMs >= session.contactAtMs + session.timeoutMs;
   }
 
-  /** Returns how much longer than for a near node a response may take. Undefined if there has been no session. */
   slackMs(node: NodeId): number | undefined {
     return this.#sessions.get(node)?.slackMs;
   }
 
-  /** Returns the flow-control window of a group. It is larger for a far node if the link can carry more. */
   creditBytes(node: NodeId): number {
     const { creditBytes, sessionCreditBytes } = this.#node.settings;
     const session = this.#sessions.get(node);

@@ -5,9 +5,10 @@
  * - A leader doesn't remove itself: it transfers leadership, and the next leader removes it.
  * @module
  */
-import { durableEndOf } from "./commit.ts";
+
+import { announceTo, proposeLeaderChange } from "./announce.ts";
 import { type Group, hasCommittedInTerm, isMajority, type LeaderRole, type VotersChange } from "./group.ts";
-import { announceTo, isActive, proposeLeaderChange } from "./leader.ts";
+import { durableEndOf, isActive } from "./quorum.ts";
 import { emitEvent, type StepContext } from "./step-context.ts";
 import type { ReplicaId } from "./types.ts";
 

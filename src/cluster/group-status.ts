@@ -2,8 +2,9 @@
  * Reads the status of a Raft group from its local replica: the leader, and the progress of the followers.
  * @module
  */
-import { durableEndOf } from "../raft/commit.ts";
+
 import { type Group, type PendingFetch, upstreamOf } from "../raft/group.ts";
+import { durableEndOf } from "../raft/quorum.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 
 /** A follower of a group that this node leads: a voter, or a non-voter that fetches from this node. */

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { durableEndOf } from "../raft/commit.ts";
 import type { Group, LeaderRole } from "../raft/group.ts";
+import { durableEndOf } from "../raft/quorum.ts";
 import type { NodeId, ReplicaId } from "../raft/types.ts";
 import type { FollowerView, GroupView } from "./next-step.ts";
 

@@ -9,7 +9,6 @@ import type { SimDisk } from "./disk.ts";
 import type { GroupModel, Stage } from "./log-model.ts";
 import type { LogPlan } from "./log-plan.ts";
 import { Broken } from "./must.ts";
-import type { PlantedCorruption } from "./planted-corruption.ts";
 import type { SimRandom } from "./random.ts";
 
 /** Shared by the processes of a run. */
@@ -74,4 +73,14 @@ export function outcomeOf(
     return "rejected";
   }
   throw error instanceof Broken ? error : new Broken(`${what}: ${error instanceof Error ? error.stack : error}`);
+}
+
+/** Corruption that was planted. */
+export interface PlantedCorruption {
+  readonly path: string;
+  readonly what: string;
+  /** Whether every attempt to open the data folder must fail. */
+  readonly failsStart: boolean;
+  /** Restores the original content. */
+  readonly undo: () => void;
 }

@@ -9,6 +9,7 @@
  *   result of a crash.
  * @module
  */
+
 import { allZero, sameBytes } from "../base/bytes.ts";
 import { readId } from "../log/folder-id.ts";
 import { frameHeader, idFile, journalIndexFile, parseSegmentName } from "../log/format.ts";
@@ -17,20 +18,10 @@ import { JournalReplay, type ReplayedGroup } from "../log/journal-replay.ts";
 import { replay, type ScannedRing, scanRing } from "../log/ring-scan.ts";
 import { FileNode } from "./file-node.ts";
 import { FolderNode } from "./folder-node.ts";
-import type { LogWorld } from "./log-world.ts";
+import type { LogWorld, PlantedCorruption } from "./log-world.ts";
 import { must } from "./must.ts";
 import type { SimRandom } from "./random.ts";
 import { readOnlyDisk } from "./read-only-disk.ts";
-
-/** Corruption that was planted. */
-export interface PlantedCorruption {
-  readonly path: string;
-  readonly what: string;
-  /** Whether every attempt to open the data folder must fail. */
-  readonly failsStart: boolean;
-  /** Restores the original content. */
-  readonly undo: () => void;
-}
 
 /** Corrupts a random file, if there is one, and marks the affected group as corrupted in the model. */
 export async function plantCorruption(world: LogWorld, random: SimRandom): Promise<PlantedCorruption | undefined> {

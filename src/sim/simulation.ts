@@ -48,20 +48,6 @@ export interface SimulationReport<Script> {
   readonly tally: Tally;
 }
 
-/** Loads one simulator, without loading the others. */
-export async function loadSimulation(name: SimulationName): Promise<Simulation<unknown>> {
-  switch (name) {
-    case "log":
-      return (await import("./log-simulation.ts")).logSimulation;
-    case "cluster":
-      return (await import("./cluster/simulation.ts")).clusterSimulation;
-    case "catalogue":
-      return (await import("./catalogue/simulation.ts")).catalogueSimulation;
-    case "gossip":
-      return (await import("./gossip-simulation.ts")).gossipSimulation;
-  }
-}
-
 /** @throws {RangeError} if the simulator has no such profile. */
 export function profileNamed<Profile extends string>(
   { name: simulation, profiles }: Pick<Simulation<never, Profile>, "name" | "profiles">,

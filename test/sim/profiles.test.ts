@@ -1,7 +1,7 @@
 /** A profile changes the runs that request it, and no others. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { planOf } from "../../src/sim/log-plan.ts";
+import { planOf } from "../../src/sim/log-draw-plan.ts";
 import { type Profile, profileNames } from "../../src/sim/log-profiles.ts";
 import { runLog } from "../../src/sim/log-run.ts";
 import { logSimulation } from "../../src/sim/log-simulation.ts";

@@ -8,7 +8,7 @@
 import { isBug } from "../../base/assert.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { SimNetwork } from "../cluster/network.ts";
-import { payloadOf } from "../cluster/stream.ts";
+import { payloadOf } from "../cluster/payload.ts";
 import { count } from "../cluster/world.ts";
 import type { Tally } from "../disk.ts";
 import { Broken, must } from "../must.ts";

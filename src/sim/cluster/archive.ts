@@ -7,7 +7,7 @@ import { BatchKind, type ProducerPosition } from "../../base/batch.ts";
 import type { GroupLog } from "../../log/types.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import type { LogBatch } from "../history/history.ts";
-import { valueIn } from "./stream.ts";
+import { valueIn } from "./payload.ts";
 
 export class Archive {
   readonly #groups = new Map<number, Map<string, LogBatch>>();

@@ -10,7 +10,7 @@ import { hexOf, replicaOf } from "../../replica/core-batch.ts";
 import { isCorruption } from "../../replica/replica-errors.ts";
 import { emptyState } from "../../replica/types.ts";
 import { encodeCheckpoint, encodeVoters } from "../../wire/checkpoint.ts";
-import type { Process } from "./node.ts";
+import type { Process } from "./process.ts";
 import { SimStream, settingsOf } from "./stream.ts";
 import { count, type GroupRecord, type World } from "./world.ts";
 

@@ -6,21 +6,20 @@
 import { defaultLimits } from "../../base/limits.ts";
 import type { Disk } from "../../host/disk.ts";
 import { openDataFolder } from "../../log/data-folder.ts";
-import type { DataFolder } from "../../log/types.ts";
 import { LeaderHints } from "../../placement/leader-hints.ts";
 import type { Group } from "../../raft/group.ts";
 import type { NodeId } from "../../raft/types.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import { RaftDriver } from "../../replica/raft-driver.ts";
-import { type SharedLimits, sharedLimits } from "../../replica/replica.ts";
+import { sharedLimits } from "../../replica/replica.ts";
 import { RetentionSchedule } from "../../stream/retention-schedule.ts";
 import { SimDisk } from "../disk.ts";
 import type { FolderNode } from "../folder-node.ts";
 import { SimRandom } from "../random.ts";
 import type { Counted } from "./invariants.ts";
-import type { Peer } from "./network.ts";
 import { NodeGroups } from "./node-groups.ts";
 import { pausedDisk } from "./paused-disk.ts";
+import type { Process } from "./process.ts";
 import { ProcessClock } from "./process-clock.ts";
 import type { SimStream } from "./stream.ts";
 import { count, type GroupRecord, type World } from "./world.ts";
@@ -47,21 +46,6 @@ const hintIntervalMs = 500;
 export interface NodeImage {
   readonly disk: FolderNode;
   readonly made: ReadonlySet<number>;
-}
-
-/** A running process. */
-export interface Process extends Peer {
-  readonly clock: ProcessClock;
-  readonly folder: DataFolder;
-  readonly streams: Map<number, SimStream>;
-  readonly retention: RetentionSchedule | undefined;
-  /** Limits that all replicas of the process share. */
-  readonly shared: SharedLimits;
-  readonly diskId: string;
-  /** Groups that the process has learned of. */
-  readonly known: Set<number>;
-  /** Resolves when all earlier creations and deletions of groups are handled. */
-  learning: Promise<void>;
 }
 
 export class SimNode {

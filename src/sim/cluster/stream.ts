@@ -2,12 +2,12 @@
  * One stream of a simulated node: runs the real code of `stream/` on a replica of the simulated cluster.
  * @module
  */
+
 import type { ProducerPosition } from "../../base/batch.ts";
 import { TailraceError } from "../../base/errors.ts";
 import { defaultLimits } from "../../base/limits.ts";
-import { eachRecord, recordValue } from "../../base/records.ts";
-import { RecordsWriter } from "../../base/records-writer.ts";
 import { hexOf } from "../../replica/core-batch.ts";
+import type { SharedLimits } from "../../replica/replica.ts";
 import { Replica } from "../../replica/replica.ts";
 import { ClosedError } from "../../replica/replica-errors.ts";
 import type { ReplicaGroup } from "../../replica/replica-group.ts";
@@ -15,12 +15,12 @@ import type { Replicas } from "../../replica/replicas.ts";
 import { emptyState } from "../../replica/types.ts";
 import { LocalStream } from "../../stream/local-stream.ts";
 import { RecentBatches } from "../../stream/producers.ts";
-import type { RetainedStream } from "../../stream/retention-schedule.ts";
+import type { RetainedStream, RetentionSchedule } from "../../stream/retention-schedule.ts";
 import { builtInSettings } from "../../stream/settings.ts";
 import { type StreamContext, StreamLog } from "../../stream/stream-log.ts";
 import type { AppendResult as StreamAnswer } from "../../stream/types.ts";
 import { Usage } from "../../stream/usage.ts";
-import type { Process } from "./node.ts";
+import { payloadOf, valueIn } from "./payload.ts";
 import { count, type World } from "./world.ts";
 
 export interface AppendRequest {
@@ -68,7 +68,7 @@ export class SimStream implements RetainedStream {
   /** Whether retention is dropping records right now. */
   isRetaining = false;
 
-  constructor(world: World, group: ReplicaGroup, { shared, retention }: Pick<Process, "shared" | "retention">) {
+  constructor(world: World, group: ReplicaGroup, { shared, retention }: ProcessServices) {
     this.#world = world;
     this.#group = group;
     const state = { ...emptyState, name: "s", settings: settingsOf(world) };
@@ -190,25 +190,6 @@ export class SimStream implements RetainedStream {
   }
 }
 
-/** A payload of `count` records. The first one contains the value. */
-export function payloadOf(value: string, count: number): Uint8Array {
-  const writer = new RecordsWriter();
-  writer.add(new TextEncoder().encode(value));
-  for (let i = 1; i < count; i++) writer.add(new Uint8Array(0));
-  return writer.take();
-}
-
-/** The value in a batch's payload. */
-export function valueIn(payload: Uint8Array): string {
-  let value = "";
-  let isFirst = true;
-  eachRecord(payload, (start, end) => {
-    if (isFirst) value = new TextDecoder().decode(recordValue(payload, start, end));
-    isFirst = false;
-  });
-  return value;
-}
-
 function answerOf(answer: StreamAnswer): AppendAnswer {
   if (!("index" in answer)) return { kind: "duplicate", first: undefined };
   const { index, startOffset: baseOffset, nextOffset, digest } = answer;
@@ -252,4 +233,10 @@ function contextOfOne(segmentStarted: () => void): StreamContext {
     useFeature,
     isStopped: false,
   };
+}
+
+/** What all streams of a process share. */
+export interface ProcessServices {
+  readonly retention: RetentionSchedule | undefined;
+  readonly shared: SharedLimits;
 }

@@ -2,7 +2,8 @@
  * Runs one seed of a simulator.
  * @module
  */
-import { loadSimulation, profileNamed, type SimulationName } from "../../../src/sim/simulation.ts";
+import { loadSimulation } from "../../../src/sim/command/load-simulation.ts";
+import { profileNamed, type SimulationName } from "../../../src/sim/simulation.ts";
 
 /**
  * Runs a seed. Loads only the simulator that it needs.

@@ -3,7 +3,9 @@
  * step. Elections are ten times as fast as in a real cluster, so that many fit into a short run.
  * @module
  */
-import { type ClusterPlan, type Fault, type FaultKind, planOf } from "../../../src/sim/cluster/plan.ts";
+
+import { planOf } from "../../../src/sim/cluster/draw-plan.ts";
+import type { ClusterPlan, Fault, FaultKind } from "../../../src/sim/cluster/plan.ts";
 import type { ClusterRunOptions } from "../../../src/sim/cluster/run.ts";
 import { SimRandom } from "../../../src/sim/random.ts";
 import {

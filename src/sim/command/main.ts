@@ -4,8 +4,9 @@
  * @module
  */
 import { Argument, Command, InvalidArgumentError } from "commander";
-import { countsText, runCampaign } from "./campaign.ts";
-import { loadSimulation, profileNamed, type SimulationName, simulationNames } from "./simulation.ts";
+import { countsText, runCampaign } from "../campaign.ts";
+import { profileNamed, type SimulationName, simulationNames } from "../simulation.ts";
+import { loadSimulation } from "./load-simulation.ts";
 
 interface Flags {
   readonly seeds: number;

@@ -1,0 +1,19 @@
+/**
+ * Finds a simulator by its name.
+ * @module
+ */
+import type { Simulation, SimulationName } from "../simulation.ts";
+
+/** Loads one simulator, without loading the others. */
+export async function loadSimulation(name: SimulationName): Promise<Simulation<unknown>> {
+  switch (name) {
+    case "log":
+      return (await import("../log-simulation.ts")).logSimulation;
+    case "cluster":
+      return (await import("../cluster/simulation.ts")).clusterSimulation;
+    case "catalogue":
+      return (await import("../catalogue/simulation.ts")).catalogueSimulation;
+    case "gossip":
+      return (await import("../gossip-simulation.ts")).gossipSimulation;
+  }
+}

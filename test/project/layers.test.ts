@@ -1,6 +1,6 @@
 /**
- * The layers, as a table: what each part of src/ may import, and which parts may do I/O or read the clock. Tests beside
- * the sources and files in testdata/ folders are exempt, and only they may import a test.
+ * The layers, as a table: what each part of src/ may import, and which parts may do I/O or read the clock. Imports form
+ * no circle. Tests beside the sources and files in testdata/ folders are exempt, and only they may import a test.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -295,6 +295,14 @@ describe("layers", () => {
     assert.deepEqual(listed.sort(), [...new Set(own.map((file) => path.posix.dirname(file)))].sort());
   });
 
+  test("no files import each other in a circle, not even for types", () => {
+    assert.deepEqual(circlesIn(importGraph((file) => file)), []);
+  });
+
+  test("no folders import each other in a circle, not even for types", () => {
+    assert.deepEqual(circlesIn(importGraph(folderOf)), []);
+  });
+
   for (const layer of layers) {
     test(`${layer.part} imports only what is below it`, () => {
       assert.deepEqual(
@@ -334,6 +342,21 @@ describe("the test itself", () => {
       assert.deepEqual(importsOf(withoutComments(text)), imports);
     });
   }
+
+  test("finds a circle, and takes two ways to one module for none", () => {
+    const graph = (edges: Record<string, string[]>) => new Map(Object.entries(edges));
+    assert.deepEqual(circlesIn(graph({ a: ["b"], b: ["c"], c: ["d", "e"], d: ["b"] })), ["b → c → d → b"]);
+    assert.deepEqual(circlesIn(graph({ a: ["b", "c"], b: ["d"], c: ["d"] })), []);
+  });
+
+  test("follows imports of values and of types, between files and between folders", () => {
+    assert.ok(
+      importGraph((file) => file)
+        .get("raft/step.ts")
+        ?.includes("raft/inputs.ts"),
+    );
+    assert.ok(importGraph(folderOf).get("replica")?.includes("raft"));
+  });
 
   const importCases = [
     { file: "log/x.ts", from: "../host/disk.ts", typesOnly: true, ok: true },
@@ -376,13 +399,50 @@ function violation(file: string, layer: Layer, { from, typesOnly }: Import): str
   if (!from.startsWith(".")) {
     return layer.packages?.some((allowed) => isOf(allowed, from)) ? undefined : why;
   }
-  const target = path.posix.normalize(path.posix.join(path.posix.dirname(file), from));
+  const target = targetOf(file, from);
   const targetLayer = layerOf(target);
   if (targetLayer === undefined || isFree(target)) return why;
   if (targetLayer === layer) return undefined;
   if (layer.imports === "all") return isOf("sim", targetLayer.part) && layer.part !== "sim" ? why : undefined;
   if (layer.imports.includes(targetLayer.part)) return undefined;
   return typesOnly && layer.typesOf?.includes(targetLayer.part) ? undefined : why;
+}
+
+function targetOf(file: string, from: string): string {
+  return path.posix.join(path.posix.dirname(file), from);
+}
+
+/** A subfolder is a folder of its own. So is a file directly in src/, which is an entry of the package. */
+function folderOf(file: string): string {
+  return file.includes("/") ? path.posix.dirname(file) : file;
+}
+
+/** The other units that each unit imports. */
+function importGraph(unitOf: (file: string) => string): Map<string, string[]> {
+  const graph = new Map<string, string[]>();
+  for (const file of files.filter((file) => !isFree(file))) {
+    const unit = unitOf(file);
+    const imported = importsOf(read(file))
+      .filter(({ from }) => from.startsWith("."))
+      .map(({ from }) => unitOf(targetOf(file, from)))
+      .filter((other) => other !== unit);
+    graph.set(unit, [...new Set([...(graph.get(unit) ?? []), ...imported])]);
+  }
+  return graph;
+}
+
+/** Searches depth first, and returns a circle for each import that leads back into the current path. */
+function circlesIn(graph: ReadonlyMap<string, readonly string[]>): string[] {
+  const circles: string[] = [];
+  const visited = new Set<string>();
+  const visit = (unit: string, trail: readonly string[]) => {
+    if (trail.includes(unit)) circles.push([...trail.slice(trail.indexOf(unit)), unit].join(" → "));
+    if (visited.has(unit)) return;
+    visited.add(unit);
+    for (const next of graph.get(unit) ?? []) visit(next, [...trail, unit]);
+  };
+  for (const unit of graph.keys()) visit(unit, []);
+  return circles;
 }
 
 function isOf(allowed: string, from: string): boolean {

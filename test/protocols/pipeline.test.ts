@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { create, fromBinary } from "@bufbuild/protobuf";
 import { ConnectError } from "@connectrpc/connect";
+import type { MiddlewareHandler } from "hono";
 import { bearerAuth } from "hono/bearer-auth";
 import type { Caller } from "../../src/access/caller.ts";
 import { defaultLimits } from "../../src/base/limits.ts";
@@ -163,4 +164,33 @@ test("middleware can reject calls before they have any effect", async (t) => {
   assert.equal((await appendByRest(node)).status, 401);
   assert.deepEqual(node.streams.list({ prefix: "", limit: 1 }).streams, []);
   assert.equal((await appendByRest(node, { authorization: "Bearer secret" })).status, 200);
+});
+
+test("middleware that never calls the next handler, or hides its parameters, is not skipped", async (t) => {
+  const guard = bearerAuth({ token: "secret" });
+  const forms: MiddlewareHandler[] = [async (c) => c.text("no", 401), (...args) => guard(...args)];
+  for (const middleware of forms) {
+    const node = await startTestNode();
+    t.after(() => node.close());
+    node.api.app.use(middleware);
+    assert.deepEqual([await appendOver("gRPC", node), (await appendByRest(node)).status], ["unauthenticated", 401]);
+  }
+});
+
+test("a route that a program adds doesn't hide those of the node", async (t) => {
+  const node = await startTestNode();
+  t.after(() => node.close());
+  node.api.app.all("*", (c) => c.text("fallback"));
+  const texts = ["/healthz", "/other"].map(async (path) => await (await fetch(node.url + path)).text());
+  assert.deepEqual(await Promise.all(texts), ["ok\n", "fallback"]);
+});
+
+test("an RPC is served only under the exact spelling of its path", async (t) => {
+  const node = await startTestNode();
+  t.after(() => node.close());
+  const request = { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(oneRecord) };
+  const statuses = ["Append", "%41ppend"].map(
+    async (name) => (await fetch(`${node.url}/tailrace.v1.LogService/${name}`, request)).status,
+  );
+  assert.deepEqual(await Promise.all(statuses), [200, 404]);
 });

@@ -5,8 +5,7 @@
  */
 
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
-import { type Context, Hono } from "hono";
-import { getPath } from "hono/utils/url";
+import type { Context, Hono } from "hono";
 import type { Registry } from "prom-client";
 import { present } from "../../base/assert.ts";
 import type { TrustedProxies } from "../../host/trusted-proxies.ts";
@@ -21,7 +20,7 @@ import { traceIdOf } from "../service/call/call.ts";
 import type { GateOptions } from "./gate.ts";
 import { Gate } from "./gate.ts";
 import { Mounting } from "./mounting.ts";
-import { MiddlewareFirstRouter } from "./router.ts";
+import { createHono } from "./router.ts";
 
 export interface App {
   readonly hono: Hono;
@@ -45,13 +44,10 @@ export function createApp(api: FrontContext, options: AppOptions): App {
   const pages = createPages(options.registry, options.version);
   const gate = new Gate(api, options);
   const mounting = new Mounting(api, options.proxies);
-  const hono = new Hono({
-    router: new MiddlewareFirstRouter(),
-    getPath: (request) => (request instanceof WebRequest && request.plainPath) || getPath(request),
-  });
+  const hono = createHono();
 
   const route = (method: string, path: string, serve: Serve) => hono.on(method, path, (c) => enter(c, path, serve));
-  for (const path of rpcs.paths) route("ALL", path, (request) => serveRpc(request, path));
+  for (const path of rpcs.paths) route("ALL", path, serveRpc);
   for (const path of restPaths)
     route("ALL", path, (request) => serveOther(request, () => serveRest(api, request, path)));
   // A host server keeps the other methods of `/`.
@@ -63,7 +59,7 @@ export function createApp(api: FrontContext, options: AppOptions): App {
   // A host server never gets here, unless this app is its outermost one.
   hono.notFound((c) =>
     enter(c, undefined, (request) => {
-      if (rpcs.accepts(request.exchange)) return serveRpc(request, request.path);
+      if (rpcs.accepts(request.exchange)) return serveRpc(request);
       return serveOther(request, () => servePage(api, request, pages.get(request.path)));
     }),
   );
@@ -90,11 +86,11 @@ export function createApp(api: FrontContext, options: AppOptions): App {
     });
   }
 
-  function serveRpc(request: WebRequest, path: string): Response | undefined {
+  function serveRpc(request: WebRequest): Response | undefined {
     const early = gate.responseTo(request, "rpc");
     if (early !== undefined) return early;
     request.isAnswered = true;
-    rpcs.serve(request.exchange, path);
+    rpcs.serve(request.exchange);
     return undefined;
   }
 

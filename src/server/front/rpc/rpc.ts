@@ -37,7 +37,7 @@ export interface RpcFront {
   /** Whether a request to another path is meant as an RPC. */
   accepts(exchange: Exchange): boolean;
   /** Serves one request. An unknown RPC is answered with an error. */
-  serve(exchange: Exchange, path: string): void;
+  serve(exchange: Exchange): void;
 }
 
 interface Rpc {
@@ -79,7 +79,10 @@ export function createRpcFront(api: FrontContext): RpcFront {
     paths: [...ofClients.keys()],
     accepts: ({ method, contentType, url }) =>
       ofPeers.has(url) || (method === "POST" && /^application\/(grpc|connect|proto)/.test(contentType)),
-    serve(exchange, path) {
+    serve(exchange) {
+      // The path as it was sent: Hono also routes other spellings here, which a proxy's rules might not recognize.
+      const queryAt = exchange.url.indexOf("?");
+      const path = queryAt < 0 ? exchange.url : exchange.url.slice(0, queryAt);
       exchange.extraHeaders = extraHeaders(api.cors, exchange);
       const rpc = (exchange.isForwarded ? ofPeers : ofClients).get(path);
       const hotIn = rpc?.hot && hotProtocol(exchange, rpc.hot);

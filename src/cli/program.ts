@@ -11,7 +11,7 @@ import { addAppend } from "./append/command.ts";
 import { addBackup } from "./backup/commands.ts";
 import { addCluster } from "./cluster/commands.ts";
 import { tidyEnvironment } from "./common/environment.ts";
-import { CommandError, exitCodes, OutputClosedError } from "./common/exit.ts";
+import { exitCodeOf, exitCodes, isExplained, OutputClosedError } from "./common/exit.ts";
 import type { Ending } from "./common/failure.ts";
 import { notice, writeError } from "./common/notice.ts";
 import { type Ended, exitCodeHelp } from "./common/options.ts";
@@ -66,7 +66,7 @@ export async function runProgram(args: readonly string[]): Promise<number> {
 /** The message and exit code for an error. `failure.ts` loads the client, so it is imported only when needed. */
 async function endingOf(error: unknown): Promise<Ending> {
   if (error instanceof OutputClosedError) return { message: "", exitCode: exitCodes.ok };
-  if (error instanceof CommandError) return error;
+  if (isExplained(error)) return { message: error.message, exitCode: exitCodeOf(error) };
   return (await import("./common/failure.ts")).explainFailure(error);
 }
 

@@ -7,9 +7,8 @@ import { sameBytes } from "../base/bytes.ts";
 import type { TailraceError } from "../base/errors.ts";
 import { type ChainEnd, predecessorOf, whyNotAfter } from "./batch-chain.ts";
 import { batchBytes } from "./batch-reader.ts";
-import type { LogContext } from "./context.ts";
 import { isCorruption } from "./corruption-errors.ts";
-import type { LogReader } from "./log-reader.ts";
+import type { LogReader, ReaderContext } from "./log-reader.ts";
 import type { LogState } from "./log-state.ts";
 import { positionAfter } from "./stored-batch.ts";
 import type { LogPosition } from "./types.ts";
@@ -20,7 +19,7 @@ const pieceBytes = 256 << 10;
 interface CheckedLog {
   readonly state: LogState;
   readonly reader: LogReader;
-  readonly context: LogContext;
+  readonly context: ReaderContext;
 }
 
 export interface CorruptBatch {

@@ -8,14 +8,16 @@ import { assert, present } from "../base/assert.ts";
 import { type BatchHeader, BatchKind, batchHeaderBytes, type StoredBatch } from "../base/batch.ts";
 import { joinBytes } from "../base/bytes.ts";
 import type { TailraceError } from "../base/errors.ts";
+import type { Hash } from "../host/hash.ts";
 import { batchBytes, readBatch, readHeader } from "./batch-reader.ts";
-import type { LogContext } from "./context.ts";
 import { corruptAt, isCorruption, lostByDisk, missingIn } from "./corruption-errors.ts";
 import { batchHeader } from "./format.ts";
+import type { Journal } from "./journal.ts";
 import type { LogState } from "./log-state.ts";
 import { readRing } from "./ring-reader.ts";
 import type { ReadLimit } from "./segment.ts";
 import type { Segments, Wanted } from "./segments.ts";
+import type { LogSettings } from "./settings.ts";
 import type { LogReadRequest } from "./types.ts";
 import type { UnflushedBatch } from "./unflushed.ts";
 
@@ -32,14 +34,21 @@ export interface Unsynced {
   unsynced(fromIndex: number): Iterable<StoredBatch>;
 }
 
+/** The dependencies of reads. */
+export interface ReaderContext {
+  readonly hash: Hash;
+  readonly journal: Journal;
+  readonly settings: LogSettings;
+}
+
 /** Reads one log. */
 export class LogReader {
   readonly #log: LogState;
   readonly #segments: Segments;
-  readonly #context: LogContext;
+  readonly #context: ReaderContext;
   readonly #queue: Unsynced;
 
-  constructor(log: LogState, segments: Segments, context: LogContext, queue: Unsynced) {
+  constructor(log: LogState, segments: Segments, context: ReaderContext, queue: Unsynced) {
     this.#log = log;
     this.#segments = segments;
     this.#context = context;

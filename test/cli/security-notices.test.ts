@@ -8,7 +8,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { before, describe, test } from "node:test";
 import { create } from "@bufbuild/protobuf";
-import { overview } from "../../src/cli/cluster/overview.ts";
+import { overview } from "../../src/cli/cluster/ask-nodes.ts";
 import { useCredentials } from "../../src/cli/common/credentials.ts";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { ServerSchema } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";

@@ -169,9 +169,11 @@ const layers: readonly Layer[] = [
     imports: ["client/certificates.ts", "client/open-calls.ts", "client/grpc-connection.ts", "client"],
     packages: ["@connectrpc/connect", "@connectrpc/connect-node"],
   },
+  { part: "archive", imports: [] },
   {
     part: "cli",
     imports: [
+      "archive",
       "cli/serve",
       "cli/settings",
       "cli/doctor",
@@ -235,7 +237,7 @@ const layers: readonly Layer[] = [
   },
   {
     part: "cli/backup",
-    imports: ["cli", "cli/offline", "cli/settings", "client", "log", "host", "wire", "base"],
+    imports: ["archive", "cli", "cli/offline", "cli/settings", "client", "log", "host", "wire", "base"],
     packages: ["@connectrpc/connect", "aws4fetch", "commander", "node:*"],
     touchesWorld: true,
   },

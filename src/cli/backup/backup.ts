@@ -11,35 +11,36 @@ import type { NodeClient } from "../../client/client.ts";
 import type { StoredStream } from "../../wire/catalogue.ts";
 import { withCluster } from "../common/cluster-connection.ts";
 import type { ClientOptions } from "../common/declare.ts";
-import { CommandError, exitCodes } from "../common/exit.ts";
+import { CommandError, exitCodes, isExplained } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { printResults, standardOutput } from "../common/output.ts";
 import { openBar } from "../common/progress.ts";
 import { columns } from "../common/table.ts";
 import { counted, formatBytes, hex } from "../common/units.ts";
 import { readCatalogue } from "./catalogue.ts";
+import { noBackup } from "./choice.ts";
 import { concurrently } from "./concurrently.ts";
 import { noteDamage, takeInventory } from "./inventory.ts";
 import { LogCopier, type LogRange, NoLeaderError } from "./log-copier.ts";
+import type { Selection } from "./manifest.ts";
 import {
   backupNames,
   countOf,
   isStored,
-  jsonOf,
   type Manifest,
   nameAt,
-  noBackup,
   piecesOf,
   readManifest,
   removeManifest,
   streamsOf,
   writeManifest,
 } from "./manifest.ts";
+import { jsonOf } from "./manifest-json.ts";
 import { recordStart, recordSuccess } from "./metrics-file.ts";
 import { openStore } from "./open-store.ts";
 import { keyOf } from "./pieces.ts";
 import { prune } from "./prune.ts";
-import { checkMatches, consumersName, flagsOf, isChosen, metaName, type Selection, selectionOf } from "./selection.ts";
+import { checkMatches, consumersName, flagsOf, isChosen, metaName, selectionOf } from "./selection.ts";
 import type { Store } from "./store.ts";
 
 interface BackupOptions extends ClientOptions, Partial<Selection> {
@@ -109,7 +110,7 @@ export async function listBackups(place: string, options: BackupOptions): Promis
       facts.push(jsonOf(manifest));
       rows.push([name, manifest.clusterId, `${streamsOf(manifest).length} ${flagsOf(manifest.selection)}`.trim()]);
     } catch (error) {
-      if (!(error instanceof CommandError)) throw error;
+      if (!isExplained(error)) throw error;
       notice(error.message);
       exitCode = exitCodes.failed;
     }

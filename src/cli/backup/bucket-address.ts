@@ -2,7 +2,7 @@
  * The URL of a bucket, and the prefix of its keys.
  * @module
  */
-import { CommandError, exitCodes } from "../common/exit.ts";
+import { ArchiveError } from "../../archive/archive-error.ts";
 
 export interface BucketAddress {
   /** Ends with a slash. */
@@ -19,7 +19,7 @@ const hostLabel = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
 
 /** @param place `s3://BUCKET/PREFIX`. */
 export function bucketAddress(place: string, environment: NodeJS.ProcessEnv): BucketAddress {
-  const invalid = (why: string) => new CommandError(`Cannot use ${place}: ${why}.`, exitCodes.usage);
+  const invalid = (why: string) => new ArchiveError(`Cannot use ${place}: ${why}.`, "configuration");
   const [bucket = "", ...parts] = place.slice("s3://".length).split("/").filter(Boolean);
   if (!/^[\w-][\w.-]*$/.test(bucket)) throw invalid("give s3://BUCKET/PREFIX, with a bucket of a-z A-Z 0-9 . _ -");
   // A URL can't hold a dot segment, and a listing can't hold a control character.

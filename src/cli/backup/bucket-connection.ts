@@ -8,10 +8,9 @@ import * as http from "node:http";
 import * as https from "node:https";
 import { Readable } from "node:stream";
 import { rootCertificates } from "node:tls";
+import { ArchiveError } from "../../archive/archive-error.ts";
 import { joinBytes } from "../../base/bytes.ts";
 import { codeOf } from "../../host/system-errors.ts";
-import { CommandError, exitCodes } from "../common/exit.ts";
-import { notice } from "../common/notice.ts";
 import { variableIn } from "./bucket-address.ts";
 
 export interface Answer {
@@ -36,9 +35,11 @@ export class BucketConnection {
   readonly #origin: string;
   readonly #client: typeof http | typeof https;
   readonly #agent: http.Agent;
+  readonly #notify: (message: string) => void;
   #noticedAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(url: string, environment: NodeJS.ProcessEnv) {
+  constructor(url: string, environment: NodeJS.ProcessEnv, notify: (message: string) => void) {
+    this.#notify = notify;
     const { origin, protocol } = new URL(url);
     this.#origin = origin;
     this.#client = protocol === "https:" ? https : http;
@@ -92,7 +93,7 @@ export class BucketConnection {
     // Concurrent requests stall together.
     if (performance.now() - this.#noticedAtMs < silenceNoticeMs) return;
     this.#noticedAtMs = performance.now();
-    notice(`${this.#origin} has not answered for ${silenceNoticeMs / 1000} s. Still trying.`);
+    this.#notify(`${this.#origin} has not answered for ${silenceNoticeMs / 1000} s. Still trying.`);
   }
 }
 
@@ -114,7 +115,7 @@ function certificatesIn(environment: NodeJS.ProcessEnv, variable: string): strin
     why = codeOf(error) ?? String(error);
   }
   const hint = "Set it to a PEM file with the certificate of the bucket's authority";
-  throw new CommandError(`Cannot use ${file} (${variable}): ${why}. ${hint}.`, exitCodes.usage);
+  throw new ArchiveError(`Cannot use ${file} (${variable}): ${why}. ${hint}.`, "configuration");
 }
 
 function* chunksOf(body: Uint8Array, onChunk: () => void): Generator<Uint8Array> {

@@ -5,10 +5,10 @@
  */
 import { createHash } from "node:crypto";
 import { AwsV4Signer } from "aws4fetch";
+import { ArchiveError } from "../../archive/archive-error.ts";
 import { errorMessageOf } from "../../base/thrown.ts";
 import { backoffMs, defaultTriesMax, pause } from "../../client/retry.ts";
 import { codeOf } from "../../host/system-errors.ts";
-import { CommandError, exitCodes } from "../common/exit.ts";
 import { bucketAddress, escaped, variableIn } from "./bucket-address.ts";
 import { type Answer, BucketConnection } from "./bucket-connection.ts";
 import type { Listed, Store } from "./store.ts";
@@ -32,8 +32,11 @@ export class Bucket implements Store {
   readonly #credentials: { accessKeyId: string; secretAccessKey: string; region: string; sessionToken?: string };
   readonly #connection: BucketConnection;
 
-  /** @param place `s3://BUCKET/PREFIX`. */
-  constructor(place: string, environment: NodeJS.ProcessEnv) {
+  /**
+   * @param place `s3://BUCKET/PREFIX`.
+   * @param notify Receives a message for the user while the server is slow.
+   */
+  constructor(place: string, environment: NodeJS.ProcessEnv, notify: (message: string) => void) {
     this.name = place;
     const { url, prefix, region } = bucketAddress(place, environment);
     this.#url = url;
@@ -42,11 +45,11 @@ export class Bucket implements Store {
     const secretAccessKey = variableIn(environment, "AWS_SECRET_ACCESS_KEY");
     if (accessKeyId === undefined || secretAccessKey === undefined) {
       const hint = "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
-      throw new CommandError(`Cannot use ${place} without credentials. ${hint}.`, exitCodes.usage);
+      throw new ArchiveError(`Cannot use ${place} without credentials. ${hint}.`, "configuration");
     }
     const sessionToken = variableIn(environment, "AWS_SESSION_TOKEN");
     this.#credentials = { accessKeyId, secretAccessKey, region, ...(sessionToken && { sessionToken }) };
-    this.#connection = new BucketConnection(url, environment);
+    this.#connection = new BucketConnection(url, environment, notify);
   }
 
   async list(folder: string): Promise<Listed[]> {
@@ -118,19 +121,19 @@ export class Bucket implements Store {
     }
   }
 
-  #unreachable(error: unknown): CommandError {
+  #unreachable(error: unknown): ArchiveError {
     const hint = isUntrusted(error)
       ? "Check the server's certificate. If a private authority issued it, set AWS_CA_BUNDLE or NODE_EXTRA_CA_CERTS to that authority's certificate file"
       : "Check AWS_ENDPOINT_URL and the network, then run the command again";
     // The error of a host with several addresses has only a code.
     const why = errorMessageOf(error).replace(/[.?]$/, "") || codeOf(error);
-    return new CommandError(`Cannot reach ${this.#url}: ${why}. ${hint}.`);
+    return new ArchiveError(`Cannot reach ${this.#url}: ${why}. ${hint}.`);
   }
 
-  #rejected(verb: string, key: string, answer: Answer): CommandError {
+  #rejected(verb: string, key: string, answer: Answer): ArchiveError {
     const code = codeIn(answer);
     const why = `the server answered with status ${answer.status}${code === undefined ? "" : `, ${code}`}`;
-    return new CommandError(`Cannot ${verb} ${this.#url}${this.#prefix}${key}: ${why}. ${this.#hintFor(answer)}.`);
+    return new ArchiveError(`Cannot ${verb} ${this.#url}${this.#prefix}${key}: ${why}. ${this.#hintFor(answer)}.`);
   }
 
   #hintFor(answer: Answer): string {

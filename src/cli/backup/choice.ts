@@ -2,10 +2,11 @@
  * Chooses the backup and the streams that `restore` reads.
  * @module
  */
-import { CommandError, exitCodes } from "../common/exit.ts";
+import { CommandError, exitCodes, isExplained } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
-import { backupNames, type Manifest, noBackup, readManifest } from "./manifest.ts";
-import { checkMatches, flagsOf, isChosen, type Selection, selectionOf } from "./selection.ts";
+import type { Selection } from "./manifest.ts";
+import { backupNames, type Manifest, readManifest } from "./manifest.ts";
+import { checkMatches, flagsOf, isChosen, selectionOf } from "./selection.ts";
 import type { Store } from "./store.ts";
 
 export interface ChoiceOptions extends Partial<Selection> {
@@ -45,7 +46,7 @@ async function newestOf(
       if (manifest !== undefined) all.push({ name, clusterId: manifest.clusterId, selection: manifest.selection });
     } catch (error) {
       // A manifest that can't be read matters only if it may be the newest one.
-      if (!(error instanceof CommandError) || !all.some(matches)) throw error;
+      if (!isExplained(error) || !all.some(matches)) throw error;
     }
   }
   const newest = all.find(matches);
@@ -66,4 +67,13 @@ async function newestOf(
     notice(`Taking the newest backup, ${newest.name}. For the newest with all streams, add --backup ${whole.name}.`);
   }
   return newest.name;
+}
+
+export function noBackup(store: Store, name?: string): CommandError {
+  const hint = `"tailrace backup ${store.name} --list" lists the backups`;
+  const message =
+    name === undefined
+      ? `${store.name} has no complete backup. Check the path`
+      : `${store.name} has no backup ${name}. ${hint}`;
+  return new CommandError(`${message}.`, exitCodes.notFound);
 }

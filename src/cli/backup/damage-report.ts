@@ -2,7 +2,7 @@
  * Reports the damage of a backup: to the user, and to the next backup.
  * @module
  */
-import { CommandError, exitCodes } from "../common/exit.ts";
+import { CommandError, exitCodes, isExplained } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { metaGroup } from "../offline/streams-seen.ts";
 import { noteDamage } from "./inventory.ts";
@@ -30,7 +30,7 @@ export async function reportFiles(store: Store, { name }: Manifest, surveys: rea
     for (const { piece, fault } of damage) await noteDamage(store, piece, fault);
     return "If the cluster still has these records, the next backup replaces the damaged files";
   } catch (error) {
-    if (!(error instanceof CommandError)) throw error;
+    if (!isExplained(error)) throw error;
     notice(`The damage could not be noted for the next backup. ${error.message}`);
     return "If the cluster still has these records, delete the damaged files: the next backup then replaces them";
   }

@@ -3,7 +3,7 @@
  * (docs/format.md, "Backups"): that a piece is damaged, and that pieces are being removed.
  * @module
  */
-import { CommandError } from "../common/exit.ts";
+import { ArchiveError } from "../../archive/archive-error.ts";
 import { keyOf, type Piece, pieceOf, piecesFolder } from "./pieces.ts";
 import { isDraft, type Listed, type Store } from "./store.ts";
 
@@ -63,6 +63,6 @@ export async function forgetDamage(store: Store, piece: Piece): Promise<void> {
     await store.remove(damagedFolder + keyOf(piece));
   } catch (error) {
     // A backup needs no permission to delete. A note that stays only makes the next backup copy the piece again.
-    if (!(error instanceof CommandError)) throw error;
+    if (!(error instanceof ArchiveError)) throw error;
   }
 }

@@ -14,7 +14,7 @@ import { readBatch } from "../../log/batch-reader.ts";
 import { positionAfter } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
-import { CommandError, exitCodes } from "../common/exit.ts";
+import { CommandError, exitCodes, isExplained } from "../common/exit.ts";
 import { hex } from "../common/units.ts";
 import { forgetDamage, type Inventory } from "./inventory.ts";
 import type { CopiedLog } from "./manifest.ts";
@@ -103,7 +103,7 @@ export class LogCopier {
       try {
         return await this.#copy(range);
       } catch (error) {
-        if (error instanceof CommandError) throw error;
+        if (isExplained(error)) throw error;
         if (toRequestError(error).reason !== "BELOW_LOG_START") return unlessDeleted(error);
         if (overtaken === overtakenMax) {
           const why = "its records are deleted faster than they are copied";

@@ -4,13 +4,12 @@
  * @module
  */
 import { createHash } from "node:crypto";
+import { ArchiveError } from "../../archive/archive-error.ts";
 import { sameBytes } from "../../base/bytes.ts";
 import { isSystemName } from "../../base/stream-name.ts";
 import type { StoredPolicy } from "../../wire/catalogue.ts";
-import { CommandError, exitCodes } from "../common/exit.ts";
 import { counted } from "../common/units.ts";
 import { keyOf, type Piece, pieceOf } from "./pieces.ts";
-import type { Selection } from "./selection.ts";
 import type { Store } from "./store.ts";
 
 export interface Manifest {
@@ -94,16 +93,16 @@ export function removeManifest(store: Store, name: string): Promise<void> {
 
 /**
  * Undefined if there is no such backup. Another process may have removed it since it was listed.
- * @throws {CommandError} The manifest is corrupt, or was written by a newer version.
+ * @throws {ArchiveError} The manifest is corrupt, or was written by a newer version.
  */
 export async function readManifest(store: Store, name: string): Promise<Manifest | undefined> {
   const bytes = await store.get(keyFor(name));
   if (bytes === undefined) return undefined;
   const file = parsed(new TextDecoder().decode(bytes));
   const what = `${keyFor(name)} in ${store.name}`;
-  const corrupt = () => new CommandError(`${what} is corrupt. Use another backup, and remove this file.`);
+  const corrupt = () => new ArchiveError(`${what} is corrupt. Use another backup, and remove this file.`);
   if (typeof file?.format === "number" && file.format > newestFormat) {
-    throw new CommandError(`${what} was written by a newer version of tailrace. Use that version.`);
+    throw new ArchiveError(`${what} was written by a newer version of tailrace. Use that version.`);
   }
   if (file?.content === undefined || file.sha256 !== digestOf(file.content)) throw corrupt();
   const logs = file.content.logs.map((log) => ({
@@ -116,24 +115,6 @@ export async function readManifest(store: Store, name: string): Promise<Manifest
   }));
   const { clusterId, selection, policy } = file.content;
   return { name, clusterId, logs, selection, policy };
-}
-
-/** The facts that `--json` prints about a backup. */
-export function jsonOf(manifest: Manifest): object {
-  const streams = streamsOf(manifest).map(({ name, id, nextOffset, pieces }) => {
-    const last = pieces.at(-1);
-    return { name, streamId: id, nextOffset, ...(last && { index: last.endIndex - 1, digest: last.endDigest }) };
-  });
-  return { name: manifest.name, clusterId: manifest.clusterId, selection: manifest.selection, streams };
-}
-
-export function noBackup(store: Store, name?: string): CommandError {
-  const hint = `"tailrace backup ${store.name} --list" lists the backups`;
-  const message =
-    name === undefined
-      ? `${store.name} has no complete backup. Check the path`
-      : `${store.name} has no backup ${name}. ${hint}`;
-  return new CommandError(`${message}.`, exitCodes.notFound);
 }
 
 interface ManifestFile {
@@ -158,4 +139,10 @@ function digestOf(content: unknown): string {
 
 function keyFor(name: string): string {
   return `${folder}${name}.json`;
+}
+
+/** Sorted patterns. */
+export interface Selection {
+  readonly streams: readonly string[];
+  readonly exclude: readonly string[];
 }

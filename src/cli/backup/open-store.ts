@@ -1,10 +1,11 @@
 import { CommandError, exitCodes } from "../common/exit.ts";
+import { notice } from "../common/notice.ts";
 import { Bucket } from "./bucket.ts";
 import { Folder, type Store } from "./store.ts";
 
 /** @param place A path, or `s3://BUCKET/PREFIX`. */
 export function openStore(place: string): Store {
-  if (place.startsWith("s3://")) return new Bucket(place, process.env);
+  if (place.startsWith("s3://")) return new Bucket(place, process.env, notice);
   // Reject other URL schemes, so that a mistyped bucket URL is not taken for a local folder.
   if (!/^[a-z][a-z0-9]*:/i.test(place)) return new Folder(place);
   const hint =

@@ -32,7 +32,8 @@ import { type CheckOptions, withProgress } from "./check.ts";
 import { chooseBackup } from "./choice.ts";
 import { damageJson, damageLines, salvageHint } from "./damage-report.ts";
 import { expiryWarnings } from "./expiry.ts";
-import { countOf, jsonOf } from "./manifest.ts";
+import { countOf } from "./manifest.ts";
+import { jsonOf } from "./manifest-json.ts";
 import { openStore } from "./open-store.ts";
 import { type RestoredLogs, restoreLogs, type Source } from "./restore-logs.ts";
 

@@ -2,18 +2,14 @@
  * The streams that `--streams` and `--exclude` choose.
  * @module
  */
+
 import { isSystemName } from "../../base/stream-name.ts";
 import { coversStream } from "../../base/stream-pattern.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
+import type { Selection } from "./manifest.ts";
 
 export const metaName = "_meta";
 export const consumersName = "_consumers";
-
-/** Sorted patterns. */
-export interface Selection {
-  readonly streams: readonly string[];
-  readonly exclude: readonly string[];
-}
 
 /** Undefined if the flags choose all streams. */
 export function selectionOf({ streams = ["*"], exclude = [] }: Partial<Selection>): Selection | undefined {

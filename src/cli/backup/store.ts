@@ -4,12 +4,12 @@
  */
 import * as fs from "node:fs/promises";
 import * as path from "node:path";
+import { ArchiveError } from "../../archive/archive-error.ts";
 import { isBadMedium } from "../../base/disk-errors.ts";
 import { codeOf } from "../../host/system-errors.ts";
-import { CommandError } from "../common/exit.ts";
 import { UnreadableError } from "./unreadable-error.ts";
 
-/** Objects by key, such as `backups/NAME.json`. All methods throw `CommandError`. */
+/** Objects by key, such as `backups/NAME.json`. All methods throw `ArchiveError`. */
 export interface Store {
   /** The store's location, as the user gave it. */
   readonly name: string;
@@ -86,7 +86,7 @@ export class Folder implements Store {
       const code = codeOf(error) ?? String(error);
       const message = `Cannot ${verb} ${file}: ${code}. ${this.#hintFor(code)}, then run the command again.`;
       const isSingleFile = isBadMedium(code) || singleFileCodes.includes(code);
-      throw isSingleFile ? new UnreadableError(message, code) : new CommandError(message);
+      throw isSingleFile ? new UnreadableError(message, code) : new ArchiveError(message);
     }
   }
 

@@ -1,7 +1,7 @@
-import { CommandError } from "../common/exit.ts";
+import { ArchiveError } from "../../archive/archive-error.ts";
 
 /** An error that concerns only one object of a store. The other objects may be readable. */
-export class UnreadableError extends CommandError {
+export class UnreadableError extends ArchiveError {
   /** The code of the system or the server. */
   readonly why: string;
 

@@ -5,10 +5,6 @@
  */
 
 import { create } from "@bufbuild/protobuf";
-import { isRefused, type TlsProblem, tlsProblem } from "../../base/http2-errors.ts";
-import { roundTripMaxMs } from "../../base/round-trip.ts";
-import { errorMessageOf } from "../../base/thrown.ts";
-import { RequestError } from "../../client/index.ts";
 import {
   type Cluster,
   ClusterSchema,
@@ -18,10 +14,7 @@ import {
   type LeaderlessStream,
   type Server,
   ServerHealth,
-  ServerState,
 } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
-import { withClient } from "../common/connection.ts";
-import { tlsHintOf } from "../common/failure.ts";
 
 /** The answer of one node. */
 export type Answer = Pick<GetServersResponse, "cluster" | "servers">;
@@ -50,24 +43,6 @@ export interface Overview {
 export const metaName = "_meta";
 /** Maximum number of stream names in each list of a GetServers response, such as the leaderless streams. */
 export const namesMax = 1000;
-/** Problems with a node's certificate that occur regardless of the URL used to reach the node. */
-const serverCertificateProblems: readonly TlsProblem[] = ["untrusted", "expired", "not valid yet", "not for servers"];
-/** A healthy node answers well within this time. */
-const askTimeoutMs = 2000;
-/** A node that gossip reports as alive may be far away. Connecting and asking take up to four round trips. */
-const aliveTimeoutMs = 4 * roundTripMaxMs;
-
-/** Queries all other nodes that `first` lists, and combines the answers. */
-export async function overview(first: Answer): Promise<Overview> {
-  const others = first.servers.filter(
-    ({ isSelf, apiUrl, state }) => !isSelf && URL.canParse(apiUrl) && state !== ServerState.LEFT,
-  );
-  const outcomes = await Promise.all(others.map(ask));
-  const answers = outcomes.flatMap((outcome) => ("servers" in outcome ? [outcome] : []));
-  const unreached = outcomes.flatMap((outcome) => ("servers" in outcome ? [] : [outcome]));
-  return assemble([first, ...answers], unreached);
-}
-
 /** Combines the nodes' answers. `answers[0]` must come from the node that was queried first. */
 export function assemble(answers: readonly Answer[], unreached: readonly Unreached[]): Overview {
   const own = new Map(
@@ -81,20 +56,6 @@ export function assemble(answers: readonly Answer[], unreached: readonly Unreach
     return first === undefined ? [] : [serverOf(first, own.get(id), rows, cluster)];
   });
   return { cluster, servers, answered: new Set(own.keys()), unreached };
-}
-
-async function ask({ id, apiUrl: url, state }: Server): Promise<Answer | Unreached> {
-  const timeoutMs = state === ServerState.ALIVE ? aliveTimeoutMs : askTimeoutMs;
-  try {
-    return await withClient(url, (client) => client.cluster.getServers({ namesMax }, { timeoutMs }));
-  } catch (error) {
-    const why = errorMessageOf(error);
-    const problem = tlsProblem(error);
-    const isCertificate = problem !== undefined && serverCertificateProblems.includes(problem);
-    const serverHint = error instanceof RequestError && error.todo !== "" ? error.todo : undefined;
-    const hint = isCertificate ? tlsHintOf(problem) : serverHint;
-    return { id, url, why, isRefused: isRefused(error), hint };
-  }
 }
 
 /**

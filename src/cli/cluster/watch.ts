@@ -9,7 +9,8 @@ import { withClient } from "../common/connection.ts";
 import { whatFailed } from "../common/failure.ts";
 import { standardOutput } from "../common/output.ts";
 import { isTerminal, redrawn } from "../common/terminal.ts";
-import { namesMax, type Overview, overview } from "./overview.ts";
+import { overview } from "./ask-nodes.ts";
+import { namesMax, type Overview } from "./overview.ts";
 
 const intervalMs = 2000;
 /** Delay before trying the next node. */

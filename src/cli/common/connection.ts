@@ -13,7 +13,7 @@ import { ClusterService } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { DebugService } from "../../wire/gen/tailrace/v1/debug_pb.ts";
 import { checkMayHaveToken } from "./bearer-token.ts";
 import { givenCredentials } from "./credentials.ts";
-import { CommandError, OutputClosedError } from "./exit.ts";
+import { isExplained, OutputClosedError } from "./exit.ts";
 import { BodyTooLargeError } from "./proxy-limit.ts";
 
 /** The services that commands call. */
@@ -181,7 +181,7 @@ function versionOf(paths: readonly (string | undefined)[], otherwise = ""): stri
  * are.
  */
 export function requestFailure(error: unknown): unknown {
-  return error instanceof CommandError || error instanceof OutputClosedError ? error : toRequestError(error);
+  return isExplained(error) || error instanceof OutputClosedError ? error : toRequestError(error);
 }
 
 /** Calls exactly one node, then closes the connection. @throws {RequestError} The request failed. */

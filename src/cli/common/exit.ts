@@ -1,7 +1,8 @@
 /**
- * Exit codes, and the errors that end a command. Every command loads this module, so it has no imports.
+ * Exit codes, and the errors that end a command. Every command loads this module, so it imports next to nothing.
  * @module
  */
+import { ArchiveError } from "../../archive/archive-error.ts";
 
 /** Scripts depend on these codes, so they must never change. `--help` lists them. */
 export const exitCodes = {
@@ -29,4 +30,14 @@ export class CommandError extends Error {
 /** Standard output was closed (`| head`). The command ends successfully, without a message. */
 export class OutputClosedError extends Error {
   override readonly name = "OutputClosedError";
+}
+
+/** Whether the error's message is complete, and can be shown to the user as it is. */
+export function isExplained(error: unknown): error is CommandError | ArchiveError {
+  return error instanceof CommandError || error instanceof ArchiveError;
+}
+
+export function exitCodeOf(error: CommandError | ArchiveError): number {
+  if (error instanceof CommandError) return error.exitCode;
+  return error.kind === "configuration" ? exitCodes.usage : exitCodes.failed;
 }

@@ -5,7 +5,8 @@
  */
 import { RequestError } from "../../client/index.ts";
 import type { GetActivityResponse } from "../../wire/gen/tailrace/v1/debug_pb.ts";
-import { type Answer, namesMax, type Overview, overview } from "../cluster/overview.ts";
+import { overview } from "../cluster/ask-nodes.ts";
+import { type Answer, namesMax, type Overview } from "../cluster/overview.ts";
 import { withClient } from "../common/connection.ts";
 import { callMaxMs, callNode, type Outcome, outcomeOf, targetsOf } from "../debug/nodes.ts";
 

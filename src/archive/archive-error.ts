@@ -1,0 +1,11 @@
+/** A store or a backup can't be used. The message says what failed, why, and what to do. */
+export class ArchiveError extends Error {
+  override readonly name = "ArchiveError";
+  /** `configuration`: the store's address, credentials or authorities are invalid, so no request was made. */
+  readonly kind: "failure" | "configuration";
+
+  constructor(message: string, kind: ArchiveError["kind"] = "failure") {
+    super(message);
+    this.kind = kind;
+  }
+}

@@ -1,0 +1,50 @@
+/**
+ * Asks each node of a cluster for its status.
+ * @module
+ */
+
+import type { TlsProblem } from "../../base/http2-errors.ts";
+import { isRefused, tlsProblem } from "../../base/http2-errors.ts";
+import { roundTripMaxMs } from "../../base/round-trip.ts";
+import { errorMessageOf } from "../../base/thrown.ts";
+import { RequestError } from "../../client/index.ts";
+import type { Server } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import { ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import { withClient } from "../common/connection.ts";
+import { tlsHintOf } from "../common/failure.ts";
+import type { Answer, Overview, Unreached } from "./overview.ts";
+import { assemble, namesMax } from "./overview.ts";
+
+/** Problems with a node's certificate that occur regardless of the URL used to reach the node. */
+const serverCertificateProblems: readonly TlsProblem[] = ["untrusted", "expired", "not valid yet", "not for servers"];
+
+/** A healthy node answers well within this time. */
+const askTimeoutMs = 2000;
+
+/** A node that gossip reports as alive may be far away. Connecting and asking take up to four round trips. */
+const aliveTimeoutMs = 4 * roundTripMaxMs;
+
+/** Queries all other nodes that `first` lists, and combines the answers. */
+export async function overview(first: Answer): Promise<Overview> {
+  const others = first.servers.filter(
+    ({ isSelf, apiUrl, state }) => !isSelf && URL.canParse(apiUrl) && state !== ServerState.LEFT,
+  );
+  const outcomes = await Promise.all(others.map(ask));
+  const answers = outcomes.flatMap((outcome) => ("servers" in outcome ? [outcome] : []));
+  const unreached = outcomes.flatMap((outcome) => ("servers" in outcome ? [] : [outcome]));
+  return assemble([first, ...answers], unreached);
+}
+
+async function ask({ id, apiUrl: url, state }: Server): Promise<Answer | Unreached> {
+  const timeoutMs = state === ServerState.ALIVE ? aliveTimeoutMs : askTimeoutMs;
+  try {
+    return await withClient(url, (client) => client.cluster.getServers({ namesMax }, { timeoutMs }));
+  } catch (error) {
+    const why = errorMessageOf(error);
+    const problem = tlsProblem(error);
+    const isCertificate = problem !== undefined && serverCertificateProblems.includes(problem);
+    const serverHint = error instanceof RequestError && error.todo !== "" ? error.todo : undefined;
+    const hint = isCertificate ? tlsHintOf(problem) : serverHint;
+    return { id, url, why, isRefused: isRefused(error), hint };
+  }
+}

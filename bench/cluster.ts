@@ -6,9 +6,9 @@
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
-import { RecordsWriter } from "../src/base/records-writer.ts";
 import { type Connection, connectTo } from "../src/cli/common/connection.ts";
 import { toRequestError } from "../src/client/errors.ts";
+import { RecordsWriter } from "../src/model/records-writer.ts";
 import { Reason } from "../src/wire/gen/tailrace/v1/error_pb.ts";
 import { AppendRequestSchema, Routing } from "../src/wire/gen/tailrace/v1/log_pb.ts";
 import { measureFailover, measureRestart } from "./cluster/failover.ts";

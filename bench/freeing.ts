@@ -5,7 +5,6 @@
  */
 import fs from "node:fs";
 import path from "node:path";
-import { BatchKind } from "../src/base/batch.ts";
 import { systemClock } from "../src/host/clock.ts";
 import type { Disk } from "../src/host/disk.ts";
 import { systemHash } from "../src/host/hash.ts";
@@ -13,6 +12,7 @@ import { nodeDisk } from "../src/host/node-disk.ts";
 import { systemRandom } from "../src/host/random.ts";
 import { openDataFolder } from "../src/log/data-folder.ts";
 import type { DataFolder, GroupLog } from "../src/log/types.ts";
+import { BatchKind } from "../src/model/batch.ts";
 
 const streams = 500;
 const ring = { journalFiles: 4, journalFileBytes: 8 << 20 };

@@ -4,13 +4,13 @@
  */
 import fs from "node:fs";
 import path from "node:path";
-import { BatchKind } from "../src/base/batch.ts";
 import { systemClock } from "../src/host/clock.ts";
 import { systemHash } from "../src/host/hash.ts";
 import { nodeDisk } from "../src/host/node-disk.ts";
 import { systemRandom } from "../src/host/random.ts";
 import { openDataFolder } from "../src/log/data-folder.ts";
 import type { DataFolder, GroupLog } from "../src/log/types.ts";
+import { BatchKind } from "../src/model/batch.ts";
 import { measureDisk } from "./limits.ts";
 
 interface Case {

@@ -5,11 +5,11 @@
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { fileURLToPath } from "node:url";
-import { settingName } from "../src/base/setting-name.ts";
-import { settingRows } from "../src/base/stream-settings.ts";
 import { kinds } from "../src/cli/settings/kinds.ts";
 import { groups, type Setting, settings } from "../src/cli/settings/schema.ts";
 import { formatValue } from "../src/cli/settings/values.ts";
+import { settingName } from "../src/model/setting-name.ts";
+import { settingRows } from "../src/model/stream-settings.ts";
 
 const root = fileURLToPath(new URL("..", import.meta.url));
 const [output = root] = process.argv.slice(2);
@@ -21,7 +21,7 @@ const sections = Object.entries(groups)
 let text = fs.readFileSync(path.join(root, page), "utf8");
 text = withPart(text, "settings", sections.join("\n\n"));
 text = withPart(text, "limits", tableOf("limits"));
-text = withPart(text, "stream settings", streamTable(), "src/base/stream-settings.ts");
+text = withPart(text, "stream settings", streamTable(), "src/model/stream-settings.ts");
 fs.mkdirSync(path.join(output, "docs"), { recursive: true });
 fs.writeFileSync(path.join(output, page), text);
 

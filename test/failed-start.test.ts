@@ -6,7 +6,7 @@ import * as net from "node:net";
 import * as path from "node:path";
 import { describe, test } from "node:test";
 import { type Logger, pino } from "pino";
-import type { ClusterOptions } from "../src/base/cluster-options.ts";
+import type { ClusterOptions } from "../src/model/cluster-options.ts";
 import { createNode, type NodeOptions } from "../src/node.ts";
 import { audience, Credentials, issuer } from "./protocols/support/secured-node.ts";
 import { smallLog, temporaryFolder } from "./support/data-folder.ts";

@@ -5,8 +5,8 @@
  * @module
  */
 import { assert } from "../base/assert.ts";
-import { coversStream } from "../base/stream-pattern.ts";
-import { withoutTokenSecrets } from "../base/token-secrets.ts";
+import { coversStream } from "../model/stream-pattern.ts";
+import { withoutTokenSecrets } from "../model/token-secrets.ts";
 import { BlockedCallers } from "./blocked-callers.ts";
 import { includedIn, isClusterOperation, type Operation } from "./operations.ts";
 import { coversSubject, type Policy, rolePrefix } from "./policy.ts";

@@ -1,5 +1,5 @@
-import { TailraceError } from "../base/errors.ts";
 import type { Clock } from "../host/clock.ts";
+import { TailraceError } from "../model/errors.ts";
 import { anonymous, nodeItself, type Subject } from "./subject.ts";
 
 /** The authenticated subject of a request, and the expiry of its credential. */

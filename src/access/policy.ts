@@ -2,9 +2,10 @@
  * The access policy and its JSON format. docs/access.md describes both.
  * @module
  */
-import { invalidField, limitExceeded } from "../base/errors.ts";
+
 import { findJsonSyntaxError } from "../base/json-syntax.ts";
-import { checkStreamPattern } from "../base/stream-pattern.ts";
+import { invalidField, limitExceeded } from "../model/errors.ts";
+import { checkStreamPattern } from "../model/stream-pattern.ts";
 import { accessTokenId } from "./access-token.ts";
 import { clusterOperations, isClusterOperation, type Operation, operations, streamOperations } from "./operations.ts";
 import { serialNumberOf, serialPrefix } from "./serial-number.ts";

@@ -1,4 +1,4 @@
-import { holderOf } from "../base/holder.ts";
+import { holderOf } from "../model/holder.ts";
 import type { Operation } from "./operations.ts";
 
 /** The caller of a request, as identified by its credential. Immutable. */

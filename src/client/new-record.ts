@@ -3,7 +3,7 @@
  * @module
  */
 import { create, toBinary } from "@bufbuild/protobuf";
-import { RecordsWriter } from "../base/records-writer.ts";
+import { RecordsWriter } from "../model/records-writer.ts";
 import { RecordSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
 import { timestampOf } from "./arguments.ts";
 import type { Codec } from "./codec.ts";

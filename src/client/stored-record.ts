@@ -4,7 +4,7 @@
  */
 import { fromBinary } from "@bufbuild/protobuf";
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
-import { eachRecord, onlyValue, sliceRecords } from "../base/records.ts";
+import { eachRecord, onlyValue, sliceRecords } from "../model/records.ts";
 import { type Batch, type Record as RecordMessage, RecordSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
 import { toMicros } from "../wire/timestamp.ts";
 import type { Codec } from "./codec.ts";

@@ -2,8 +2,8 @@
  * The check of the peer ports, which must pass before a cluster stores its first access policy.
  * @module
  */
-import type { Exposure } from "../base/exposure.ts";
-import { mayBeUp } from "../base/member.ts";
+import type { Exposure } from "../model/exposure.ts";
+import { mayBeUp } from "../model/member.ts";
 import { type AdminContext, listed, rejected } from "./admin-context.ts";
 
 /** Maximum number of nodes listed in an error. */

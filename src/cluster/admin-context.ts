@@ -4,10 +4,10 @@
  * @module
  */
 
-import { invalidField, TailraceError } from "../base/errors.ts";
-import type { Member, MemberList } from "../base/member.ts";
 import { sleep } from "../base/sleep.ts";
 import type { Clock } from "../host/clock.ts";
+import { invalidField, TailraceError } from "../model/errors.ts";
+import type { Member, MemberList } from "../model/member.ts";
 import type { Group } from "../raft/group.ts";
 import type { NodeId, ReplicaId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";

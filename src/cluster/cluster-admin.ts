@@ -5,7 +5,7 @@
  * @module
  */
 
-import { TailraceError } from "../base/errors.ts";
+import { TailraceError } from "../model/errors.ts";
 import type { NodeId } from "../raft/types.ts";
 import type {
   ClusterChanges,

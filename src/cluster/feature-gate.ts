@@ -3,8 +3,9 @@
  * support. The result can change in both directions, because nodes may be downgraded, and older ones may join.
  * @module
  */
-import { mayBeUp } from "../base/member.ts";
+
 import { sleep } from "../base/sleep.ts";
+import { mayBeUp } from "../model/member.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { ClusterFeatures, ClusterSupport } from "../server/forward/cluster-view.ts";
 import { type StoredFeature, type TransientFeature, usedFeatures } from "../wire/features.ts";

@@ -3,7 +3,7 @@
  * first, and the reconciler (`placement/reconciler.ts`) carries them out.
  * @module
  */
-import { TailraceError } from "../base/errors.ts";
+import { TailraceError } from "../model/errors.ts";
 import { evenLeaders } from "../placement/rebalance.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { LeadershipMoved, LeadershipRequest } from "../server/forward/cluster-view.ts";

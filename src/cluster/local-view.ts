@@ -4,8 +4,8 @@
  * @module
  */
 
-import { type Member, type MemberList, mayBeUp } from "../base/member.ts";
-import { isSystemName } from "../base/stream-name.ts";
+import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
+import { isSystemName } from "../model/stream-name.ts";
 import type { Group } from "../raft/group.ts";
 import { diskOf, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import type {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { DataFolderError } from "../base/disk-errors.ts";
+import { DataFolderError } from "../model/disk-errors.ts";
 import { type ReplicaId, replicaId } from "../raft/types.ts";
 import { replicaOf } from "../replica/core-batch.ts";
 import { encodeVoters } from "../wire/checkpoint.ts";

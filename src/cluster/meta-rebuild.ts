@@ -6,14 +6,14 @@
  */
 
 import { present } from "../base/assert.ts";
-import { BatchKind } from "../base/batch.ts";
-import { DataFolderError } from "../base/disk-errors.ts";
-import type { MemberList } from "../base/member.ts";
 import { sleep } from "../base/sleep.ts";
 import type { Clock } from "../host/clock.ts";
 import type { DataFolder, GroupLog } from "../log/types.ts";
 import { newMetaLog } from "../membership/meta-creation.ts";
 import type { FirstMetaBatch, MemberNet } from "../membership/types.ts";
+import { BatchKind } from "../model/batch.ts";
+import { DataFolderError } from "../model/disk-errors.ts";
+import type { MemberList } from "../model/member.ts";
 import { diskOf, nodeOf, type ReplicaId } from "../raft/types.ts";
 import { nameOf } from "../replica/core-batch.ts";
 import { isCorruption } from "../replica/replica-errors.ts";

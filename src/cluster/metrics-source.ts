@@ -2,7 +2,7 @@
  * Reads the values of the cluster's metrics from the node's state.
  * @module
  */
-import { type Member, mayBeUp } from "../base/member.ts";
+import { type Member, mayBeUp } from "../model/member.ts";
 import { type Group, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";

@@ -4,8 +4,8 @@
  */
 import type { Transport } from "@connectrpc/connect";
 import type { Caller } from "../access/caller.ts";
-import { type Member, type MemberList, mayBeUp } from "../base/member.ts";
 import { randomFraction } from "../host/random.ts";
+import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { ServerHealth } from "../server/forward/cluster-view.ts";
 import type { CertificateWatch } from "../server/peer/certificate-watch.ts";

@@ -2,7 +2,7 @@
  * The state of one gossip member, and the helpers that all handlers share.
  * @module
  */
-import { slackMaxMs, slackMs } from "../base/round-trip.ts";
+import { slackMaxMs, slackMs } from "../model/round-trip.ts";
 import { Broadcasts } from "./broadcasts.ts";
 import { infoBytes, messageBytes, textBytes } from "./message-size.ts";
 import type { GossipSettings } from "./settings.ts";

@@ -1,7 +1,7 @@
 /**
  * The file system operations that the log needs. docs/disk.md lists what they guarantee, and what they don't. Paths are
  * absolute. Every call may throw `DiskError`, which is fatal. Calls that need space may throw `NoSpaceError`
- * (base/disk-errors.ts).
+ * (model/disk-errors.ts).
  * @module
  */
 

@@ -9,8 +9,8 @@
  */
 import { spawn } from "node:child_process";
 import * as fs from "node:fs";
-import { noFlock } from "../base/disk-advice.ts";
-import { DiskError } from "../base/disk-errors.ts";
+import { noFlock } from "../model/disk-advice.ts";
+import { DiskError } from "../model/disk-errors.ts";
 import type { FolderLock } from "./disk.ts";
 import { openDescriptor } from "./node-file.ts";
 import { isPidLocked, takePidLock } from "./pid-lock.ts";

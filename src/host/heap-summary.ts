@@ -5,8 +5,8 @@
  */
 import { getHeapSnapshot } from "node:v8";
 import { assert } from "../base/assert.ts";
-import { limitExceeded } from "../base/errors.ts";
-import { heapSummaryMaxBytes } from "../base/profile-limits.ts";
+import { limitExceeded } from "../model/errors.ts";
+import { heapSummaryMaxBytes } from "../model/profile-limits.ts";
 import { memoryAvailableBytes } from "./process-facts.ts";
 
 export interface HeapType {

@@ -2,7 +2,7 @@
  * DebugService's access to the node's process.
  * @module
  */
-import { limitExceeded } from "../base/errors.ts";
+import { limitExceeded } from "../model/errors.ts";
 import type { HeapType } from "./heap-summary.ts";
 import { type ProcessFacts, processFacts, processUsage, type VolumeFacts, volumeFacts } from "./process-facts.ts";
 

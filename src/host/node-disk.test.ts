@@ -7,7 +7,7 @@ import { after, before, describe, test } from "node:test";
 import { runtimeCommand } from "../../test/support/runtime.ts";
 import { unless } from "../../test/support/skip.ts";
 import { present } from "../base/assert.ts";
-import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
+import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import type { DiskFile } from "./disk.ts";
 import { nodeDisk } from "./node-disk.ts";
 import { syncWriteMaxBytes } from "./node-file.ts";

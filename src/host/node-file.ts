@@ -1,6 +1,6 @@
 import * as fs from "node:fs";
 import { assert } from "../base/assert.ts";
-import { NoSpaceError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
 import type { DiskFile } from "./disk.ts";
 import { diskFailure, failWith, syncFailure } from "./system-errors.ts";
 

@@ -8,9 +8,9 @@
 import * as fs from "node:fs";
 import { constants } from "node:os";
 import { dirname } from "node:path";
-import { noInodes } from "../base/disk-advice.ts";
-import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import { errorMessageOf } from "../base/thrown.ts";
+import { noInodes } from "../model/disk-advice.ts";
+import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 
 const exhaustionCodes = new Set(["ENOSPC", "EDQUOT", "EFBIG", "EMFILE", "ENFILE"]);
 

@@ -5,9 +5,9 @@
  * @module
  */
 
-import type { ClientUsage } from "../base/client-usage.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { TrustedProxies } from "../host/trusted-proxies.ts";
+import type { ClientUsage } from "../model/client-usage.ts";
 import type { Chain } from "./authorities.ts";
 import type { CertificateNames } from "./certificate-names.ts";
 import { ErrorCode } from "./http2/errors.ts";

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { present } from "../base/assert.ts";
-import { BatchKind, type StoredBatch } from "../base/batch.ts";
 import { systemHash } from "../host/hash.ts";
+import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import { type ChainEnd, whyNotAfter } from "./batch-chain.ts";
 import { readBatch } from "./batch-reader.ts";
 import { type BatchFields, checkpointPayload, writeBatchHeader } from "./batch-writer.ts";

@@ -3,9 +3,10 @@
  * a running node, backups and the offline tools all use these rules.
  * @module
  */
-import { BatchKind, type StoredBatch } from "../base/batch.ts";
+
 import { sameBytes } from "../base/bytes.ts";
 import type { Hash } from "../host/hash.ts";
+import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import { checkpointPrefix, digestFollows } from "./batch-reader.ts";
 import type { LogPosition } from "./log-position.ts";
 

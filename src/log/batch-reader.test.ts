@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { BatchKind } from "../base/batch.ts";
-import { DataFolderError } from "../base/disk-errors.ts";
 import { systemHash } from "../host/hash.ts";
+import { BatchKind } from "../model/batch.ts";
+import { DataFolderError } from "../model/disk-errors.ts";
 import { digestFollows, digestInFrameFollows, readBatch, readHeader } from "./batch-reader.ts";
 import { writeBatchHeader } from "./batch-writer.ts";
 

@@ -1,7 +1,7 @@
-import { type BatchHeader, BatchKind, type ProducerPosition, type StoredBatch } from "../base/batch.ts";
 import { readU16, readU32, readU64, sameBytes } from "../base/bytes.ts";
-import { DataFolderError } from "../base/disk-errors.ts";
 import type { Hash } from "../host/hash.ts";
+import { type BatchHeader, BatchKind, type ProducerPosition, type StoredBatch } from "../model/batch.ts";
+import { DataFolderError } from "../model/disk-errors.ts";
 import {
   batchHeader as at,
   batchMaxBytes,

@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import * as crypto from "node:crypto";
 import { describe, test } from "node:test";
 import * as zlib from "node:zlib";
-import { BatchKind } from "../base/batch.ts";
 import { systemHash } from "../host/hash.ts";
+import { BatchKind } from "../model/batch.ts";
 import { type BatchFields, checkpointPayload, writeBatchHeader } from "./batch-writer.ts";
 
 const batchFields: BatchFields = {

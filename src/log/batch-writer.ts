@@ -3,9 +3,9 @@
  * @module
  */
 
-import { BatchKind, type ProducerPosition } from "../base/batch.ts";
 import { joinBytes, putU16, putU32, putU64 } from "../base/bytes.ts";
 import type { Hash } from "../host/hash.ts";
+import { BatchKind, type ProducerPosition } from "../model/batch.ts";
 import { batchHeader as at, checkpointPrefixBytes, digestBytes, formatVersion } from "./format.ts";
 
 /** Fields of a batch header that the leader assigns. */

@@ -2,9 +2,10 @@
  * Verifies the digest chain of a log that is in use.
  * @module
  */
-import { BatchKind, type StoredBatch } from "../base/batch.ts";
+
 import { sameBytes } from "../base/bytes.ts";
-import type { TailraceError } from "../base/errors.ts";
+import { BatchKind, type StoredBatch } from "../model/batch.ts";
+import type { TailraceError } from "../model/errors.ts";
 import { type ChainEnd, predecessorOf, whyNotAfter } from "./batch-chain.ts";
 import { batchBytes } from "./batch-reader.ts";
 import { isCorruption } from "./corruption-errors.ts";

@@ -3,10 +3,11 @@
  * this walk, so they agree on where a log ends.
  * @module
  */
-import { type BatchHeader, BatchKind, type StoredBatch } from "../base/batch.ts";
+
 import { sameBytes } from "../base/bytes.ts";
 import type { DiskFile } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
+import { type BatchHeader, BatchKind, type StoredBatch } from "../model/batch.ts";
 import { type ChainEnd, whyNotAfter } from "./batch-chain.ts";
 import { batchBytes, readHeader, whyNoHeader, withPayload } from "./batch-reader.ts";
 import { FileWindow } from "./file-window.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { DiskError } from "../base/disk-errors.ts";
-import type { TailraceError } from "../base/errors.ts";
+import { DiskError } from "../model/disk-errors.ts";
+import type { TailraceError } from "../model/errors.ts";
 import type { LogContext } from "./context.ts";
 import { isCorruption } from "./corruption-errors.ts";
 import type { WriteQueue } from "./write-queue.ts";

@@ -6,11 +6,11 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { after, describe, test } from "node:test";
 import { endSegments } from "../../test/support/end-segments.ts";
-import { BatchKind } from "../base/batch.ts";
 import { systemClock } from "../host/clock.ts";
 import { systemHash } from "../host/hash.ts";
 import { nodeDisk } from "../host/node-disk.ts";
 import { systemRandom } from "../host/random.ts";
+import { BatchKind } from "../model/batch.ts";
 import { openDataFolder } from "./data-folder.ts";
 import type { DataFolder, GroupLog } from "./types.ts";
 

@@ -1,6 +1,6 @@
-import type { NoSpaceError } from "../base/disk-errors.ts";
 import type { Semaphore } from "../base/semaphore.ts";
 import type { Clock } from "../host/clock.ts";
+import type { NoSpaceError } from "../model/disk-errors.ts";
 import type { FlushedPositions } from "./flushed-positions.ts";
 import type { Journal } from "./journal.ts";
 import type { WriterContext } from "./segment-writer.ts";

@@ -7,8 +7,8 @@ import { describe, test } from "node:test";
 import { openFolder, temporaryFolder } from "../../test/support/data-folder.ts";
 import { endSegments } from "../../test/support/end-segments.ts";
 import { chooseSeed, seeded } from "../../test/support/seeded.ts";
-import { BatchKind } from "../base/batch.ts";
-import { TailraceError } from "../base/errors.ts";
+import { BatchKind } from "../model/batch.ts";
+import { TailraceError } from "../model/errors.ts";
 import type { DataFolder, GroupLog } from "./types.ts";
 
 const group = 3;

@@ -2,8 +2,8 @@
  * The errors that report corrupt or missing data of a running log.
  * @module
  */
-import { DiskError, isBadMedium } from "../base/disk-errors.ts";
-import { TailraceError } from "../base/errors.ts";
+import { DiskError, isBadMedium } from "../model/disk-errors.ts";
+import { TailraceError } from "../model/errors.ts";
 import { inDataFolder } from "./format.ts";
 import type { LogState } from "./log-state.ts";
 

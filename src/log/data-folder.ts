@@ -9,14 +9,14 @@
  */
 
 import { assert, present } from "../base/assert.ts";
-import { BatchKind } from "../base/batch.ts";
-import { DataFolderError, DiskError, NoSpaceError } from "../base/disk-errors.ts";
-import { limitExceeded, TailraceError } from "../base/errors.ts";
 import { Semaphore } from "../base/semaphore.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Disk, FolderLock } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
 import type { Random } from "../host/random.ts";
+import { BatchKind } from "../model/batch.ts";
+import { DataFolderError, DiskError, NoSpaceError } from "../model/disk-errors.ts";
+import { limitExceeded, TailraceError } from "../model/errors.ts";
 import { checkpointPayload } from "./batch-writer.ts";
 import type { LogContext, LogCounters } from "./context.ts";
 import { FileHandles } from "./file-handles.ts";

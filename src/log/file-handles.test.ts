@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { NoSpaceError } from "../base/disk-errors.ts";
 import type { Disk, DiskFile } from "../host/disk.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
 import { FileHandles } from "./file-handles.ts";
 
 /** A disk that records which files are opened and closed. */

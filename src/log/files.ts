@@ -4,8 +4,8 @@
  */
 
 import { present } from "../base/assert.ts";
-import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import type { Disk, DiskFile, DiskReads } from "../host/disk.ts";
+import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 
 /** Calls `work` with the open file. Returns `undefined` if the file doesn't exist. */
 export async function withFile<T>(

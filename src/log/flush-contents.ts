@@ -4,8 +4,8 @@
  */
 
 import { assert, present } from "../base/assert.ts";
-import { BatchKind } from "../base/batch.ts";
 import { readU32, readU64 } from "../base/bytes.ts";
+import { BatchKind } from "../model/batch.ts";
 import { batchHeader as at } from "./format.ts";
 import type { SegmentPosition } from "./group-state.ts";
 import type { IndexedBatch } from "./segment-index.ts";

@@ -10,11 +10,11 @@
  */
 
 import { assert, present } from "../base/assert.ts";
-import { NoSpaceError } from "../base/disk-errors.ts";
 import { none, orNone } from "../base/lists.ts";
 import type { Semaphore } from "../base/semaphore.ts";
 import { sleep } from "../base/sleep.ts";
 import { asError } from "../base/thrown.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
 import { hasValidHeader } from "./batch-reader.ts";
 import type { LogContext } from "./context.ts";
 import { corruptJournaledBatch } from "./corruption-errors.ts";

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { DataFolderError } from "../base/disk-errors.ts";
 import { systemHash } from "../host/hash.ts";
 import { systemRandom } from "../host/random.ts";
+import { DataFolderError } from "../model/disk-errors.ts";
 import { checkNode, makeId, readId, writeId } from "./folder-id.ts";
 
 describe("the id file", () => {

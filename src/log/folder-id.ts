@@ -5,10 +5,10 @@
  */
 
 import { putU32, readU32, viewOf } from "../base/bytes.ts";
-import { DataFolderError } from "../base/disk-errors.ts";
 import type { DiskReads } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
 import type { Random } from "../host/random.ts";
+import { DataFolderError } from "../model/disk-errors.ts";
 import { newerVersion } from "./batch-reader.ts";
 import { readAt, withFile } from "./files.ts";
 import { idFile as at, formatVersion } from "./format.ts";

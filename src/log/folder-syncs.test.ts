@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { DiskError } from "../base/disk-errors.ts";
 import type { Disk } from "../host/disk.ts";
+import { DiskError } from "../model/disk-errors.ts";
 import { FolderSyncs } from "./folder-syncs.ts";
 import type { SyncCounts } from "./types.ts";
 

@@ -3,7 +3,7 @@
  * these formats and the code that writes them share only this module.
  * @module
  */
-import { batchHeaderBytes } from "../base/batch.ts";
+import { batchHeaderBytes } from "../model/batch.ts";
 
 /** Version of all formats. Readers reject newer ones. */
 export const formatVersion = 1;

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import * as zlib from "node:zlib";
-import { DataFolderError } from "../base/disk-errors.ts";
 import type { DiskFile } from "../host/disk.ts";
 import { systemHash } from "../host/hash.ts";
+import { DataFolderError } from "../model/disk-errors.ts";
 import { FrameKind, RecordKind } from "./format.ts";
 import { FrameReader, recordsOf } from "./frame-reader.ts";
 import { FrameBuilder } from "./frame-writer.ts";

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Disk, DiskSpace } from "../host/disk.ts";
+import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import { FreeSpaceWatch } from "./free-space-watch.ts";
 
 const mebibyte = 1 << 20;

@@ -3,10 +3,11 @@
  * space, such as deletions.
  * @module
  */
-import { freeSpaceReserve, noInodes } from "../base/disk-advice.ts";
-import { NoSpaceError } from "../base/disk-errors.ts";
+
 import type { Clock } from "../host/clock.ts";
 import type { Disk, DiskSpace } from "../host/disk.ts";
+import { freeSpaceReserve, noInodes } from "../model/disk-advice.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
 
 const checkEveryMs = 500;
 const gibibyte = 1 << 30;

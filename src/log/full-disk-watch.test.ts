@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ManualClock } from "../../test/support/manual-clock.ts";
-import { NoSpaceError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
 import { FullDiskWatch } from "./full-disk-watch.ts";
 
 test("a full disk is reported once, and once when it has space again", async () => {

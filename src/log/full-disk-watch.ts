@@ -3,8 +3,9 @@
  * the clients would know.
  * @module
  */
-import type { NoSpaceError } from "../base/disk-errors.ts";
+
 import type { Clock, Timer } from "../host/clock.ts";
+import type { NoSpaceError } from "../model/disk-errors.ts";
 
 export interface FullDiskWatchOptions {
   readonly clock: Clock;

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { type BatchHeader, BatchKind, type StoredBatch } from "../base/batch.ts";
-import type { TailraceError } from "../base/errors.ts";
 import { Listeners } from "../base/listeners.ts";
+import { type BatchHeader, BatchKind, type StoredBatch } from "../model/batch.ts";
+import type { TailraceError } from "../model/errors.ts";
 import { ChainCheck, type CorruptBatch, firstCorruptBatch } from "./chain-check.ts";
 import { ChangeLock } from "./change-lock.ts";
 import { CommitIndex } from "./commit-index.ts";

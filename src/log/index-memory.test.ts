@@ -4,7 +4,7 @@ import * as path from "node:path";
 import { describe, test } from "node:test";
 import { openFolder, temporaryFolder } from "../../test/support/data-folder.ts";
 import { until } from "../../test/support/until.ts";
-import { BatchKind } from "../base/batch.ts";
+import { BatchKind } from "../model/batch.ts";
 import { IndexMemory } from "./index-memory.ts";
 
 class FakeSegment {

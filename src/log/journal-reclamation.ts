@@ -8,8 +8,8 @@
  * @module
  */
 
-import { NoSpaceError } from "../base/disk-errors.ts";
 import { asError } from "../base/thrown.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
 import type { LogContext } from "./context.ts";
 import type { JournaledLog } from "./group-log.ts";
 import { isPinning, Relocation } from "./relocation.ts";

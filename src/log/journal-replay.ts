@@ -9,9 +9,9 @@
  */
 
 import { present } from "../base/assert.ts";
-import type { BatchHeader } from "../base/batch.ts";
 import { viewOf } from "../base/bytes.ts";
 import type { Hash } from "../host/hash.ts";
+import type { BatchHeader } from "../model/batch.ts";
 import { batchBytes, digestInFrameFollows, newerVersion, readHeaderInFrame } from "./batch-reader.ts";
 import { FrameKind, generationBody, RecordKind, recordHeader } from "./format.ts";
 import { type Frame, type FrameRecord, recordsOf } from "./frame-reader.ts";

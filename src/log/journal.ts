@@ -13,10 +13,10 @@
 
 import { assert } from "../base/assert.ts";
 import { roundUp } from "../base/bytes.ts";
-import { NoSpaceError } from "../base/disk-errors.ts";
 import { asError } from "../base/thrown.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Hash } from "../host/hash.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
 import type { FlushedPositions } from "./flushed-positions.ts";
 import { FrameKind, frameHeader } from "./format.ts";
 import type { FrameOwner } from "./frame-reader.ts";

@@ -3,8 +3,8 @@
  * @module
  */
 
-import { NoSpaceError } from "../base/disk-errors.ts";
 import type { Disk } from "../host/disk.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
 import { numberedNames } from "./files.ts";
 
 /**

@@ -6,10 +6,10 @@
  */
 
 import { assert, present } from "../base/assert.ts";
-import { BatchKind } from "../base/batch.ts";
 import { sameBytes } from "../base/bytes.ts";
-import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import type { Disk } from "../host/disk.ts";
+import { BatchKind } from "../model/batch.ts";
+import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import { readBatch } from "./batch-reader.ts";
 import type { LogContext } from "./context.ts";
 import { createFile } from "./files.ts";

@@ -5,10 +5,10 @@
  */
 
 import { assert, present } from "../base/assert.ts";
-import { type BatchHeader, BatchKind, batchHeaderBytes, type StoredBatch } from "../base/batch.ts";
 import { joinBytes } from "../base/bytes.ts";
-import type { TailraceError } from "../base/errors.ts";
 import type { Hash } from "../host/hash.ts";
+import { type BatchHeader, BatchKind, batchHeaderBytes, type StoredBatch } from "../model/batch.ts";
+import type { TailraceError } from "../model/errors.ts";
 import { batchBytes, readBatch, readHeader } from "./batch-reader.ts";
 import { corruptAt, isCorruption, lostByDisk, missingIn } from "./corruption-errors.ts";
 import { batchHeader } from "./format.ts";

@@ -5,10 +5,10 @@
  */
 
 import { present } from "../base/assert.ts";
-import { BatchKind, type StoredBatch } from "../base/batch.ts";
 import { joinBytes } from "../base/bytes.ts";
 import type { Disk } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
+import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import { batchBytes } from "./batch-reader.ts";
 import { FileHandles } from "./file-handles.ts";
 import { shortenFile } from "./files.ts";

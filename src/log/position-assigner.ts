@@ -5,7 +5,7 @@
  */
 
 import { assert } from "../base/assert.ts";
-import type { StoredBatch } from "../base/batch.ts";
+import type { StoredBatch } from "../model/batch.ts";
 import { writeBatchHeader } from "./batch-writer.ts";
 import type { LogContext } from "./context.ts";
 import { batchHeader, digestBytes, RecordKind, voteBody } from "./format.ts";

@@ -1,4 +1,4 @@
-import { batchHeaderBytes, type StoredBatch } from "../base/batch.ts";
+import { batchHeaderBytes, type StoredBatch } from "../model/batch.ts";
 import type { VerifiedBatch } from "./stored-batch.ts";
 import type { AppendedBatch, LogPosition, Proposal } from "./types.ts";
 

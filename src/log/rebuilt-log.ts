@@ -6,8 +6,8 @@
  */
 
 import { assert } from "../base/assert.ts";
-import { BatchKind } from "../base/batch.ts";
 import { putU32 } from "../base/bytes.ts";
+import { BatchKind } from "../model/batch.ts";
 import { firstCheckpoint } from "./batch-writer.ts";
 import type { LogContext } from "./context.ts";
 import { batchHeader, generationBody, noteMaxBytes, RecordKind } from "./format.ts";

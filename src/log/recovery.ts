@@ -4,9 +4,9 @@
  * @module
  */
 
-import { DataFolderError } from "../base/disk-errors.ts";
 import type { Disk } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
+import { DataFolderError } from "../model/disk-errors.ts";
 import { numberedNames } from "./files.ts";
 import { batchHeader, inDataFolder, segmentName } from "./format.ts";
 import type { JournalReplay, ReplayedGroup } from "./journal-replay.ts";

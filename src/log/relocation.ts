@@ -8,7 +8,7 @@
  * @module
  */
 
-import type { NoSpaceError } from "../base/disk-errors.ts";
+import type { NoSpaceError } from "../model/disk-errors.ts";
 import { readBatch } from "./batch-reader.ts";
 import type { LogContext } from "./context.ts";
 import { corruptJournaledBatch } from "./corruption-errors.ts";

@@ -5,10 +5,10 @@
  */
 
 import { allZero } from "../base/bytes.ts";
-import { DataFolderError, DiskError } from "../base/disk-errors.ts";
 import type { Disk, DiskFile, DiskReads } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
 import type { Random } from "../host/random.ts";
+import { DataFolderError, DiskError } from "../model/disk-errors.ts";
 import { createFile, readAt, withFile } from "./files.ts";
 import { checkNode, type FolderId, loadId, makeId, writeId } from "./folder-id.ts";
 import { FrameKind, frameHeader, journalIndexFile, restoreDraftName, syncedFrameFile } from "./format.ts";

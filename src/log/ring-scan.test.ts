@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { DataFolderError } from "../base/disk-errors.ts";
 import { systemHash } from "../host/hash.ts";
+import { DataFolderError } from "../model/disk-errors.ts";
 import { SimDisk } from "../sim/disk.ts";
 import { SimRandom } from "../sim/random.ts";
 import { passTime, Timeline } from "../sim/timeline.ts";

@@ -15,8 +15,8 @@
 
 import { present } from "../base/assert.ts";
 import { roundUp } from "../base/bytes.ts";
-import { DataFolderError } from "../base/disk-errors.ts";
 import type { DiskFile } from "../host/disk.ts";
+import { DataFolderError } from "../model/disk-errors.ts";
 import { numberedNames } from "./files.ts";
 import { FrameKind, frameHeader } from "./format.ts";
 import { type Frame, FrameReader } from "./frame-reader.ts";

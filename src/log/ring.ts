@@ -11,8 +11,8 @@
  */
 import { assert, present } from "../base/assert.ts";
 import { sameBytes } from "../base/bytes.ts";
-import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import type { Disk, DiskFile } from "../host/disk.ts";
+import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import { frameHeader } from "./format.ts";
 import type { LogSettings } from "./settings.ts";
 import type { SyncCounts } from "./types.ts";

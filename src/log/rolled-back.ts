@@ -1,4 +1,4 @@
-import { NoSpaceError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
 import type { AppendedBatch } from "./types.ts";
 
 /** The disk was full, and a batch lost its assigned position. A leader may have sent it to followers already. */

@@ -2,8 +2,9 @@
  * Decides when a log begins its next segment, and creates the checkpoint that begins it.
  * @module
  */
-import { type BatchHeader, BatchKind } from "../base/batch.ts";
+
 import type { Clock } from "../host/clock.ts";
+import { type BatchHeader, BatchKind } from "../model/batch.ts";
 import { checkpointPayload } from "./batch-writer.ts";
 import type { LogState } from "./log-state.ts";
 import type { Segments } from "./segments.ts";

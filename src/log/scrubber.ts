@@ -3,11 +3,12 @@
  * it. A log reports its corruption as it does after a read, which starts the repair.
  * @module
  */
-import { NoSpaceError } from "../base/disk-errors.ts";
-import { TailraceError } from "../base/errors.ts";
+
 import { sleepAtMost } from "../base/sleep.ts";
 import { Waker } from "../base/waker.ts";
 import type { Clock } from "../host/clock.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
+import { TailraceError } from "../model/errors.ts";
 import type { DataFolder, GroupLog, ScrubMetrics } from "./types.ts";
 
 export interface ScrubberOptions {

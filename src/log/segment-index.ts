@@ -6,9 +6,9 @@
  * @module
  */
 
-import { type BatchHeader, BatchKind } from "../base/batch.ts";
 import { getU64, putU32, putU64, sameBytes, viewOf } from "../base/bytes.ts";
 import type { Hash } from "../host/hash.ts";
+import { type BatchHeader, BatchKind } from "../model/batch.ts";
 import { indexFile as at } from "./format.ts";
 
 /** An indexed batch. */

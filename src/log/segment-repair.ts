@@ -9,8 +9,8 @@
  * @module
  */
 
-import { BatchKind, type StoredBatch } from "../base/batch.ts";
 import { sameBytes } from "../base/bytes.ts";
+import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import { batchBytes, checkpointPrefix, digestFollows, readBatch } from "./batch-reader.ts";
 import { missingIn } from "./corruption-errors.ts";
 import type { ChangedLog } from "./log-changes.ts";

@@ -3,8 +3,8 @@
  * @module
  */
 
-import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import type { DiskFile } from "../host/disk.ts";
+import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import type { FlushContents } from "./flush-contents.ts";
 import type { FolderSyncs } from "./folder-syncs.ts";
 import type { LogState } from "./log-state.ts";

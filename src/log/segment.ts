@@ -6,11 +6,11 @@
  * @module
  */
 
-import type { BatchHeader, StoredBatch } from "../base/batch.ts";
 import { borrowBytes } from "../base/buffer-pool.ts";
-import type { TailraceError } from "../base/errors.ts";
 import type { Disk, DiskFile } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
+import type { BatchHeader, StoredBatch } from "../model/batch.ts";
+import type { TailraceError } from "../model/errors.ts";
 import { batchBytes, readBatch, readHeader, whyMisnamed, whyNoHeader } from "./batch-reader.ts";
 import { corruptAt, isCorruption, lostByDisk, unreadable } from "./corruption-errors.ts";
 import type { FileHandles } from "./file-handles.ts";

@@ -5,7 +5,7 @@
  */
 
 import { present } from "../base/assert.ts";
-import type { BatchHeader, StoredBatch } from "../base/batch.ts";
+import type { BatchHeader, StoredBatch } from "../model/batch.ts";
 import { isCorruption, missingIn } from "./corruption-errors.ts";
 import type { LogState } from "./log-state.ts";
 import type { ReadLimit } from "./segment.ts";

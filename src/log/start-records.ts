@@ -1,4 +1,4 @@
-import type { NoSpaceError } from "../base/disk-errors.ts";
+import type { NoSpaceError } from "../model/disk-errors.ts";
 import { RecordKind, segmentPositionBody } from "./format.ts";
 import type { FrameBuilder } from "./frame-writer.ts";
 import type { Contributor } from "./journal.ts";

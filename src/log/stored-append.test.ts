@@ -6,8 +6,8 @@ import * as path from "node:path";
 import { describe, test } from "node:test";
 import { openFolder, temporaryFolder } from "../../test/support/data-folder.ts";
 import { endSegments } from "../../test/support/end-segments.ts";
-import { BatchKind, type StoredBatch } from "../base/batch.ts";
 import { systemHash } from "../host/hash.ts";
+import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import { BatchRejectedError, type VerifiedRun, verifyStored } from "./stored-batch.ts";
 import type { DataFolder, GroupLog, LogPosition, SegmentLimits } from "./types.ts";
 

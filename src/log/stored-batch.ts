@@ -6,10 +6,10 @@
  * @module
  */
 
-import { type BatchHeader, BatchKind, type StoredBatch } from "../base/batch.ts";
 import { plainBytes, sameBytes } from "../base/bytes.ts";
-import { DataFolderError } from "../base/disk-errors.ts";
 import type { Hash } from "../host/hash.ts";
+import { type BatchHeader, BatchKind, type StoredBatch } from "../model/batch.ts";
+import { DataFolderError } from "../model/disk-errors.ts";
 import { predecessorOf, whyNotAfter } from "./batch-chain.ts";
 import { batchBytes, readHeader, whyNoHeader, withPayload } from "./batch-reader.ts";
 import { batchHeader } from "./format.ts";

@@ -8,10 +8,10 @@
  * @module
  */
 import { putU32, putU64, readU32, readU64 } from "../base/bytes.ts";
-import { NoSpaceError } from "../base/disk-errors.ts";
 import { asError } from "../base/thrown.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { Disk, DiskFile } from "../host/disk.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
 import { createFile, readAt, withFile } from "./files.ts";
 import { syncedFrameFile as at } from "./format.ts";
 import { ignoringDiskErrors } from "./journal-index-file.ts";

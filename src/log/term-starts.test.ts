@@ -6,8 +6,8 @@ import { ScriptedDisk } from "../../test/sim/support/scripted-disk.ts";
 import { openFolder, temporaryFolder } from "../../test/support/data-folder.ts";
 import { endSegments } from "../../test/support/end-segments.ts";
 import { chooseSeed, seeded } from "../../test/support/seeded.ts";
-import { type BatchHeader, BatchKind } from "../base/batch.ts";
 import { nodeDisk } from "../host/node-disk.ts";
+import { type BatchHeader, BatchKind } from "../model/batch.ts";
 import type { DataFolder, GroupLog, TermStart } from "./types.ts";
 
 const group = 3;

@@ -6,7 +6,7 @@
  * term change.
  * @module
  */
-import { BatchKind, type StoredBatch } from "../base/batch.ts";
+import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import { checkpointPrefix } from "./batch-reader.ts";
 import type { LogReader, Unsynced } from "./log-reader.ts";
 import type { LogState } from "./log-state.ts";

@@ -1,6 +1,6 @@
-import type { BatchHeader, BatchKind, ProducerPosition, StoredBatch } from "../base/batch.ts";
-import type { NoSpaceError } from "../base/disk-errors.ts";
-import type { WriteTrace } from "../base/trace.ts";
+import type { BatchHeader, BatchKind, ProducerPosition, StoredBatch } from "../model/batch.ts";
+import type { NoSpaceError } from "../model/disk-errors.ts";
+import type { WriteTrace } from "../model/trace.ts";
 import type { LogPosition } from "./log-position.ts";
 import type { VerifiedBatch } from "./stored-batch.ts";
 

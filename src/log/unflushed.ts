@@ -7,9 +7,9 @@
  */
 
 import { assert } from "../base/assert.ts";
-import { BatchKind } from "../base/batch.ts";
 import { putU32, putU64, readU32, readU64 } from "../base/bytes.ts";
 import { none, orNone, pushed } from "../base/lists.ts";
+import { BatchKind } from "../model/batch.ts";
 import { unflushedList as list } from "./format.ts";
 
 // rule tail-memory: 16 bytes for each batch

@@ -11,10 +11,10 @@
  */
 
 import { assert } from "../base/assert.ts";
-import { BatchKind, type StoredBatch } from "../base/batch.ts";
-import type { NoSpaceError } from "../base/disk-errors.ts";
-import { limitExceeded } from "../base/errors.ts";
 import { none, orNone, pushed } from "../base/lists.ts";
+import { BatchKind, type StoredBatch } from "../model/batch.ts";
+import type { NoSpaceError } from "../model/disk-errors.ts";
+import { limitExceeded } from "../model/errors.ts";
 import type { LogContext } from "./context.ts";
 import { corruptLog } from "./corruption-errors.ts";
 import { type DirectWriteLimit, Flusher, type FlushSource } from "./flush.ts";

@@ -9,9 +9,9 @@
 
 import { present } from "../base/assert.ts";
 import { joinBytes } from "../base/bytes.ts";
-import { DataFolderError } from "../base/disk-errors.ts";
 import type { Disk, DiskReads } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
+import { DataFolderError } from "../model/disk-errors.ts";
 import type { BootstrapState, Proposal } from "./bootstrap.ts";
 
 /** Records that this folder is a copy: when a process started on it, another node with the same disk id was active. */

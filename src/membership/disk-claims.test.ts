@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { NoSpaceError } from "../base/disk-errors.ts";
 import type { Disk } from "../host/disk.ts";
 import { systemHash } from "../host/hash.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
 import { SimDisk } from "../sim/disk.ts";
 import { instantDisk } from "../sim/instant-disk.ts";
 import { SimRandom } from "../sim/random.ts";

@@ -4,10 +4,10 @@
  */
 
 import type { Logger } from "pino";
-import type { Member } from "../base/member.ts";
 import type { GossipSettings } from "../gossip/settings.ts";
 import type { MemberInfo, Message } from "../gossip/types.ts";
 import type { Clock } from "../host/clock.ts";
+import type { Member } from "../model/member.ts";
 import type { NodeId } from "../raft/types.ts";
 import { GossipDriver } from "./gossip-driver.ts";
 

@@ -3,13 +3,13 @@
  * @module
  */
 import type { Logger } from "pino";
-import type { ClusterOptions } from "../base/cluster-options.ts";
-import type { DataFolderError } from "../base/disk-errors.ts";
 import { type GossipSettings, gossipSettings } from "../gossip/settings.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Disk } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
 import type { Random } from "../host/random.ts";
+import type { ClusterOptions } from "../model/cluster-options.ts";
+import type { DataFolderError } from "../model/disk-errors.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { Resolve } from "./seeds.ts";
 import type { ThrottledLog } from "./throttled-log.ts";

@@ -13,17 +13,17 @@
  */
 
 import { setNewest } from "../base/bounded-map.ts";
-import { newClusterId } from "../base/cluster-id.ts";
-import { bootstrapVotersMax } from "../base/cluster-options.ts";
-import { DataFolderError } from "../base/disk-errors.ts";
-import { invalidField, TailraceError } from "../base/errors.ts";
 import { Listeners } from "../base/listeners.ts";
-import { type Member, type MemberList, mayBeUp } from "../base/member.ts";
 import { shellWord } from "../base/shell-word.ts";
 import { errorMessageOf } from "../base/thrown.ts";
 import { infoBytes } from "../gossip/message-size.ts";
 import type { Message } from "../gossip/types.ts";
 import type { Timer } from "../host/clock.ts";
+import { newClusterId } from "../model/cluster-id.ts";
+import { bootstrapVotersMax } from "../model/cluster-options.ts";
+import { DataFolderError } from "../model/disk-errors.ts";
+import { invalidField, TailraceError } from "../model/errors.ts";
+import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
 import { hexOf } from "../replica/core-batch.ts";
 import type { BootstrapMessage } from "./bootstrap.ts";

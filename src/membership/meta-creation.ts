@@ -4,9 +4,9 @@
  * @module
  */
 import { present } from "../base/assert.ts";
-import { clusterTimeMicros } from "../base/cluster-id.ts";
-import { DataFolderError } from "../base/disk-errors.ts";
 import type { DataFolder } from "../log/types.ts";
+import { clusterTimeMicros } from "../model/cluster-id.ts";
+import { DataFolderError } from "../model/disk-errors.ts";
 import type { ReplicaId } from "../raft/types.ts";
 import { creationOf, decodeStoredCheckpoint } from "../replica/checkpoints.ts";
 import { newGroup } from "../replica/cluster-replicas.ts";

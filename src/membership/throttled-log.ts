@@ -3,8 +3,8 @@
  * @module
  */
 import type { Logger } from "pino";
-import { withoutTokenSecrets } from "../base/token-secrets.ts";
 import type { Clock } from "../host/clock.ts";
+import { withoutTokenSecrets } from "../model/token-secrets.ts";
 
 const intervalMs = 60_000;
 /** Maximum number of peers that are logged within one interval. */

@@ -3,8 +3,9 @@
  * result of finding a cluster, and the interfaces for sending and serving requests.
  * @module
  */
-import type { Member } from "../base/member.ts";
+
 import type { Message } from "../gossip/types.ts";
+import type { Member } from "../model/member.ts";
 import type { NodeId, ReplicaId } from "../raft/types.ts";
 import type { BootstrapMessage } from "./bootstrap.ts";
 

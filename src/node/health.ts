@@ -2,9 +2,10 @@
  * Finds out why a serving node is degraded or not ready.
  * @module
  */
-import { freeSpaceReserve } from "../base/disk-advice.ts";
-import type { Limits } from "../base/limits.ts";
+
 import type { DataFolder } from "../log/types.ts";
+import { freeSpaceReserve } from "../model/disk-advice.ts";
+import type { Limits } from "../model/limits.ts";
 import { hasOtherVoters } from "../replica/standalone.ts";
 import type { ServerHealth } from "../server/forward/cluster-view.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";

@@ -3,11 +3,11 @@
  * @module
  */
 import type { Logger } from "pino";
-import { diskAdvice, freeSpaceReserve } from "../base/disk-advice.ts";
-import { DataFolderError, DiskError, type NoSpaceError } from "../base/disk-errors.ts";
 import { costlyFileSystem } from "../host/file-system.ts";
 import { isOutOfMemory, outOfMemoryMessage } from "../host/out-of-memory.ts";
 import type { DataFolder } from "../log/types.ts";
+import { diskAdvice, freeSpaceReserve } from "../model/disk-advice.ts";
+import { DataFolderError, DiskError, type NoSpaceError } from "../model/disk-errors.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 
 /** Logs the result of opening the data folder: a summary line, and one line for each corrupt log. */

@@ -5,13 +5,13 @@
 import type { Hono } from "hono";
 import type { Logger } from "pino";
 import type { JwtSettings } from "../access/jwt.ts";
-import type { ClusterOptions } from "../base/cluster-options.ts";
-import type { AcceptedExposure } from "../base/exposure.ts";
-import type { Limits } from "../base/limits.ts";
-import type { StreamSettings } from "../base/stream-settings.ts";
 import type { TlsOptions } from "../base/tls-options.ts";
-import type { TracingOptions } from "../base/trace.ts";
 import type { LogOptions } from "../log/settings.ts";
+import type { ClusterOptions } from "../model/cluster-options.ts";
+import type { AcceptedExposure } from "../model/exposure.ts";
+import type { Limits } from "../model/limits.ts";
+import type { StreamSettings } from "../model/stream-settings.ts";
+import type { TracingOptions } from "../model/trace.ts";
 import type { ApiSettings } from "../server/api/settings.ts";
 import type { DebugContext } from "../server/service/debug-context.ts";
 

@@ -3,13 +3,13 @@
  * @module
  */
 
-import { diskAdvice } from "../base/disk-advice.ts";
-import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import { HintedError } from "../base/hinted-error.ts";
-import { defaultLimits, type Limits, limitName, limitsAtMost, optionalLimits } from "../base/limits.ts";
-import type { StreamSettings } from "../base/stream-settings.ts";
-import type { TracingOptions } from "../base/trace.ts";
 import { TrustedProxies, trustedProxiesHint } from "../host/trusted-proxies.ts";
+import { diskAdvice } from "../model/disk-advice.ts";
+import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
+import { defaultLimits, type Limits, limitName, limitsAtMost, optionalLimits } from "../model/limits.ts";
+import type { StreamSettings } from "../model/stream-settings.ts";
+import type { TracingOptions } from "../model/trace.ts";
 import { builtInSettings, fillSettings } from "../stream/settings.ts";
 import type { NodeOptions } from "./options.ts";
 

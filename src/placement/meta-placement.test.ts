@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import type { Member } from "../base/member.ts";
+import type { Member } from "../model/member.ts";
 import { type MetaView, metaPlacement } from "./meta-placement.ts";
 
 const member = (id: string, more: Partial<Member> = {}): MetaView["members"][number] => ({

@@ -5,7 +5,7 @@
  * are too few voters.
  * @module
  */
-import { type Member, mayBeUp } from "../base/member.ts";
+import { type Member, mayBeUp } from "../model/member.ts";
 import type { NodeId } from "../raft/types.ts";
 import { countInRegion, lowestRanked } from "./candidates.ts";
 

@@ -11,11 +11,11 @@
 
 import type { Logger } from "pino";
 import { isBug } from "../base/assert.ts";
-import { DiskError } from "../base/disk-errors.ts";
-import { TailraceError } from "../base/errors.ts";
-import { type Member, type MemberList, mayBeUp } from "../base/member.ts";
-import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { Clock, Timer } from "../host/clock.ts";
+import { DiskError } from "../model/disk-errors.ts";
+import { TailraceError } from "../model/errors.ts";
+import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
+import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { Group } from "../raft/group.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
 import { firstVotersOf } from "../replica/checkpoints.ts";

@@ -4,8 +4,9 @@
  * number of replicas until its factor is known, so the first requests follow each other without a pause.
  * @module
  */
-import type { VersionedSettings } from "../base/stream-settings.ts";
+
 import type { Clock } from "../host/clock.ts";
+import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 
 export interface ReplicationFactorsOptions {

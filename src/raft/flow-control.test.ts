@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { chooseSeed, seeded } from "../../test/support/seeded.ts";
 import { present } from "../base/assert.ts";
-import { BatchKind } from "../base/batch.ts";
+import { BatchKind } from "../model/batch.ts";
 import type { Effect } from "./effects.ts";
 import type { Hello, Input } from "./inputs.ts";
 import { RaftNode } from "./node.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { nearRoundTripMaxMs } from "../base/round-trip.ts";
+import { nearRoundTripMaxMs } from "../model/round-trip.ts";
 import { sessionEnded } from "./fetches.ts";
 import type { WindowName } from "./group.ts";
 import type { Hello } from "./inputs.ts";

@@ -6,7 +6,7 @@
  */
 
 import { assert, present } from "../base/assert.ts";
-import { BatchKind } from "../base/batch.ts";
+import { BatchKind } from "../model/batch.ts";
 import { commitTo } from "./commit.ts";
 import { foundBadBatch } from "./corruption.ts";
 import { type Group, isLeaderOn, type Upstream, upstreamOf } from "./group.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { present } from "../base/assert.ts";
-import { BatchKind } from "../base/batch.ts";
+import { BatchKind } from "../model/batch.ts";
 import { upstreamOf } from "./group.ts";
 import type { Hello, Input } from "./inputs.ts";
 import { RaftNode } from "./node.ts";

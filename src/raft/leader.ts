@@ -3,7 +3,7 @@
  * @module
  */
 
-import { BatchKind } from "../base/batch.ts";
+import { BatchKind } from "../model/batch.ts";
 import { announce, proposeLeaderChange } from "./announce.ts";
 import { advanceCommit, confirmCommit } from "./commit.ts";
 import { type Group, isMajority, type LeaderRole } from "./group.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { nearRoundTripMaxMs } from "../base/round-trip.ts";
+import { nearRoundTripMaxMs } from "../model/round-trip.ts";
 import { proposeLeaderChange } from "./announce.ts";
 import type { Group, LeaderRole } from "./group.ts";
 import { countsForQuorum, isMajority } from "./group.ts";

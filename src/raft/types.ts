@@ -5,7 +5,7 @@
  * - Times are milliseconds of a monotonic clock.
  * @module
  */
-import type { BatchKind } from "../base/batch.ts";
+import type { BatchKind } from "../model/batch.ts";
 
 export type NodeId = string;
 
@@ -188,7 +188,7 @@ export interface RaftSettings {
   readonly uncommittedMaxBatches: number;
 }
 
-/** The settings of every node. Timeouts are those for near nodes: far ones get slack (`base/round-trip.ts`). */
+/** The settings of every node. Timeouts are those for near nodes: far ones get slack (`model/round-trip.ts`). */
 export const lanSettings: RaftSettings = {
   heartbeatMs: 100,
   electionMinMs: 1000,

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { slackMaxMs, slackMs } from "../base/round-trip.ts";
+import { slackMaxMs, slackMs } from "../model/round-trip.ts";
 import { sessionClosed, sessionOpened, upstreamLost } from "./follower.ts";
 import { lagToleranceMs } from "./lag.ts";
 import { RoundTrips } from "./round-trips.ts";

@@ -1,7 +1,8 @@
 /** Helpers for reading checkpoints and creating a stream's first checkpoint. */
-import type { StoredBatch } from "../base/batch.ts";
-import type { VersionedSettings } from "../base/stream-settings.ts";
+
 import type { SegmentLimits } from "../log/types.ts";
+import type { StoredBatch } from "../model/batch.ts";
+import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { StoredCreation } from "../wire/catalogue.ts";
 import {
   type CheckpointState,

@@ -6,10 +6,10 @@
  */
 import { present } from "../base/assert.ts";
 import { sameBytes } from "../base/bytes.ts";
-import { NoSpaceError } from "../base/disk-errors.ts";
 import { Semaphore } from "../base/semaphore.ts";
-import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { DataFolder, GroupLog, NewGroup } from "../log/types.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
+import type { VersionedSettings } from "../model/stream-settings.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
 import type { StoredCreation, StoredStream } from "../wire/catalogue.ts";
 import { createdStateBytes, decodeCheckpoint, decodeVoters, encodeVoters } from "../wire/checkpoint.ts";

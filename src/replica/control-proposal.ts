@@ -1,5 +1,5 @@
-import { BatchKind } from "../base/batch.ts";
 import type { HardState, Proposal, Vote } from "../log/types.ts";
+import { BatchKind } from "../model/batch.ts";
 import { encodeLeaderChange, encodeVoters, type StoredReplica } from "../wire/checkpoint.ts";
 
 /** A Raft control batch. It belongs to one term, and is appended only while this replica leads that term. */

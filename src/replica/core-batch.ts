@@ -3,11 +3,11 @@
  * @module
  */
 
-import { BatchKind, type StoredBatch } from "../base/batch.ts";
 import { getU64, joinBytes, viewOf } from "../base/bytes.ts";
 import type { Hash } from "../host/hash.ts";
 import { readBatch } from "../log/batch-reader.ts";
 import type { VerifiedBatch } from "../log/stored-batch.ts";
+import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import { type Batch, type BatchInfo, type ReplicaId, replicaId } from "../raft/types.ts";
 import { decodeVoters, type StoredReplica } from "../wire/checkpoint.ts";
 import { controlKinds } from "../wire/control-kinds.ts";

@@ -1,7 +1,7 @@
-import type { ReplicationTraces } from "../base/trace.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Hash } from "../host/hash.ts";
 import type { DataFolder } from "../log/types.ts";
+import type { ReplicationTraces } from "../model/trace.ts";
 import type { Effect } from "../raft/effects.ts";
 import type { Input } from "../raft/inputs.ts";
 import type { NodeId, RaftSettings } from "../raft/types.ts";

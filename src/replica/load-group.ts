@@ -4,8 +4,8 @@
  */
 
 import { present } from "../base/assert.ts";
-import { BatchKind } from "../base/batch.ts";
 import type { GroupLog } from "../log/types.ts";
+import { BatchKind } from "../model/batch.ts";
 import type { OpenedGroup } from "../raft/group.ts";
 import type { TermStart, VoterSet } from "../raft/log-view.ts";
 import type { ReplicaId } from "../raft/types.ts";

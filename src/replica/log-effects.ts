@@ -3,13 +3,13 @@
  * @module
  */
 import { isBug } from "../base/assert.ts";
-import { BatchKind } from "../base/batch.ts";
-import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
-import { TailraceError } from "../base/errors.ts";
 import type { Hash } from "../host/hash.ts";
 import { checkpointPrefix, digestFollows, readBatch } from "../log/batch-reader.ts";
 import { BatchRejectedError, verifyStored } from "../log/stored-batch.ts";
 import type { GroupLog } from "../log/types.ts";
+import { BatchKind } from "../model/batch.ts";
+import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
+import { TailraceError } from "../model/errors.ts";
 import type { Effect } from "../raft/effects.ts";
 import { type LogFloor, upstreamOf } from "../raft/group.ts";
 import type { GroupInput } from "../raft/inputs.ts";

@@ -5,9 +5,9 @@
  */
 
 import { AssertionError } from "../base/assert.ts";
-import { DiskError } from "../base/disk-errors.ts";
 import { errorMessageOf } from "../base/thrown.ts";
 import type { GroupLog } from "../log/types.ts";
+import { DiskError } from "../model/disk-errors.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { ReplicaGroup } from "./replica-group.ts";
 

@@ -7,10 +7,10 @@
  */
 
 import { present } from "../base/assert.ts";
-import { type BatchHeader, BatchKind, type StoredBatch } from "../base/batch.ts";
 import { none } from "../base/lists.ts";
 import type { Semaphore } from "../base/semaphore.ts";
 import type { GroupLog } from "../log/types.ts";
+import { type BatchHeader, BatchKind, type StoredBatch } from "../model/batch.ts";
 import { type CheckpointState, decodeVoters, type StoredReplica, type TermStart } from "../wire/checkpoint.ts";
 import { decodeStoredCheckpoint } from "./checkpoints.ts";
 import type { GroupMachine } from "./types.ts";

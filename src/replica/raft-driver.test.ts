@@ -21,13 +21,13 @@ import {
   until,
 } from "../../test/support/replica-node.ts";
 import { AssertionError, present } from "../base/assert.ts";
-import { BatchKind } from "../base/batch.ts";
 import { joinBytes } from "../base/bytes.ts";
-import { NoSpaceError } from "../base/disk-errors.ts";
-import { TailraceError } from "../base/errors.ts";
-import { defaultLimits } from "../base/limits.ts";
 import { systemHash } from "../host/hash.ts";
 import type { GroupLog, Proposal } from "../log/types.ts";
+import { BatchKind } from "../model/batch.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
+import { TailraceError } from "../model/errors.ts";
+import { defaultLimits } from "../model/limits.ts";
 import { upstreamOf } from "../raft/group.ts";
 import type { Hello } from "../raft/inputs.ts";
 import { type Batch, lanSettings, replicaId } from "../raft/types.ts";

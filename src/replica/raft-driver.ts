@@ -6,10 +6,10 @@
  */
 
 import { joinBytes } from "../base/bytes.ts";
-import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
-import { TailraceError } from "../base/errors.ts";
 import type { Timer } from "../host/clock.ts";
 import type { GroupLog } from "../log/types.ts";
+import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
+import { TailraceError } from "../model/errors.ts";
 import type { Effect } from "../raft/effects.ts";
 import type { GroupInput, Hello, Input } from "../raft/inputs.ts";
 import { RaftNode } from "../raft/node.ts";

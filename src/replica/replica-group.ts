@@ -5,14 +5,14 @@
  */
 
 import { present } from "../base/assert.ts";
-import { type BatchHeader, BatchKind } from "../base/batch.ts";
 import { sameBytes } from "../base/bytes.ts";
-import { NoSpaceError } from "../base/disk-errors.ts";
-import { limitExceeded } from "../base/errors.ts";
 import { Listeners } from "../base/listeners.ts";
 import { noteMaxBytes } from "../log/format.ts";
 import { RolledBackError } from "../log/rolled-back.ts";
 import type { AppendedBatch, GroupLog, LogPosition, Proposal, StateMachine } from "../log/types.ts";
+import { type BatchHeader, BatchKind } from "../model/batch.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
+import { limitExceeded } from "../model/errors.ts";
 import type { Effect } from "../raft/effects.ts";
 import type { Group } from "../raft/group.ts";
 import type { GroupInput, Input } from "../raft/inputs.ts";

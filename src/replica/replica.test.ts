@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { anyState, gate, idleMachine, ReplicaNode, records, second, until } from "../../test/support/replica-node.ts";
-import { type BatchHeader, BatchKind } from "../base/batch.ts";
-import { NoSpaceError } from "../base/disk-errors.ts";
-import { defaultLimits } from "../base/limits.ts";
+import { type BatchHeader, BatchKind } from "../model/batch.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
+import { defaultLimits } from "../model/limits.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
 import { replicaOf } from "./core-batch.ts";
 import { Replica, sharedLimits } from "./replica.ts";

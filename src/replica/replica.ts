@@ -8,14 +8,14 @@
  */
 
 import { assert } from "../base/assert.ts";
-import { type BatchHeader, BatchKind, type StoredBatch } from "../base/batch.ts";
-import { limitExceeded } from "../base/errors.ts";
-import { type Limits, limitName } from "../base/limits.ts";
 import { Listeners } from "../base/listeners.ts";
 import { none, orNone, pushed } from "../base/lists.ts";
 import { Semaphore } from "../base/semaphore.ts";
-import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { AppendedBatch, GroupLog, LogPosition, LogReadRequest, Proposal, SegmentSize } from "../log/types.ts";
+import { type BatchHeader, BatchKind, type StoredBatch } from "../model/batch.ts";
+import { limitExceeded } from "../model/errors.ts";
+import { type Limits, limitName } from "../model/limits.ts";
+import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { CheckpointState } from "../wire/checkpoint.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
 import { decodeStoredCheckpoint, segmentLimitsOf } from "./checkpoints.ts";

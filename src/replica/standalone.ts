@@ -5,12 +5,13 @@
  *   write with that append, so a restart writes nothing for idle groups.
  * @module
  */
-import { type BatchHeader, BatchKind } from "../base/batch.ts";
+
 import { sameBytes } from "../base/bytes.ts";
-import { NoSpaceError } from "../base/disk-errors.ts";
-import { TailraceError } from "../base/errors.ts";
-import type { Limits } from "../base/limits.ts";
 import type { AppendedBatch, DataFolder, GroupLog, LogPosition, Proposal, StateMachine } from "../log/types.ts";
+import { type BatchHeader, BatchKind } from "../model/batch.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
+import { TailraceError } from "../model/errors.ts";
+import type { Limits } from "../model/limits.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import {
   createdStateBytes,

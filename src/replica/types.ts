@@ -5,9 +5,9 @@
  * @module
  */
 
-import type { BatchHeader } from "../base/batch.ts";
-import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { AppendedBatch, GroupLog, LogPosition, Proposal } from "../log/types.ts";
+import type { BatchHeader } from "../model/batch.ts";
+import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { CheckpointState, StoredProducer, StoredReplica } from "../wire/checkpoint.ts";
 import { initialFacts } from "../wire/control-kinds.ts";
 

@@ -1,8 +1,8 @@
 /** The simulated disk gives the guarantees of docs/disk.md, and no others. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import type { Disk, DiskFile } from "../host/disk.ts";
+import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import { type DiskFaults, SimDisk } from "./disk.ts";
 import { SimRandom } from "./random.ts";
 import { passTime, Timeline } from "./timeline.ts";

@@ -9,9 +9,9 @@
  * @module
  */
 import { assert } from "../base/assert.ts";
-import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
 import type { Disk, DiskFile, DiskSpace, FolderLock, OpenOptions } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
+import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import type { PendingSync } from "./file-node.ts";
 import { FileNode, type FileSurvival } from "./file-node.ts";
 import { FolderNode, nodesBelow } from "./folder-node.ts";

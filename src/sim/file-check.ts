@@ -3,8 +3,9 @@
  * ranges, or to replaced or deleted logs, must be gone.
  * @module
  */
-import { BatchKind } from "../base/batch.ts";
+
 import { indexName, parseSegmentName, segmentName } from "../log/format.ts";
+import { BatchKind } from "../model/batch.ts";
 import { FolderNode } from "./folder-node.ts";
 import type { GroupModel } from "./log-model.ts";
 import type { LogWorld } from "./log-world.ts";

@@ -3,9 +3,10 @@
  * Rejected and truncated appends must never appear.
  * @module
  */
-import { BatchKind, type StoredBatch } from "../base/batch.ts";
+
 import { sameBytes, viewOf } from "../base/bytes.ts";
 import type { AppendedBatch, Vote } from "../log/types.ts";
+import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import { must } from "./must.ts";
 
 /** An append. Its payload begins with its id. */

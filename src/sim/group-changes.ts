@@ -3,13 +3,14 @@
  * the replica.
  * @module
  */
-import { BatchKind, type StoredBatch } from "../base/batch.ts";
+
 import { sameBytes } from "../base/bytes.ts";
 import type { Hash } from "../host/hash.ts";
 import { readBatch } from "../log/batch-reader.ts";
 import { type BatchFields, checkpointPayload, writeBatchHeader } from "../log/batch-writer.ts";
 import { batchHeader, digestBytes } from "../log/format.ts";
 import type { GroupLog } from "../log/types.ts";
+import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import type { GroupLoad } from "./group-load.ts";
 import type { Change, GroupModel } from "./log-model.ts";
 import { outcomeOf, type ProcessContext } from "./log-world.ts";

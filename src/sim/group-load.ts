@@ -3,9 +3,10 @@
  * `state-fold.ts`), and saves the hard state (vote, floor and note: see `HardState`).
  * @module
  */
-import { BatchKind } from "../base/batch.ts";
+
 import { putU32, viewOf } from "../base/bytes.ts";
 import type { AppendedBatch, GroupLog, HardState, Proposal } from "../log/types.ts";
+import { BatchKind } from "../model/batch.ts";
 import { FollowerLoad } from "./follower-load.ts";
 import type { Submission } from "./group-appends.ts";
 import type { GroupModel } from "./log-model.ts";

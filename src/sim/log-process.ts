@@ -2,9 +2,10 @@
  * One process that uses the data folder: it starts, works, and ends with a clean shutdown, a kill or a power cut.
  * @module
  */
-import { DataFolderError, DiskError, NoSpaceError } from "../base/disk-errors.ts";
+
 import { openDataFolder } from "../log/data-folder.ts";
 import type { DataFolder } from "../log/types.ts";
+import { DataFolderError, DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import type { SimDisk } from "./disk.ts";
 import { resolveChange } from "./group-changes.ts";
 import { LogLoad } from "./log-load.ts";

@@ -4,12 +4,12 @@
  * @module
  */
 
-import type { StoredBatch } from "../base/batch.ts";
 import { sameBytes } from "../base/bytes.ts";
-import { TailraceError } from "../base/errors.ts";
 import { batchBytes, digestFollows } from "../log/batch-reader.ts";
 import { largeBatchBytes } from "../log/log-reader.ts";
 import type { GroupLog } from "../log/types.ts";
+import type { StoredBatch } from "../model/batch.ts";
+import { TailraceError } from "../model/errors.ts";
 import type { GroupModel } from "./log-model.ts";
 import { outcomeOf, type ProcessContext } from "./log-world.ts";
 import { must } from "./must.ts";

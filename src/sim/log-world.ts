@@ -1,9 +1,9 @@
-import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
-import { TailraceError } from "../base/errors.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Hash } from "../host/hash.ts";
 import { BatchRejectedError } from "../log/stored-batch.ts";
 import type { DataFolder } from "../log/types.ts";
+import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
+import { TailraceError } from "../model/errors.ts";
 import type { Coverage } from "./coverage.ts";
 import type { SimDisk } from "./disk.ts";
 import type { GroupModel, Stage } from "./log-model.ts";

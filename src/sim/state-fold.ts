@@ -3,10 +3,11 @@
  * state is called a fold. Each checkpoint contains a fold, which can be checked against the preceding batches.
  * @module
  */
-import { BatchKind, type StoredBatch } from "../base/batch.ts";
+
 import { putU32, viewOf } from "../base/bytes.ts";
 import type { Hash } from "../host/hash.ts";
 import { checkpointPrefixBytes } from "../log/format.ts";
+import { BatchKind, type StoredBatch } from "../model/batch.ts";
 
 /** The state of a log before an index. */
 export interface Fold {

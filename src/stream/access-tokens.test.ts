@@ -4,7 +4,7 @@ import { fromBinary } from "@bufbuild/protobuf";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { streamsOf } from "../../test/support/streams.ts";
-import { BatchKind } from "../base/batch.ts";
+import { BatchKind } from "../model/batch.ts";
 import type { StoredToken } from "../wire/catalogue.ts";
 import { checkpointPrefixBytes } from "../wire/checkpoint.ts";
 import { CheckpointSchema } from "../wire/gen/tailrace/storage/v1/storage_pb.ts";

@@ -2,9 +2,9 @@
  * The access tokens in the catalogue, and their creation and revocation.
  * @module
  */
-import { limitExceeded, TailraceError } from "../base/errors.ts";
-import { holderOf } from "../base/holder.ts";
-import type { Limits } from "../base/limits.ts";
+import { limitExceeded, TailraceError } from "../model/errors.ts";
+import { holderOf } from "../model/holder.ts";
+import type { Limits } from "../model/limits.ts";
 import { type StoredToken, type StoredTokens, tokenBytes } from "../wire/catalogue.ts";
 import { shareOf, shareUsed } from "./client-share.ts";
 import type { MetaLog } from "./meta-log.ts";

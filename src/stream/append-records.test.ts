@@ -5,7 +5,7 @@ import { openFolder, temporaryFolder } from "../../test/support/data-folder.ts";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
-import { defaultLimits } from "../base/limits.ts";
+import { defaultLimits } from "../model/limits.ts";
 import type { AppendOptions, AppendResult, Stream } from "./types.ts";
 
 const id = new Uint8Array(16).fill(5);

@@ -5,8 +5,8 @@
  * - A rejection or a duplicate may be based on uncommitted state. The response waits until that state is committed.
  * @module
  */
-import { TailraceError } from "../base/errors.ts";
-import { checkRecords } from "../base/records.ts";
+import { TailraceError } from "../model/errors.ts";
+import { checkRecords } from "../model/records.ts";
 import type { AppendedBatch } from "../replica/types.ts";
 import type { ProducedBatch } from "./producers.ts";
 import { breakPipeline, NotAdmitted, RecordsProposal } from "./records-proposal.ts";

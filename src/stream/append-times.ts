@@ -3,8 +3,9 @@
  * and retention needs the time of the last record in the oldest segment.
  * @module
  */
-import type { TailraceError } from "../base/errors.ts";
+
 import { none } from "../base/lists.ts";
+import type { TailraceError } from "../model/errors.ts";
 import type { Replica } from "../replica/replica.ts";
 import { readSlices } from "./slices.ts";
 import { belowLogStart } from "./stream-errors.ts";

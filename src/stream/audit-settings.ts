@@ -1,4 +1,4 @@
-import type { StreamSettings } from "../base/stream-settings.ts";
+import type { StreamSettings } from "../model/stream-settings.ts";
 import { builtInSettings } from "./settings.ts";
 
 /** Name of the audit stream. Only the system appends to it. */

@@ -6,7 +6,7 @@
  * @module
  */
 
-import { DataFolderError } from "../base/disk-errors.ts";
+import { DataFolderError } from "../model/disk-errors.ts";
 import type {
   ChosenVoters,
   MetaChange,

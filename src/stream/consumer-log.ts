@@ -4,10 +4,11 @@
  * See also: cursors (`cursors.ts`), groups (`groups.ts`).
  * @module
  */
-import { invalidField, limitExceeded } from "../base/errors.ts";
-import type { Limits } from "../base/limits.ts";
-import { withoutTokenSecrets } from "../base/token-secrets.ts";
+
 import type { Clock } from "../host/clock.ts";
+import { invalidField, limitExceeded } from "../model/errors.ts";
+import type { Limits } from "../model/limits.ts";
+import { withoutTokenSecrets } from "../model/token-secrets.ts";
 import { shareOf, shareUsed } from "./client-share.ts";
 import { KeyedLog, type KeyedValues } from "./keyed-log.ts";
 import type { Stream } from "./types.ts";

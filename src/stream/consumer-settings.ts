@@ -1,4 +1,4 @@
-import type { StreamSettings } from "../base/stream-settings.ts";
+import type { StreamSettings } from "../model/stream-settings.ts";
 import { builtInSettings } from "./settings.ts";
 
 /** Name of the stream with the cursors and groups of consumers. Only the nodes append to it and trim it. */

@@ -3,11 +3,12 @@
  * rate. The caller decides what counts as one client.
  * @module
  */
-import { limitExceeded } from "../base/errors.ts";
-import { limitName } from "../base/limits.ts";
+
 import { RecentValues } from "../base/recent-values.ts";
 import { TokenBucket } from "../base/token-bucket.ts";
 import type { Clock } from "../host/clock.ts";
+import { limitExceeded } from "../model/errors.ts";
+import { limitName } from "../model/limits.ts";
 
 /** Maximum number of clients tracked. */
 const clientsMax = 10_000;

@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import { streamsOf } from "../../test/support/streams.ts";
-import { defaultLimits } from "../base/limits.ts";
 import { systemClock } from "../host/clock.ts";
+import { defaultLimits } from "../model/limits.ts";
 import { ConsumerLog } from "./consumer-log.ts";
 import { Groups } from "./groups.ts";
 

@@ -12,10 +12,10 @@
  */
 
 import { assert } from "../base/assert.ts";
-import { limitExceeded, TailraceError } from "../base/errors.ts";
-import type { Limits } from "../base/limits.ts";
 import { sleep } from "../base/sleep.ts";
 import type { Clock } from "../host/clock.ts";
+import { limitExceeded, TailraceError } from "../model/errors.ts";
+import type { Limits } from "../model/limits.ts";
 import { isLeadershipError, RejectedError } from "../replica/replica-errors.ts";
 import { decodeKeyedRecords, encodeKeyedRecords } from "../wire/keyed-records.ts";
 import type { Stream } from "./types.ts";

@@ -5,9 +5,9 @@
  * @module
  */
 
-import type { StoredBatch } from "../base/batch.ts";
-import { TailraceError } from "../base/errors.ts";
-import type { StreamSettings, VersionedSettings } from "../base/stream-settings.ts";
+import type { StoredBatch } from "../model/batch.ts";
+import { TailraceError } from "../model/errors.ts";
+import type { StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
 import type { StateChange } from "../wire/control-kinds.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
 import { appendRecords } from "./append-records.ts";

@@ -8,12 +8,12 @@ import { assertRejectsWith, assertThrowsWith } from "../../test/support/rejectio
 import { idleMachine } from "../../test/support/replica-node.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { policyLimits } from "../access/policy.ts";
-import { BatchKind, type StoredBatch } from "../base/batch.ts";
-import { DataFolderError, NoSpaceError } from "../base/disk-errors.ts";
-import { limitExceeded } from "../base/errors.ts";
-import { defaultLimits } from "../base/limits.ts";
-import { streamNameMaxBytes } from "../base/stream-name.ts";
 import { batchHeader, batchMaxBytes } from "../log/format.ts";
+import { BatchKind, type StoredBatch } from "../model/batch.ts";
+import { DataFolderError, NoSpaceError } from "../model/disk-errors.ts";
+import { limitExceeded } from "../model/errors.ts";
+import { defaultLimits } from "../model/limits.ts";
+import { streamNameMaxBytes } from "../model/stream-name.ts";
 import { NotLeaderError } from "../replica/replica-errors.ts";
 import type { Replicas } from "../replica/replicas.ts";
 import { StandaloneReplicas } from "../replica/standalone.ts";

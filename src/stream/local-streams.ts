@@ -8,13 +8,13 @@
  */
 
 import { assert, present } from "../base/assert.ts";
-import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
-import { limitExceeded, TailraceError } from "../base/errors.ts";
-import { type Limits, limitName, streamsMaxHint } from "../base/limits.ts";
-import { checkNoSecret, checkStreamName, isSystemName } from "../base/stream-name.ts";
-import type { StreamSettings } from "../base/stream-settings.ts";
-import { settingsInUse } from "../base/stream-settings.ts";
 import type { Clock } from "../host/clock.ts";
+import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
+import { limitExceeded, TailraceError } from "../model/errors.ts";
+import { type Limits, limitName, streamsMaxHint } from "../model/limits.ts";
+import { checkNoSecret, checkStreamName, isSystemName } from "../model/stream-name.ts";
+import type { StreamSettings } from "../model/stream-settings.ts";
+import { settingsInUse } from "../model/stream-settings.ts";
 import type { NewStream, Replicas } from "../replica/replicas.ts";
 import { emptyState } from "../replica/types.ts";
 import type { ChosenVoters, Placement, StoredPolicy, StoredStream } from "../wire/catalogue.ts";

@@ -5,9 +5,9 @@
  */
 
 import { present } from "../base/assert.ts";
-import { type BatchHeader, BatchKind } from "../base/batch.ts";
-import { NoSpaceError } from "../base/disk-errors.ts";
-import type { VersionedSettings } from "../base/stream-settings.ts";
+import { type BatchHeader, BatchKind } from "../model/batch.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
+import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { Replicas } from "../replica/replicas.ts";
 import { emptyState, type GroupMachine, type GroupState } from "../replica/types.ts";

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "../../test/support/properties.ts";
-import type { ProducerPosition } from "../base/batch.ts";
+import type { ProducerPosition } from "../model/batch.ts";
 import { type ProducedBatch, type ProducerLimits, Producers, RecentBatches, type Verdict } from "./producers.ts";
 import { UndoList } from "./undo-list.ts";
 

@@ -12,7 +12,7 @@
  * @module
  */
 import { assert, present } from "../base/assert.ts";
-import type { ProducerPosition } from "../base/batch.ts";
+import type { ProducerPosition } from "../model/batch.ts";
 import type { StoredProducer } from "../wire/checkpoint.ts";
 import type { UndoList } from "./undo-list.ts";
 

@@ -1,7 +1,7 @@
-import { BatchKind, type ProducerPosition } from "../base/batch.ts";
-import type { TailraceError } from "../base/errors.ts";
-import type { Limits } from "../base/limits.ts";
-import type { WriteTrace } from "../base/trace.ts";
+import { BatchKind, type ProducerPosition } from "../model/batch.ts";
+import type { TailraceError } from "../model/errors.ts";
+import type { Limits } from "../model/limits.ts";
+import type { WriteTrace } from "../model/trace.ts";
 import type { Proposal } from "../replica/types.ts";
 import type { ProducedBatch } from "./producers.ts";
 import type { AppendOptions, PipelineState } from "./types.ts";

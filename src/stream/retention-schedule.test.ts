@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ManualClock } from "../../test/support/manual-clock.ts";
-import { NoSpaceError } from "../base/disk-errors.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
 import { ClosedError, NotLeaderError, OutcomeUnknownError, RejectedError } from "../replica/replica-errors.ts";
 import { type RetainedStream, RetentionSchedule } from "./retention-schedule.ts";
 

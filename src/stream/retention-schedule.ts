@@ -5,9 +5,10 @@
  * - A slow check, such as a trim that waits for a majority, continues in the background and delays no other stream.
  * @module
  */
-import { DiskError, NoSpaceError } from "../base/disk-errors.ts";
-import { TailraceError } from "../base/errors.ts";
+
 import type { Clock, Timer } from "../host/clock.ts";
+import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
+import { TailraceError } from "../model/errors.ts";
 import { isLeadershipError } from "../replica/replica-errors.ts";
 
 /** A stream as retention sees it. */

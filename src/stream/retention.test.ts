@@ -6,7 +6,7 @@ import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import fc from "../../test/support/properties.ts";
 import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
-import type { StreamSettings } from "../base/stream-settings.ts";
+import type { StreamSettings } from "../model/stream-settings.ts";
 import { LocalStream } from "./local-stream.ts";
 import { firstKept } from "./retention.ts";
 

@@ -1,9 +1,9 @@
 /**
- * Validates and compares the settings of a stream, according to their rows in `base/stream-settings.ts`.
+ * Validates and compares the settings of a stream, according to their rows in `model/stream-settings.ts`.
  * @module
  */
-import { invalidField } from "../base/errors.ts";
-import { defaultLimits, type Limits } from "../base/limits.ts";
+import { invalidField } from "../model/errors.ts";
+import { defaultLimits, type Limits } from "../model/limits.ts";
 import {
   type NodeLimit,
   type NumberSetting,
@@ -13,9 +13,9 @@ import {
   settingRows,
   settingsFrom,
   type TextSetting,
-} from "../base/stream-settings.ts";
+} from "../model/stream-settings.ts";
 
-export { builtInSettings } from "../base/stream-settings.ts";
+export { builtInSettings } from "../model/stream-settings.ts";
 
 /**
  * Validates the given settings, and takes the missing ones from `others`.

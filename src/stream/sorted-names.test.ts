@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "../../test/support/properties.ts";
-import { isSystemName } from "../base/stream-name.ts";
+import { isSystemName } from "../model/stream-name.ts";
 import { SortedNames } from "./sorted-names.ts";
 
 const name = fc.stringMatching(/^[aAb_/.-]{1,5}$/);

@@ -3,7 +3,7 @@
  * Names are ASCII, so strings compare like their bytes.
  * @module
  */
-import { isSystemName } from "../base/stream-name.ts";
+import { isSystemName } from "../model/stream-name.ts";
 
 /** A page of names. */
 export interface NamePage {

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { NoSpaceError } from "../base/disk-errors.ts";
-import { TailraceError } from "../base/errors.ts";
-import type { StreamSettings } from "../base/stream-settings.ts";
-import { settingsInUse } from "../base/stream-settings.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
+import { TailraceError } from "../model/errors.ts";
+import type { StreamSettings } from "../model/stream-settings.ts";
+import { settingsInUse } from "../model/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { AppendedBatch, Proposal } from "../replica/types.ts";
 import type { StateChange, StoredTrim } from "../wire/control-kinds.ts";

@@ -2,12 +2,12 @@
  * The errors of stream requests.
  * @module
  */
-import type { ProducerPosition } from "../base/batch.ts";
-import { diskAdvice } from "../base/disk-advice.ts";
-import { NoSpaceError } from "../base/disk-errors.ts";
-import { type ErrorFacts, invalidField, type Reason, TailraceError } from "../base/errors.ts";
-import { settingName } from "../base/setting-name.ts";
-import type { StreamSettings, VersionedSettings } from "../base/stream-settings.ts";
+import type { ProducerPosition } from "../model/batch.ts";
+import { diskAdvice } from "../model/disk-advice.ts";
+import { NoSpaceError } from "../model/disk-errors.ts";
+import { type ErrorFacts, invalidField, type Reason, TailraceError } from "../model/errors.ts";
+import { settingName } from "../model/setting-name.ts";
+import type { StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
 import { auditName } from "./audit-settings.ts";
 import { consumersName } from "./consumer-settings.ts";
 import type { Verdict } from "./producers.ts";

@@ -8,11 +8,11 @@
  * @module
  */
 
-import { type BatchHeader, BatchKind } from "../base/batch.ts";
-import type { TailraceError } from "../base/errors.ts";
-import type { Limits } from "../base/limits.ts";
-import { isSystemName } from "../base/stream-name.ts";
-import type { VersionedSettings } from "../base/stream-settings.ts";
+import { type BatchHeader, BatchKind } from "../model/batch.ts";
+import type { TailraceError } from "../model/errors.ts";
+import type { Limits } from "../model/limits.ts";
+import { isSystemName } from "../model/stream-name.ts";
+import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
 import { OutcomeUnknownError } from "../replica/replica-errors.ts";
 import type { Replicas } from "../replica/replicas.ts";

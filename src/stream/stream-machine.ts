@@ -6,12 +6,13 @@
  *   changes.
  * @module
  */
-import { type BatchHeader, BatchKind, type ProducerPosition } from "../base/batch.ts";
+
 import { sameBytes } from "../base/bytes.ts";
-import { TailraceError } from "../base/errors.ts";
-import type { Limits } from "../base/limits.ts";
-import { checkRecords } from "../base/records.ts";
-import type { VersionedSettings } from "../base/stream-settings.ts";
+import { type BatchHeader, BatchKind, type ProducerPosition } from "../model/batch.ts";
+import { TailraceError } from "../model/errors.ts";
+import type { Limits } from "../model/limits.ts";
+import { checkRecords } from "../model/records.ts";
+import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { GroupState, LogPosition } from "../replica/types.ts";
 import type { StoredProducer } from "../wire/checkpoint.ts";
 import { controlKindOf, factsIn, type StreamFacts } from "../wire/control-kinds.ts";

@@ -4,7 +4,7 @@ import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import fc from "../../test/support/properties.ts";
 import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
-import { BatchKind } from "../base/batch.ts";
+import { BatchKind } from "../model/batch.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../wire/checkpoint.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
 import { LocalStream } from "./local-stream.ts";

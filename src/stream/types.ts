@@ -7,9 +7,9 @@
  * @module
  */
 
-import type { ProducerPosition, StoredBatch } from "../base/batch.ts";
-import type { StreamSettings, VersionedSettings } from "../base/stream-settings.ts";
-import type { Span, WriteTrace } from "../base/trace.ts";
+import type { ProducerPosition, StoredBatch } from "../model/batch.ts";
+import type { StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
+import type { Span, WriteTrace } from "../model/trace.ts";
 import type { StateChange } from "../wire/control-kinds.ts";
 import type { CatalogueEvent } from "./catalogue.ts";
 

@@ -3,9 +3,9 @@
  * reports, each append is counted as soon as it begins, so concurrent appends can't together exceed the limit.
  * @module
  */
-import { batchHeaderBytes } from "../base/batch.ts";
-import { limitExceeded } from "../base/errors.ts";
-import { limitName } from "../base/limits.ts";
+import { batchHeaderBytes } from "../model/batch.ts";
+import { limitExceeded } from "../model/errors.ts";
+import { limitName } from "../model/limits.ts";
 
 /**
  * Share of the limit at which the operator is warned. The warning repeats only if usage has dropped below

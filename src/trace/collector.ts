@@ -8,8 +8,8 @@ import { type ExportResult, ExportResultCode } from "@opentelemetry/core";
 import { OTLPTraceExporter } from "@opentelemetry/exporter-trace-otlp-proto";
 import type { ReadableSpan, SpanExporter } from "@opentelemetry/sdk-trace";
 import type { Logger } from "pino";
-import type { TracingOptions } from "../base/trace.ts";
 import type { Clock, Timer } from "../host/clock.ts";
+import type { TracingOptions } from "../model/trace.ts";
 
 const probeIntervalMs = 5_000;
 

@@ -4,6 +4,8 @@
  * @module
  */
 import { type SpanContext, SpanKind } from "@opentelemetry/api";
+import { parseTraceparent } from "../base/traceparent.ts";
+import type { Clock } from "../host/clock.ts";
 import type {
   BatchTrace,
   FollowerTraces,
@@ -11,9 +13,7 @@ import type {
   SentBatch,
   TracedPosition,
   WriteTrace,
-} from "../base/trace.ts";
-import { parseTraceparent } from "../base/traceparent.ts";
-import type { Clock } from "../host/clock.ts";
+} from "../model/trace.ts";
 import { positionAttributes, type RecordedSpan, type Recorder, remoteParent } from "./span.ts";
 
 /**

@@ -8,9 +8,9 @@ import * as otel from "@opentelemetry/api";
 import { present } from "../base/assert.ts";
 import { errorMessageOf } from "../base/thrown.ts";
 import { TokenBucket } from "../base/token-bucket.ts";
-import type { Attributes, Span, TracedPosition } from "../base/trace.ts";
 import type { Traceparent } from "../base/traceparent.ts";
 import type { Clock } from "../host/clock.ts";
+import type { Attributes, Span, TracedPosition } from "../model/trace.ts";
 
 /**
  * Rate limit for traced appends within AppendStream calls, and within REST requests whose body is split into several

@@ -9,10 +9,10 @@ import { defaultResource, detectResources, envDetector, resourceFromAttributes }
 import { AlwaysOnSampler, BatchSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 import type { Logger } from "pino";
 import { TokenBucket } from "../base/token-bucket.ts";
-import type { Span, TracedRequest, Tracer, TracingOptions } from "../base/trace.ts";
 import { parseTraceparent } from "../base/traceparent.ts";
 import { version } from "../base/version.ts";
 import type { Clock } from "../host/clock.ts";
+import type { Span, TracedRequest, Tracer, TracingOptions } from "../model/trace.ts";
 import { Collector } from "./collector.ts";
 import { Replication } from "./replication.ts";
 import { Recorder, remoteParent } from "./span.ts";

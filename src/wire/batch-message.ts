@@ -1,7 +1,7 @@
 import { create, fromBinary } from "@bufbuild/protobuf";
 import { WireType } from "@bufbuild/protobuf/wire";
-import type { StoredBatch } from "../base/batch.ts";
-import { recordsTag, sliceRecords } from "../base/records.ts";
+import type { StoredBatch } from "../model/batch.ts";
+import { recordsTag, sliceRecords } from "../model/records.ts";
 import { type Batch, BatchSchema, RecordsSchema } from "./gen/tailrace/v1/record_pb.ts";
 import { fromPosition } from "./position.ts";
 import { fromMicros } from "./timestamp.ts";

@@ -4,9 +4,10 @@
  * message, and again whenever its own buffer grows.
  * @module
  */
-import type { StoredBatch } from "../base/batch.ts";
-import { sliceRecords } from "../base/records.ts";
+
 import { varintBytes, writeVarint } from "../base/varint.ts";
+import type { StoredBatch } from "../model/batch.ts";
+import { sliceRecords } from "../model/records.ts";
 import { writeField, writeTime } from "./write-fields.ts";
 
 /** `take` records of a batch, after the first `skip`. */

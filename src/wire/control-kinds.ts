@@ -2,7 +2,7 @@
  * The kinds of control batches, one row each, and the state of a stream that they change. The state machine,
  * checkpoints, the gate for older nodes and `tailrace inspect` all follow from this file.
  *
- * To add a kind, describe it in docs/format.md, number it in both `BatchKind`s (`base/batch.ts` and record.proto), and
+ * To add a kind, describe it in docs/format.md, number it in both `BatchKind`s (`model/batch.ts` and record.proto), and
  * add its message to storage.proto and its row here. `Stream.change` appends it. A new kind needs a `feature`.
  * @module
  */
@@ -14,8 +14,8 @@ import {
   type MessageShape,
   toBinary,
 } from "@bufbuild/protobuf";
-import { BatchKind } from "../base/batch.ts";
-import type { VersionedSettings } from "../base/stream-settings.ts";
+import { BatchKind } from "../model/batch.ts";
+import type { VersionedSettings } from "../model/stream-settings.ts";
 import {
   type Checkpoint,
   CheckpointSchema,

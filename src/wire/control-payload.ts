@@ -1,5 +1,5 @@
 import { fromBinary, type JsonValue, toJson } from "@bufbuild/protobuf";
-import { BatchKind } from "../base/batch.ts";
+import { BatchKind } from "../model/batch.ts";
 import { checkpointPrefixBytes } from "./checkpoint.ts";
 import { controlKindOf } from "./control-kinds.ts";
 import { MetaChangeSchema } from "./gen/tailrace/storage/v1/storage_pb.ts";

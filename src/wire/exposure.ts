@@ -1,4 +1,4 @@
-import type { Exposure } from "../base/exposure.ts";
+import type { Exposure } from "../model/exposure.ts";
 import { Exposure as ExposureValue } from "./gen/tailrace/v1/cluster_pb.ts";
 
 const values: Readonly<Record<Exposure, ExposureValue>> = {

@@ -8,7 +8,7 @@
  * @module
  */
 import { present } from "../base/assert.ts";
-import { settingRows } from "../base/stream-settings.ts";
+import { settingRows } from "../model/stream-settings.ts";
 import { controlKinds } from "./control-kinds.ts";
 
 /** Features whose first use is a change of the catalogue that an older node can't read, so it needs no other record. */

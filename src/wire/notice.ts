@@ -1,5 +1,5 @@
 import { create } from "@bufbuild/protobuf";
-import type { Notice } from "../base/notice.ts";
+import type { Notice } from "../model/notice.ts";
 import { type Notice as NoticeMessage, NoticeSchema } from "./gen/tailrace/v1/cluster_pb.ts";
 
 /** Limits for the notices that another node reports. */

@@ -2,7 +2,7 @@
  * Converts offsets, indexes and ids, which are uint64 on the wire and numbers below 2^53 in the code.
  * @module
  */
-import { invalidField } from "../base/errors.ts";
+import { invalidField } from "../model/errors.ts";
 
 /** JSON parsers round larger numbers, so positions from this value on are rejected. */
 export const positionLimit = 2 ** 53;

@@ -13,7 +13,7 @@
 import { isUtf8 } from "node:buffer";
 import { fromBinary } from "@bufbuild/protobuf";
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
-import { eachRecord, onlyValue } from "../base/records.ts";
+import { eachRecord, onlyValue } from "../model/records.ts";
 import { type Record, RecordSchema } from "./gen/tailrace/v1/record_pb.ts";
 
 /**

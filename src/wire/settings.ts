@@ -4,7 +4,12 @@
  * @module
  */
 import { create } from "@bufbuild/protobuf";
-import { type SettingName, type StreamSettings, settingRows, type VersionedSettings } from "../base/stream-settings.ts";
+import {
+  type SettingName,
+  type StreamSettings,
+  settingRows,
+  type VersionedSettings,
+} from "../model/stream-settings.ts";
 import { SettingsSchema, type Settings as StoredSettings } from "./gen/tailrace/storage/v1/storage_pb.ts";
 import { type StreamSettings as SettingsMessage, StreamSettingsSchema } from "./gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "./position.ts";

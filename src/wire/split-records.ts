@@ -5,9 +5,9 @@
  * @module
  */
 import { joinBytes } from "../base/bytes.ts";
-import { invalidField } from "../base/errors.ts";
-import { recordsTag } from "../base/records.ts";
 import { varint32, varintEnd } from "../base/varint.ts";
+import { invalidField } from "../model/errors.ts";
+import { recordsTag } from "../model/records.ts";
 
 export interface SplitRequest {
   /** All occurrences of field 1, with tags and lengths: a serialized Records, not validated. May be empty. */

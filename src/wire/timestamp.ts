@@ -1,6 +1,6 @@
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
-import { invalidField } from "../base/errors.ts";
-import { timeMaxSeconds, timeMinSeconds } from "../base/records.ts";
+import { invalidField } from "../model/errors.ts";
+import { timeMaxSeconds, timeMinSeconds } from "../model/records.ts";
 
 /** Microseconds since 1970 as a protobuf Timestamp. */
 export function fromMicros(micros: number): Timestamp {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import fc from "../../test/support/properties.ts";
-import { TailraceError } from "../base/errors.ts";
+import { TailraceError } from "../model/errors.ts";
 import { AppendRequestSchema } from "./gen/tailrace/v1/log_pb.ts";
 import { RecordsSchema } from "./gen/tailrace/v1/record_pb.ts";
 import { splitRecords } from "./split-records.ts";

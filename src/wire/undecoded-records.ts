@@ -7,7 +7,7 @@
 import { createFileRegistry, type DescMessage, type FileRegistry, type Message } from "@bufbuild/protobuf";
 import { WireType } from "@bufbuild/protobuf/wire";
 import { present } from "../base/assert.ts";
-import { recordsTag } from "../base/records.ts";
+import { recordsTag } from "../model/records.ts";
 import {
   AppendRequestSchema,
   AppendStreamRequestSchema,

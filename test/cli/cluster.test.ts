@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
-import { TailraceError } from "../../src/base/errors.ts";
+import { TailraceError } from "../../src/model/errors.ts";
 import type {
   ClusterStatus,
   ClusterView,

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs/promises";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { present } from "../../src/base/assert.ts";
-import { BatchKind } from "../../src/base/batch.ts";
+import { BatchKind } from "../../src/model/batch.ts";
 import { replicaOf } from "../../src/replica/core-batch.ts";
 import { emptyState } from "../../src/replica/types.ts";
 import { builtInSettings } from "../../src/stream/settings.ts";

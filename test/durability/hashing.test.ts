@@ -1,13 +1,13 @@
 /** Streaming appends keep the processor and the disk busy at the same time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { BatchKind } from "../../src/base/batch.ts";
 import { systemClock } from "../../src/host/clock.ts";
 import type { Disk } from "../../src/host/disk.ts";
 import { type Hash, systemHash } from "../../src/host/hash.ts";
 import { nodeDisk } from "../../src/host/node-disk.ts";
 import { systemRandom } from "../../src/host/random.ts";
 import { openDataFolder } from "../../src/log/data-folder.ts";
+import { BatchKind } from "../../src/model/batch.ts";
 import { smallLog, temporaryFolder } from "../support/data-folder.ts";
 import { until } from "../support/until.ts";
 

@@ -7,13 +7,13 @@
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { test } from "node:test";
-import { BatchKind } from "../../src/base/batch.ts";
 import { systemClock } from "../../src/host/clock.ts";
 import { systemHash } from "../../src/host/hash.ts";
 import { nodeDisk } from "../../src/host/node-disk.ts";
 import { systemRandom } from "../../src/host/random.ts";
 import { openDataFolder } from "../../src/log/data-folder.ts";
 import type { DataFolder, GroupLog } from "../../src/log/types.ts";
+import { BatchKind } from "../../src/model/batch.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { endSegments } from "../support/end-segments.ts";
 import { chooseSeed, seeded } from "../support/seeded.ts";

@@ -9,7 +9,7 @@ import * as path from "node:path";
 import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { crc32 } from "node:zlib";
-import { DataFolderError } from "../../src/base/disk-errors.ts";
+import { DataFolderError } from "../../src/model/disk-errors.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { unless } from "../support/skip.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";

@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { describe, test } from "node:test";
-import { BatchKind } from "../../src/base/batch.ts";
 import {
   batchHeader,
   checkpointPrefixBytes,
@@ -16,6 +15,7 @@ import {
   segmentPositionBody,
   stateBody,
 } from "../../src/log/format.ts";
+import { BatchKind } from "../../src/model/batch.ts";
 
 const page = fs.readFileSync(new URL("../../docs/format.md", import.meta.url), "utf8");
 

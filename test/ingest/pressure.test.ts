@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { gzipSync } from "node:zlib";
-import { TailraceError } from "../../src/base/errors.ts";
+import { TailraceError } from "../../src/model/errors.ts";
 import type { Streams } from "../../src/stream/types.ts";
 import { startTestNode, type TestNode, type TestNodeOptions } from "../protocols/support/test-node.ts";
 import { unless } from "../support/skip.ts";

@@ -4,7 +4,7 @@ import * as fs from "node:fs";
 import { test } from "node:test";
 import type { Code } from "@connectrpc/connect";
 import { codeToHttpStatus, codeToString } from "@connectrpc/connect/protocol-connect";
-import { type Reason, TailraceError } from "../../src/base/errors.ts";
+import { type Reason, TailraceError } from "../../src/model/errors.ts";
 import { codes, reasons } from "../../src/server/protocol/errors.ts";
 
 const page = read("docs/errors.md");

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
-import { settingName } from "../../src/base/setting-name.ts";
-import { settingRows } from "../../src/base/stream-settings.ts";
 import { settings } from "../../src/cli/settings/schema.ts";
+import { settingName } from "../../src/model/setting-name.ts";
+import { settingRows } from "../../src/model/stream-settings.ts";
 import { builtInSettings } from "../../src/stream/settings.ts";
 
 const page = fs.readFileSync(new URL("../../docs/settings.md", import.meta.url), "utf8");

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { createClient } from "@connectrpc/connect";
 import { createConnectTransport, createGrpcTransport } from "@connectrpc/connect-node";
-import { RecordsWriter } from "../../src/base/records-writer.ts";
+import { RecordsWriter } from "../../src/model/records-writer.ts";
 import { Form, LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import type { Batch } from "../../src/wire/gen/tailrace/v1/record_pb.ts";
 import { Http2Session } from "../support/http2-session.ts";

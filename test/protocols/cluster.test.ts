@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { fromJson, type JsonObject, toJson } from "@bufbuild/protobuf";
 import { createGrpcTransport } from "@connectrpc/connect-node";
-import { TailraceError } from "../../src/base/errors.ts";
 import { createClient } from "../../src/client/index.ts";
+import { TailraceError } from "../../src/model/errors.ts";
 import type {
   ClusterStatus,
   ClusterView,

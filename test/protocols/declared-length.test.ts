@@ -5,7 +5,7 @@ import * as path from "node:path";
 import { after, before, test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
-import { defaultLimits } from "../../src/base/limits.ts";
+import { defaultLimits } from "../../src/model/limits.ts";
 import { AppendRequestSchema } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { Metrics } from "../support/metrics.ts";

@@ -1,7 +1,7 @@
 /** The errors that clients get when the node's disk fails during their calls, over every protocol. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { DiskError } from "../../src/base/disk-errors.ts";
+import { DiskError } from "../../src/model/disk-errors.ts";
 import { Fate } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { callerKinds } from "./support/callers.ts";
 import { gatedNode } from "./support/slow-streams.ts";

@@ -1,7 +1,7 @@
 /** An older leader would ignore a setting that it doesn't know, so the node that is called checks the gate first. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { TailraceError } from "../../src/base/errors.ts";
+import { TailraceError } from "../../src/model/errors.ts";
 import type { ClusterFeatures } from "../../src/server/forward/cluster-view.ts";
 import { withSettingRow } from "../support/setting-rows.ts";
 import { startTestNode } from "./support/test-node.ts";

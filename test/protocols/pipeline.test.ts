@@ -6,7 +6,7 @@ import { ConnectError } from "@connectrpc/connect";
 import type { MiddlewareHandler } from "hono";
 import { bearerAuth } from "hono/bearer-auth";
 import type { Caller } from "../../src/access/caller.ts";
-import { defaultLimits } from "../../src/base/limits.ts";
+import { defaultLimits } from "../../src/model/limits.ts";
 import { Permissions } from "../../src/server/service/auth/permissions.ts";
 import { consumerService } from "../../src/server/service/operations/consumer-service.ts";
 import { logService } from "../../src/server/service/operations/log-service.ts";

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { TailraceError } from "../../src/base/errors.ts";
+import { TailraceError } from "../../src/model/errors.ts";
 import type { Stream, Streams } from "../../src/stream/types.ts";
 import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { payloadOf } from "../support/streams.ts";

@@ -1,9 +1,9 @@
 /** Logs that are replaced by a checkpoint, trimmed or deleted. */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
-import { BatchKind, type StoredBatch } from "../../src/base/batch.ts";
-import { NoSpaceError } from "../../src/base/disk-errors.ts";
 import type { GroupLog } from "../../src/log/types.ts";
+import { BatchKind, type StoredBatch } from "../../src/model/batch.ts";
+import { NoSpaceError } from "../../src/model/disk-errors.ts";
 import {
   allSurvives,
   append,

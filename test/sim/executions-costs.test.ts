@@ -4,10 +4,10 @@
  */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
-import { BatchKind, batchHeaderBytes } from "../../src/base/batch.ts";
-import { NoSpaceError } from "../../src/base/disk-errors.ts";
 import type { GroupLog } from "../../src/log/types.ts";
 import { UnflushedBatches } from "../../src/log/unflushed.ts";
+import { BatchKind, batchHeaderBytes } from "../../src/model/batch.ts";
+import { NoSpaceError } from "../../src/model/disk-errors.ts";
 import {
   ampleBytes,
   append,

@@ -1,12 +1,12 @@
 /** Journal frames that are torn, forged or lost. */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
-import { BatchKind } from "../../src/base/batch.ts";
-import { DataFolderError } from "../../src/base/disk-errors.ts";
 import { systemHash } from "../../src/host/hash.ts";
 import { readId, writeId } from "../../src/log/folder-id.ts";
 import { FrameKind, frameHeader } from "../../src/log/format.ts";
 import { FrameBuilder } from "../../src/log/frame-writer.ts";
+import { BatchKind } from "../../src/model/batch.ts";
+import { DataFolderError } from "../../src/model/disk-errors.ts";
 import { sectorBytes } from "../../src/sim/file-node.ts";
 import {
   append,

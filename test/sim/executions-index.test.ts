@@ -4,8 +4,8 @@
  */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
-import { DiskError } from "../../src/base/disk-errors.ts";
 import { batchHeader, frameHeader, journalIndexFile } from "../../src/log/format.ts";
+import { DiskError } from "../../src/model/disk-errors.ts";
 import { FileNode } from "../../src/sim/file-node.ts";
 import {
   allSurvives,

@@ -4,8 +4,8 @@
  */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
-import { TailraceError } from "../../src/base/errors.ts";
 import type { GroupLog, NewGroup } from "../../src/log/types.ts";
+import { TailraceError } from "../../src/model/errors.ts";
 import {
   allSurvives,
   append,

@@ -4,10 +4,10 @@
  */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
-import { BatchKind, type StoredBatch } from "../../src/base/batch.ts";
-import { TailraceError } from "../../src/base/errors.ts";
 import { BatchRejectedError } from "../../src/log/stored-batch.ts";
 import type { GroupLog } from "../../src/log/types.ts";
+import { BatchKind, type StoredBatch } from "../../src/model/batch.ts";
+import { TailraceError } from "../../src/model/errors.ts";
 import {
   append,
   appendAll,

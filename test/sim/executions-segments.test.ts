@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { describe } from "node:test";
-import { BatchKind } from "../../src/base/batch.ts";
-import { TailraceError } from "../../src/base/errors.ts";
+import { BatchKind } from "../../src/model/batch.ts";
+import { TailraceError } from "../../src/model/errors.ts";
 import { sectorBytes } from "../../src/sim/file-node.ts";
 import { endSegments } from "../support/end-segments.ts";
 import {

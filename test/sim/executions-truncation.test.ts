@@ -4,12 +4,12 @@
  */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
-import { BatchKind } from "../../src/base/batch.ts";
 import { joinBytes } from "../../src/base/bytes.ts";
 import { systemHash } from "../../src/host/hash.ts";
 import { checkpointPrefixBytes, digestBytes } from "../../src/log/format.ts";
 import { verifyStored } from "../../src/log/stored-batch.ts";
 import type { GroupLog } from "../../src/log/types.ts";
+import { BatchKind } from "../../src/model/batch.ts";
 import {
   allSurvives,
   append,

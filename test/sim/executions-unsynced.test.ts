@@ -4,11 +4,11 @@
  */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
-import { BatchKind } from "../../src/base/batch.ts";
-import { NoSpaceError } from "../../src/base/disk-errors.ts";
 import { systemHash } from "../../src/host/hash.ts";
 import { BatchRejectedError, type VerifiedBatch, verifyStored } from "../../src/log/stored-batch.ts";
 import type { GroupLog, LogPosition } from "../../src/log/types.ts";
+import { BatchKind } from "../../src/model/batch.ts";
+import { NoSpaceError } from "../../src/model/disk-errors.ts";
 import {
   allSurvives,
   append,

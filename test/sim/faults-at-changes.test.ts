@@ -1,10 +1,10 @@
 /** Failures of truncations, trims and checkpoint installations that random runs found, each reduced to a few steps. */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
-import { BatchKind, type StoredBatch } from "../../src/base/batch.ts";
-import { DiskError, NoSpaceError } from "../../src/base/disk-errors.ts";
-import { TailraceError } from "../../src/base/errors.ts";
 import { segmentName } from "../../src/log/format.ts";
+import { BatchKind, type StoredBatch } from "../../src/model/batch.ts";
+import { DiskError, NoSpaceError } from "../../src/model/disk-errors.ts";
+import { TailraceError } from "../../src/model/errors.ts";
 import { FolderNode } from "../../src/sim/folder-node.ts";
 import {
   ampleBytes,

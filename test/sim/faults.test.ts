@@ -4,9 +4,9 @@
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { BatchKind } from "../../src/base/batch.ts";
-import { DiskError, NoSpaceError } from "../../src/base/disk-errors.ts";
 import type { GroupLog } from "../../src/log/types.ts";
+import { BatchKind } from "../../src/model/batch.ts";
+import { DiskError, NoSpaceError } from "../../src/model/disk-errors.ts";
 import { passTime } from "../../src/sim/timeline.ts";
 import { ampleBytes, kibibyte, Machine, readAll } from "./support/machine.ts";
 

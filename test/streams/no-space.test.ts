@@ -5,11 +5,11 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { fromBinary } from "@bufbuild/protobuf";
-import { noInodes } from "../../src/base/disk-advice.ts";
-import { NoSpaceError } from "../../src/base/disk-errors.ts";
-import { TailraceError } from "../../src/base/errors.ts";
 import type { Disk } from "../../src/host/disk.ts";
 import { nodeDisk } from "../../src/host/node-disk.ts";
+import { noInodes } from "../../src/model/disk-advice.ts";
+import { NoSpaceError } from "../../src/model/disk-errors.ts";
+import { TailraceError } from "../../src/model/errors.ts";
 import type { LocalStreams } from "../../src/stream/local-streams.ts";
 import type { Receipt } from "../../src/stream/types.ts";
 import { RecordsSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";

@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
-import { parseDurationMs } from "../../src/cli/common/units.ts";
+import { parseDurationMs } from "../../src/base/units.ts";
 
 type Value = string | number | boolean | readonly Value[];
 type Table = Map<string, Value | Table | Table[]>;

@@ -4,8 +4,6 @@
  * back, reject it for lack of space, and reopen the folder with only its durable content.
  */
 import { createHash } from "node:crypto";
-import { BatchKind, type ProducerPosition, type StoredBatch } from "../../src/base/batch.ts";
-import { NoSpaceError } from "../../src/base/disk-errors.ts";
 import { stateless } from "../../src/log/log-state.ts";
 import type {
   AppendedBatch,
@@ -24,6 +22,8 @@ import type {
   TermStart,
   Vote,
 } from "../../src/log/types.ts";
+import { BatchKind, type ProducerPosition, type StoredBatch } from "../../src/model/batch.ts";
+import { NoSpaceError } from "../../src/model/disk-errors.ts";
 
 /** The content of a frame, as text: `made 3`, `vote 3 term 1`, `batch 3.2 records`. */
 export type Frame = readonly string[];

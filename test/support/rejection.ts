@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { type ErrorFacts, type Reason, TailraceError } from "../../src/base/errors.ts";
+import { type ErrorFacts, type Reason, TailraceError } from "../../src/model/errors.ts";
 
 /** The expected fields of an error. Absent ones can have any value. */
 export interface ExpectedRejection {

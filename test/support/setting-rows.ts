@@ -1,4 +1,4 @@
-import { type Setting, type SettingName, streamSettings } from "../../src/base/stream-settings.ts";
+import { type Setting, type SettingName, streamSettings } from "../../src/model/stream-settings.ts";
 
 /** Runs a test with a changed row in the table of settings. No setting of this version is gated or fixed. */
 export async function withSettingRow(

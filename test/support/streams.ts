@@ -1,8 +1,8 @@
-import { defaultLimits, type Limits } from "../../src/base/limits.ts";
-import { RecordsWriter } from "../../src/base/records-writer.ts";
-import type { StreamSettings } from "../../src/base/stream-settings.ts";
 import { type Clock, systemClock } from "../../src/host/clock.ts";
 import type { DataFolder } from "../../src/log/types.ts";
+import { defaultLimits, type Limits } from "../../src/model/limits.ts";
+import { RecordsWriter } from "../../src/model/records-writer.ts";
+import type { StreamSettings } from "../../src/model/stream-settings.ts";
 import type { Replicas } from "../../src/replica/replicas.ts";
 import { StandaloneReplicas } from "../../src/replica/standalone.ts";
 import { type LocalStreams, openStreams } from "../../src/stream/local-streams.ts";

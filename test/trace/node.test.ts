@@ -8,7 +8,7 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { test } from "node:test";
 import { pino } from "pino";
-import type { TracingOptions } from "../../src/base/trace.ts";
+import type { TracingOptions } from "../../src/model/trace.ts";
 import { createNode, type NodeOptions } from "../../src/node.ts";
 import { until } from "../support/until.ts";
 import { startReceiver } from "./support/receiver.ts";

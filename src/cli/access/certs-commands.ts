@@ -3,9 +3,9 @@
  * @module
  */
 import { Argument, type Command, InvalidArgumentError, Option } from "commander";
-import { isNodeId } from "../../base/node-id.ts";
 import type { CertificateRequest, Host } from "../../certs/authority.ts";
 import { anyNode, isRoleName } from "../../certs/identity.ts";
+import { isNodeId } from "../../model/node-id.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { type Ended, exitCodeHelp, lifetimeOption, parseFolder, parseName } from "../common/options.ts";
 import { readHost } from "./certificate-host.ts";

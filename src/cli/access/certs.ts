@@ -8,6 +8,7 @@ import * as path from "node:path";
 import { present } from "../../base/assert.ts";
 import { isLoopback } from "../../base/loopback.ts";
 import { shellWord } from "../../base/shell-word.ts";
+import { formatCount, formatDuration } from "../../base/units.ts";
 import {
   type Authority,
   type CertificateRequest,
@@ -37,7 +38,6 @@ import { CommandError, exitCodes } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { onOneLine } from "../common/one-line.ts";
 import { printResult, standardOutput } from "../common/output.ts";
-import { formatCount, formatDuration } from "../common/units.ts";
 import { createFiles, replaceFiles, type WholeFile } from "../common/whole-files.ts";
 import { nodeIdIn } from "../offline/node-id.ts";
 import { readHost } from "./certificate-host.ts";

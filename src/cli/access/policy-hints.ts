@@ -1,7 +1,7 @@
 import { includedIn, type Operation, operations } from "../../access/operations.ts";
 import { coversSubject, operationsOf, type Policy, rolePrefix } from "../../access/policy.ts";
 import { shellWord } from "../../base/shell-word.ts";
-import { coversStream } from "../../base/stream-pattern.ts";
+import { coversStream } from "../../model/stream-pattern.ts";
 import type { Removal } from "./policy-changes.ts";
 
 /** Limit on the rules or blocks that the warnings about one change name. */

@@ -3,10 +3,10 @@
  * @module
  */
 
-import { type FieldPaths, RecordFields } from "../../base/record-fields.ts";
-import { checkStreamName, isSystemName } from "../../base/stream-name.ts";
 import { AppendError, appendBatch, RequestError, type TailraceClient, toRequestError } from "../../client/index.ts";
 import { pause } from "../../client/retry.ts";
+import { type FieldPaths, RecordFields } from "../../model/record-fields.ts";
+import { checkStreamName, isSystemName } from "../../model/stream-name.ts";
 import { connectToCluster, reachableFirst } from "../common/cluster-connection.ts";
 import { connectionNotices } from "../common/connection-notices.ts";
 import type { ClientOptions } from "../common/declare.ts";

@@ -1,7 +1,7 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
+import { parseBytes } from "../../base/units.ts";
 import { clientCommand } from "../common/declare.ts";
 import { type Ended, parseEpoch, parseFence, parseOffset } from "../common/options.ts";
-import { parseBytes } from "../common/units.ts";
 import { parseProducerId } from "./producer.ts";
 import type { Rate } from "./rate.ts";
 

@@ -5,7 +5,7 @@
  *   fresh split. So all batches after a partial one store their input position in their first record.
  * @module
  */
-import { eachRecord, recordHeader, recordValue } from "../../base/records.ts";
+
 import {
   appendBatch,
   atOffset,
@@ -15,6 +15,7 @@ import {
   readParts,
   type TailraceClient,
 } from "../../client/index.ts";
+import { eachRecord, recordHeader, recordValue } from "../../model/records.ts";
 import type { AppendResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { CommandError } from "../common/exit.ts";

@@ -6,9 +6,9 @@
  * @module
  */
 import { recycle } from "../../base/buffer-pool.ts";
-import { eachRecord, recordHeader, recordValue } from "../../base/records.ts";
-import { RecordsWriter } from "../../base/records-writer.ts";
 import { AppendError, Appender, type AppenderOptions, type TailraceClient } from "../../client/index.ts";
+import { eachRecord, recordHeader, recordValue } from "../../model/records.ts";
+import { RecordsWriter } from "../../model/records-writer.ts";
 import { type InputPosition, type LineBatch, newlineHeaderName, positionHeader } from "./line-batcher.ts";
 
 /** A batch and its sequence number. */

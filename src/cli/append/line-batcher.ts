@@ -12,12 +12,12 @@
 
 import { borrowBytes } from "../../base/buffer-pool.ts";
 import { joinBytes } from "../../base/bytes.ts";
-import { defaultLimits } from "../../base/limits.ts";
-import type { RecordFields } from "../../base/record-fields.ts";
-import { encodeHeader, RecordsWriter } from "../../base/records-writer.ts";
 import { ValueSplitter } from "../../base/value-splitter.ts";
 import { varintBytes } from "../../base/varint.ts";
 import type { AppendBatch } from "../../client/index.ts";
+import { defaultLimits } from "../../model/limits.ts";
+import type { RecordFields } from "../../model/record-fields.ts";
+import { encodeHeader, RecordsWriter } from "../../model/records-writer.ts";
 import { CommandError } from "../common/exit.ts";
 
 /**

@@ -2,8 +2,9 @@
  * Handles lines that exceed the maximum record size: the built-in limit, or a lower one of the node or the stream.
  * @module
  */
-import { eachRecord, sliceRecords } from "../../base/records.ts";
+
 import type { AppendError } from "../../client/index.ts";
+import { eachRecord, sliceRecords } from "../../model/records.ts";
 import { type LineBatch, LongLineError } from "./line-batcher.ts";
 
 /** The error for a line that is too long, and the batch's lines before that line. */

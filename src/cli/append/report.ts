@@ -3,15 +3,15 @@
  * @module
  */
 import { Code } from "@connectrpc/connect";
-import type { FieldPaths, MissingFields } from "../../base/record-fields.ts";
+import { formatBytes, formatCount, formatRecords, formatSeconds, hex } from "../../base/units.ts";
 import { SilenceError } from "../../client/errors.ts";
 import type { AppendError, RequestError } from "../../client/index.ts";
+import type { FieldPaths, MissingFields } from "../../model/record-fields.ts";
 import type { AppendResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { requestExitCode, requestMessage, sentences, whatFailed } from "../common/failure.ts";
 import { proxyLimitHint } from "../common/proxy-limit.ts";
-import { formatBytes, formatCount, formatRecords, formatSeconds, hex } from "../common/units.ts";
 import type { LineBatch } from "./line-batcher.ts";
 
 /** The throughput is not printed for smaller inputs: it would be meaningless. */

@@ -7,6 +7,7 @@
 
 import { existsSync } from "node:fs";
 import { present } from "../../base/assert.ts";
+import { counted, formatBytes, hex } from "../../base/units.ts";
 import type { NodeClient } from "../../client/client.ts";
 import type { StoredStream } from "../../wire/catalogue.ts";
 import { withCluster } from "../common/cluster-connection.ts";
@@ -16,7 +17,6 @@ import { notice } from "../common/notice.ts";
 import { printResults, standardOutput } from "../common/output.ts";
 import { openBar } from "../common/progress.ts";
 import { columns } from "../common/table.ts";
-import { counted, formatBytes, hex } from "../common/units.ts";
 import { readCatalogue } from "./catalogue.ts";
 import { noBackup } from "./choice.ts";
 import { concurrently } from "./concurrently.ts";

@@ -2,10 +2,11 @@
  * `tailrace restore --check`: reads and verifies all data of a backup.
  * @module
  */
+
+import { counted, formatBytes } from "../../base/units.ts";
 import { CommandError } from "../common/exit.ts";
 import { printResult } from "../common/output.ts";
 import { openBar } from "../common/progress.ts";
-import { counted, formatBytes } from "../common/units.ts";
 import { type ChoiceOptions, chooseBackup } from "./choice.ts";
 import { concurrently } from "./concurrently.ts";
 import { damageJson, damageLines, reportFiles, salvageHint } from "./damage-report.ts";

@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
-import { TailraceError } from "../../base/errors.ts";
-import { checkStreamPattern } from "../../base/stream-pattern.ts";
+import { TailraceError } from "../../model/errors.ts";
+import { checkStreamPattern } from "../../model/stream-pattern.ts";
 import { clientCommand, subcommand } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { type Ended, parseCount, parseFile, parseFolder, parseList, parseName } from "../common/options.ts";

@@ -4,11 +4,11 @@
  * @module
  */
 
-import { BatchKind, type StoredBatch } from "../../base/batch.ts";
-import type { VersionedSettings } from "../../base/stream-settings.ts";
+import { counted, formatDuration } from "../../base/units.ts";
+import { BatchKind, type StoredBatch } from "../../model/batch.ts";
+import type { VersionedSettings } from "../../model/stream-settings.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../../wire/checkpoint.ts";
 import { controlKinds } from "../../wire/control-kinds.ts";
-import { counted, formatDuration } from "../common/units.ts";
 
 /** Records that expire within this time are reported too: it takes a while to start a cluster and to read from it. */
 const warningMicros = 3_600e6;

@@ -5,17 +5,17 @@
  * @module
  */
 import { Code } from "@connectrpc/connect";
-import { BatchKind } from "../../base/batch.ts";
 import { joinBytes, sameBytes } from "../../base/bytes.ts";
+import { hex } from "../../base/units.ts";
 import { type NodeClient, toRequestError } from "../../client/index.ts";
 import { backoffMs, defaultTriesMax, pause, whenAdmitted, whenAnswered } from "../../client/retry.ts";
 import { systemHash } from "../../host/hash.ts";
 import { readBatch } from "../../log/batch-reader.ts";
 import { positionAfter } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
+import { BatchKind } from "../../model/batch.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { CommandError, exitCodes, isExplained } from "../common/exit.ts";
-import { hex } from "../common/units.ts";
 import { forgetDamage, type Inventory } from "./inventory.ts";
 import type { CopiedLog } from "./manifest.ts";
 import { keyOf, type Piece, pieceBetween, pieceBytes, type Verified, verified } from "./pieces.ts";

@@ -3,7 +3,6 @@
  * @module
  */
 import { present } from "../../base/assert.ts";
-import { BatchKind, type StoredBatch } from "../../base/batch.ts";
 import { joinBytes } from "../../base/bytes.ts";
 import type { Disk, DiskFile } from "../../host/disk.ts";
 import { systemHash } from "../../host/hash.ts";
@@ -12,6 +11,7 @@ import { writeBatchHeader } from "../../log/batch-writer.ts";
 import { batchHeader, segmentName } from "../../log/format.ts";
 import { positionAfter } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
+import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import type { SnapshotLog } from "../offline/new-journal.ts";
 import { VotersSeen } from "../offline/voters.ts";
 import { examined, type Piece, readPiece, type Verified } from "./pieces.ts";

@@ -6,9 +6,9 @@
 import { createHash } from "node:crypto";
 import { ArchiveError } from "../../archive/archive-error.ts";
 import { sameBytes } from "../../base/bytes.ts";
-import { isSystemName } from "../../base/stream-name.ts";
+import { counted } from "../../base/units.ts";
+import { isSystemName } from "../../model/stream-name.ts";
 import type { StoredPolicy } from "../../wire/catalogue.ts";
-import { counted } from "../common/units.ts";
 import { keyOf, type Piece, pieceOf } from "./pieces.ts";
 import type { Store } from "./store.ts";
 

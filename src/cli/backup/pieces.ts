@@ -4,13 +4,14 @@
  * of a log can share the pieces that they have in common.
  * @module
  */
-import type { StoredBatch } from "../../base/batch.ts";
+
+import { hex } from "../../base/units.ts";
 import { systemHash } from "../../host/hash.ts";
 import { predecessorOf } from "../../log/batch-chain.ts";
 import { readBatch } from "../../log/batch-reader.ts";
 import { verifyStored } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
-import { hex } from "../common/units.ts";
+import type { StoredBatch } from "../../model/batch.ts";
 import type { Store } from "./store.ts";
 import { UnreadableError } from "./unreadable-error.ts";
 

@@ -5,11 +5,11 @@
  */
 
 import { present } from "../../base/assert.ts";
-import { BatchKind, type StoredBatch } from "../../base/batch.ts";
-import type { VersionedSettings } from "../../base/stream-settings.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { Disk } from "../../host/disk.ts";
 import type { LogPosition } from "../../log/types.ts";
+import { BatchKind, type StoredBatch } from "../../model/batch.ts";
+import type { VersionedSettings } from "../../model/stream-settings.ts";
 import type { StoredPolicy, StoredStream } from "../../wire/catalogue.ts";
 import { controlKinds } from "../../wire/control-kinds.ts";
 import { CommandError } from "../common/exit.ts";

@@ -7,8 +7,7 @@
  * @module
  */
 import * as path from "node:path";
-import { newClusterId } from "../../base/cluster-id.ts";
-import { NoSpaceError } from "../../base/disk-errors.ts";
+import { counted } from "../../base/units.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { Disk } from "../../host/disk.ts";
 import { systemHash } from "../../host/hash.ts";
@@ -18,10 +17,11 @@ import { openToRepair } from "../../log/data-folder.ts";
 import { makeId } from "../../log/folder-id.ts";
 import { restoreDraftName as draftName } from "../../log/format.ts";
 import { isVolumeEntry } from "../../log/volume-entries.ts";
+import { newClusterId } from "../../model/cluster-id.ts";
+import { NoSpaceError } from "../../model/disk-errors.ts";
 import { CommandError } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { printResult } from "../common/output.ts";
-import { counted } from "../common/units.ts";
 import { writeCatalogue } from "../offline/flush-logs.ts";
 import { catalogueCheckpoint } from "../offline/new-catalogue.ts";
 import { exchange, writeDraft } from "../offline/new-journal.ts";

@@ -3,7 +3,7 @@
  * records that reuse the lost offsets.
  * @module
  */
-import { BatchKind, type StoredBatch } from "../../base/batch.ts";
+import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import { decodeCursor, encodeCursor } from "../../wire/cursor.ts";
 import { decodeGroup, encodeGroup } from "../../wire/group.ts";
 import { decodeKeyedRecords, encodeKeyedRecords } from "../../wire/keyed-records.ts";

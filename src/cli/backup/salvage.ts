@@ -3,14 +3,15 @@
  * only with a checkpoint and has no gaps, so such records can't be restored at their offsets.
  * @module
  */
-import { BatchKind, type StoredBatch } from "../../base/batch.ts";
+
+import { counted } from "../../base/units.ts";
 import { systemHash } from "../../host/hash.ts";
 import { batchBytes, readBatch, readHeader } from "../../log/batch-reader.ts";
+import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import { fromPosition } from "../../wire/position.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
 import { notice } from "../common/notice.ts";
 import { standardOutput } from "../common/output.ts";
-import { counted } from "../common/units.ts";
 import { metaGroup } from "../offline/streams-seen.ts";
 import { jsonLines } from "../read/json-printer.ts";
 import type { CheckOptions } from "./check.ts";

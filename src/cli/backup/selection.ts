@@ -3,8 +3,8 @@
  * @module
  */
 
-import { isSystemName } from "../../base/stream-name.ts";
-import { coversStream } from "../../base/stream-pattern.ts";
+import { isSystemName } from "../../model/stream-name.ts";
+import { coversStream } from "../../model/stream-pattern.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import type { Selection } from "./manifest.ts";
 

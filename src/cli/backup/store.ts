@@ -5,8 +5,8 @@
 import * as fs from "node:fs/promises";
 import * as path from "node:path";
 import { ArchiveError } from "../../archive/archive-error.ts";
-import { isBadMedium } from "../../base/disk-errors.ts";
 import { codeOf } from "../../host/system-errors.ts";
+import { isBadMedium } from "../../model/disk-errors.ts";
 import { UnreadableError } from "./unreadable-error.ts";
 
 /** Objects by key, such as `backups/NAME.json`. All methods throw `ArchiveError`. */

@@ -2,8 +2,9 @@
  * Reads one log of a backup, and finds its damage and its intact parts.
  * @module
  */
-import { BatchKind } from "../../base/batch.ts";
+
 import type { LogPosition } from "../../log/types.ts";
+import { BatchKind } from "../../model/batch.ts";
 import type { CopiedLog } from "./manifest.ts";
 import { type Before, type Piece, readPiece, type Verified } from "./pieces.ts";
 import { consumersName } from "./selection.ts";

@@ -5,9 +5,9 @@
 
 import type { TlsProblem } from "../../base/http2-errors.ts";
 import { isRefused, tlsProblem } from "../../base/http2-errors.ts";
-import { roundTripMaxMs } from "../../base/round-trip.ts";
 import { errorMessageOf } from "../../base/thrown.ts";
 import { RequestError } from "../../client/index.ts";
+import { roundTripMaxMs } from "../../model/round-trip.ts";
 import type { Server } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { withClient } from "../common/connection.ts";

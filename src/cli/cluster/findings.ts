@@ -2,8 +2,10 @@
  * Diagnoses a cluster: each finding says what is wrong and what to do about it.
  * @module
  */
-import { exposureWords } from "../../base/exposure.ts";
-import { streamsMaxHint } from "../../base/limits.ts";
+
+import { counted, formatBytes, formatCount, formatDuration } from "../../base/units.ts";
+import { exposureWords } from "../../model/exposure.ts";
+import { streamsMaxHint } from "../../model/limits.ts";
 import { toExposures } from "../../wire/exposure.ts";
 import {
   LagReason,
@@ -14,7 +16,6 @@ import {
 } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toNotices } from "../../wire/notice.ts";
 import { toMicros } from "../../wire/timestamp.ts";
-import { counted, formatBytes, formatCount, formatDuration } from "../common/units.ts";
 import { metaName, type Overview } from "./overview.ts";
 
 /** A `problem` affects clients now; a `warning` may do so later. The texts contain no control characters. */

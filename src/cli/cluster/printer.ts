@@ -2,6 +2,8 @@
  * Formats a cluster's status as text or JSON.
  * @module
  */
+
+import { counted, formatCount, formatDuration } from "../../base/units.ts";
 import { toExposures } from "../../wire/exposure.ts";
 import {
   type Downgrade,
@@ -15,7 +17,6 @@ import { toPosition } from "../../wire/position.ts";
 import { sentences } from "../common/failure.ts";
 import { onOneLine } from "../common/one-line.ts";
 import { columns } from "../common/table.ts";
-import { counted, formatCount, formatDuration } from "../common/units.ts";
 import { isoOf } from "../read/json-printer.ts";
 import { findingsOf, gossipState, observedState, stateName } from "./findings.ts";
 import type { Overview } from "./overview.ts";

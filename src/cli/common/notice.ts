@@ -1,5 +1,5 @@
-import { withoutTokenSecrets } from "../../base/token-secrets.ts";
 import { LineOutput } from "../../host/line-output.ts";
+import { withoutTokenSecrets } from "../../model/token-secrets.ts";
 import { withoutEscapes } from "./one-line.ts";
 
 let standardError: LineOutput | undefined;

@@ -3,9 +3,9 @@
  * @module
  */
 import { InvalidArgumentError, Option } from "commander";
-import { isNodeId } from "../../base/node-id.ts";
+import { parseBytes, parseDurationMs } from "../../base/units.ts";
+import { isNodeId } from "../../model/node-id.ts";
 import { exitCodes } from "./exit.ts";
-import { parseBytes, parseDurationMs } from "./units.ts";
 
 /** Receives the exit code when a command ends. */
 export type Ended = (exitCode: number) => void;

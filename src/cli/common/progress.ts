@@ -1,4 +1,4 @@
-import { formatBytes, formatCount } from "./units.ts";
+import { formatBytes, formatCount } from "../../base/units.ts";
 
 /** Shows the progress of a command on stderr. */
 export interface Progress {

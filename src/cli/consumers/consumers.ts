@@ -4,6 +4,7 @@
  */
 
 import { present } from "../../base/assert.ts";
+import { formatDuration } from "../../base/units.ts";
 import type { NodeClient } from "../../client/client.ts";
 import { readParts } from "../../client/index.ts";
 import type { Cursor, Group } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
@@ -15,7 +16,6 @@ import { CommandError, exitCodes } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { printResult, printResults } from "../common/output.ts";
 import { columns } from "../common/table.ts";
-import { formatDuration } from "../common/units.ts";
 import { isoOf } from "../read/json-printer.ts";
 import { parseStartPosition, startPositionWords } from "../read/start-position.ts";
 

@@ -3,8 +3,9 @@
  * @module
  */
 import { type DescMessage, type MessageShape, toJson } from "@bufbuild/protobuf";
-import { redacted, redactedJson } from "../../base/redact.ts";
+import { formatCount } from "../../base/units.ts";
 import { RequestError } from "../../client/index.ts";
+import { redacted, redactedJson } from "../../model/redact.ts";
 import { ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { CursorSchema, GroupSchema } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import { GetDiagnosticsResponseSchema } from "../../wire/gen/tailrace/v1/debug_pb.ts";
@@ -15,7 +16,6 @@ import { statusJson, statusText } from "../cluster/printer.ts";
 import { type CommandClient, pagesOf, withClient } from "../common/connection.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { columns } from "../common/table.ts";
-import { formatCount } from "../common/units.ts";
 import { callMaxMs, callNode, type Discovery, outcomeOf, type Target, whyOf } from "./nodes.ts";
 import { cpuProfileOf, heapOf, heapText } from "./profiles.ts";
 

@@ -4,13 +4,13 @@
  */
 import { gzipSync } from "node:zlib";
 import { packTar } from "modern-tar";
+import { formatBytes } from "../../base/units.ts";
 import { version } from "../../base/version.ts";
 import { RequestError } from "../../client/index.ts";
 import { writeError } from "../common/notice.ts";
 import { jsonLine, standardOutput } from "../common/output.ts";
 import { exitOnSignals } from "../common/stop-signal.ts";
 import { columns } from "../common/table.ts";
-import { formatBytes } from "../common/units.ts";
 import { collectParts, type Parts, type PartsOptions } from "./bundle-parts.ts";
 import { discover } from "./nodes.ts";
 import { outputPath, toStandardOutput, writeOutput } from "./output-path.ts";

@@ -1,6 +1,6 @@
 import { Argument, type Command, Option } from "commander";
-import { logLevelMaxS, logLevels } from "../../base/log-levels.ts";
-import { cpuProfileMaxMs } from "../../base/profile-limits.ts";
+import { logLevelMaxS, logLevels } from "../../model/log-levels.ts";
+import { cpuProfileMaxMs } from "../../model/profile-limits.ts";
 import { clientCommand, subcommand } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { durationBetween, type Ended, parseFile } from "../common/options.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import { Code } from "@connectrpc/connect";
-import { redacted } from "../../base/redact.ts";
 import { RequestError } from "../../client/index.ts";
+import { redacted } from "../../model/redact.ts";
 import { type Server, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { type Answer, namesMax } from "../cluster/overview.ts";
 import { type CommandClient, type ConnectOptions, withClient } from "../common/connection.ts";

@@ -2,13 +2,14 @@
  * `tailrace debug profile` and `tailrace debug heap`.
  * @module
  */
+
+import { formatBytes, formatCount } from "../../base/units.ts";
 import type { HeapType } from "../../wire/gen/tailrace/v1/debug_pb.ts";
 import type { CommandClient } from "../common/connection.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { printResult, printResults } from "../common/output.ts";
 import { exitOnSignals } from "../common/stop-signal.ts";
 import { columns } from "../common/table.ts";
-import { formatBytes, formatCount } from "../common/units.ts";
 import { callMaxMs, callNode, discover, type Target, targetNamed } from "./nodes.ts";
 import { outputPath, toStandardOutput, writeOutput } from "./output-path.ts";
 

@@ -5,8 +5,8 @@
  */
 import * as fs from "node:fs";
 import { clockToleranceMicros } from "../../base/clock-tolerance.ts";
+import { formatDuration } from "../../base/units.ts";
 import { readSystemFile } from "../../host/mounts.ts";
-import { formatDuration } from "../common/units.ts";
 import type { Finding } from "./finding.ts";
 
 /** The clock of another machine. */

@@ -3,9 +3,9 @@
  * @module
  */
 import { randomBytes } from "node:crypto";
+import { formatBytes } from "../../base/units.ts";
 import type { DiskFile } from "../../host/disk.ts";
 import type { Mount } from "../../host/mounts.ts";
-import { formatBytes } from "../common/units.ts";
 import type { Finding } from "./finding.ts";
 import { deviceWrites } from "./volume.ts";
 

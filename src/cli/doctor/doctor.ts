@@ -3,13 +3,13 @@
  * @module
  */
 import { pino } from "pino";
+import { counted } from "../../base/units.ts";
 import { checkedSettings } from "../../node/start-checks.ts";
 import type { NodeOptions } from "../../node.ts";
 import { CommandError, exitCodes, OutputClosedError } from "../common/exit.ts";
 import { sentences } from "../common/failure.ts";
 import { printResult } from "../common/output.ts";
 import { stopSignal } from "../common/stop-signal.ts";
-import { counted } from "../common/units.ts";
 import { nodeOptions } from "../serve/serve.ts";
 import { peerTls } from "../settings/access-flags.ts";
 import { clusterOptions, clusterWarnings } from "../settings/cluster-flags.ts";

@@ -3,13 +3,14 @@
  * and limits.
  * @module
  */
-import { diskAdvice } from "../../base/disk-advice.ts";
+
+import { formatBytes, formatCount } from "../../base/units.ts";
 import { memoryLimitBytes } from "../../host/memory-limit.ts";
 import { readSystemFile } from "../../host/mounts.ts";
 import { logSettings } from "../../log/settings.ts";
+import { diskAdvice } from "../../model/disk-advice.ts";
 import { fewThreads } from "../../node/start-checks.ts";
 import { defaultApiSettings } from "../../server/api/settings.ts";
-import { formatBytes, formatCount } from "../common/units.ts";
 import type { Settings } from "../settings/schema.ts";
 import type { Finding } from "./finding.ts";
 

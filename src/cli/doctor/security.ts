@@ -5,9 +5,9 @@
 import { X509Certificate } from "node:crypto";
 import * as net from "node:net";
 import { Registry } from "prom-client";
-import { exposureWords } from "../../base/exposure.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { TlsFiles, TlsKeys } from "../../host/tls-files.ts";
+import { exposureWords } from "../../model/exposure.ts";
 import { type Credentials, openCredentials } from "../../node/credentials.ts";
 import { whyNotOwn } from "../../server/peer/peer-certificate.ts";
 import { NodeSecurity } from "../../server/service/auth/node-security.ts";

@@ -1,7 +1,7 @@
-import { BatchKind, type StoredBatch } from "../../base/batch.ts";
 import { viewOf } from "../../base/bytes.ts";
 import { predecessorOf } from "../../log/batch-chain.ts";
 import { batchHeader } from "../../log/format.ts";
+import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import { toBatchMessage } from "../../wire/batch-message.ts";
 import { metaChangesJson } from "../../wire/control-payload.ts";
 import { JsonPrinter } from "../read/json-printer.ts";

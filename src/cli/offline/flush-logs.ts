@@ -1,5 +1,4 @@
 import { present } from "../../base/assert.ts";
-import type { StoredBatch } from "../../base/batch.ts";
 import type { Disk } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
 import { whyNotAfter } from "../../log/batch-chain.ts";
@@ -15,6 +14,7 @@ import { flushOffline } from "../../log/offline-flush.ts";
 import { truncateFiles } from "../../log/segment-truncation.ts";
 import { positionAfter } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
+import type { StoredBatch } from "../../model/batch.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, encodeVoters } from "../../wire/checkpoint.ts";
 import type { JournaledBatches } from "./journal-check.ts";
 import type { SnapshotLog } from "./new-journal.ts";

@@ -3,7 +3,6 @@
  * @module
  */
 
-import type { StoredBatch } from "../../base/batch.ts";
 import type { DiskReads } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
 import { readHeader } from "../../log/batch-reader.ts";
@@ -11,6 +10,7 @@ import { numberedNames } from "../../log/files.ts";
 import { nothingFlushed } from "../../log/group-state.ts";
 import { readFileStart } from "../../log/segment-files.ts";
 import { isVolumeEntry } from "../../log/volume-entries.ts";
+import type { StoredBatch } from "../../model/batch.ts";
 import type { Finding } from "./finding.ts";
 import { type CheckedId, checkId } from "./id-check.ts";
 import { type CheckedJournal, checkJournal, type KnownLog } from "./journal-check.ts";

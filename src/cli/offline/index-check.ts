@@ -1,8 +1,8 @@
-import { DiskError } from "../../base/disk-errors.ts";
 import type { DiskReads } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
 import { readAt, withFile } from "../../log/files.ts";
 import { SegmentIndex } from "../../log/segment-index.ts";
+import { DiskError } from "../../model/disk-errors.ts";
 import type { Finding } from "./finding.ts";
 
 /** The segment whose index file is checked. */

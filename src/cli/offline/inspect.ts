@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { StoredBatch } from "../../base/batch.ts";
 import { formatVersion } from "../../log/format.ts";
 import type { ReplayedGroup } from "../../log/journal-replay.ts";
+import type { StoredBatch } from "../../model/batch.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { standardOutput } from "../common/output.ts";
 import { batchView } from "./batch-view.ts";

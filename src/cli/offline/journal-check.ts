@@ -5,7 +5,6 @@
  */
 
 import { present } from "../../base/assert.ts";
-import type { StoredBatch } from "../../base/batch.ts";
 import type { Hash } from "../../host/hash.ts";
 import { batchBytes, readBatch, readHeaderInFrame } from "../../log/batch-reader.ts";
 import { FrameKind, RecordKind } from "../../log/format.ts";
@@ -15,6 +14,7 @@ import { JournalReplay, type ReplayedGroup } from "../../log/journal-replay.ts";
 import type { RingPlace } from "../../log/ring-place.ts";
 import { type Run, type SurveyedRing, surveyRing } from "../../log/ring-scan.ts";
 import type { UnflushedBatch } from "../../log/unflushed.ts";
+import type { StoredBatch } from "../../model/batch.ts";
 import type { Finding } from "./finding.ts";
 import {
   framesToReplay,

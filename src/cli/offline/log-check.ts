@@ -9,7 +9,6 @@
  * @module
  */
 
-import type { BatchHeader, StoredBatch } from "../../base/batch.ts";
 import { sameBytes } from "../../base/bytes.ts";
 import type { DiskReads } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
@@ -22,6 +21,7 @@ import { firstHeader, type SegmentFile } from "../../log/segment-files.ts";
 import { indexedBatch, SegmentIndex } from "../../log/segment-index.ts";
 import { positionAfter } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
+import type { BatchHeader, StoredBatch } from "../../model/batch.ts";
 import type { Finding } from "./finding.ts";
 import { findingOfIndex } from "./index-check.ts";
 import type { KnownLog } from "./journal-check.ts";

@@ -3,11 +3,12 @@
  * *gap*, and the next valid batch closes it.
  * @module
  */
-import type { StoredBatch } from "../../base/batch.ts";
+
 import type { ChainEnd } from "../../log/batch-chain.ts";
 import { batchBytes } from "../../log/batch-reader.ts";
 import { positionAfter } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
+import type { StoredBatch } from "../../model/batch.ts";
 import type { Finding, Lost } from "./finding.ts";
 
 /** Location of a valid batch: a path within the data folder, and a position. */

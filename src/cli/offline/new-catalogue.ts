@@ -1,6 +1,6 @@
-import { builtInSettings, type VersionedSettings } from "../../base/stream-settings.ts";
 import type { Hash } from "../../host/hash.ts";
 import { firstCheckpoint } from "../../log/batch-writer.ts";
+import { builtInSettings, type VersionedSettings } from "../../model/stream-settings.ts";
 import { noneChosen, type StoredStream } from "../../wire/catalogue.ts";
 import {
   checkpointPrefixBytes,

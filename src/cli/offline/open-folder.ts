@@ -1,9 +1,9 @@
 import * as path from "node:path";
-import { DataFolderError } from "../../base/disk-errors.ts";
 import type { Disk, DiskReads } from "../../host/disk.ts";
 import { lockFolder, lockFolderToRead } from "../../host/folder-lock.ts";
 import { nodeDisk } from "../../host/node-disk.ts";
 import { readOnlyDisk } from "../../host/read-only-disk.ts";
+import { DataFolderError } from "../../model/disk-errors.ts";
 
 /** The data folder of a stopped node, open for reading. */
 export interface ReadFolder {

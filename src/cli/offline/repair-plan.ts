@@ -1,11 +1,11 @@
 import { sameBytes } from "../../base/bytes.ts";
-import { DataFolderError } from "../../base/disk-errors.ts";
-import type { VersionedSettings } from "../../base/stream-settings.ts";
+import { counted } from "../../base/units.ts";
 import type { SegmentPosition } from "../../log/group-state.ts";
 import type { LogPosition } from "../../log/types.ts";
+import { DataFolderError } from "../../model/disk-errors.ts";
+import type { VersionedSettings } from "../../model/stream-settings.ts";
 import type { StoredPolicy, StoredStream } from "../../wire/catalogue.ts";
 import type { StoredReplica } from "../../wire/checkpoint.ts";
-import { counted } from "../common/units.ts";
 import { describeLoss, type Lost } from "./finding.ts";
 import type { CheckedFolder } from "./folder-check.ts";
 import type { CheckedJournal } from "./journal-check.ts";

@@ -16,9 +16,8 @@
  */
 
 import * as path from "node:path";
-import { newClusterId } from "../../base/cluster-id.ts";
-import { DataFolderError } from "../../base/disk-errors.ts";
 import { shellWord } from "../../base/shell-word.ts";
+import { counted } from "../../base/units.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { Disk, DiskReads } from "../../host/disk.ts";
 import { systemHash } from "../../host/hash.ts";
@@ -27,9 +26,10 @@ import { systemRandom } from "../../host/random.ts";
 import { openToRepair, type RepairableFolder } from "../../log/data-folder.ts";
 import { shortenFile, writeSynced } from "../../log/files.ts";
 import { type FolderId, makeId } from "../../log/folder-id.ts";
+import { newClusterId } from "../../model/cluster-id.ts";
+import { DataFolderError } from "../../model/disk-errors.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { printResult, standardOutput } from "../common/output.ts";
-import { counted } from "../common/units.ts";
 import { copyLines, copyRecordOf, keepDiskId } from "./copied-folder.ts";
 import { flushLogs } from "./flush-logs.ts";
 import { type CheckedFolder, checkFolder } from "./folder-check.ts";

@@ -2,7 +2,7 @@
  * Formats the result of a check as text and as JSON.
  * @module
  */
-import { counted, formatBytes, formatRecords, formatSeconds } from "../common/units.ts";
+import { counted, formatBytes, formatRecords, formatSeconds } from "../../base/units.ts";
 import { describeLoss, type Finding } from "./finding.ts";
 import type { CheckedFolder } from "./folder-check.ts";
 import { printable } from "./plain-text.ts";

@@ -4,7 +4,6 @@
  * @module
  */
 
-import { DiskError } from "../../base/disk-errors.ts";
 import type { DiskReads } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
 import { segmentIn, whyMisnamed } from "../../log/batch-reader.ts";
@@ -12,6 +11,7 @@ import { numberedNames } from "../../log/files.ts";
 import { isSegmentFile, parseSegmentName, segmentName } from "../../log/format.ts";
 import { readFileStart, type SegmentFile } from "../../log/segment-files.ts";
 import { isVolumeEntry } from "../../log/volume-entries.ts";
+import { DiskError } from "../../model/disk-errors.ts";
 
 /** Identifies the folder of a log. */
 export interface LogFolder {

@@ -1,4 +1,4 @@
-import { BatchKind, type StoredBatch } from "../../base/batch.ts";
+import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../../wire/checkpoint.ts";
 import { controlPayloadJson } from "../../wire/control-payload.ts";
 import { fromMicros } from "../../wire/timestamp.ts";

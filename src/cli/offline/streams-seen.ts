@@ -1,5 +1,5 @@
-import { BatchKind, type StoredBatch } from "../../base/batch.ts";
-import type { VersionedSettings } from "../../base/stream-settings.ts";
+import { BatchKind, type StoredBatch } from "../../model/batch.ts";
+import type { VersionedSettings } from "../../model/stream-settings.ts";
 import { decodeMetaChange, type StoredPolicy, type StoredStream } from "../../wire/catalogue.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, decodeVoters, type StoredReplica } from "../../wire/checkpoint.ts";
 

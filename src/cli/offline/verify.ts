@@ -3,11 +3,11 @@
  * @module
  */
 
-import { diskAdvice } from "../../base/disk-advice.ts";
 import { shellWord } from "../../base/shell-word.ts";
 import { systemClock } from "../../host/clock.ts";
 import { systemHash } from "../../host/hash.ts";
 import { isDiskFailure } from "../../log/files.ts";
+import { diskAdvice } from "../../model/disk-advice.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { standardOutput } from "../common/output.ts";
 import { openBar, type Progress } from "../common/progress.ts";

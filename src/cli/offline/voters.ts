@@ -3,9 +3,10 @@
  * logs need a new voter.
  * @module
  */
-import { BatchKind, type StoredBatch } from "../../base/batch.ts";
+
 import { sameBytes } from "../../base/bytes.ts";
 import type { DataFolder } from "../../log/types.ts";
+import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import { becomeSoleVoter } from "../../replica/sole-voter.ts";
 import {
   checkpointPrefixBytes,

@@ -3,7 +3,7 @@
  * @module
  */
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
-import { sliceRecords } from "../../base/records.ts";
+import { sliceRecords } from "../../model/records.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { type JsonStyle, jsonMembers } from "../../wire/record-json.ts";

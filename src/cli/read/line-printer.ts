@@ -3,7 +3,7 @@
  * printed, so a file is read back exactly as it was appended.
  * @module
  */
-import { recordAt, recordHeader, recordValue } from "../../base/records.ts";
+import { recordAt, recordHeader, recordValue } from "../../model/records.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { newlineHeaderName, restHeaderName } from "../append/line-batcher.ts";
 import { printPlainValues } from "./plain-values.ts";

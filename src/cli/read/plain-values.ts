@@ -3,7 +3,7 @@
  * records that were appended as lines of text are like that.
  * @module
  */
-import { recordsTag } from "../../base/records.ts";
+import { recordsTag } from "../../model/records.ts";
 import type { OutputBuffer } from "./output-buffer.ts";
 
 const valueTag = 0x1a;

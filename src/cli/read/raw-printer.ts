@@ -2,7 +2,7 @@
  * Prints the values of records, with nothing between them.
  * @module
  */
-import { recordAt, recordValue } from "../../base/records.ts";
+import { recordAt, recordValue } from "../../model/records.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { printPlainValues } from "./plain-values.ts";
 import { RecordPrinter, recordsToPrint } from "./record-printer.ts";

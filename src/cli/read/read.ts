@@ -5,6 +5,7 @@
 
 import { present } from "../../base/assert.ts";
 import { recycle } from "../../base/buffer-pool.ts";
+import { formatBytes, formatCount, formatRecords, hex } from "../../base/units.ts";
 import type { NodeClient } from "../../client/client.ts";
 import { atOffset, type ReadPart, RequestError, recordsOf } from "../../client/index.ts";
 import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
@@ -17,7 +18,6 @@ import { notice } from "../common/notice.ts";
 import { standardOutput } from "../common/output.ts";
 import { openBar, type Progress } from "../common/progress.ts";
 import { exitOnSignals, stopSignal } from "../common/stop-signal.ts";
-import { formatBytes, formatCount, formatRecords, hex } from "../common/units.ts";
 import { isoOf, JsonPrinter } from "./json-printer.ts";
 import { LinePrinter } from "./line-printer.ts";
 import type { OutputFile, ReadProgress } from "./output-file.ts";

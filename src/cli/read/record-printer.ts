@@ -1,4 +1,4 @@
-import { sliceRecords } from "../../base/records.ts";
+import { sliceRecords } from "../../model/records.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { OutputBuffer } from "./output-buffer.ts";
 

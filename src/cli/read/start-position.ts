@@ -3,11 +3,11 @@
  * @module
  */
 import { parseIsoTime } from "../../base/iso-time.ts";
+import { parseDurationMs } from "../../base/units.ts";
 import type { StartPosition } from "../../client/index.ts";
 import { positionLimit } from "../../wire/position.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
-import { parseDurationMs } from "../common/units.ts";
 
 /** The values of `--from`, for help and errors. */
 export const startPositionWords =

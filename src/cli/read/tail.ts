@@ -3,13 +3,13 @@
  * @module
  */
 
-import { TailraceError } from "../../base/errors.ts";
-import { eachRecord, recordValue } from "../../base/records.ts";
-import { isSystemName } from "../../base/stream-name.ts";
-import { checkStreamPattern, coversStream } from "../../base/stream-pattern.ts";
 import { hasTooManyOpen } from "../../client/errors.ts";
 import { type NodeClient, recordsOf, type StartPosition } from "../../client/index.ts";
 import { type PrefixEvents, PrefixFollower } from "../../client/prefix-follower.ts";
+import { TailraceError } from "../../model/errors.ts";
+import { eachRecord, recordValue } from "../../model/records.ts";
+import { isSystemName } from "../../model/stream-name.ts";
+import { checkStreamPattern, coversStream } from "../../model/stream-pattern.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { toMicros } from "../../wire/timestamp.ts";
 import { connectToCluster } from "../common/cluster-connection.ts";

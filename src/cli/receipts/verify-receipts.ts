@@ -4,6 +4,7 @@
  */
 
 import { create } from "@bufbuild/protobuf";
+import { formatCount, hex } from "../../base/units.ts";
 import type { TailraceClient } from "../../client/index.ts";
 import { Form, PositionSchema, TailEndReason } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
@@ -13,7 +14,6 @@ import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { standardOutput } from "../common/output.ts";
 import { exitOnSignals } from "../common/stop-signal.ts";
-import { formatCount, hex } from "../common/units.ts";
 import { DigestChain } from "./digest-chain.ts";
 import { type Receipt, readReceipts } from "./receipts.ts";
 

@@ -5,13 +5,13 @@
 
 import type { Logger } from "pino";
 import { present } from "../../base/assert.ts";
-import type { ClusterOptions } from "../../base/cluster-options.ts";
-import { defaultLimits, type Limits } from "../../base/limits.ts";
 import { systemClock } from "../../host/clock.ts";
 import { LineOutput } from "../../host/line-output.ts";
 import { LogLevel } from "../../host/log-level.ts";
 import { isOutOfMemory, outOfMemoryMessage } from "../../host/out-of-memory.ts";
 import { RecentLines } from "../../host/recent-lines.ts";
+import type { ClusterOptions } from "../../model/cluster-options.ts";
+import { defaultLimits, type Limits } from "../../model/limits.ts";
 import { createNode, type NodeOptions } from "../../node.ts";
 import { exitCodes } from "../common/exit.ts";
 import { stopSignal } from "../common/stop-signal.ts";

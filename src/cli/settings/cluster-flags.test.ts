@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Command } from "commander";
-import type { ClusterOptions } from "../../base/cluster-options.ts";
+import type { ClusterOptions } from "../../model/cluster-options.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { clusterOptions, clusterWarnings } from "./cluster-flags.ts";
 import { checkCombination } from "./combination.ts";

@@ -3,8 +3,8 @@
  * @module
  */
 import { present } from "../../base/assert.ts";
-import { bootstrapVotersMax, type ClusterOptions } from "../../base/cluster-options.ts";
 import type { TlsOptions } from "../../base/tls-options.ts";
+import { bootstrapVotersMax, type ClusterOptions } from "../../model/cluster-options.ts";
 import { SettingsConflict } from "./conflict.ts";
 import { parseAddress } from "./listen-address.ts";
 import type { Settings } from "./schema.ts";

@@ -3,7 +3,7 @@ import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
 import { after, describe, test } from "node:test";
-import { defaultLimits } from "../../base/limits.ts";
+import { defaultLimits } from "../../model/limits.ts";
 import { CommandError } from "../common/exit.ts";
 import type { Value } from "./kinds.ts";
 import { resolveSettings, type SettingsInput } from "./resolve.ts";

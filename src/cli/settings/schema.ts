@@ -3,9 +3,9 @@
  * rows in `tailrace config show` and docs/settings.md. After a change, run `npm run generate`.
  * @module
  */
-import { defaultLimits, type Limits, limitsAtMost, optionalLimits } from "../../base/limits.ts";
-import { logLevels } from "../../base/log-levels.ts";
-import { streamSettings } from "../../base/stream-settings.ts";
+import { defaultLimits, type Limits, limitsAtMost, optionalLimits } from "../../model/limits.ts";
+import { logLevels } from "../../model/log-levels.ts";
+import { streamSettings } from "../../model/stream-settings.ts";
 import { type KindName, kinds, type ValueOfKind } from "./kinds.ts";
 
 /** Headings in the help and in the docs. */

@@ -4,7 +4,7 @@
  */
 import * as path from "node:path";
 import { InvalidArgumentError } from "commander";
-import { withoutUrlSecrets } from "../../base/redact.ts";
+import { withoutUrlSecrets } from "../../model/redact.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { onOneLine } from "../common/one-line.ts";
 import { type Kind, kinds, type Value } from "./kinds.ts";

@@ -3,14 +3,14 @@
  * @module
  */
 import type { Command } from "commander";
-import { settingName } from "../../base/setting-name.ts";
+import { settingName } from "../../model/setting-name.ts";
 import {
   type Setting,
   type SettingName,
   type SettingValue,
   type StreamSettings,
   settingRows,
-} from "../../base/stream-settings.ts";
+} from "../../model/stream-settings.ts";
 import type { StreamSettings as SettingsMessage } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { orNone, parseCount, parseSeconds, parseSize } from "../common/options.ts";
 

@@ -6,6 +6,7 @@
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { present } from "../../base/assert.ts";
 import { clockToleranceMicros } from "../../base/clock-tolerance.ts";
+import { formatBytes, formatCount, hex } from "../../base/units.ts";
 import { fenceStream as fence } from "../../client/index.ts";
 import { systemClock } from "../../host/clock.ts";
 import { type Stream, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
@@ -19,7 +20,6 @@ import { CommandError, exitCodes } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { onOneLine, terminalSafeJson } from "../common/one-line.ts";
 import { jsonLine, printResult, standardOutput } from "../common/output.ts";
-import { formatBytes, formatCount, hex } from "../common/units.ts";
 import { isoOf, textOrBase64 } from "../read/json-printer.ts";
 import { jsonOfSettings, type SettingsOptions, settingLines, settingsOfFlags } from "./settings.ts";
 

@@ -3,6 +3,7 @@
  * @module
  */
 
+import { counted, formatBytes, formatCount, formatRate } from "../../base/units.ts";
 import { toRequestError } from "../../client/index.ts";
 import { pause } from "../../client/retry.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
@@ -13,7 +14,6 @@ import { sentences, whatFailed } from "../common/failure.ts";
 import { jsonLine, standardOutput } from "../common/output.ts";
 import { exitOnSignals } from "../common/stop-signal.ts";
 import { isTerminal, redrawn } from "../common/terminal.ts";
-import { counted, formatBytes, formatCount, formatRate } from "../common/units.ts";
 import { isUnavailable, jsonOf, type ListOptions, tableHead, tableRow } from "./streams.ts";
 
 /**

@@ -2,8 +2,9 @@
  * Lays a view out as text. In a small window it leaves out the least important columns and the last rows of lists.
  * @module
  */
+
+import { counted, formatBytes, formatCount, formatDuration, formatRate } from "../../base/units.ts";
 import { onOneLine } from "../common/one-line.ts";
-import { counted, formatBytes, formatCount, formatDuration, formatRate } from "../common/units.ts";
 import type { LaggingConsumer, LaggingFollower, NodeView, SlowStream, View } from "./view.ts";
 
 export interface Window {

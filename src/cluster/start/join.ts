@@ -4,8 +4,6 @@
  */
 import { present } from "../../base/assert.ts";
 import { sameBytes } from "../../base/bytes.ts";
-import { newClusterId } from "../../base/cluster-id.ts";
-import type { ClusterOptions } from "../../base/cluster-options.ts";
 import { waitAtMost } from "../../base/sleep.ts";
 import { machineAddresses } from "../../host/addresses.ts";
 import { systemClock, type Timer } from "../../host/clock.ts";
@@ -19,6 +17,8 @@ import { advertisedAddress } from "../../membership/advertised-address.ts";
 import { type Membership, openMembership } from "../../membership/membership.ts";
 import { clusterOf, createMeta, firstBatchOf, newMetaLog } from "../../membership/meta-creation.ts";
 import type { Found, JoinResponse } from "../../membership/types.ts";
+import { newClusterId } from "../../model/cluster-id.ts";
+import type { ClusterOptions } from "../../model/cluster-options.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../../raft/types.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import { isCorruption } from "../../replica/replica-errors.ts";

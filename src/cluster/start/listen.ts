@@ -2,13 +2,14 @@
  * The first stage of the cluster: the peer port, and the means to connect to other nodes.
  * @module
  */
-import { roundTripMaxMs } from "../../base/round-trip.ts";
+
 import { machineAddresses } from "../../host/addresses.ts";
 import { systemClock } from "../../host/clock.ts";
 import { lookupToConnect } from "../../host/name-lookup.ts";
 import { Http2Client } from "../../http/http2-client.ts";
 import { advertisedAddress } from "../../membership/advertised-address.ts";
 import { ThrottledLog } from "../../membership/throttled-log.ts";
+import { roundTripMaxMs } from "../../model/round-trip.ts";
 import { CertificateWatch } from "../../server/peer/certificate-watch.ts";
 import { checkPeerServer, type ExpectedServer } from "../../server/peer/peer-certificate.ts";
 import { createPeerPort, type PeerPort, type PeerPortOptions } from "../../server/peer/peer-port.ts";

@@ -6,12 +6,12 @@
 import type { Logger } from "pino";
 import type { Registry } from "prom-client";
 import type { Caller } from "../../access/caller.ts";
-import type { ClusterOptions } from "../../base/cluster-options.ts";
 import type { Fault } from "../../base/fault.ts";
-import type { Limits } from "../../base/limits.ts";
-import type { ReplicationTraces } from "../../base/trace.ts";
 import type { TlsFiles } from "../../host/tls-files.ts";
 import type { Exchange } from "../../http/exchange.ts";
+import type { ClusterOptions } from "../../model/cluster-options.ts";
+import type { Limits } from "../../model/limits.ts";
+import type { ReplicationTraces } from "../../model/trace.ts";
 import type { ServerHealth } from "../../server/forward/cluster-view.ts";
 import type { PeerPortOptions } from "../../server/peer/peer-port.ts";
 

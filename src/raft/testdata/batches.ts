@@ -3,8 +3,8 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import { BatchKind } from "../../base/batch.ts";
 import { sameBytes } from "../../base/bytes.ts";
+import { BatchKind } from "../../model/batch.ts";
 import type { OpenedLog } from "../log-view.ts";
 import { type Batch, nodeOf, type PreviousBatch, type ReplicaId } from "../types.ts";
 

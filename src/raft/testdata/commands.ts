@@ -40,7 +40,7 @@
  * - `trace KIND...`: prints `events`, all `messages`, or some kinds of them, until `trace off`.
  * @module
  */
-import { BatchKind } from "../../base/batch.ts";
+import { BatchKind } from "../../model/batch.ts";
 import { lanSettings, type NodeId } from "../types.ts";
 import { batchAfter, describeBatch, nothing, replicaOf, shortName } from "./batches.ts";
 import { Cluster } from "./cluster.ts";

@@ -3,7 +3,7 @@
  * @module
  */
 import { present } from "../../base/assert.ts";
-import { BatchKind } from "../../base/batch.ts";
+import { BatchKind } from "../../model/batch.ts";
 import type { Effect } from "../effects.ts";
 import { upstreamOf } from "../group.ts";
 import type { GroupInput, Input } from "../inputs.ts";

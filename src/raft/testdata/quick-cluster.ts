@@ -4,7 +4,7 @@
  * @module
  */
 import { present } from "../../base/assert.ts";
-import { BatchKind } from "../../base/batch.ts";
+import { BatchKind } from "../../model/batch.ts";
 import type { Effect } from "../effects.ts";
 import type { OpenedGroup } from "../group.ts";
 import type { Hello, Input } from "../inputs.ts";

@@ -1,4 +1,4 @@
-import { TailraceError } from "../../base/errors.ts";
+import { TailraceError } from "../../model/errors.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import type { Streams } from "../../stream/types.ts";
 import { grantsView, type StoredPolicy, type StoredToken } from "../../wire/catalogue.ts";

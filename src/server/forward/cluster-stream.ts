@@ -9,9 +9,9 @@
  * @module
  */
 
-import { TailraceError } from "../../base/errors.ts";
 import { sleep } from "../../base/sleep.ts";
-import type { VersionedSettings } from "../../base/stream-settings.ts";
+import { TailraceError } from "../../model/errors.ts";
+import type { VersionedSettings } from "../../model/stream-settings.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { isCorruption, NotLeaderError, RejectedError } from "../../replica/replica-errors.ts";
 import type { LocalStream } from "../../stream/local-stream.ts";

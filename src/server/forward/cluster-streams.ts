@@ -6,9 +6,9 @@
  * @module
  */
 import type { DescMessage, MessageInitShape } from "@bufbuild/protobuf";
-import type { ProducerPosition } from "../../base/batch.ts";
-import { TailraceError } from "../../base/errors.ts";
-import type { StreamSettings, VersionedSettings } from "../../base/stream-settings.ts";
+import type { ProducerPosition } from "../../model/batch.ts";
+import { TailraceError } from "../../model/errors.ts";
+import type { StreamSettings, VersionedSettings } from "../../model/stream-settings.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { NotLeaderError } from "../../replica/replica-errors.ts";
 import { auditName } from "../../stream/audit-settings.ts";

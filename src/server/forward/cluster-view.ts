@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Exposure } from "../../base/exposure.ts";
-import type { Member } from "../../base/member.ts";
-import type { Notice } from "../../base/notice.ts";
+import type { Exposure } from "../../model/exposure.ts";
+import type { Member } from "../../model/member.ts";
+import type { Notice } from "../../model/notice.ts";
 import type { Client } from "../../stream/types.ts";
 import type { StoredPolicy, StoredToken, StoredTokens } from "../../wire/catalogue.ts";
 import type { Downgrade } from "../../wire/downgrade.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
-import type { VersionedSettings } from "../../base/stream-settings.ts";
+import type { VersionedSettings } from "../../model/stream-settings.ts";
 import { builtInSettings } from "../../stream/settings.ts";
 import { streamReplaced } from "../../stream/stream-errors.ts";
 import type { StreamDescription } from "../../stream/types.ts";

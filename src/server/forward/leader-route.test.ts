@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { ManualClock } from "../../../test/support/manual-clock.ts";
 import { assertRejectsWith } from "../../../test/support/rejection.ts";
 import { until } from "../../../test/support/until.ts";
-import { TailraceError } from "../../base/errors.ts";
+import { TailraceError } from "../../model/errors.ts";
 import { ClosedError, NotLeaderError, OutcomeUnknownError, RejectedError } from "../../replica/replica-errors.ts";
 import { streamNotFound } from "../../stream/stream-errors.ts";
 import type { Routing } from "../../stream/types.ts";

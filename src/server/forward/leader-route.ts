@@ -8,9 +8,10 @@
  * - Every wait ends when there is a new leader, the time limit passes, or this node stops.
  * @module
  */
-import { TailraceError } from "../../base/errors.ts";
-import type { Limits } from "../../base/limits.ts";
+
 import type { Clock, Timer } from "../../host/clock.ts";
+import { TailraceError } from "../../model/errors.ts";
+import type { Limits } from "../../model/limits.ts";
 import type { Replica } from "../../replica/replica.ts";
 import {
   ClosedError,

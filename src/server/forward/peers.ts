@@ -12,7 +12,7 @@ import {
   toBinary,
 } from "@bufbuild/protobuf";
 import { nodeIdentity } from "../../access/caller.ts";
-import type { NodeAddress } from "../../base/errors.ts";
+import type { NodeAddress } from "../../model/errors.ts";
 import type { AppendOptions, AppendResult, Client, ReadRequest, ReadResult, Start } from "../../stream/types.ts";
 import type { ReadRequest as ReadMessage } from "../../wire/gen/tailrace/v1/log_pb.ts";
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "../../../test/support/properties.ts";
-import { TailraceError } from "../../base/errors.ts";
+import { TailraceError } from "../../model/errors.ts";
 import { NotLeaderError } from "../../replica/replica-errors.ts";
 import { offsetTaken, pipelineBroken } from "../../stream/stream-errors.ts";
 import type { AppendOptions, AppendResult, PipelineState } from "../../stream/types.ts";

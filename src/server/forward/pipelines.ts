@@ -2,7 +2,7 @@
  * The two pipelines to a stream's leader: to the log on this node, and through one AppendStream call to another node.
  * @module
  */
-import { TailraceError } from "../../base/errors.ts";
+import { TailraceError } from "../../model/errors.ts";
 import type { LocalStream } from "../../stream/local-stream.ts";
 import type { Client, PipelineState } from "../../stream/types.ts";
 import type { LeaderRoute, RouteContext } from "./leader-route.ts";

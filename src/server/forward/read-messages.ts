@@ -3,8 +3,8 @@
  * @module
  */
 import { clone, create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
-import { BatchKind } from "../../base/batch.ts";
-import { invalidField } from "../../base/errors.ts";
+import { BatchKind } from "../../model/batch.ts";
+import { invalidField } from "../../model/errors.ts";
 import type { BatchSlice, Start } from "../../stream/types.ts";
 import {
   Consistency,

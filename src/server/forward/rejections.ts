@@ -3,8 +3,8 @@
  * @module
  */
 
-import { type NodeAddress, type Reason, TailraceError } from "../../base/errors.ts";
-import { type Limits, limitName } from "../../base/limits.ts";
+import { type NodeAddress, type Reason, TailraceError } from "../../model/errors.ts";
+import { type Limits, limitName } from "../../model/limits.ts";
 import type { StreamOffsets } from "../../stream/stream-errors.ts";
 import { withUnknownOutcome } from "../../stream/stream-errors.ts";
 

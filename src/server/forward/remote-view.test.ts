@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { WireType } from "@bufbuild/protobuf/wire";
 import { payloadOf } from "../../../test/support/streams.ts";
-import { BatchKind } from "../../base/batch.ts";
+import { BatchKind } from "../../model/batch.ts";
 import { toBatchMessage } from "../../wire/batch-message.ts";
 import {
   Consistency,

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { TailraceError } from "../../base/errors.ts";
 import { sleep } from "../../base/sleep.ts";
+import { TailraceError } from "../../model/errors.ts";
 import { isCorruption } from "../../replica/replica-errors.ts";
 import type { Client } from "../../stream/types.ts";
 import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";

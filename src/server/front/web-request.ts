@@ -4,8 +4,9 @@
  * fronts read that from the exchange.
  * @module
  */
-import { invalidField } from "../../base/errors.ts";
+
 import { type Exchange, hostOf, requestHeadersOf } from "../../http/exchange.ts";
+import { invalidField } from "../../model/errors.ts";
 
 /** A path that no URL parser changes: none of its segments begins with a dot. */
 const plainPath = /^(\/[\w~-][\w.~-]*)+\/?$/;

@@ -6,8 +6,8 @@
 
 import { create, fromBinary } from "@bufbuild/protobuf";
 import { isRefused } from "../../base/http2-errors.ts";
-import type { ReplicationTraces } from "../../base/trace.ts";
 import type { Hash } from "../../host/hash.ts";
+import type { ReplicationTraces } from "../../model/trace.ts";
 import type { Hello } from "../../raft/inputs.ts";
 import type { FollowerMessage, LeaderMessage, NodeId } from "../../raft/types.ts";
 import { unverifiedBatch } from "../../replica/core-batch.ts";

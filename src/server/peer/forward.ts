@@ -5,9 +5,9 @@
  */
 
 import { setNewest } from "../../base/bounded-map.ts";
-import type { NodeAddress } from "../../base/errors.ts";
-import { rpcSystems, type Span } from "../../base/trace.ts";
 import type { Clock } from "../../host/clock.ts";
+import type { NodeAddress } from "../../model/errors.ts";
+import { rpcSystems, type Span } from "../../model/trace.ts";
 import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { fromPosition } from "../../wire/position.ts";
 import {

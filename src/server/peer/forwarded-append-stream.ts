@@ -7,11 +7,11 @@
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { findTrailerError } from "@connectrpc/connect/protocol-grpc";
-import { TailraceError } from "../../base/errors.ts";
 import { RequestQueue } from "../../base/request-queue.ts";
-import type { Span } from "../../base/trace.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
 import type { ClientRequest, ResponseFields, ResponseReader } from "../../http/http2-client.ts";
+import { TailraceError } from "../../model/errors.ts";
+import type { Span } from "../../model/trace.ts";
 import type { AppendOptions, AppendResult } from "../../stream/types.ts";
 import {
   AppendStreamRequestSchema,

@@ -5,9 +5,9 @@
  */
 
 import { Code, ConnectError } from "@connectrpc/connect";
-import { type ErrorFacts, type Reason, TailraceError } from "../../base/errors.ts";
 import { wasNotProcessed } from "../../base/http2-errors.ts";
-import type { VersionedSettings } from "../../base/stream-settings.ts";
+import { type ErrorFacts, type Reason, TailraceError } from "../../model/errors.ts";
+import type { VersionedSettings } from "../../model/stream-settings.ts";
 import { builtInSettings } from "../../stream/settings.ts";
 import { type ErrorDetail, Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { toPosition } from "../../wire/position.ts";

@@ -4,8 +4,8 @@
  */
 
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
-import { invalidField } from "../../base/errors.ts";
 import type { Claim, Entry, MemberInfo, Message, Rumor } from "../../gossip/types.ts";
+import { invalidField } from "../../model/errors.ts";
 import {
   type EntrySchema,
   type GossipRequest,

@@ -3,8 +3,8 @@
  * @module
  */
 import { createClient, type ServiceImpl } from "@connectrpc/connect";
-import { roundTripMaxMs } from "../../base/round-trip.ts";
 import type { Message } from "../../gossip/types.ts";
+import { roundTripMaxMs } from "../../model/round-trip.ts";
 import { GossipService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { gossipRequest, readGossip } from "./gossip-messages.ts";
 import { checkSender, decodeRequest, peerCallKey } from "./peer-call.ts";

@@ -6,7 +6,7 @@
  * @module
  */
 import { Code, ConnectError, type ServiceImpl } from "@connectrpc/connect";
-import { TailraceError } from "../../base/errors.ts";
+import { TailraceError } from "../../model/errors.ts";
 import { auditName } from "../../stream/audit-settings.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import type { Client } from "../../stream/types.ts";

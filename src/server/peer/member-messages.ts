@@ -3,12 +3,12 @@
  * @module
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
-import { bootstrapVotersMax } from "../../base/cluster-options.ts";
-import { invalidField, TailraceError } from "../../base/errors.ts";
 import { readHostPort } from "../../base/host-port.ts";
-import { isNodeId } from "../../base/node-id.ts";
 import type { BootstrapMessage } from "../../membership/bootstrap.ts";
 import type { Callback, Handshake, HandshakeResponse, JoinResponse } from "../../membership/types.ts";
+import { bootstrapVotersMax } from "../../model/cluster-options.ts";
+import { invalidField, TailraceError } from "../../model/errors.ts";
+import { isNodeId } from "../../model/node-id.ts";
 import type {
   Greeting,
   GreetingSchema,

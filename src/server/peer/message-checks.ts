@@ -2,8 +2,8 @@
  * Checks and errors that the decoders of peer messages share.
  * @module
  */
-import { invalidField } from "../../base/errors.ts";
-import { isNodeId } from "../../base/node-id.ts";
+import { invalidField } from "../../model/errors.ts";
+import { isNodeId } from "../../model/node-id.ts";
 import type { NodeId, ReplicaId } from "../../raft/types.ts";
 
 const generationMax = 2 ** 32 - 1;

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
-import { BatchKind } from "../../base/batch.ts";
 import type { Message } from "../../gossip/types.ts";
+import { BatchKind } from "../../model/batch.ts";
 import type { Batch, Call, FollowerMessage, LeaderMessage } from "../../raft/types.ts";
 import {
   CallSchema,

@@ -4,8 +4,8 @@
  */
 
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
-import { invalidField } from "../../base/errors.ts";
-import type { FollowerTraces } from "../../base/trace.ts";
+import { invalidField } from "../../model/errors.ts";
+import type { FollowerTraces } from "../../model/trace.ts";
 import type { Hello } from "../../raft/inputs.ts";
 import type { Batch, Call, FollowerMessage, LeaderMessage, PreviousBatch } from "../../raft/types.ts";
 import {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { fromBinary, toBinary } from "@bufbuild/protobuf";
-import { BatchKind } from "../../base/batch.ts";
+import { BatchKind } from "../../model/batch.ts";
 import type { LeaderMessage } from "../../raft/types.ts";
 import { LeaderMessageSchema, SessionResponseSchema } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { Outbox, queuedMaxBytes } from "./outbox.ts";

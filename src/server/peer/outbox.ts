@@ -6,8 +6,8 @@
  * @module
  */
 import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
-import type { FollowerTraces } from "../../base/trace.ts";
 import type { Clock } from "../../host/clock.ts";
+import type { FollowerTraces } from "../../model/trace.ts";
 import type { LeaderMessage } from "../../raft/types.ts";
 import {
   LeaderMessageSchema,

@@ -5,8 +5,8 @@
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { Code, ConnectError, createContextKey, type HandlerContext } from "@connectrpc/connect";
-import { TailraceError } from "../../base/errors.ts";
 import { speaksFor } from "../../certs/identity.ts";
+import { TailraceError } from "../../model/errors.ts";
 import type { NodeId } from "../../raft/types.ts";
 import { NotLeaderError, RejectedError } from "../../replica/replica-errors.ts";
 import { type ErrorDetailSchema, Fate, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";

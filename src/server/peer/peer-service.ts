@@ -6,7 +6,7 @@
 
 import { create } from "@bufbuild/protobuf";
 import { Code, ConnectError, type ServiceImpl } from "@connectrpc/connect";
-import type { FollowerTraces, ReplicationTraces } from "../../base/trace.ts";
+import type { FollowerTraces, ReplicationTraces } from "../../model/trace.ts";
 import type { Hello } from "../../raft/inputs.ts";
 import type { LeaderMessage, NodeId, ReplicaId } from "../../raft/types.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";

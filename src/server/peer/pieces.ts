@@ -2,7 +2,7 @@
  * Joins the pieces of large messages that a leader sends (`outbox.ts`). The pieces of several groups are interleaved.
  * @module
  */
-import { invalidField } from "../../base/errors.ts";
+import { invalidField } from "../../model/errors.ts";
 import type { Piece } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { queuedMaxBytes } from "./outbox.ts";

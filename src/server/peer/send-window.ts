@@ -4,7 +4,7 @@
  * them. As in TCP Vegas, the signal is delay: the follower answers with *receipts*, which measure rate and round trip.
  * @module
  */
-import { roundTripMaxMs } from "../../base/round-trip.ts";
+import { roundTripMaxMs } from "../../model/round-trip.ts";
 
 const windowMinBytes = 4 << 10;
 const pieceMinBytes = 2 << 10;

@@ -7,9 +7,9 @@
 
 import { Code, ConnectError, type Transport } from "@connectrpc/connect";
 import { setNewest } from "../../base/bounded-map.ts";
-import { roundTripMaxMs, slackMs } from "../../base/round-trip.ts";
 import { speaksFor } from "../../certs/identity.ts";
 import type { Clock } from "../../host/clock.ts";
+import { roundTripMaxMs, slackMs } from "../../model/round-trip.ts";
 import type { NodeId } from "../../raft/types.ts";
 import { type PeerConnection, peerTransport } from "./peer-transport.ts";
 

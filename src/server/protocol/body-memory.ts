@@ -1,4 +1,4 @@
-import { limitExceeded, type TailraceError } from "../../base/errors.ts";
+import { limitExceeded, type TailraceError } from "../../model/errors.ts";
 
 /** How long a client should wait before it retries a request that was rejected for lack of memory. */
 const retryAfterMs = 1000;

@@ -6,9 +6,9 @@
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import type { Logger } from "pino";
-import { DiskError } from "../../base/disk-errors.ts";
-import { CallEndedError, type ErrorCode, type ErrorFacts, type Reason, TailraceError } from "../../base/errors.ts";
-import { withoutTokenSecrets } from "../../base/token-secrets.ts";
+import { DiskError } from "../../model/disk-errors.ts";
+import { CallEndedError, type ErrorCode, type ErrorFacts, type Reason, TailraceError } from "../../model/errors.ts";
+import { withoutTokenSecrets } from "../../model/token-secrets.ts";
 import {
   type ErrorDetail,
   ErrorDetailSchema,

@@ -3,7 +3,7 @@
  * only the binary form.
  * @module
  */
-import { invalidField } from "../../base/errors.ts";
+import { invalidField } from "../../model/errors.ts";
 
 const binaryType = "application/grpc-web";
 const textType = "application/grpc-web-text";

@@ -8,10 +8,10 @@
  */
 import { type DescEnum, type DescField, type DescMessage, type DescMethod, ScalarType } from "@bufbuild/protobuf";
 import { MethodOptions_IdempotencyLevel, TimestampSchema } from "@bufbuild/protobuf/wkt";
-import { invalidField, TailraceError } from "../../base/errors.ts";
 import { parseIsoTime } from "../../base/iso-time.ts";
 import { nearestName } from "../../base/nearest-name.ts";
-import { withoutTokenSecrets } from "../../base/token-secrets.ts";
+import { invalidField, TailraceError } from "../../model/errors.ts";
+import { withoutTokenSecrets } from "../../model/token-secrets.ts";
 import { rejectionOf } from "./errors.ts";
 
 const utf8 = new TextDecoder("utf-8", { fatal: true });

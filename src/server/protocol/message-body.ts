@@ -6,9 +6,9 @@
 import { Code, ConnectError } from "@connectrpc/connect";
 import { readUint32 } from "../../base/big-endian.ts";
 import { joinBytes } from "../../base/bytes.ts";
-import { limitExceeded, type TailraceError } from "../../base/errors.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
 import type { Exchange } from "../../http/exchange.ts";
+import { limitExceeded, type TailraceError } from "../../model/errors.ts";
 import type { BodyMemory } from "./body-memory.ts";
 
 export interface BodyLimits {

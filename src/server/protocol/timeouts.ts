@@ -4,7 +4,7 @@
  */
 import { parseTimeout as parseConnectTimeout } from "@connectrpc/connect/protocol-connect";
 import { parseTimeout as parseGrpcTimeout } from "@connectrpc/connect/protocol-grpc";
-import { invalidField, type TailraceError } from "../../base/errors.ts";
+import { invalidField, type TailraceError } from "../../model/errors.ts";
 import type { RpcProtocol } from "./protocols.ts";
 
 export const grpcTimeoutHeader = "grpc-timeout";

@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bareExchange } from "../../../test/support/bare-exchange.ts";
 import { ManualClock } from "../../../test/support/manual-clock.ts";
-import { ClientUsage } from "../../base/client-usage.ts";
-import { defaultLimits } from "../../base/limits.ts";
 import type { Exchange } from "../../http/exchange.ts";
+import { ClientUsage } from "../../model/client-usage.ts";
+import { defaultLimits } from "../../model/limits.ts";
 import { AnswerMemory } from "./answer-memory.ts";
 import { Call } from "./call/call.ts";
 

@@ -1,7 +1,7 @@
 import { present } from "../../base/assert.ts";
-import type { ClientUsage } from "../../base/client-usage.ts";
-import { limitExceeded, type TailraceError } from "../../base/errors.ts";
 import type { Clock } from "../../host/clock.ts";
+import type { ClientUsage } from "../../model/client-usage.ts";
+import { limitExceeded, type TailraceError } from "../../model/errors.ts";
 import type { Call } from "./call/call.ts";
 import type { Channel } from "./call/channel.ts";
 

@@ -6,8 +6,8 @@
 import type { DescMethod, Message } from "@bufbuild/protobuf";
 import { anonymous } from "../../access/subject.ts";
 import { assert, present } from "../../base/assert.ts";
-import { atField, TailraceError } from "../../base/errors.ts";
-import { checkStreamName } from "../../base/stream-name.ts";
+import { atField, TailraceError } from "../../model/errors.ts";
+import { checkStreamName } from "../../model/stream-name.ts";
 import { withoutState } from "../../stream/stream-errors.ts";
 import type { Stream } from "../../stream/types.ts";
 import { optionalPosition } from "../../wire/position.ts";

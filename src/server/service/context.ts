@@ -1,8 +1,8 @@
-import { TailraceError } from "../../base/errors.ts";
-import type { Limits } from "../../base/limits.ts";
-import type { StreamSettings } from "../../base/stream-settings.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { EventLoopTurns } from "../../http/event-loop-turns.ts";
+import { TailraceError } from "../../model/errors.ts";
+import type { Limits } from "../../model/limits.ts";
+import type { StreamSettings } from "../../model/stream-settings.ts";
 import type { Cursors } from "../../stream/cursors.ts";
 import type { Groups } from "../../stream/groups.ts";
 import type { Streams } from "../../stream/types.ts";

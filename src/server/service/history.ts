@@ -5,9 +5,9 @@
  * @module
  */
 
-import { invalidField, TailraceError } from "../../base/errors.ts";
 import { RecentValues } from "../../base/recent-values.ts";
 import type { Clock } from "../../host/clock.ts";
+import { invalidField, TailraceError } from "../../model/errors.ts";
 import { nodeLags } from "../forward/rejections.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
 

@@ -5,7 +5,7 @@
  * (`tail.ts`, `read.ts`).
  * @module
  */
-import { TailraceError } from "../../base/errors.ts";
+import { TailraceError } from "../../model/errors.ts";
 import type { Streams } from "../../stream/types.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
 import type { Call } from "./call/call.ts";

@@ -2,11 +2,12 @@
  * How a simulated cluster's `_meta` begins.
  * @module
  */
-import { newClusterId } from "../../base/cluster-id.ts";
+
 import { systemHash } from "../../host/hash.ts";
 import { firstCheckpoint } from "../../log/batch-writer.ts";
 import { firstBatchOf } from "../../membership/meta-creation.ts";
 import type { FirstMetaBatch } from "../../membership/types.ts";
+import { newClusterId } from "../../model/cluster-id.ts";
 import { nodeOf, type ReplicaId } from "../../raft/types.ts";
 import { creationOf } from "../../replica/checkpoints.ts";
 import { bytesOf, replicaOf } from "../../replica/core-batch.ts";

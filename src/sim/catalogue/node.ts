@@ -4,13 +4,13 @@
  * @module
  */
 import { pino } from "pino";
-import { defaultLimits } from "../../base/limits.ts";
-import type { Member } from "../../base/member.ts";
 import type { Disk } from "../../host/disk.ts";
 import { systemHash as hash } from "../../host/hash.ts";
 import { openDataFolder } from "../../log/data-folder.ts";
 import type { DataFolder } from "../../log/types.ts";
 import { createMeta, newMetaLog } from "../../membership/meta-creation.ts";
+import { defaultLimits } from "../../model/limits.ts";
+import type { Member } from "../../model/member.ts";
 import { Reconciler } from "../../placement/reconciler.ts";
 import { lanSettings, type NodeId, type ReplicaId, replicaId } from "../../raft/types.ts";
 import { ClusterReplicas } from "../../replica/cluster-replicas.ts";

@@ -3,8 +3,9 @@
  * are checked against this archive.
  * @module
  */
-import { BatchKind, type ProducerPosition } from "../../base/batch.ts";
+
 import type { GroupLog } from "../../log/types.ts";
+import { BatchKind, type ProducerPosition } from "../../model/batch.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import type { LogBatch } from "../history/history.ts";
 import { valueIn } from "./payload.ts";

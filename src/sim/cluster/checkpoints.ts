@@ -3,8 +3,9 @@
  * of the log and the batches after it.
  * @module
  */
-import { BatchKind } from "../../base/batch.ts";
+
 import type { GroupLog } from "../../log/types.ts";
+import { BatchKind } from "../../model/batch.ts";
 import type { TermStart } from "../../raft/log-view.ts";
 import { decodeStoredCheckpoint } from "../../replica/checkpoints.ts";
 import { hexOf, votersIn } from "../../replica/core-batch.ts";

@@ -3,7 +3,7 @@
  * Producers repeat an append with the same sequence until they know its outcome.
  * @module
  */
-import type { ProducerPosition } from "../../base/batch.ts";
+import type { ProducerPosition } from "../../model/batch.ts";
 import type { NodeId } from "../../raft/types.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import { NotLeaderError, RejectedError } from "../../replica/replica-errors.ts";

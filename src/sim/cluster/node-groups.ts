@@ -2,8 +2,9 @@
  * The groups of a simulated node: opens, rebuilds and removes them, as a real node does when the catalogue changes.
  * @module
  */
-import { NoSpaceError } from "../../base/disk-errors.ts";
+
 import type { GroupLog, NewGroup } from "../../log/types.ts";
+import { NoSpaceError } from "../../model/disk-errors.ts";
 import { hasMovedAway, isLeaving, mayLeave, upstreamCommit } from "../../placement/moved-away.ts";
 import { type NodeId, nodeOf, replicaId } from "../../raft/types.ts";
 import { hexOf, replicaOf } from "../../replica/core-batch.ts";

@@ -3,9 +3,9 @@
  * @module
  */
 
-import { defaultLimits } from "../../base/limits.ts";
 import type { Disk } from "../../host/disk.ts";
 import { openDataFolder } from "../../log/data-folder.ts";
+import { defaultLimits } from "../../model/limits.ts";
 import { LeaderHints } from "../../placement/leader-hints.ts";
 import type { Group } from "../../raft/group.ts";
 import type { NodeId } from "../../raft/types.ts";

@@ -2,8 +2,8 @@
  * The payloads that simulated clients append. Each carries a value that identifies its append.
  * @module
  */
-import { eachRecord, recordValue } from "../../base/records.ts";
-import { RecordsWriter } from "../../base/records-writer.ts";
+import { eachRecord, recordValue } from "../../model/records.ts";
+import { RecordsWriter } from "../../model/records-writer.ts";
 
 /** A payload of `count` records. The first one contains the value. */
 export function payloadOf(value: string, count: number): Uint8Array {

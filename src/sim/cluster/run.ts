@@ -2,9 +2,10 @@
  * One run of a simulated cluster. The seed determines the whole run.
  * @module
  */
-import { TailraceError } from "../../base/errors.ts";
+
 import { systemHash } from "../../host/hash.ts";
 import type { GroupLog } from "../../log/types.ts";
+import { TailraceError } from "../../model/errors.ts";
 import { nodeOf } from "../../raft/types.ts";
 import type { SimDisk, Tally } from "../disk.ts";
 import { checkHistory } from "../history/check.ts";

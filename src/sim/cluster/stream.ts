@@ -3,9 +3,9 @@
  * @module
  */
 
-import type { ProducerPosition } from "../../base/batch.ts";
-import { TailraceError } from "../../base/errors.ts";
-import { defaultLimits } from "../../base/limits.ts";
+import type { ProducerPosition } from "../../model/batch.ts";
+import { TailraceError } from "../../model/errors.ts";
+import { defaultLimits } from "../../model/limits.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import type { SharedLimits } from "../../replica/replica.ts";
 import { Replica } from "../../replica/replica.ts";

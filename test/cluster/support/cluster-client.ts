@@ -4,11 +4,11 @@
  */
 import { fromBinary } from "@bufbuild/protobuf";
 import { createConnectTransport, createGrpcTransport, createGrpcWebTransport } from "@connectrpc/connect-node";
-import { RecordsWriter } from "../../../src/base/records-writer.ts";
 import { producerMessage } from "../../../src/client/append.ts";
 import { createClient, type NodeClient } from "../../../src/client/client.ts";
 import { type Conflict, type RequestError, toRequestError } from "../../../src/client/errors.ts";
 import { atOffset } from "../../../src/client/reader.ts";
+import { RecordsWriter } from "../../../src/model/records-writer.ts";
 import type {
   AppendOperation,
   AppendOutcome,

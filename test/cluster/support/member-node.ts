@@ -5,7 +5,6 @@
  */
 import * as fs from "node:fs/promises";
 import { pino } from "pino";
-import type { ClusterOptions } from "../../../src/base/cluster-options.ts";
 import { gossipSettings } from "../../../src/gossip/settings.ts";
 import { type Clock, systemClock } from "../../../src/host/clock.ts";
 import type { Disk } from "../../../src/host/disk.ts";
@@ -19,6 +18,7 @@ import type { MembershipSettings } from "../../../src/membership/membership-opti
 import type { Resolve } from "../../../src/membership/seeds.ts";
 import { ThrottledLog } from "../../../src/membership/throttled-log.ts";
 import type { Found, JoinResponse } from "../../../src/membership/types.ts";
+import type { ClusterOptions } from "../../../src/model/cluster-options.ts";
 import { MemberNetwork } from "../../../src/server/peer/member-network.ts";
 import { createPeerPort, type PeerPort } from "../../../src/server/peer/peer-port.ts";
 import { Transports } from "../../../src/server/peer/transports.ts";

@@ -6,7 +6,6 @@
 import { pino } from "pino";
 import { Registry } from "prom-client";
 import { present } from "../../../src/base/assert.ts";
-import { defaultLimits, type Limits } from "../../../src/base/limits.ts";
 import { systemClock } from "../../../src/host/clock.ts";
 import type { Disk } from "../../../src/host/disk.ts";
 import { systemHash } from "../../../src/host/hash.ts";
@@ -16,6 +15,7 @@ import type { Exchange } from "../../../src/http/exchange.ts";
 import { Http2Client } from "../../../src/http/http2-client.ts";
 import { openDataFolder } from "../../../src/log/data-folder.ts";
 import type { DataFolder } from "../../../src/log/types.ts";
+import { defaultLimits, type Limits } from "../../../src/model/limits.ts";
 import { lanSettings, replicaId } from "../../../src/raft/types.ts";
 import { creationOf } from "../../../src/replica/checkpoints.ts";
 import { ClusterReplicas, newGroup } from "../../../src/replica/cluster-replicas.ts";

@@ -4,7 +4,6 @@
  * @module
  */
 import * as fs from "node:fs";
-import { RecordsWriter } from "../../../src/base/records-writer.ts";
 import { systemClock } from "../../../src/host/clock.ts";
 import type { Disk } from "../../../src/host/disk.ts";
 import { systemHash } from "../../../src/host/hash.ts";
@@ -12,6 +11,7 @@ import { nodeDisk } from "../../../src/host/node-disk.ts";
 import { systemRandom } from "../../../src/host/random.ts";
 import { openDataFolder } from "../../../src/log/data-folder.ts";
 import type { GroupLog, RecoveryReport } from "../../../src/log/types.ts";
+import { RecordsWriter } from "../../../src/model/records-writer.ts";
 import { streamsOf } from "../../support/streams.ts";
 
 /** The cost of a start. */

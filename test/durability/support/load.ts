@@ -4,14 +4,14 @@
  * @module
  */
 
-import { BatchKind } from "../../../src/base/batch.ts";
-import { NoSpaceError } from "../../../src/base/disk-errors.ts";
-import { TailraceError } from "../../../src/base/errors.ts";
 import { systemClock } from "../../../src/host/clock.ts";
 import { systemHash } from "../../../src/host/hash.ts";
 import { checkpointPayload, writeBatchHeader } from "../../../src/log/batch-writer.ts";
 import { batchHeader } from "../../../src/log/format.ts";
 import type { DataFolder, GroupLog } from "../../../src/log/types.ts";
+import { BatchKind } from "../../../src/model/batch.ts";
+import { NoSpaceError } from "../../../src/model/disk-errors.ts";
+import { TailraceError } from "../../../src/model/errors.ts";
 import { endSegments } from "../../support/end-segments.ts";
 import { type Seeded, seeded } from "../../support/seeded.ts";
 import { payloadOf, recordsOf } from "./payloads.ts";

@@ -4,10 +4,10 @@
  */
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { BatchKind, type StoredBatch } from "../../../src/base/batch.ts";
-import type { TailraceError } from "../../../src/base/errors.ts";
-import { RecordsWriter } from "../../../src/base/records-writer.ts";
 import type { GroupLog } from "../../../src/log/types.ts";
+import { BatchKind, type StoredBatch } from "../../../src/model/batch.ts";
+import type { TailraceError } from "../../../src/model/errors.ts";
+import { RecordsWriter } from "../../../src/model/records-writer.ts";
 import type { AppendResult } from "../../../src/stream/types.ts";
 import { type Conditions, type Expected, hex, NaiveState, summaryOfCheckpoint, summaryOfState } from "./naive-log.ts";
 

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { BatchKind, type ProducerPosition, type StoredBatch } from "../../../src/base/batch.ts";
 import { sameBytes } from "../../../src/base/bytes.ts";
+import { BatchKind, type ProducerPosition, type StoredBatch } from "../../../src/model/batch.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../../../src/wire/checkpoint.ts";
 import { controlKinds } from "../../../src/wire/control-kinds.ts";
 

@@ -3,9 +3,10 @@
  * in an old epoch. Also appends without a producer, and fences.
  * @module
  */
-import type { ProducerPosition } from "../../../src/base/batch.ts";
-import { TailraceError } from "../../../src/base/errors.ts";
+
 import type { GroupLog } from "../../../src/log/types.ts";
+import type { ProducerPosition } from "../../../src/model/batch.ts";
+import { TailraceError } from "../../../src/model/errors.ts";
 import type { Tally } from "../../../src/sim/disk.ts";
 import { must } from "../../../src/sim/must.ts";
 import type { SimRandom } from "../../../src/sim/random.ts";

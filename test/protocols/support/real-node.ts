@@ -6,7 +6,7 @@ import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
 import { pino } from "pino";
-import type { Limits } from "../../../src/base/limits.ts";
+import type { Limits } from "../../../src/model/limits.ts";
 import { createNode, type NodeOptions } from "../../../src/node.ts";
 import { smallLog } from "../../support/data-folder.ts";
 

@@ -6,10 +6,10 @@
 import { pino } from "pino";
 import { Registry } from "prom-client";
 import type { JwtVerifier } from "../../../src/access/jwt.ts";
-import { defaultLimits, type Limits } from "../../../src/base/limits.ts";
 import type { TlsPaths } from "../../../src/base/tls-options.ts";
 import { systemClock } from "../../../src/host/clock.ts";
 import { TlsFiles } from "../../../src/host/tls-files.ts";
+import { defaultLimits, type Limits } from "../../../src/model/limits.ts";
 import { type Api, createApi } from "../../../src/server/api/api.ts";
 import type { ApiSettings } from "../../../src/server/api/settings.ts";
 import { StandaloneCluster } from "../../../src/server/api/standalone-cluster.ts";

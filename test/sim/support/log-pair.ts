@@ -5,14 +5,14 @@
  */
 
 import assert from "node:assert/strict";
-import { BatchKind, type StoredBatch } from "../../../src/base/batch.ts";
 import { sameBytes } from "../../../src/base/bytes.ts";
-import { DiskError, NoSpaceError } from "../../../src/base/disk-errors.ts";
-import { TailraceError } from "../../../src/base/errors.ts";
 import { systemHash } from "../../../src/host/hash.ts";
 import { openDataFolder } from "../../../src/log/data-folder.ts";
 import { BatchRejectedError, verifyStored } from "../../../src/log/stored-batch.ts";
 import type { DataFolder, GroupLog } from "../../../src/log/types.ts";
+import { BatchKind, type StoredBatch } from "../../../src/model/batch.ts";
+import { DiskError, NoSpaceError } from "../../../src/model/disk-errors.ts";
+import { TailraceError } from "../../../src/model/errors.ts";
 import { SimDisk } from "../../../src/sim/disk.ts";
 import { FileNode } from "../../../src/sim/file-node.ts";
 import { FolderNode } from "../../../src/sim/folder-node.ts";

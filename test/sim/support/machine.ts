@@ -6,12 +6,12 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { BatchKind, type StoredBatch } from "../../../src/base/batch.ts";
 import { systemHash } from "../../../src/host/hash.ts";
 import { openDataFolder } from "../../../src/log/data-folder.ts";
 import { segmentName } from "../../../src/log/format.ts";
 import type { LogOptions } from "../../../src/log/settings.ts";
 import type { AppendedBatch, DataFolder, GroupLog } from "../../../src/log/types.ts";
+import { BatchKind, type StoredBatch } from "../../../src/model/batch.ts";
 import { type DiskScript, SimDisk } from "../../../src/sim/disk.ts";
 import { SimRandom } from "../../../src/sim/random.ts";
 import { passTime, SimClock, Timeline } from "../../../src/sim/timeline.ts";

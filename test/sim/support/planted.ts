@@ -3,12 +3,12 @@
  * @module
  */
 import assert from "node:assert/strict";
-import type { StoredBatch } from "../../../src/base/batch.ts";
 import { systemHash } from "../../../src/host/hash.ts";
 import { readId } from "../../../src/log/folder-id.ts";
 import { FrameKind, frameHeader, RecordKind } from "../../../src/log/format.ts";
 import { FrameReader } from "../../../src/log/frame-reader.ts";
 import { FrameBuilder } from "../../../src/log/frame-writer.ts";
+import type { StoredBatch } from "../../../src/model/batch.ts";
 import { dataFolder, journal, type Machine, type OpenProcess, segmentPath } from "./machine.ts";
 
 /** Flips a bit of a file on the disk. A second call restores it. */

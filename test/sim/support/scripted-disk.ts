@@ -3,8 +3,9 @@
  * right after it.
  * @module
  */
-import { NoSpaceError } from "../../../src/base/disk-errors.ts";
+
 import type { Disk, DiskFile, DiskSpace, FolderLock, OpenOptions } from "../../../src/host/disk.ts";
+import { NoSpaceError } from "../../../src/model/disk-errors.ts";
 
 /** One call of the disk. */
 export interface DiskCall {

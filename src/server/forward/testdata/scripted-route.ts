@@ -4,8 +4,8 @@
  */
 import assert from "node:assert/strict";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
-import { defaultLimits, type Limits } from "../../../base/limits.ts";
 import { systemClock } from "../../../host/clock.ts";
+import { defaultLimits, type Limits } from "../../../model/limits.ts";
 import type { Replica } from "../../../replica/replica.ts";
 import type { Leadership } from "../../../replica/types.ts";
 import { streamNotFound } from "../../../stream/stream-errors.ts";

@@ -5,7 +5,7 @@
 
 import { Code } from "@connectrpc/connect";
 import type { Registry } from "prom-client";
-import { withoutTokenSecrets } from "../../../base/token-secrets.ts";
+import { withoutTokenSecrets } from "../../../model/token-secrets.ts";
 import { withDetail } from "../../protocol/errors.ts";
 import type { Call } from "../../service/call/call.ts";
 import type { ApiContext } from "../../service/context.ts";

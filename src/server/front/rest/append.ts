@@ -8,9 +8,9 @@
  */
 
 import { fromBinary, type JsonObject, toJson } from "@bufbuild/protobuf";
-import { invalidField } from "../../../base/errors.ts";
-import { RecordFields } from "../../../base/record-fields.ts";
-import { RecordsWriter } from "../../../base/records-writer.ts";
+import { invalidField } from "../../../model/errors.ts";
+import { RecordFields } from "../../../model/record-fields.ts";
+import { RecordsWriter } from "../../../model/records-writer.ts";
 import { type AppendResponse, AppendResponseSchema, Routing } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { decompressChunks, encodingHeader, encodingsIn } from "../../protocol/compression.ts";
 import { RequestBody } from "../../protocol/request-body.ts";

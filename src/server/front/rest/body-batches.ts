@@ -6,8 +6,8 @@
  * @module
  */
 
-import type { RecordFields } from "../../../base/record-fields.ts";
-import { RecordsWriter } from "../../../base/records-writer.ts";
+import type { RecordFields } from "../../../model/record-fields.ts";
+import { RecordsWriter } from "../../../model/records-writer.ts";
 import { tooSlow } from "../../protocol/message-body.ts";
 import { stopping } from "../../service/context.ts";
 import type { FrontContext } from "../context.ts";

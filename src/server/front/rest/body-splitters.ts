@@ -4,12 +4,12 @@
  * @module
  */
 import { joinBytes } from "../../../base/bytes.ts";
-import { invalidField, limitExceeded, type TailraceError } from "../../../base/errors.ts";
 import * as json from "../../../base/json-field.ts";
 import { jsonMisshape, type Misshape, misshapeTexts } from "../../../base/line-shape.ts";
-import type { RecordFields } from "../../../base/record-fields.ts";
 import { wideEncoding } from "../../../base/text-file.ts";
 import { ValueSplitter } from "../../../base/value-splitter.ts";
+import { invalidField, limitExceeded, type TailraceError } from "../../../model/errors.ts";
+import type { RecordFields } from "../../../model/record-fields.ts";
 
 /**
  * `lines` keeps every byte but the newlines. `ndjson` skips empty lines, and drops a carriage return at the end of a

@@ -11,8 +11,8 @@
 import { clone, create, fromBinary } from "@bufbuild/protobuf";
 import type { ConnectError } from "@connectrpc/connect";
 import { present } from "../../../base/assert.ts";
-import { recordsWithin } from "../../../base/records.ts";
 import { sleep } from "../../../base/sleep.ts";
+import { recordsWithin } from "../../../model/records.ts";
 import { AppendedPartSchema, ErrorDetailSchema, Fate, Reason } from "../../../wire/gen/tailrace/v1/error_pb.ts";
 import { type AppendResponse, AppendResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { detailOf, withDetail } from "../../protocol/errors.ts";

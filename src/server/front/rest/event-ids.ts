@@ -8,7 +8,7 @@
  * - `end`: this stream has ended. If the whole id is `end`, all streams have ended.
  * @module
  */
-import { invalidField } from "../../../base/errors.ts";
+import { invalidField } from "../../../model/errors.ts";
 import { shortDigestBytes } from "../../service/history.ts";
 
 /** Where a reader continues. */

@@ -7,8 +7,8 @@
 
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code, type ConnectError } from "@connectrpc/connect";
-import { invalidField } from "../../../base/errors.ts";
-import { checkStreamName } from "../../../base/stream-name.ts";
+import { invalidField } from "../../../model/errors.ts";
+import { checkStreamName } from "../../../model/stream-name.ts";
 import { TailRequestSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { detailOf } from "../../protocol/errors.ts";
 import { openCluster } from "../../service/context.ts";

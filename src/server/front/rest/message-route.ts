@@ -6,7 +6,7 @@
 
 import { create, type DescField, type Message, ScalarType, toJsonString } from "@bufbuild/protobuf";
 import { assert, present } from "../../../base/assert.ts";
-import { invalidField } from "../../../base/errors.ts";
+import { invalidField } from "../../../model/errors.ts";
 import type { RestRoute, RpcOperation } from "../../service/operation.ts";
 import { clientOperations } from "../../service/operations/all.ts";
 import { noStore } from "../caching.ts";

@@ -1,8 +1,8 @@
 import { type JsonValue, toJson } from "@bufbuild/protobuf";
 import { Code, type ConnectError } from "@connectrpc/connect";
 import { codeToHttpStatus, codeToString } from "@connectrpc/connect/protocol-connect";
-import { type Limits, limitName } from "../../../base/limits.ts";
-import { withoutTokenSecrets } from "../../../base/token-secrets.ts";
+import { type Limits, limitName } from "../../../model/limits.ts";
+import { withoutTokenSecrets } from "../../../model/token-secrets.ts";
 import { type ErrorDetail, ErrorDetailSchema, Reason, ReasonSchema } from "../../../wire/gen/tailrace/v1/error_pb.ts";
 import { acceptedEncodings, isUnsupportedEncoding } from "../../protocol/compression.ts";
 import { detailOf, reasonOf, withDetail } from "../../protocol/errors.ts";

@@ -4,8 +4,8 @@
  */
 
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
-import { invalidField } from "../../../base/errors.ts";
 import { parseIsoTime } from "../../../base/iso-time.ts";
+import { invalidField } from "../../../model/errors.ts";
 import type { AppendOptions } from "../../../stream/types.ts";
 import {
   AppendRequestSchema,

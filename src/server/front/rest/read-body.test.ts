@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { payloadOf } from "../../../../test/support/streams.ts";
-import { BatchKind } from "../../../base/batch.ts";
 import { EventLoopTurns } from "../../../http/event-loop-turns.ts";
+import { BatchKind } from "../../../model/batch.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import type { ReadOutput } from "../../service/operations/read.ts";
 import { recordsResponse } from "./read-body.ts";

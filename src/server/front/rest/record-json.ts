@@ -6,7 +6,7 @@
  */
 import { toJson } from "@bufbuild/protobuf";
 import { type Timestamp, TimestampSchema } from "@bufbuild/protobuf/wkt";
-import { sliceRecords } from "../../../base/records.ts";
+import { sliceRecords } from "../../../model/records.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import { jsonMembers, type ValueForm } from "../../../wire/record-json.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";

@@ -3,8 +3,8 @@
  * @module
  */
 
-import { invalidField } from "../../../base/errors.ts";
-import { checkStreamName } from "../../../base/stream-name.ts";
+import { invalidField } from "../../../model/errors.ts";
+import { checkStreamName } from "../../../model/stream-name.ts";
 import { decompress, encodingsIn } from "../../protocol/compression.ts";
 import { PlainBody } from "../../protocol/message-body.ts";
 import type { FrontContext, HttpCall } from "../context.ts";

@@ -6,7 +6,7 @@
 import { serialize } from "hono/utils/cookie";
 import { bearerToken } from "../../../access/bearer-token.ts";
 import { grantsEndMicros } from "../../../access/caller.ts";
-import { invalidField, TailraceError } from "../../../base/errors.ts";
+import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { cookieName, isOwnPage } from "../../service/auth/browser-session.ts";
 import { noStore } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";

@@ -4,7 +4,7 @@
  */
 
 import { create, fromJsonString, toJson, toJsonString } from "@bufbuild/protobuf";
-import { invalidField } from "../../../base/errors.ts";
+import { invalidField } from "../../../model/errors.ts";
 import {
   CreateStreamRequestSchema,
   GetStreamRequestSchema,

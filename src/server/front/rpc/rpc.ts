@@ -5,8 +5,8 @@
  */
 
 import { Code, type ConnectError } from "@connectrpc/connect";
-import { withoutTokenSecrets } from "../../../base/token-secrets.ts";
 import type { Exchange, ResponseHeaders } from "../../../http/exchange.ts";
+import { withoutTokenSecrets } from "../../../model/token-secrets.ts";
 import { Fate } from "../../../wire/gen/tailrace/v1/error_pb.ts";
 import { pathOf } from "../../forward/peers.ts";
 import { withDetail } from "../../protocol/errors.ts";

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { pino } from "pino";
-import { logLevels } from "../../../base/log-levels.ts";
 import { systemClock } from "../../../host/clock.ts";
+import { logLevels } from "../../../model/log-levels.ts";
 import { AuditLog } from "./audit-log.ts";
 
 const empty = { address: "", roles: [], serial: "", unverified: "", stream: "", target: "", why: "", requestId: "" };

@@ -3,9 +3,9 @@ import { describe, test } from "node:test";
 import { fromBinary } from "@bufbuild/protobuf";
 import { pino } from "pino";
 import { ManualClock } from "../../../../test/support/manual-clock.ts";
-import { limitExceeded, TailraceError } from "../../../base/errors.ts";
-import { defaultLimits, type Limits } from "../../../base/limits.ts";
-import { checkRecords } from "../../../base/records.ts";
+import { limitExceeded, TailraceError } from "../../../model/errors.ts";
+import { defaultLimits, type Limits } from "../../../model/limits.ts";
+import { checkRecords } from "../../../model/records.ts";
 import { RecordsSchema } from "../../../wire/gen/tailrace/v1/record_pb.ts";
 import { type AuditAppend, AuditStream, queueMaxLength } from "./audit-stream.ts";
 

@@ -4,12 +4,12 @@
  * @module
  */
 import type { Logger } from "pino";
-import type { ProducerPosition } from "../../../base/batch.ts";
-import { TailraceError } from "../../../base/errors.ts";
-import { limitName } from "../../../base/limits.ts";
-import { RecordsWriter } from "../../../base/records-writer.ts";
 import { Waker } from "../../../base/waker.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
+import type { ProducerPosition } from "../../../model/batch.ts";
+import { TailraceError } from "../../../model/errors.ts";
+import { limitName } from "../../../model/limits.ts";
+import { RecordsWriter } from "../../../model/records-writer.ts";
 
 /** Limit on the queued entries, in characters. */
 export const queueMaxLength = 4 << 20;

@@ -2,7 +2,7 @@
  * An audit entry: the caller, method, stream and outcome of a call. docs/security.md describes its fields.
  * @module
  */
-import { withoutTokenSecrets } from "../../../base/token-secrets.ts";
+import { withoutTokenSecrets } from "../../../model/token-secrets.ts";
 
 /** The facts about a call. An entry may aggregate several similar calls. Unknown or absent values are empty strings. */
 export interface AuditedFacts {

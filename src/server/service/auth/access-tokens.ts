@@ -10,8 +10,8 @@ import type { Caller } from "../../../access/caller.ts";
 import { operations } from "../../../access/operations.ts";
 import type { Subject } from "../../../access/subject.ts";
 import { TokenError } from "../../../access/token-error.ts";
-import { TailraceError } from "../../../base/errors.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
+import { TailraceError } from "../../../model/errors.ts";
 import type { StoredToken, StoredTokens } from "../../../wire/catalogue.ts";
 import type { ClusterTokens } from "../../forward/cluster-view.ts";
 

@@ -2,8 +2,8 @@
  * Errors for callers that are not admitted.
  * @module
  */
-import type { ErrorFacts } from "../../../base/errors.ts";
-import { TailraceError } from "../../../base/errors.ts";
+import type { ErrorFacts } from "../../../model/errors.ts";
+import { TailraceError } from "../../../model/errors.ts";
 
 const cannot = "Cannot serve the request";
 

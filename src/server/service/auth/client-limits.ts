@@ -6,13 +6,13 @@
  */
 
 import { anonymous, clientOf } from "../../../access/subject.ts";
-import { ClientUsage } from "../../../base/client-usage.ts";
-import { limitExceeded, TailraceError } from "../../../base/errors.ts";
-import { type Limits, limitName } from "../../../base/limits.ts";
 import { RecentValues } from "../../../base/recent-values.ts";
 import type { Clock } from "../../../host/clock.ts";
 import type { TrustedProxies } from "../../../host/trusted-proxies.ts";
 import type { ClientConnection } from "../../../http/port.ts";
+import { ClientUsage } from "../../../model/client-usage.ts";
+import { limitExceeded, TailraceError } from "../../../model/errors.ts";
+import { type Limits, limitName } from "../../../model/limits.ts";
 import type { Call } from "../call/call.ts";
 import { networkOf } from "../call/client-address.ts";
 import { proxiesBypassed } from "./caller-errors.ts";

@@ -7,11 +7,11 @@ import type { Logger } from "pino";
 import type { Registry } from "prom-client";
 import type { JwtVerifier } from "../../../access/jwt.ts";
 import { serialNumberOf } from "../../../access/serial-number.ts";
-import { type Exposure, exposuresOf, exposureWords, type Openness, type TlsUse } from "../../../base/exposure.ts";
 import { isLoopback } from "../../../base/loopback.ts";
-import type { Notice } from "../../../base/notice.ts";
 import type { Clock } from "../../../host/clock.ts";
 import type { TlsFiles } from "../../../host/tls-files.ts";
+import { type Exposure, exposuresOf, exposureWords, type Openness, type TlsUse } from "../../../model/exposure.ts";
+import type { Notice } from "../../../model/notice.ts";
 import type { ClusterView, SecurityReport } from "../../forward/cluster-view.ts";
 import {
   registerCertificateMetric,

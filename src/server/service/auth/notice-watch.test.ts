@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { pino } from "pino";
 import { ManualClock } from "../../../../test/support/manual-clock.ts";
-import type { Notice } from "../../../base/notice.ts";
+import type { Notice } from "../../../model/notice.ts";
 import { NoticeWatch, repeatIntervalMs } from "./notice-watch.ts";
 
 test("a notice is logged when it begins, gets worse and ends, and once a day", async () => {

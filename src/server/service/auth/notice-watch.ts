@@ -1,6 +1,6 @@
 import type { Logger } from "pino";
-import type { Notice } from "../../../base/notice.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
+import type { Notice } from "../../../model/notice.ts";
 
 /** How often notices are checked. Certificates and key sets are reloaded at the same interval. */
 const checkIntervalMs = 5_000;

@@ -5,9 +5,9 @@
 
 import type { Caller } from "../../../access/caller.ts";
 import type { Operation } from "../../../access/operations.ts";
-import type { TailraceError } from "../../../base/errors.ts";
 import { sleep } from "../../../base/sleep.ts";
 import type { Clock } from "../../../host/clock.ts";
+import type { TailraceError } from "../../../model/errors.ts";
 import type { Call } from "../call/call.ts";
 import { AccessTokens } from "./access-tokens.ts";
 import { expired } from "./caller-errors.ts";

@@ -10,7 +10,7 @@ import type { Operation } from "../../../access/operations.ts";
 import { noPolicy, operationsOf, type Policy } from "../../../access/policy.ts";
 import { serialNumberOf, serialPrefix } from "../../../access/serial-number.ts";
 import { anonymous, nodeItself, type Subject } from "../../../access/subject.ts";
-import { TailraceError } from "../../../base/errors.ts";
+import { TailraceError } from "../../../model/errors.ts";
 import type { Call } from "../call/call.ts";
 import type { CheckedCredentials } from "./caller-errors.ts";
 import { noCredential, policyUnknown } from "./caller-errors.ts";

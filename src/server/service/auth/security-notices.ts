@@ -4,8 +4,8 @@
  */
 import type { IssuerKeys } from "../../../access/jwt.ts";
 import type { KeySetStatus } from "../../../access/key-set.ts";
-import type { Notice } from "../../../base/notice.ts";
 import type { TlsFiles, Validity } from "../../../host/tls-files.ts";
+import type { Notice } from "../../../model/notice.ts";
 
 /** The command-line flag that names a certificate's file, written as a metric label value. */
 export type CertificateName = "tls_cert" | "client_ca" | "peer_cert" | "peer_ca";

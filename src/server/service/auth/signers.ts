@@ -5,9 +5,9 @@
  */
 import type { JwtVerifier } from "../../../access/jwt.ts";
 import { isFromJwt, type Subject } from "../../../access/subject.ts";
-import { TailraceError } from "../../../base/errors.ts";
 import type { TlsFiles } from "../../../host/tls-files.ts";
 import { authoritiesOf } from "../../../http/authorities.ts";
+import { TailraceError } from "../../../model/errors.ts";
 
 export interface TrustSources {
   readonly files?: Pick<TlsFiles, "keys" | "onChange"> | undefined;

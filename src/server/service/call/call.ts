@@ -1,10 +1,10 @@
 import { type Caller, encodeCaller } from "../../../access/caller.ts";
 import { type Operation, readingOperations } from "../../../access/operations.ts";
 import { clientOf } from "../../../access/subject.ts";
-import { CallEndedError } from "../../../base/errors.ts";
-import type { Span, TracedRequest } from "../../../base/trace.ts";
 import { parseTraceparent } from "../../../base/traceparent.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
+import { CallEndedError } from "../../../model/errors.ts";
+import type { Span, TracedRequest } from "../../../model/trace.ts";
 import type { Client, Routing } from "../../../stream/types.ts";
 import type { ErrorContext } from "../../protocol/errors.ts";
 import { forwardedForHeader } from "../../protocol/forwarded-headers.ts";

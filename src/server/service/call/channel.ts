@@ -1,5 +1,5 @@
 import type { Caller } from "../../../access/caller.ts";
-import type { ClientUsage } from "../../../base/client-usage.ts";
+import type { ClientUsage } from "../../../model/client-usage.ts";
 
 /** The link between a call and its client. An HTTP exchange is one, and so is `LocalChannel`. */
 export interface Channel {

@@ -8,9 +8,9 @@
  */
 import type { Logger } from "pino";
 import type { Registry } from "prom-client";
-import { TailraceError } from "../../../base/errors.ts";
-import { withoutTokenSecrets } from "../../../base/token-secrets.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
+import { TailraceError } from "../../../model/errors.ts";
+import { withoutTokenSecrets } from "../../../model/token-secrets.ts";
 import { isLeadershipError } from "../../../replica/replica-errors.ts";
 import { consumersName } from "../../../stream/consumer-settings.ts";
 import type { Cursors } from "../../../stream/cursors.ts";

@@ -3,7 +3,7 @@
  * @module
  */
 import type { Registry } from "prom-client";
-import type { Limits } from "../../../base/limits.ts";
+import type { Limits } from "../../../model/limits.ts";
 import type { LogMetrics, ScrubMetrics } from "../../../replica/types.ts";
 import { type Distribution, scrapedMetrics } from "./scraped-metrics.ts";
 

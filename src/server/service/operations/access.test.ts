@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { create } from "@bufbuild/protobuf";
-import { TailraceError } from "../../../base/errors.ts";
+import { TailraceError } from "../../../model/errors.ts";
 import { SetPolicyRequestSchema } from "../../../wire/gen/tailrace/v1/access_pb.ts";
 import { runAuthorized } from "../authorized-run.ts";
 import { accessService } from "./access.ts";

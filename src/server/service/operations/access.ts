@@ -16,9 +16,9 @@ import {
 } from "../../../access/policy.ts";
 import { serialNumberOf } from "../../../access/serial-number.ts";
 import { anonymous, type Subject } from "../../../access/subject.ts";
-import { invalidField, TailraceError } from "../../../base/errors.ts";
-import { checkStreamName } from "../../../base/stream-name.ts";
 import { administratorRole } from "../../../certs/identity.ts";
+import { invalidField, TailraceError } from "../../../model/errors.ts";
+import { checkStreamName } from "../../../model/stream-name.ts";
 import type { StoredPolicy } from "../../../wire/catalogue.ts";
 import type { GetPolicyRequest } from "../../../wire/gen/tailrace/v1/access_pb.ts";
 import {

@@ -6,9 +6,9 @@
  * @module
  */
 
-import { invalidField, TailraceError } from "../../../base/errors.ts";
-import type { Span } from "../../../base/trace.ts";
 import { Waker } from "../../../base/waker.ts";
+import { invalidField, TailraceError } from "../../../model/errors.ts";
+import type { Span } from "../../../model/trace.ts";
 import type { AppendResult, PipelineState } from "../../../stream/types.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";

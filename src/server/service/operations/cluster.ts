@@ -4,10 +4,10 @@
  */
 
 import { create } from "@bufbuild/protobuf";
-import { invalidField } from "../../../base/errors.ts";
-import { isNodeId } from "../../../base/node-id.ts";
 import { sleepAtMost } from "../../../base/sleep.ts";
 import { Waker } from "../../../base/waker.ts";
+import { invalidField } from "../../../model/errors.ts";
+import { isNodeId } from "../../../model/node-id.ts";
 import {
   type AddVoterRequest,
   type AddVoterResponse,

@@ -5,8 +5,8 @@
  */
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { anonymous, type Subject } from "../../../access/subject.ts";
-import { TailraceError } from "../../../base/errors.ts";
 import { sleep } from "../../../base/sleep.ts";
+import { TailraceError } from "../../../model/errors.ts";
 import { type EndRoutesRequest, LeaseService } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import type { RouteSetter, StoredGroup } from "../../../wire/group.ts";
 import { pathOf } from "../../forward/peers.ts";

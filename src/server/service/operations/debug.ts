@@ -6,13 +6,13 @@
 
 import { create } from "@bufbuild/protobuf";
 import type { Registry } from "prom-client";
-import { invalidField, TailraceError } from "../../../base/errors.ts";
-import { logLevelMaxS, logLevels } from "../../../base/log-levels.ts";
-import { cpuProfileMaxMs } from "../../../base/profile-limits.ts";
-import { redactedJson } from "../../../base/redact.ts";
 import { sleepAtMost } from "../../../base/sleep.ts";
 import { Waker } from "../../../base/waker.ts";
 import type { LogLevel } from "../../../host/log-level.ts";
+import { invalidField, TailraceError } from "../../../model/errors.ts";
+import { logLevelMaxS, logLevels } from "../../../model/log-levels.ts";
+import { cpuProfileMaxMs } from "../../../model/profile-limits.ts";
+import { redactedJson } from "../../../model/redact.ts";
 import {
   DebugService,
   type GetActivityRequest,

@@ -3,8 +3,8 @@
  * @module
  */
 import { create } from "@bufbuild/protobuf";
-import { invalidField, TailraceError } from "../../../base/errors.ts";
-import { checkStreamName, isSystemName } from "../../../base/stream-name.ts";
+import { invalidField, TailraceError } from "../../../model/errors.ts";
+import { checkStreamName, isSystemName } from "../../../model/stream-name.ts";
 import { checkConsumerName } from "../../../stream/consumer-log.ts";
 import type { Group, GroupName, LeasedRecords } from "../../../stream/groups.ts";
 import { groupOpenMax } from "../../../stream/leases.ts";

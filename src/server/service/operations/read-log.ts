@@ -5,8 +5,8 @@
 
 import { create } from "@bufbuild/protobuf";
 import { joinBytes } from "../../../base/bytes.ts";
-import { invalidField } from "../../../base/errors.ts";
-import { checkStreamName } from "../../../base/stream-name.ts";
+import { invalidField } from "../../../model/errors.ts";
+import { checkStreamName } from "../../../model/stream-name.ts";
 import type { Stream } from "../../../stream/types.ts";
 import {
   type ReadLogRequest,

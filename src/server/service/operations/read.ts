@@ -1,5 +1,5 @@
-import { TailraceError } from "../../../base/errors.ts";
 import { Waker } from "../../../base/waker.ts";
+import { TailraceError } from "../../../model/errors.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import type { ServedReadResult } from "../../forward/peers.ts";
 import { nodeLags } from "../../forward/rejections.ts";

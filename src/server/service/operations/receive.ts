@@ -7,8 +7,8 @@
 
 import { createHash } from "node:crypto";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
-import { invalidField, TailraceError } from "../../../base/errors.ts";
-import { eachRecord, recordKey, sliceRecords } from "../../../base/records.ts";
+import { invalidField, TailraceError } from "../../../model/errors.ts";
+import { eachRecord, recordKey, sliceRecords } from "../../../model/records.ts";
 import { checkConsumerName } from "../../../stream/consumer-log.ts";
 import type { GroupName } from "../../../stream/groups.ts";
 import { groupOpenMax, type RecordFacts } from "../../../stream/leases.ts";

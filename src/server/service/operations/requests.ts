@@ -3,11 +3,11 @@
  * @module
  */
 
-import type { ProducerPosition } from "../../../base/batch.ts";
 import { allZero } from "../../../base/bytes.ts";
-import { invalidField, limitExceeded, TailraceError } from "../../../base/errors.ts";
-import { type Limits, limitName } from "../../../base/limits.ts";
-import { checkStreamName } from "../../../base/stream-name.ts";
+import type { ProducerPosition } from "../../../model/batch.ts";
+import { invalidField, limitExceeded, TailraceError } from "../../../model/errors.ts";
+import { type Limits, limitName } from "../../../model/limits.ts";
+import { checkStreamName } from "../../../model/stream-name.ts";
 import type { AppendOptions, BatchSlice, Start } from "../../../stream/types.ts";
 import {
   type AppendRequest,

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { toBinary } from "@bufbuild/protobuf";
 
-import { BatchKind, type StoredBatch } from "../../../base/batch.ts";
+import { BatchKind, type StoredBatch } from "../../../model/batch.ts";
 import { ReadResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import type { ResponseForm } from "./requests.ts";
 import { fittingBatches, responseMaxBytes } from "./response-size.ts";

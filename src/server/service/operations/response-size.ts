@@ -5,7 +5,7 @@
  * - Batches in form STORED are never split: their digest covers all their bytes.
  * @module
  */
-import { recordsWithin, sliceRecords } from "../../../base/records.ts";
+import { recordsWithin, sliceRecords } from "../../../model/records.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import type { ResponseForm } from "./requests.ts";
 

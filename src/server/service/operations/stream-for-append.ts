@@ -3,11 +3,11 @@
  * the client gets that rejection, and no empty stream is left behind.
  * @module
  */
-import { TailraceError } from "../../../base/errors.ts";
-import type { Limits } from "../../../base/limits.ts";
-import { checkRecords } from "../../../base/records.ts";
-import { isSystemName } from "../../../base/stream-name.ts";
-import type { StreamSettings } from "../../../base/stream-settings.ts";
+import { TailraceError } from "../../../model/errors.ts";
+import type { Limits } from "../../../model/limits.ts";
+import { checkRecords } from "../../../model/records.ts";
+import { isSystemName } from "../../../model/stream-name.ts";
+import type { StreamSettings } from "../../../model/stream-settings.ts";
 import { emptyState } from "../../../replica/types.ts";
 import { RecordsProposal } from "../../../stream/records-proposal.ts";
 import { StreamMachine } from "../../../stream/stream-machine.ts";

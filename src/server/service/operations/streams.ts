@@ -4,9 +4,9 @@
  */
 
 import { create } from "@bufbuild/protobuf";
-import { invalidField, TailraceError } from "../../../base/errors.ts";
 import { sleep } from "../../../base/sleep.ts";
-import { settingsInUse } from "../../../base/stream-settings.ts";
+import { invalidField, TailraceError } from "../../../model/errors.ts";
+import { settingsInUse } from "../../../model/stream-settings.ts";
 import type { Client, StreamPage } from "../../../stream/types.ts";
 import { featuresOf, type GatedFeature } from "../../../wire/features.ts";
 import {

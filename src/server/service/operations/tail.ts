@@ -8,9 +8,9 @@
  * @module
  */
 
-import { atField, TailraceError } from "../../../base/errors.ts";
 import { sleepAtMost } from "../../../base/sleep.ts";
 import { Waker } from "../../../base/waker.ts";
+import { atField, TailraceError } from "../../../model/errors.ts";
 import type { CatalogueEvent } from "../../../stream/catalogue.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";

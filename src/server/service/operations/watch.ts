@@ -9,10 +9,10 @@
  */
 
 import { create } from "@bufbuild/protobuf";
-import { limitExceeded } from "../../../base/errors.ts";
 import { sleepAtMost } from "../../../base/sleep.ts";
-import { coversStream } from "../../../base/stream-pattern.ts";
 import { Waker } from "../../../base/waker.ts";
+import { limitExceeded } from "../../../model/errors.ts";
+import { coversStream } from "../../../model/stream-pattern.ts";
 import type { CatalogueEvent } from "../../../stream/catalogue.ts";
 import {
   type StreamChange,

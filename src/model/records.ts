@@ -10,10 +10,10 @@
  * `records-writer.ts` writes payloads.
  * @module
  */
-import { assert } from "./assert.ts";
+import { assert } from "../base/assert.ts";
+import { varint32, varintEnd, varintSigned64 } from "../base/varint.ts";
 import { invalidField, limitExceeded, type TailraceError } from "./errors.ts";
 import { type Limits, limitName } from "./limits.ts";
-import { varint32, varintEnd, varintSigned64 } from "./varint.ts";
 
 /**
  * The tag of the field `records` (number 1, length-delimited). It is the same in Records, AppendRequest,

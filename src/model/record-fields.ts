@@ -5,9 +5,9 @@
  * counted in `MissingFields`.
  * @module
  */
-import { joinBytes } from "./bytes.ts";
-import { parseIsoTime } from "./iso-time.ts";
-import { jsonField, jsonStringBytes, quote } from "./json-field.ts";
+import { joinBytes } from "../base/bytes.ts";
+import { parseIsoTime } from "../base/iso-time.ts";
+import { jsonField, jsonStringBytes, quote } from "../base/json-field.ts";
 import { timeMaxSeconds, timeMinSeconds } from "./records.ts";
 import { encodeKey, encodeTime, type RecordTime } from "./records-writer.ts";
 

@@ -1,5 +1,5 @@
+import { TokenBucket } from "../base/token-bucket.ts";
 import type { Limits } from "./limits.ts";
-import { TokenBucket } from "./token-bucket.ts";
 
 /** The resources that one client uses on a node. */
 export class ClientUsage {

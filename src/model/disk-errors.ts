@@ -3,7 +3,7 @@
  * node that runs out of space rejects the append and keeps running, whereas any other failure stops the node.
  * @module
  */
-import { HintedError } from "./hinted-error.ts";
+import { HintedError } from "../base/hinted-error.ts";
 
 /** A write ran out of a resource before it was acknowledged. Its partial data can be truncated. */
 export class NoSpaceError extends Error {

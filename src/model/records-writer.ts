@@ -3,8 +3,9 @@
  * `records.ts` validates and slices payloads.
  * @module
  */
-import { assert } from "./assert.ts";
-import { joinBytes } from "./bytes.ts";
+import { assert } from "../base/assert.ts";
+import { joinBytes } from "../base/bytes.ts";
+import { varintBytes, writeVarint } from "../base/varint.ts";
 import {
   headerNameTag,
   headersTag,
@@ -16,7 +17,6 @@ import {
   timeTag,
   valueTag,
 } from "./records.ts";
-import { varintBytes, writeVarint } from "./varint.ts";
 
 /** Up to this size, a loop copies faster than `set`, which needs a new view. */
 const loopCopyMaxBytes = 80;

@@ -2,7 +2,7 @@
  * Options of a node that is part of a cluster.
  * @module
  */
-import type { TlsOptions } from "./tls-options.ts";
+import type { TlsOptions } from "../base/tls-options.ts";
 
 /**
  * Maximum number of voters at bootstrap. A replica's stored state can hold the names of this many voters, even if each

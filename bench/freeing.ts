@@ -11,7 +11,7 @@ import { systemHash } from "../src/host/hash.ts";
 import { nodeDisk } from "../src/host/node-disk.ts";
 import { systemRandom } from "../src/host/random.ts";
 import { openDataFolder } from "../src/log/data-folder.ts";
-import type { DataFolder, GroupLog } from "../src/log/types.ts";
+import type { DataFolder, GroupLog } from "../src/log/state/types.ts";
 import { BatchKind } from "../src/model/batch.ts";
 
 const streams = 500;

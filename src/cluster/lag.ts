@@ -2,7 +2,7 @@
  * Computes how far other nodes lag in the groups that this node leads, or that they fetch from this node.
  * @module
  */
-import type { GroupLog } from "../log/types.ts";
+import type { GroupLog } from "../log/state/types.ts";
 import type { Group } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { ServerLag } from "../server/forward/cluster-view.ts";

@@ -8,7 +8,7 @@
 import { present } from "../base/assert.ts";
 import { sleep } from "../base/sleep.ts";
 import type { Clock } from "../host/clock.ts";
-import type { DataFolder, GroupLog } from "../log/types.ts";
+import type { DataFolder, GroupLog } from "../log/state/types.ts";
 import { newMetaLog } from "../membership/meta-creation.ts";
 import type { FirstMetaBatch, MemberNet } from "../membership/types.ts";
 import { BatchKind } from "../model/batch.ts";

@@ -9,7 +9,7 @@ import { endSegments } from "../../test/support/end-segments.ts";
 import { chooseSeed, seeded } from "../../test/support/seeded.ts";
 import { BatchKind } from "../model/batch.ts";
 import { TailraceError } from "../model/errors.ts";
-import type { DataFolder, GroupLog } from "./types.ts";
+import type { DataFolder, GroupLog } from "./state/types.ts";
 
 const group = 3;
 const state = () => new Uint8Array(20);

@@ -15,8 +15,8 @@ import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import { DataFolderError, NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
 import { openDataFolder } from "./data-folder.ts";
-import type { LogOptions } from "./settings.ts";
-import type { DataFolder, GroupLog } from "./types.ts";
+import type { LogOptions } from "./state/settings.ts";
+import type { DataFolder, GroupLog } from "./state/types.ts";
 
 const root = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-log-"));
 after(() => fs.rmSync(root, { recursive: true, force: true }));

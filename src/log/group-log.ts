@@ -7,22 +7,16 @@
 import { Listeners } from "../base/listeners.ts";
 import { type BatchHeader, BatchKind, type StoredBatch } from "../model/batch.ts";
 import type { TailraceError } from "../model/errors.ts";
-import { ChainCheck, type CorruptBatch, firstCorruptBatch } from "./chain-check.ts";
-import { ChangeLock } from "./change-lock.ts";
-import { CommitIndex } from "./commit-index.ts";
-import type { LogContext } from "./context.ts";
-import { corruptLog, unreadable } from "./corruption-errors.ts";
-import { inDataFolder } from "./format.ts";
-import type { SegmentPosition } from "./group-state.ts";
-import { saveHardState } from "./hard-state.ts";
-import { installLog, truncateCorrupt, truncatePrefix, truncateSuffix } from "./log-changes.ts";
-import { LogReader } from "./log-reader.ts";
-import type { LogState } from "./log-state.ts";
-import type { PendingAppend } from "./queued-appends.ts";
-import { repairLog } from "./segment-repair.ts";
-import type { Segments } from "./segments.ts";
-import type { VerifiedBatch } from "./stored-batch.ts";
-import { TermStarts } from "./term-starts.ts";
+import { inDataFolder } from "./format/format.ts";
+import type { VerifiedBatch } from "./format/stored-batch.ts";
+import { ChainCheck, type CorruptBatch, firstCorruptBatch } from "./read/chain-check.ts";
+import { LogReader } from "./read/log-reader.ts";
+import { TermStarts } from "./read/term-starts.ts";
+import type { Segments } from "./segments/segments.ts";
+import { CommitIndex } from "./state/commit-index.ts";
+import { corruptLog, unreadable } from "./state/corruption-errors.ts";
+import type { SegmentPosition } from "./state/group-state.ts";
+import type { LogState } from "./state/log-state.ts";
 import type {
   AppendedBatch,
   Floor,
@@ -37,9 +31,15 @@ import type {
   StoredAppendOptions,
   TermStart,
   Vote,
-} from "./types.ts";
-import { UnflushedBatches } from "./unflushed.ts";
-import { WriteQueue } from "./write-queue.ts";
+} from "./state/types.ts";
+import { UnflushedBatches } from "./state/unflushed.ts";
+import { ChangeLock } from "./write/change-lock.ts";
+import type { LogContext } from "./write/context.ts";
+import { saveHardState } from "./write/hard-state.ts";
+import { installLog, truncateCorrupt, truncatePrefix, truncateSuffix } from "./write/log-changes.ts";
+import type { PendingAppend } from "./write/queued-appends.ts";
+import { repairLog } from "./write/segment-repair.ts";
+import { WriteQueue } from "./write/write-queue.ts";
 
 /** The components that are created when a log is first used. */
 interface ActiveParts {

@@ -10,9 +10,9 @@
 
 import { asError } from "../base/thrown.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
-import type { LogContext } from "./context.ts";
 import type { JournaledLog } from "./group-log.ts";
 import { isPinning, Relocation } from "./relocation.ts";
+import type { LogContext } from "./write/context.ts";
 
 /** The reclamation of one file. */
 interface FileReclamation {

@@ -14,7 +14,7 @@ import { systemHash } from "../host/hash.ts";
 import { nodeDisk } from "../host/node-disk.ts";
 import { systemRandom } from "../host/random.ts";
 import { openDataFolder } from "./data-folder.ts";
-import type { DataFolder } from "./types.ts";
+import type { DataFolder } from "./state/types.ts";
 
 const root = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-memory-"));
 after(() => fs.rmSync(root, { recursive: true, force: true }));

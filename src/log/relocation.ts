@@ -9,14 +9,14 @@
  */
 
 import type { NoSpaceError } from "../model/disk-errors.ts";
-import { readBatch } from "./batch-reader.ts";
-import type { LogContext } from "./context.ts";
-import { corruptJournaledBatch } from "./corruption-errors.ts";
-import { RecordKind, recordHeader } from "./format.ts";
-import type { FrameBuilder } from "./frame-writer.ts";
+import { readBatch } from "./format/batch-reader.ts";
+import { RecordKind, recordHeader } from "./format/format.ts";
+import type { FrameBuilder } from "./format/frame-writer.ts";
 import type { JournaledLog } from "./group-log.ts";
-import type { Contributor, Journal } from "./journal.ts";
-import { readRing } from "./ring-reader.ts";
+import type { Contributor, Journal } from "./journal/journal.ts";
+import { readRing } from "./journal/ring-reader.ts";
+import { corruptJournaledBatch } from "./state/corruption-errors.ts";
+import type { LogContext } from "./write/context.ts";
 
 /** Unflushed batches of one log that are being copied, and their new positions. */
 interface Copy {

@@ -9,7 +9,7 @@ import { Waker } from "../base/waker.ts";
 import type { Clock } from "../host/clock.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
-import type { DataFolder, GroupLog, ScrubMetrics } from "./types.ts";
+import type { DataFolder, GroupLog, ScrubMetrics } from "./state/types.ts";
 
 export interface ScrubberOptions {
   readonly folder: Pick<DataFolder, "groups" | "log" | "checkJournal" | "journalCorruption">;

@@ -8,8 +8,8 @@ import { openFolder, temporaryFolder } from "../../test/support/data-folder.ts";
 import { endSegments } from "../../test/support/end-segments.ts";
 import { systemHash } from "../host/hash.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
-import { BatchRejectedError, type VerifiedRun, verifyStored } from "./stored-batch.ts";
-import type { DataFolder, GroupLog, LogPosition, SegmentLimits } from "./types.ts";
+import { BatchRejectedError, type VerifiedRun, verifyStored } from "./format/stored-batch.ts";
+import type { DataFolder, GroupLog, LogPosition, SegmentLimits } from "./state/types.ts";
 
 const group = 3;
 const state = () => new Uint8Array(20);

@@ -4,7 +4,7 @@
  * @module
  */
 import { present } from "../base/assert.ts";
-import type { DataFolder } from "../log/types.ts";
+import type { DataFolder } from "../log/state/types.ts";
 import { clusterTimeMicros } from "../model/cluster-id.ts";
 import { DataFolderError } from "../model/disk-errors.ts";
 import type { ReplicaId } from "../raft/types.ts";

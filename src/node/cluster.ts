@@ -9,7 +9,7 @@ import { type Replicating, startReplication } from "../cluster/start/replicate.t
 import { systemClock } from "../host/clock.ts";
 import { collectAfterEach } from "../host/garbage.ts";
 import { systemRandom } from "../host/random.ts";
-import type { DataFolder } from "../log/types.ts";
+import type { DataFolder } from "../log/state/types.ts";
 import { StandaloneReplicas } from "../replica/standalone.ts";
 import { type LocalStreams, openStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";

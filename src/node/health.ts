@@ -3,7 +3,7 @@
  * @module
  */
 
-import type { DataFolder } from "../log/types.ts";
+import type { DataFolder } from "../log/state/types.ts";
 import { freeSpaceReserve } from "../model/disk-advice.ts";
 import type { Limits } from "../model/limits.ts";
 import { hasOtherVoters } from "../replica/standalone.ts";

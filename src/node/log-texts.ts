@@ -5,7 +5,7 @@
 import type { Logger } from "pino";
 import { costlyFileSystem } from "../host/file-system.ts";
 import { isOutOfMemory, outOfMemoryMessage } from "../host/out-of-memory.ts";
-import type { DataFolder } from "../log/types.ts";
+import type { DataFolder } from "../log/state/types.ts";
 import { diskAdvice, freeSpaceReserve } from "../model/disk-advice.ts";
 import { DataFolderError, DiskError, type NoSpaceError } from "../model/disk-errors.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";

@@ -6,7 +6,7 @@ import type { Hono } from "hono";
 import type { Logger } from "pino";
 import type { JwtSettings } from "../access/jwt.ts";
 import type { TlsOptions } from "../base/tls-options.ts";
-import type { LogOptions } from "../log/settings.ts";
+import type { LogOptions } from "../log/state/settings.ts";
 import type { ClusterOptions } from "../model/cluster-options.ts";
 import type { AcceptedExposure } from "../model/exposure.ts";
 import type { Limits } from "../model/limits.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { assert } from "../base/assert.ts";
-import type { DataFolder } from "../log/types.ts";
+import type { DataFolder } from "../log/state/types.ts";
 import type { ClusterView, ServerHealth } from "../server/forward/cluster-view.ts";
 import type { ServedStream } from "../server/forward/served-stream.ts";
 import type { NodeState } from "../server/service/context.ts";

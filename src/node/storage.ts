@@ -7,7 +7,7 @@ import { systemHash } from "../host/hash.ts";
 import { nodeDisk } from "../host/node-disk.ts";
 import { systemRandom } from "../host/random.ts";
 import { openDataFolder } from "../log/data-folder.ts";
-import type { DataFolder } from "../log/types.ts";
+import type { DataFolder } from "../log/state/types.ts";
 import { Distribution, secondsBuckets } from "../server/service/metrics/scraped-metrics.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import type { NodeContext } from "./context.ts";

@@ -1,6 +1,6 @@
 /** Helpers for reading checkpoints and creating a stream's first checkpoint. */
 
-import type { SegmentLimits } from "../log/types.ts";
+import type { SegmentLimits } from "../log/state/types.ts";
 import type { StoredBatch } from "../model/batch.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { StoredCreation } from "../wire/catalogue.ts";

@@ -7,7 +7,7 @@
 import { present } from "../base/assert.ts";
 import { sameBytes } from "../base/bytes.ts";
 import { Semaphore } from "../base/semaphore.ts";
-import type { DataFolder, GroupLog, NewGroup } from "../log/types.ts";
+import type { DataFolder, GroupLog, NewGroup } from "../log/state/types.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";

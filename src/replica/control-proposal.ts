@@ -1,4 +1,4 @@
-import type { HardState, Proposal, Vote } from "../log/types.ts";
+import type { HardState, Proposal, Vote } from "../log/state/types.ts";
 import { BatchKind } from "../model/batch.ts";
 import { encodeLeaderChange, encodeVoters, type StoredReplica } from "../wire/checkpoint.ts";
 

@@ -5,8 +5,8 @@
 
 import { getU64, joinBytes, viewOf } from "../base/bytes.ts";
 import type { Hash } from "../host/hash.ts";
-import { readBatch } from "../log/batch-reader.ts";
-import type { VerifiedBatch } from "../log/stored-batch.ts";
+import { readBatch } from "../log/format/batch-reader.ts";
+import type { VerifiedBatch } from "../log/format/stored-batch.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import { type Batch, type BatchInfo, type ReplicaId, replicaId } from "../raft/types.ts";
 import { decodeVoters, type StoredReplica } from "../wire/checkpoint.ts";

@@ -1,6 +1,6 @@
 import type { Clock } from "../host/clock.ts";
 import type { Hash } from "../host/hash.ts";
-import type { DataFolder } from "../log/types.ts";
+import type { DataFolder } from "../log/state/types.ts";
 import type { ReplicationTraces } from "../model/trace.ts";
 import type { Effect } from "../raft/effects.ts";
 import type { Input } from "../raft/inputs.ts";

@@ -4,7 +4,7 @@
  */
 
 import { present } from "../base/assert.ts";
-import type { GroupLog } from "../log/types.ts";
+import type { GroupLog } from "../log/state/types.ts";
 import { BatchKind } from "../model/batch.ts";
 import type { OpenedGroup } from "../raft/group.ts";
 import type { TermStart, VoterSet } from "../raft/log-view.ts";

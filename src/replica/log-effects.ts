@@ -4,9 +4,9 @@
  */
 import { isBug } from "../base/assert.ts";
 import type { Hash } from "../host/hash.ts";
-import { checkpointPrefix, digestFollows, readBatch } from "../log/batch-reader.ts";
-import { BatchRejectedError, verifyStored } from "../log/stored-batch.ts";
-import type { GroupLog } from "../log/types.ts";
+import { checkpointPrefix, digestFollows, readBatch } from "../log/format/batch-reader.ts";
+import { BatchRejectedError, verifyStored } from "../log/format/stored-batch.ts";
+import type { GroupLog } from "../log/state/types.ts";
 import { BatchKind } from "../model/batch.ts";
 import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";

@@ -6,7 +6,7 @@
 
 import { AssertionError } from "../base/assert.ts";
 import { errorMessageOf } from "../base/thrown.ts";
-import type { GroupLog } from "../log/types.ts";
+import type { GroupLog } from "../log/state/types.ts";
 import { DiskError } from "../model/disk-errors.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { ReplicaGroup } from "./replica-group.ts";

@@ -9,7 +9,7 @@
 import { present } from "../base/assert.ts";
 import { none } from "../base/lists.ts";
 import type { Semaphore } from "../base/semaphore.ts";
-import type { GroupLog } from "../log/types.ts";
+import type { GroupLog } from "../log/state/types.ts";
 import { type BatchHeader, BatchKind, type StoredBatch } from "../model/batch.ts";
 import { type CheckpointState, decodeVoters, type StoredReplica, type TermStart } from "../wire/checkpoint.ts";
 import { decodeStoredCheckpoint } from "./checkpoints.ts";

@@ -23,7 +23,7 @@ import {
 import { AssertionError, present } from "../base/assert.ts";
 import { joinBytes } from "../base/bytes.ts";
 import { systemHash } from "../host/hash.ts";
-import type { GroupLog, Proposal } from "../log/types.ts";
+import type { GroupLog, Proposal } from "../log/state/types.ts";
 import { BatchKind } from "../model/batch.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";

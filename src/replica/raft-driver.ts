@@ -7,7 +7,7 @@
 
 import { joinBytes } from "../base/bytes.ts";
 import type { Timer } from "../host/clock.ts";
-import type { GroupLog } from "../log/types.ts";
+import type { GroupLog } from "../log/state/types.ts";
 import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { Effect } from "../raft/effects.ts";

@@ -4,7 +4,7 @@
  */
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 
-export { isCorruption } from "../log/corruption-errors.ts";
+export { isCorruption } from "../log/state/corruption-errors.ts";
 
 /** This node doesn't lead the group. Nothing was written. */
 export class NotLeaderError extends Error {

@@ -7,9 +7,9 @@
 import { present } from "../base/assert.ts";
 import { sameBytes } from "../base/bytes.ts";
 import { Listeners } from "../base/listeners.ts";
-import { noteMaxBytes } from "../log/format.ts";
-import { RolledBackError } from "../log/rolled-back.ts";
-import type { AppendedBatch, GroupLog, LogPosition, Proposal, StateMachine } from "../log/types.ts";
+import { noteMaxBytes } from "../log/format/format.ts";
+import type { AppendedBatch, GroupLog, LogPosition, Proposal, StateMachine } from "../log/state/types.ts";
+import { RolledBackError } from "../log/write/rolled-back.ts";
 import { type BatchHeader, BatchKind } from "../model/batch.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { limitExceeded } from "../model/errors.ts";

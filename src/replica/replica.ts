@@ -11,7 +11,14 @@ import { assert } from "../base/assert.ts";
 import { Listeners } from "../base/listeners.ts";
 import { none, orNone, pushed } from "../base/lists.ts";
 import { Semaphore } from "../base/semaphore.ts";
-import type { AppendedBatch, GroupLog, LogPosition, LogReadRequest, Proposal, SegmentSize } from "../log/types.ts";
+import type {
+  AppendedBatch,
+  GroupLog,
+  LogPosition,
+  LogReadRequest,
+  Proposal,
+  SegmentSize,
+} from "../log/state/types.ts";
 import { type BatchHeader, BatchKind, type StoredBatch } from "../model/batch.ts";
 import { limitExceeded } from "../model/errors.ts";
 import { type Limits, limitName } from "../model/limits.ts";

@@ -3,8 +3,8 @@
  * the other replicas must never rejoin.
  * @module
  */
-import { stateless } from "../log/log-state.ts";
-import type { GroupLog, Proposal } from "../log/types.ts";
+import { stateless } from "../log/state/log-state.ts";
+import type { GroupLog, Proposal } from "../log/state/types.ts";
 import type { StoredReplica } from "../wire/checkpoint.ts";
 import { ControlProposal } from "./control-proposal.ts";
 import { RejectedError } from "./replica-errors.ts";

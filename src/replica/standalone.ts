@@ -7,7 +7,7 @@
  */
 
 import { sameBytes } from "../base/bytes.ts";
-import type { AppendedBatch, DataFolder, GroupLog, LogPosition, Proposal, StateMachine } from "../log/types.ts";
+import type { AppendedBatch, DataFolder, GroupLog, LogPosition, Proposal, StateMachine } from "../log/state/types.ts";
 import { type BatchHeader, BatchKind } from "../model/batch.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { AppendedBatch, GroupLog, LogPosition, Proposal } from "../log/types.ts";
+import type { AppendedBatch, GroupLog, LogPosition, Proposal } from "../log/state/types.ts";
 import type { BatchHeader } from "../model/batch.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { CheckpointState, StoredProducer, StoredReplica } from "../wire/checkpoint.ts";
@@ -19,7 +19,7 @@ export type {
   Proposal,
   ScrubMetrics,
   SegmentSize,
-} from "../log/types.ts";
+} from "../log/state/types.ts";
 
 /** A checkpoint's state without the Raft fields, which the replica adds. */
 export type GroupState = Omit<CheckpointState, "voters" | "termStarts">;
@@ -37,7 +37,7 @@ export interface GroupMachine {
   readonly logStart: number;
   /** Restores the state of the checkpoint at `index`. `apply` follows for the batches after it. */
   restore(checkpoint: CheckpointState, index: number): void;
-  /** This method and the next four are documented in `StateMachine` (`log/types.ts`). */
+  /** This method and the next four are documented in `StateMachine` (`log/state/types.ts`). */
   admit(proposal: Proposal, at: LogPosition): Error | undefined;
   apply(batch: BatchHeader, payload: Uint8Array): void;
   truncate(index: number): void;

@@ -1,7 +1,7 @@
 /** The coverage list includes every kind of record. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { RecordKind } from "../log/format.ts";
+import { RecordKind } from "../log/format/format.ts";
 import { mustHappen } from "./coverage.ts";
 
 test("each kind of record must be written and replayed", () => {

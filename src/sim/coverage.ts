@@ -5,12 +5,12 @@
  * @module
  */
 import { getU64, viewOf } from "../base/bytes.ts";
-import { FrameKind, frameHeader, RecordKind, recordHeader } from "../log/format.ts";
-import { type FrameRecord, recordsOf } from "../log/frame-reader.ts";
-import type { RecoveryReport } from "../log/types.ts";
+import { FrameKind, frameHeader, RecordKind, recordHeader } from "../log/format/format.ts";
+import { type FrameRecord, recordsOf } from "../log/format/frame-reader.ts";
+import type { RecoveryReport } from "../log/state/types.ts";
 import type { Tally } from "./disk.ts";
 
-/** The keys of `RecordKind` in `log/format.ts`, and the two variants that `nameOf` distinguishes. */
+/** The keys of `RecordKind` in `log/format/format.ts`, and the two variants that `nameOf` distinguishes. */
 const recordNames = [
   "base",
   "batch",

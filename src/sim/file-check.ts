@@ -4,7 +4,7 @@
  * @module
  */
 
-import { indexName, parseSegmentName, segmentName } from "../log/format.ts";
+import { indexName, parseSegmentName, segmentName } from "../log/format/format.ts";
 import { BatchKind } from "../model/batch.ts";
 import { FolderNode } from "./folder-node.ts";
 import type { GroupModel } from "./log-model.ts";

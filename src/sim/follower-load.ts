@@ -5,10 +5,10 @@
  */
 
 import { putU32 } from "../base/bytes.ts";
-import { checkpointPayload, writeBatchHeader } from "../log/batch-writer.ts";
-import { batchHeader } from "../log/format.ts";
-import { BatchRejectedError, type VerifiedBatch, verifyStored } from "../log/stored-batch.ts";
-import type { AppendedBatch, GroupLog, HardState, LogPosition } from "../log/types.ts";
+import { checkpointPayload, writeBatchHeader } from "../log/format/batch-writer.ts";
+import { batchHeader } from "../log/format/format.ts";
+import { BatchRejectedError, type VerifiedBatch, verifyStored } from "../log/format/stored-batch.ts";
+import type { AppendedBatch, GroupLog, HardState, LogPosition } from "../log/state/types.ts";
 import { BatchKind } from "../model/batch.ts";
 import type { Submission } from "./group-appends.ts";
 import type { GroupModel } from "./log-model.ts";

@@ -5,7 +5,7 @@
  */
 
 import { sameBytes, viewOf } from "../base/bytes.ts";
-import type { AppendedBatch, Vote } from "../log/types.ts";
+import type { AppendedBatch, Vote } from "../log/state/types.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import { must } from "./must.ts";
 

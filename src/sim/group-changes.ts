@@ -6,10 +6,10 @@
 
 import { sameBytes } from "../base/bytes.ts";
 import type { Hash } from "../host/hash.ts";
-import { readBatch } from "../log/batch-reader.ts";
-import { type BatchFields, checkpointPayload, writeBatchHeader } from "../log/batch-writer.ts";
-import { batchHeader, digestBytes } from "../log/format.ts";
-import type { GroupLog } from "../log/types.ts";
+import { readBatch } from "../log/format/batch-reader.ts";
+import { type BatchFields, checkpointPayload, writeBatchHeader } from "../log/format/batch-writer.ts";
+import { batchHeader, digestBytes } from "../log/format/format.ts";
+import type { GroupLog } from "../log/state/types.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import type { GroupLoad } from "./group-load.ts";
 import type { Change, GroupModel } from "./log-model.ts";

@@ -5,7 +5,7 @@
  */
 
 import { putU32, viewOf } from "../base/bytes.ts";
-import type { AppendedBatch, GroupLog, HardState, Proposal } from "../log/types.ts";
+import type { AppendedBatch, GroupLog, HardState, Proposal } from "../log/state/types.ts";
 import { BatchKind } from "../model/batch.ts";
 import { FollowerLoad } from "./follower-load.ts";
 import type { Submission } from "./group-appends.ts";

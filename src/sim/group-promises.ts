@@ -4,7 +4,7 @@
  * @module
  */
 import { sameBytes } from "../base/bytes.ts";
-import type { Floor, GroupLog, HardState, Vote } from "../log/types.ts";
+import type { Floor, GroupLog, HardState, Vote } from "../log/state/types.ts";
 import { must } from "./must.ts";
 
 /** A value that is saved repeatedly. */

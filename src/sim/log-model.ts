@@ -6,10 +6,10 @@
 
 import { sameBytes } from "../base/bytes.ts";
 import type { Hash } from "../host/hash.ts";
-import { digestFollows } from "../log/batch-reader.ts";
-import { checkpointPayload } from "../log/batch-writer.ts";
-import { digestBytes } from "../log/format.ts";
-import type { AppendedBatch, LogReadRequest, NewGroup } from "../log/types.ts";
+import { digestFollows } from "../log/format/batch-reader.ts";
+import { checkpointPayload } from "../log/format/batch-writer.ts";
+import { digestBytes } from "../log/format/format.ts";
+import type { AppendedBatch, LogReadRequest, NewGroup } from "../log/state/types.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import { GroupAppends, type Submission } from "./group-appends.ts";
 import { GroupPromises } from "./group-promises.ts";

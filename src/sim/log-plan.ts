@@ -2,8 +2,8 @@
  * The plan of one run of the log simulation, drawn from the run's seed: sizes, load and faults.
  * @module
  */
-import type { LogOptions } from "../log/settings.ts";
-import type { SegmentLimits } from "../log/types.ts";
+import type { LogOptions } from "../log/state/settings.ts";
+import type { SegmentLimits } from "../log/state/types.ts";
 import type { Change } from "./log-model.ts";
 import type { SimRandom } from "./random.ts";
 

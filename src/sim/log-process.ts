@@ -4,7 +4,7 @@
  */
 
 import { openDataFolder } from "../log/data-folder.ts";
-import type { DataFolder } from "../log/types.ts";
+import type { DataFolder } from "../log/state/types.ts";
 import { DataFolderError, DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import type { SimDisk } from "./disk.ts";
 import { resolveChange } from "./group-changes.ts";

@@ -5,9 +5,9 @@
  */
 
 import { sameBytes } from "../base/bytes.ts";
-import { batchBytes, digestFollows } from "../log/batch-reader.ts";
-import { largeBatchBytes } from "../log/log-reader.ts";
-import type { GroupLog } from "../log/types.ts";
+import { batchBytes, digestFollows } from "../log/format/batch-reader.ts";
+import { largeBatchBytes } from "../log/read/log-reader.ts";
+import type { GroupLog } from "../log/state/types.ts";
 import type { StoredBatch } from "../model/batch.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { GroupModel } from "./log-model.ts";

@@ -1,7 +1,7 @@
 import type { Clock } from "../host/clock.ts";
 import type { Hash } from "../host/hash.ts";
-import { BatchRejectedError } from "../log/stored-batch.ts";
-import type { DataFolder } from "../log/types.ts";
+import { BatchRejectedError } from "../log/format/stored-batch.ts";
+import type { DataFolder } from "../log/state/types.ts";
 import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { Coverage } from "./coverage.ts";

@@ -11,11 +11,11 @@
  */
 
 import { allZero, sameBytes } from "../base/bytes.ts";
-import { readId } from "../log/folder-id.ts";
-import { frameHeader, idFile, journalIndexFile, parseSegmentName } from "../log/format.ts";
-import { FrameReader } from "../log/frame-reader.ts";
-import { JournalReplay, type ReplayedGroup } from "../log/journal-replay.ts";
-import { replay, type ScannedRing, scanRing } from "../log/ring-scan.ts";
+import { readId } from "../log/format/folder-id.ts";
+import { frameHeader, idFile, journalIndexFile, parseSegmentName } from "../log/format/format.ts";
+import { FrameReader } from "../log/format/frame-reader.ts";
+import { JournalReplay, type ReplayedGroup } from "../log/journal/journal-replay.ts";
+import { replay, type ScannedRing, scanRing } from "../log/journal/ring-scan.ts";
 import { FileNode } from "./file-node.ts";
 import { FolderNode } from "./folder-node.ts";
 import type { LogWorld, PlantedCorruption } from "./log-world.ts";

@@ -6,7 +6,7 @@
 
 import { putU32, viewOf } from "../base/bytes.ts";
 import type { Hash } from "../host/hash.ts";
-import { checkpointPrefixBytes } from "../log/format.ts";
+import { checkpointPrefixBytes } from "../log/format/format.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
 
 /** The state of a log before an index. */

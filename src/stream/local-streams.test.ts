@@ -8,7 +8,7 @@ import { assertRejectsWith, assertThrowsWith } from "../../test/support/rejectio
 import { idleMachine } from "../../test/support/replica-node.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { policyLimits } from "../access/policy.ts";
-import { batchHeader, batchMaxBytes } from "../log/format.ts";
+import { batchHeader, batchMaxBytes } from "../log/format/format.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import { DataFolderError, NoSpaceError } from "../model/disk-errors.ts";
 import { limitExceeded } from "../model/errors.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "../../test/support/properties.ts";
-import type { LogReadRequest } from "../log/types.ts";
+import type { LogReadRequest } from "../log/state/types.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
 import type { Replica } from "../replica/replica.ts";
 import { readSlices } from "./slices.ts";

@@ -9,7 +9,7 @@ import { before, describe, test } from "node:test";
 import * as tls from "node:tls";
 import { systemHash } from "../../src/host/hash.ts";
 import { systemRandom } from "../../src/host/random.ts";
-import { makeId, writeId } from "../../src/log/folder-id.ts";
+import { makeId, writeId } from "../../src/log/format/folder-id.ts";
 import { runCli } from "../support/cli.ts";
 import { cliCommand, ServerProcess } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";

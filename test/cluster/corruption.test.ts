@@ -6,7 +6,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/common/connection.ts";
-import { batchHeader } from "../../src/log/format.ts";
+import { batchHeader } from "../../src/log/format/format.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "./support/cluster.ts";
 import { agreed, finalLog } from "./support/judge.ts";

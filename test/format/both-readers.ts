@@ -7,7 +7,7 @@ import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { fileURLToPath } from "node:url";
-import type { RecoveryReport } from "../../src/log/types.ts";
+import type { RecoveryReport } from "../../src/log/state/types.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { unless } from "../support/skip.ts";
 import { type BatchLine, batchLinesOf, openSmall } from "./folder.ts";

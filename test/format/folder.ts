@@ -11,7 +11,7 @@ import { systemHash } from "../../src/host/hash.ts";
 import { nodeDisk } from "../../src/host/node-disk.ts";
 import { systemRandom } from "../../src/host/random.ts";
 import { openDataFolder } from "../../src/log/data-folder.ts";
-import type { AppendedBatch, DataFolder, GroupLog, NewGroup } from "../../src/log/types.ts";
+import type { AppendedBatch, DataFolder, GroupLog, NewGroup } from "../../src/log/state/types.ts";
 import { BatchKind, type ProducerPosition } from "../../src/model/batch.ts";
 import { endSegments } from "../support/end-segments.ts";
 import type { Seeded } from "../support/seeded.ts";

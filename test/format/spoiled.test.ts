@@ -8,7 +8,7 @@ import * as path from "node:path";
 import { describe, test } from "node:test";
 import { crc32 } from "node:zlib";
 import { systemHash } from "../../src/host/hash.ts";
-import { writeBatchHeader } from "../../src/log/batch-writer.ts";
+import { writeBatchHeader } from "../../src/log/format/batch-writer.ts";
 import { BatchKind } from "../../src/model/batch.ts";
 import { DataFolderError } from "../../src/model/disk-errors.ts";
 import { seeded } from "../support/seeded.ts";

@@ -1,4 +1,4 @@
-/** The tables of docs/format.md match the positions and numbers in src/log/format.ts. */
+/** The tables of docs/format.md match the positions and numbers in src/log/format/format.ts. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { describe, test } from "node:test";
@@ -14,7 +14,7 @@ import {
   recordHeader,
   segmentPositionBody,
   stateBody,
-} from "../../src/log/format.ts";
+} from "../../src/log/format/format.ts";
 import { BatchKind } from "../../src/model/batch.ts";
 
 const page = fs.readFileSync(new URL("../../docs/format.md", import.meta.url), "utf8");

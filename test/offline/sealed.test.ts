@@ -13,7 +13,7 @@ import { systemHash } from "../../src/host/hash.ts";
 import { nodeDisk } from "../../src/host/node-disk.ts";
 import { systemRandom } from "../../src/host/random.ts";
 import { openDataFolder } from "../../src/log/data-folder.ts";
-import type { DataFolder } from "../../src/log/types.ts";
+import type { DataFolder } from "../../src/log/state/types.ts";
 import { once } from "../format/both-readers.ts";
 import { runCli } from "../support/cli.ts";
 import { smallLog } from "../support/data-folder.ts";

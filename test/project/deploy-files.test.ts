@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
 import { otherFiles } from "../../src/cli/doctor/process-limits.ts";
-import { logSettings } from "../../src/log/settings.ts";
+import { logSettings } from "../../src/log/state/settings.ts";
 import { flyFile } from "../support/fly-file.ts";
 
 const read = (name: string) => fs.readFileSync(new URL(`../../${name}`, import.meta.url), "utf8");

@@ -47,6 +47,12 @@ const layers: readonly Layer[] = [
     packages: ["@opentelemetry/*", "pino"],
     touchesWorld: true,
   },
+  {
+    // It checks the folder of a stopped node, so it also reads what the layers above the log have stored.
+    part: "log/check",
+    imports: ["replica", "log", "host", "wire", "model", "base"],
+    packages: ["node:path"],
+  },
   { part: "raft", imports: ["model", "base"] },
   { part: "gossip", imports: ["model", "base"] },
   {
@@ -276,7 +282,19 @@ const layers: readonly Layer[] = [
   },
   {
     part: "cli/backup",
-    imports: ["archive", "cli", "cli/offline", "cli/settings", "client", "log", "host", "wire", "model", "base"],
+    imports: [
+      "log/check",
+      "archive",
+      "cli",
+      "cli/offline",
+      "cli/settings",
+      "client",
+      "log",
+      "host",
+      "wire",
+      "model",
+      "base",
+    ],
     packages: ["@connectrpc/connect", "aws4fetch", "commander", "node:*"],
     touchesWorld: true,
   },
@@ -294,7 +312,7 @@ const layers: readonly Layer[] = [
   },
   {
     part: "cli/offline",
-    imports: ["cli", "cli/settings", "membership", "replica", "log", "host", "wire", "model", "base"],
+    imports: ["log/check", "cli", "cli/settings", "membership", "replica", "log", "host", "wire", "model", "base"],
     packages: ["commander", "node:*"],
   },
   { part: "sim", imports: "all", packages: ["commander", "pino", "node:*"], touchesWorld: true },

@@ -1,7 +1,7 @@
 /** Logs that are replaced by a checkpoint, trimmed or deleted. */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
-import type { GroupLog } from "../../src/log/types.ts";
+import type { GroupLog } from "../../src/log/state/types.ts";
 import { BatchKind, type StoredBatch } from "../../src/model/batch.ts";
 import { NoSpaceError } from "../../src/model/disk-errors.ts";
 import {

@@ -4,8 +4,8 @@
  */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
-import type { GroupLog } from "../../src/log/types.ts";
-import { UnflushedBatches } from "../../src/log/unflushed.ts";
+import type { GroupLog } from "../../src/log/state/types.ts";
+import { UnflushedBatches } from "../../src/log/state/unflushed.ts";
 import { BatchKind, batchHeaderBytes } from "../../src/model/batch.ts";
 import { NoSpaceError } from "../../src/model/disk-errors.ts";
 import {

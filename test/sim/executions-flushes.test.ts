@@ -1,7 +1,7 @@
 /** Flushes that fail or are not synced, and flushed positions that must not cover unsynced bytes. */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
-import type { DataFolder, GroupLog } from "../../src/log/types.ts";
+import type { DataFolder, GroupLog } from "../../src/log/state/types.ts";
 import {
   append,
   appendAll,

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { systemHash } from "../../src/host/hash.ts";
-import { readId, writeId } from "../../src/log/folder-id.ts";
-import { FrameKind, frameHeader } from "../../src/log/format.ts";
-import { FrameBuilder } from "../../src/log/frame-writer.ts";
+import { readId, writeId } from "../../src/log/format/folder-id.ts";
+import { FrameKind, frameHeader } from "../../src/log/format/format.ts";
+import { FrameBuilder } from "../../src/log/format/frame-writer.ts";
 import { BatchKind } from "../../src/model/batch.ts";
 import { DataFolderError } from "../../src/model/disk-errors.ts";
 import { sectorBytes } from "../../src/sim/file-node.ts";

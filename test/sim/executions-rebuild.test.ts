@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
-import type { GroupLog, NewGroup } from "../../src/log/types.ts";
+import type { GroupLog, NewGroup } from "../../src/log/state/types.ts";
 import { TailraceError } from "../../src/model/errors.ts";
 import {
   allSurvives,

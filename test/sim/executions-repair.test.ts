@@ -4,8 +4,8 @@
  */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
-import { BatchRejectedError } from "../../src/log/stored-batch.ts";
-import type { GroupLog } from "../../src/log/types.ts";
+import { BatchRejectedError } from "../../src/log/format/stored-batch.ts";
+import type { GroupLog } from "../../src/log/state/types.ts";
 import { BatchKind, type StoredBatch } from "../../src/model/batch.ts";
 import { TailraceError } from "../../src/model/errors.ts";
 import {

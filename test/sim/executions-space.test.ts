@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { joinBytes } from "../../src/base/bytes.ts";
 import { systemHash } from "../../src/host/hash.ts";
-import { verifyStored } from "../../src/log/stored-batch.ts";
+import { verifyStored } from "../../src/log/format/stored-batch.ts";
 import { BatchKind } from "../../src/model/batch.ts";
 import { NoSpaceError } from "../../src/model/disk-errors.ts";
 import {

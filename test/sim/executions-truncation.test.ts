@@ -6,9 +6,9 @@ import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { joinBytes } from "../../src/base/bytes.ts";
 import { systemHash } from "../../src/host/hash.ts";
-import { checkpointPrefixBytes, digestBytes } from "../../src/log/format.ts";
-import { verifyStored } from "../../src/log/stored-batch.ts";
-import type { GroupLog } from "../../src/log/types.ts";
+import { checkpointPrefixBytes, digestBytes } from "../../src/log/format/format.ts";
+import { verifyStored } from "../../src/log/format/stored-batch.ts";
+import type { GroupLog } from "../../src/log/state/types.ts";
 import { BatchKind } from "../../src/model/batch.ts";
 import {
   allSurvives,

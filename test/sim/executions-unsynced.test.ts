@@ -5,8 +5,8 @@
 import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { systemHash } from "../../src/host/hash.ts";
-import { BatchRejectedError, type VerifiedBatch, verifyStored } from "../../src/log/stored-batch.ts";
-import type { GroupLog, LogPosition } from "../../src/log/types.ts";
+import { BatchRejectedError, type VerifiedBatch, verifyStored } from "../../src/log/format/stored-batch.ts";
+import type { GroupLog, LogPosition } from "../../src/log/state/types.ts";
 import { BatchKind } from "../../src/model/batch.ts";
 import { NoSpaceError } from "../../src/model/disk-errors.ts";
 import {

@@ -1,7 +1,7 @@
 /** Failures of truncations, trims and checkpoint installations that random runs found, each reduced to a few steps. */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
-import { segmentName } from "../../src/log/format.ts";
+import { segmentName } from "../../src/log/format/format.ts";
 import { BatchKind, type StoredBatch } from "../../src/model/batch.ts";
 import { DiskError, NoSpaceError } from "../../src/model/disk-errors.ts";
 import { TailraceError } from "../../src/model/errors.ts";

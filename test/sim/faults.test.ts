@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import type { GroupLog } from "../../src/log/types.ts";
+import type { GroupLog } from "../../src/log/state/types.ts";
 import { BatchKind } from "../../src/model/batch.ts";
 import { DiskError, NoSpaceError } from "../../src/model/disk-errors.ts";
 import { passTime } from "../../src/sim/timeline.ts";

@@ -9,7 +9,7 @@ import { describe, test } from "node:test";
 import { crc32 } from "node:zlib";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { connectTo } from "../../src/cli/common/connection.ts";
-import { indexFile } from "../../src/log/format.ts";
+import { indexFile } from "../../src/log/format/format.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { startNode } from "../support/node-process.ts";

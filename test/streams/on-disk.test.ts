@@ -4,7 +4,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
 import { fromBinary } from "@bufbuild/protobuf";
-import type { DataFolder } from "../../src/log/types.ts";
+import type { DataFolder } from "../../src/log/state/types.ts";
 import { BatchKind } from "../../src/model/batch.ts";
 import { RecordsWriter } from "../../src/model/records-writer.ts";
 import type { LocalStreams } from "../../src/stream/local-streams.ts";

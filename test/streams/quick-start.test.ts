@@ -9,7 +9,7 @@ import { describe, test } from "node:test";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { pino } from "pino";
 import { type Connection, connectTo } from "../../src/cli/common/connection.ts";
-import { batchHeader, frameHeader } from "../../src/log/format.ts";
+import { batchHeader, frameHeader } from "../../src/log/format/format.ts";
 import { BatchKind } from "../../src/model/batch.ts";
 import { createNode } from "../../src/node.ts";
 import { Form } from "../../src/wire/gen/tailrace/v1/log_pb.ts";

@@ -8,8 +8,8 @@ import { systemHash } from "../../src/host/hash.ts";
 import { nodeDisk } from "../../src/host/node-disk.ts";
 import { systemRandom } from "../../src/host/random.ts";
 import { openDataFolder } from "../../src/log/data-folder.ts";
-import type { LogOptions } from "../../src/log/settings.ts";
-import type { DataFolder } from "../../src/log/types.ts";
+import type { LogOptions } from "../../src/log/state/settings.ts";
+import type { DataFolder } from "../../src/log/state/types.ts";
 
 /** A small journal, whose files are faster to create. */
 export const smallLog: LogOptions = { journalFileBytes: 4 << 20, journalFiles: 4, arenaBytes: 4 << 20 };

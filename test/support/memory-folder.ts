@@ -4,7 +4,7 @@
  * back, reject it for lack of space, and reopen the folder with only its durable content.
  */
 import { createHash } from "node:crypto";
-import { stateless } from "../../src/log/log-state.ts";
+import { stateless } from "../../src/log/state/log-state.ts";
 import type {
   AppendedBatch,
   DataFolder,
@@ -21,7 +21,7 @@ import type {
   StateMachine,
   TermStart,
   Vote,
-} from "../../src/log/types.ts";
+} from "../../src/log/state/types.ts";
 import { BatchKind, type ProducerPosition, type StoredBatch } from "../../src/model/batch.ts";
 import { NoSpaceError } from "../../src/model/disk-errors.ts";
 

@@ -8,7 +8,7 @@ import * as fs from "node:fs";
 import { present } from "../../src/base/assert.ts";
 import type { Clock } from "../../src/host/clock.ts";
 import { systemHash } from "../../src/host/hash.ts";
-import type { DataFolder, GroupLog } from "../../src/log/types.ts";
+import type { DataFolder, GroupLog } from "../../src/log/state/types.ts";
 import { BatchKind } from "../../src/model/batch.ts";
 import type { Hello } from "../../src/raft/inputs.ts";
 import {

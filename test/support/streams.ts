@@ -1,5 +1,5 @@
 import { type Clock, systemClock } from "../../src/host/clock.ts";
-import type { DataFolder } from "../../src/log/types.ts";
+import type { DataFolder } from "../../src/log/state/types.ts";
 import { defaultLimits, type Limits } from "../../src/model/limits.ts";
 import { RecordsWriter } from "../../src/model/records-writer.ts";
 import type { StreamSettings } from "../../src/model/stream-settings.ts";

@@ -1,4 +1,4 @@
-import { StreamsSeen } from "../offline/streams-seen.ts";
+import { StreamsSeen } from "../../log/check/streams-seen.ts";
 import type { CopiedLog } from "./manifest.ts";
 import type { Store } from "./store.ts";
 import { type Survey, surveyLog } from "./survey.ts";

@@ -2,9 +2,10 @@
  * Reports the damage of a backup: to the user, and to the next backup.
  * @module
  */
+
+import { metaGroup } from "../../log/check/streams-seen.ts";
 import { CommandError, exitCodes, isExplained } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
-import { metaGroup } from "../offline/streams-seen.ts";
 import { noteDamage } from "./inventory.ts";
 import { backupNames, type Manifest } from "./manifest.ts";
 import { keyOf } from "./pieces.ts";

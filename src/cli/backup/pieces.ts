@@ -7,10 +7,10 @@
 
 import { hex } from "../../base/units.ts";
 import { systemHash } from "../../host/hash.ts";
-import { predecessorOf } from "../../log/batch-chain.ts";
-import { readBatch } from "../../log/batch-reader.ts";
-import { verifyStored } from "../../log/stored-batch.ts";
-import type { LogPosition } from "../../log/types.ts";
+import { predecessorOf } from "../../log/format/batch-chain.ts";
+import { readBatch } from "../../log/format/batch-reader.ts";
+import { verifyStored } from "../../log/format/stored-batch.ts";
+import type { LogPosition } from "../../log/state/types.ts";
 import type { StoredBatch } from "../../model/batch.ts";
 import type { Store } from "./store.ts";
 import { UnreadableError } from "./unreadable-error.ts";

@@ -7,15 +7,15 @@
 import { present } from "../../base/assert.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { Disk } from "../../host/disk.ts";
-import type { LogPosition } from "../../log/types.ts";
+import { metaGroup, type StreamsSeen } from "../../log/check/streams-seen.ts";
+import type { SnapshotLog } from "../../log/recovery/new-journal.ts";
+import type { LogPosition } from "../../log/state/types.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import type { VersionedSettings } from "../../model/stream-settings.ts";
 import type { StoredPolicy, StoredStream } from "../../wire/catalogue.ts";
 import { controlKinds } from "../../wire/control-kinds.ts";
 import { CommandError } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
-import type { SnapshotLog } from "../offline/new-journal.ts";
-import { metaGroup, type StreamsSeen } from "../offline/streams-seen.ts";
 import { readCatalogue } from "./catalogue.ts";
 import { logsAtOnce } from "./check.ts";
 import { concurrently } from "./concurrently.ts";

@@ -6,13 +6,13 @@
 
 import { counted } from "../../base/units.ts";
 import { systemHash } from "../../host/hash.ts";
-import { batchBytes, readBatch, readHeader } from "../../log/batch-reader.ts";
+import { metaGroup } from "../../log/check/streams-seen.ts";
+import { batchBytes, readBatch, readHeader } from "../../log/format/batch-reader.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import { fromPosition } from "../../wire/position.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
 import { notice } from "../common/notice.ts";
 import { standardOutput } from "../common/output.ts";
-import { metaGroup } from "../offline/streams-seen.ts";
 import { jsonLines } from "../read/json-printer.ts";
 import type { CheckOptions } from "./check.ts";
 import { chooseBackup } from "./choice.ts";

@@ -3,7 +3,7 @@
  * @module
  */
 
-import type { LogPosition } from "../../log/types.ts";
+import type { LogPosition } from "../../log/state/types.ts";
 import { BatchKind } from "../../model/batch.ts";
 import type { CopiedLog } from "./manifest.ts";
 import { type Before, type Piece, readPiece, type Verified } from "./pieces.ts";

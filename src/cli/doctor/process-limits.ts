@@ -7,7 +7,7 @@
 import { formatBytes, formatCount } from "../../base/units.ts";
 import { memoryLimitBytes } from "../../host/memory-limit.ts";
 import { readSystemFile } from "../../host/mounts.ts";
-import { logSettings } from "../../log/settings.ts";
+import { logSettings } from "../../log/state/settings.ts";
 import { diskAdvice } from "../../model/disk-advice.ts";
 import { fewThreads } from "../../node/start-checks.ts";
 import { defaultApiSettings } from "../../server/api/settings.ts";

@@ -1,13 +1,13 @@
 import { viewOf } from "../../base/bytes.ts";
-import { predecessorOf } from "../../log/batch-chain.ts";
-import { batchHeader } from "../../log/format.ts";
+import type { BatchPlace } from "../../log/check/log-findings.ts";
+import { metaGroup } from "../../log/check/streams-seen.ts";
+import { predecessorOf } from "../../log/format/batch-chain.ts";
+import { batchHeader } from "../../log/format/format.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import { toBatchMessage } from "../../wire/batch-message.ts";
 import { metaChangesJson } from "../../wire/control-payload.ts";
 import { JsonPrinter } from "../read/json-printer.ts";
-import type { BatchPlace } from "./log-findings.ts";
 import { hex, kindName, messageOf, timeOf } from "./stream-facts.ts";
-import { metaGroup } from "./streams-seen.ts";
 
 /** One batch as `inspect --batch` prints it. Its records are formatted as by `read --json`. */
 export function batchView(batch: StoredBatch, { file, position }: BatchPlace): object {

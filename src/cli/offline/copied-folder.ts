@@ -8,10 +8,10 @@ import * as path from "node:path";
 import { shellWord } from "../../base/shell-word.ts";
 import type { DiskReads } from "../../host/disk.ts";
 import { systemHash } from "../../host/hash.ts";
-import { loadId } from "../../log/folder-id.ts";
+import { changingFolder, noDataFolder, readingFolder } from "../../log/check/open-folder.ts";
+import { loadId } from "../../log/format/folder-id.ts";
 import { BootstrapFile, type CopyRecord, readCopyRecord } from "../../membership/bootstrap-file.ts";
 import { exitCodes } from "../common/exit.ts";
-import { changingFolder, noDataFolder, readingFolder } from "./open-folder.ts";
 
 /** Returns `undefined` if the folder is not marked as a copy. */
 export async function copyRecordOf(disk: DiskReads, folder: string): Promise<CopyRecord | undefined> {

@@ -1,27 +1,27 @@
 import { present } from "../../base/assert.ts";
 import type { Disk } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
-import { whyNotAfter } from "../../log/batch-chain.ts";
-import { readBatch } from "../../log/batch-reader.ts";
+import type { JournaledBatches } from "../../log/check/journal-check.ts";
+import { logFolderPath } from "../../log/check/segment-places.ts";
+import { metaGroup } from "../../log/check/streams-seen.ts";
+import type { VotersSeen } from "../../log/check/voters.ts";
+import { whyNotAfter } from "../../log/format/batch-chain.ts";
+import { readBatch } from "../../log/format/batch-reader.ts";
+import { positionAfter } from "../../log/format/stored-batch.ts";
+import type { SnapshotLog } from "../../log/recovery/new-journal.ts";
+import { flushOffline } from "../../log/recovery/offline-flush.ts";
+import { truncateFiles } from "../../log/segments/segment-truncation.ts";
 import {
   type GroupState,
   newGroupState,
   noFloor,
   nothingFlushed,
   type SegmentPosition,
-} from "../../log/group-state.ts";
-import { flushOffline } from "../../log/offline-flush.ts";
-import { truncateFiles } from "../../log/segment-truncation.ts";
-import { positionAfter } from "../../log/stored-batch.ts";
-import type { LogPosition } from "../../log/types.ts";
+} from "../../log/state/group-state.ts";
+import type { LogPosition } from "../../log/state/types.ts";
 import type { StoredBatch } from "../../model/batch.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, encodeVoters } from "../../wire/checkpoint.ts";
-import type { JournaledBatches } from "./journal-check.ts";
-import type { SnapshotLog } from "./new-journal.ts";
 import { dropsBytes, type RepairPlan } from "./repair-plan.ts";
-import { logFolderPath } from "./segment-places.ts";
-import { metaGroup } from "./streams-seen.ts";
-import type { VotersSeen } from "./voters.ts";
 
 /**
  * Flushes each log to its segments, up to the last batch that the repair keeps. Returns the state of each log, for the

@@ -4,24 +4,24 @@
  * @module
  */
 
-import { formatVersion } from "../../log/format.ts";
-import type { ReplayedGroup } from "../../log/journal-replay.ts";
+import type { CheckedFolder } from "../../log/check/folder-check.ts";
+import type { CheckedJournal } from "../../log/check/journal-check.ts";
+import type { PlacedFrame } from "../../log/check/journal-frames.ts";
+import type { CheckedLog } from "../../log/check/log-check.ts";
+import type { BatchPlace } from "../../log/check/log-findings.ts";
+import type { StreamsSeen } from "../../log/check/streams-seen.ts";
+import { votersIn } from "../../log/check/voters.ts";
+import { formatVersion } from "../../log/format/format.ts";
+import type { ReplayedGroup } from "../../log/journal/journal-replay.ts";
 import type { StoredBatch } from "../../model/batch.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { standardOutput } from "../common/output.ts";
 import { batchView } from "./batch-view.ts";
-import type { CheckedFolder } from "./folder-check.ts";
 import { JournalFacts } from "./frame-facts.ts";
-import type { CheckedJournal } from "./journal-check.ts";
-import type { PlacedFrame } from "./journal-frames.ts";
-import type { CheckedLog } from "./log-check.ts";
-import type { BatchPlace } from "./log-findings.ts";
 import { plainLines } from "./plain-text.ts";
 import { isCorrupt } from "./report.ts";
 import { hex, StreamFacts, timeOf } from "./stream-facts.ts";
-import type { StreamsSeen } from "./streams-seen.ts";
 import { checkWithProgress } from "./verify.ts";
-import { votersIn } from "./voters.ts";
 
 export interface InspectOptions {
   /** Name or id. */

@@ -1,5 +1,6 @@
 import type { Hash } from "../../host/hash.ts";
-import { firstCheckpoint } from "../../log/batch-writer.ts";
+import { metaGroup } from "../../log/check/streams-seen.ts";
+import { firstCheckpoint } from "../../log/format/batch-writer.ts";
 import { builtInSettings, type VersionedSettings } from "../../model/stream-settings.ts";
 import { noneChosen, type StoredStream } from "../../wire/catalogue.ts";
 import {
@@ -10,7 +11,6 @@ import {
 } from "../../wire/checkpoint.ts";
 import { initialFacts } from "../../wire/control-kinds.ts";
 import type { NewCatalogue } from "./repair-plan.ts";
-import { metaGroup } from "./streams-seen.ts";
 
 /** Used if no checkpoint of the catalogue has survived. */
 const defaultSettings: VersionedSettings = { version: 1, ...builtInSettings };

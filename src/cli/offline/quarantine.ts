@@ -8,14 +8,14 @@ import { present } from "../../base/assert.ts";
 import { sameBytes } from "../../base/bytes.ts";
 import type { Disk, DiskReads } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
-import { createFile, readAt, withFile, writeSynced } from "../../log/files.ts";
-import type { FolderId } from "../../log/folder-id.ts";
-import { isSegmentFile, parseSegmentName, segmentName } from "../../log/format.ts";
-import { checkId } from "./id-check.ts";
-import type { JournaledBatches } from "./journal-check.ts";
-import type { CheckedLog } from "./log-check.ts";
+import { checkId } from "../../log/check/id-check.ts";
+import type { JournaledBatches } from "../../log/check/journal-check.ts";
+import type { CheckedLog } from "../../log/check/log-check.ts";
+import { logFolderPath } from "../../log/check/segment-places.ts";
+import { createFile, readAt, withFile, writeSynced } from "../../log/disk/files.ts";
+import type { FolderId } from "../../log/format/folder-id.ts";
+import { isSegmentFile, parseSegmentName, segmentName } from "../../log/format/format.ts";
 import type { LogPlan } from "./repair-plan.ts";
-import { logFolderPath } from "./segment-places.ts";
 
 /** Files are copied in chunks of this size. */
 const pieceBytes = 1 << 20;

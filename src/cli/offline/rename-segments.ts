@@ -8,9 +8,9 @@
 import { present } from "../../base/assert.ts";
 import type { Disk } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
-import { parseSegmentName, segmentName } from "../../log/format.ts";
-import { isIndexOf } from "./index-check.ts";
-import type { Misplaced } from "./misplaced.ts";
+import { isIndexOf } from "../../log/check/index-check.ts";
+import type { Misplaced } from "../../log/check/misplaced.ts";
+import { parseSegmentName, segmentName } from "../../log/format/format.ts";
 import { parentOf, Quarantine } from "./quarantine.ts";
 
 interface Rename {

@@ -1,19 +1,19 @@
 import { sameBytes } from "../../base/bytes.ts";
 import { counted } from "../../base/units.ts";
-import type { SegmentPosition } from "../../log/group-state.ts";
-import type { LogPosition } from "../../log/types.ts";
+import { describeLoss, type Lost } from "../../log/check/finding.ts";
+import type { CheckedFolder } from "../../log/check/folder-check.ts";
+import type { CheckedJournal } from "../../log/check/journal-check.ts";
+import type { CheckedLog } from "../../log/check/log-check.ts";
+import type { Misplaced } from "../../log/check/misplaced.ts";
+import { metaGroup } from "../../log/check/streams-seen.ts";
+import { isOnlyVoter, votersIn } from "../../log/check/voters.ts";
+import type { SegmentPosition } from "../../log/state/group-state.ts";
+import type { LogPosition } from "../../log/state/types.ts";
 import { DataFolderError } from "../../model/disk-errors.ts";
 import type { VersionedSettings } from "../../model/stream-settings.ts";
 import type { StoredPolicy, StoredStream } from "../../wire/catalogue.ts";
 import type { StoredReplica } from "../../wire/checkpoint.ts";
-import { describeLoss, type Lost } from "./finding.ts";
-import type { CheckedFolder } from "./folder-check.ts";
-import type { CheckedJournal } from "./journal-check.ts";
-import type { CheckedLog } from "./log-check.ts";
-import type { Misplaced } from "./misplaced.ts";
 import { describeStream } from "./report.ts";
-import { metaGroup } from "./streams-seen.ts";
-import { isOnlyVoter, votersIn } from "./voters.ts";
 
 /** The plan for one log. */
 export interface LogPlan {

@@ -23,19 +23,21 @@ import type { Disk, DiskReads } from "../../host/disk.ts";
 import { systemHash } from "../../host/hash.ts";
 import { nodeDisk } from "../../host/node-disk.ts";
 import { systemRandom } from "../../host/random.ts";
+import { type CheckedFolder, checkFolder } from "../../log/check/folder-check.ts";
+import { changingFolder, noDataFolder, readingFolder } from "../../log/check/open-folder.ts";
+import { metaGroup } from "../../log/check/streams-seen.ts";
+import { takeOver, VotersSeen } from "../../log/check/voters.ts";
 import { openToRepair, type RepairableFolder } from "../../log/data-folder.ts";
-import { shortenFile, writeSynced } from "../../log/files.ts";
-import { type FolderId, makeId } from "../../log/folder-id.ts";
+import { shortenFile, writeSynced } from "../../log/disk/files.ts";
+import { type FolderId, makeId } from "../../log/format/folder-id.ts";
+import { draftName, exchange, isExchangeOpen, writeDraft } from "../../log/recovery/new-journal.ts";
 import { newClusterId } from "../../model/cluster-id.ts";
 import { DataFolderError } from "../../model/disk-errors.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { printResult, standardOutput } from "../common/output.ts";
 import { copyLines, copyRecordOf, keepDiskId } from "./copied-folder.ts";
 import { flushLogs } from "./flush-logs.ts";
-import { type CheckedFolder, checkFolder } from "./folder-check.ts";
 import { catalogueCheckpoint } from "./new-catalogue.ts";
-import { draftName, exchange, isExchangeOpen, writeDraft } from "./new-journal.ts";
-import { changingFolder, noDataFolder, readingFolder } from "./open-folder.ts";
 import { formerDisks, Quarantine } from "./quarantine.ts";
 import { renameSegments } from "./rename-segments.ts";
 import {
@@ -51,9 +53,7 @@ import {
   renameLines,
 } from "./repair-plan.ts";
 import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck } from "./report.ts";
-import { metaGroup } from "./streams-seen.ts";
 import { withDiskHints } from "./verify.ts";
-import { takeOver, VotersSeen } from "./voters.ts";
 
 export interface RepairOptions extends RepairRequest {
   readonly acceptLoss?: boolean;

@@ -1,9 +1,9 @@
+import type { BatchPlace } from "../../log/check/log-findings.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../../wire/checkpoint.ts";
 import { controlPayloadJson } from "../../wire/control-payload.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
 import { isoOf } from "../read/json-printer.ts";
-import type { BatchPlace } from "./log-findings.ts";
 
 export function kindName(kind: BatchKind): string {
   return Object.entries(BatchKind).find(([, value]) => value === kind)?.[0] ?? String(kind);

@@ -6,13 +6,13 @@
 import { shellWord } from "../../base/shell-word.ts";
 import { systemClock } from "../../host/clock.ts";
 import { systemHash } from "../../host/hash.ts";
-import { isDiskFailure } from "../../log/files.ts";
+import { type CheckedFolder, type CheckOptions, checkFolder } from "../../log/check/folder-check.ts";
+import { type ReadFolder, readingFolder } from "../../log/check/open-folder.ts";
+import { isDiskFailure } from "../../log/disk/files.ts";
 import { diskAdvice } from "../../model/disk-advice.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { standardOutput } from "../common/output.ts";
 import { openBar, type Progress } from "../common/progress.ts";
-import { type CheckedFolder, type CheckOptions, checkFolder } from "./folder-check.ts";
-import { type ReadFolder, readingFolder } from "./open-folder.ts";
 import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck, summaryLine } from "./report.ts";
 
 export interface VerifyOptions {

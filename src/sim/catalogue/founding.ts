@@ -4,7 +4,7 @@
  */
 
 import { systemHash } from "../../host/hash.ts";
-import { firstCheckpoint } from "../../log/batch-writer.ts";
+import { firstCheckpoint } from "../../log/format/batch-writer.ts";
 import { firstBatchOf } from "../../membership/meta-creation.ts";
 import type { FirstMetaBatch } from "../../membership/types.ts";
 import { newClusterId } from "../../model/cluster-id.ts";

@@ -7,7 +7,7 @@ import { pino } from "pino";
 import type { Disk } from "../../host/disk.ts";
 import { systemHash as hash } from "../../host/hash.ts";
 import { openDataFolder } from "../../log/data-folder.ts";
-import type { DataFolder } from "../../log/types.ts";
+import type { DataFolder } from "../../log/state/types.ts";
 import { createMeta, newMetaLog } from "../../membership/meta-creation.ts";
 import { defaultLimits } from "../../model/limits.ts";
 import type { Member } from "../../model/member.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { GroupLog } from "../../log/types.ts";
+import type { GroupLog } from "../../log/state/types.ts";
 import { BatchKind, type ProducerPosition } from "../../model/batch.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import type { LogBatch } from "../history/history.ts";

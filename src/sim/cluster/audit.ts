@@ -7,7 +7,7 @@
  */
 import type { Clock } from "../../host/clock.ts";
 import { openDataFolder } from "../../log/data-folder.ts";
-import type { DataFolder } from "../../log/types.ts";
+import type { DataFolder } from "../../log/state/types.ts";
 import { nodeOf, type ReplicaId } from "../../raft/types.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import { SimDisk } from "../disk.ts";

@@ -5,7 +5,7 @@
  * couldn't be repaired. The replica verifies its log right after each flip.
  * @module
  */
-import { parseSegmentName } from "../../log/format.ts";
+import { parseSegmentName } from "../../log/format/format.ts";
 import type { FileNode } from "../file-node.ts";
 import type { SimRandom } from "../random.ts";
 import type { SimNode } from "./node.ts";

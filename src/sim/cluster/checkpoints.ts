@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { GroupLog } from "../../log/types.ts";
+import type { GroupLog } from "../../log/state/types.ts";
 import { BatchKind } from "../../model/batch.ts";
 import type { TermStart } from "../../raft/log-view.ts";
 import { decodeStoredCheckpoint } from "../../replica/checkpoints.ts";

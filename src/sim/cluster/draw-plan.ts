@@ -2,7 +2,7 @@
  * Draws the plan of a cluster run from its seed, and lets a profile steer it.
  * @module
  */
-import type { LogOptions } from "../../log/settings.ts";
+import type { LogOptions } from "../../log/state/settings.ts";
 import { lanSettings } from "../../raft/types.ts";
 import { SimRandom } from "../random.ts";
 import type { ClusterPlan, Fault, FaultWeights, RetentionPlan } from "./plan.ts";

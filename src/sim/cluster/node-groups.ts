@@ -3,7 +3,7 @@
  * @module
  */
 
-import type { GroupLog, NewGroup } from "../../log/types.ts";
+import type { GroupLog, NewGroup } from "../../log/state/types.ts";
 import { NoSpaceError } from "../../model/disk-errors.ts";
 import { hasMovedAway, isLeaving, mayLeave, upstreamCommit } from "../../placement/moved-away.ts";
 import { type NodeId, nodeOf, replicaId } from "../../raft/types.ts";

@@ -3,7 +3,7 @@
  * faults.
  * @module
  */
-import type { LogOptions } from "../../log/settings.ts";
+import type { LogOptions } from "../../log/state/settings.ts";
 import type { RaftSettings } from "../../raft/types.ts";
 import type { NetworkPlan } from "./network.ts";
 

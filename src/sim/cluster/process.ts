@@ -2,7 +2,7 @@
  * The state of a simulated node that ends with its process.
  * @module
  */
-import type { DataFolder } from "../../log/types.ts";
+import type { DataFolder } from "../../log/state/types.ts";
 import type { Peer } from "./network.ts";
 import type { ProcessClock } from "./process-clock.ts";
 import type { ProcessServices, SimStream } from "./stream.ts";

@@ -4,7 +4,7 @@
  */
 
 import { systemHash } from "../../host/hash.ts";
-import type { GroupLog } from "../../log/types.ts";
+import type { GroupLog } from "../../log/state/types.ts";
 import { TailraceError } from "../../model/errors.ts";
 import { nodeOf } from "../../raft/types.ts";
 import type { SimDisk, Tally } from "../disk.ts";

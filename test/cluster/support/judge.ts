@@ -9,7 +9,7 @@ import { connectTo } from "../../../src/cli/common/connection.ts";
 import type { TailraceClient } from "../../../src/client/client.ts";
 import { atOffset } from "../../../src/client/reader.ts";
 import { systemHash } from "../../../src/host/hash.ts";
-import { readHeader } from "../../../src/log/batch-reader.ts";
+import { readHeader } from "../../../src/log/format/batch-reader.ts";
 import { BatchKind } from "../../../src/model/batch.ts";
 import { forwardedCallerHeader, forwardedHeader } from "../../../src/server/protocol/forwarded-headers.ts";
 import { checkHistory } from "../../../src/sim/history/check.ts";

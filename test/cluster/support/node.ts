@@ -11,7 +11,7 @@ import { nodeDisk } from "../../../src/host/node-disk.ts";
 import { systemRandom } from "../../../src/host/random.ts";
 import { Http2Client } from "../../../src/http/http2-client.ts";
 import { openDataFolder } from "../../../src/log/data-folder.ts";
-import type { DataFolder } from "../../../src/log/types.ts";
+import type { DataFolder } from "../../../src/log/state/types.ts";
 import { lanSettings, type ReplicaId, replicaId } from "../../../src/raft/types.ts";
 import { hexOf } from "../../../src/replica/core-batch.ts";
 import type { RaftDriverOptions } from "../../../src/replica/driver-options.ts";

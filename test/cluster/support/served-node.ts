@@ -14,7 +14,7 @@ import { systemRandom } from "../../../src/host/random.ts";
 import type { Exchange } from "../../../src/http/exchange.ts";
 import { Http2Client } from "../../../src/http/http2-client.ts";
 import { openDataFolder } from "../../../src/log/data-folder.ts";
-import type { DataFolder } from "../../../src/log/types.ts";
+import type { DataFolder } from "../../../src/log/state/types.ts";
 import { defaultLimits, type Limits } from "../../../src/model/limits.ts";
 import { lanSettings, replicaId } from "../../../src/raft/types.ts";
 import { creationOf } from "../../../src/replica/checkpoints.ts";

@@ -10,7 +10,7 @@ import { systemHash } from "../../../src/host/hash.ts";
 import { nodeDisk } from "../../../src/host/node-disk.ts";
 import { systemRandom } from "../../../src/host/random.ts";
 import { openDataFolder } from "../../../src/log/data-folder.ts";
-import type { GroupLog, RecoveryReport } from "../../../src/log/types.ts";
+import type { GroupLog, RecoveryReport } from "../../../src/log/state/types.ts";
 import { RecordsWriter } from "../../../src/model/records-writer.ts";
 import { streamsOf } from "../../support/streams.ts";
 

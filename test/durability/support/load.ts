@@ -6,9 +6,9 @@
 
 import { systemClock } from "../../../src/host/clock.ts";
 import { systemHash } from "../../../src/host/hash.ts";
-import { checkpointPayload, writeBatchHeader } from "../../../src/log/batch-writer.ts";
-import { batchHeader } from "../../../src/log/format.ts";
-import type { DataFolder, GroupLog } from "../../../src/log/types.ts";
+import { checkpointPayload, writeBatchHeader } from "../../../src/log/format/batch-writer.ts";
+import { batchHeader } from "../../../src/log/format/format.ts";
+import type { DataFolder, GroupLog } from "../../../src/log/state/types.ts";
 import { BatchKind } from "../../../src/model/batch.ts";
 import { NoSpaceError } from "../../../src/model/disk-errors.ts";
 import { TailraceError } from "../../../src/model/errors.ts";

@@ -9,7 +9,7 @@ import { systemClock } from "../../../src/host/clock.ts";
 import { systemHash } from "../../../src/host/hash.ts";
 import { systemRandom } from "../../../src/host/random.ts";
 import { openDataFolder } from "../../../src/log/data-folder.ts";
-import type { DataFolder, GroupLog } from "../../../src/log/types.ts";
+import type { DataFolder, GroupLog } from "../../../src/log/state/types.ts";
 import { runLoad } from "./load.ts";
 import type { Found, FoundGroup, Orders, SubjectReport } from "./said.ts";
 import { watchedDisk } from "./watched-disk.ts";

@@ -5,7 +5,7 @@
 import { viewOf } from "../../../src/base/bytes.ts";
 import type { Disk, DiskFile } from "../../../src/host/disk.ts";
 import { nodeDisk } from "../../../src/host/node-disk.ts";
-import { FrameKind, frameHeader, RecordKind, recordHeader } from "../../../src/log/format.ts";
+import { FrameKind, frameHeader, RecordKind, recordHeader } from "../../../src/log/format/format.ts";
 
 /** Notified when a phase begins and ends. */
 export interface Watcher {

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import type { GroupLog } from "../../../src/log/types.ts";
+import type { GroupLog } from "../../../src/log/state/types.ts";
 import { BatchKind, type StoredBatch } from "../../../src/model/batch.ts";
 import type { TailraceError } from "../../../src/model/errors.ts";
 import { RecordsWriter } from "../../../src/model/records-writer.ts";

@@ -4,8 +4,8 @@
  */
 import { systemHash } from "../../../src/host/hash.ts";
 import { openDataFolder } from "../../../src/log/data-folder.ts";
-import type { LogOptions } from "../../../src/log/settings.ts";
-import type { DataFolder } from "../../../src/log/types.ts";
+import type { LogOptions } from "../../../src/log/state/settings.ts";
+import type { DataFolder } from "../../../src/log/state/types.ts";
 import { SimDisk, type Tally } from "../../../src/sim/disk.ts";
 import { must } from "../../../src/sim/must.ts";
 import { SimRandom } from "../../../src/sim/random.ts";

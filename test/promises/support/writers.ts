@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { GroupLog } from "../../../src/log/types.ts";
+import type { GroupLog } from "../../../src/log/state/types.ts";
 import type { ProducerPosition } from "../../../src/model/batch.ts";
 import { TailraceError } from "../../../src/model/errors.ts";
 import type { Tally } from "../../../src/sim/disk.ts";

@@ -241,7 +241,7 @@ export const log: Mutants = {
       rule: "ignore-superseded-frames",
       instead: "return false;",
       fails:
-        "src/log/ring-scan.test.ts > is at the newer frame, if a frame left over from an earlier start has the same number",
+        "src/log/journal/ring-scan.test.ts > is at the newer frame, if a frame left over from an earlier start has the same number",
     },
     {
       broken: "startup accepts the journal of another disk",

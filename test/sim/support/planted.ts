@@ -4,10 +4,10 @@
  */
 import assert from "node:assert/strict";
 import { systemHash } from "../../../src/host/hash.ts";
-import { readId } from "../../../src/log/folder-id.ts";
-import { FrameKind, frameHeader, RecordKind } from "../../../src/log/format.ts";
-import { FrameReader } from "../../../src/log/frame-reader.ts";
-import { FrameBuilder } from "../../../src/log/frame-writer.ts";
+import { readId } from "../../../src/log/format/folder-id.ts";
+import { FrameKind, frameHeader, RecordKind } from "../../../src/log/format/format.ts";
+import { FrameReader } from "../../../src/log/format/frame-reader.ts";
+import { FrameBuilder } from "../../../src/log/format/frame-writer.ts";
 import type { StoredBatch } from "../../../src/model/batch.ts";
 import { dataFolder, journal, type Machine, type OpenProcess, segmentPath } from "./machine.ts";
 

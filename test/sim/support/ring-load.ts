@@ -3,8 +3,8 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { frameHeader } from "../../../src/log/format.ts";
-import type { DataFolder, GroupLog } from "../../../src/log/types.ts";
+import { frameHeader } from "../../../src/log/format/format.ts";
+import type { DataFolder, GroupLog } from "../../../src/log/state/types.ts";
 import { FileNode } from "../../../src/sim/file-node.ts";
 import { append, dataFolder, type Machine, syncedFrame } from "./machine.ts";
 import type { DiskCall, ScriptedDisk } from "./scripted-disk.ts";

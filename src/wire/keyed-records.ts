@@ -1,5 +1,5 @@
 /**
- * Records of streams that keep the last value of each key (`stream/keyed-log.ts`).
+ * Records of streams that keep the last value of each key (`consumer/keyed-log.ts`).
  * @module
  */
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";

@@ -69,6 +69,7 @@ const layers: readonly Layer[] = [
     packages: ["pino"],
   },
   { part: "stream", imports: ["replica", "wire", "model", "base"], typesOf: ["host", "log"] },
+  { part: "consumer", imports: ["stream", "replica", "wire", "model", "base"], typesOf: ["host"] },
   {
     part: "server/forward",
     imports: ["access", "stream", "replica", "wire", "model", "base"],
@@ -84,6 +85,7 @@ const layers: readonly Layer[] = [
   {
     part: "server/service",
     imports: [
+      "consumer",
       "server/protocol",
       "server/forward",
       "http",
@@ -102,6 +104,7 @@ const layers: readonly Layer[] = [
     // Operations know neither HTTP nor Connect.
     part: "server/service/operations",
     imports: [
+      "consumer",
       "server/service",
       "server/forward",
       "access",
@@ -134,6 +137,7 @@ const layers: readonly Layer[] = [
   {
     part: "server/api",
     imports: [
+      "consumer",
       "server/front",
       "server/service",
       "server/protocol",

@@ -1,10 +1,11 @@
+import type { Cursors } from "../../consumer/cursors.ts";
+import type { Groups } from "../../consumer/groups.ts";
+import type { Receivers } from "../../consumer/receivers.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { EventLoopTurns } from "../../http/event-loop-turns.ts";
 import { TailraceError } from "../../model/errors.ts";
 import type { Limits } from "../../model/limits.ts";
 import type { StreamSettings } from "../../model/stream-settings.ts";
-import type { Cursors } from "../../stream/cursors.ts";
-import type { Groups } from "../../stream/groups.ts";
 import type { Streams } from "../../stream/types.ts";
 import type { ClusterView } from "../forward/cluster-view.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
@@ -18,7 +19,6 @@ import type { Drain } from "./drain.ts";
 import type { History } from "./history.ts";
 import type { ApiMetrics } from "./metrics/api-metrics.ts";
 import type { AppendTimes } from "./metrics/append-times.ts";
-import type { Receivers } from "./receivers.ts";
 
 /** The state of a node between startup and shutdown. */
 export type NodeState =

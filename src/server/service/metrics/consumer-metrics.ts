@@ -8,13 +8,13 @@
  */
 import type { Logger } from "pino";
 import type { Registry } from "prom-client";
+import type { Cursors } from "../../../consumer/cursors.ts";
+import type { Groups } from "../../../consumer/groups.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { withoutTokenSecrets } from "../../../model/token-secrets.ts";
 import { isLeadershipError } from "../../../replica/replica-errors.ts";
 import { consumersName } from "../../../stream/consumer-settings.ts";
-import type { Cursors } from "../../../stream/cursors.ts";
-import type { Groups } from "../../../stream/groups.ts";
 import type { LocalStream } from "../../../stream/local-stream.ts";
 import type { LocalStreams } from "../../../stream/local-streams.ts";
 import type { Streams } from "../../../stream/types.ts";

@@ -15,9 +15,9 @@ import {
 } from "@bufbuild/protobuf";
 import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
 import type { Caller } from "../../../access/caller.ts";
+import type { PageRequest } from "../../../consumer/consumer-log.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { checkStreamName } from "../../../model/stream-name.ts";
-import type { PageRequest } from "../../../stream/consumer-log.ts";
 import { consumersName } from "../../../stream/consumer-settings.ts";
 import { positionPastEnd } from "../../../stream/stream-errors.ts";
 import type { Client, Stream } from "../../../stream/types.ts";

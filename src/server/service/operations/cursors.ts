@@ -3,8 +3,8 @@
  * @module
  */
 import { create } from "@bufbuild/protobuf";
-import { checkConsumerName } from "../../../stream/consumer-log.ts";
-import type { Cursor, MovedCursor } from "../../../stream/cursors.ts";
+import { checkConsumerName } from "../../../consumer/consumer-log.ts";
+import type { Cursor, MovedCursor } from "../../../consumer/cursors.ts";
 import {
   type CommitCursorRequest,
   type CommitCursorResponse,

@@ -3,11 +3,11 @@
  * @module
  */
 import { create } from "@bufbuild/protobuf";
+import { checkConsumerName } from "../../../consumer/consumer-log.ts";
+import type { Group, GroupName, LeasedRecords } from "../../../consumer/groups.ts";
+import { groupOpenMax } from "../../../consumer/leases.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { checkStreamName, isSystemName } from "../../../model/stream-name.ts";
-import { checkConsumerName } from "../../../stream/consumer-log.ts";
-import type { Group, GroupName, LeasedRecords } from "../../../stream/groups.ts";
-import { groupOpenMax } from "../../../stream/leases.ts";
 import { systemStream } from "../../../stream/stream-errors.ts";
 import type { LeaseRecordsResponse } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import {

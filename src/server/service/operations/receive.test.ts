@@ -6,11 +6,12 @@ import { MemoryFolder } from "../../../../test/support/memory-folder.ts";
 import { payloadOf, streamsOf } from "../../../../test/support/streams.ts";
 import { until } from "../../../../test/support/until.ts";
 import { present } from "../../../base/assert.ts";
+import { ConsumerLog } from "../../../consumer/consumer-log.ts";
+import { type GroupChange, Groups } from "../../../consumer/groups.ts";
+import { Receivers } from "../../../consumer/receivers.ts";
 import { systemClock } from "../../../host/clock.ts";
 import type { Exchange } from "../../../http/exchange.ts";
 import { defaultLimits } from "../../../model/limits.ts";
-import { ConsumerLog } from "../../../stream/consumer-log.ts";
-import { type GroupChange, Groups } from "../../../stream/groups.ts";
 import type { Stream } from "../../../stream/types.ts";
 import { LeaseRecordsRequestSchema } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { ReceiveRecordsRequestSchema } from "../../../wire/gen/tailrace/v1/consumer_pb.ts";
@@ -18,7 +19,6 @@ import { AnswerMemory } from "../answer-memory.ts";
 import { Permissions } from "../auth/permissions.ts";
 import { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
-import { Receivers } from "../receivers.ts";
 import { leaseRecords, receiveRecords } from "./receive.ts";
 
 /** A node's view of a stream. */

@@ -7,11 +7,12 @@
 
 import { createHash } from "node:crypto";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { checkConsumerName } from "../../../consumer/consumer-log.ts";
+import type { GroupName } from "../../../consumer/groups.ts";
+import { groupOpenMax, type RecordFacts } from "../../../consumer/leases.ts";
+import type { GroupReceivers } from "../../../consumer/receivers.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { eachRecord, recordKey, sliceRecords } from "../../../model/records.ts";
-import { checkConsumerName } from "../../../stream/consumer-log.ts";
-import type { GroupName } from "../../../stream/groups.ts";
-import { groupOpenMax, type RecordFacts } from "../../../stream/leases.ts";
 import { streamNotFound } from "../../../stream/stream-errors.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import {
@@ -42,7 +43,6 @@ import { nodeLags } from "../../forward/rejections.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
-import type { GroupReceivers } from "../receivers.ts";
 import { atConsumersLeader, type ConsumerRequest, ownerOf, withNamedStream } from "./consumer-requests.ts";
 import { isRouteStopped, moveError } from "./dead-letter-routes.ts";
 import { acknowledgeDead, leaseMsOf, releaseUnread } from "./groups.ts";

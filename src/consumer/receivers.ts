@@ -3,9 +3,9 @@
  * on behalf of all, so an idle group costs almost nothing, however many workers it has.
  * @module
  */
-import { RecentValues } from "../../base/recent-values.ts";
-import { Semaphore } from "../../base/semaphore.ts";
-import { Waker } from "../../base/waker.ts";
+import { RecentValues } from "../base/recent-values.ts";
+import { Semaphore } from "../base/semaphore.ts";
+import { Waker } from "../base/waker.ts";
 
 /**
  * Limit on a group's concurrent lease requests. With a higher limit, most workers would read records that are then

@@ -5,8 +5,8 @@ import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { systemClock } from "../host/clock.ts";
 import { defaultLimits, type Limits } from "../model/limits.ts";
 import { OutcomeUnknownError, RejectedError } from "../replica/replica-errors.ts";
+import type { LocalStream } from "../stream/local-stream.ts";
 import { KeyedLog, spareRecords } from "./keyed-log.ts";
-import type { LocalStream } from "./local-stream.ts";
 
 /** Any system stream will do. */
 async function systemStream(folder = new MemoryFolder()): Promise<LocalStream> {

@@ -4,6 +4,7 @@
  */
 import { present } from "../base/assert.ts";
 import type { Clock } from "../host/clock.ts";
+import type { Stream } from "../stream/types.ts";
 import { type ClockTime, decodeGroup, encodeGroup, type RouteSetter, type StoredGroup } from "../wire/group.ts";
 import {
   type ConsumerLog,
@@ -26,7 +27,6 @@ import {
   resetGroup,
   undoDelivery,
 } from "./leases.ts";
-import type { Stream } from "./types.ts";
 
 /** Limits on groups, with the names that errors quote. */
 const groupLimits = {

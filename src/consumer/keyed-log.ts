@@ -17,8 +17,8 @@ import type { Clock } from "../host/clock.ts";
 import { limitExceeded, TailraceError } from "../model/errors.ts";
 import type { Limits } from "../model/limits.ts";
 import { isLeadershipError, RejectedError } from "../replica/replica-errors.ts";
+import type { Stream } from "../stream/types.ts";
 import { decodeKeyedRecords, encodeKeyedRecords } from "../wire/keyed-records.ts";
-import type { Stream } from "./types.ts";
 
 /**
  * Compaction begins when the log has more than `2 * keys + spareRecords` records. A trim removes at least

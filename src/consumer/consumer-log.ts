@@ -9,9 +9,9 @@ import type { Clock } from "../host/clock.ts";
 import { invalidField, limitExceeded } from "../model/errors.ts";
 import type { Limits } from "../model/limits.ts";
 import { withoutTokenSecrets } from "../model/token-secrets.ts";
-import { shareOf, shareUsed } from "./client-share.ts";
+import { shareOf, shareUsed } from "../stream/client-share.ts";
+import type { Stream } from "../stream/types.ts";
 import { KeyedLog, type KeyedValues } from "./keyed-log.ts";
-import type { Stream } from "./types.ts";
 
 /** The middle part of a key. Keys have the form `STREAM_ID/KIND/NAME`. */
 export type ConsumerKind = "cursor" | "group";

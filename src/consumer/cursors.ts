@@ -3,9 +3,9 @@
  * @module
  */
 import type { Clock } from "../host/clock.ts";
+import type { Stream } from "../stream/types.ts";
 import { decodeCursor, encodeCursor, type StoredCursor } from "../wire/cursor.ts";
 import { type ConsumerLog, type ConsumerName, type ConsumerPage, keyOf, type PageRequest } from "./consumer-log.ts";
-import type { Stream } from "./types.ts";
 
 /** Limits on cursors, with the names that errors quote. */
 const cursorLimits = {

@@ -192,6 +192,12 @@ const layers: readonly Layer[] = [
     packages: ["pino", "prom-client", "@connectrpc/connect"],
   },
   {
+    // It works on the responses of the API alone, so any client can show it.
+    part: "cluster/diagnosis",
+    imports: ["wire", "model", "base"],
+    packages: ["@bufbuild/protobuf"],
+  },
+  {
     part: "client",
     imports: ["wire", "model", "base"],
     packages: ["@bufbuild/protobuf", "@connectrpc/connect"],
@@ -216,10 +222,16 @@ const layers: readonly Layer[] = [
     imports: ["client/certificates.ts", "client/open-calls.ts", "client/grpc-connection.ts", "client"],
     packages: ["@connectrpc/connect", "@connectrpc/connect-node"],
   },
-  { part: "archive", imports: [] },
+  {
+    part: "archive",
+    imports: ["client", "log", "host", "wire", "model", "base"],
+    packages: ["aws4fetch", "node:*"],
+    touchesWorld: true,
+  },
   {
     part: "cli",
     imports: [
+      "cluster/diagnosis",
       "archive",
       "cli/serve",
       "cli/settings",
@@ -299,18 +311,18 @@ const layers: readonly Layer[] = [
       "model",
       "base",
     ],
-    packages: ["@connectrpc/connect", "aws4fetch", "commander", "node:*"],
+    packages: ["@connectrpc/connect", "commander", "node:*"],
     touchesWorld: true,
   },
   {
     part: "cli/debug",
-    imports: ["cli", "client", "wire", "model", "base"],
+    imports: ["cluster/diagnosis", "cli", "client", "wire", "model", "base"],
     packages: ["@bufbuild/protobuf", "@connectrpc/connect", "commander", "modern-tar", "node:*"],
     touchesWorld: true,
   },
   {
     part: "cli/top",
-    imports: ["cli", "cli/debug", "client", "wire", "base"],
+    imports: ["cluster/diagnosis", "cli", "cli/debug", "client", "wire", "base"],
     packages: ["@connectrpc/connect", "commander", "node:*"],
     touchesWorld: true,
   },

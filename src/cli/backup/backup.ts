@@ -6,6 +6,22 @@
  */
 
 import { existsSync } from "node:fs";
+import { noteDamage, takeInventory } from "../../archive/inventory.ts";
+import type { Selection } from "../../archive/manifest.ts";
+import {
+  backupNames,
+  countOf,
+  isStored,
+  type Manifest,
+  nameAt,
+  piecesOf,
+  readManifest,
+  removeManifest,
+  streamsOf,
+  writeManifest,
+} from "../../archive/manifest.ts";
+import { keyOf } from "../../archive/pieces.ts";
+import type { Store } from "../../archive/store.ts";
 import { present } from "../../base/assert.ts";
 import { counted, formatBytes, hex } from "../../base/units.ts";
 import type { NodeClient } from "../../client/client.ts";
@@ -20,28 +36,12 @@ import { columns } from "../common/table.ts";
 import { readCatalogue } from "./catalogue.ts";
 import { noBackup } from "./choice.ts";
 import { concurrently } from "./concurrently.ts";
-import { noteDamage, takeInventory } from "./inventory.ts";
 import { LogCopier, type LogRange, NoLeaderError } from "./log-copier.ts";
-import type { Selection } from "./manifest.ts";
-import {
-  backupNames,
-  countOf,
-  isStored,
-  type Manifest,
-  nameAt,
-  piecesOf,
-  readManifest,
-  removeManifest,
-  streamsOf,
-  writeManifest,
-} from "./manifest.ts";
 import { jsonOf } from "./manifest-json.ts";
 import { recordStart, recordSuccess } from "./metrics-file.ts";
 import { openStore } from "./open-store.ts";
-import { keyOf } from "./pieces.ts";
 import { prune } from "./prune.ts";
 import { checkMatches, consumersName, flagsOf, isChosen, metaName, selectionOf } from "./selection.ts";
-import type { Store } from "./store.ts";
 
 interface BackupOptions extends ClientOptions, Partial<Selection> {
   /** Number of the cluster's backups to keep; by default all. */

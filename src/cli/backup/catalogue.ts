@@ -1,6 +1,6 @@
+import type { CopiedLog } from "../../archive/manifest.ts";
+import type { Store } from "../../archive/store.ts";
 import { StreamsSeen } from "../../log/check/streams-seen.ts";
-import type { CopiedLog } from "./manifest.ts";
-import type { Store } from "./store.ts";
 import { type Survey, surveyLog } from "./survey.ts";
 
 /** Reads the streams and the access policy from the intact batches of a copy of `_meta`. */

@@ -3,6 +3,8 @@
  * @module
  */
 
+import { countOf } from "../../archive/manifest.ts";
+import type { Verified } from "../../archive/pieces.ts";
 import { counted, formatBytes } from "../../base/units.ts";
 import { CommandError } from "../common/exit.ts";
 import { printResult } from "../common/output.ts";
@@ -10,10 +12,8 @@ import { openBar } from "../common/progress.ts";
 import { type ChoiceOptions, chooseBackup } from "./choice.ts";
 import { concurrently } from "./concurrently.ts";
 import { damageJson, damageLines, reportFiles, salvageHint } from "./damage-report.ts";
-import { countOf } from "./manifest.ts";
 import { jsonOf } from "./manifest-json.ts";
 import { openStore } from "./open-store.ts";
-import type { Verified } from "./pieces.ts";
 import { type PartChoice, surveyLog } from "./survey.ts";
 
 export interface CheckOptions extends ChoiceOptions {

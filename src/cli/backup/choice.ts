@@ -2,12 +2,13 @@
  * Chooses the backup and the streams that `restore` reads.
  * @module
  */
+
+import type { Selection } from "../../archive/manifest.ts";
+import { backupNames, type Manifest, readManifest } from "../../archive/manifest.ts";
+import type { Store } from "../../archive/store.ts";
 import { CommandError, exitCodes, isExplained } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
-import type { Selection } from "./manifest.ts";
-import { backupNames, type Manifest, readManifest } from "./manifest.ts";
 import { checkMatches, flagsOf, isChosen, selectionOf } from "./selection.ts";
-import type { Store } from "./store.ts";
 
 export interface ChoiceOptions extends Partial<Selection> {
   /** Name of the backup. Defaults to the newest. */

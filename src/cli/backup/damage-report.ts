@@ -3,14 +3,14 @@
  * @module
  */
 
+import { noteDamage } from "../../archive/inventory.ts";
+import { backupNames, type Manifest } from "../../archive/manifest.ts";
+import { keyOf } from "../../archive/pieces.ts";
+import type { Store } from "../../archive/store.ts";
 import { metaGroup } from "../../log/check/streams-seen.ts";
 import { CommandError, exitCodes, isExplained } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
-import { noteDamage } from "./inventory.ts";
-import { backupNames, type Manifest } from "./manifest.ts";
-import { keyOf } from "./pieces.ts";
 import { consumersName } from "./selection.ts";
-import type { Store } from "./store.ts";
 import { keptPart, type Offsets, type PartChoice, type Survey } from "./survey.ts";
 
 export const salvageHint =

@@ -5,6 +5,10 @@
  * @module
  */
 import { Code } from "@connectrpc/connect";
+import { forgetDamage, type Inventory } from "../../archive/inventory.ts";
+import type { CopiedLog } from "../../archive/manifest.ts";
+import { keyOf, type Piece, pieceBetween, pieceBytes, type Verified, verified } from "../../archive/pieces.ts";
+import type { Store } from "../../archive/store.ts";
 import { joinBytes, sameBytes } from "../../base/bytes.ts";
 import { hex } from "../../base/units.ts";
 import { type NodeClient, toRequestError } from "../../client/index.ts";
@@ -16,11 +20,7 @@ import type { LogPosition } from "../../log/state/types.ts";
 import { BatchKind } from "../../model/batch.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { CommandError, exitCodes, isExplained } from "../common/exit.ts";
-import { forgetDamage, type Inventory } from "./inventory.ts";
-import type { CopiedLog } from "./manifest.ts";
-import { keyOf, type Piece, pieceBetween, pieceBytes, type Verified, verified } from "./pieces.ts";
 import { consumersName, metaName } from "./selection.ts";
-import type { Store } from "./store.ts";
 
 /** The range of a log's committed batches at one moment. */
 export interface LogRange {

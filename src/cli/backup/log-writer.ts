@@ -2,6 +2,9 @@
  * Restores one log: writes its pieces (the objects of a backup, see `pieces.ts`) to segment files.
  * @module
  */
+
+import { examined, type Piece, readPiece, type Verified } from "../../archive/pieces.ts";
+import type { Store } from "../../archive/store.ts";
 import { present } from "../../base/assert.ts";
 import { joinBytes } from "../../base/bytes.ts";
 import type { Disk, DiskFile } from "../../host/disk.ts";
@@ -14,8 +17,6 @@ import { positionAfter } from "../../log/format/stored-batch.ts";
 import type { SnapshotLog } from "../../log/recovery/new-journal.ts";
 import type { LogPosition } from "../../log/state/types.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
-import { examined, type Piece, readPiece, type Verified } from "./pieces.ts";
-import type { Store } from "./store.ts";
 
 const logNumber = 1;
 

@@ -1,7 +1,7 @@
+import { Bucket } from "../../archive/bucket.ts";
+import { Folder, type Store } from "../../archive/store.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
-import { Bucket } from "./bucket.ts";
-import { Folder, type Store } from "./store.ts";
 
 /** @param place A path, or `s3://BUCKET/PREFIX`. */
 export function openStore(place: string): Store {

@@ -8,13 +8,21 @@
  * So at least one of the two sees the other.
  * @module
  */
+
+import { announceRemoval, damagedFolder, keysIn, removalsFolder } from "../../archive/inventory.ts";
+import {
+  backupNames,
+  type Manifest,
+  piecesOf,
+  readManifest,
+  removeManifest,
+  writtenAtMs,
+} from "../../archive/manifest.ts";
+import { keyOf, pieceOf, piecesFolder } from "../../archive/pieces.ts";
+import { isDraft, type Listed, type Store } from "../../archive/store.ts";
 import { CommandError } from "../common/exit.ts";
 import { concurrently } from "./concurrently.ts";
-import { announceRemoval, damagedFolder, keysIn, removalsFolder } from "./inventory.ts";
-import { backupNames, type Manifest, piecesOf, readManifest, removeManifest, writtenAtMs } from "./manifest.ts";
-import { keyOf, pieceOf, piecesFolder } from "./pieces.ts";
 import { flagsOf } from "./selection.ts";
-import { isDraft, type Listed, type Store } from "./store.ts";
 
 const dayMs = 86_400_000;
 /** Until this age, an announcement or a piece that no manifest lists may belong to a process that is still running. */

@@ -4,6 +4,9 @@
  * @module
  */
 
+import type { CopiedLog, Manifest } from "../../archive/manifest.ts";
+import { pieceBetween, type Verified } from "../../archive/pieces.ts";
+import type { Store } from "../../archive/store.ts";
 import { present } from "../../base/assert.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { Disk } from "../../host/disk.ts";
@@ -22,11 +25,8 @@ import { concurrently } from "./concurrently.ts";
 import { damageLines, reportFiles } from "./damage-report.ts";
 import { type Expiring, ExpirySeen } from "./expiry.ts";
 import { type NewBatch, writeLog } from "./log-writer.ts";
-import type { CopiedLog, Manifest } from "./manifest.ts";
-import { pieceBetween, type Verified } from "./pieces.ts";
 import { ConsumersSeen } from "./rewind.ts";
 import { consumersName } from "./selection.ts";
-import type { Store } from "./store.ts";
 import { keptPart, type Part, type PartChoice, type Survey, surveyLog } from "./survey.ts";
 
 export interface Source {

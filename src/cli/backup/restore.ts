@@ -7,6 +7,7 @@
  * @module
  */
 import * as path from "node:path";
+import { countOf } from "../../archive/manifest.ts";
 import { counted } from "../../base/units.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { Disk } from "../../host/disk.ts";
@@ -32,7 +33,6 @@ import { type CheckOptions, withProgress } from "./check.ts";
 import { chooseBackup } from "./choice.ts";
 import { damageJson, damageLines, salvageHint } from "./damage-report.ts";
 import { expiryWarnings } from "./expiry.ts";
-import { countOf } from "./manifest.ts";
 import { jsonOf } from "./manifest-json.ts";
 import { openStore } from "./open-store.ts";
 import { type RestoredLogs, restoreLogs, type Source } from "./restore-logs.ts";

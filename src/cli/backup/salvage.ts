@@ -4,6 +4,9 @@
  * @module
  */
 
+import { keyOf, type Piece } from "../../archive/pieces.ts";
+import type { Store } from "../../archive/store.ts";
+import { UnreadableError } from "../../archive/unreadable-error.ts";
 import { counted } from "../../base/units.ts";
 import { systemHash } from "../../host/hash.ts";
 import { metaGroup } from "../../log/check/streams-seen.ts";
@@ -17,11 +20,8 @@ import { jsonLines } from "../read/json-printer.ts";
 import type { CheckOptions } from "./check.ts";
 import { chooseBackup } from "./choice.ts";
 import { openStore } from "./open-store.ts";
-import { keyOf, type Piece } from "./pieces.ts";
 import { consumersName } from "./selection.ts";
-import type { Store } from "./store.ts";
 import { keptPart, surveyLog } from "./survey.ts";
-import { UnreadableError } from "./unreadable-error.ts";
 
 export async function salvage(place: string, options: CheckOptions): Promise<void> {
   const store = openStore(place);

@@ -3,10 +3,10 @@
  * @module
  */
 
+import type { Selection } from "../../archive/manifest.ts";
 import { isSystemName } from "../../model/stream-name.ts";
 import { coversStream } from "../../model/stream-pattern.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
-import type { Selection } from "./manifest.ts";
 
 export const metaName = "_meta";
 export const consumersName = "_consumers";

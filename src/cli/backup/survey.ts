@@ -3,12 +3,12 @@
  * @module
  */
 
+import type { CopiedLog } from "../../archive/manifest.ts";
+import { type Before, type Piece, readPiece, type Verified } from "../../archive/pieces.ts";
+import type { Store } from "../../archive/store.ts";
 import type { LogPosition } from "../../log/state/types.ts";
 import { BatchKind } from "../../model/batch.ts";
-import type { CopiedLog } from "./manifest.ts";
-import { type Before, type Piece, readPiece, type Verified } from "./pieces.ts";
 import { consumersName } from "./selection.ts";
-import type { Store } from "./store.ts";
 
 export interface Offsets {
   /** Undefined if the range begins with the log's first record, whose offset is lost. */

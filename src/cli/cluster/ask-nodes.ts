@@ -7,13 +7,13 @@ import type { TlsProblem } from "../../base/http2-errors.ts";
 import { isRefused, tlsProblem } from "../../base/http2-errors.ts";
 import { errorMessageOf } from "../../base/thrown.ts";
 import { RequestError } from "../../client/index.ts";
+import type { Answer, Overview, Unreached } from "../../cluster/diagnosis/overview.ts";
+import { assemble, namesMax } from "../../cluster/diagnosis/overview.ts";
 import { roundTripMaxMs } from "../../model/round-trip.ts";
 import type { Server } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { withClient } from "../common/connection.ts";
 import { tlsHintOf } from "../common/failure.ts";
-import type { Answer, Overview, Unreached } from "./overview.ts";
-import { assemble, namesMax } from "./overview.ts";
 
 /** Problems with a node's certificate that occur regardless of the URL used to reach the node. */
 const serverCertificateProblems: readonly TlsProblem[] = ["untrusted", "expired", "not valid yet", "not for servers"];

@@ -4,6 +4,8 @@
  */
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
+import { findingsOf } from "../../cluster/diagnosis/findings.ts";
+import { assemble, namesMax, type Overview } from "../../cluster/diagnosis/overview.ts";
 import type { TransferLeadershipRequestSchema } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { reachableFirst, withCluster } from "../common/cluster-connection.ts";
@@ -13,8 +15,6 @@ import { sentences } from "../common/failure.ts";
 import { jsonLine, printResult, printResults, standardOutput } from "../common/output.ts";
 import { exitOnSignals } from "../common/stop-signal.ts";
 import { overview } from "./ask-nodes.ts";
-import { findingsOf } from "./findings.ts";
-import { assemble, namesMax, type Overview } from "./overview.ts";
 import { membersText, serverJson, statusJson, statusText } from "./printer.ts";
 import { recoveryJson, recoveryText } from "./recovery.ts";
 import { watchCluster } from "./watch.ts";

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create } from "@bufbuild/protobuf";
+import { assemble } from "../../cluster/diagnosis/overview.ts";
 import {
   ClusterSchema,
   GetServersResponseSchema,
@@ -8,7 +9,6 @@ import {
   ServerRole,
   ServerSchema,
 } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
-import { assemble } from "./overview.ts";
 import { statusText } from "./printer.ts";
 
 test("status doesn't show a node as up to date if no node can report its lag", () => {

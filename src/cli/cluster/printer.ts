@@ -4,6 +4,8 @@
  */
 
 import { counted, formatCount, formatDuration } from "../../base/units.ts";
+import { findingsOf, gossipState, observedState, stateName } from "../../cluster/diagnosis/findings.ts";
+import type { Overview } from "../../cluster/diagnosis/overview.ts";
 import { toExposures } from "../../wire/exposure.ts";
 import {
   type Downgrade,
@@ -18,8 +20,6 @@ import { sentences } from "../common/failure.ts";
 import { onOneLine } from "../common/one-line.ts";
 import { columns } from "../common/table.ts";
 import { isoOf } from "../read/json-printer.ts";
-import { findingsOf, gossipState, observedState, stateName } from "./findings.ts";
-import type { Overview } from "./overview.ts";
 
 /** The findings, then a table of the nodes with their load and lag. */
 export function statusText(overview: Overview, nowMs: number): string {

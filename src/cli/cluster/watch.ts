@@ -5,12 +5,12 @@
 import { Code } from "@connectrpc/connect";
 import { RequestError } from "../../client/index.ts";
 import { pause } from "../../client/retry.ts";
+import { namesMax, type Overview } from "../../cluster/diagnosis/overview.ts";
 import { withClient } from "../common/connection.ts";
 import { whatFailed } from "../common/failure.ts";
 import { standardOutput } from "../common/output.ts";
 import { isTerminal, redrawn } from "../common/terminal.ts";
 import { overview } from "./ask-nodes.ts";
-import { namesMax, type Overview } from "./overview.ts";
 
 const intervalMs = 2000;
 /** Delay before trying the next node. */

@@ -5,13 +5,13 @@
 import { type DescMessage, type MessageShape, toJson } from "@bufbuild/protobuf";
 import { formatCount } from "../../base/units.ts";
 import { RequestError } from "../../client/index.ts";
+import type { Answer } from "../../cluster/diagnosis/overview.ts";
 import { redacted, redactedJson } from "../../model/redact.ts";
 import { ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { CursorSchema, GroupSchema } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import { GetDiagnosticsResponseSchema } from "../../wire/gen/tailrace/v1/debug_pb.ts";
 import { type Stream, StreamSchema } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { overview } from "../cluster/ask-nodes.ts";
-import type { Answer } from "../cluster/overview.ts";
 import { statusJson, statusText } from "../cluster/printer.ts";
 import { type CommandClient, pagesOf, withClient } from "../common/connection.ts";
 import type { ClientOptions } from "../common/declare.ts";

@@ -5,9 +5,9 @@
  */
 import { Code } from "@connectrpc/connect";
 import { RequestError } from "../../client/index.ts";
+import { type Answer, namesMax } from "../../cluster/diagnosis/overview.ts";
 import { redacted } from "../../model/redact.ts";
 import { type Server, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
-import { type Answer, namesMax } from "../cluster/overview.ts";
 import { type CommandClient, type ConnectOptions, withClient } from "../common/connection.ts";
 import { CommandError } from "../common/exit.ts";
 import { isUnknownServer, whatFailed } from "../common/failure.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 import { RequestError } from "../../client/index.ts";
+import { type Answer, namesMax, type Overview } from "../../cluster/diagnosis/overview.ts";
 import type { GetActivityResponse } from "../../wire/gen/tailrace/v1/debug_pb.ts";
 import { overview } from "../cluster/ask-nodes.ts";
-import { type Answer, namesMax, type Overview } from "../cluster/overview.ts";
 import { withClient } from "../common/connection.ts";
 import { callMaxMs, callNode, type Outcome, outcomeOf, targetsOf } from "../debug/nodes.ts";
 

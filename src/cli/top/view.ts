@@ -2,9 +2,10 @@
  * The data that `tailrace top` shows, computed from two samples. `--json` prints it unchanged.
  * @module
  */
+
+import { type Finding, findingsOf, observedState } from "../../cluster/diagnosis/findings.ts";
 import { type Server, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import type { GetActivityResponse as Activity } from "../../wire/gen/tailrace/v1/debug_pb.ts";
-import { type Finding, findingsOf, observedState } from "../cluster/findings.ts";
 import { lagReasonName, roleWords } from "../cluster/printer.ts";
 import type { Sample } from "./sampler.ts";
 

@@ -3,7 +3,7 @@
  * (docs/format.md, "Backups"): that a piece is damaged, and that pieces are being removed.
  * @module
  */
-import { ArchiveError } from "../../archive/archive-error.ts";
+import { ArchiveError } from "./archive-error.ts";
 import { keyOf, type Piece, pieceOf, piecesFolder } from "./pieces.ts";
 import { isDraft, type Listed, type Store } from "./store.ts";
 

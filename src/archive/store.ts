@@ -4,9 +4,9 @@
  */
 import * as fs from "node:fs/promises";
 import * as path from "node:path";
-import { ArchiveError } from "../../archive/archive-error.ts";
-import { codeOf } from "../../host/system-errors.ts";
-import { isBadMedium } from "../../model/disk-errors.ts";
+import { codeOf } from "../host/system-errors.ts";
+import { isBadMedium } from "../model/disk-errors.ts";
+import { ArchiveError } from "./archive-error.ts";
 import { UnreadableError } from "./unreadable-error.ts";
 
 /** Objects by key, such as `backups/NAME.json`. All methods throw `ArchiveError`. */

@@ -4,11 +4,11 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import { ArchiveError } from "../../archive/archive-error.ts";
-import { sameBytes } from "../../base/bytes.ts";
-import { counted } from "../../base/units.ts";
-import { isSystemName } from "../../model/stream-name.ts";
-import type { StoredPolicy } from "../../wire/catalogue.ts";
+import { sameBytes } from "../base/bytes.ts";
+import { counted } from "../base/units.ts";
+import { isSystemName } from "../model/stream-name.ts";
+import type { StoredPolicy } from "../wire/catalogue.ts";
+import { ArchiveError } from "./archive-error.ts";
 import { keyOf, type Piece, pieceOf } from "./pieces.ts";
 import type { Store } from "./store.ts";
 

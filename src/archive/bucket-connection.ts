@@ -8,9 +8,9 @@ import * as http from "node:http";
 import * as https from "node:https";
 import { Readable } from "node:stream";
 import { rootCertificates } from "node:tls";
-import { ArchiveError } from "../../archive/archive-error.ts";
-import { joinBytes } from "../../base/bytes.ts";
-import { codeOf } from "../../host/system-errors.ts";
+import { joinBytes } from "../base/bytes.ts";
+import { codeOf } from "../host/system-errors.ts";
+import { ArchiveError } from "./archive-error.ts";
 import { variableIn } from "./bucket-address.ts";
 
 export interface Answer {

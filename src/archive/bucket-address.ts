@@ -2,7 +2,7 @@
  * The URL of a bucket, and the prefix of its keys.
  * @module
  */
-import { ArchiveError } from "../../archive/archive-error.ts";
+import { ArchiveError } from "./archive-error.ts";
 
 export interface BucketAddress {
   /** Ends with a slash. */

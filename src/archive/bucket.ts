@@ -5,10 +5,10 @@
  */
 import { createHash } from "node:crypto";
 import { AwsV4Signer } from "aws4fetch";
-import { ArchiveError } from "../../archive/archive-error.ts";
-import { errorMessageOf } from "../../base/thrown.ts";
-import { backoffMs, defaultTriesMax, pause } from "../../client/retry.ts";
-import { codeOf } from "../../host/system-errors.ts";
+import { errorMessageOf } from "../base/thrown.ts";
+import { backoffMs, defaultTriesMax, pause } from "../client/retry.ts";
+import { codeOf } from "../host/system-errors.ts";
+import { ArchiveError } from "./archive-error.ts";
 import { bucketAddress, escaped, variableIn } from "./bucket-address.ts";
 import { type Answer, BucketConnection } from "./bucket-connection.ts";
 import type { Listed, Store } from "./store.ts";

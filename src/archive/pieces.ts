@@ -5,13 +5,13 @@
  * @module
  */
 
-import { hex } from "../../base/units.ts";
-import { systemHash } from "../../host/hash.ts";
-import { predecessorOf } from "../../log/format/batch-chain.ts";
-import { readBatch } from "../../log/format/batch-reader.ts";
-import { verifyStored } from "../../log/format/stored-batch.ts";
-import type { LogPosition } from "../../log/state/types.ts";
-import type { StoredBatch } from "../../model/batch.ts";
+import { hex } from "../base/units.ts";
+import { systemHash } from "../host/hash.ts";
+import { predecessorOf } from "../log/format/batch-chain.ts";
+import { readBatch } from "../log/format/batch-reader.ts";
+import { verifyStored } from "../log/format/stored-batch.ts";
+import type { LogPosition } from "../log/state/types.ts";
+import type { StoredBatch } from "../model/batch.ts";
 import type { Store } from "./store.ts";
 import { UnreadableError } from "./unreadable-error.ts";
 

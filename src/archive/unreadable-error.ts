@@ -1,4 +1,4 @@
-import { ArchiveError } from "../../archive/archive-error.ts";
+import { ArchiveError } from "./archive-error.ts";
 
 /** An error that concerns only one object of a store. The other objects may be readable. */
 export class UnreadableError extends ArchiveError {

@@ -267,8 +267,8 @@ export class JwtVerifier {
   #checkAudience(payload: JWTPayload): void {
     const claim = this.#audienceClaims.find((name) => readClaim(payload, name) !== undefined);
     if (claim === undefined) {
-      const todo = "If the issuer names the audience in another claim, start the node with --jwt-audience-claim";
-      throw malformed(`has no claim "${this.#audienceClaims.join('" or "')}"`, todo);
+      const hint = "If the issuer names the audience in another claim, start the node with --jwt-audience-claim";
+      throw malformed(`has no claim "${this.#audienceClaims.join('" or "')}"`, hint);
     }
     const named = [readClaim(payload, claim)].flat();
     if (this.#audiences.some((audience) => named.includes(audience))) return;
@@ -410,6 +410,6 @@ function claimError({ claim, reason }: errors.JWTClaimValidationFailed): TokenEr
 }
 
 /** @param why The rest of a sentence that begins with "the token". */
-function malformed(why: string, todo = "Get a new token from the issuer"): TokenError {
-  return new TokenError("malformed", `the token ${why}`, todo);
+function malformed(why: string, hint = "Get a new token from the issuer"): TokenError {
+  return new TokenError("malformed", `the token ${why}`, hint);
 }

@@ -112,8 +112,8 @@ function get(url: URL, lookup: LookupFunction, signal: AbortSignal): Promise<htt
 
 function explained(error: Error): Error {
   if (!/SELF_SIGNED|UNABLE_TO_(GET_ISSUER|VERIFY_LEAF)/.test(errorCodeOf(error))) return error;
-  const todo = "If a private authority issued it, start the node with NODE_EXTRA_CA_CERTS set to that authority's file";
-  return new Error(`the server's certificate is not trusted (${errorCodeOf(error)}). ${todo}`, { cause: error });
+  const hint = "If a private authority issued it, start the node with NODE_EXTRA_CA_CERTS set to that authority's file";
+  return new Error(`the server's certificate is not trusted (${errorCodeOf(error)}). ${hint}`, { cause: error });
 }
 
 /** Reads the source into a string. Throws if the source exceeds `keySetMaxBytes`. */

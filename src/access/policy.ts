@@ -126,8 +126,8 @@ export function blockedCaller(text: string, field: string): string {
   if (text.startsWith(serialPrefix)) {
     const number = serialNumberOf(text.slice(serialPrefix.length));
     if (number === undefined) {
-      const todo = "Write it in hexadecimal, as tailrace certs show prints it: serial:0A1B";
-      throw invalidField(field, `${shown(text)} is not the serial number of a certificate`, todo);
+      const hint = "Write it in hexadecimal, as tailrace certs show prints it: serial:0A1B";
+      throw invalidField(field, `${shown(text)} is not the serial number of a certificate`, hint);
     }
     checkLimit("policy_name_max_bytes", number.length, field);
     return serialPrefix + number;
@@ -152,8 +152,8 @@ export function checkSubjectName(name: string, field: string): void {
 
 export function checkOperation(name: string, field: string): asserts name is Operation {
   if (isOperation(name)) return;
-  const todo = `Use ${streamOperations.join(", ")} for streams, and ${clusterOperations.join(", ")} for the cluster`;
-  throw invalidField(field, `${shown(name)} is not an operation`, todo);
+  const hint = `Use ${streamOperations.join(", ")} for streams, and ${clusterOperations.join(", ")} for the cluster`;
+  throw invalidField(field, `${shown(name)} is not an operation`, hint);
 }
 
 function parseJson(text: string): unknown {
@@ -161,8 +161,8 @@ function parseJson(text: string): unknown {
   const error = findJsonSyntaxError(json);
   if (error === undefined) return JSON.parse(json);
   const why = `it is not JSON: expected ${error.expected} at line ${error.line}, column ${error.column}`;
-  const todo = 'Write it as {"roles": {...}, "rules": [...]}, without comments or trailing commas';
-  throw invalidField("policy", why, todo);
+  const hint = 'Write it as {"roles": {...}, "rules": [...]}, without comments or trailing commas';
+  throw invalidField("policy", why, hint);
 }
 
 function blockedIn(value: unknown): readonly string[] {
@@ -227,9 +227,9 @@ function checkSubjectPattern(pattern: string, field: string): void {
   if (pattern === "*" || pattern === "anonymous") return;
   const source = sources.find((each) => pattern.startsWith(each));
   if (source === undefined) {
-    const todo =
+    const hint =
       "Use cert:NAME, jwt:ISSUER:SUBJECT, token:ID, role:NAME, anonymous, or * for all subjects that have authenticated";
-    throw invalidField(field, `${shown(pattern)} is not a subject`, todo);
+    throw invalidField(field, `${shown(pattern)} is not a subject`, hint);
   }
   const name = pattern.slice(source.length);
   checkName(name, field, name.replaceAll(literalStar, "").replace(/\*$/, ""));
@@ -243,10 +243,10 @@ function checkName(name: string, field: string, plain = name): void {
   if (name === "") throw invalidField(field, "the name is empty", "Give the name of a subject or role");
   checkLimit("policy_name_max_bytes", utf8.encode(name).length, field);
   if (!plain.includes("*")) return;
-  const todo =
+  const hint =
     "A subject can be a prefix followed by one *, such as cert:billing-*. Write [*] for a literal *, " +
     "as in cert:[*].example.com. Role names can contain neither";
-  throw invalidField(field, `${shown(name)} has a * where none is allowed`, todo);
+  throw invalidField(field, `${shown(name)} has a * where none is allowed`, hint);
 }
 
 /** Returns the fields of an object. If `known` is given, rejects any field that is not listed in it. */
@@ -295,8 +295,8 @@ function kindOf(value: unknown): string {
 function checkLimit(name: keyof typeof policyLimits, actual: number, field: string): void {
   const value = policyLimits[name];
   if (actual <= value) return;
-  const todo = "Shorten the policy, for example with roles and patterns";
-  throw limitExceeded(`Invalid ${field}`, { name, value, actual }, todo, { field });
+  const hint = "Shorten the policy, for example with roles and patterns";
+  throw limitExceeded(`Invalid ${field}`, { name, value, actual }, hint, { field });
 }
 
 function shown(text: string): string {

@@ -20,8 +20,8 @@ export class TokenError extends HintedError {
   override readonly name = "TokenError";
   readonly reason: TokenErrorReason;
 
-  constructor(reason: TokenErrorReason, message: string, todo: string) {
-    super(message, todo);
+  constructor(reason: TokenErrorReason, message: string, hint: string) {
+    super(message, hint);
     this.reason = reason;
   }
 }

@@ -13,7 +13,7 @@ import { codeOf } from "../host/system-errors.ts";
 import { ArchiveError } from "./archive-error.ts";
 import { variableIn } from "./bucket-address.ts";
 
-export interface Answer {
+export interface BucketResponse {
   readonly status: number;
   readonly headers: http.IncomingHttpHeaders;
   readonly body: Uint8Array;
@@ -53,11 +53,11 @@ export class BucketConnection {
   }
 
   /** Sends a request once. Rejects if the connection fails or stalls. */
-  async send(url: URL, { method, headers, body }: Request): Promise<Answer> {
+  async send(url: URL, { method, headers, body }: Request): Promise<BucketResponse> {
     const maxMs = body === undefined ? silenceMaxMs : 2 * silenceMaxMs;
     const timers: ReturnType<typeof setTimeout>[] = [];
     try {
-      return await new Promise<Answer>((resolve, reject) => {
+      return await new Promise<BucketResponse>((resolve, reject) => {
         const progressed = () => {
           for (const timer of timers) timer.refresh();
         };

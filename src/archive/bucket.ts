@@ -10,7 +10,7 @@ import { backoffMs, defaultTriesMax, pause } from "../client/retry.ts";
 import { codeOf } from "../host/system-errors.ts";
 import { ArchiveError } from "./archive-error.ts";
 import { bucketAddress, escaped, variableIn } from "./bucket-address.ts";
-import { type Answer, BucketConnection } from "./bucket-connection.ts";
+import { BucketConnection, type BucketResponse } from "./bucket-connection.ts";
 import type { Listed, Store } from "./store.ts";
 import { UnreadableError } from "./unreadable-error.ts";
 
@@ -55,9 +55,10 @@ export class Bucket implements Store {
   async list(folder: string): Promise<Listed[]> {
     const listed: Listed[] = [];
     for (let from = ""; ; ) {
-      const answer = await this.#request("GET", `?${from}list-type=2&prefix=${escaped(this.#prefix + folder)}`);
-      const page = new TextDecoder().decode(answer.body);
-      if (answer.status !== 200 || !page.includes("</ListBucketResult>")) throw this.#rejected("list", folder, answer);
+      const response = await this.#request("GET", `?${from}list-type=2&prefix=${escaped(this.#prefix + folder)}`);
+      const page = new TextDecoder().decode(response.body);
+      if (response.status !== 200 || !page.includes("</ListBucketResult>"))
+        throw this.#rejected("list", folder, response);
       for (const object of page.split("<Contents>").slice(1)) {
         listed.push({
           key: (textOf(object, "Key") ?? "").slice(this.#prefix.length),
@@ -72,21 +73,21 @@ export class Bucket implements Store {
   }
 
   async get(key: string): Promise<Uint8Array | undefined> {
-    const answer = await this.#request("GET", this.#pathOf(key));
-    if (answer.status === 200) return answer.body;
-    if (codeIn(answer) === "NoSuchKey") return undefined;
-    const [error, code = ""] = [this.#rejected("read", key, answer), codeIn(answer)];
+    const response = await this.#request("GET", this.#pathOf(key));
+    if (response.status === 200) return response.body;
+    if (codeIn(response) === "NoSuchKey") return undefined;
+    const [error, code = ""] = [this.#rejected("read", key, response), codeIn(response)];
     throw singleObjectCodes.includes(code) ? new UnreadableError(error.message, code) : error;
   }
 
   async put(key: string, bytes: Uint8Array): Promise<void> {
-    const answer = await this.#request("PUT", this.#pathOf(key), bytes);
-    if (answer.status !== 200) throw this.#rejected("write", key, answer);
+    const response = await this.#request("PUT", this.#pathOf(key), bytes);
+    if (response.status !== 200) throw this.#rejected("write", key, response);
   }
 
   async remove(key: string): Promise<void> {
-    const answer = await this.#request("DELETE", this.#pathOf(key));
-    if (answer.status >= 300 && answer.status !== 404) throw this.#rejected("remove", key, answer);
+    const response = await this.#request("DELETE", this.#pathOf(key));
+    if (response.status >= 300 && response.status !== 404) throw this.#rejected("remove", key, response);
   }
 
   #pathOf(key: string): string {
@@ -94,7 +95,7 @@ export class Bucket implements Store {
   }
 
   /** Retries while the connection fails or the server is busy. */
-  async #request(method: string, path: string, body?: Uint8Array): Promise<Answer> {
+  async #request(method: string, path: string, body?: Uint8Array): Promise<BucketResponse> {
     const url = this.#url + path;
     const headers = {
       // Not every server accepts an unsigned body.
@@ -111,8 +112,8 @@ export class Bucket implements Store {
       const signed = await new AwsV4Signer({ ...this.#credentials, service: "s3", method, url, headers }).sign();
       try {
         const request = { method, headers: Object.fromEntries(signed.headers), body };
-        const answer = await this.#connection.send(signed.url, request);
-        if (!isTransient(answer) || isLast()) return answer;
+        const response = await this.#connection.send(signed.url, request);
+        if (!isTransient(response) || isLast()) return response;
       } catch (error) {
         if (isUntrusted(error) || isLast()) throw this.#unreachable(error);
       }
@@ -130,25 +131,25 @@ export class Bucket implements Store {
     return new ArchiveError(`Cannot reach ${this.#url}: ${why}. ${hint}.`);
   }
 
-  #rejected(verb: string, key: string, answer: Answer): ArchiveError {
-    const code = codeIn(answer);
-    const why = `the server answered with status ${answer.status}${code === undefined ? "" : `, ${code}`}`;
-    return new ArchiveError(`Cannot ${verb} ${this.#url}${this.#prefix}${key}: ${why}. ${this.#hintFor(answer)}.`);
+  #rejected(verb: string, key: string, response: BucketResponse): ArchiveError {
+    const code = codeIn(response);
+    const why = `the server answered with status ${response.status}${code === undefined ? "" : `, ${code}`}`;
+    return new ArchiveError(`Cannot ${verb} ${this.#url}${this.#prefix}${key}: ${why}. ${this.#hintFor(response)}.`);
   }
 
-  #hintFor(answer: Answer): string {
-    const code = codeIn(answer);
-    const region = answer.headers["x-amz-bucket-region"] ?? textOf(new TextDecoder().decode(answer.body), "Region");
+  #hintFor(response: BucketResponse): string {
+    const code = codeIn(response);
+    const region = response.headers["x-amz-bucket-region"] ?? textOf(new TextDecoder().decode(response.body), "Region");
     if (region && region !== this.#credentials.region) return `The bucket is in ${region}: set AWS_REGION to that`;
     if (code === "NoSuchBucket") return "Create the bucket, or correct its name";
     if (code === "RequestTimeTooSkewed") return "Correct the clock of this machine";
-    if (isTransient(answer)) return "The server or the network is overloaded: run the command again";
+    if (isTransient(response)) return "The server or the network is overloaded: run the command again";
     return "Check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL, and the permissions of that key";
   }
 }
 
-function isTransient(answer: Answer): boolean {
-  return retryableStatuses.includes(answer.status) || retryableCodes.includes(codeIn(answer) ?? "");
+function isTransient(response: BucketResponse): boolean {
+  return retryableStatuses.includes(response.status) || retryableCodes.includes(codeIn(response) ?? "");
 }
 
 /** Whether the server's certificate failed verification. */
@@ -157,7 +158,7 @@ function isUntrusted(error: unknown): boolean {
 }
 
 /** The code of an error response. */
-function codeIn({ status, body }: Answer): string | undefined {
+function codeIn({ status, body }: BucketResponse): string | undefined {
   return status < 300 ? undefined : /<Code>(\w+)<\/Code>/.exec(new TextDecoder().decode(body))?.[1];
 }
 

@@ -2,8 +2,8 @@
 export class HintedError extends Error {
   readonly todo: string;
 
-  constructor(message: string, todo: string) {
+  constructor(message: string, hint: string) {
     super(message);
-    this.todo = todo;
+    this.todo = hint;
   }
 }

@@ -28,6 +28,6 @@ export async function checkPeerPorts(context: AdminContext, what: string): Promi
     ...(optional.length === 0 ? [] : [`${listed(optional, namesMax)} without --tls-mode optional`]),
   ];
   const why = `anyone who reaches the peer port of ${listed([...plain, ...optional], namesMax)} can impersonate any caller`;
-  const todo = `Start ${changes.join(", and ")}. If open peer ports are intended, add --insecure-no-tls and --insecure-no-authentication`;
-  throw rejected(what, why, todo);
+  const hint = `Start ${changes.join(", and ")}. If open peer ports are intended, add --insecure-no-tls and --insecure-no-authentication`;
+  throw rejected(what, why, hint);
 }

@@ -14,7 +14,7 @@ import type {
   RecoveredStream,
 } from "../server/forward/cluster-view.ts";
 import { NoResponseError, UnreachableError } from "../server/forward/peers.ts";
-import type { Client } from "../stream/types.ts";
+import type { Requester } from "../stream/types.ts";
 import { grantsView, type StoredPolicy, type StoredToken } from "../wire/catalogue.ts";
 import type { GatedFeature } from "../wire/features.ts";
 import { checkPeerPorts } from "./access-preconditions.ts";
@@ -44,32 +44,32 @@ export class ClusterAdmin implements ClusterChanges {
     this.features = new FeatureGate(this.#context);
   }
 
-  addVoter(node: string, client: Client): Promise<readonly string[]> {
+  addVoter(node: string, requester: Requester): Promise<readonly string[]> {
     const remote: Remote<readonly string[]> = (leader, forwarded) => leader.addVoter(node, forwarded);
-    return this.#onLeader(client, () => addVoter(this.#context, node), remote);
+    return this.#onLeader(requester, () => addVoter(this.#context, node), remote);
   }
 
-  removeVoter(node: string, force: boolean, client: Client): Promise<readonly string[]> {
+  removeVoter(node: string, force: boolean, requester: Requester): Promise<readonly string[]> {
     const remote: Remote<readonly string[]> = (leader, forwarded) => leader.removeVoter(node, force, forwarded);
-    return this.#onLeader(client, () => removeVoter(this.#context, node, force), remote);
+    return this.#onLeader(requester, () => removeVoter(this.#context, node, force), remote);
   }
 
-  transferLeadership(request: LeadershipRequest, client: Client): Promise<LeadershipMoved> {
+  transferLeadership(request: LeadershipRequest, requester: Requester): Promise<LeadershipMoved> {
     const remote: Remote<LeadershipMoved> = (leader, forwarded) => leader.transferLeadership(request, forwarded);
-    return this.#onLeader(client, () => transfer(this.#context, request), remote);
+    return this.#onLeader(requester, () => transfer(this.#context, request), remote);
   }
 
   recoverStreams(
     lostNodes: readonly string[],
     acceptLoss: boolean,
-    client: Client,
+    requester: Requester,
   ): Promise<readonly RecoveredStream[]> {
     const remote: Remote<readonly RecoveredStream[]> = (leader, forwarded) =>
       leader.recoverStreams(lostNodes, acceptLoss, forwarded);
-    return this.#onLeader(client, () => recoverStreams(this.#context, lostNodes, acceptLoss), remote);
+    return this.#onLeader(requester, () => recoverStreams(this.#context, lostNodes, acceptLoss), remote);
   }
 
-  async setPolicy(policy: StoredPolicy, client: Client): Promise<void> {
+  async setPolicy(policy: StoredPolicy, requester: Requester): Promise<void> {
     const context = this.#context;
     const set = "Cannot set the access policy";
     const { streams } = context;
@@ -81,9 +81,9 @@ export class ClusterAdmin implements ClusterChanges {
       await this.features.check("policy", set);
       await checkPeerPorts(context, set);
     }
-    if (grantsView(policy)) await this.useFeature("view", `${set} with the operation "view"`, client);
+    if (grantsView(policy)) await this.useFeature("view", `${set} with the operation "view"`, requester);
     await this.#onLeader(
-      client,
+      requester,
       () => context.committed(set, streams.setPolicy(policy)),
       (leader, forwarded) => leader.setPolicy(policy, forwarded),
     );
@@ -91,35 +91,35 @@ export class ClusterAdmin implements ClusterChanges {
     await context.until(() => (streams.policy?.version ?? 0) >= policy.version);
   }
 
-  async createToken(token: StoredToken, client: Client): Promise<void> {
+  async createToken(token: StoredToken, requester: Requester): Promise<void> {
     const context = this.#context;
     const create = "Cannot create an access token";
     const { tokens } = context.streams;
     await this.features.check("tokens", create);
     await this.#onLeader(
-      client,
+      requester,
       () => context.committed(create, tokens.create(token)),
       (leader, forwarded) => leader.createToken(token, forwarded),
     );
   }
 
-  async useFeature(feature: GatedFeature, action: string, client: Client): Promise<void> {
+  async useFeature(feature: GatedFeature, action: string, requester: Requester): Promise<void> {
     const context = this.#context;
     const { streams } = context;
     if (streams.features.includes(feature)) return;
     await this.features.check(feature, action);
     await this.#onLeader(
-      client,
+      requester,
       () => context.committed(action, streams.useFeature(feature)),
       (leader, forwarded) => leader.useFeature(feature, action, forwarded),
     );
   }
 
-  async revokeToken(id: string, client: Client): Promise<void> {
+  async revokeToken(id: string, requester: Requester): Promise<void> {
     const context = this.#context;
     const { tokens } = context.streams;
     await this.#onLeader(
-      client,
+      requester,
       () => context.committed("Cannot revoke the access token", tokens.revoke(id)),
       (leader, forwarded) => leader.revokeToken(id, forwarded),
     );
@@ -131,24 +131,24 @@ export class ClusterAdmin implements ClusterChanges {
    * Runs a change on the leader of `_meta`, locally or remotely. A node that answers `not_leader` has changed nothing,
    * so the next voter is tried.
    */
-  async #onLeader<T>(client: Client, local: () => Promise<T>, remote: Remote<T>): Promise<T> {
+  async #onLeader<T>(requester: Requester, local: () => Promise<T>, remote: Remote<T>): Promise<T> {
     const context = this.#context;
     const leader = leaderOf(context.meta(what));
     const { self } = context;
-    client.authorize?.();
+    requester.authorize?.();
     if (leader === self) return await local();
-    if (client.routing === "forwarded") throw notLeader(leader);
+    if (requester.routing === "forwarded") throw notLeader(leader);
     const voters = context.voters().filter((node) => context.isUp(node));
     const candidates = [...new Set([...(leader === undefined ? [] : [leader]), ...voters])];
     for (const node of candidates.filter((candidate) => candidate !== self)) {
-      client.authorize?.();
+      requester.authorize?.();
       try {
-        const { address, identity, trace, remainingMs } = client;
+        const { address, identity, trace, remainingMs } = requester;
         return await remote(this.#at(node), { address, identity, trace, remainingMs, routing: "forwarded" });
       } catch (error) {
         if (error instanceof NoResponseError) {
-          const todo = "Check with tailrace cluster status whether the change was made, then try again";
-          throw notReady(what, `node "${node}" did not answer (${error.message})`, todo);
+          const hint = "Check with tailrace cluster status whether the change was made, then try again";
+          throw notReady(what, `node "${node}" did not answer (${error.message})`, hint);
         }
         const isNotLeader = error instanceof TailraceError && error.reason === "not_leader";
         if (!isNotLeader && !(error instanceof UnreachableError)) throw error;
@@ -159,7 +159,7 @@ export class ClusterAdmin implements ClusterChanges {
 }
 
 /** Forwards a client's change to another node. */
-type Remote<T> = (leader: ClusterChanges, forwarded: Client) => Promise<T>;
+type Remote<T> = (leader: ClusterChanges, forwarded: Requester) => Promise<T>;
 
 const what = "Cannot change the cluster";
 
@@ -170,10 +170,10 @@ function notLeader(leader: NodeId | undefined): TailraceError {
 
 function noLeader(upCount: number, voterCount: number): TailraceError {
   if (2 * upCount > voterCount) {
-    const todo = "Try again in a few seconds, or see tailrace cluster status";
-    return notReady(what, "no leader of the cluster was found", todo);
+    const hint = "Try again in a few seconds, or see tailrace cluster status";
+    return notReady(what, "no leader of the cluster was found", hint);
   }
   const why = `it has no leader, and only ${upCount} of its ${voterCount} voters ${upCount === 1 ? "is" : "are"} up`;
-  const todo = "Run tailrace cluster status: it names the missing voters, and what to do if they are lost";
-  return notReady(what, why, todo);
+  const hint = "Run tailrace cluster status: it names the missing voters, and what to do if they are lost";
+  return notReady(what, why, hint);
 }

@@ -54,8 +54,8 @@ export class LeadershipDrain {
   }
 
   async #ableToLead(nodes: readonly NodeId[]): Promise<ReadonlySet<NodeId>> {
-    const answers = [...new Set(nodes)].map(async (node) => ((await this.#options.canLead(node)) ? [node] : []));
-    return new Set((await Promise.all(answers)).flat());
+    const responses = [...new Set(nodes)].map(async (node) => ((await this.#options.canLead(node)) ? [node] : []));
+    return new Set((await Promise.all(responses)).flat());
   }
 }
 

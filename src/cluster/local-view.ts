@@ -17,7 +17,7 @@ import type {
 } from "../server/forward/cluster-view.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
-import type { Client, Stream } from "../stream/types.ts";
+import type { Requester, Stream } from "../stream/types.ts";
 import type { StoredPolicy, StoredStream } from "../wire/catalogue.ts";
 import { downgradeOf } from "../wire/downgrade.ts";
 import { ClusterAdmin, type ClusterAdminOptions } from "./cluster-admin.ts";
@@ -43,13 +43,13 @@ export interface LocalViewOptions extends ClusterAdminOptions {
    * Resolves once this node has every change of the catalogue that was committed before the call. On failure, the error
    * message begins with `what`.
    */
-  readonly caughtUp: (client: Client, what: string) => Promise<void>;
+  readonly caughtUp: (requester: Requester, what: string) => Promise<void>;
   /** The serial number of a peer's certificate, if this node has rejected it because the access policy blocks it. */
   readonly blockedSerialNumberOf: (node: NodeId) => string | undefined;
 }
 
 /** The client identity for requests that the node makes on its own behalf. */
-const internalClient: Client = { address: "" };
+const internalClient: Requester = { address: "" };
 
 export class LocalView extends ClusterAdmin implements ClusterView {
   readonly tokens: ClusterTokens;
@@ -141,8 +141,8 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     };
   }
 
-  async policy(client: Client): Promise<StoredPolicy | undefined> {
-    await this.#options.caughtUp(client, "Cannot read the access policy");
+  async policy(requester: Requester): Promise<StoredPolicy | undefined> {
+    await this.#options.caughtUp(requester, "Cannot read the access policy");
     return this.#options.streams.policy;
   }
 

@@ -46,8 +46,8 @@ export class PeerHealthCache {
   async of(nodes: readonly NodeId[]): Promise<ReadonlyMap<NodeId, ServerHealth>> {
     const wanted = new Set(nodes);
     for (const node of this.#asked.keys()) if (!wanted.has(node)) this.#asked.delete(node);
-    const answers = nodes.map(async (node) => [node, await this.#healthOf(node)] as const);
-    return new Map((await Promise.all(answers)).flatMap(([node, health]) => (health ? [[node, health]] : [])));
+    const responses = nodes.map(async (node) => [node, await this.#healthOf(node)] as const);
+    return new Map((await Promise.all(responses)).flatMap(([node, health]) => (health ? [[node, health]] : [])));
   }
 
   async #healthOf(node: NodeId): Promise<ServerHealth | undefined> {

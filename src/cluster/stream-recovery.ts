@@ -139,13 +139,13 @@ function checkLost(
     const wasLost = wasDeclaredLost(context, node);
     if (ofNode.length === 0 && !wasLost) context.member(node);
     if (!answers.has(node) && context.isUp(node)) {
-      const todo = "Run the command again in a few seconds. If the node hangs, stop it first";
-      throw notReady(what, `node "${node}" is up, but has not reported which copies it has`, todo);
+      const hint = "Run the command again in a few seconds. If the node hangs, stop it first";
+      throw notReady(what, `node "${node}" is up, but has not reported which copies it has`, hint);
     }
     if (answers.has(node) && !wasLost && !ofNode.some((replica) => isLostReplica(seen, replica))) {
       const why = `node "${node}" is running and still has its data`;
-      const todo = "Name only nodes whose disks are permanently lost. See tailrace cluster status for what is wrong";
-      throw rejected(what, why, todo);
+      const hint = "Name only nodes whose disks are permanently lost. See tailrace cluster status for what is wrong";
+      throw rejected(what, why, hint);
     }
   }
 }

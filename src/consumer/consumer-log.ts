@@ -113,8 +113,8 @@ export class ConsumerLog {
     decode: (value: Uint8Array) => Owned,
   ): void {
     if (withoutTokenSecrets(name) !== name) {
-      const todo = "Choose another name. Put the token in TAILRACE_TOKEN, or in the authorization header";
-      throw invalidField(kind, `"${name}" is a token, not the name of a ${kind}`, todo);
+      const hint = "Choose another name. Put the token in TAILRACE_TOKEN, or in the authorization header";
+      throw invalidField(kind, `"${name}" is a token, not the name of a ${kind}`, hint);
     }
     let all = 0;
     let own = 0;
@@ -125,8 +125,8 @@ export class ConsumerLog {
     }
     const reached = own >= limits.ofStream.value ? limits.ofStream : all >= limits.all.value ? limits.all : undefined;
     const what = `Cannot create ${kind} "${name}" of stream "${stream}"`;
-    const todo = `Delete ${kind}s that are not needed`;
-    if (reached !== undefined) throw limitExceeded(what, reached, todo, { stream });
+    const hint = `Delete ${kind}s that are not needed`;
+    if (reached !== undefined) throw limitExceeded(what, reached, hint, { stream });
     if (owner === undefined) return;
     const counts = [
       { limit: limits.ofStream, used: own, id: streamId },
@@ -136,7 +136,7 @@ export class ConsumerLog {
       const share = shareOf(limit.value, this.#options.limits);
       if (used < share) continue;
       const owned = [...this.keys(values, kind, id)].filter((key) => this.#ownerOf(values.get(key), decode) === owner);
-      if (owned.length >= share) throw shareUsed(what, limit, this.#options.limits, todo);
+      if (owned.length >= share) throw shareUsed(what, limit, this.#options.limits, hint);
     }
   }
 

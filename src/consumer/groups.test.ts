@@ -5,11 +5,11 @@ import { streamsOf } from "../../test/support/streams.ts";
 import { systemClock } from "../host/clock.ts";
 import { defaultLimits } from "../model/limits.ts";
 import { ConsumerLog } from "./consumer-log.ts";
-import { Groups } from "./groups.ts";
+import { ConsumerGroups } from "./groups.ts";
 
 test("new settings keep the leases of a group that a worker creates meanwhile", async () => {
   const log = await (await streamsOf(new MemoryFolder())).cursors();
-  const groups = new Groups(
+  const groups = new ConsumerGroups(
     new ConsumerLog({ limits: defaultLimits, isDeleted: () => false, clock: systemClock }),
     systemClock,
   );
@@ -24,7 +24,7 @@ test("new settings keep the leases of a group that a worker creates meanwhile", 
 
 test("a group created by set() begins at the first record of its stream", async () => {
   const log = await (await streamsOf(new MemoryFolder())).cursors();
-  const groups = new Groups(
+  const groups = new ConsumerGroups(
     new ConsumerLog({ limits: defaultLimits, isDeleted: () => false, clock: systemClock }),
     systemClock,
   );

@@ -5,7 +5,13 @@
 import { present } from "../base/assert.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Stream } from "../stream/types.ts";
-import { type ClockTime, decodeGroup, encodeGroup, type RouteSetter, type StoredGroup } from "../wire/group.ts";
+import {
+  type ClockTime,
+  decodeConsumerGroup,
+  encodeConsumerGroup,
+  type RouteSetter,
+  type StoredConsumerGroup,
+} from "../wire/consumer-group.ts";
 import {
   type ConsumerLog,
   type ConsumerName,
@@ -34,10 +40,10 @@ const groupLimits = {
   ofStream: { name: "groups_of_stream_max", value: 100 },
 } as const;
 
-export interface Group extends StoredGroup, ConsumerName {}
+export interface ConsumerGroup extends StoredConsumerGroup, ConsumerName {}
 
 /** A group, the name of its stream, and its owner in case it is created. */
-export interface GroupName extends ConsumerName, Owned {
+export interface ConsumerGroupName extends ConsumerName, Owned {
   readonly stream: string;
 }
 
@@ -49,13 +55,13 @@ export interface LeasedRecords {
 }
 
 /** New settings and position for a group. Absent fields keep their value. */
-export interface GroupChange {
+export interface ConsumerGroupChange {
   readonly leaseMs?: number | undefined;
   readonly deadLetterStream?: string | undefined;
   /** Is stored only together with `deadLetterStream`. */
   readonly setter?: RouteSetter | undefined;
   /** Gets the changed group before it is stored. Throws to reject the change. */
-  readonly check?: (group: StoredGroup) => void;
+  readonly check?: (group: StoredConsumerGroup) => void;
   readonly deliveriesMax?: number | undefined;
   readonly nextOffset?: number | undefined;
 }
@@ -73,8 +79,8 @@ interface Granted extends Omit<Leased, "dueMs"> {
 }
 
 /** A group, and whether its stored value is up to date. */
-interface LoadedGroup {
-  readonly group: StoredGroup;
+interface LoadedConsumerGroup {
+  readonly group: StoredConsumerGroup;
   readonly isStored: boolean;
 }
 
@@ -82,7 +88,7 @@ interface LoadedGroup {
  * Serves groups on the leader of `_consumers`. Each method takes that stream as `log`.
  * @throws {NotLeaderError} This node doesn't lead `_consumers`.
  */
-export class Groups {
+export class ConsumerGroups {
   readonly #log: ConsumerLog;
   readonly #clock: Pick<Clock, "monotonicMs" | "nowMicros">;
   /**
@@ -103,10 +109,10 @@ export class Groups {
    */
   lease(
     log: Stream,
-    name: GroupName,
+    name: ConsumerGroupName,
     facts: RecordFacts,
     { maxRecords, maxBytes, leaseMs }: Omit<LeaseRequest, "leaseMs"> & { readonly leaseMs: number | undefined },
-    isRouteStopped: (group: StoredGroup) => boolean = () => false,
+    isRouteStopped: (group: StoredConsumerGroup) => boolean = () => false,
   ): Promise<Granted> {
     return this.#log.transact(log, (values) => {
       const known = this.#find(values, name) ?? this.#create(values, name, facts.logStart);
@@ -149,12 +155,12 @@ export class Groups {
   /** Changes or creates a group, and resolves with its new state. */
   async set(
     log: Stream,
-    name: GroupName,
-    { nextOffset, check, ...settings }: GroupChange,
+    name: ConsumerGroupName,
+    { nextOffset, check, ...settings }: ConsumerGroupChange,
     findLogStart: () => Promise<number>,
-  ): Promise<Group> {
+  ): Promise<ConsumerGroup> {
     /** Resolves with undefined if the group is new and its first offset is not known yet. */
-    const change = (firstOffset: number | undefined): Promise<Group | undefined> =>
+    const change = (firstOffset: number | undefined): Promise<ConsumerGroup | undefined> =>
       this.#log.transact(log, (values) => {
         const found = this.#find(values, name);
         if (found === undefined && firstOffset === undefined) return undefined;
@@ -168,7 +174,7 @@ export class Groups {
         };
         const group = nextOffset === undefined ? changed : resetGroup(changed, nextOffset);
         check?.(group);
-        values.set(keyOf("group", name), encodeGroup(group));
+        values.set(keyOf("group", name), encodeConsumerGroup(group));
         return { ...group, streamId: name.streamId, name: name.name };
       });
     // A new group needs the stream's first offset. A worker may create the group during that lookup, so the whole
@@ -185,10 +191,13 @@ export class Groups {
         // Decoding all groups would take long, and few tokens ever set a route.
         if (value === undefined || !Buffer.from(value.buffer, value.byteOffset, value.length).includes(tokenId))
           continue;
-        const group = decodeGroup(value);
+        const group = decodeConsumerGroup(value);
         const { setter } = group;
         if (setter?.token?.id !== tokenId || setter.token.isRevoked) continue;
-        values.set(key, encodeGroup({ ...group, setter: { ...setter, token: { ...setter.token, isRevoked: true } } }));
+        values.set(
+          key,
+          encodeConsumerGroup({ ...group, setter: { ...setter, token: { ...setter.token, isRevoked: true } } }),
+        );
         return true;
       }
       return false;
@@ -196,15 +205,15 @@ export class Groups {
     while (await this.#log.transact(log, endOne));
   }
 
-  get(log: Stream, { streamId, name }: ConsumerName): Promise<Group | undefined> {
+  get(log: Stream, { streamId, name }: ConsumerName): Promise<ConsumerGroup | undefined> {
     return this.#log.transact(log, (values) => {
       const known = this.#find(values, { streamId, name });
       return known && { streamId, name, ...known.group };
     });
   }
 
-  list(log: Stream, request: PageRequest): Promise<ConsumerPage<Group>> {
-    return this.#log.list(log, "group", request, decodeGroup);
+  list(log: Stream, request: PageRequest): Promise<ConsumerPage<ConsumerGroup>> {
+    return this.#log.list(log, "group", request, decodeConsumerGroup);
   }
 
   /** Resolves with true if the group existed. */
@@ -219,7 +228,7 @@ export class Groups {
   #change(
     log: Stream,
     { name, offsets }: LeasedRecords,
-    change: (group: StoredGroup) => LeaseUpdate,
+    change: (group: StoredConsumerGroup) => LeaseUpdate,
   ): Promise<readonly number[]> {
     return this.#log.transact(log, (values) => {
       const known = this.#find(values, name);
@@ -230,10 +239,10 @@ export class Groups {
     });
   }
 
-  #find(values: KeyedValues, name: ConsumerName): LoadedGroup | undefined {
+  #find(values: KeyedValues, name: ConsumerName): LoadedConsumerGroup | undefined {
     const value = values.get(keyOf("group", name));
     if (value === undefined) return undefined;
-    const stored = decodeGroup(value);
+    const stored = decodeConsumerGroup(value);
     const now = this.#now;
     // If the lease deadlines come from another leader's clock, store them after converting them to this node's clock.
     // Otherwise each request would convert them again and restart their timeouts, and the leases would never expire.
@@ -241,8 +250,8 @@ export class Groups {
     return { group: groupAt(stored, now), isStored };
   }
 
-  #create(values: KeyedValues, name: GroupName, nextOffset: number): LoadedGroup {
-    this.#log.checkNew(values, "group", name, groupLimits, decodeGroup);
+  #create(values: KeyedValues, name: ConsumerGroupName, nextOffset: number): LoadedConsumerGroup {
+    this.#log.checkNew(values, "group", name, groupLimits, decodeConsumerGroup);
     const group = {
       stream: name.stream,
       owner: name.owner,
@@ -264,6 +273,6 @@ export class Groups {
   }
 }
 
-function store(values: KeyedValues, name: ConsumerName, known: LoadedGroup, group: StoredGroup): void {
-  if (group !== known.group || !known.isStored) values.set(keyOf("group", name), encodeGroup(group));
+function store(values: KeyedValues, name: ConsumerName, known: LoadedConsumerGroup, group: StoredConsumerGroup): void {
+  if (group !== known.group || !known.isStored) values.set(keyOf("group", name), encodeConsumerGroup(group));
 }

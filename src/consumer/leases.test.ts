@@ -1,7 +1,12 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "../../test/support/properties.ts";
-import { decodeGroup, encodeGroup, type OpenRecord, type StoredGroup } from "../wire/group.ts";
+import {
+  decodeConsumerGroup,
+  encodeConsumerGroup,
+  type OpenRecord,
+  type StoredConsumerGroup,
+} from "../wire/consumer-group.ts";
 import {
   acknowledgeRecords,
   groupAt,
@@ -15,7 +20,7 @@ import {
   undoDelivery,
 } from "./leases.ts";
 
-const empty: StoredGroup = {
+const empty: StoredConsumerGroup = {
   stream: "orders",
   leaseMs: 1_000,
   deadLetterStream: "",
@@ -33,7 +38,7 @@ function factsOf(keys: readonly number[], startOffset = 0, logStart = 0): Record
   return { logStart, startOffset, keys: keys.map(BigInt), bytes: keys.map(() => 10) };
 }
 
-const at = (group: StoredGroup, ms: number) => groupAt(group, { clockId: 1, ms });
+const at = (group: StoredConsumerGroup, ms: number) => groupAt(group, { clockId: 1, ms });
 const offsetsOf = ({ records }: Pick<Leased, "records">) => records.map(({ offset }) => offset);
 
 describe("a lease", () => {
@@ -141,7 +146,7 @@ class Model {
   readonly keys: readonly number[];
   logStart = 0;
   nowMs = 0;
-  group: StoredGroup = empty;
+  group: StoredConsumerGroup = empty;
   readonly done = new Set<number>();
   /** By offset: the lease that a worker has, and until when. */
   readonly held = new Map<number, { readonly leaseId: number; readonly endMs: number }>();
@@ -200,12 +205,12 @@ class Model {
 
   pass(ms: number): void {
     this.nowMs += ms;
-    this.group = at(decodeGroup(encodeGroup(this.group)), this.nowMs);
+    this.group = at(decodeConsumerGroup(encodeConsumerGroup(this.group)), this.nowMs);
   }
 
   check(): void {
     const { open, nextOffset, deleted } = this.group;
-    assert.deepEqual(decodeGroup(encodeGroup(this.group)).open.map(known), open.map(known));
+    assert.deepEqual(decodeConsumerGroup(encodeConsumerGroup(this.group)).open.map(known), open.map(known));
     assert.ok(open.length <= groupOpenMax);
     assert.equal(this.done.size + open.length + deleted, nextOffset, "each record is done, open or deleted");
   }

@@ -6,7 +6,7 @@
  * - An unchanged group is returned as the same object.
  * @module
  */
-import type { ClockTime, OpenRecord, StoredGroup } from "../wire/group.ts";
+import type { ClockTime, OpenRecord, StoredConsumerGroup } from "../wire/consumer-group.ts";
 
 /** Maximum number of open records in a group: the unacknowledged records below the group's next offset. */
 export const groupOpenMax = 1_000;
@@ -32,7 +32,7 @@ export interface LeaseRequest {
 }
 
 export interface Leased {
-  readonly group: StoredGroup;
+  readonly group: StoredConsumerGroup;
   /** In offset order. */
   readonly records: readonly OpenRecord[];
   /**
@@ -48,7 +48,7 @@ export interface Leased {
 }
 
 /** Leases the open records that are due again, then new records. */
-export function leaseRecords(group: StoredGroup, facts: RecordFacts, request: LeaseRequest): Leased {
+export function leaseRecords(group: StoredConsumerGroup, facts: RecordFacts, request: LeaseRequest): Leased {
   const nowMs = group.written.ms;
   const leaseId = group.lastLeaseId + 1;
   const open: OpenRecord[] = [];
@@ -108,13 +108,17 @@ export function leaseRecords(group: StoredGroup, facts: RecordFacts, request: Le
 
 /** The result of changing leased records. */
 export interface LeaseUpdate {
-  readonly group: StoredGroup;
+  readonly group: StoredConsumerGroup;
   /** Requested offsets that this lease no longer holds. */
   readonly lost: readonly number[];
 }
 
 /** Removes processed records. Idempotent. */
-export function acknowledgeRecords(group: StoredGroup, leaseId: number, offsets: readonly number[]): LeaseUpdate {
+export function acknowledgeRecords(
+  group: StoredConsumerGroup,
+  leaseId: number,
+  offsets: readonly number[],
+): LeaseUpdate {
   const { own, others } = splitRecords(group, leaseId, offsets);
   const lost = offsets.filter((offset) => offset >= group.nextOffset || others.has(offset));
   if (own.size === 0) return { group, lost };
@@ -123,7 +127,7 @@ export function acknowledgeRecords(group: StoredGroup, leaseId: number, offsets:
 
 /** Keeps records in this lease until `dueMs`, after which they may be leased again. */
 export function postponeRecords(
-  group: StoredGroup,
+  group: StoredConsumerGroup,
   leaseId: number,
   offsets: readonly number[],
   dueMs: number,
@@ -132,7 +136,7 @@ export function postponeRecords(
 }
 
 /** Undoes the delivery of records that reached no worker. They may be leased at once. */
-export function undoDelivery(group: StoredGroup, leaseId: number, offsets: readonly number[]): LeaseUpdate {
+export function undoDelivery(group: StoredConsumerGroup, leaseId: number, offsets: readonly number[]): LeaseUpdate {
   const dueMs = group.written.ms;
   // Clearing the lease id makes a repeated request a no-op.
   return changeRecords(group, leaseId, offsets, (record) => {
@@ -141,7 +145,7 @@ export function undoDelivery(group: StoredGroup, leaseId: number, offsets: reado
 }
 
 function changeRecords(
-  group: StoredGroup,
+  group: StoredConsumerGroup,
   leaseId: number,
   offsets: readonly number[],
   change: (record: OpenRecord) => OpenRecord,
@@ -157,7 +161,7 @@ function changeRecords(
 
 /** Splits the requested offsets into open records that this lease holds, and other open records. Ignores the rest. */
 function splitRecords(
-  { open }: StoredGroup,
+  { open }: StoredConsumerGroup,
   leaseId: number,
   offsets: readonly number[],
 ): { readonly own: ReadonlySet<number>; readonly others: ReadonlySet<number> } {
@@ -173,7 +177,7 @@ function splitRecords(
 }
 
 /** Moves the group to an offset, and revokes all its leases. */
-export function resetGroup(group: StoredGroup, nextOffset: number): StoredGroup {
+export function resetGroup(group: StoredConsumerGroup, nextOffset: number): StoredConsumerGroup {
   return { ...group, nextOffset, open: [] };
 }
 
@@ -181,7 +185,7 @@ export function resetGroup(group: StoredGroup, nextOffset: number): StoredGroup 
  * Converts the group's times to this node's clock. If the group was written with a different clock, the time since then
  * is unknown, and is assumed to be zero. So leases last a little longer after a leader change, but never expire early.
  */
-export function groupAt(group: StoredGroup, now: ClockTime): StoredGroup {
+export function groupAt(group: StoredConsumerGroup, now: ClockTime): StoredConsumerGroup {
   const { written, open } = group;
   if (written.clockId === now.clockId) return { ...group, written: now };
   const shiftMs = now.ms - written.ms;

@@ -16,22 +16,22 @@ const turnsMax = 8;
 const idleGroupsMax = 1_000;
 
 export class Receivers {
-  readonly #groups = new RecentValues<GroupReceivers>(
+  readonly #groups = new RecentValues<ConsumerGroupReceivers>(
     idleGroupsMax,
     ({ waiting, moving }) => waiting + moving.size > 0,
   );
 
-  of(streamId: number, group: string): GroupReceivers {
+  of(streamId: number, group: string): ConsumerGroupReceivers {
     const key = `${streamId}/${group}`;
     const known = this.#groups.get(key);
     if (known !== undefined) return known;
-    const receivers = new GroupReceivers();
+    const receivers = new ConsumerGroupReceivers();
     this.#groups.set(key, receivers);
     return receivers;
   }
 }
 
-export class GroupReceivers {
+export class ConsumerGroupReceivers {
   /**
    * The first offset that has never been leased, as far as this node knows. Undefined until this node has made a lease
    * request for the group.

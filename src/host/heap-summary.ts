@@ -37,8 +37,8 @@ export async function summarizeHeap(): Promise<HeapType[]> {
   const maxBytes = Math.min(heapSummaryMaxBytes, Math.floor(memoryAvailableBytes() / memoryFactor));
   if (heapUsed > maxBytes) {
     const limit = { name: "heap_summary_max_bytes", value: maxBytes, actual: heapUsed };
-    const todo = `The limit is 1/${memoryFactor} of the free memory, up to ${heapSummaryMaxBytes} bytes. Use the heap metrics instead`;
-    throw limitExceeded("Cannot summarize the heap", limit, todo);
+    const hint = `The limit is 1/${memoryFactor} of the free memory, up to ${heapSummaryMaxBytes} bytes. Use the heap metrics instead`;
+    throw limitExceeded("Cannot summarize the heap", limit, hint);
   }
   const chunks: Buffer[] = [];
   for await (const chunk of getHeapSnapshot()) chunks.push(typeof chunk === "string" ? Buffer.from(chunk) : chunk);

@@ -34,9 +34,9 @@ let isProfiling = false;
 
 async function exclusively<T>(profile: () => Promise<T>): Promise<T> {
   if (isProfiling) {
-    const todo = "Try again when the other profile has ended";
+    const hint = "Try again when the other profile has ended";
     const limit = { name: "profiles_max", value: 1 };
-    throw limitExceeded("Cannot take a second profile", limit, todo, { retryAfterMs: 1000 });
+    throw limitExceeded("Cannot take a second profile", limit, hint, { retryAfterMs: 1000 });
   }
   isProfiling = true;
   try {

@@ -74,7 +74,7 @@ export async function clusterOf(folder: DataFolder): Promise<FolderCluster | und
 }
 
 function unreadable(why: string): DataFolderError {
-  const todo =
+  const hint =
     "Restore the folder from a backup, or start with an empty one: the node then copies its data from the other nodes";
-  return new DataFolderError(`Cannot read which cluster the data folder belongs to: ${why}`, todo);
+  return new DataFolderError(`Cannot read which cluster the data folder belongs to: ${why}`, hint);
 }

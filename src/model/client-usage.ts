@@ -8,7 +8,7 @@ export class ClientUsage {
   calls = 0;
   tails = 0;
   /** Memory held by responses that the client has not read yet. */
-  answerBytes = 0;
+  responseBytes = 0;
   readonly requests: TokenBucket;
   readonly appendedBytes: TokenBucket;
 

@@ -331,14 +331,14 @@ function isEqual(bytes: Uint8Array, start: number, end: number, other: Uint8Arra
 
 function malformed(field: string, record: number, at: number, why: string): TailraceError {
   const path = field.endsWith("records") ? `${field}[${record}]` : field;
-  const todo = "Send a serialized tailrace.v1.Records, as encoded by a protobuf library";
-  return invalidField(path, `in record ${record}, which starts at byte ${at}, ${why}`, todo);
+  const hint = "Send a serialized tailrace.v1.Records, as encoded by a protobuf library";
+  return invalidField(path, `in record ${record}, which starts at byte ${at}, ${why}`, hint);
 }
 
 function overLimit(limit: keyof Limits, limits: Limits, field: string, actual?: number): TailraceError {
   const facts = { name: limitName(limit), value: limits[limit], ...(actual === undefined ? {} : { actual }) };
-  const todo = limit.startsWith("batch")
+  const hint = limit.startsWith("batch")
     ? "Split the records into smaller batches"
     : "Split the record into smaller ones";
-  return limitExceeded(`Cannot accept ${field}`, facts, todo, { field, fate: "nothing_written" });
+  return limitExceeded(`Cannot accept ${field}`, facts, hint, { field, fate: "nothing_written" });
 }

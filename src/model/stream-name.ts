@@ -37,9 +37,9 @@ function nameFault(name: string): string | undefined {
  */
 export function checkNoSecret(name: string, field: string): void {
   if (withoutTokenSecrets(name) === name) return;
-  const todo =
+  const hint =
     "Pass a stream name here. Put the token in TAILRACE_TOKEN for commands, or in the authorization header for requests";
-  throw invalidField(field, `"${name}" is a token, not the name of a stream`, todo);
+  throw invalidField(field, `"${name}" is a token, not the name of a stream`, hint);
 }
 
 /** Whether the name belongs to a system stream, such as `_meta`. */

@@ -19,8 +19,8 @@ export function checkStreamPattern(pattern: string, field: string): void {
   }
   const shown = JSON.stringify(pattern.slice(0, streamNameMaxBytes + 1));
   if (starAt < pattern.length - 1) {
-    const todo = "Use the exact name of a stream, or a prefix followed by one *, such as orders/*";
-    throw invalidField(field, `${shown} has a * before its end`, todo);
+    const hint = "Use the exact name of a stream, or a prefix followed by one *, such as orders/*";
+    throw invalidField(field, `${shown} has a * before its end`, hint);
   }
   if (starAt > streamNameMaxBytes || !validPrefix.test(pattern.slice(0, -1))) {
     throw invalidField(field, `no stream can have a name like ${shown}`, streamNameHint);

@@ -3,8 +3,7 @@
  * @module
  */
 import type { Group, LeaderRole } from "./group.ts";
-import type { StepContext } from "./step-context.ts";
-import { sendCall } from "./step-context.ts";
+import { type StepContext, sendCall } from "./step-context.ts";
 import type { ReplicaId } from "./types.ts";
 
 /** Proposes the first batch of the term, if that hasn't happened yet. Nothing else can be committed before it. */

@@ -3,12 +3,10 @@
  * @module
  */
 
-import type { Group, LeaderRole } from "./group.ts";
-import { countsForQuorum, isMajority, majorityValue, progressOf } from "./group.ts";
+import { countsForQuorum, type Group, isMajority, type LeaderRole, majorityValue, progressOf } from "./group.ts";
 import type { StepContext } from "./step-context.ts";
 import { stepDown } from "./step-down.ts";
-import type { NodeId, ReplicaId } from "./types.ts";
-import { nodeOf } from "./types.ts";
+import { type NodeId, nodeOf, type ReplicaId } from "./types.ts";
 
 /** Whether a voter follows this leader, and counts toward a majority. */
 export function isActive(g: Group, role: LeaderRole, voter: ReplicaId, context: StepContext): boolean {

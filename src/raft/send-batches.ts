@@ -3,12 +3,10 @@
  * @module
  */
 
-import type { Group, PendingFetch, WindowName } from "./group.ts";
-import { pendingFetchOf } from "./group.ts";
+import { type Group, type PendingFetch, pendingFetchOf, type WindowName } from "./group.ts";
 import type { GroupInput } from "./inputs.ts";
 import { commitMessage } from "./lag.ts";
-import type { StepContext } from "./step-context.ts";
-import { sendToFollower } from "./step-context.ts";
+import { type StepContext, sendToFollower } from "./step-context.ts";
 import type { LeaderMessage, NodeId, ReplicaId } from "./types.ts";
 
 /**

@@ -6,13 +6,10 @@
 
 import { nearRoundTripMaxMs } from "../model/round-trip.ts";
 import { proposeLeaderChange } from "./announce.ts";
-import type { Group, LeaderRole } from "./group.ts";
-import { countsForQuorum, isMajority } from "./group.ts";
+import { countsForQuorum, type Group, isMajority, type LeaderRole } from "./group.ts";
 import { durableEndOf, isActive } from "./quorum.ts";
-import type { StepContext } from "./step-context.ts";
-import { emitEvent, sendCall } from "./step-context.ts";
-import type { ReplicaId } from "./types.ts";
-import { nodeOf } from "./types.ts";
+import { emitEvent, type StepContext, sendCall } from "./step-context.ts";
+import { nodeOf, type ReplicaId } from "./types.ts";
 
 /** Transfers leadership to a voter. The default is the voter with the most durable batches. */
 export function onTransfer(g: Group, to: ReplicaId | undefined, context: StepContext): void {

@@ -9,8 +9,7 @@ import { sessionClosed, sessionOpened, upstreamLost } from "./follower.ts";
 import { lagToleranceMs } from "./lag.ts";
 import { RoundTrips } from "./round-trips.ts";
 import { stepLeaderMessage } from "./step.ts";
-import type { Upstreams } from "./step-context.ts";
-import { earlyElectionDelay, electionTimeout, type NodeContext } from "./step-context.ts";
+import { earlyElectionDelay, electionTimeout, type NodeContext, type Upstreams } from "./step-context.ts";
 import type { FollowerMessage, LeaderMessage, NodeId, RaftSettings } from "./types.ts";
 
 /** A session that this node opens to follow another node. */

@@ -4,8 +4,7 @@
  */
 
 import type { FaultKind, LogPlan } from "./log-plan.ts";
-import type { Profile } from "./log-profiles.ts";
-import { profiles } from "./log-profiles.ts";
+import { type Profile, profiles } from "./log-profiles.ts";
 import type { SimRandom } from "./random.ts";
 
 const kibibyte = 1 << 10;

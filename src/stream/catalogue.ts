@@ -210,8 +210,8 @@ function requireKnown({ change, ...position }: ReadChange): PositionedChange {
 
 /** The error for a catalogue that this version can't read. */
 export function unreadable(why: string): DataFolderError {
-  const todo = "Start the node with the version of tailrace that wrote the folder, or restore the folder from a backup";
-  return new DataFolderError(`Cannot read the catalogue of streams in _meta: ${why}`, todo);
+  const hint = "Start the node with the version of tailrace that wrote the folder, or restore the folder from a backup";
+  return new DataFolderError(`Cannot read the catalogue of streams in _meta: ${why}`, hint);
 }
 
 /** Returns the events that lead from one state of the catalogue to another. */

@@ -17,9 +17,9 @@ export function shareUsed(
   what: string,
   of: { readonly name: string; readonly value: number },
   share: Share,
-  todo: string,
+  hint: string,
 ): TailraceError {
   const limit = { name: limitName("clientShareMaxPercent"), value: share.clientShareMaxPercent };
   const why = `one client may use ${shareOf(of.value, share)} of ${of.name} (${limit.name} is ${limit.value})`;
-  return new TailraceError("limit", { what, why, todo: `${todo}, or raise --client-share-max-percent` }, { limit });
+  return new TailraceError("limit", { what, why, todo: `${hint}, or raise --client-share-max-percent` }, { limit });
 }

@@ -38,8 +38,8 @@ export class CreationRate {
     const retryAfterMs = allowance.take(1, nowMs);
     if (retryAfterMs === 0) return;
     const limit = { name: limitName("streamCreationsMaxPerS"), value: perSecond };
-    const todo = `Try again in ${retryAfterMs} ms. Existing streams still accept appends`;
-    throw limitExceeded(`Cannot create stream "${stream}"`, limit, todo, {
+    const hint = `Try again in ${retryAfterMs} ms. Existing streams still accept appends`;
+    throw limitExceeded(`Cannot create stream "${stream}"`, limit, hint, {
       stream,
       retryAfterMs,
       fate: "nothing_written",

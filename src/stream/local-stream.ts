@@ -8,8 +8,7 @@
 import type { StoredBatch } from "../model/batch.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
-import type { StateChange } from "../wire/control-kinds.ts";
-import { controlKinds } from "../wire/control-kinds.ts";
+import { controlKinds, type StateChange } from "../wire/control-kinds.ts";
 import { appendRecords } from "./append-records.ts";
 import type { RetainedStream } from "./retention-schedule.ts";
 import { readSlices } from "./slices.ts";

@@ -190,19 +190,22 @@ describe("create()", () => {
   test("is rate-limited per client, including creations by appends, but not for existing streams", async () => {
     const limits = { streamCreationsMaxPerS: 3 };
     const streams = await streamsOf(new MemoryFolder(), { limits, clock: new ManualClock() });
-    const client = { address: "192.0.2.1" };
-    await streams.create("a", {}, client);
-    await Promise.all([streams.getForAppend("b", undefined, client), streams.getForAppend("b", undefined, client)]);
-    await streams.create("c", {}, client);
+    const requester = { address: "192.0.2.1" };
+    await streams.create("a", {}, requester);
+    await Promise.all([
+      streams.getForAppend("b", undefined, requester),
+      streams.getForAppend("b", undefined, requester),
+    ]);
+    await streams.create("c", {}, requester);
     const rejection = {
       reason: "limit",
       facts: { stream: "d", limit: { name: "stream_creations_max_per_s", value: 3 }, retryAfterMs: 334 },
     } as const;
-    await assertRejectsWith(streams.create("d", {}, client), rejection);
-    await assertRejectsWith(streams.getForAppend("d", undefined, client), rejection);
+    await assertRejectsWith(streams.create("d", {}, requester), rejection);
+    await assertRejectsWith(streams.getForAppend("d", undefined, requester), rejection);
     assert.deepEqual(names(streams), ["a", "b", "c"]);
-    assert.equal((await streams.create("c", {}, client)).created, false);
-    await streams.getForAppend("c", undefined, client);
+    assert.equal((await streams.create("c", {}, requester)).created, false);
+    await streams.getForAppend("c", undefined, requester);
     assert.equal((await streams.create("d", {}, { address: "192.0.2.2" })).created, true);
   });
 

@@ -13,8 +13,7 @@ import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import { limitExceeded, TailraceError } from "../model/errors.ts";
 import { type Limits, limitName, streamsMaxHint } from "../model/limits.ts";
 import { checkNoSecret, checkStreamName, isSystemName } from "../model/stream-name.ts";
-import type { StreamSettings } from "../model/stream-settings.ts";
-import { settingsInUse } from "../model/stream-settings.ts";
+import { type StreamSettings, settingsInUse } from "../model/stream-settings.ts";
 import type { NewStream, Replicas } from "../replica/replicas.ts";
 import { emptyState } from "../replica/types.ts";
 import type { ChosenVoters, Placement, StoredPolicy, StoredStream } from "../wire/catalogue.ts";
@@ -41,7 +40,7 @@ import {
   systemStream,
 } from "./stream-errors.ts";
 import { type StreamContext, StreamLog } from "./stream-log.ts";
-import type { CatalogueListener, Client, StreamPage, Streams } from "./types.ts";
+import type { CatalogueListener, Requester, StreamPage, Streams } from "./types.ts";
 import { Usage, type UsageOptions } from "./usage.ts";
 
 export interface StreamsOptions extends FirstStart {
@@ -318,14 +317,14 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     return this.get(name, streamId);
   }
 
-  async getForAppend(name: string, streamId?: number, client?: Client): Promise<LocalStream> {
+  async getForAppend(name: string, streamId?: number, requester?: Requester): Promise<LocalStream> {
     this.#checkServed();
     if (isSystemName(name)) throw systemStream(name, "stream", "appended to");
     const mayCreate = this.#options.createOnAppend && streamId === undefined && !this.#byName.has(name);
     if (!mayCreate) return this.#find(name, streamId, "stream");
     checkStreamName(name, "stream");
     checkNoSecret(name, "stream");
-    const creation = this.#creations.get(name) ?? this.#startCreation(name, this.#options.defaults, client);
+    const creation = this.#creations.get(name) ?? this.#startCreation(name, this.#options.defaults, requester);
     return await creation.stream;
   }
 
@@ -333,7 +332,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   async create(
     name: string,
     given: Partial<StreamSettings>,
-    client?: Client,
+    requester?: Requester,
     current: (existing: LocalStream) => Promise<StreamSettings> = localSettings,
   ): Promise<{ stream: LocalStream; created: boolean }> {
     this.#checkServed();
@@ -350,14 +349,14 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       const found = await current(existing).catch((error: unknown) =>
         existing.deleted ? undefined : Promise.reject(error),
       );
-      if (found === undefined) return await this.create(name, given, client, current);
+      if (found === undefined) return await this.create(name, given, requester, current);
       if (!sameSettings(found, settings)) throw streamExists(name, found, settings);
     } else if (pending !== undefined && !sameSettings(pending.settings, settings)) {
       // The other creation may fail. Its error is then thrown here too.
       await pending.stream;
       throw streamExists(name, pending.settings, settings);
     }
-    const stream = existing ?? (await (pending ?? this.#startCreation(name, settings, client)).stream);
+    const stream = existing ?? (await (pending ?? this.#startCreation(name, settings, requester)).stream);
     const { log } = stream;
     if (this.#options.logs.holds(log.stored)) await orDiskFull(log.createLog(), cannotCreate(name), { stream: name });
     return { stream, created: isNew };
@@ -437,7 +436,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   }
 
   /** Checks the limits, then begins the creation. System streams are exempt, and call `#begin` directly. */
-  #startCreation(name: string, settings: StreamSettings, client: Client | undefined): Creation {
+  #startCreation(name: string, settings: StreamSettings, requester: Requester | undefined): Creation {
     const { streamsMax } = this.#options.limits;
     const what = cannotCreate(name);
     const facts = { stream: name, fate: "nothing_written" } as const;
@@ -450,7 +449,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       throw limitExceeded(what, { name: "catalogue_max_bytes", value: catalogueMaxBytes }, todo, facts);
     }
     this.#context.usage.check(0, "create", name);
-    if (client !== undefined) this.#creationRate.take(client.subject ?? client.address, name);
+    if (requester !== undefined) this.#creationRate.take(requester.subject ?? requester.address, name);
     return this.#begin(name, settings);
   }
 

@@ -6,12 +6,10 @@
 
 import { NoSpaceError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
-import type { StreamSettings } from "../model/stream-settings.ts";
-import { settingsInUse } from "../model/stream-settings.ts";
+import { type StreamSettings, settingsInUse } from "../model/stream-settings.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { AppendedBatch, Proposal } from "../replica/types.ts";
-import type { StateChange, StoredTrim } from "../wire/control-kinds.ts";
-import { controlKinds } from "../wire/control-kinds.ts";
+import { controlKinds, type StateChange, type StoredTrim } from "../wire/control-kinds.ts";
 import { featuresOf } from "../wire/features.ts";
 import { consumersName } from "./consumer-settings.ts";
 import { changeSettings, sameSettings } from "./settings.ts";

@@ -230,8 +230,8 @@ export interface StreamPage<S = Stream> {
  */
 export type Routing = "pass_on" | "refuse" | "forwarded";
 
-/** The caller of a request. The rate of stream creations is limited per client. */
-export interface Client {
+/** On whose behalf a request runs: a client, or a node. The rate of stream creations is limited per requester. */
+export interface Requester {
   /** The client's network address. */
   readonly address: string;
   /** The name in the credential, or the creator's name for an access token. Undefined without a credential. */
@@ -255,34 +255,38 @@ export interface Client {
 /** All streams of a node. System streams can only be read. */
 export interface Streams<S = Stream> {
   /** Throws `stream_not_found`, or `stream_replaced` if the name now belongs to another id than `streamId`. */
-  get(name: string, streamId?: number, client?: Client): S;
+  get(name: string, streamId?: number, requester?: Requester): S;
   /**
    * Like `get`, but fails only if the stream is missing or replaced in the whole cluster, not just on this node. It may
    * return a stream whose deletion this node hasn't seen yet; call `caughtUp` to rule that out.
    */
-  find(name: string, streamId?: number, client?: Client): Promise<S>;
+  find(name: string, streamId?: number, requester?: Requester): Promise<S>;
   /** The stream to append to. A missing stream is created if the node is configured to do so. */
-  getForAppend(name: string, streamId?: number, client?: Client): Promise<S>;
+  getForAppend(name: string, streamId?: number, requester?: Requester): Promise<S>;
   /**
    * Resolves once this node knows all creations and deletions that any node acknowledged before the call.
    * @param name The stream that is looked up, for errors.
    */
-  caughtUp(client?: Client, name?: string): Promise<void>;
+  caughtUp(requester?: Requester, name?: string): Promise<void>;
   /**
    * Resolves once `list` can return all streams. After a restart, this node must first hear from the catalogue's
    * leader.
    */
-  listable(client?: Client): Promise<void>;
+  listable(requester?: Requester): Promise<void>;
   /** Absent settings get the node's defaults. Idempotent for equal settings. Throws `stream_exists`. */
-  create(name: string, settings: Partial<StreamSettings>, client?: Client): Promise<{ stream: S; created: boolean }>;
+  create(
+    name: string,
+    settings: Partial<StreamSettings>,
+    requester?: Requester,
+  ): Promise<{ stream: S; created: boolean }>;
   /** The stream with the consumers' cursors. It is created if it doesn't exist. */
-  cursors(client?: Client): Promise<S>;
+  cursors(requester?: Requester): Promise<S>;
   /** Whether this node knows that a stream was deleted. */
   isDeleted(id: number): boolean;
   /** Resolves with the stream's id. */
-  delete(name: string, streamId?: number, client?: Client): Promise<number>;
+  delete(name: string, streamId?: number, requester?: Requester): Promise<number>;
   /** Lists the streams whose names begin with `prefix` and sort after `after`. An empty prefix omits system streams. */
-  list(request: { prefix: string; after?: string; limit: number }, client?: Client): StreamPage<S>;
+  list(request: { prefix: string; after?: string; limit: number }, requester?: Requester): StreamPage<S>;
   /** Calls `listener` after each committed change of the catalogue, until the returned function is called. */
   onChange(listener: CatalogueListener): () => void;
 }

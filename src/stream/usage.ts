@@ -57,8 +57,8 @@ export class Usage {
     const { maxBytes } = this.#options;
     if (maxBytes === 0 || this.usedBytes + batchHeaderBytes + payloadBytes <= maxBytes) return;
     const limit = { name: limitName("storedMaxBytes"), value: maxBytes };
-    const todo = "Trim or delete streams, shorten their retention, or raise the node's limit. Reads still work";
-    throw limitExceeded(`Cannot ${verb} stream "${stream}"`, limit, todo, { stream, fate: "nothing_written" });
+    const hint = "Trim or delete streams, shorten their retention, or raise the node's limit. Reads still work";
+    throw limitExceeded(`Cannot ${verb} stream "${stream}"`, limit, hint, { stream, fate: "nothing_written" });
   }
 
   /** Counts an append that is in flight. */

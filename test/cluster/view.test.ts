@@ -25,7 +25,7 @@ import type { ClusterChanges, ServerHealth, ServerStatus } from "../../src/serve
 import { type PeerCallOptions, type Peers, UnreachableError } from "../../src/server/forward/peers.ts";
 import { registerClusterMetrics } from "../../src/server/service/metrics/cluster-metrics.ts";
 import { builtInSettings } from "../../src/stream/settings.ts";
-import type { Client } from "../../src/stream/types.ts";
+import type { Requester } from "../../src/stream/types.ts";
 import {
   type ChosenVoters,
   noneChosen,
@@ -40,8 +40,8 @@ import { TestNode, temporaryFolder } from "./support/node.ts";
 
 const timeout = 120_000;
 const founders = ["a", "b", "c"];
-const client: Client = { address: "" };
-const forwarded: Client = { address: "", routing: "forwarded" };
+const requester: Requester = { address: "" };
+const forwarded: Requester = { address: "", routing: "forwarded" };
 /** Streams, by id. */
 const names = new Map([
   [1, "orders"],
@@ -356,7 +356,7 @@ describe("a cluster of three", () => {
   }, async () => {
     const node = get("a");
     // Node c must not lead `_meta` when it is killed: a leader elected while c is down wouldn't know c's position.
-    await node.cluster.transferLeadership({ kind: "stream", name: "_meta", to: "b" }, client);
+    await node.cluster.transferLeadership({ kind: "stream", name: "_meta", to: "b" }, requester);
     await until(() => get("b").leads(0));
     for (let at = 0; at < 10; at++) await node.append(1, 1000);
     await until(async () => (await server("a", "c")).lag === undefined);
@@ -428,7 +428,7 @@ describe("a cluster of three", () => {
     });
     catalogue.become("c", "suspect");
     assert.equal(heard, 1);
-    await get("c").cluster.transferLeadership({ kind: "stream", name: "orders", to: "b" }, client);
+    await get("c").cluster.transferLeadership({ kind: "stream", name: "orders", to: "b" }, requester);
     assert.ok(heard > 1);
     stop();
     const before = heard;
@@ -439,29 +439,29 @@ describe("a cluster of three", () => {
   test("leadership of a stream moves to the chosen node, through any node, and stays there", { timeout }, async () => {
     for (const asked of founders) {
       for (const to of founders) {
-        const moved = await get(asked).cluster.transferLeadership({ kind: "stream", name: "users", to }, client);
+        const moved = await get(asked).cluster.transferLeadership({ kind: "stream", name: "users", to }, requester);
         assert.deepEqual(moved, { moved: 1, failed: 0, failure: undefined });
         await until(() => get(to).leads(2));
         assert.equal(catalogue.placements.get(2)?.[0], to);
       }
     }
-    await get("a").cluster.transferLeadership({ kind: "stream", name: "users", to: undefined }, client);
+    await get("a").cluster.transferLeadership({ kind: "stream", name: "users", to: undefined }, requester);
     assert.ok(leaderOf(2) !== undefined && !get("c").leads(2), "a node other than c leads it");
   });
 
   test("all of a node's leadership moves evenly to the others, and is spread again on request", {
     timeout,
   }, async () => {
-    await get("b").cluster.transferLeadership({ kind: "stream", name: "_meta", to: "a" }, client);
+    await get("b").cluster.transferLeadership({ kind: "stream", name: "_meta", to: "a" }, requester);
     await until(() => get("a").leads(0));
     await until(async () => (await viewAt("b")).leader === "a");
-    const moved = await get("b").cluster.transferLeadership({ kind: "node", id: "a", to: undefined }, client);
+    const moved = await get("b").cluster.transferLeadership({ kind: "node", id: "a", to: undefined }, requester);
     assert.deepEqual(moved, { moved: 4, failed: 0, failure: undefined });
     await until(() => [0, 1, 2, 3].every((group) => leaderOf(group) && !get("a").leads(group)));
     const led = (id: string) => [...catalogue.placements.values()].filter(([first]) => first === id).length;
     assert.deepEqual([led("b"), led("c")].sort(), [1, 2]);
     await until(async () => (await viewAt("a")).leader !== undefined);
-    const spread = await get("a").cluster.transferLeadership({ kind: "spread" }, client);
+    const spread = await get("a").cluster.transferLeadership({ kind: "spread" }, requester);
     assert.deepEqual([spread, led("a"), led("b"), led("c")], [{ moved: 1, failed: 0, failure: undefined }, 1, 1, 1]);
   });
 
@@ -469,17 +469,17 @@ describe("a cluster of three", () => {
     for (const asked of founders) {
       await until(async () => (await viewAt(asked)).leader !== undefined);
       const left = founders.filter((id) => id !== "b");
-      assert.deepEqual(await get(asked).cluster.removeVoter("b", false, client), left);
+      assert.deepEqual(await get(asked).cluster.removeVoter("b", false, requester), left);
       assert.deepEqual(catalogue.chosen, { added: [], removed: ["b"], lostDisks: [] });
       await until(async () => (await viewAt("b")).voters.length === 2);
-      assert.deepEqual(await get(asked).cluster.addVoter("b", client), founders);
+      assert.deepEqual(await get(asked).cluster.addVoter("b", requester), founders);
       assert.deepEqual(catalogue.chosen, { added: ["b"], removed: [], lostDisks: [] });
     }
   });
 
   test("a node is added even if the node that is asked learns of it a moment later", { timeout }, async () => {
     // The leader rejects the change until all voters have responded.
-    const removing = () => get("a").cluster.removeVoter("b", false, client);
+    const removing = () => get("a").cluster.removeVoter("b", false, requester);
     await until(() =>
       removing().then(
         () => true,
@@ -487,7 +487,7 @@ describe("a cluster of three", () => {
       ),
     );
     catalogue.become("b", "dead");
-    const added = get("a").cluster.addVoter("b", client);
+    const added = get("a").cluster.addVoter("b", requester);
     await new Promise((resolve) => setTimeout(resolve, 100));
     catalogue.become("b", "alive");
     assert.deepEqual(await added, founders);
@@ -502,18 +502,18 @@ describe("a cluster of three", () => {
     catalogue.become(down, "dead");
     const meta = () => get(leader).node.driver.core.group(0);
     await until(() => meta()?.pendingFetches.size === 1);
-    const rejection = await rejectionOf(get(leader).cluster.removeVoter(stays, false, client));
+    const rejection = await rejectionOf(get(leader).cluster.removeVoter(stays, false, requester));
     assert.equal(rejection.reason, "cluster_refused");
     assert.match(rejection.message, new RegExp(`no majority while ${down} is down`));
     assert.deepEqual(catalogue.chosen, { added: [], removed: [], lostDisks: [] });
     const left = [leader, stays].sort();
-    assert.deepEqual(await get(stays).cluster.removeVoter(down, true, client), left);
-    assert.deepEqual(await get(stays).cluster.removeVoter(down, false, client), left);
+    assert.deepEqual(await get(stays).cluster.removeVoter(down, true, requester), left);
+    assert.deepEqual(await get(stays).cluster.removeVoter(down, false, requester), left);
     assert.deepEqual((await viewAt(stays)).voters, left);
     const last = await rejectionOf(
       get(leader)
-        .cluster.removeVoter(stays, false, client)
-        .then(() => get(leader).cluster.removeVoter(leader, true, client)),
+        .cluster.removeVoter(stays, false, requester)
+        .then(() => get(leader).cluster.removeVoter(leader, true, requester)),
     );
     assert.match(last.message, /it is the only voter/);
   });
@@ -526,7 +526,7 @@ describe("a cluster of three", () => {
     catalogue.become("d", "dead");
     catalogue.become("o", "left");
     for (const asked of founders) {
-      const { reason, message } = await rejectionOf(get(asked).cluster.setPolicy(first, client));
+      const { reason, message } = await rejectionOf(get(asked).cluster.setPolicy(first, requester));
       assert.equal(reason, "cluster_refused");
       const others = ["b (version 1)", "d (doesn't answer)", "o (doesn't answer)"];
       // The node that is asked never lists itself, because it knows that it can read policies.
@@ -538,24 +538,24 @@ describe("a cluster of three", () => {
     catalogue.chosen = { added: [], removed: ["d"], lostDisks: [] };
     catalogue.placements.set(1, ["a", "b", "d"]);
     assert.match(
-      (await rejectionOf(get("a").cluster.setPolicy(first, client))).message,
+      (await rejectionOf(get("a").cluster.setPolicy(first, requester))).message,
       /can't: d \(doesn't answer\)$/,
     );
     catalogue.placements.set(1, founders);
     catalogue.open.set("b", "peers_without_certificates").set("c", "peer_certificates_optional");
     for (const asked of founders) {
-      const { reason, message, todo } = await rejectionOf(get(asked).cluster.setPolicy(first, client));
+      const { reason, message, todo } = await rejectionOf(get(asked).cluster.setPolicy(first, requester));
       assert.equal(reason, "cluster_refused");
       assert.match(message, /anyone who reaches the peer port of b, c can impersonate any caller$/);
       const flags = "b with --peer-cert, --peer-key and --peer-ca, and c without --tls-mode optional";
       assert.ok(String(todo).startsWith(`Start ${flags}. If open peer ports are intended, add --insecure-no-tls`));
     }
     catalogue.open.clear();
-    await get("a").cluster.setPolicy(first, client);
+    await get("a").cluster.setPolicy(first, requester);
     catalogue.open.set("a", "peers_without_certificates");
     catalogue.become("b", "dead");
     for (const [at, asked] of founders.entries()) {
-      await get(asked).cluster.setPolicy({ version: 2 + at, text: "later" }, client);
+      await get(asked).cluster.setPolicy({ version: 2 + at, text: "later" }, requester);
     }
     assert.deepEqual(catalogue.policy, { version: 4, text: "later" });
   });
@@ -568,13 +568,13 @@ describe("a cluster of three", () => {
     const token = (id: string) => ({ id, secretHash: new Uint8Array(32), ...rights });
     catalogue.older.add("c");
     catalogue.become("b", "alive");
-    const { reason, message } = await rejectionOf(get("a").cluster.createToken(token("1"), client));
+    const { reason, message } = await rejectionOf(get("a").cluster.createToken(token("1"), requester));
     assert.equal(reason, "cluster_refused");
     assert.match(message, /^Cannot create an access token: .*these nodes can't: c \(version 1\)$/);
     catalogue.older.delete("c");
-    await get("b").cluster.createToken(token("1"), client);
+    await get("b").cluster.createToken(token("1"), requester);
     catalogue.become("c", "dead");
-    await get("a").cluster.createToken(token("2"), client);
+    await get("a").cluster.createToken(token("2"), requester);
     assert.deepEqual([...(catalogue.tokens?.keys() ?? [])], ["1", "2"]);
     catalogue.become("c", "alive");
   });
@@ -582,34 +582,34 @@ describe("a cluster of three", () => {
   const invalidChanges = [
     {
       name: "an unknown node",
-      ask: (view: LocalView) => view.addVoter("x", client),
+      ask: (view: LocalView) => view.addVoter("x", requester),
       reason: "invalid_field",
     },
     {
       name: "removing an unknown node",
-      ask: (view: LocalView) => view.removeVoter("x", false, client),
+      ask: (view: LocalView) => view.removeVoter("x", false, requester),
       reason: "invalid_field",
     },
-    { name: "an observer", ask: (view: LocalView) => view.addVoter("o", client), reason: "cluster_refused" },
-    { name: "a node that is dead", ask: (view: LocalView) => view.addVoter("d", client), reason: "cluster_refused" },
+    { name: "an observer", ask: (view: LocalView) => view.addVoter("o", requester), reason: "cluster_refused" },
+    { name: "a node that is dead", ask: (view: LocalView) => view.addVoter("d", requester), reason: "cluster_refused" },
     {
       name: "a stream that doesn't exist",
-      ask: (view: LocalView) => view.transferLeadership({ kind: "stream", name: "none", to: "a" }, client),
+      ask: (view: LocalView) => view.transferLeadership({ kind: "stream", name: "none", to: "a" }, requester),
       reason: "stream_not_found",
     },
     {
       name: "a node that does not hold the stream",
-      ask: (view: LocalView) => view.transferLeadership({ kind: "stream", name: "orders", to: "d" }, client),
+      ask: (view: LocalView) => view.transferLeadership({ kind: "stream", name: "orders", to: "d" }, requester),
       reason: "cluster_refused",
     },
     {
       name: "a dead node as the leader",
-      ask: (view: LocalView) => view.transferLeadership({ kind: "stream", name: "clicks", to: "b" }, client),
+      ask: (view: LocalView) => view.transferLeadership({ kind: "stream", name: "clicks", to: "b" }, requester),
       reason: "cluster_refused",
     },
     {
       name: "a non-voter as the leader of _meta",
-      ask: (view: LocalView) => view.transferLeadership({ kind: "stream", name: "_meta", to: "d" }, client),
+      ask: (view: LocalView) => view.transferLeadership({ kind: "stream", name: "_meta", to: "d" }, requester),
       reason: "cluster_refused",
     },
   ];
@@ -626,7 +626,7 @@ describe("a cluster of three", () => {
     // The observer may hold the stream, but it has no vote.
     const toObserver = { kind: "stream", name: "orders", to: "o" } as const;
     for (const asked of founders) {
-      const { message } = await rejectionOf(get(asked).cluster.transferLeadership(toObserver, client));
+      const { message } = await rejectionOf(get(asked).cluster.transferLeadership(toObserver, requester));
       assert.match(message, /node "o" is not a voter of "orders"$/);
     }
     assert.deepEqual(catalogue.chosen, { added: [], removed: [], lostDisks: [] });
@@ -643,10 +643,10 @@ describe("a cluster of three", () => {
       },
     };
     const trace = { traceparent: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01" };
-    const asking: Client = { address: "192.0.2.1", identity: "somebody", trace, remainingMs: 1234 };
+    const asking: Requester = { address: "192.0.2.1", identity: "somebody", trace, remainingMs: 1234 };
     const other = founders.find((id) => id !== leaderOf(0)?.node.id) ?? "";
     assert.equal((await rejectionOf(get(other).cluster.removeVoter("a", true, asking))).reason, "cluster_refused");
-    const served = calls.map(({ client: { address, identity, trace }, timeoutMs }) => {
+    const served = calls.map(({ requester: { address, identity, trace }, timeoutMs }) => {
       return { address, identity, trace, timeoutMs };
     });
     assert.deepEqual(served, [{ address: "192.0.2.1", identity: "somebody", trace, timeoutMs: 1234 }]);
@@ -657,9 +657,9 @@ describe("a cluster of three", () => {
     assert.equal((await rejectionOf(get(other).cluster.addVoter("a", forwarded))).reason, "not_leader");
     for (const id of founders) if (id !== other) await kill(id);
     await until(async () => (await viewAt(other)).leader === undefined);
-    assert.equal((await rejectionOf(get(other).cluster.removeVoter("a", true, client))).reason, "not_ready");
+    assert.equal((await rejectionOf(get(other).cluster.removeVoter("a", true, requester))).reason, "not_ready");
     for (const id of founders) if (id !== other) catalogue.become(id, "dead");
-    const { message, todo } = await rejectionOf(get(other).cluster.recoverStreams(["a"], false, client));
+    const { message, todo } = await rejectionOf(get(other).cluster.recoverStreams(["a"], false, requester));
     assert.match(message, /only 1 of its 3 voters is up$/);
     assert.match(todo, /^Run tailrace cluster status/);
   });

@@ -162,8 +162,8 @@ async function explained(
   client: TailraceClient,
 ): Promise<CommandError> {
   if (error.acknowledged === 0 && isUnknownServer(error.cause)) {
-    const answer = await client.streams.getStream({ name: tally.stream }).catch((failure) => toRequestError(failure));
-    if (answer instanceof RequestError && isUnknownServer(answer)) return requestFailed(answer, tally.stream);
+    const response = await client.streams.getStream({ name: tally.stream }).catch((failure) => toRequestError(failure));
+    if (response instanceof RequestError && isUnknownServer(response)) return requestFailed(response, tally.stream);
   }
   return partialAppendError(error, sent && placeOf(sent.batch, 0), tally);
 }

@@ -7,7 +7,6 @@
 
 import { existsSync } from "node:fs";
 import { noteDamage, takeInventory } from "../../archive/inventory.ts";
-import type { Selection } from "../../archive/manifest.ts";
 import {
   backupNames,
   countOf,
@@ -17,6 +16,7 @@ import {
   piecesOf,
   readManifest,
   removeManifest,
+  type Selection,
   streamsOf,
   writeManifest,
 } from "../../archive/manifest.ts";

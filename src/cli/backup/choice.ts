@@ -3,8 +3,7 @@
  * @module
  */
 
-import type { Selection } from "../../archive/manifest.ts";
-import { backupNames, type Manifest, readManifest } from "../../archive/manifest.ts";
+import { backupNames, type Manifest, readManifest, type Selection } from "../../archive/manifest.ts";
 import type { Store } from "../../archive/store.ts";
 import { CommandError, exitCodes, isExplained } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";

@@ -84,13 +84,13 @@ export class LogCopier {
    */
   async rangeOf(name: string, id?: number, isPatient = true): Promise<LogRange | undefined> {
     const request = { name, ...(id === undefined ? {} : { streamId: fromPosition(id) }) };
-    const answer = await this.#readLog(request, isPatient).catch(unlessDeleted);
-    if (answer === undefined) return undefined;
+    const response = await this.#readLog(request, isPatient).catch(unlessDeleted);
+    if (response === undefined) return undefined;
     const [baseIndex, endIndex] = [
-      toPosition(answer.baseIndex, "base_index"),
-      toPosition(answer.endIndex, "end_index"),
+      toPosition(response.baseIndex, "base_index"),
+      toPosition(response.endIndex, "end_index"),
     ];
-    return { id: toPosition(answer.streamId, "stream_id"), name, baseIndex, endIndex, digest: answer.digest };
+    return { id: toPosition(response.streamId, "stream_id"), name, baseIndex, endIndex, digest: response.digest };
   }
 
   /**
@@ -280,17 +280,17 @@ function excludeHint(names: readonly string[]): string {
   return `To back up the rest now, add --exclude ${names.join()}`;
 }
 
-function tooOld(answer: string): CommandError {
-  const why = `a node runs version 0.1.0, which has no backups, or --server is not the API port of a node (${answer})`;
+function tooOld(rejection: string): CommandError {
+  const why = `a node runs version 0.1.0, which has no backups, or --server is not the API port of a node (${rejection})`;
   const hint =
     "Upgrade all nodes, then run the backup again. To save the data before that, stop a node and copy its folder";
   return new CommandError(`Cannot back up the cluster: ${why}. ${hint}.`);
 }
 
-function corrupt(name: string, answer: string): CommandError {
+function corrupt(name: string, rejection: string): CommandError {
   const hint =
     'If the stream has other replicas, wait until "tailrace cluster status" reports no problem, then run the backup again. If it has none, its earlier backups may have the only intact copy: keep them';
-  const message = `Cannot back up stream "${name}": it is corrupt, and no replica has repaired it (${answer}). ${hint}.`;
+  const message = `Cannot back up stream "${name}": it is corrupt, and no replica has repaired it (${rejection}). ${hint}.`;
   return new CommandError(name === metaName ? message : `${message} ${excludeHint([name])}.`);
 }
 

@@ -2,8 +2,7 @@
  * A manifest as the backup commands print it.
  * @module
  */
-import type { Manifest } from "../../archive/manifest.ts";
-import { streamsOf } from "../../archive/manifest.ts";
+import { type Manifest, streamsOf } from "../../archive/manifest.ts";
 
 /** The facts that `--json` prints about a backup. */
 export function jsonOf(manifest: Manifest): object {

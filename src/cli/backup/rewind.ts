@@ -4,8 +4,8 @@
  * @module
  */
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
+import { decodeConsumerGroup, encodeConsumerGroup } from "../../wire/consumer-group.ts";
 import { decodeCursor, encodeCursor } from "../../wire/cursor.ts";
-import { decodeGroup, encodeGroup } from "../../wire/group.ts";
 import { decodeKeyedRecords, encodeKeyedRecords } from "../../wire/keyed-records.ts";
 import type { NewBatch } from "./log-writer.ts";
 
@@ -45,7 +45,7 @@ function rewound(key: string, value: Uint8Array, end: number): Uint8Array | unde
     const cursor = decodeCursor(value);
     return cursor.offset > end ? encodeCursor({ ...cursor, offset: end }) : undefined;
   }
-  const group = kind === "group" ? decodeGroup(value) : undefined;
+  const group = kind === "group" ? decodeConsumerGroup(value) : undefined;
   if (group === undefined || group.nextOffset <= end) return undefined;
-  return encodeGroup({ ...group, nextOffset: end, open: group.open.filter(({ offset }) => offset < end) });
+  return encodeConsumerGroup({ ...group, nextOffset: end, open: group.open.filter(({ offset }) => offset < end) });
 }

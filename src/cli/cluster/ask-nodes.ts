@@ -3,15 +3,18 @@
  * @module
  */
 
-import type { TlsProblem } from "../../base/http2-errors.ts";
-import { isRefused, tlsProblem } from "../../base/http2-errors.ts";
+import { isRefused, type TlsProblem, tlsProblem } from "../../base/http2-errors.ts";
 import { errorMessageOf } from "../../base/thrown.ts";
 import { RequestError } from "../../client/index.ts";
-import type { Answer, Overview, Unreached } from "../../cluster/diagnosis/overview.ts";
-import { assemble, namesMax } from "../../cluster/diagnosis/overview.ts";
+import {
+  assemble,
+  namesMax,
+  type Overview,
+  type StatusResponse,
+  type Unreached,
+} from "../../cluster/diagnosis/overview.ts";
 import { roundTripMaxMs } from "../../model/round-trip.ts";
-import type { Server } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
-import { ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import { type Server, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { withClient } from "../common/connection.ts";
 import { tlsHintOf } from "../common/failure.ts";
 
@@ -25,17 +28,17 @@ const askTimeoutMs = 2000;
 const aliveTimeoutMs = 4 * roundTripMaxMs;
 
 /** Queries all other nodes that `first` lists, and combines the answers. */
-export async function overview(first: Answer): Promise<Overview> {
+export async function overview(first: StatusResponse): Promise<Overview> {
   const others = first.servers.filter(
     ({ isSelf, apiUrl, state }) => !isSelf && URL.canParse(apiUrl) && state !== ServerState.LEFT,
   );
   const outcomes = await Promise.all(others.map(ask));
-  const answers = outcomes.flatMap((outcome) => ("servers" in outcome ? [outcome] : []));
+  const responses = outcomes.flatMap((outcome) => ("servers" in outcome ? [outcome] : []));
   const unreached = outcomes.flatMap((outcome) => ("servers" in outcome ? [] : [outcome]));
-  return assemble([first, ...answers], unreached);
+  return assemble([first, ...responses], unreached);
 }
 
-async function ask({ id, apiUrl: url, state }: Server): Promise<Answer | Unreached> {
+async function ask({ id, apiUrl: url, state }: Server): Promise<StatusResponse | Unreached> {
   const timeoutMs = state === ServerState.ALIVE ? aliveTimeoutMs : askTimeoutMs;
   try {
     return await withClient(url, (client) => client.cluster.getServers({ namesMax }, { timeoutMs }));

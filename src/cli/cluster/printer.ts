@@ -69,8 +69,8 @@ function downgradeLines(downgrade: Downgrade): readonly string[] {
 
 function downgradeWords({ version, blockedBy }: Downgrade): string {
   const reasons = blockedBy.map((name) => blockerWords.get(name) ?? `the feature "${name}" was used`);
-  const answer = reasons.length === 0 ? "possible" : `not possible, because ${reasons.join(", and ")}`;
-  return onOneLine(`downgrade to ${version}: ${answer}`);
+  const verdict = reasons.length === 0 ? "possible" : `not possible, because ${reasons.join(", and ")}`;
+  return onOneLine(`downgrade to ${version}: ${verdict}`);
 }
 
 /** A table of the nodes and their addresses. */

@@ -29,8 +29,8 @@ export async function watchCluster(server: string, text: (seen: Overview) => str
     const url = urls[at % urls.length] ?? server;
     try {
       await withClient(url, async (client) => {
-        for await (const answer of client.cluster.watchServers({ namesMax, intervalMs })) {
-          const seen = await overview(answer);
+        for await (const response of client.cluster.watchServers({ namesMax, intervalMs })) {
+          const seen = await overview(response);
           const known = seen.servers.map(({ apiUrl }) => apiUrl).filter((found) => URL.canParse(found));
           urls = [...new Set([url, ...known, server])];
           at = 0;

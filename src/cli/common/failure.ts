@@ -73,9 +73,9 @@ function hintOf(error: RequestError): string {
   }
 }
 
-function credentialHint(todo: string): string {
+function credentialHint(hint: string): string {
   const shown = shownCredential();
-  return shown === undefined ? todo : sentences(todo, `This command presented ${shown}`);
+  return shown === undefined ? hint : sentences(hint, `This command presented ${shown}`);
 }
 
 /** The hint for a TLS failure. */

@@ -5,7 +5,7 @@
 import { type DescMessage, type MessageShape, toJson } from "@bufbuild/protobuf";
 import { formatCount } from "../../base/units.ts";
 import { RequestError } from "../../client/index.ts";
-import type { Answer } from "../../cluster/diagnosis/overview.ts";
+import type { StatusResponse } from "../../cluster/diagnosis/overview.ts";
 import { redacted, redactedJson } from "../../model/redact.ts";
 import { ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { CursorSchema, GroupSchema } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
@@ -111,7 +111,7 @@ function folderOf({ id }: Pick<Target, "id">): string {
   return `nodes/${encodeURIComponent(id).replace(/^\./, "%2E") || "unknown"}`;
 }
 
-async function addCluster(parts: Parts, answer: Answer): Promise<void> {
+async function addCluster(parts: Parts, answer: StatusResponse): Promise<void> {
   const seen = await overview(answer);
   const json = `${redactedJson(statusJson(seen, Date.now()), 2)}\n`;
   parts.files.push(

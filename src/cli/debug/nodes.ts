@@ -5,7 +5,7 @@
  */
 import { Code } from "@connectrpc/connect";
 import { RequestError } from "../../client/index.ts";
-import { type Answer, namesMax } from "../../cluster/diagnosis/overview.ts";
+import { namesMax, type StatusResponse } from "../../cluster/diagnosis/overview.ts";
 import { redacted } from "../../model/redact.ts";
 import { type Server, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { type CommandClient, type ConnectOptions, withClient } from "../common/connection.ts";
@@ -27,7 +27,7 @@ export type Outcome<T> = { readonly ok: true; readonly value: T } | { readonly o
 export interface Discovery {
   readonly targets: readonly Target[];
   /** The response of the node at `--server`, or its error. After an error, that node is the only target. */
-  readonly answer: Answer | RequestError;
+  readonly answer: StatusResponse | RequestError;
 }
 
 /** Timeout of a call, long enough for a busy node. */

@@ -103,6 +103,6 @@ function request(address: HostPort, keys: TlsKeys | undefined): Promise<http.Inc
       : http.get(`http:${url}`, { agent: new http.Agent() });
     const timer = setTimeout(() => reject(new Error(`no answer within ${answerMaxMs / 1000} s`)), answerMaxMs);
     sent.on("error", reject).once("close", () => clearTimeout(timer));
-    sent.once("response", (answer) => resolve(answer.resume()));
+    sent.once("response", (response) => resolve(response.resume()));
   });
 }

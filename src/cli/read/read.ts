@@ -116,10 +116,10 @@ async function readToFile(
 ): Promise<number> {
   const { stream } = whole;
   const { client } = connection;
-  const answer = await client.streams
+  const response = await client.streams
     .getStream({ name: stream })
     .catch((error) => Promise.reject(requestFailure(error)));
-  const { id: streamId, created, highWatermark } = present(answer.stream, "the response has no stream");
+  const { id: streamId, created, highWatermark } = present(response.stream, "the response has no stream");
   const { OutputFile } = await import("./output-file.ts");
   const identity = `${streamId} ${created && isoOf(created)}`;
   const file = await OutputFile.open(path, { stream, identity, flags: flagsOf(options) });

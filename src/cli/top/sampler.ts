@@ -4,7 +4,7 @@
  * @module
  */
 import { RequestError } from "../../client/index.ts";
-import { type Answer, namesMax, type Overview } from "../../cluster/diagnosis/overview.ts";
+import { namesMax, type Overview, type StatusResponse } from "../../cluster/diagnosis/overview.ts";
 import type { GetActivityResponse } from "../../wire/gen/tailrace/v1/debug_pb.ts";
 import { overview } from "../cluster/ask-nodes.ts";
 import { withClient } from "../common/connection.ts";
@@ -45,7 +45,7 @@ export class Sampler {
     return { atMs: Date.now(), overview: seen, activities: new Map(activities) };
   }
 
-  async #firstAnswer(): Promise<{ url: string; answer: Answer }> {
+  async #firstAnswer(): Promise<{ url: string; answer: StatusResponse }> {
     const [urls, timeoutMs] = this.#urls.length === 0 ? [[this.#server], callMaxMs] : [this.#urls, askMaxMs];
     const failures: unknown[] = [];
     for (const url of urls) {

@@ -9,10 +9,10 @@ import {
   ServerHealth,
   ServerState,
 } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
-import { type Answer, assemble } from "./overview.ts";
+import { assemble, type StatusResponse } from "./overview.ts";
 
 type Init = MessageInitShape<typeof GetServersResponseSchema>;
-const answer = (cluster: Init["cluster"], ...servers: NonNullable<Init["servers"]>): Answer =>
+const answer = (cluster: Init["cluster"], ...servers: NonNullable<Init["servers"]>): StatusResponse =>
   create(GetServersResponseSchema, { ...(cluster && { cluster }), servers });
 const find = (servers: readonly Server[], id: string): Server => {
   const found = servers.find((server) => server.id === id);

@@ -17,7 +17,7 @@ import {
 } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 
 /** The answer of one node. */
-export type Answer = Pick<GetServersResponse, "cluster" | "servers">;
+export type StatusResponse = Pick<GetServersResponse, "cluster" | "servers">;
 
 /** A node whose status request failed. */
 export interface Unreached {
@@ -43,15 +43,15 @@ export interface Overview {
 export const metaName = "_meta";
 /** Maximum number of stream names in each list of a GetServers response, such as the leaderless streams. */
 export const namesMax = 1000;
-/** Combines the nodes' answers. `answers[0]` must come from the node that was queried first. */
-export function assemble(answers: readonly Answer[], unreached: readonly Unreached[]): Overview {
+/** Combines the nodes' responses. `responses[0]` must come from the node that was queried first. */
+export function assemble(responses: readonly StatusResponse[], unreached: readonly Unreached[]): Overview {
   const own = new Map(
-    answers.flatMap(({ servers }) => servers.filter(({ isSelf }) => isSelf)).map((row) => [row.id, row]),
+    responses.flatMap(({ servers }) => servers.filter(({ isSelf }) => isSelf)).map((row) => [row.id, row]),
   );
-  const ids = [...new Set(answers.flatMap(({ servers }) => servers.map(({ id }) => id)))].sort();
-  const cluster = clusterOf(answers, own);
+  const ids = [...new Set(responses.flatMap(({ servers }) => servers.map(({ id }) => id)))].sort();
+  const cluster = clusterOf(responses, own);
   const servers = ids.flatMap((id) => {
-    const rows = answers.flatMap((answer) => answer.servers.filter((row) => row.id === id));
+    const rows = responses.flatMap((response) => response.servers.filter((row) => row.id === id));
     const [first] = rows;
     return first === undefined ? [] : [serverOf(first, own.get(id), rows, cluster)];
   });
@@ -62,8 +62,8 @@ export function assemble(answers: readonly Answer[], unreached: readonly Unreach
  * Takes the voters from the node that knows the newest leader, since that node's list is the most recent. A stream
  * counts as having a leader if any node claims to lead it.
  */
-function clusterOf(answers: readonly Answer[], own: ReadonlyMap<string, Server>): Cluster {
-  const clusters = answers.flatMap(({ cluster }) => cluster ?? []);
+function clusterOf(responses: readonly StatusResponse[], own: ReadonlyMap<string, Server>): Cluster {
+  const clusters = responses.flatMap(({ cluster }) => cluster ?? []);
   const [newest = create(ClusterSchema)] = clusters.toSorted((a, b) => rank(b) - rank(a));
   const led = new Set([...own.values()].flatMap(({ leadsStreams }) => leadsStreams));
   const leaderless = new Map<string, LeaderlessStream>();
@@ -90,10 +90,10 @@ function clusterOf(answers: readonly Answer[], own: ReadonlyMap<string, Server>)
 }
 
 /** A feature blocks the downgrade if any node reports its use, because a lagging node may not know of that use yet. */
-function combinedDowngrade(answers: readonly Downgrade[]): Downgrade | undefined {
-  const [first] = answers;
+function combinedDowngrade(responses: readonly Downgrade[]): Downgrade | undefined {
+  const [first] = responses;
   // Nodes of different versions may report different downgrade targets. Use only the answers for the first target.
-  const blockers = answers.filter(({ version }) => version === first?.version).flatMap(({ blockedBy }) => blockedBy);
+  const blockers = responses.filter(({ version }) => version === first?.version).flatMap(({ blockedBy }) => blockedBy);
   return first && { ...first, blockedBy: [...new Set(blockers)] };
 }
 

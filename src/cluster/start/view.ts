@@ -90,7 +90,7 @@ function openView(routing: Routing): ClusterView {
     healths: new PeerHealthCache(askHealthOf, systemClock),
     streamOf: (id) => streams.byId(id),
     askDiskOf: (node) => others.ask(node, (transport) => askDisk(transport, clusterId, node)),
-    caughtUp: (client, what) => routed.caughtUp(client, "", what),
+    caughtUp: (requester, what) => routed.caughtUp(requester, "", what),
     blockedSerialNumberOf: (node) => port.blockedSerialNumberOf(node),
   });
   disposal.defer("streams", () => view.stop());

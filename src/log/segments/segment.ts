@@ -475,8 +475,8 @@ export class Segment {
     if (header?.index === index) return header;
     const misnamed = position === 0 ? whyMisnamed(bytes, { group, firstIndex: index }, hash) : undefined;
     if (misnamed !== undefined) {
-      const todo = 'Stop the node and run "tailrace repair" on its data folder. The repair renames such files';
-      throw unreadable(group, `${inDataFolder(this.path)} ${misnamed}`, todo);
+      const hint = 'Stop the node and run "tailrace repair" on its data folder. The repair renames such files';
+      throw unreadable(group, `${inDataFolder(this.path)} ${misnamed}`, hint);
     }
     const why = header ? `batch ${header.index} is where batch ${index} should be` : whyNoHeader(bytes, group, hash);
     return this.#corrupt(position, why);

@@ -9,8 +9,7 @@ import type { BatchHeader, StoredBatch } from "../../model/batch.ts";
 import { isCorruption, missingIn } from "../state/corruption-errors.ts";
 import type { LogState } from "../state/log-state.ts";
 import type { SegmentSize } from "../state/types.ts";
-import type { ReadLimit } from "./segment.ts";
-import { Segment, type SegmentContext } from "./segment.ts";
+import { type ReadLimit, Segment, type SegmentContext } from "./segment.ts";
 import type { IndexKey } from "./segment-index.ts";
 
 /** A search for the first batch that `wanted` accepts. In all earlier batches, the field `key` is below `value`. */

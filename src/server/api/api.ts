@@ -11,7 +11,7 @@ import type { JwtVerifier } from "../../access/jwt.ts";
 import { waitAtMost } from "../../base/sleep.ts";
 import { ConsumerLog } from "../../consumer/consumer-log.ts";
 import { Cursors } from "../../consumer/cursors.ts";
-import { Groups } from "../../consumer/groups.ts";
+import { ConsumerGroups } from "../../consumer/groups.ts";
 import { Receivers } from "../../consumer/receivers.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { TrustedProxies } from "../../host/trusted-proxies.ts";
@@ -26,7 +26,6 @@ import { createCors } from "../front/cors.ts";
 import { PageOrigins } from "../front/page-origins.ts";
 import { BodyMemory } from "../protocol/body-memory.ts";
 import { errorMapper } from "../protocol/errors.ts";
-import { AnswerMemory, readWaitMaxMs } from "../service/answer-memory.ts";
 import type { AuditLog } from "../service/audit/audit-log.ts";
 import { CallAudit } from "../service/audit/audited-calls.ts";
 import { Callers } from "../service/auth/callers.ts";
@@ -44,6 +43,7 @@ import { AppendTimes } from "../service/metrics/append-times.ts";
 import { registerReadinessMetric } from "../service/metrics/process-metrics.ts";
 import { Pipeline } from "../service/pipeline.ts";
 import { readinessOf } from "../service/readiness.ts";
+import { ResponseMemory, readWaitMaxMs } from "../service/response-memory.ts";
 import { createApp } from "./app.ts";
 import { type ApiSettings, defaultApiSettings } from "./settings.ts";
 
@@ -174,14 +174,14 @@ export function createApi(options: ApiOptions): Api {
     permissions,
     openCalls,
     cursors: new Cursors(consumers, clock),
-    groups: new Groups(consumers, clock),
+    groups: new ConsumerGroups(consumers, clock),
     receivers: new Receivers(),
     history: new History(clock),
     allocated: options.allocated,
     callers,
     clients,
-    answerMemory: new AnswerMemory(limits.answersMaxBytes, clock, readWaitMaxMs),
-    tailMemory: new AnswerMemory(limits.answersMaxBytes, clock, undefined),
+    responseMemory: new ResponseMemory(limits.answersMaxBytes, clock, readWaitMaxMs),
+    tailMemory: new ResponseMemory(limits.answersMaxBytes, clock, undefined),
     turns: new EventLoopTurns(),
   };
   registerReadinessMetric(registry, () => readinessOf(api).ready);

@@ -17,8 +17,7 @@ import { restPaths, serveRest } from "../front/rest/routes.ts";
 import { createRpcFront } from "../front/rpc/rpc.ts";
 import { WebRequest } from "../front/web-request.ts";
 import { traceIdOf } from "../service/call/call.ts";
-import type { GateOptions } from "./gate.ts";
-import { Gate } from "./gate.ts";
+import { Gate, type GateOptions } from "./gate.ts";
 import { Mounting } from "./mounting.ts";
 import { createHono } from "./router.ts";
 
@@ -110,7 +109,7 @@ export function createApp(api: FrontContext, options: AppOptions): App {
     if (request.isAnswered) return;
     const send = async (response: Response | undefined) => {
       if (request.isAnswered) return;
-      const taken = (bytes: number) => api.answerMemory.taken(exchange, bytes);
+      const taken = (bytes: number) => api.responseMemory.taken(exchange, bytes);
       await exchange.respond(present(response, "a request is answered"), taken).finally(() => exchange.handlerEnded());
     };
     void Promise.resolve(result).then(send);

@@ -3,7 +3,7 @@
  * @module
  */
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
-import type { Client } from "../../stream/types.ts";
+import type { Requester } from "../../stream/types.ts";
 import { encodeMetaChange, type MetaChange } from "../../wire/catalogue.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { AccessService } from "../../wire/gen/tailrace/v1/access_pb.ts";
@@ -21,39 +21,42 @@ const recoveryMaxMs = 60_000;
 /** Returns operations that run on `node`. They throw the errors of `Peers.call`. */
 export function clusterAt(peers: Peers, node: string): ClusterChanges {
   const call = <I extends DescMessage, O extends DescMessage>(
-    client: Client,
+    requester: Requester,
     method: UnaryMethod<I, O>,
     request: MessageInitShape<I>,
     maxMs = changeMaxMs,
   ): Promise<MessageShape<O>> => {
-    const timeoutMs = withinDeadline(client, maxMs);
-    return callPeer(peers, node, method, request, { client, timeoutMs, signal: new AbortController().signal });
+    const timeoutMs = withinDeadline(requester, maxMs);
+    return callPeer(peers, node, method, request, { requester, timeoutMs, signal: new AbortController().signal });
   };
-  const changeTokens = async (client: Client, change: MetaChange) => {
+  const changeTokens = async (requester: Requester, change: MetaChange) => {
     const request = { clusterId: peers.clusterId, change: encodeMetaChange(change) };
-    await call(client, PeerService.method.changeTokens, request);
+    await call(requester, PeerService.method.changeTokens, request);
   };
   const { addVoter, removeVoter, transferLeadership, recoverStreams } = ClusterService.method;
   return {
-    addVoter: async (nodeId, client) => (await call(client, addVoter, { nodeId })).voters,
-    removeVoter: async (nodeId, force, client) => (await call(client, removeVoter, { nodeId, force })).voters,
-    transferLeadership: async (request, client) => {
-      const { moved, failed, failure } = await call(client, transferLeadership, transferRequest(request));
+    addVoter: async (nodeId, requester) => (await call(requester, addVoter, { nodeId })).voters,
+    removeVoter: async (nodeId, force, requester) => (await call(requester, removeVoter, { nodeId, force })).voters,
+    transferLeadership: async (request, requester) => {
+      const { moved, failed, failure } = await call(requester, transferLeadership, transferRequest(request));
       return {
         moved: toPosition(moved, "moved"),
         failed: toPosition(failed, "failed"),
         failure: failure === "" ? undefined : failure,
       };
     },
-    setPolicy: async ({ version, text }, client) => {
-      await call(client, AccessService.method.setPolicy, { policy: text, expectedVersion: fromPosition(version - 1) });
+    setPolicy: async ({ version, text }, requester) => {
+      await call(requester, AccessService.method.setPolicy, {
+        policy: text,
+        expectedVersion: fromPosition(version - 1),
+      });
     },
-    createToken: (token, client) => changeTokens(client, { kind: "tokenCreated", token }),
-    revokeToken: (id, client) => changeTokens(client, { kind: "tokenRevoked", id }),
-    useFeature: (feature, _action, client) => changeTokens(client, { kind: "featureUsed", feature }),
-    recoverStreams: async (lostNodes, acceptLoss, client) => {
+    createToken: (token, requester) => changeTokens(requester, { kind: "tokenCreated", token }),
+    revokeToken: (id, requester) => changeTokens(requester, { kind: "tokenRevoked", id }),
+    useFeature: (feature, _action, requester) => changeTokens(requester, { kind: "featureUsed", feature }),
+    recoverStreams: async (lostNodes, acceptLoss, requester) => {
       const request = { lostNodeIds: [...lostNodes], acceptLoss };
-      const { streams } = await call(client, recoverStreams, request, recoveryMaxMs);
+      const { streams } = await call(requester, recoverStreams, request, recoveryMaxMs);
       return streams.map(({ stream, nodeId, endOffset, lostNodeIds, missingNodeIds, recovered }) => ({
         name: stream,
         node: nodeId === "" ? undefined : nodeId,

@@ -13,7 +13,7 @@ import { RecentBatches } from "../../stream/producers.ts";
 import { builtInSettings } from "../../stream/settings.ts";
 import { pastEnd, streamNotFound, streamReplaced } from "../../stream/stream-errors.ts";
 import { StreamLog } from "../../stream/stream-log.ts";
-import type { Client, Stream } from "../../stream/types.ts";
+import type { Requester, Stream } from "../../stream/types.ts";
 import { Usage } from "../../stream/usage.ts";
 import { ClusterStream } from "./cluster-stream.ts";
 import { describe as describeStream } from "./describe.ts";
@@ -27,7 +27,7 @@ function streamOf(
   group: ScriptedGroup,
   peers: ScriptedNodes,
   holders: readonly string[] = [],
-  client: Client = { address: "" },
+  requester: Requester = { address: "" },
 ) {
   const never = () => {
     throw new Error("no test asks for it");
@@ -68,7 +68,7 @@ function streamOf(
   if (group.replica) log.attach(group.replica);
   const context = routeContext(peers, holders);
   const local = new LocalStream(log);
-  return { stream: new ClusterStream({ context, local, views: new WeakMap(), client }), log };
+  return { stream: new ClusterStream({ context, local, views: new WeakMap(), requester }), log };
 }
 
 const readFrom = (startOffset: number) => ({ startOffset, maxBytes: 1, controlBatches: false });

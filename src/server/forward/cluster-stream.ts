@@ -16,7 +16,7 @@ import type { Replica } from "../../replica/replica.ts";
 import { isCorruption, NotLeaderError, RejectedError } from "../../replica/replica-errors.ts";
 import type { LocalStream } from "../../stream/local-stream.ts";
 import { pastEnd } from "../../stream/stream-errors.ts";
-import type { AppendOptions, AppendResult, Client, PipelineState, Receipt, Start } from "../../stream/types.ts";
+import type { AppendOptions, AppendResult, PipelineState, Receipt, Requester, Start } from "../../stream/types.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { appendMessage, appendPath, readAppendResponse, withStreamId } from "./append-messages.ts";
@@ -41,7 +41,7 @@ export interface ClusterStreamOptions {
   readonly local: LocalStream;
   /** This node's views of the copies on other nodes. A stream gets its view at its first remote read. */
   readonly views: WeakMap<LocalStream, RemoteView>;
-  readonly client: Client;
+  readonly requester: Requester;
 }
 
 /** How long a forwarded read waits for the repair of the local copy, and how often it tries again. */
@@ -52,16 +52,16 @@ export class ClusterStream implements ServedStream {
   readonly #context: RouteContext;
   readonly #local: LocalStream;
   readonly #views: WeakMap<LocalStream, RemoteView>;
-  readonly #client: Client;
+  readonly #requester: Requester;
   readonly #route: LeaderRoute;
   #pipelined: { readonly of: PipelineState; readonly appends: PipelinedAppends } | undefined;
 
-  constructor({ context, local, views, client }: ClusterStreamOptions) {
+  constructor({ context, local, views, requester }: ClusterStreamOptions) {
     this.#context = context;
     this.#local = local;
     this.#views = views;
-    this.#client = client;
-    this.#route = new LeaderRoute(context, groupOf(local), client);
+    this.#requester = requester;
+    this.#route = new LeaderRoute(context, groupOf(local), requester);
   }
 
   get name(): string {
@@ -113,7 +113,7 @@ export class ClusterStream implements ServedStream {
       () => this.#local.ready(),
       async () => {
         // Fail, so that the node that forwarded the request tries the next node that has a copy.
-        if (this.#client.routing === "forwarded") throw noHolder(label);
+        if (this.#requester.routing === "forwarded") throw noHolder(label);
       },
     );
   }
@@ -166,7 +166,7 @@ export class ClusterStream implements ServedStream {
         await this.#checkStart(startOffset);
         return await this.#local.read(request);
       },
-      () => this.#view().read(label, { start: { at: "offset", offset: startOffset }, ...rest }, this.#client),
+      () => this.#view().read(label, { start: { at: "offset", offset: startOffset }, ...rest }, this.#requester),
     );
   }
 
@@ -182,7 +182,7 @@ export class ClusterStream implements ServedStream {
         // The end offset is not past the start, so no records are returned.
         const endOffset = start.at === "offset" ? start.offset : 0;
         const read = { start, endOffset, maxBytes: 1, controlBatches: false };
-        return (await this.#view().read(label, read, this.#client)).nextOffset;
+        return (await this.#view().read(label, read, this.#requester)).nextOffset;
       },
     );
   }
@@ -225,7 +225,7 @@ export class ClusterStream implements ServedStream {
     return this.#hereOrThere(
       label,
       () => here(this.#local),
-      () => this.#view().ask(label, forward, this.#client),
+      () => this.#view().ask(label, forward, this.#requester),
     );
   }
 
@@ -255,7 +255,7 @@ export class ClusterStream implements ServedStream {
     const open = () => {
       if (this.#route.isHere) return localPipeline(this.#local, this.#route, label);
       const node = this.#route.elsewhere;
-      const parts = { context: this.#context, local: this.#local, route: this.#route, client: this.#client };
+      const parts = { context: this.#context, local: this.#local, route: this.#route, requester: this.#requester };
       return node === undefined ? undefined : forwardedPipeline({ ...parts, node, label });
     };
     const appendOne = (payload: Uint8Array, options: AppendOptions) => this.#append(payload, options);
@@ -277,7 +277,7 @@ export class ClusterStream implements ServedStream {
     const { clock, limits } = this.#context;
     const isOver = () => replica.commit.index >= index || this.#local.log.replica !== replica;
     if (!isOver()) {
-      const maxMs = withinDeadline(this.#client, limits.leaderMaxWaitMs);
+      const maxMs = withinDeadline(this.#requester, limits.leaderMaxWaitMs);
       await new Promise<void>((resolve, reject) => {
         const nextOffset = this.highWatermark;
         const timer = clock.after(maxMs, () => {
@@ -321,12 +321,12 @@ export class ClusterStream implements ServedStream {
   async #avoidCorruption<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
     const { clock } = this.#context;
     const isOnlyCopy = otherHolders(this.#context, this.id).length === 0;
-    if (!isOnlyCopy && this.#client.routing !== "forwarded") {
+    if (!isOnlyCopy && this.#requester.routing !== "forwarded") {
       this.#view().advance(this.#local);
       return await this.#thereOrHere(label, here, there);
     }
     // A forwarded request can't go to a third node, and the other copies may be corrupt, too. So give the repair time.
-    const endMs = clock.monotonicMs() + (isOnlyCopy ? 0 : withinDeadline(this.#client, repairMaxWaitMs));
+    const endMs = clock.monotonicMs() + (isOnlyCopy ? 0 : withinDeadline(this.#requester, repairMaxWaitMs));
     for (const { replica } = this.#local.log; ; await sleep(clock, repairPollMs)) {
       const outcome = here();
       const isCorrupt = await outcome.then(() => false, isCorruption);
@@ -343,7 +343,7 @@ export class ClusterStream implements ServedStream {
    * be behind the offsets that this node served before the restart.
    */
   async #there<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
-    const isFirst = this.#client.routing !== "forwarded" && !this.#view().isKnown;
+    const isFirst = this.#requester.routing !== "forwarded" && !this.#view().isKnown;
     const leaderless = isFirst ? await this.#syncWithLeader() : undefined;
     // The log may have been moved here meanwhile.
     if (isFirst && this.#replica !== undefined) return await this.#hereOrThere(label, here, there);

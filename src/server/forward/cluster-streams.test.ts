@@ -142,8 +142,8 @@ describe("a stream that another node created just now", () => {
     const trace = { traceparent: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01" };
     const traces: unknown[] = [];
     const streams = await lateStreams({
-      confirm: async ({ client }) => {
-        traces.push(client.trace);
+      confirm: async ({ requester }) => {
+        traces.push(requester.trace);
         return 9;
       },
     });

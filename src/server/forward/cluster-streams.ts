@@ -17,7 +17,7 @@ import type { LocalStream } from "../../stream/local-stream.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaName } from "../../stream/meta-log.ts";
 import { streamNotFound } from "../../stream/stream-errors.ts";
-import type { CatalogueListener, Client, StreamPage, Streams } from "../../stream/types.ts";
+import type { CatalogueListener, Requester, StreamPage, Streams } from "../../stream/types.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { StreamService } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
@@ -61,74 +61,77 @@ export class ClusterStreams implements Streams<ServedStream> {
     this.#context = { ...options, waits: new Waits(options.clock), leaders: new Map() };
   }
 
-  get(name: string, streamId?: number, client: Client = itself): ClusterStream {
-    return this.#served(this.#local.get(name, streamId), client);
+  get(name: string, streamId?: number, requester: Requester = itself): ClusterStream {
+    return this.#served(this.#local.get(name, streamId), requester);
   }
 
-  async find(name: string, streamId?: number, client: Client = itself): Promise<ClusterStream> {
+  async find(name: string, streamId?: number, requester: Requester = itself): Promise<ClusterStream> {
     try {
-      return this.get(name, streamId, client);
+      return this.get(name, streamId, requester);
     } catch (error) {
       if (!isNotFound(error)) throw error;
-      await this.caughtUp(client, name);
-      return this.get(name, streamId, client);
+      await this.caughtUp(requester, name);
+      return this.get(name, streamId, requester);
     }
   }
 
   /** @param what The beginning of the error message if the catalogue has no leader. */
   async caughtUp(
-    client: Client = itself,
+    requester: Requester = itself,
     name = "",
     what = name === "" ? "Cannot read the list of streams" : `Cannot find stream "${name}"`,
   ): Promise<void> {
-    await this.#served(this.#local.get(metaName), asItself(client)).confirm({ what, stream: name, isLookup: true });
+    await this.#served(this.#local.get(metaName), asItself(requester)).confirm({ what, stream: name, isLookup: true });
     await this.#local.caughtUp();
   }
 
-  async getForAppend(name: string, streamId?: number, client: Client = itself): Promise<ServedStream> {
+  async getForAppend(name: string, streamId?: number, requester: Requester = itself): Promise<ServedStream> {
     if (!this.#createOnAppend || streamId !== undefined || this.#isKnown(name)) {
-      return await this.find(name, streamId, client);
+      return await this.find(name, streamId, requester);
     }
-    const here = async () => ({ stream: await this.#local.getForAppend(name, undefined, client), created: true });
+    const here = async () => ({ stream: await this.#local.getForAppend(name, undefined, requester), created: true });
     try {
-      return (await this.#create(name, client, here)).stream;
+      return (await this.#create(name, requester, here)).stream;
     } catch (error) {
       // Another client created the stream with other settings. The append goes to any stream of that name.
       if (!hasReason(error, "stream_exists")) throw error;
-      return await this.find(name, undefined, client);
+      return await this.find(name, undefined, requester);
     }
   }
 
   async create(
     name: string,
     settings: Partial<StreamSettings>,
-    client: Client = itself,
+    requester: Requester = itself,
   ): Promise<{ stream: ServedStream; created: boolean }> {
-    const current = (existing: LocalStream) => this.#currentSettings(existing, client);
-    return await this.#create(name, client, () => this.#local.create(name, settings, client, current), settings);
+    const current = (existing: LocalStream) => this.#currentSettings(existing, requester);
+    return await this.#create(name, requester, () => this.#local.create(name, settings, requester, current), settings);
   }
 
-  async delete(name: string, streamId?: number, client: Client = itself): Promise<number> {
-    const { id: known } = await this.find(name, streamId, client);
+  async delete(name: string, streamId?: number, requester: Requester = itself): Promise<number> {
+    const { id: known } = await this.find(name, streamId, requester);
     try {
-      return await this.#delete(name, known, client);
+      return await this.#delete(name, known, requester);
     } catch (error) {
       if (streamId !== undefined || !isNotFound(error)) throw error;
       // Another stream may have the name now.
-      await this.caughtUp(client, name);
-      const { id } = await this.find(name, undefined, client);
+      await this.caughtUp(requester, name);
+      const { id } = await this.find(name, undefined, requester);
       if (id === known) throw error;
-      return await this.#delete(name, id, client);
+      return await this.#delete(name, id, requester);
     }
   }
 
-  async listable(client: Client = itself): Promise<void> {
-    if (this.#local.get(metaName).log.replica?.isIncomplete) await this.caughtUp(client);
+  async listable(requester: Requester = itself): Promise<void> {
+    if (this.#local.get(metaName).log.replica?.isIncomplete) await this.caughtUp(requester);
   }
 
-  list(request: { prefix: string; after?: string; limit: number }, client: Client = itself): StreamPage<ClusterStream> {
-    const { streams, ...rest } = this.#local.list(request, client);
-    return { streams: streams.map((stream) => this.#served(stream, client)), ...rest };
+  list(
+    request: { prefix: string; after?: string; limit: number },
+    requester: Requester = itself,
+  ): StreamPage<ClusterStream> {
+    const { streams, ...rest } = this.#local.list(request, requester);
+    return { streams: streams.map((stream) => this.#served(stream, requester)), ...rest };
   }
 
   onChange(listener: CatalogueListener): () => void {
@@ -170,10 +173,10 @@ export class ClusterStreams implements Streams<ServedStream> {
     });
   }
 
-  async cursors(client: Client = itself): Promise<ClusterStream> {
+  async cursors(requester: Requester = itself): Promise<ClusterStream> {
     const there = this.#rpc(PeerService.method.createCursors, { clusterId: this.#context.peers.clusterId });
     await this.#createSystem(consumersName, { here: () => this.#local.cursors(), there });
-    return this.get(consumersName, undefined, client);
+    return this.get(consumersName, undefined, requester);
   }
 
   isDeleted(id: number): boolean {
@@ -204,14 +207,14 @@ export class ClusterStreams implements Streams<ServedStream> {
   }
 
   /** Deletes the stream with this id. Retries are safe: they don't affect a later stream of the same name. */
-  async #delete(name: string, id: number, client: Client): Promise<number> {
+  async #delete(name: string, id: number, requester: Requester): Promise<number> {
     const label = { what: `Cannot delete stream "${name}"`, stream: name };
     const rejection = rejectionOfChange(this.#context, label);
     if (rejection) throw rejection;
     try {
-      await this.#metaRoute(client).lead<unknown>({
+      await this.#metaRoute(requester).lead<unknown>({
         label,
-        here: () => this.#local.delete(name, id, client),
+        here: () => this.#local.delete(name, id, requester),
         there: this.#rpc(StreamService.method.deleteStream, { name, streamId: fromPosition(id) }),
         repeats: true,
       });
@@ -226,7 +229,7 @@ export class ClusterStreams implements Streams<ServedStream> {
   /** Asks the leader of `_meta` to create a stream, and waits until this node knows it. */
   async #create(
     name: string,
-    client: Client,
+    requester: Requester,
     here: () => Promise<{ stream: LocalStream; created: boolean }>,
     settings: Partial<StreamSettings> = {},
   ): Promise<{ stream: ServedStream; created: boolean }> {
@@ -234,7 +237,7 @@ export class ClusterStreams implements Streams<ServedStream> {
     const label = { what: `Cannot create stream "${name}"`, stream: name };
     const rejection = rejectionOfChange(this.#context, label);
     if (rejection && !this.#isKnown(name)) throw rejection;
-    const { id, created } = await this.#metaRoute(client).lead({
+    const { id, created } = await this.#metaRoute(requester).lead({
       label,
       here: async () => {
         const { stream, created: isNew } = await here();
@@ -242,8 +245,8 @@ export class ClusterStreams implements Streams<ServedStream> {
       },
       there: async (node, callOptions) => {
         const request = { name, settings: settingsMessage(settings) };
-        const answer = await callPeer(peers, node, StreamService.method.createStream, request, callOptions);
-        return { id: toPosition(answer.stream?.id ?? 0n, "id"), created: answer.created };
+        const response = await callPeer(peers, node, StreamService.method.createStream, request, callOptions);
+        return { id: toPosition(response.stream?.id ?? 0n, "id"), created: response.created };
       },
       // A retry finds the stream with the same settings, and succeeds.
       repeats: true,
@@ -251,12 +254,15 @@ export class ClusterStreams implements Streams<ServedStream> {
     if (!(await this.#untilChanged(() => this.#isKnown(name, id)))) throw notKnownYet(label, this.#context.limits);
     // A node that forwarded the request needs only the stream's id. Don't make it wait while this node asks a third
     // node to describe the stream.
-    return { stream: client.routing === "forwarded" ? this.#local.get(name, id) : this.get(name, id, client), created };
+    return {
+      stream: requester.routing === "forwarded" ? this.#local.get(name, id) : this.get(name, id, requester),
+      created,
+    };
   }
 
   /** Returns a stream's latest settings, confirmed with its leader. */
-  async #currentSettings(local: LocalStream, client: Client): Promise<StreamSettings> {
-    const stream = this.#served(local, asItself(client));
+  async #currentSettings(local: LocalStream, requester: Requester): Promise<StreamSettings> {
+    const stream = this.#served(local, asItself(requester));
     try {
       await stream.confirm();
       return settingsIn(await describe(stream));
@@ -282,12 +288,12 @@ export class ClusterStreams implements Streams<ServedStream> {
     }
   }
 
-  #metaRoute(client: Client): LeaderRoute {
-    return new LeaderRoute(this.#context, groupOf(this.#local.get(metaName)), client);
+  #metaRoute(requester: Requester): LeaderRoute {
+    return new LeaderRoute(this.#context, groupOf(this.#local.get(metaName)), requester);
   }
 
-  #served(local: LocalStream, client: Client): ClusterStream {
-    return new ClusterStream({ context: this.#context, local, views: this.#views, client });
+  #served(local: LocalStream, requester: Requester): ClusterStream {
+    return new ClusterStream({ context: this.#context, local, views: this.#views, requester });
   }
 
   /** Returns a function that sends `request` to a node. */
@@ -298,10 +304,10 @@ export class ClusterStreams implements Streams<ServedStream> {
 }
 
 /**
- * Returns a `Client` with this node's own identity, for lookups that the node makes while it serves a request. These
+ * Returns a `Requester` with this node's own identity, for lookups that the node makes while it serves a request. These
  * lookups may be forwarded, even if the request may not be (for example, because it was already forwarded once).
  */
-function asItself({ address, trace, remainingMs }: Client): Client {
+function asItself({ address, trace, remainingMs }: Requester): Requester {
   return { ...itself, address, trace, remainingMs };
 }
 

@@ -7,7 +7,7 @@
 import type { Exposure } from "../../model/exposure.ts";
 import type { Member } from "../../model/member.ts";
 import type { Notice } from "../../model/notice.ts";
-import type { Client } from "../../stream/types.ts";
+import type { Requester } from "../../stream/types.ts";
 import type { StoredPolicy, StoredToken, StoredTokens } from "../../wire/catalogue.ts";
 import type { Downgrade } from "../../wire/downgrade.ts";
 import type { GatedFeature, StoredFeature, TransientFeature } from "../../wire/features.ts";
@@ -153,13 +153,13 @@ export interface RecoveredStream {
  */
 export interface ClusterChanges {
   /** Resolves with the voters once `node` is one of them. */
-  addVoter(node: string, client: Client): Promise<readonly string[]>;
+  addVoter(node: string, requester: Requester): Promise<readonly string[]>;
   /**
    * Resolves with the voters once `node` isn't one of them any more. With `force`, the node is removed even if other
    * voters are down.
    */
-  removeVoter(node: string, force: boolean, client: Client): Promise<readonly string[]>;
-  transferLeadership(request: LeadershipRequest, client: Client): Promise<LeadershipMoved>;
+  removeVoter(node: string, force: boolean, requester: Requester): Promise<readonly string[]>;
+  transferLeadership(request: LeadershipRequest, requester: Requester): Promise<LeadershipMoved>;
   /**
    * Recovers the streams that lost a majority of their copies when the disks of `lostNodes` were lost. Resolves with
    * those streams. If `acceptLoss` is false, the streams are only reported.
@@ -167,21 +167,21 @@ export interface ClusterChanges {
   recoverStreams(
     lostNodes: readonly string[],
     acceptLoss: boolean,
-    client: Client,
+    requester: Requester,
   ): Promise<readonly RecoveredStream[]>;
   /**
    * Replaces the access policy. Fails with `policy_changed` unless the new version directly follows the current
    * version. The cluster's first policy is rejected until every node supports policies.
    */
-  setPolicy(policy: StoredPolicy, client: Client): Promise<void>;
+  setPolicy(policy: StoredPolicy, requester: Requester): Promise<void>;
   /** Stores an access token. The cluster's first token is rejected until every node supports access tokens. */
-  createToken(token: StoredToken, client: Client): Promise<void>;
-  revokeToken(id: string, client: Client): Promise<void>;
+  createToken(token: StoredToken, requester: Requester): Promise<void>;
+  revokeToken(id: string, requester: Requester): Promise<void>;
   /**
    * Must precede each use of a gated feature. The first use is rejected until every node supports the feature.
    * @param action Begins the error message.
    */
-  useFeature(feature: GatedFeature, action: string, client: Client): Promise<void>;
+  useFeature(feature: GatedFeature, action: string, requester: Requester): Promise<void>;
 }
 
 /** The cluster, as a node sees and changes it. */
@@ -191,7 +191,7 @@ export interface ClusterView extends ClusterChanges {
   /** Calls `listener` when nodes, voters or leaders change, until the returned function is called. */
   onChange(listener: () => void): () => void;
   /** Returns the access policy, including all changes made before the call. Undefined until a policy is set. */
-  policy(client: Client): Promise<StoredPolicy | undefined>;
+  policy(requester: Requester): Promise<StoredPolicy | undefined>;
   readonly tokens: ClusterTokens;
   /** Absent on a standalone node, which supports all its own features. */
   readonly features?: ClusterFeatures;

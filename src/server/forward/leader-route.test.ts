@@ -10,7 +10,7 @@ import type { Routing } from "../../stream/types.ts";
 import { LeaderRoute } from "./leader-route.ts";
 import { NoResponseError, UnreachableError } from "./peers.ts";
 import { notLeader, outcomeUnknown } from "./rejections.ts";
-import { Answers, quickLimits, routeContext, ScriptedGroup, ScriptedMembers } from "./testdata/scripted-route.ts";
+import { quickLimits, Responses, routeContext, ScriptedGroup, ScriptedMembers } from "./testdata/scripted-route.ts";
 import { Waits } from "./waits.ts";
 
 const label = { what: 'Cannot append to stream "s"', stream: "s" };
@@ -18,7 +18,7 @@ const timeout = 10_000;
 
 interface Fixture {
   readonly group: ScriptedGroup;
-  readonly answers: Answers;
+  readonly answers: Responses;
   lead(options?: {
     repeats?: boolean;
     isRead?: boolean;
@@ -29,7 +29,7 @@ interface Fixture {
 
 function setUp(holders: readonly string[] = [], isHeld = true): Fixture {
   const group = new ScriptedGroup(isHeld);
-  const answers = new Answers();
+  const answers = new Responses();
   const context = routeContext({}, holders);
   const notHere = () => Promise.reject(new NotLeaderError(7, null));
   return {
@@ -420,7 +420,7 @@ describe("a request at an observer", () => {
     group.observe();
     const clock = new ManualClock();
     const context = { ...routeContext({}, ["a", "b"], quickLimits, members), clock, waits: new Waits(clock) };
-    const answers = new Answers();
+    const answers = new Responses();
     const route = (routing: Routing = "pass_on") => new LeaderRoute(context, group, { address: "", routing });
     const work = { label, here: fail(new NotLeaderError(7, null)), there: answers.ask, repeats: false };
     return { answers, route, lead: (routing?: Routing) => route(routing).lead(work) };

@@ -22,7 +22,7 @@ import {
 } from "../../replica/replica-errors.ts";
 import type { Leadership } from "../../replica/types.ts";
 import type { LocalStream } from "../../stream/local-stream.ts";
-import type { Client } from "../../stream/types.ts";
+import type { Requester } from "../../stream/types.ts";
 import { NoResponseError, type PeerCallOptions, type Peers, UnreachableError } from "./peers.ts";
 import {
   afterUnknownOutcome,
@@ -85,12 +85,12 @@ const backoffMaxMs = 200;
 export class LeaderRoute {
   readonly #context: RouteContext;
   readonly #group: RoutedGroup;
-  readonly #client: Client;
+  readonly #requester: Requester;
 
-  constructor(context: RouteContext, group: RoutedGroup, client: Client) {
+  constructor(context: RouteContext, group: RoutedGroup, requester: Requester) {
     this.#context = context;
     this.#group = group;
-    this.#client = client;
+    this.#requester = requester;
   }
 
   /** Whether this node leads the group now. */
@@ -100,7 +100,7 @@ export class LeaderRoute {
 
   /** The leader, if it is known to be another node. Undefined for requests that must not be forwarded. */
   get elsewhere(): string | undefined {
-    if ((this.#client.routing ?? "pass_on") !== "pass_on") return undefined;
+    if ((this.#requester.routing ?? "pass_on") !== "pass_on") return undefined;
     const known = this.#known() ?? this.#remembered;
     return known === this.#context.peers.self ? undefined : known;
   }
@@ -124,7 +124,7 @@ export class LeaderRoute {
 
   /** Runs the work at the leader. @throws {TailraceError} */
   async lead<T>(work: LeaderWork<T>): Promise<T> {
-    switch (this.#client.routing ?? "pass_on") {
+    switch (this.#requester.routing ?? "pass_on") {
       case "forwarded":
         return await this.#hereOnly(work);
       case "refuse":
@@ -173,7 +173,7 @@ export class LeaderRoute {
   async #hereOnly<T>(work: LeaderWork<T>): Promise<T> {
     if (!this.isHere) throw this.#notLeader(work.label, undefined);
     try {
-      this.#client.authorize?.();
+      this.#requester.authorize?.();
       return await this.here(work.here);
     } catch (error) {
       throw this.explain(work.label, error);
@@ -191,7 +191,7 @@ export class LeaderRoute {
       hinted = undefined;
       if (node === undefined) break;
       try {
-        this.#client.authorize?.();
+        this.#requester.authorize?.();
         return await (node === peers.self ? this.here(work.here) : this.#there(node, work));
       } catch (error) {
         const failure = this.failure(error, node === peers.self ? "here" : "there");
@@ -260,9 +260,9 @@ export class LeaderRoute {
       };
       check();
       work.then(
-        (answer) => {
+        (response) => {
           settle();
-          resolve(answer);
+          resolve(response);
         },
         (error: unknown) => {
           settle();
@@ -275,14 +275,14 @@ export class LeaderRoute {
   async #there<T>(node: string, { there, repeats }: LeaderWork<T>): Promise<T> {
     const { limits, leaders, waits } = this.#context;
     const { id } = this.#group;
-    const timeoutMs = withinDeadline(this.#client, limits.forwardMaxMs);
+    const timeoutMs = withinDeadline(this.#requester, limits.forwardMaxMs);
     // An idempotent request doesn't wait for a response that may never come: it is retried at the next leader.
     const abort = repeats && !this.hasLeft(node) ? this.#abortedByChange(node) : undefined;
     const signal = abort?.signal ?? waits.ended;
     try {
-      const answer = await there(node, { client: this.#client, timeoutMs, signal });
+      const response = await there(node, { requester: this.#requester, timeoutMs, signal });
       if (!this.#hasVotingReplica) this.#remember(node);
-      return answer;
+      return response;
     } catch (error) {
       if (leaders.get(id) === node) leaders.delete(id);
       throw error;
@@ -335,11 +335,11 @@ export class LeaderRoute {
       : (this.#remembered ?? otherHolders(this.#context, this.#group.id)[0]);
     const known = this.#known() ?? hinted ?? likely;
     if (known !== undefined && known !== peers.self) return notLeader(label, peers.addressOf(known));
-    return this.#client.routing === "refuse" ? noLeader(label, limits) : notLeader(label, undefined);
+    return this.#requester.routing === "refuse" ? noLeader(label, limits) : notLeader(label, undefined);
   }
 
   get #leaderWaitMs(): number {
-    return withinDeadline(this.#client, this.#context.limits.leaderMaxWaitMs);
+    return withinDeadline(this.#requester, this.#context.limits.leaderMaxWaitMs);
   }
 
   get #leadership(): Leadership {
@@ -411,7 +411,7 @@ export function isDown(context: RouteContext, group: number, node: string): bool
 }
 
 /** The shorter of `maxMs` and the time until the client's deadline. */
-export function withinDeadline({ remainingMs }: Client, maxMs: number): number {
+export function withinDeadline({ remainingMs }: Requester, maxMs: number): number {
   return Math.min(maxMs, remainingMs ?? maxMs);
 }
 

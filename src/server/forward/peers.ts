@@ -13,7 +13,7 @@ import {
 } from "@bufbuild/protobuf";
 import { nodeIdentity } from "../../access/caller.ts";
 import type { NodeAddress } from "../../model/errors.ts";
-import type { AppendOptions, AppendResult, Client, ReadRequest, ReadResult, Start } from "../../stream/types.ts";
+import type { AppendOptions, AppendResult, ReadRequest, ReadResult, Requester, Start } from "../../stream/types.ts";
 import type { ReadRequest as ReadMessage } from "../../wire/gen/tailrace/v1/log_pb.ts";
 
 /** No part of the request was sent. */
@@ -26,18 +26,21 @@ export class NoResponseError extends Error {
   override readonly name = "NoResponseError";
 }
 
-/** The `Client` for requests that this node makes on its own behalf. Such requests have no deadline. */
-export const itself: Client = { address: "", identity: nodeIdentity };
+/** The `Requester` for requests that this node makes on its own behalf. Such requests have no deadline. */
+export const itself: Requester = { address: "", identity: nodeIdentity };
 
 /** The client of a forwarded request, and how long to wait for the response. */
 export interface PeerCallOptions {
-  readonly client: ForwardedClient;
+  readonly requester: ForwardedRequester;
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
 }
 
 /** The client on whose behalf another node serves a request. */
-export type ForwardedClient = Pick<Client, "address" | "identity" | "trace" | "requestId" | "span" | "remainingMs">;
+export type ForwardedRequester = Pick<
+  Requester,
+  "address" | "identity" | "trace" | "requestId" | "span" | "remainingMs"
+>;
 
 /** A stream's name, and the id that it must still have. */
 export interface StreamRef {
@@ -71,7 +74,7 @@ export interface PeerRead extends Omit<ServedRead, "startOffset"> {
   readonly linearizable?: boolean;
 }
 
-export interface PeerReadAnswer extends ServedReadResult {
+export interface PeerReadResponse extends ServedReadResult {
   readonly logStart: number;
   readonly highWatermark: number;
   readonly lagMs: number | undefined;
@@ -102,7 +105,7 @@ export interface Peers {
   /** A unary RPC with a serialized request and response. @param path `/package.Service/Method`. */
   call(node: string, path: string, message: Uint8Array, callOptions: PeerCallOptions): Promise<Uint8Array>;
   /** The timeout for each response is `forward_max_ms`. */
-  openAppendStream(node: string, stream: StreamRef, client: ForwardedClient): PeerAppendStream;
+  openAppendStream(node: string, stream: StreamRef, requester: ForwardedRequester): PeerAppendStream;
 }
 
 /** A unary method, as generated code describes it. */

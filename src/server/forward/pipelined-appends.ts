@@ -36,7 +36,7 @@ export interface PipelinedAppendsOptions {
 interface Entry {
   readonly payload: Uint8Array;
   readonly options: AppendOptions;
-  readonly resolve: (answer: AppendResult) => void;
+  readonly resolve: (response: AppendResult) => void;
   readonly reject: (error: unknown) => void;
   attempt: { readonly pipeline: AppendPipeline; readonly outcome: Promise<AppendResult> } | undefined;
   /** Whether an earlier attempt may have stored the append. Such an append has a producer, so it can be retried. */

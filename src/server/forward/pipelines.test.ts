@@ -18,11 +18,11 @@ test("a node without the stream abandons idempotent appends to a leader that sto
   });
   const appendStream: PeerAppendStream = { isOpen: true, append: () => abandoned, end() {}, abandon: () => abandon() };
   const context = { ...scripted, peers: { ...scripted.peers, openAppendStream: () => appendStream } };
-  const client = { address: "" };
+  const requester = { address: "" };
   const { stream: local } = await (await streamsOf(new MemoryFolder())).create("s", {});
   const label = { what: 'Cannot append to stream "s"', stream: "s" };
-  const route = new LeaderRoute(context, group, client);
-  const pipeline = forwardedPipeline({ context, node: "a", local, route, label, client });
+  const route = new LeaderRoute(context, group, requester);
+  const pipeline = forwardedPipeline({ context, node: "a", local, route, label, requester });
   assert.ok(pipeline.isCurrent);
   const append = pipeline.append(payloadOf("x"), {
     producer: { id: new Uint8Array(16).fill(1), epoch: 0, sequence: 0 },

@@ -4,7 +4,7 @@
  */
 import { TailraceError } from "../../model/errors.ts";
 import type { LocalStream } from "../../stream/local-stream.ts";
-import type { Client, PipelineState } from "../../stream/types.ts";
+import type { PipelineState, Requester } from "../../stream/types.ts";
 import type { LeaderRoute, RouteContext } from "./leader-route.ts";
 import { NoResponseError, UnreachableError } from "./peers.ts";
 import type { AppendPipeline } from "./pipelined-appends.ts";
@@ -29,12 +29,12 @@ interface ForwardedPipelineOptions {
   readonly local: LocalStream;
   readonly route: LeaderRoute;
   readonly label: RequestLabel;
-  readonly client: Client;
+  readonly requester: Requester;
 }
 
 export function forwardedPipeline(options: ForwardedPipelineOptions): AppendPipeline {
-  const { context, node, local, route, label, client } = options;
-  const call = context.peers.openAppendStream(node, { name: local.name, id: local.id }, client);
+  const { context, node, local, route, label, requester } = options;
+  const call = context.peers.openAppendStream(node, { name: local.name, id: local.id }, requester);
   let unanswered = 0;
   /** Unanswered appends that must not be sent twice. */
   let unrepeatable = 0;

@@ -17,7 +17,7 @@ import { type Batch, RecordsSchema } from "../../wire/gen/tailrace/v1/record_pb.
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { splitRecords } from "../../wire/split-records.ts";
 import { fromMicros, toMicros } from "../../wire/timestamp.ts";
-import type { PeerRead, PeerReadAnswer, StreamRef } from "./peers.ts";
+import type { PeerRead, PeerReadResponse, StreamRef } from "./peers.ts";
 
 /**
  * Serializes a ReadRequest for another node. If the response will go to the client unchanged, the request is the
@@ -58,7 +58,7 @@ function startPosition(start: Start): NonNullable<MessageInitShape<typeof Positi
 }
 
 /** Decodes all fields of a serialized ReadResponse except its batches. */
-export function readEnds(response: Uint8Array): Omit<PeerReadAnswer, "batches"> {
+export function readEnds(response: Uint8Array): Omit<PeerReadResponse, "batches"> {
   const { nextOffset, logStart, highWatermark, lagMs, digest } = fromBinary(
     ReadResponseSchema,
     splitRecords(response).rest,

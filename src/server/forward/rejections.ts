@@ -5,8 +5,7 @@
 
 import { type NodeAddress, type Reason, TailraceError } from "../../model/errors.ts";
 import { type Limits, limitName } from "../../model/limits.ts";
-import type { StreamOffsets } from "../../stream/stream-errors.ts";
-import { withUnknownOutcome } from "../../stream/stream-errors.ts";
+import { type StreamOffsets, withUnknownOutcome } from "../../stream/stream-errors.ts";
 
 /** Describes a request in errors. */
 export interface RequestLabel {

@@ -92,13 +92,13 @@ describe("a read whose response can go to the client unchanged", () => {
   const read = { start: { at: "offset", offset: 5 }, maxRecords: 2, maxBytes: 1000, controlBatches: false } as const;
   const forClient = { request: message, responseMaxBytes: 1000 };
   const ends = { nextOffset: 7, logStart: 2, highWatermark: 9, lagMs: 5 };
-  const client = { address: "" };
+  const requester = { address: "" };
 
   test("forwards the client's request, and returns the response unchanged", async () => {
     const response = responseWith(2);
     const { view, requests } = viewOf(response);
     view.advance({ logStart: 0, highWatermark: 8 });
-    assert.deepEqual(await view.read(label, { ...read, forClient }, client), { batches: [], response, ...ends });
+    assert.deepEqual(await view.read(label, { ...read, forClient }, requester), { batches: [], response, ...ends });
     assert.deepEqual([view.logStart, view.highWatermark, view.lagMs], [2, 9, 5]);
     const forwarded = create(ReadRequestSchema, {
       stream: "s",
@@ -121,7 +121,7 @@ describe("a read whose response can go to the client unchanged", () => {
     test(`decodes a response that ${why}`, async () => {
       const { view } = viewOf(responseWith(2));
       view.advance({ logStart: shownLogStart, highWatermark: 8 });
-      const given = await view.read(label, { ...read, forClient: { request: message, responseMaxBytes } }, client);
+      const given = await view.read(label, { ...read, forClient: { request: message, responseMaxBytes } }, requester);
       const records = payloadOf("b", "c");
       const batch = { ...stored, baseOffset: 5, recordCount: 2, payloadBytes: records.length, payload: records };
       assert.deepEqual(given, { batches: [{ batch, skip: 0, take: 2 }], ...ends });

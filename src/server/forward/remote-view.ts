@@ -7,7 +7,7 @@
 import { sleep } from "../../base/sleep.ts";
 import { TailraceError } from "../../model/errors.ts";
 import { isCorruption } from "../../replica/replica-errors.ts";
-import type { Client } from "../../stream/types.ts";
+import type { Requester } from "../../stream/types.ts";
 import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { isDown, otherHolders, type RouteContext, withinDeadline } from "./leader-route.ts";
 import {
@@ -15,7 +15,7 @@ import {
   NoResponseError,
   type PeerCallOptions,
   type PeerRead,
-  type PeerReadAnswer,
+  type PeerReadResponse,
   pathOf,
   type StreamRef,
   UnreachableError,
@@ -46,7 +46,7 @@ export class RemoteView {
   #isDeleted = false;
   #isWatching = false;
   /** The result of the last long poll. All readers that follow the stream need these records next. */
-  #newest: { readonly startOffset: number; readonly answer: PeerReadAnswer } | undefined;
+  #newest: { readonly startOffset: number; readonly answer: PeerReadResponse } | undefined;
 
   constructor(context: RouteContext, stream: StreamRef) {
     this.#context = context;
@@ -84,20 +84,24 @@ export class RemoteView {
   }
 
   /** Reads at a node that has a copy. */
-  async read(label: RequestLabel, read: PeerRead, client: Client): Promise<PeerReadAnswer> {
-    const newest = client.routing === "forwarded" ? undefined : this.#takeNewest(read);
+  async read(label: RequestLabel, read: PeerRead, requester: Requester): Promise<PeerReadResponse> {
+    const newest = requester.routing === "forwarded" ? undefined : this.#takeNewest(read);
     if (newest !== undefined) return newest;
     // Wait for a lagging node only if there are known records to read. A read at the end of the stream returns at once.
     const hasMore = read.start.at === "offset" && read.start.offset < this.#highWatermark;
     const seen = { atLeastOffset: this.#highWatermark, waitMs: hasMore ? seenMaxWaitMs : 0 };
-    return await this.ask(label, (node, callOptions) => this.readAt(node, { ...seen, ...read }, callOptions), client);
+    return await this.ask(
+      label,
+      (node, callOptions) => this.readAt(node, { ...seen, ...read }, callOptions),
+      requester,
+    );
   }
 
   /**
    * Returns the cached result of the last long poll, if `read` would return the same records. A large result is dropped
    * from the cache after its first reader.
    */
-  #takeNewest(read: PeerRead): PeerReadAnswer | undefined {
+  #takeNewest(read: PeerRead): PeerReadResponse | undefined {
     if (this.#newest === undefined || !isAnsweredBy(this.#newest, read)) return undefined;
     const { answer } = this.#newest;
     if (answer.nextOffset !== this.#highWatermark) return undefined;
@@ -107,7 +111,7 @@ export class RemoteView {
   }
 
   /** Reads at one node, and records where the stream starts and ends. */
-  async readAt(node: string, read: PeerRead, callOptions: PeerCallOptions): Promise<PeerReadAnswer> {
+  async readAt(node: string, read: PeerRead, callOptions: PeerCallOptions): Promise<PeerReadResponse> {
     const response = await this.#context.peers.call(node, readPath, readRequest(this.#stream, read), callOptions);
     const ends = readEnds(response);
     this.#node = node;
@@ -141,24 +145,24 @@ export class RemoteView {
   async ask<T>(
     label: RequestLabel,
     ask: (node: string, callOptions: PeerCallOptions) => Promise<T>,
-    client: Client,
+    requester: Requester,
   ): Promise<T> {
     const { limits, isAlive, onMembers } = this.#context;
-    if (client.routing === "forwarded") throw noHolder(label);
+    if (requester.routing === "forwarded") throw noHolder(label);
     const holders = otherHolders(this.#context, this.#stream.id);
     const preferred = holders.filter((node) => node === this.#node && isAlive(node));
     const nodes = new Set([...preferred, ...holders]);
     let last: unknown = noHolder(label);
     const corruptions: TailraceError[] = [];
     for (const node of nodes) {
-      const timeoutMs = withinDeadline(client, limits.forwardMaxMs);
+      const timeoutMs = withinDeadline(requester, limits.forwardMaxMs);
       const abort = new AbortController();
       const wasAlive = isAlive(node);
       const stop = onMembers(() => {
         if (wasAlive && isDown(this.#context, this.#stream.id, node)) abort.abort();
       });
       try {
-        return await ask(node, { client, timeoutMs, signal: abort.signal });
+        return await ask(node, { requester, timeoutMs, signal: abort.signal });
       } catch (error) {
         this.#checkDeleted(error);
         if (isCorruption(error)) corruptions.push(error);
@@ -217,7 +221,7 @@ export class RemoteView {
 
 /** Whether the cached records, which begin at `startOffset`, satisfy a read. */
 function isAnsweredBy(
-  { startOffset, answer }: { readonly startOffset: number; readonly answer: PeerReadAnswer },
+  { startOffset, answer }: { readonly startOffset: number; readonly answer: PeerReadResponse },
   { start, endOffset, maxRecords = Number.POSITIVE_INFINITY, maxBytes, controlBatches }: PeerRead,
 ): boolean {
   const isTooLong = answer.nextOffset - startOffset > maxRecords;

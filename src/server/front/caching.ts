@@ -29,12 +29,12 @@ const tagDigestBytes = 12;
  */
 export function cacheControl(
   { callers, permissions }: ApiContext,
-  answer: ReadOutput,
+  response: ReadOutput,
   { stream, streamId }: { readonly stream: string; readonly streamId: number | undefined },
 ): string {
-  if (!answer.isImmutable || streamId === undefined) return noStore;
+  if (!response.isImmutable || streamId === undefined) return noStore;
   if (!callers.isOpen && !permissions.allows({ caller: anonymousCaller }, "view", stream)) return noStore;
-  const maxAgeS = Math.min(callers.isOpen ? openMaxAgeS : policyMaxAgeS, answer.retentionAgeS || openMaxAgeS);
+  const maxAgeS = Math.min(callers.isOpen ? openMaxAgeS : policyMaxAgeS, response.retentionAgeS || openMaxAgeS);
   return `public, max-age=${maxAgeS}, immutable`;
 }
 

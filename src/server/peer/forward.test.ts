@@ -61,16 +61,16 @@ describe("a forwarded request", () => {
 
   test("carries the client's address, trace and remaining time, in an AppendStream too", async () => {
     const trace = { traceparent: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", tracestate: "a=1" };
-    const client = { address: "192.0.2.1", identity: "somebody", trace, remainingMs: 1234.5 };
+    const requester = { address: "192.0.2.1", identity: "somebody", trace, remainingMs: 1234.5 };
     const common = { "tailrace-forwarded": "here", "tailrace-forwarded-for": "192.0.2.1", ...trace };
     const expected = { ...common, "tailrace-forwarded-caller": "somebody" };
 
     serve.push((stream) => stream.close());
     const signal = new AbortController().signal;
-    await assert.rejects(forward.call("a", appendPath, new Uint8Array(1), { client, timeoutMs: 1000, signal }));
+    await assert.rejects(forward.call("a", appendPath, new Uint8Array(1), { requester, timeoutMs: 1000, signal }));
     assert.deepEqual({ ...headers, ...expected, "connect-timeout-ms": "1000" }, { ...headers });
 
-    const appendStream = forward.openAppendStream("a", { name: "s", id: 1 }, client);
+    const appendStream = forward.openAppendStream("a", { name: "s", id: 1 }, requester);
     serve.push((stream) => stream.close());
     const appended = assert.rejects(appendStream.append(new Uint8Array(1), {}));
     appendStream.end();

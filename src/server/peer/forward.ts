@@ -11,7 +11,7 @@ import { rpcSystems, type Span } from "../../model/trace.ts";
 import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { fromPosition } from "../../wire/position.ts";
 import {
-  type ForwardedClient,
+  type ForwardedRequester,
   type PeerAppendStream,
   type PeerCallOptions,
   type Peers,
@@ -82,18 +82,18 @@ export class Forward implements Peers {
     node: string,
     path: string,
     message: Uint8Array,
-    { client, timeoutMs, signal }: PeerCallOptions,
+    { requester, timeoutMs, signal }: PeerCallOptions,
   ): Promise<Uint8Array> {
     const { clock } = this.#options;
     const connection = this.#connectionTo(node);
     if (connection === undefined) throw new UnreachableError(`node ${node} has no known address`);
     if (timeoutMs <= 0) throw new UnreachableError(`the deadline passed before the request was sent to node ${node}`);
-    const span = client.span?.forward(node, path);
+    const span = requester.span?.forward(node, path);
     span?.set(rpcSystems.connect);
     const options = {
       timeoutMs: Math.ceil(timeoutMs),
       signal,
-      headers: this.#headersFor(client, span),
+      headers: this.#headersFor(requester, span),
       clock,
       responseMaxBytes,
     };
@@ -107,18 +107,18 @@ export class Forward implements Peers {
     }
   }
 
-  openAppendStream(node: string, stream: StreamRef, client: ForwardedClient): PeerAppendStream {
+  openAppendStream(node: string, stream: StreamRef, requester: ForwardedRequester): PeerAppendStream {
     const { clock, answerMaxMs } = this.#options;
     const connection = this.#connectionTo(node);
-    const { remainingMs = Number.POSITIVE_INFINITY } = client;
+    const { remainingMs = Number.POSITIVE_INFINITY } = requester;
     if (connection === undefined || remainingMs <= 0) return unopenedStream;
     const deadline = remainingMs > grpcTimeoutMaxMs ? {} : { [grpcTimeoutHeader]: `${Math.ceil(remainingMs)}m` };
-    const span = client.span?.forward(node, pathOf(LogService.method.appendStream));
+    const span = requester.span?.forward(node, pathOf(LogService.method.appendStream));
     span?.set(rpcSystems.grpc);
     return new ForwardedAppendStream({
       span,
       connection,
-      headers: Object.entries({ ...this.#headersFor(client, span), ...deadline }),
+      headers: Object.entries({ ...this.#headersFor(requester, span), ...deadline }),
       stream: { stream: stream.name, streamId: fromPosition(stream.id) },
       clock,
       answerMaxMs,
@@ -126,7 +126,7 @@ export class Forward implements Peers {
   }
 
   #headersFor(
-    { address, identity, trace, requestId }: ForwardedClient,
+    { address, identity, trace, requestId }: ForwardedRequester,
     span: Span | undefined,
   ): Readonly<Record<string, string>> {
     return {

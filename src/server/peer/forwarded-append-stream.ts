@@ -38,7 +38,7 @@ export interface ForwardedAppendStreamOptions {
 }
 
 interface Unanswered {
-  readonly resolve: (answer: AppendResult) => void;
+  readonly resolve: (response: AppendResult) => void;
   readonly reject: (error: unknown) => void;
 }
 
@@ -147,10 +147,10 @@ export class ForwardedAppendStream implements PeerAppendStream, ResponseReader {
     try {
       for await (const message of new EnvelopedMessages(this.#received, responseMaxBytes)) {
         const { appended } = fromBinary(AppendStreamResponseSchema, message);
-        const answer = appended && appendAnswer(appended);
+        const response = appended && appendAnswer(appended);
         const next = this.#unanswered.shift();
-        if (answer === undefined || next === undefined) throw new NoResponseError("a response matches no append");
-        next.resolve(answer);
+        if (response === undefined || next === undefined) throw new NoResponseError("a response matches no append");
+        next.resolve(response);
         this.#restartTimer();
       }
       throw this.#ending;

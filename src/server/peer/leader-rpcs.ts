@@ -9,7 +9,7 @@ import { Code, ConnectError, type ServiceImpl } from "@connectrpc/connect";
 import { TailraceError } from "../../model/errors.ts";
 import { auditName } from "../../stream/audit-settings.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
-import type { Client } from "../../stream/types.ts";
+import type { Requester } from "../../stream/types.ts";
 import { decodeMetaChange } from "../../wire/catalogue.ts";
 import type { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { toPosition } from "../../wire/position.ts";
@@ -43,7 +43,7 @@ export function systemStreamsService(
 }
 
 /** The node that the client called has already authorized the request. */
-const forwarded: Client = { address: "", routing: "forwarded" };
+const forwarded: Requester = { address: "", routing: "forwarded" };
 
 /** @param own Returns undefined until this node serves requests, or if it belongs to another cluster. */
 export function tokenChangesService(

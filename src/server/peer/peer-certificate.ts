@@ -66,10 +66,10 @@ export function whyNoPeer(exchange: Exchange, isRequired: boolean, isBlocked: Is
   const { certificate } = exchange;
   if (certificate === undefined) return isRequired ? "it has no certificate" : undefined;
   if (certificate.problem !== undefined) {
-    const todo = /ISSUER|LEAF/.test(certificate.problem)
+    const hint = /ISSUER|LEAF/.test(certificate.problem)
       ? ". Append any intermediate certificates to the file of --peer-cert, or use a certificate signed by an authority in --peer-ca"
       : "";
-    return `its certificate is not trusted (${certificate.problem})${todo}`;
+    return `its certificate is not trusted (${certificate.problem})${hint}`;
   }
   if (isBlocked(certificate.serialNumber)) return "the access policy blocks its certificate";
   const id = nodeIdOf(certificate);

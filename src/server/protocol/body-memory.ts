@@ -39,7 +39,7 @@ export class BodyMemory {
 
   #full(bytes: number): TailraceError {
     const limit = { name: "request_bodies_max_bytes", value: this.#maxBytes, actual: this.#bytes + bytes };
-    const todo = "Try again in a moment: the node is receiving too many large requests at once";
-    return limitExceeded("Cannot accept the request", limit, todo, { retryAfterMs, fate: "nothing_written" });
+    const hint = "Try again in a moment: the node is receiving too many large requests at once";
+    return limitExceeded("Cannot accept the request", limit, hint, { retryAfterMs, fate: "nothing_written" });
   }
 }

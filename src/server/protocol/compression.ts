@@ -273,9 +273,9 @@ async function decompressOnce(
 
 function corrupt(name: string, error: unknown): TailraceError {
   if (error instanceof TailraceError) return error;
-  const todo = "Send the complete compressed body, or omit the Content-Encoding header";
+  const hint = "Send the complete compressed body, or omit the Content-Encoding header";
   const why = errorMessageOf(error);
-  return invalidField("body", `it is not valid ${name}: ${why}`, todo);
+  return invalidField("body", `it is not valid ${name}: ${why}`, hint);
 }
 
 interface ChunkLimits {

@@ -167,8 +167,8 @@ export class PlainBody implements MessageBody {
 /** The error for a request that exceeds the limit, compressed or decompressed. */
 export function tooLarge(maxBytes: number, actual?: number): TailraceError {
   const limit = { name: "request_max_bytes", value: maxBytes, ...(actual === undefined ? {} : { actual }) };
-  const todo = "Split the request into smaller ones";
-  return limitExceeded("Cannot accept the request", limit, todo, { fate: "nothing_written" });
+  const hint = "Split the request into smaller ones";
+  return limitExceeded("Cannot accept the request", limit, hint, { fate: "nothing_written" });
 }
 
 /** Name of the limit on how long a request message may take to arrive. */
@@ -177,8 +177,8 @@ export const bodyTimeoutName = "body_timeout_ms";
 /** The error for a request whose body didn't arrive in time. */
 export function tooSlow(timeoutMs: number): TailraceError {
   const limit = { name: bodyTimeoutName, value: timeoutMs };
-  const todo = "Send the body faster, or in smaller requests";
-  return limitExceeded("Cannot wait any longer for the request body", limit, todo, { fate: "nothing_written" });
+  const hint = "Send the body faster, or in smaller requests";
+  return limitExceeded("Cannot wait any longer for the request body", limit, hint, { fate: "nothing_written" });
 }
 
 /** Like `joinBytes`, but if there is only one chunk, returns it without copying. */

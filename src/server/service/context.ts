@@ -1,5 +1,5 @@
 import type { Cursors } from "../../consumer/cursors.ts";
-import type { Groups } from "../../consumer/groups.ts";
+import type { ConsumerGroups } from "../../consumer/groups.ts";
 import type { Receivers } from "../../consumer/receivers.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { EventLoopTurns } from "../../http/event-loop-turns.ts";
@@ -9,7 +9,6 @@ import type { StreamSettings } from "../../model/stream-settings.ts";
 import type { Streams } from "../../stream/types.ts";
 import type { ClusterView } from "../forward/cluster-view.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
-import type { AnswerMemory } from "./answer-memory.ts";
 import type { Callers } from "./auth/callers.ts";
 import type { ClientLimits } from "./auth/client-limits.ts";
 import type { OpenCalls } from "./auth/open-calls.ts";
@@ -19,6 +18,7 @@ import type { Drain } from "./drain.ts";
 import type { History } from "./history.ts";
 import type { ApiMetrics } from "./metrics/api-metrics.ts";
 import type { AppendTimes } from "./metrics/append-times.ts";
+import type { ResponseMemory } from "./response-memory.ts";
 
 /** The state of a node between startup and shutdown. */
 export type NodeState =
@@ -54,15 +54,15 @@ export interface ApiContext {
   /** Used while this node leads `_consumers`. */
   readonly cursors: Cursors;
   /** Used while this node leads `_consumers`. */
-  readonly groups: Groups;
+  readonly groups: ConsumerGroups;
   /** The workers of consumer groups that are waiting for records. */
   readonly receivers: Receivers;
   readonly history: History;
-  readonly answerMemory: AnswerMemory;
+  readonly responseMemory: ResponseMemory;
   /** Called with the size of large buffers that will soon be garbage. */
   readonly allocated: ((bytes: number) => void) | undefined;
   /** Memory for the batches that tails are sending. Separate, so that slow tails can't block reads. */
-  readonly tailMemory: AnswerMemory;
+  readonly tailMemory: ResponseMemory;
   readonly turns: EventLoopTurns;
 }
 

@@ -32,8 +32,8 @@ export function previousDigestOf(digest: Uint8Array | undefined, isAtOffset: boo
   if (digest === undefined || digest.length === 0) return digest;
   if (!isAtOffset) throw invalidField(field, "the start is not an offset", "Start at the offset that came with it");
   if (digest.length >= shortDigestBytes && digest.length <= digestBytes) return digest;
-  const todo = `Send the digest that came with the offset, or at least its first ${shortDigestBytes} bytes`;
-  throw invalidField(field, `it has ${digest.length} bytes`, todo);
+  const hint = `Send the digest that came with the offset, or at least its first ${shortDigestBytes} bytes`;
+  throw invalidField(field, `it has ${digest.length} bytes`, hint);
 }
 
 export class History {

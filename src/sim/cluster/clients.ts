@@ -11,7 +11,7 @@ import type { AppendOutcome, Moment, Operation, ReadOperation } from "../history
 import { SimRandom } from "../random.ts";
 import { recordedProducer } from "./archive.ts";
 import type { SimNode } from "./node.ts";
-import type { AppendAnswer, AppendRequest, ReadAnswer } from "./stream.ts";
+import type { AppendRequest, AppendResponse, ReadResponse } from "./stream.ts";
 import { count, sleep, type World } from "./world.ts";
 
 /** Timeout of one request, in virtual milliseconds. */
@@ -146,7 +146,7 @@ export class SimClient {
     return outcome;
   }
 
-  #outcomeOf(group: number, done: Try<AppendAnswer>): AppendOutcome {
+  #outcomeOf(group: number, done: Try<AppendResponse>): AppendOutcome {
     const returned = this.#histories.now();
     if (done.kind === "unknown") return { kind: "unknown", returned };
     if (done.kind !== "answer") return { kind: "failed", returned };
@@ -275,6 +275,6 @@ export class SimClient {
   }
 }
 
-function readOutcome({ batches, highWatermark, isLimited }: ReadAnswer, returned: Moment): ReadOperation["outcome"] {
+function readOutcome({ batches, highWatermark, isLimited }: ReadResponse, returned: Moment): ReadOperation["outcome"] {
   return { kind: "ok", returned, batches, highWatermark, ...(isLimited ? { isLimited: true as const } : {}) };
 }

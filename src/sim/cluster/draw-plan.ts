@@ -5,10 +5,15 @@
 import type { LogOptions } from "../../log/state/settings.ts";
 import { lanSettings } from "../../raft/types.ts";
 import { SimRandom } from "../random.ts";
-import type { ClusterPlan, Fault, FaultWeights, RetentionPlan } from "./plan.ts";
-import { faultKinds, usualWeights } from "./plan.ts";
-import type { ClusterProfile } from "./profiles.ts";
-import { profiles } from "./profiles.ts";
+import {
+  type ClusterPlan,
+  type Fault,
+  type FaultWeights,
+  faultKinds,
+  type RetentionPlan,
+  usualWeights,
+} from "./plan.ts";
+import { type ClusterProfile, profiles } from "./profiles.ts";
 
 /** Parts of a plan that the caller sets, instead of having them drawn at random. */
 export interface PlanOptions {

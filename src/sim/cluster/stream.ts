@@ -7,8 +7,7 @@ import type { ProducerPosition } from "../../model/batch.ts";
 import { TailraceError } from "../../model/errors.ts";
 import { defaultLimits } from "../../model/limits.ts";
 import { hexOf } from "../../replica/core-batch.ts";
-import type { SharedLimits } from "../../replica/replica.ts";
-import { Replica } from "../../replica/replica.ts";
+import { Replica, type SharedLimits } from "../../replica/replica.ts";
 import { ClosedError } from "../../replica/replica-errors.ts";
 import type { ReplicaGroup } from "../../replica/replica-group.ts";
 import type { Replicas } from "../../replica/replicas.ts";
@@ -18,7 +17,7 @@ import { RecentBatches } from "../../stream/producers.ts";
 import type { RetainedStream, RetentionSchedule } from "../../stream/retention-schedule.ts";
 import { builtInSettings } from "../../stream/settings.ts";
 import { type StreamContext, StreamLog } from "../../stream/stream-log.ts";
-import type { AppendResult as StreamAnswer } from "../../stream/types.ts";
+import type { AppendResult as StreamResult } from "../../stream/types.ts";
 import { Usage } from "../../stream/usage.ts";
 import { payloadOf, valueIn } from "./payload.ts";
 import { count, type World } from "./world.ts";
@@ -30,7 +29,7 @@ export interface AppendRequest {
   readonly expectedOffset?: number;
 }
 
-export type AppendAnswer =
+export type AppendResponse =
   | { readonly kind: "ok"; readonly appended: Receipt }
   | { readonly kind: "duplicate"; readonly first: { readonly index: number; readonly baseOffset: number } | undefined }
   | { readonly kind: "offset"; readonly nextOffset: number }
@@ -46,7 +45,7 @@ export interface Receipt {
   readonly digest: Uint8Array;
 }
 
-export interface ReadAnswer {
+export interface ReadResponse {
   readonly batches: readonly { index: number; baseOffset: number; count: number; value: string; digest: string }[];
   readonly highWatermark: number;
   readonly isLimited: boolean;
@@ -86,7 +85,7 @@ export class SimStream implements RetainedStream {
     group.onRole(() => this.#wake());
   }
 
-  async append({ value, count, producer, expectedOffset }: AppendRequest): Promise<AppendAnswer> {
+  async append({ value, count, producer, expectedOffset }: AppendRequest): Promise<AppendResponse> {
     const payload = payloadOf(value, count);
     const conditions = {
       ...(producer ? { producer } : {}),
@@ -111,7 +110,7 @@ export class SimStream implements RetainedStream {
   async read(
     from: number,
     options: { linearizable: boolean; atLeast?: number; maxBytes: number },
-  ): Promise<ReadAnswer> {
+  ): Promise<ReadResponse> {
     const { linearizable, atLeast = 0 } = options;
     if (linearizable) await this.#replica.confirm();
     else await this.#until(() => !this.#replica.isIncomplete && this.#replica.commit.offset >= atLeast);
@@ -190,7 +189,7 @@ export class SimStream implements RetainedStream {
   }
 }
 
-function answerOf(answer: StreamAnswer): AppendAnswer {
+function answerOf(answer: StreamResult): AppendResponse {
   if (!("index" in answer)) return { kind: "duplicate", first: undefined };
   const { index, startOffset: baseOffset, nextOffset, digest } = answer;
   if (answer.duplicate) return { kind: "duplicate", first: { index, baseOffset } };

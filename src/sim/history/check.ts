@@ -13,11 +13,12 @@
  *   producers, and must save a copy of each batch before it is trimmed.
  * @module
  */
-import { effectOf } from "./answers.ts";
+
 import { findAuthors } from "./authors.ts";
 import { FinalLog } from "./final-log.ts";
 import type { LogBatch, Operation } from "./history.ts";
 import { checkRealTime } from "./real-time.ts";
+import { effectOf } from "./responses.ts";
 import type { Report, Violation } from "./violations.ts";
 
 /**

@@ -6,9 +6,9 @@
  * @module
  */
 import { assert, present } from "../../base/assert.ts";
-import type { Effect } from "./answers.ts";
 import type { FinalLog, States } from "./final-log.ts";
 import type { Operation } from "./history.ts";
+import type { Effect } from "./responses.ts";
 import { nameOf, type Report } from "./violations.ts";
 
 /** An operation with its effect. */

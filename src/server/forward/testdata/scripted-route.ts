@@ -27,7 +27,7 @@ import {
 import type { RouteContext } from "../leader-route.ts";
 import {
   type PeerCallOptions,
-  type PeerReadAnswer,
+  type PeerReadResponse,
   type Peers,
   pathOf,
   type StreamRef,
@@ -40,7 +40,7 @@ export const quickLimits: Limits = { ...defaultLimits, leaderMaxWaitMs: 300, for
 
 /** Answers of other nodes to the RPCs that a test expects. */
 export interface ScriptedNodes {
-  read?(node: string, stream: StreamRef, read: AskedRead): Promise<PeerReadAnswer>;
+  read?(node: string, stream: StreamRef, read: AskedRead): Promise<PeerReadResponse>;
   /** The committed end of a log. */
   confirm?(callOptions: PeerCallOptions): Promise<number>;
   /** Id of the stream with this name. */
@@ -81,8 +81,8 @@ function peersOf(nodes: ScriptedNodes): Peers {
             logStart: BigInt(logStart),
             highWatermark: BigInt(highWatermark),
           };
-          const answer = { ...positions, ...(lagMs === undefined ? {} : { lagMs }) };
-          return toBinary(ReadResponseSchema, create(ReadResponseSchema, answer));
+          const response = { ...positions, ...(lagMs === undefined ? {} : { lagMs }) };
+          return toBinary(ReadResponseSchema, create(ReadResponseSchema, response));
         }
         case pathOf(PeerService.method.confirm): {
           const index = BigInt(await expected(nodes.confirm)(callOptions));
@@ -267,14 +267,14 @@ export class ScriptedGroup {
 }
 
 /** Scripted responses of nodes. A node that has run out of them is unreachable. */
-export class Answers {
+export class Responses {
   /** Nodes that were asked, in order. */
   readonly asked: string[] = [];
   readonly #answers = new Map<string, (() => Promise<string>)[]>();
 
   /** Adds the next answer of a node. */
-  of(node: string, answer: () => Promise<string>): this {
-    this.#answers.set(node, [...(this.#answers.get(node) ?? []), answer]);
+  of(node: string, response: () => Promise<string>): this {
+    this.#answers.set(node, [...(this.#answers.get(node) ?? []), response]);
     return this;
   }
 

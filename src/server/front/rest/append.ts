@@ -60,8 +60,8 @@ function splitOf(web: WebRequest, query: Query): SplitFormat | undefined {
   // Without `split` it is rejected: the request probably comes from `curl -d`, which drops line breaks.
   const isForm = type === "application/x-www-form-urlencoded" && split === undefined;
   if (isForm || type.startsWith("multipart/")) {
-    const todo = "Set the record's content type. With curl, use -H 'content-type: text/plain' --data-binary @FILE";
-    throw invalidField("content-type", `a form (${type.slice(0, 80)}) can't be stored as a record`, todo);
+    const hint = "Set the record's content type. With curl, use -H 'content-type: text/plain' --data-binary @FILE";
+    throw invalidField("content-type", `a form (${type.slice(0, 80)}) can't be stored as a record`, hint);
   }
   if (split !== "array" && jsonLinesType.test(type)) return "ndjson";
   const isCurlUpload = web.method === "PUT" && type === "";

@@ -20,8 +20,8 @@ export type ReaderPosition =
 export function parseEventId(id: string, count: number): ReaderPosition[] {
   if (id === "end") return Array.from({ length: count }, () => "end");
   const invalid = (why: string) => {
-    const todo = "Send the id of the last event received from this URL, or omit it";
-    return invalidField("last-event-id", `${JSON.stringify(id.slice(0, 40))} ${why}`, todo);
+    const hint = "Send the id of the last event received from this URL, or omit it";
+    return invalidField("last-event-id", `${JSON.stringify(id.slice(0, 40))} ${why}`, hint);
   };
   const positions = id.split(",").map((part): ReaderPosition => {
     if (part === "end") return part;

@@ -12,8 +12,7 @@ import { clientOperations } from "../../service/operations/all.ts";
 import { noStore } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import type { WebRequest } from "../web-request.ts";
-import type { Query } from "./query.ts";
-import { bigintOf, conditionalQuery, numberOf, oneOf, queryOf } from "./query.ts";
+import { bigintOf, conditionalQuery, numberOf, oneOf, type Query, queryOf } from "./query.ts";
 import { allFields, json, restPrefix, streamOf } from "./request.ts";
 
 export type MessageRoute = RpcOperation & { readonly rest: RestRoute<never> };

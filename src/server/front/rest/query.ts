@@ -26,8 +26,8 @@ export function queryOf(web: WebRequest, known: readonly string[], repeatable: r
   const query: Query = new Map();
   for (const [name, value] of web.query) {
     if (!known.includes(name)) {
-      const todo = known.length === 0 ? "Leave it out" : `Use ${known.join(", ")}`;
-      throw invalidField(name.slice(0, 40), "there is no such parameter", todo);
+      const hint = known.length === 0 ? "Leave it out" : `Use ${known.join(", ")}`;
+      throw invalidField(name.slice(0, 40), "there is no such parameter", hint);
     }
     if ((query.get(name) ?? value) !== value && !repeatable.includes(name)) {
       throw invalidField(name, "it is given twice, with different values", "Give it once");
@@ -122,9 +122,9 @@ export function startOf(from = "earliest"): MessageInitShape<typeof PositionSche
   const time = parseIsoTime(from.replace(/(\d[T ]\d\d:\d\d\S*) (\d\d(?::?\d\d)?)$/i, "$1+$2"));
   const shown = quoted(from);
   if (time === undefined) {
-    const todo =
+    const hint =
       "Use an offset, earliest, latest, -N for N records before the end, or a time such as 2026-01-31T12:00:00Z";
-    throw invalidField("from", `${shown} is not a position in a stream`, todo);
+    throw invalidField("from", `${shown} is not a position in a stream`, hint);
   }
   if (time.fault !== undefined) {
     throw invalidField("from", `${shown} ${time.fault}`, "Use a time such as 2026-01-31T12:00:00Z");

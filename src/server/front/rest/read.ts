@@ -65,7 +65,7 @@ export async function readRecords(web: WebRequest, api: FrontContext, call: Http
   const response = await recordsResponse(answer, representation, { turns: api.turns, headers, acceptsGzip });
   // Only the body is left, and each part of it is released when it is sent.
   const length = response.headers.get("content-length");
-  if (length !== null) api.answerMemory.correct(call.channel, Number(length));
+  if (length !== null) api.responseMemory.correct(call.channel, Number(length));
   return response;
 }
 

@@ -7,8 +7,7 @@ import { invalidField } from "../../../model/errors.ts";
 import { checkStreamName } from "../../../model/stream-name.ts";
 import { decompress, encodingsIn } from "../../protocol/compression.ts";
 import { PlainBody } from "../../protocol/message-body.ts";
-import type { FrontContext, HttpCall } from "../context.ts";
-import { receiveMessage } from "../context.ts";
+import { type FrontContext, type HttpCall, receiveMessage } from "../context.ts";
 import type { WebRequest } from "../web-request.ts";
 
 /** The prefix of all stream paths. */
@@ -44,8 +43,8 @@ export function streamOf(web: WebRequest): string {
   try {
     name = decodeURIComponent(encoded);
   } catch {
-    const todo = "Encode the name as UTF-8, with %XX for non-ASCII bytes";
-    throw invalidField("stream", "the name in the path has an invalid % escape", todo);
+    const hint = "Encode the name as UTF-8, with %XX for non-ASCII bytes";
+    throw invalidField("stream", "the name in the path has an invalid % escape", hint);
   }
   checkStreamName(name, "stream");
   return name;

@@ -35,8 +35,8 @@ export async function beginSession(web: WebRequest, { clock }: FrontContext, cal
   const token = header === undefined ? undefined : bearerToken(header);
   const { caller } = call;
   if (token === undefined || caller === undefined) {
-    const todo = "Send the header authorization: Bearer TOKEN, to a node that accepts tokens";
-    throw invalidField("authorization", "a session requires a token", todo);
+    const hint = "Send the header authorization: Bearer TOKEN, to a node that accepts tokens";
+    throw invalidField("authorization", "a session requires a token", hint);
   }
   const maxBytes = cookieMaxBytes - cookieName.length;
   if (token.length > maxBytes) {

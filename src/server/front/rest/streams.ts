@@ -79,10 +79,10 @@ function settingsIn(body: Uint8Array): StreamSettings {
     return fromJsonString(StreamSettingsSchema, checkedJsonText(StreamSettingsSchema, body, "reject"));
   } catch (error) {
     const why = error instanceof Error ? error.message.slice(0, 200) : "it can't be parsed";
-    const todo =
+    const hint =
       'Send only the settings, as JSON. Write seconds and bytes without a unit: {"retentionAgeS": "604800"}. ' +
       "To append, add /records to the path";
-    throw invalidField("body", why, todo);
+    throw invalidField("body", why, hint);
   }
 }
 

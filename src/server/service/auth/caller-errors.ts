@@ -2,8 +2,7 @@
  * Errors for callers that are not admitted.
  * @module
  */
-import type { ErrorFacts } from "../../../model/errors.ts";
-import { TailraceError } from "../../../model/errors.ts";
+import { type ErrorFacts, TailraceError } from "../../../model/errors.ts";
 
 const cannot = "Cannot serve the request";
 

@@ -16,8 +16,7 @@ import { type Limits, limitName } from "../../../model/limits.ts";
 import type { Call } from "../call/call.ts";
 import { networkOf } from "../call/client-address.ts";
 import { proxiesBypassed } from "./caller-errors.ts";
-import type { Arrival } from "./callers.ts";
-import { authorizationOf, type Callers } from "./callers.ts";
+import { type Arrival, authorizationOf, type Callers } from "./callers.ts";
 import { FailedLogins } from "./failed-logins.ts";
 
 /** Limit on the idle clients that are remembered. */
@@ -219,7 +218,7 @@ export class ClientLimits {
 
   #error(limit: keyof typeof hints, waitMs: number): TailraceError {
     const facts = { name: limitName(limit), value: this.#limits[limit] };
-    const todo = `Try again in ${waitMs} ms. ${hints[limit]}`;
-    return limitExceeded("Cannot serve the client", facts, todo, { retryAfterMs: waitMs });
+    const hint = `Try again in ${waitMs} ms. ${hints[limit]}`;
+    return limitExceeded("Cannot serve the client", facts, hint, { retryAfterMs: waitMs });
   }
 }

@@ -4,16 +4,14 @@
  */
 
 import { Access, isWithin } from "../../../access/access.ts";
-import type { Caller } from "../../../access/caller.ts";
-import { anonymousCaller } from "../../../access/caller.ts";
+import { anonymousCaller, type Caller } from "../../../access/caller.ts";
 import type { Operation } from "../../../access/operations.ts";
 import { noPolicy, operationsOf, type Policy } from "../../../access/policy.ts";
 import { serialNumberOf, serialPrefix } from "../../../access/serial-number.ts";
 import { anonymous, nodeItself, type Subject } from "../../../access/subject.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import type { Call } from "../call/call.ts";
-import type { CheckedCredentials } from "./caller-errors.ts";
-import { noCredential, policyUnknown } from "./caller-errors.ts";
+import { type CheckedCredentials, noCredential, policyUnknown } from "./caller-errors.ts";
 
 type Called = Pick<Call, "caller">;
 

@@ -5,7 +5,7 @@ import { parseTraceparent } from "../../../base/traceparent.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
 import { CallEndedError } from "../../../model/errors.ts";
 import type { Span, TracedRequest } from "../../../model/trace.ts";
-import type { Client, Routing } from "../../../stream/types.ts";
+import type { Requester, Routing } from "../../../stream/types.ts";
 import type { ErrorContext } from "../../protocol/errors.ts";
 import { forwardedForHeader } from "../../protocol/forwarded-headers.ts";
 import type { Channel } from "./channel.ts";
@@ -33,7 +33,7 @@ interface Guard {
 }
 
 /** One call of a client, from its first byte to its response. */
-export class Call<C extends Channel = Channel> implements Client {
+export class Call<C extends Channel = Channel> implements Requester {
   /** Identifies the call in its error and in the log. */
   readonly id: string;
   /** `Service/Method`, or the REST route. */

@@ -9,7 +9,7 @@
 import type { Logger } from "pino";
 import type { Registry } from "prom-client";
 import type { Cursors } from "../../../consumer/cursors.ts";
-import type { Groups } from "../../../consumer/groups.ts";
+import type { ConsumerGroups } from "../../../consumer/groups.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { withoutTokenSecrets } from "../../../model/token-secrets.ts";
@@ -34,7 +34,7 @@ const scrapeWaitMaxMs = 1_000;
 
 export interface ConsumerSources {
   readonly cursors: Pick<Cursors, "list">;
-  readonly groups: Pick<Groups, "list">;
+  readonly groups: Pick<ConsumerGroups, "list">;
   readonly local: Pick<LocalStreams, "byId" | "list">;
   /** Unlike `local`, this can also query streams whose logs are on other nodes. */
   readonly served: Pick<Streams<ServedStream>, "get">;

@@ -20,7 +20,6 @@ import { administratorRole } from "../../../certs/identity.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { checkStreamName } from "../../../model/stream-name.ts";
 import type { StoredPolicy } from "../../../wire/catalogue.ts";
-import type { GetPolicyRequest } from "../../../wire/gen/tailrace/v1/access_pb.ts";
 import {
   type AccessPolicy,
   AccessPolicySchema,
@@ -28,6 +27,7 @@ import {
   type CheckAccessRequest,
   type CheckAccessResponse,
   CheckAccessResponseSchema,
+  type GetPolicyRequest,
   type GetPolicyResponse,
   GetPolicyResponseSchema,
   type SetPolicyRequest,

@@ -220,8 +220,8 @@ class Intake {
 
 function endWith(span: Span, outcome: Promise<AppendResult>): void {
   outcome.then(
-    (answer) => {
-      span.appended(answer);
+    (result) => {
+      span.appended(result);
       span.end();
     },
     (error: unknown) => span.end(error),

@@ -171,8 +171,8 @@ function leadershipRequest({ what, to: node }: TransferLeadershipRequest): Leade
 
 function nodeIdOf(id: string, field: string): string {
   if (isNodeId(id)) return id;
-  const todo = "Use an id that GetServers returns: 1 to 63 characters from [a-zA-Z0-9._-]";
-  throw invalidField(field, "it is not a valid node id", todo);
+  const hint = "Use an id that GetServers returns: 1 to 63 characters from [a-zA-Z0-9._-]";
+  throw invalidField(field, "it is not a valid node id", hint);
 }
 
 function namesMaxOf(requested: number): number {

@@ -20,7 +20,7 @@ import { TailraceError } from "../../../model/errors.ts";
 import { checkStreamName } from "../../../model/stream-name.ts";
 import { consumersName } from "../../../stream/consumer-settings.ts";
 import { positionPastEnd } from "../../../stream/stream-errors.ts";
-import type { Client, Stream } from "../../../stream/types.ts";
+import type { Requester, Stream } from "../../../stream/types.ts";
 import { StreamState } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition } from "../../../wire/position.ts";
 import { describeAtLeader } from "../../forward/describe.ts";
@@ -30,7 +30,7 @@ import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { withStream } from "../stream-by-name.ts";
 import { requestedStreamId } from "./requests.ts";
-import { describeAll, pageClient, pageSizeOf } from "./streams.ts";
+import { describeAll, pageRequester, pageSizeOf } from "./streams.ts";
 
 const verb = "access the cursors and groups in stream";
 
@@ -201,9 +201,9 @@ export async function addLag<T extends ConsumerMessage>(
   progressOf: (consumer: T) => { readonly nextOffset: bigint; readonly open: number },
 ): Promise<void> {
   if (call.routing === "forwarded") return;
-  const client = pageClient(api, call);
+  const requester = pageRequester(api, call);
   const names = new Map(consumers.map(({ stream, streamId }) => [streamId, stream]));
-  const known = [...names].flatMap(([id, name]) => knownStream(api, name, Number(id), client));
+  const known = [...names].flatMap(([id, name]) => knownStream(api, name, Number(id), requester));
   const streams = new Map((await describeAll(known, call)).map((stream) => [stream.id, stream]));
   for (const consumer of consumers) {
     const stream = streams.get(consumer.streamId);
@@ -215,9 +215,9 @@ export async function addLag<T extends ConsumerMessage>(
 }
 
 /** Returns the stream as a list of one item, or an empty list if this node doesn't know the stream. */
-function knownStream(api: ApiContext, name: string, id: number, client: Client): ServedStream[] {
+function knownStream(api: ApiContext, name: string, id: number, requester: Requester): ServedStream[] {
   try {
-    return [openStreams(api).get(name, id, client)];
+    return [openStreams(api).get(name, id, requester)];
   } catch (error) {
     if (error instanceof TailraceError && error.code === "not_found") return [];
     throw error;

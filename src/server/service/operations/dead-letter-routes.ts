@@ -7,8 +7,8 @@ import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { anonymous, type Subject } from "../../../access/subject.ts";
 import { sleep } from "../../../base/sleep.ts";
 import { TailraceError } from "../../../model/errors.ts";
+import type { RouteSetter, StoredConsumerGroup } from "../../../wire/consumer-group.ts";
 import { type EndRoutesRequest, LeaseService } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
-import type { RouteSetter, StoredGroup } from "../../../wire/group.ts";
 import { pathOf } from "../../forward/peers.ts";
 import { tokenPrefix } from "../auth/access-tokens.ts";
 import type { Call } from "../call/call.ts";
@@ -30,7 +30,7 @@ export function setterOf({ permissions }: ApiContext, { caller }: Call): RouteSe
 }
 
 /** Whether a group's route must not move records now. A route without a known setter always works. */
-export function isRouteStopped(api: ApiContext, { stream, deadLetterStream, setter }: StoredGroup): boolean {
+export function isRouteStopped(api: ApiContext, { stream, deadLetterStream, setter }: StoredConsumerGroup): boolean {
   if (setter === undefined) return false;
   const { holder, token } = setter;
   if (token !== undefined && (token.isRevoked || isMissing(api, token))) return true;
@@ -51,7 +51,11 @@ export function isRouteStopped(api: ApiContext, { stream, deadLetterStream, sett
  * Whether a group's route would outlast the trust in its setter's key: an earlier release set it, or an access token
  * without signers did. False if the node allows everything, because setting the route again would record nothing.
  */
-export function isSetterUnknown(api: ApiContext, { deadLetterStream, setter }: StoredGroup, call: Call): boolean {
+export function isSetterUnknown(
+  api: ApiContext,
+  { deadLetterStream, setter }: StoredConsumerGroup,
+  call: Call,
+): boolean {
   if (deadLetterStream === "" || setterOf(api, call) === undefined) return false;
   return setter === undefined || (setter.holder.name !== anonymous.name && setter.holder.signers === undefined);
 }

@@ -159,8 +159,8 @@ async function setLogLevel(api: ApiContext, request: SetLogLevelRequest, call: C
     throw invalidField("level", "it is not a log level", `Use one of ${logLevels.join(", ")}`);
   }
   if (durationS > logLevelMaxS) {
-    const todo = "Use a shorter time, or 0 for no limit";
-    throw invalidField("duration_s", `${durationS} is more than ${logLevelMaxS}`, todo);
+    const hint = "Use a shorter time, or 0 for no limit";
+    throw invalidField("duration_s", `${durationS} is more than ${logLevelMaxS}`, hint);
   }
   call.target = durationS === 0 ? `log level ${level}` : `log level ${level} for ${durationS} s`;
   logLevel.set(level, { cause: `set by call ${call.id}`, durationS: durationS === 0 ? undefined : durationS });

@@ -4,11 +4,12 @@
  */
 import { create } from "@bufbuild/protobuf";
 import { checkConsumerName } from "../../../consumer/consumer-log.ts";
-import type { Group, GroupName, LeasedRecords } from "../../../consumer/groups.ts";
+import type { ConsumerGroup, ConsumerGroupName, LeasedRecords } from "../../../consumer/groups.ts";
 import { groupOpenMax } from "../../../consumer/leases.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { checkStreamName, isSystemName } from "../../../model/stream-name.ts";
 import { systemStream } from "../../../stream/stream-errors.ts";
+import type { RouteSetter, StoredConsumerGroup } from "../../../wire/consumer-group.ts";
 import type { LeaseRecordsResponse } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import {
   type AcknowledgeRecordsRequest,
@@ -29,7 +30,6 @@ import {
   type SetGroupRequest,
   type SetGroupResponse,
 } from "../../../wire/gen/tailrace/v1/consumer_pb.ts";
-import type { RouteSetter, StoredGroup } from "../../../wire/group.ts";
 import { fromPosition, optionalPosition, toPosition } from "../../../wire/position.ts";
 import { itself } from "../../forward/peers.ts";
 import type { Call } from "../call/call.ts";
@@ -120,7 +120,7 @@ export async function setGroup(api: ApiContext, request: SetGroupRequest, call: 
   const leaseMs = request.leaseMs === undefined ? undefined : leaseMsOf(request.leaseMs);
   const offset = optionalPosition(request.offset, "offset");
   const setter = deadLetterStream ? await checkRoute(api, request, deadLetterStream, call) : undefined;
-  const check = (group: StoredGroup) => {
+  const check = (group: StoredConsumerGroup) => {
     call.authorize();
     if (setter?.token !== undefined && isMissing(api, setter.token)) throw tokenRevoked();
     // Short leases or an earlier position would send any record along the route.
@@ -246,7 +246,7 @@ export async function deleteGroup(
   });
 }
 
-function messageOf(api: ApiContext, group: Group, call: Call): GroupMessage {
+function messageOf(api: ApiContext, group: ConsumerGroup, call: Call): GroupMessage {
   const { stream, name, leaseMs, deadLetterStream, deliveriesMax, open } = group;
   return create(GroupSchema, {
     stream,
@@ -268,7 +268,7 @@ function messageOf(api: ApiContext, group: Group, call: Call): GroupMessage {
  * Releases leased records that never reached a client. If the release fails, the records are redelivered when the lease
  * expires. Dead letters stay leased, because this node may be moving them to the dead-letter stream.
  */
-export function releaseUnread(api: ApiContext, name: GroupName, granted: LeaseRecordsResponse): void {
+export function releaseUnread(api: ApiContext, name: ConsumerGroupName, granted: LeaseRecordsResponse): void {
   const { leaseId } = granted;
   const dead = new Set(granted.deadOffsets);
   const offsets = granted.offsets.filter((offset) => !dead.has(offset));
@@ -279,7 +279,12 @@ export function releaseUnread(api: ApiContext, name: GroupName, granted: LeaseRe
 }
 
 /** Acknowledges a record that has been moved to the dead-letter stream. */
-export function acknowledgeDead(api: ApiContext, name: GroupName, leaseId: bigint, offset: number): Promise<void> {
+export function acknowledgeDead(
+  api: ApiContext,
+  name: ConsumerGroupName,
+  leaseId: bigint,
+  offset: number,
+): Promise<void> {
   const fields = { stream: name.stream, group: name.name, leaseId, offsets: [fromPosition(offset)] };
   const leased = { name, leaseId: Number(leaseId), offsets: [offset] };
   return atConsumersLeaderAsNode(api, acknowledging(api, create(method.acknowledgeRecords.input, fields), leased));

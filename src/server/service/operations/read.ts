@@ -57,7 +57,7 @@ export async function read(api: ApiContext, query: ReadQuery, call: Call): Promi
   await reserveMemory(api, call, copies * Math.min(query.maxBytes, fits));
   const answer = await call.race(readOnce(api, stream, startOffset, query, fits));
   const bytes = answer.response?.length ?? answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
-  api.answerMemory.correct(call.channel, Math.max(bytes, retainedBytes(answer)) + (copies - 1) * bytes);
+  api.responseMemory.correct(call.channel, Math.max(bytes, retainedBytes(answer)) + (copies - 1) * bytes);
   if (sending === "encoded") countEncoded(api, bytes);
   api.metrics.read(call, answer.nextOffset - startOffset, bytes);
   call.span?.set({
@@ -71,10 +71,10 @@ export async function read(api: ApiContext, query: ReadQuery, call: Call): Promi
 }
 
 /** Reserves memory for the response. A forwarded read doesn't wait: the node that forwarded it has waited already. */
-export async function reserveMemory({ answerMemory }: ApiContext, call: Call, bytes: number): Promise<void> {
+export async function reserveMemory({ responseMemory }: ApiContext, call: Call, bytes: number): Promise<void> {
   const { channel, routing } = call;
-  if (routing === "forwarded") answerMemory.correct(channel, bytes);
-  else await answerMemory.take(channel, bytes, call);
+  if (routing === "forwarded") responseMemory.correct(channel, bytes);
+  else await responseMemory.take(channel, bytes, call);
 }
 
 /** The memory that a response retains. Payloads are not copied, so a slow client keeps whole read buffers alive. */

@@ -7,7 +7,7 @@ import { payloadOf, streamsOf } from "../../../../test/support/streams.ts";
 import { until } from "../../../../test/support/until.ts";
 import { present } from "../../../base/assert.ts";
 import { ConsumerLog } from "../../../consumer/consumer-log.ts";
-import { type GroupChange, Groups } from "../../../consumer/groups.ts";
+import { type ConsumerGroupChange, ConsumerGroups } from "../../../consumer/groups.ts";
 import { Receivers } from "../../../consumer/receivers.ts";
 import { systemClock } from "../../../host/clock.ts";
 import type { Exchange } from "../../../http/exchange.ts";
@@ -15,10 +15,10 @@ import { defaultLimits } from "../../../model/limits.ts";
 import type { Stream } from "../../../stream/types.ts";
 import { LeaseRecordsRequestSchema } from "../../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { ReceiveRecordsRequestSchema } from "../../../wire/gen/tailrace/v1/consumer_pb.ts";
-import { AnswerMemory } from "../answer-memory.ts";
 import { Permissions } from "../auth/permissions.ts";
 import { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
+import { ResponseMemory } from "../response-memory.ts";
 import { leaseRecords, receiveRecords } from "./receive.ts";
 
 /** A node's view of a stream. */
@@ -52,7 +52,7 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
   };
   change(here);
   const find = async (streamName: string) => (streamName === "a" ? here : streams.get(streamName));
-  const groups = new Groups(
+  const groups = new ConsumerGroups(
     new ConsumerLog({ limits: defaultLimits, isDeleted: () => false, clock: systemClock }),
     systemClock,
   );
@@ -70,7 +70,7 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
     limits: defaultLimits,
     clock: systemClock,
     metrics: { read: () => {} },
-    answerMemory: new AnswerMemory(defaultLimits.answersMaxBytes, systemClock, undefined),
+    responseMemory: new ResponseMemory(defaultLimits.answersMaxBytes, systemClock, undefined),
   } as unknown as ApiContext;
   return {
     api,
@@ -86,7 +86,7 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
       await groups.acknowledge(log, { name: group, leaseId: leased.group.lastLeaseId, offsets: done });
       await groups.postpone(log, { name: group, leaseId: leased.group.lastLeaseId, offsets }, 0);
     },
-    set: (settings: GroupChange) => groups.set(log, group, settings, async () => 0),
+    set: (settings: ConsumerGroupChange) => groups.set(log, group, settings, async () => 0),
     group: () => groups.get(log, group),
     /** Whether all open records may be leased. */
     isFree: async () => {
@@ -245,7 +245,7 @@ test("records are leased again at once if their worker leaves before it has them
     state: () => ({ kind: "serving", streams }),
     drain: { isDraining: false },
     permissions: new Permissions(),
-    groups: new Groups(log, systemClock),
+    groups: new ConsumerGroups(log, systemClock),
   } as unknown as ApiContext;
   const named = { stream: "a", streamId: BigInt(id), group: "g", maxRecords: 1, maxBytes: 100, leaseMs: 60_000 };
   const request = create(LeaseRecordsRequestSchema, { ...named, keys: [0n], bytes: [10] });
@@ -263,7 +263,7 @@ test("a worker that always loses records to others gets a response in time", asy
   const streams = await streamsOf(new MemoryFolder());
   await (await streams.getForAppend("a")).append(payloadOf("a", "b", "c", "d"));
   let heldBytes = 0;
-  const answerMemory = {
+  const responseMemory = {
     take: (_exchange: Exchange, bytes: number) => {
       assert.equal(heldBytes, 0, "a call must not wait for memory that it holds");
       heldBytes = bytes;
@@ -289,7 +289,7 @@ test("a worker that always loses records to others gets a response in time", asy
     receivers: new Receivers(),
     limits: defaultLimits,
     clock: systemClock,
-    answerMemory,
+    responseMemory,
   } as unknown as ApiContext;
   const request = create(ReceiveRecordsRequestSchema, { stream: "a", group: "g" });
   const exchange = { isForwarded: false } as Exchange;

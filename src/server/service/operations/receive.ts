@@ -8,9 +8,9 @@
 import { createHash } from "node:crypto";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { checkConsumerName } from "../../../consumer/consumer-log.ts";
-import type { GroupName } from "../../../consumer/groups.ts";
+import type { ConsumerGroupName } from "../../../consumer/groups.ts";
 import { groupOpenMax, type RecordFacts } from "../../../consumer/leases.ts";
-import type { GroupReceivers } from "../../../consumer/receivers.ts";
+import type { ConsumerGroupReceivers } from "../../../consumer/receivers.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { eachRecord, recordKey, sliceRecords } from "../../../model/records.ts";
 import { streamNotFound } from "../../../stream/stream-errors.ts";
@@ -112,9 +112,9 @@ interface ReceiverOptions {
   readonly api: ApiContext;
   readonly call: Call;
   readonly stream: ServedStream;
-  readonly name: GroupName;
+  readonly name: ConsumerGroupName;
   readonly query: ReceiveQuery;
-  readonly receivers: GroupReceivers;
+  readonly receivers: ConsumerGroupReceivers;
 }
 
 /** A record in the payload of its batch. */
@@ -227,7 +227,7 @@ class Receiver {
     } finally {
       // Release the reserved memory. Otherwise this call's next reservation would wait for memory that the call itself
       // holds.
-      if (response === undefined) api.answerMemory.correct(call.channel, 0);
+      if (response === undefined) api.responseMemory.correct(call.channel, 0);
       receivers.turns.release();
     }
   }
@@ -346,7 +346,7 @@ class Receiver {
       if (failed?.status === "rejected" && received.length === 0)
         throw moveError(api, call, granted.deadLetterStream, failed.reason);
     }
-    if (received.length > 0) api.answerMemory.correct(call.channel, sumBytes);
+    if (received.length > 0) api.responseMemory.correct(call.channel, sumBytes);
     api.metrics.read(call, received.length, sumBytes);
     return received;
   }

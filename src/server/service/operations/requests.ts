@@ -150,9 +150,9 @@ export function conditionsOf({ producer, expectedOffset, fence }: AppendRequest 
 }
 
 function producerOf({ id, epoch, sequence, retryAgeMs }: Producer): ProducerPosition {
-  const todo = "Choose 16 random bytes once, and send them with every append";
-  if (id.length !== producerIdBytes) throw invalidField("producer.id", `it has ${id.length} bytes, not 16`, todo);
-  if (allZero(id)) throw invalidField("producer.id", "it is all zeros", todo);
+  const hint = "Choose 16 random bytes once, and send them with every append";
+  if (id.length !== producerIdBytes) throw invalidField("producer.id", `it has ${id.length} bytes, not 16`, hint);
+  if (allZero(id)) throw invalidField("producer.id", "it is all zeros", hint);
   const position = { id, epoch, sequence: toPosition(sequence, "producer.sequence") };
   return retryAgeMs === 0 ? position : { ...position, retryAgeMs };
 }

@@ -44,19 +44,19 @@ export function appendResponse(receipt: AppendResult): AppendResponse {
 }
 
 /** A serialized AppendResponse. */
-export function appendResponseBytes(answer: AppendResult): Uint8Array {
-  return answer.duplicate ? toBinary(AppendResponseSchema, appendResponse(answer)) : encodeAppendResponse(answer);
+export function appendResponseBytes(result: AppendResult): Uint8Array {
+  return result.duplicate ? toBinary(AppendResponseSchema, appendResponse(result)) : encodeAppendResponse(result);
 }
 
-export function readResponse(answer: ReadOutput, form: ResponseForm, encoding: Encoding): ReadResponse {
+export function readResponse(result: ReadOutput, form: ResponseForm, encoding: Encoding): ReadResponse {
   return create(ReadResponseSchema, {
-    batches: answer.batches.map((slice) => batchMessage(slice, form, encoding)),
-    streamId: fromPosition(answer.streamId),
-    nextOffset: fromPosition(answer.nextOffset),
-    digest: answer.digest,
-    logStart: fromPosition(answer.logStart),
-    highWatermark: fromPosition(answer.highWatermark),
-    lagMs: answer.lagMs === undefined ? undefined : Math.min(Math.ceil(answer.lagMs), uint32Max),
+    batches: result.batches.map((slice) => batchMessage(slice, form, encoding)),
+    streamId: fromPosition(result.streamId),
+    nextOffset: fromPosition(result.nextOffset),
+    digest: result.digest,
+    logStart: fromPosition(result.logStart),
+    highWatermark: fromPosition(result.highWatermark),
+    lagMs: result.lagMs === undefined ? undefined : Math.min(Math.ceil(result.lagMs), uint32Max),
   });
 }
 
@@ -108,9 +108,9 @@ function batchMessage({ batch, skip, take }: BatchSlice, form: ResponseForm, enc
 }
 
 /** A serialized ReadResponse, in parts. */
-export function readResponseParts(answer: ReadOutput, form: ResponseForm): Uint8Array[] {
-  const parts = encodeReadBatches(answer.batches, form);
-  parts.push(toBinary(ReadResponseSchema, readResponse({ ...answer, batches: [] }, form, "protobuf")));
+export function readResponseParts(result: ReadOutput, form: ResponseForm): Uint8Array[] {
+  const parts = encodeReadBatches(result.batches, form);
+  parts.push(toBinary(ReadResponseSchema, readResponse({ ...result, batches: [] }, form, "protobuf")));
   return parts;
 }
 

@@ -7,7 +7,7 @@ import { create } from "@bufbuild/protobuf";
 import { sleep } from "../../../base/sleep.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { settingsInUse } from "../../../model/stream-settings.ts";
-import type { Client, StreamPage } from "../../../stream/types.ts";
+import type { Requester, StreamPage } from "../../../stream/types.ts";
 import { featuresOf, type GatedFeature } from "../../../wire/features.ts";
 import {
   type CreateStreamRequest,
@@ -47,7 +47,7 @@ const pageSizeMax = 1000;
 const pageSizeDefault = 100;
 /** How many streams of a page are described concurrently. Each stream on another node takes a round trip. */
 const describedAtOnce = 16;
-/** Time limit for describing each remaining stream, once a page has used up its time budget (see `pageClient`). */
+/** Time limit for describing each remaining stream, once a page has used up its time budget (see `pageRequester`). */
 const lateStreamMs = 100;
 
 const streamIdParameter = { field: "streamId", description: "Fail unless the stream still has this id" } as const;
@@ -151,9 +151,9 @@ async function listStreams(api: ApiContext, request: ListStreamsRequest, call: C
   // Accepts a trailing `*`, as in policy patterns. Stream names can't contain `*`.
   const prefix = request.prefix.replace(/\*$/, "");
   const limit = pageSizeOf(request);
-  const client = pageClient(api, call);
-  await call.race(openStreams(api).listable(client));
-  const page = await readablePage(api, { prefix, after: request.pageToken, limit }, client, call);
+  const requester = pageRequester(api, call);
+  await call.race(openStreams(api).listable(requester));
+  const page = await readablePage(api, { prefix, after: request.pageToken, limit }, requester, call);
   const streams = await describeAll(page.streams, call);
   return create(ListStreamsResponseSchema, { streams, nextPageToken: page.next ?? "" });
 }
@@ -161,14 +161,14 @@ async function listStreams(api: ApiContext, request: ListStreamsRequest, call: C
 /** How many items a page may have. @throws {TailraceError} `invalid_field` */
 export function pageSizeOf({ pageSize }: { readonly pageSize: number }): number {
   if (pageSize > pageSizeMax) {
-    const todo = "Use a smaller page size, and next_page_token to get the next page";
-    throw invalidField("page_size", `${pageSize} is more than ${pageSizeMax}`, todo);
+    const hint = "Use a smaller page size, and next_page_token to get the next page";
+    throw invalidField("page_size", `${pageSize} is more than ${pageSizeMax}`, hint);
   }
   return pageSize === 0 ? pageSizeDefault : pageSize;
 }
 
 /**
- * Describes the streams of a page. They must have been looked up with a client from `pageClient`. Omits streams that
+ * Describes the streams of a page. They must have been looked up with a client from `pageRequester`. Omits streams that
  * were deleted meanwhile.
  */
 export async function describeAll(page: readonly ServedStream[], call: Call): Promise<StreamMessage[]> {
@@ -188,7 +188,7 @@ export async function describeAll(page: readonly ServedStream[], call: Call): Pr
 async function readablePage(
   api: ApiContext,
   { prefix, after, limit }: { prefix: string; after: string; limit: number },
-  client: Client,
+  requester: Requester,
   call: Call,
 ): Promise<StreamPage<ServedStream>> {
   const streams: ServedStream[] = [];
@@ -196,7 +196,7 @@ async function readablePage(
   const checkedAtOnce = Math.max(limit + 1, pageSizeDefault);
   for (let last = after; ; ) {
     const begin = last === "" ? {} : { after: last };
-    const some = openStreams(api).list({ prefix, ...begin, limit: checkedAtOnce }, client);
+    const some = openStreams(api).list({ prefix, ...begin, limit: checkedAtOnce }, requester);
     for (const stream of some.streams) {
       if (!api.permissions.allows(call, "view", stream.name)) continue;
       const previous = streams.at(-1);
@@ -216,8 +216,8 @@ async function deleteStream(api: ApiContext, request: DeleteStreamRequest, call:
   return create(DeleteStreamResponseSchema, { streamId: fromPosition(deletedId) });
 }
 
-/** The `Client` for one page of a list. All streams of the page share a time budget of `leaderMaxWaitMs`. */
-export function pageClient({ clock, limits }: ApiContext, call: Call): Client {
+/** The `Requester` for one page of a list. All streams of the page share a time budget of `leaderMaxWaitMs`. */
+export function pageRequester({ clock, limits }: ApiContext, call: Call): Requester {
   const endMs = clock.monotonicMs() + limits.leaderMaxWaitMs;
   return {
     address: call.address,

@@ -14,10 +14,10 @@ import { atField, TailraceError } from "../../../model/errors.ts";
 import type { CatalogueEvent } from "../../../stream/catalogue.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
-import type { AnswerMemory } from "../answer-memory.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { noDigest } from "../history.ts";
+import type { ResponseMemory } from "../response-memory.ts";
 import { withStream } from "../stream-by-name.ts";
 import { countEncoded, memoryPerByte } from "./encoding-memory.ts";
 import type { TailedStream, TailQuery } from "./requests.ts";
@@ -135,12 +135,12 @@ async function* follow(context: TailContext, followed: readonly Followed[]): Asy
 
 /** Memory for the batches that a tail is sending. */
 class ReadMemory {
-  readonly #memory: AnswerMemory;
+  readonly #memory: ResponseMemory;
   readonly #call: Call;
   readonly #waker: Waker;
   #state: "none" | "waiting" | "held" = "none";
 
-  constructor(memory: AnswerMemory, call: Call, waker: Waker) {
+  constructor(memory: ResponseMemory, call: Call, waker: Waker) {
     this.#memory = memory;
     this.#call = call;
     this.#waker = waker;

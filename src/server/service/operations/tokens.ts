@@ -14,13 +14,13 @@ import { holderOf } from "../../../model/holder.ts";
 import { checkStreamPattern } from "../../../model/stream-pattern.ts";
 import { checkTokenStreams, noSuchToken } from "../../../stream/access-tokens.ts";
 import type { StoredToken } from "../../../wire/catalogue.ts";
-import type { ListTokensRequest } from "../../../wire/gen/tailrace/v1/access_pb.ts";
 import {
   type AccessToken,
   AccessTokenSchema,
   type CreateTokenRequest,
   type CreateTokenResponse,
   CreateTokenResponseSchema,
+  type ListTokensRequest,
   type ListTokensResponse,
   ListTokensResponseSchema,
   type RevokeTokenRequest,

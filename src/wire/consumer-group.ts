@@ -7,7 +7,7 @@ import { fromPosition, toPosition } from "./position.ts";
  * A consumer group as stored in a record of the internal stream `_consumers`. The record's key holds the stream's id
  * and the group's name.
  */
-export interface StoredGroup {
+export interface StoredConsumerGroup {
   /** Name of the stream. */
   readonly stream: string;
   /** How long records are leased by default. */
@@ -59,7 +59,7 @@ export interface OpenRecord {
   readonly dueMs: number;
 }
 
-export function encodeGroup(group: StoredGroup): Uint8Array {
+export function encodeConsumerGroup(group: StoredConsumerGroup): Uint8Array {
   const { open, written, lastLeaseId, setter } = group;
   const message = create(GroupSchema, {
     stream: group.stream,
@@ -88,7 +88,7 @@ export function encodeGroup(group: StoredGroup): Uint8Array {
   return toBinary(GroupSchema, message);
 }
 
-export function decodeGroup(value: Uint8Array): StoredGroup {
+export function decodeConsumerGroup(value: Uint8Array): StoredConsumerGroup {
   const message = fromBinary(GroupSchema, value);
   const { bytes, deliveries, dueSteps, keys, leaseSteps } = message;
   const lastLeaseId = toPosition(message.lastLeaseId, "last_lease_id");

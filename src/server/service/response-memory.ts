@@ -25,7 +25,7 @@ interface Waiting {
  *   three quarters of the rest.
  * - Reads of one client start in order of arrival. Waiting clients take turns.
  */
-export class AnswerMemory {
+export class ResponseMemory {
   readonly #maxBytes: number;
   readonly #clock: Clock;
   readonly #waitMaxMs: number | undefined;
@@ -73,7 +73,7 @@ export class AnswerMemory {
   isWanted(channel: Channel): boolean {
     if (!this.#held.get(channel)) return false;
     // Ignore other waiting clients that hold memory themselves: they are waiting because of their own responses.
-    return [...this.#waiting.keys()].some((client) => client === channel.client || !client?.answerBytes);
+    return [...this.#waiting.keys()].some((client) => client === channel.client || !client?.responseBytes);
   }
 
   #hold(channel: Channel, wantedBytes: number): void {
@@ -81,7 +81,7 @@ export class AnswerMemory {
     const held = this.#held.get(channel);
     const moreBytes = bytes - (held ?? 0);
     this.#bytes += moreBytes;
-    if (channel.client !== undefined) channel.client.answerBytes += moreBytes;
+    if (channel.client !== undefined) channel.client.responseBytes += moreBytes;
     this.#held.set(channel, bytes);
     // Release the reservation when the response has been sent, or the client is gone.
     if (held === undefined) channel.whenClosed(() => this.correct(channel, 0));
@@ -92,7 +92,7 @@ export class AnswerMemory {
     // If no memory is reserved, any response fits, even one that is larger than the limit.
     if (this.#bytes === 0) return true;
     const freeBytes = this.#maxBytes - this.#bytes - bytes;
-    const heldBytes = client?.answerBytes ?? 0;
+    const heldBytes = client?.responseBytes ?? 0;
     return freeBytes >= 0 && (heldBytes === 0 || heldBytes + bytes <= heldPerFreeByte * freeBytes);
   }
 
@@ -137,7 +137,7 @@ export class AnswerMemory {
         this.#waiting.set(client, reads);
         begin();
         this.#hold(channel, bytes);
-      } else if (!client?.answerBytes) {
+      } else if (!client?.responseBytes) {
         // This client holds no memory, so the reads behind it must wait. Otherwise, smaller reads could overtake its
         // large read again and again.
         return;
@@ -147,7 +147,7 @@ export class AnswerMemory {
 
   #full(): TailraceError {
     const limit = { name: "answers_max_bytes", value: this.#maxBytes };
-    const todo = "Try again in a moment: the node is sending too many large responses at once";
-    return limitExceeded("Cannot read now", limit, todo, { retryAfterMs });
+    const hint = "Try again in a moment: the node is sending too many large responses at once";
+    return limitExceeded("Cannot read now", limit, hint, { retryAfterMs });
   }
 }

@@ -5,18 +5,18 @@ import { ManualClock } from "../../../test/support/manual-clock.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import { ClientUsage } from "../../model/client-usage.ts";
 import { defaultLimits } from "../../model/limits.ts";
-import { AnswerMemory } from "./answer-memory.ts";
 import { Call } from "./call/call.ts";
+import { ResponseMemory } from "./response-memory.ts";
 
-const newMemory = (maxBytes: number) => new AnswerMemory(maxBytes, new ManualClock(), undefined);
+const newMemory = (maxBytes: number) => new ResponseMemory(maxBytes, new ManualClock(), undefined);
 const newClient = () => new ClientUsage(defaultLimits, 0);
 
 /** Begins or queues a read. The returned function ends it, as if its response was sent or its client disconnected. */
-function read(memory: AnswerMemory, client: ClientUsage, bytes = 1): () => void {
+function read(memory: ResponseMemory, client: ClientUsage, bytes = 1): () => void {
   return open(memory, client, bytes).close;
 }
 
-function open(memory: AnswerMemory, client: ClientUsage, bytes: number): { exchange: Exchange; close: () => void } {
+function open(memory: ResponseMemory, client: ClientUsage, bytes: number): { exchange: Exchange; close: () => void } {
   const listeners: (() => void)[] = [];
   const exchange = { client, isClosed: false, whenClosed: (listener: () => void) => listeners.push(listener) };
   const call = new Call("1", "LogService/Read", bareExchange());
@@ -33,7 +33,7 @@ function open(memory: AnswerMemory, client: ClientUsage, bytes: number): { excha
 test("slow clients leave memory for others", () => {
   const memory = newMemory(64);
   const slow = [newClient(), newClient(), newClient()];
-  const held = () => slow.map(({ answerBytes }) => answerBytes);
+  const held = () => slow.map(({ responseBytes }) => responseBytes);
   const reads = slow.map((client) => Array.from({ length: 100 }, () => read(memory, client)));
   assert.deepEqual(held(), [48, 12, 3]);
   const close = read(memory, newClient());
@@ -53,9 +53,9 @@ test("waiting clients take turns", () => {
   const [first] = Array.from({ length: 3 }, () => read(memory, busy));
   read(memory, modest);
   full[0]?.();
-  assert.deepEqual([busy.answerBytes, modest.answerBytes], [1, 0]);
+  assert.deepEqual([busy.responseBytes, modest.responseBytes], [1, 0]);
   first?.();
-  assert.deepEqual([busy.answerBytes, modest.answerBytes], [0, 1]);
+  assert.deepEqual([busy.responseBytes, modest.responseBytes], [0, 1]);
 });
 
 test("a small read waits behind another client's large read until that one is cancelled", () => {
@@ -64,9 +64,9 @@ test("a small read waits behind another client's large read until that one is ca
   const [large, small] = [newClient(), newClient()];
   const giveUp = read(memory, large, 4);
   read(memory, small);
-  assert.deepEqual([large.answerBytes, small.answerBytes], [0, 0]);
+  assert.deepEqual([large.responseBytes, small.responseBytes], [0, 0]);
   giveUp();
-  assert.deepEqual([large.answerBytes, small.answerBytes], [0, 1]);
+  assert.deepEqual([large.responseBytes, small.responseBytes], [0, 1]);
 });
 
 test("a single response may be larger than the limit", () => {
@@ -74,9 +74,9 @@ test("a single response may be larger than the limit", () => {
   const client = newClient();
   const close = read(memory, client, 20);
   read(memory, client, 30);
-  assert.equal(client.answerBytes, 20);
+  assert.equal(client.responseBytes, 20);
   close();
-  assert.equal(client.answerBytes, 30);
+  assert.equal(client.responseBytes, 30);
 });
 
 test("a response's memory is reported as wanted if its own client, or a client that holds none, is waiting", () => {

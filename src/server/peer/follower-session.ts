@@ -4,7 +4,7 @@
  * @module
  */
 
-import { create, fromBinary } from "@bufbuild/protobuf";
+import { create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { isRefused } from "../../base/http2-errors.ts";
 import type { Hash } from "../../host/hash.ts";
 import type { ReplicationTraces } from "../../model/trace.ts";
@@ -14,17 +14,16 @@ import { unverifiedBatch } from "../../replica/core-batch.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
 import {
   LeaderMessageSchema,
-  type SessionRequest,
   SessionRequestSchema,
-  type SessionResponse,
+  SessionResponseSchema,
   type LeaderMessage as WireLeaderMessage,
 } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { endsFetch, followerMessage, helloMessage, readLeaderMessage } from "./messages.ts";
 import { smallMax } from "./outbox.ts";
 import { isProtocolError } from "./peer-call.ts";
-import type { PeerConnection } from "./peer-transport.ts";
+import type { PeerClient, PeerStream, StreamReader } from "./peer-client.ts";
 import { Pieces } from "./pieces.ts";
-import { SessionCall, type SessionReader } from "./session-call.ts";
+import { sessionPath } from "./session-stream.ts";
 
 export interface FollowerSessionOptions {
   readonly to: NodeId;
@@ -39,24 +38,24 @@ export interface FollowerSessionOptions {
 /** While a large message is arriving, the Raft core is told so at this interval. */
 const receivingIntervalMs = 50;
 
-export class FollowerSession implements SessionReader {
+export class FollowerSession implements StreamReader {
   readonly #options: FollowerSessionOptions;
   readonly #pieces = new Pieces();
-  readonly #call: SessionCall;
+  readonly #call: PeerStream;
   #isOpen = false;
   #isEnded = false;
   #unsent: FollowerMessage[] = [];
   /** The receipt to send, or 0. */
   #receipt = 0n;
-  #wake: () => void = () => {};
+  #isFlushDue = false;
   /** When the first bytes of an incomplete response arrived. */
   #partSinceMs: number | undefined;
   #reportedAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(connection: PeerConnection, options: FollowerSessionOptions) {
+  constructor(client: PeerClient, options: FollowerSessionOptions) {
     this.#options = options;
-    this.#call = new SessionCall(connection, this);
-    void this.#call.send(this.#requests());
+    this.#call = client.stream(sessionPath, this);
+    this.#write({ hello: helloMessage(options.clusterId, options.hello) });
   }
 
   get number(): number {
@@ -71,7 +70,7 @@ export class FollowerSession implements SessionReader {
       this.#unsent.push(message);
     }
     if (this.#unsent.length > smallMax) this.end();
-    this.#wake();
+    this.#flushSoon();
   }
 
   end(): void {
@@ -79,12 +78,17 @@ export class FollowerSession implements SessionReader {
     this.#call.cancel();
   }
 
-  onMessage({ messages, piece, receipt }: SessionResponse): void {
+  onWritable(): void {
+    this.#flushSoon();
+  }
+
+  onMessage(response: Uint8Array): void {
+    const { messages, piece, receipt } = fromBinary(SessionResponseSchema, response);
     const { to, driver, hash, traces } = this.#options;
     this.#partSinceMs = undefined;
     if (receipt > 0n) {
       this.#receipt = receipt;
-      this.#wake();
+      this.#flushSoon();
     }
     const joined = piece && this.#pieces.add(piece, driver.options.clock.monotonicMs());
     if (joined) {
@@ -126,23 +130,23 @@ export class FollowerSession implements SessionReader {
     if (isProtocolError(error) && !this.#isEnded) onProtocolError(to, error);
     this.#isEnded = true;
     this.#unsent = [];
-    this.#wake();
     driver.sessionClosed(to, this.number, isRefused(error));
   }
 
-  async *#requests(): AsyncGenerator<SessionRequest> {
-    yield create(SessionRequestSchema, { hello: helloMessage(this.#options.clusterId, this.#options.hello) });
-    while (!this.#isEnded) {
-      if (this.#unsent.length === 0 && this.#receipt === 0n) {
-        await new Promise<void>((resolve) => {
-          this.#wake = resolve;
-        });
-        continue;
-      }
-      const request = { messages: this.#unsent.map(followerMessage), receipt: this.#receipt };
+  /** Sends all that is queued as one request, after the current step. A full window makes the queue grow. */
+  #flushSoon(): void {
+    if (this.#isFlushDue) return;
+    this.#isFlushDue = true;
+    queueMicrotask(() => {
+      this.#isFlushDue = false;
+      if (!this.#call.isWritable || (this.#unsent.length === 0 && this.#receipt === 0n)) return;
+      this.#write({ messages: this.#unsent.map(followerMessage), receipt: this.#receipt });
       this.#unsent = [];
       this.#receipt = 0n;
-      yield create(SessionRequestSchema, request);
-    }
+    });
+  }
+
+  #write(request: MessageInitShape<typeof SessionRequestSchema>): void {
+    this.#call.write(toBinary(SessionRequestSchema, create(SessionRequestSchema, request)));
   }
 }

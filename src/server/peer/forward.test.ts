@@ -75,7 +75,7 @@ describe("a forwarded request", () => {
     const appended = assert.rejects(appendStream.append(new Uint8Array(1), {}));
     appendStream.end();
     await appended;
-    assert.deepEqual({ ...headers, ...expected, "grpc-timeout": "1235m" }, { ...headers });
+    assert.deepEqual({ ...headers, ...expected, "connect-timeout-ms": "1235" }, { ...headers });
   });
 
   test("has an unknown outcome after a lost response, even if a later attempt wrote nothing", async () => {

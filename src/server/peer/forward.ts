@@ -26,11 +26,9 @@ import {
   forwardedIdHeader,
   forwardedSampledHeader,
 } from "../protocol/forwarded-headers.ts";
-import { grpcTimeoutHeader } from "../protocol/timeouts.ts";
 import { ForwardedAppendStream } from "./forwarded-append-stream.ts";
 import { forwardedError } from "./forwarded-errors.ts";
-import type { PeerConnection } from "./peer-transport.ts";
-import { unaryBytes } from "./unary-call.ts";
+import { PeerClient, type PeerConnection } from "./peer-client.ts";
 
 export interface ForwardOptions {
   readonly clusterId: string;
@@ -48,17 +46,13 @@ export interface ForwardOptions {
 
 /** Limit for cached connections, because nodes come and go. The least recently used connection is closed first. */
 const connectionsMax = 256;
-/** Limit for a response: enough for a read of one 8 MiB batch and the other fields. */
-const responseMaxBytes = 16 << 20;
-/** The header `grpc-timeout` has at most 8 digits. A longer deadline is not sent, so only this node enforces it. */
-const grpcTimeoutMaxMs = 99_999_999;
 
 export class Forward implements Peers {
   readonly self: string;
   readonly clusterId: string;
   readonly #options: ForwardOptions;
   /** By node and address. */
-  readonly #connections = new Map<string, PeerConnection>();
+  readonly #clients = new Map<string, PeerClient>();
   #isClosed = false;
 
   constructor(options: ForwardOptions) {
@@ -70,8 +64,8 @@ export class Forward implements Peers {
   /** Closes all connections, and opens no more. */
   close(): void {
     this.#isClosed = true;
-    for (const connection of this.#connections.values()) connection.close();
-    this.#connections.clear();
+    for (const client of this.#clients.values()) client.close();
+    this.#clients.clear();
   }
 
   addressOf(nodeId: string): NodeAddress {
@@ -84,21 +78,14 @@ export class Forward implements Peers {
     message: Uint8Array,
     { requester, timeoutMs, signal }: PeerCallOptions,
   ): Promise<Uint8Array> {
-    const { clock } = this.#options;
-    const connection = this.#connectionTo(node);
-    if (connection === undefined) throw new UnreachableError(`node ${node} has no known address`);
+    const client = this.#clientOf(node);
+    if (client === undefined) throw new UnreachableError(`node ${node} has no known address`);
     if (timeoutMs <= 0) throw new UnreachableError(`the deadline passed before the request was sent to node ${node}`);
     const span = requester.span?.forward(node, path);
     span?.set(rpcSystems.connect);
-    const options = {
-      timeoutMs: Math.ceil(timeoutMs),
-      signal,
-      headers: this.#headersFor(requester, span),
-      clock,
-      responseMaxBytes,
-    };
+    const options = { timeoutMs: Math.ceil(timeoutMs), signal, headers: this.#headersFor(requester, span) };
     try {
-      const response = await unaryBytes(connection, path, message, options);
+      const response = await client.unary(path, message, options);
       span?.end();
       return response;
     } catch (error) {
@@ -109,16 +96,16 @@ export class Forward implements Peers {
 
   openAppendStream(node: string, stream: StreamRef, requester: ForwardedRequester): PeerAppendStream {
     const { clock, answerMaxMs } = this.#options;
-    const connection = this.#connectionTo(node);
+    const client = this.#clientOf(node);
     const { remainingMs = Number.POSITIVE_INFINITY } = requester;
-    if (connection === undefined || remainingMs <= 0) return unopenedStream;
-    const deadline = remainingMs > grpcTimeoutMaxMs ? {} : { [grpcTimeoutHeader]: `${Math.ceil(remainingMs)}m` };
+    if (client === undefined || remainingMs <= 0) return unopenedStream;
     const span = requester.span?.forward(node, pathOf(LogService.method.appendStream));
-    span?.set(rpcSystems.grpc);
+    span?.set(rpcSystems.connect);
     return new ForwardedAppendStream({
       span,
-      connection,
-      headers: Object.entries({ ...this.#headersFor(requester, span), ...deadline }),
+      client,
+      headers: this.#headersFor(requester, span),
+      timeoutMs: remainingMs,
       stream: { stream: stream.name, streamId: fromPosition(stream.id) },
       clock,
       answerMaxMs,
@@ -139,13 +126,13 @@ export class Forward implements Peers {
     };
   }
 
-  #connectionTo(node: string): PeerConnection | undefined {
+  #clientOf(node: string): PeerClient | undefined {
     const address = this.#options.addressOf(node);
     if (address === undefined || this.#isClosed) return undefined;
     const key = `${node} ${address}`;
-    const connection = this.#connections.get(key) ?? this.#options.connect(address, node);
-    setNewest(this.#connections, key, connection, connectionsMax)?.close();
-    return connection;
+    const client = this.#clients.get(key) ?? new PeerClient(this.#options.connect(address, node), this.#options.clock);
+    setNewest(this.#clients, key, client, connectionsMax)?.close();
+    return client;
   }
 }
 

@@ -7,8 +7,9 @@ import type { ResponseReader } from "../../http/http2-client.ts";
 import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { AppendStreamRequestSchema, AppendStreamResponseSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { withDetail } from "../protocol/errors.ts";
-import { enveloped, setGrpcStatus } from "../protocol/framing.ts";
+import { endStreamFrame, enveloped } from "../protocol/framing.ts";
 import { ForwardedAppendStream } from "./forwarded-append-stream.ts";
+import { PeerClient } from "./peer-client.ts";
 
 /** An invalid position: valid ones are below 2^53. */
 const tooLarge = 2n ** 60n;
@@ -25,25 +26,28 @@ class OtherNode {
   /** @param isWaiting There is no connection yet. */
   constructor({ isWaiting = false } = {}) {
     this.appendStream = new ForwardedAppendStream({
-      connection: {
-        request: (_method, _path, _headers, reader) => {
-          this.#reader = reader;
-          return {
-            isWaiting,
-            write: (chunk) => {
-              const { batch, stream } = fromBinary(AppendStreamRequestSchema, chunk.subarray(5));
-              this.received.push(`${stream}${batch.join()}`);
-              this.windowRequests -= 1;
-              return this.windowRequests > 0;
-            },
-            end: () => this.received.push("end"),
-            consumed: () => {},
-            flush: () => {},
-            cancel: () => {},
-          };
+      client: new PeerClient(
+        {
+          close: () => {},
+          request: (_method, _path, _headers, reader) => {
+            this.#reader = reader;
+            return {
+              isWaiting,
+              write: (chunk) => {
+                const { batch, stream } = fromBinary(AppendStreamRequestSchema, chunk.subarray(5));
+                this.received.push(`${stream}${batch.join()}`);
+                this.windowRequests -= 1;
+                return this.windowRequests > 0;
+              },
+              end: () => this.received.push("end"),
+              consumed: () => {},
+              flush: () => {},
+              cancel: () => {},
+            };
+          },
         },
-      },
-      headers: [],
+        systemClock,
+      ),
       stream: { stream: "s", streamId: 7n },
       clock: systemClock,
       answerMaxMs: 10_000,
@@ -60,7 +64,7 @@ class OtherNode {
   }
 
   reject(error: ConnectError): void {
-    this.reader.onEnd([...setGrpcStatus(new Headers(), error)].map(([name, value]) => ({ name, value })));
+    this.reader.onData(endStreamFrame(error));
   }
 }
 
@@ -108,7 +112,12 @@ describe("a call that fails", () => {
     },
     {
       name: "because it ends before all responses have arrived",
-      fail: (node: OtherNode) => node.reader.onEnd([{ name: "grpc-status", value: "0" }]),
+      fail: (node: OtherNode) => node.reader.onData(endStreamFrame(undefined)),
+      errors: ["NoResponseError", "NoResponseError"],
+    },
+    {
+      name: "because its response is cut off",
+      fail: (node: OtherNode) => node.reader.onEnd([]),
       errors: ["NoResponseError", "NoResponseError"],
     },
     {

@@ -1,15 +1,11 @@
 /**
- * Pipelines appends to another node through one gRPC call of AppendStream. An append succeeds only when its own
- * response arrives, never because the call ended.
+ * Pipelines appends to another node through one call of AppendStream. An append succeeds only when its own response
+ * arrives, never because the call ended.
  * @module
  */
 
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
-import { Code, ConnectError } from "@connectrpc/connect";
-import { findTrailerError } from "@connectrpc/connect/protocol-grpc";
-import { RequestQueue } from "../../base/request-queue.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
-import type { ClientRequest, ResponseFields, ResponseReader } from "../../http/http2-client.ts";
 import { TailraceError } from "../../model/errors.ts";
 import type { Span } from "../../model/trace.ts";
 import type { AppendOptions, AppendResult } from "../../stream/types.ts";
@@ -20,14 +16,11 @@ import {
 } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { appendAnswer, conditions } from "../forward/append-messages.ts";
 import { NoResponseError, type PeerAppendStream, pathOf, UnreachableError } from "../forward/peers.ts";
-import { EnvelopedMessages } from "../protocol/enveloped-messages.ts";
-import { enveloped } from "../protocol/framing.ts";
 import { forwardedError } from "./forwarded-errors.ts";
-import { headersOf, type PeerConnection } from "./peer-transport.ts";
+import type { PeerClient, PeerStream, StreamOptions, StreamReader } from "./peer-client.ts";
 
-export interface ForwardedAppendStreamOptions {
-  readonly connection: Pick<PeerConnection, "request">;
-  readonly headers: readonly (readonly [name: string, value: string])[];
+export interface ForwardedAppendStreamOptions extends Pick<StreamOptions, "headers" | "timeoutMs"> {
+  readonly client: PeerClient;
   /** Identifies the stream in the first request. */
   readonly stream: { readonly stream: string; readonly streamId: bigint };
   readonly clock: Clock;
@@ -47,33 +40,23 @@ const idleMaxMs = 1_000;
 /** Limit for a response. A receipt has less than 100 bytes. */
 const responseMaxBytes = 64 << 10;
 
-export class ForwardedAppendStream implements PeerAppendStream, ResponseReader {
+export class ForwardedAppendStream implements PeerAppendStream, StreamReader {
   readonly #options: ForwardedAppendStreamOptions;
-  readonly #call: ClientRequest;
-  /** Requests that wait for the connection, or for its flow-control window. */
-  readonly #unsent: Uint8Array[] = [];
+  readonly #call: PeerStream;
   readonly #unanswered: Unanswered[] = [];
-  readonly #received = new RequestQueue<Uint8Array>();
   #timer: Timer | undefined;
-  /** State of the request body. It is `waiting` until the connection is open. */
-  #body: "waiting" | "open" | "ended" = "waiting";
-  #isWritable = false;
   #isFirst = true;
   #isOpen = true;
-  /** Why the call ended. */
-  #ending: unknown;
   #span: Span | undefined;
 
   constructor(options: ForwardedAppendStreamOptions) {
     this.#options = options;
     this.#span = options.span;
-    const headers = [["content-type", "application/grpc+proto"], ["te", "trailers"], ...options.headers] as const;
-    this.#call = options.connection.request("POST", pathOf(LogService.method.appendStream), headers, this);
-    void this.#run();
+    this.#call = options.client.stream(pathOf(LogService.method.appendStream), this, { ...options, responseMaxBytes });
   }
 
   get isOpen(): boolean {
-    return this.#isOpen && this.#call.isDraining !== true;
+    return this.#isOpen && !this.#call.isDraining;
   }
 
   append(payload: Uint8Array, options: Omit<AppendOptions, "pipeline">): Promise<AppendResult> {
@@ -86,16 +69,13 @@ export class ForwardedAppendStream implements PeerAppendStream, ResponseReader {
     this.#isFirst = false;
     return new Promise((resolve, reject) => {
       if (this.#unanswered.push({ resolve, reject }) === 1) this.#restartTimer();
-      this.#unsent.push(enveloped(toBinary(AppendStreamRequestSchema, request)));
-      this.#send();
+      this.#call.write(toBinary(AppendStreamRequestSchema, request));
     });
   }
 
   end(): void {
-    if (this.#isOpen) {
-      this.#isOpen = false;
-      this.#send();
-    }
+    this.#isOpen = false;
+    this.#call.end();
     if (this.#unanswered.length === 0) this.#timer?.cancel();
   }
 
@@ -105,59 +85,17 @@ export class ForwardedAppendStream implements PeerAppendStream, ResponseReader {
     this.#fail(this.#call.isWaiting ? new UnreachableError(why) : new NoResponseError(why));
   }
 
-  onWritable(): void {
-    if (this.#body === "waiting") this.#body = "open";
-    this.#isWritable = true;
-    this.#send();
+  onMessage(message: Uint8Array): void {
+    const { appended } = fromBinary(AppendStreamResponseSchema, message);
+    const response = appended && appendAnswer(appended);
+    const next = response && this.#unanswered.shift();
+    if (response === undefined || next === undefined) throw new NoResponseError("a response matches no append");
+    next.resolve(response);
+    this.#restartTimer();
   }
 
-  onResponse(status: number, headers: ResponseFields): void {
-    if (status !== 200) this.#ending = new ConnectError(`HTTP status ${status}`, Code.Unknown);
-    else this.#ending = errorIn(headers);
-  }
-
-  onData(bytes: Uint8Array): void {
-    this.#call.consumed(bytes.length);
-    this.#received.push(bytes);
-  }
-
-  onEnd(trailers: ResponseFields): void {
-    this.#ending ??=
-      errorIn(trailers) ?? new NoResponseError("the node ended the call before it had answered all appends");
-    this.#received.close();
-  }
-
-  onFailure(error: Error): void {
-    this.#ending = error;
-    this.#received.close();
-  }
-
-  #send(): void {
-    while (this.#isWritable) {
-      const next = this.#unsent.shift();
-      if (next === undefined) break;
-      this.#isWritable = this.#call.write(next);
-    }
-    if (this.#isOpen || this.#body !== "open" || this.#unsent.length > 0) return;
-    this.#body = "ended";
-    this.#call.end();
-  }
-
-  async #run(): Promise<void> {
-    try {
-      for await (const message of new EnvelopedMessages(this.#received, responseMaxBytes)) {
-        const { appended } = fromBinary(AppendStreamResponseSchema, message);
-        const response = appended && appendAnswer(appended);
-        const next = this.#unanswered.shift();
-        if (response === undefined || next === undefined) throw new NoResponseError("a response matches no append");
-        next.resolve(response);
-        this.#restartTimer();
-      }
-      throw this.#ending;
-    } catch (error) {
-      this.#call.cancel();
-      this.#fail(error instanceof NoResponseError ? error : clientErrorOf(error));
-    }
+  onEnd(error: unknown = new NoResponseError("the node ended the call before it had answered all appends")): void {
+    this.#fail(error instanceof NoResponseError ? error : clientErrorOf(error));
   }
 
   /** The timer limits the wait for the next response, or ends the call once it is idle. */
@@ -197,8 +135,4 @@ function clientErrorOf(error: unknown): unknown {
 function hadNoEffect(error: unknown): boolean {
   if (error instanceof UnreachableError) return true;
   return error instanceof TailraceError && error.facts.fate !== "unknown";
-}
-
-function errorIn(fields: ResponseFields): ConnectError | undefined {
-  return findTrailerError(headersOf(fields));
 }

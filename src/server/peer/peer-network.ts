@@ -17,8 +17,8 @@ import { fromPosition, toPosition } from "../../wire/position.ts";
 import { CallQueue } from "./call-queue.ts";
 import { FollowerSession } from "./follower-session.ts";
 import { callMessage } from "./messages.ts";
+import { PeerClient, type PeerConnection } from "./peer-client.ts";
 import { type PeerServiceOptions, PeerSessions } from "./peer-service.ts";
-import { type PeerConnection, peerTransport } from "./peer-transport.ts";
 
 export interface PeerNetworkOptions extends PeerServiceOptions {
   readonly node: NodeId;
@@ -31,9 +31,8 @@ export interface PeerNetworkOptions extends PeerServiceOptions {
 /** Another node at its last known address. */
 interface Peer {
   readonly address: string;
-  readonly connection: PeerConnection;
-  /** Makes unary calls over the same connection. */
-  readonly client: Client<typeof PeerService>;
+  readonly client: PeerClient;
+  readonly service: Client<typeof PeerService>;
   rangeTimeoutMs: number;
 }
 
@@ -64,20 +63,20 @@ export class PeerNetwork implements PeerNet {
     this.#isClosed = true;
     for (const session of this.#followerSessions.values()) session.end();
     this.sessions.close();
-    for (const { connection } of this.#peers.values()) connection.close();
+    for (const { client } of this.#peers.values()) client.close();
     this.#peers.clear();
   }
 
   open(to: NodeId, hello: Hello): void {
     this.#followerSessions.get(to)?.end();
     const driver = this.#driver();
-    const connection = this.#reach(to)?.connection;
-    if (!connection) {
+    const client = this.#reach(to)?.client;
+    if (!client) {
       // The driver tries again later, when the address may be known.
       queueMicrotask(() => driver.sessionClosed(to, hello.number, false));
       return;
     }
-    const session = new FollowerSession(connection, { to, hello, driver, ...this.#options });
+    const session = new FollowerSession(client, { to, hello, driver, ...this.#options });
     this.#followerSessions.set(to, session);
   }
 
@@ -107,7 +106,7 @@ export class PeerNetwork implements PeerNet {
 
   async #send(to: NodeId, calls: readonly Call[]): Promise<void> {
     const { clusterId, node: nodeId } = this.#options;
-    await this.#reach(to)?.client.call(
+    await this.#reach(to)?.service.call(
       { clusterId, nodeId, calls: calls.map(callMessage) },
       { timeoutMs: callTimeoutMs },
     );
@@ -125,7 +124,7 @@ export class PeerNetwork implements PeerNet {
     };
     const timeoutMs = peer.rangeTimeoutMs;
     try {
-      const { batches, baseIndex } = await peer.client.range(request, { timeoutMs });
+      const { batches, baseIndex } = await peer.service.range(request, { timeoutMs });
       return { batches, baseIndex: toPosition(baseIndex, "base_index") };
     } catch (error) {
       const isLate = ConnectError.from(error).code === Code.DeadlineExceeded;
@@ -141,10 +140,10 @@ export class PeerNetwork implements PeerNet {
     const known = this.#peers.get(node);
     if (known?.address === address) return known;
     // The node's address has changed.
-    known?.connection.close();
-    const connection = this.#options.connect(address, node);
-    const client = createClient(PeerService, peerTransport(connection));
-    const peer = { address, connection, client, rangeTimeoutMs: rangeTimeoutMinMs };
+    known?.client.close();
+    const client = new PeerClient(this.#options.connect(address, node), this.#driver().options.clock);
+    const service = createClient(PeerService, client.transport);
+    const peer = { address, client, service, rangeTimeoutMs: rangeTimeoutMinMs };
     this.#peers.set(node, peer);
     return peer;
   }

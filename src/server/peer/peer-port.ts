@@ -30,8 +30,9 @@ import { type SystemStreams, systemStreamsService, type TokenChanges, tokenChang
 import { memberService } from "./member-network.ts";
 import { type PeerCall, peerCallKey } from "./peer-call.ts";
 import { type IsBlocked, nodeIdOf, whyNoPeer } from "./peer-certificate.ts";
+import { messageMaxBytes } from "./peer-client.ts";
 import type { PeerSessions } from "./peer-service.ts";
-import { messageMaxBytes, serveSession, sessionPath } from "./session-stream.ts";
+import { serveSession, sessionPath } from "./session-stream.ts";
 
 export interface PeerPortOptions {
   /** `undefined` until the node's data folder is open. */

@@ -6,7 +6,7 @@ import { invalidField } from "../../model/errors.ts";
 import type { Piece } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { queuedMaxBytes } from "./outbox.ts";
-import { messageMaxBytes } from "./session-stream.ts";
+import { messageMaxBytes } from "./peer-client.ts";
 
 /** A message whose first piece has arrived. It is complete once `filled` is the length of `bytes`. */
 export interface Joined {

@@ -7,8 +7,6 @@
 
 import { fromBinary, toBinary } from "@bufbuild/protobuf";
 import { ConnectError } from "@connectrpc/connect";
-import { encodeEnvelope } from "@connectrpc/connect/protocol";
-import { createEndStreamSerialization, endStreamFlag } from "@connectrpc/connect/protocol-connect";
 import type { Exchange } from "../../http/exchange.ts";
 import {
   PeerService,
@@ -18,17 +16,15 @@ import {
   SessionResponseSchema,
 } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { EnvelopedMessages } from "../protocol/enveloped-messages.ts";
-import { enveloped } from "../protocol/framing.ts";
+import { endStreamFrame, enveloped } from "../protocol/framing.ts";
+import { messageMaxBytes } from "./peer-client.ts";
 
 /** Turns the requests of a session into its responses. */
 export type SessionHandler = (requests: AsyncIterator<SessionRequest>) => AsyncIterable<SessionResponse>;
 
 export const sessionPath = `/${PeerService.typeName}/${PeerService.method.session.name}`;
-/** Limit for a message between nodes. A batch is at most 8 MiB, but other batches may be sent in the same message. */
-export const messageMaxBytes = 17 << 20;
 
 const headers = Object.freeze({ "content-type": "application/connect+proto" });
-const endStream = createEndStreamSerialization(undefined);
 
 export async function serveSession(
   exchange: Exchange,
@@ -37,7 +33,7 @@ export async function serveSession(
 ): Promise<void> {
   exchange.mayPause = () => true;
   exchange.startStream(200, headers);
-  let failure: { readonly error?: ConnectError } = {};
+  let failure: ConnectError | undefined;
   try {
     for await (const response of handler(requestsIn(body))) {
       const drained = exchange.write(enveloped(toBinary(SessionResponseSchema, response)));
@@ -45,9 +41,9 @@ export async function serveSession(
       if (exchange.isClosed) return;
     }
   } catch (reason) {
-    failure = { error: ConnectError.from(reason) };
+    failure = ConnectError.from(reason);
   }
-  exchange.end(encodeEnvelope(endStreamFlag, endStream.serialize({ metadata: new Headers(), ...failure })));
+  exchange.end(endStreamFrame(failure));
 }
 
 async function* requestsIn(body: AsyncIterator<Uint8Array>): AsyncGenerator<SessionRequest> {

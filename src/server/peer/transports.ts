@@ -11,15 +11,12 @@ import { speaksFor } from "../../certs/identity.ts";
 import type { Clock } from "../../host/clock.ts";
 import { roundTripMaxMs, slackMs } from "../../model/round-trip.ts";
 import type { NodeId } from "../../raft/types.ts";
-import { type PeerConnection, peerTransport } from "./peer-transport.ts";
+import { PeerClient, type PeerConnection } from "./peer-client.ts";
 
 const transportsMax = 256;
-/** Limit for a response: the same as for any message between nodes. */
-const responseMaxBytes = 17 << 20;
 
 interface Open {
-  readonly transport: Transport;
-  readonly connection: PeerConnection;
+  readonly client: PeerClient;
   /**
    * The node id in the server's certificate, or the wildcard `anyNode`. Undefined before the first request, and
    * always if TLS is off or optional.
@@ -34,10 +31,10 @@ export type Connect = (url: string, reached: (certified: NodeId) => void) => Pee
 
 export class Transports {
   readonly #connect: Connect;
-  readonly #clock: Pick<Clock, "monotonicMs">;
+  readonly #clock: Clock;
   readonly #open = new Map<string, Open>();
 
-  constructor(connect: Connect, clock: Pick<Clock, "monotonicMs">) {
+  constructor(connect: Connect, clock: Clock) {
     this.#connect = connect;
     this.#clock = clock;
   }
@@ -52,7 +49,7 @@ export class Transports {
       unary: async (method, signal, timeoutMs, ...rest) => {
         const sentAtMs = this.#clock.monotonicMs();
         const maxMs = timeoutMs && Math.ceil(timeoutMs + slackMs(open.roundTripMs ?? 0));
-        const response = await open.transport.unary(method, signal, maxMs, ...rest).catch((error: unknown) => {
+        const response = await open.client.transport.unary(method, signal, maxMs, ...rest).catch((error: unknown) => {
           if (ConnectError.from(error).code !== Code.DeadlineExceeded) open.roundTripMs ??= 0;
           throw error;
         });
@@ -60,7 +57,7 @@ export class Transports {
         if (node !== undefined) this.checkAnswered(address, node);
         return response;
       },
-      stream: (...call) => open.transport.stream(...call),
+      stream: (...call) => open.client.transport.stream(...call),
     };
   }
 
@@ -78,13 +75,13 @@ export class Transports {
   }
 
   close(): void {
-    for (const { connection } of this.#open.values()) connection.close();
+    for (const { client } of this.#open.values()) client.close();
     this.#open.clear();
   }
 
   #at(address: string): Open {
     const open = this.#open.get(address) ?? this.#connectTo(address);
-    setNewest(this.#open, address, open, transportsMax)?.connection.close();
+    setNewest(this.#open, address, open, transportsMax)?.client.close();
     return open;
   }
 
@@ -92,8 +89,11 @@ export class Transports {
     const connection = this.#connect(`http://${address}`, (certified) => {
       open.certified = certified;
     });
-    const transport = peerTransport(connection, responseMaxBytes);
-    const open: Open = { transport, connection, certified: undefined, roundTripMs: undefined };
+    const open: Open = {
+      client: new PeerClient(connection, this.#clock),
+      certified: undefined,
+      roundTripMs: undefined,
+    };
     return open;
   }
 }

@@ -100,8 +100,8 @@ export function sendError(
 }
 
 /** The last frame of a Connect stream. */
-function endStreamFrame(error: ConnectError | undefined): Uint8Array {
-  return encodeEnvelope(endStreamFlag, endStream.serialize({ metadata: new Headers(), ...(error && { error }) }));
+export function endStreamFrame(error: ConnectError | undefined, metadata = new Headers()): Uint8Array {
+  return encodeEnvelope(endStreamFlag, endStream.serialize({ metadata, ...(error && { error }) }));
 }
 
 /** Returns a message with its prefix. */

@@ -7,10 +7,8 @@ import { parseTimeout as parseGrpcTimeout } from "@connectrpc/connect/protocol-g
 import { invalidField, type TailraceError } from "../../model/errors.ts";
 import type { RpcProtocol } from "./protocols.ts";
 
-export const grpcTimeoutHeader = "grpc-timeout";
-
 const grpc = {
-  header: grpcTimeoutHeader,
+  header: "grpc-timeout",
   parse: parseGrpcTimeout,
   hint: "Use up to 8 digits and a unit: H, M, S, m, u or n",
 };

@@ -1,7 +1,8 @@
 /**
  * The connect-es handlers reject some requests themselves, before they call our handlers. Such errors have no
  * `tailrace.v1.ErrorDetail`. Also, an unparsable request gets the wrong code, INTERNAL. This module finds such an
- * error at the end of a response, and "completes" it: it adds the detail and corrects the code.
+ * error at the end of a response, and "completes" it: it adds the detail and corrects the code. It has to parse
+ * the response, because connect-es has no hook for errors that precede the handler and its interceptors.
  * @module
  */
 import { Code, ConnectError } from "@connectrpc/connect";
@@ -16,7 +17,7 @@ import {
 import { findTrailerError } from "@connectrpc/connect/protocol-grpc";
 import { trailerFlag, trailerParse, trailerSerialize } from "@connectrpc/connect/protocol-grpc-web";
 import { decompress, encodingHeader, encodingsIn } from "../../protocol/compression.ts";
-import { setGrpcStatus } from "../../protocol/framing.ts";
+import { endStreamFrame, setGrpcStatus } from "../../protocol/framing.ts";
 import { joined, prefixBytes } from "../../protocol/message-body.ts";
 import type { RequestKind, RpcProtocol } from "../../protocol/protocols.ts";
 
@@ -78,8 +79,7 @@ async function* completeFrames(
       const end = endStream.parse(await message());
       const error = end.error && complete(end.error);
       if (error !== undefined && error !== end.error) {
-        const metadata = withoutMetadataOf(error, end.metadata);
-        yield encodeEnvelope(endStreamFlag, endStream.serialize({ metadata, error }));
+        yield endStreamFrame(error, withoutMetadataOf(error, end.metadata));
       } else yield frame;
     } else yield frame;
   }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { create } from "@bufbuild/protobuf";
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { systemClock } from "../../host/clock.ts";
 import type { Exchange } from "../../http/exchange.ts";
@@ -9,8 +9,8 @@ import { Port } from "../../http/port.ts";
 import { SessionRequestSchema, SessionResponseSchema } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { BodyMemory } from "../protocol/body-memory.ts";
 import { RequestBody } from "../protocol/request-body.ts";
-import { SessionCall } from "./session-call.ts";
-import { type SessionHandler, serveSession } from "./session-stream.ts";
+import { PeerClient } from "./peer-client.ts";
+import { type SessionHandler, serveSession, sessionPath } from "./session-stream.ts";
 
 describe("a session between two nodes", () => {
   let handler: SessionHandler;
@@ -48,15 +48,15 @@ describe("a session between two nodes", () => {
   async function session(said: readonly bigint[], cancelAfter = Number.POSITIVE_INFINITY) {
     const heard: bigint[] = [];
     const error = await new Promise((resolve) => {
-      const call = new SessionCall(client, {
-        onMessage({ messages }) {
-          for (const { group } of messages) heard.push(group);
+      const call = new PeerClient(client, systemClock).stream(sessionPath, {
+        onMessage(response) {
+          for (const { group } of fromBinary(SessionResponseSchema, response).messages) heard.push(group);
           if (heard.length >= cancelAfter) call.cancel();
         },
         onEnd: resolve,
       });
       const requests = said.map((group) => create(SessionRequestSchema, { messages: [{ group }] }));
-      void call.send(requests.values() as never);
+      for (const request of requests) call.write(toBinary(SessionRequestSchema, request));
     });
     return { heard, error };
   }
@@ -96,6 +96,6 @@ describe("a session between two nodes", () => {
       exchange.startStream(200, {});
       exchange.end(Uint8Array.of(0, 0, 0, 0, 9, 1));
     };
-    assert.match(String((await session([1n])).error), /ended the session/);
+    assert.match(String((await session([1n])).error), /ended the call/);
   });
 });

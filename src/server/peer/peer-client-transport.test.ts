@@ -9,7 +9,7 @@ import { wasNotProcessed } from "../../base/http2-errors.ts";
 import { systemClock } from "../../host/clock.ts";
 import { Http2Client } from "../../http/http2-client.ts";
 import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { peerTransport } from "./peer-transport.ts";
+import { PeerClient } from "./peer-client.ts";
 
 /** The server is built on node:http2, which older versions of tailrace use. */
 describe("a Connect client over a peer connection", () => {
@@ -19,9 +19,8 @@ describe("a Connect client over a peer connection", () => {
     connectNodeAdapter({
       routes: (router) =>
         router.service(LogService, {
-          append({ batch }, { requestHeader, responseTrailer }) {
+          append({ batch }) {
             if (batch.length === 0) throw new ConnectError("nothing to append", Code.InvalidArgument);
-            responseTrailer.set("after", requestHeader.get("before") ?? "");
             return { nextOffset: BigInt(batch.length) };
           },
           // Never responds.
@@ -47,21 +46,10 @@ describe("a Connect client over a peer connection", () => {
     server.close();
   });
 
-  const log = () => createClient(LogService, peerTransport(connection));
+  const log = () => createClient(LogService, new PeerClient(connection, systemClock).transport);
 
   test("delivers the request, and returns the response or error", async () => {
-    let after: string | null = null;
-    const headers = { before: "x" };
-    const { nextOffset } = await log().append(
-      { batch: new Uint8Array(3) },
-      {
-        headers,
-        onTrailer: (trailer) => {
-          after = trailer.get("after");
-        },
-      },
-    );
-    assert.deepEqual([nextOffset, after], [3n, "x"]);
+    assert.equal((await log().append({ batch: new Uint8Array(3) })).nextOffset, 3n);
     await assert.rejects(log().append({}), { code: Code.InvalidArgument, rawMessage: "nothing to append" });
   });
 
@@ -77,11 +65,6 @@ describe("a Connect client over a peer connection", () => {
 
   test("sends a request that is larger than the flow-control window", async () => {
     assert.equal((await log().append({ batch: new Uint8Array(20 << 20) })).nextOffset, BigInt(20 << 20));
-  });
-
-  test("rejects a response that exceeds the limit", async () => {
-    const limited = createClient(LogService, peerTransport(connection, 1));
-    await assert.rejects(limited.append({ batch: new Uint8Array(3) }), { code: Code.ResourceExhausted });
   });
 
   test("a call that is aborted is cancelled at the server, too", async () => {
@@ -103,7 +86,7 @@ describe("a Connect client over a peer connection", () => {
     connection.close();
     assert.equal(wasNotProcessed(await ended), false);
 
-    const nobody = peerTransport(new Http2Client("http://127.0.0.1:1", { clock: systemClock }));
+    const nobody = new PeerClient(new Http2Client("http://127.0.0.1:1", { clock: systemClock }), systemClock).transport;
     await assert.rejects(createClient(LogService, nobody).append({}), (error: unknown) => wasNotProcessed(error));
   });
 });

@@ -11,7 +11,7 @@ import { systemClock } from "../../host/clock.ts";
 import { Http2Client } from "../../http/http2-client.ts";
 import { ErrorDetailSchema, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { AppendRequestSchema, AppendResponseSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { unaryBytes } from "./unary-call.ts";
+import { PeerClient } from "./peer-client.ts";
 
 const responseMaxBytes = 1_000;
 
@@ -41,14 +41,12 @@ describe("a unary call to another node", () => {
 
   const call = async (more: { timeoutMs?: number; signal?: AbortSignal; connection?: Http2Client } = {}) => {
     const request = create(AppendRequestSchema, { stream: "s", batch: new Uint8Array([1, 2, 3]) });
-    const response = await unaryBytes(
-      more.connection ?? connection,
+    const response = await new PeerClient(more.connection ?? connection, systemClock).unary(
       "/tailrace.v1.LogService/Append",
       toBinary(AppendRequestSchema, request),
       {
         timeoutMs: 10_000,
         signal: new AbortController().signal,
-        clock: systemClock,
         responseMaxBytes,
         headers: { "tailrace-forwarded": "n1" },
         ...more,
@@ -105,6 +103,18 @@ describe("a unary call to another node", () => {
       stream.end("nothing here");
     };
     await assert.rejects(call(), { code: Code.Unimplemented });
+  });
+
+  test("accepts an error without a content-length only if it is whole", async () => {
+    const body = JSON.stringify({ code: "unimplemented", message: "No such RPC" });
+    const sending = (text: string) => (stream: http2.ServerHttp2Stream) => {
+      stream.respond({ ":status": 404, "content-type": "application/json" });
+      stream.end(text);
+    };
+    serve = sending(body);
+    await assert.rejects(call(), { code: Code.Unimplemented, rawMessage: "No such RPC" });
+    serve = sending(body.slice(0, 20));
+    await assert.rejects(call(), { code: Code.Unavailable });
   });
 
   test("reports that nothing was sent if the connection is refused", async () => {

@@ -146,8 +146,9 @@ export class ClusterTransport implements Transport {
   }
 
   unary: Transport["unary"] = async (method, signal, timeoutMs, header, input, contextValues) => {
-    // Start discovery at the second call: a client that makes only one call doesn't need other nodes.
-    if (this.#calls++ > 0) this.#maintain();
+    // Start discovery at the second call: a client that makes only one call doesn't need other nodes. With
+    // "configured", other nodes are only a fallback, which must be known before the first node fails.
+    if (this.#calls++ > 0 || this.#options.picker === "configured") this.#maintain();
     return await this.#send(method.name, input, signal, async (node, message) => {
       const call = this.#enter(node, signal);
       try {

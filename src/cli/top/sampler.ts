@@ -1,13 +1,11 @@
 /**
- * Samples the activity of all nodes. If the node that provides the list of nodes goes away, the sampler switches to
- * another node.
+ * Samples the activity of all nodes.
  * @module
  */
-import { RequestError } from "../../client/index.ts";
-import { namesMax, type Overview, type StatusResponse } from "../../cluster/diagnosis/overview.ts";
+import { type NodeClient, toRequestError } from "../../client/index.ts";
+import { namesMax, type Overview } from "../../cluster/diagnosis/overview.ts";
 import type { GetActivityResponse } from "../../wire/gen/tailrace/v1/debug_pb.ts";
 import { overview } from "../cluster/ask-nodes.ts";
-import { withClient } from "../common/connection.ts";
 import { callMaxMs, callNode, type Outcome, outcomeOf, targetsOf } from "../debug/nodes.ts";
 
 export interface Sample {
@@ -22,39 +20,34 @@ export interface Sample {
 const askMaxMs = 3000;
 
 export class Sampler {
-  readonly #server: string;
-  /** URLs to ask for the list of nodes, starting with the last one that answered. Empty before the first answer. */
-  #urls: readonly string[] = [];
+  readonly #client: NodeClient;
+  readonly #entryUrl: string;
+  /** The node that responded first, at `#entryUrl`. */
+  #entryId: string | undefined;
 
-  constructor(server: string) {
-    this.#server = server;
+  /** @param entryUrl The first address of `client`, at which a node is up. */
+  constructor(client: NodeClient, entryUrl: string) {
+    this.#client = client;
+    this.#entryUrl = entryUrl;
   }
 
-  /** @throws {RequestError} No node answers. If several nodes fail, the first such error is thrown. */
+  /** @throws {RequestError} No node answers. */
   async sample(): Promise<Sample> {
-    const { url, answer } = await this.#firstAnswer();
-    const known = answer.servers.map(({ apiUrl }) => apiUrl).filter((each) => URL.canParse(each));
-    this.#urls = [...new Set([url, this.#server, ...known])];
-    const asked = targetsOf(answer.servers, url).map(async (target) => {
+    const timeoutMs = this.#entryId === undefined ? callMaxMs : askMaxMs;
+    const response = await this.#client.cluster.getServers({ namesMax }, { timeoutMs }).catch((error: unknown) => {
+      throw toRequestError(error);
+    });
+    const { servers } = response;
+    const selfId = servers.find(({ isSelf }) => isSelf)?.id;
+    if (!servers.some(({ id }) => id === this.#entryId)) this.#entryId = selfId;
+    const listed = servers.map((server) => ({ ...server, isSelf: server.id === this.#entryId }));
+    const asked = targetsOf(listed, this.#entryUrl).map(async (target) => {
       const activity = callNode(target, ({ debug }) =>
         debug.getActivity({ nodeId: target.id }, { timeoutMs: askMaxMs }),
       );
       return [target.id, await outcomeOf(activity)] as const;
     });
-    const [seen, activities] = await Promise.all([overview(answer), Promise.all(asked)]);
+    const [seen, activities] = await Promise.all([overview(response), Promise.all(asked)]);
     return { atMs: Date.now(), overview: seen, activities: new Map(activities) };
-  }
-
-  async #firstAnswer(): Promise<{ url: string; answer: StatusResponse }> {
-    const [urls, timeoutMs] = this.#urls.length === 0 ? [[this.#server], callMaxMs] : [this.#urls, askMaxMs];
-    const failures: unknown[] = [];
-    for (const url of urls) {
-      try {
-        return { url, answer: await withClient(url, ({ cluster }) => cluster.getServers({ namesMax }, { timeoutMs })) };
-      } catch (failure) {
-        failures.push(failure);
-      }
-    }
-    throw failures.find((failure) => failure instanceof RequestError) ?? failures[0];
   }
 }

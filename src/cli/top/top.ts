@@ -5,8 +5,8 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { Code } from "@connectrpc/connect";
-import { RequestError } from "../../client/index.ts";
-import { reachableFirst } from "../common/cluster-connection.ts";
+import { type NodeClient, RequestError } from "../../client/index.ts";
+import { reachableFirst, withCluster } from "../common/cluster-connection.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { notice } from "../common/notice.ts";
 import { jsonLine, standardOutput } from "../common/output.ts";
@@ -37,7 +37,12 @@ interface Display {
  */
 export async function top(options: TopOptions): Promise<void> {
   exitOnSignals();
-  const sampler = new Sampler((await reachableFirst(options.server))[0]);
+  const addresses = await reachableFirst(options.server);
+  const show = (client: NodeClient) => showSamples(new Sampler(client, addresses[0]), options);
+  await withCluster(addresses, show, { discovers: !options.once });
+}
+
+async function showSamples(sampler: Sampler, options: TopOptions): Promise<void> {
   // Sample before taking over the screen, so that a wrong address prints an ordinary error.
   let last = await sampler.sample();
   const isLive = isTerminal() && !options.once && !options.json;

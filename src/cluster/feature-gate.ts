@@ -30,7 +30,7 @@ export class FeatureGate implements ClusterFeatures {
   }
 
   /**
-   * A first use can't be undone, so each node is asked anew. A node that doesn't respond fails the check, unless an
+   * A first use can't be undone, so each node is asked again. A node that doesn't respond fails the check, unless an
    * operator removed it and it holds no streams.
    */
   async check(feature: StoredFeature, action: string): Promise<void> {

@@ -1,5 +1,5 @@
 /**
- * What this node knows of the other members, and the questions that it asks them.
+ * Looks up the other members of the cluster, and sends requests to them.
  * @module
  */
 import type { Transport } from "@connectrpc/connect";

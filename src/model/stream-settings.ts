@@ -16,7 +16,7 @@ export type NumberSetting = Described &
     readonly min: number;
     /** A fixed bound, or the name of the node's limit that the setting can only lower. */
     readonly max: number | NodeLimit;
-    /** What 0 means, in errors and in `streams describe`. Absent if 0 is out of bounds. */
+    /** The meaning of 0, in errors and in `streams describe`. Absent if 0 is out of bounds. */
     readonly zero?: { readonly means: string; readonly shown: string };
   } & (
     | { readonly type: "size"; readonly unit: "bytes" }

@@ -1,5 +1,5 @@
 /**
- * What all stages of a node share: its checked options, its telemetry, and the means to report and to stop.
+ * The context that all stages of a node share: its checked options, its telemetry, and the means to report and to stop.
  * @module
  */
 import * as path from "node:path";

@@ -1,5 +1,5 @@
 /**
- * What a node writes to its log about its data folder and about fatal errors.
+ * A node's log messages about its data folder and about fatal errors.
  * @module
  */
 import type { Logger } from "pino";

@@ -1,5 +1,5 @@
 /**
- * What `createNode` takes and returns.
+ * The options and the result of `createNode`.
  * @module
  */
 import type { Hono } from "hono";

@@ -45,7 +45,7 @@ export interface HeldBatches {
   readonly message: Extract<LeaderMessage, { kind: "batches" }>;
 }
 
-/** What a group and its log effects need from the `RaftDriver`, which documents these members. */
+/** The members of `RaftDriver` that a group and its log effects use. That class documents them. */
 export interface GroupDriver {
   readonly core: RaftNode;
   readonly options: RaftDriverOptions;

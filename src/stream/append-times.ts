@@ -10,7 +10,7 @@ import type { Replica } from "../replica/replica.ts";
 import { readSlices } from "./slices.ts";
 import { belowLogStart } from "./stream-errors.ts";
 
-/** What the cache needs from a `StreamLog`. */
+/** The part of a `StreamLog` that the cache uses. */
 export interface TimedLog {
   readonly name: string;
   readonly replica: Replica | undefined;

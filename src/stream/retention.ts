@@ -15,7 +15,7 @@ import type { SegmentSize } from "../replica/types.ts";
 import type { StreamFacts } from "../wire/control-kinds.ts";
 import type { AppendTimes } from "./append-times.ts";
 
-/** What retention needs from a `StreamLog`. */
+/** The part of a `StreamLog` that retention uses. */
 export interface RetainedLog {
   readonly replica: Replica | undefined;
   readonly isDeleted: boolean;

@@ -43,7 +43,7 @@ export const gatedFeatures: readonly GatedFeature[] = [
   ...new Set([...accessFeatures, ...(namedBy(tableRows) as RowFeature[])]),
 ];
 export const storedFeatures: readonly StoredFeature[] = [...catalogueContents, ...gatedFeatures];
-/** What a node of this version reports in `HealthResponse.reads`. */
+/** The features that a node of this version reports in `HealthResponse.reads`. */
 export const supportedFeatures: readonly Feature[] = [...storedFeatures, ...transientFeatures];
 
 /**

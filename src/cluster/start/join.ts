@@ -42,7 +42,7 @@ export interface Joined extends Listening {
   readonly mayServeLeaderless: boolean;
 }
 
-/** What a member tells a node that joins. */
+/** A member's response to a node that joins. */
 interface Origin extends JoinResponse {
   readonly clusterId: string;
 }

@@ -1,5 +1,5 @@
 /**
- * What the cluster side of a node gets from the rest of the node. It starts in five stages, each in a file of this
+ * The dependencies of the cluster side of a node. That side starts in five stages, each in a file of this
  * folder: `listen`, `join`, `replicate`, `route`, `view`. A node without seeds forms a cluster of one.
  * @module
  */

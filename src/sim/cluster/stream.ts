@@ -234,7 +234,7 @@ function contextOfOne(segmentStarted: () => void): StreamContext {
   };
 }
 
-/** What all streams of a process share. */
+/** The state that all streams of a process share. */
 export interface ProcessServices {
   readonly retention: RetentionSchedule | undefined;
   readonly shared: SharedLimits;

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { settingName } from "../../../model/setting-name.ts";
 import type { Endpoint } from "../../service/call/endpoint.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import { streamService } from "../../service/operations/streams.ts";
@@ -55,7 +56,7 @@ export const routes: Record<string, Record<string, Route>> = {
 };
 for (const declared of messageRoutes) {
   const { path, method } = declared.rest;
-  const name = declared.method.localName.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+  const name = settingName(declared.method.localName);
   const serve: Route["serve"] = (web, api, call) => serveMessage(web, api, call, declared);
   routes[path] = { ...routes[path], [method]: route(name, declared, serve) };
 }

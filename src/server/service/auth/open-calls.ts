@@ -6,6 +6,7 @@
 import type { Caller } from "../../../access/caller.ts";
 import type { Operation } from "../../../access/operations.ts";
 import { sleep } from "../../../base/sleep.ts";
+import { timerMaxMs } from "../../../base/timer-limit.ts";
 import type { Clock } from "../../../host/clock.ts";
 import type { TailraceError } from "../../../model/errors.ts";
 import type { Call } from "../call/call.ts";
@@ -24,8 +25,6 @@ interface Use {
   stop: () => void;
 }
 
-/** The longest delay that the runtime's timers support. */
-const timerMaxMs = 2 ** 31 - 1;
 /**
  * How long before a token expires the node starts to look for a newer token of the same subject. The margin leaves time
  * for the call's forwarded reads to finish.

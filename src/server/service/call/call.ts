@@ -1,6 +1,7 @@
 import { type Caller, encodeCaller } from "../../../access/caller.ts";
 import { type Operation, readingOperations } from "../../../access/operations.ts";
 import { clientOf } from "../../../access/subject.ts";
+import { timerMaxMs } from "../../../base/timer-limit.ts";
 import { parseTraceparent } from "../../../base/traceparent.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
 import { CallEndedError } from "../../../model/errors.ts";
@@ -10,9 +11,6 @@ import type { ErrorContext } from "../../protocol/errors.ts";
 import { forwardedForHeader } from "../../protocol/forwarded-headers.ts";
 import type { Channel } from "./channel.ts";
 import { networkOf } from "./client-address.ts";
-
-/** The longest delay that the runtime's timers support. Deadlines that are further away are ignored. */
-const timerMaxMs = 2 ** 31 - 1;
 
 /** A `traceparent` or `tracestate` header is forwarded only if its value matches this pattern. */
 const traceValue = /^[\x20-\x7e]{1,512}$/;

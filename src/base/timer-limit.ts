@@ -1,0 +1,2 @@
+/** The longest delay that the runtimes' timers support. */
+export const timerMaxMs = 2 ** 31 - 1;

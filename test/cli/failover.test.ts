@@ -1,5 +1,7 @@
 /** Commands in a cluster, when the node that they called is dead or dies. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import * as net from "node:net";
 import * as path from "node:path";
 import { after, before, test } from "node:test";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
@@ -42,6 +44,31 @@ test("commands skip the addresses at which no node responds", { timeout }, async
   assert.equal((await runCli(server, ["debug", "log-level"])).code, 3);
   assert.equal((await runCli(`${urls[1]},localhost:8400`, ["streams", "ls"])).code, 2);
 });
+
+for (const what of ["closes", "hangs"]) {
+  test(`top goes on without an alarm when its only address ${what}`, { timeout }, async () => {
+    const sockets: net.Socket[] = [];
+    const tunnel = net.createServer((socket) => {
+      const node = net.connect(Number(new URL(`${urls[0]}`).port), "127.0.0.1");
+      for (const each of [socket, node]) sockets.push(each.on("error", () => {}));
+      socket.pipe(node).pipe(socket);
+    });
+    await once(tunnel.listen(0, "127.0.0.1"), "listening");
+    const { port } = tunnel.address() as net.AddressInfo;
+    const top = startCli(`http://127.0.0.1:${port}`, ["top", "--json", "--interval", "200ms"]);
+    const updates = () => top.stdout().split("\n").slice(0, -1);
+    await until(() => updates().length > 3);
+    tunnel.close();
+    for (const socket of sockets) what === "closes" ? socket.destroy() : socket.unpipe();
+    const seen = updates().length;
+    await until(() => updates().length > seen + 2);
+    top.kill("SIGINT");
+    const { stderr } = await top.ended;
+    for (const socket of sockets) socket.destroy();
+    const withRates = JSON.parse(updates()[seen + 2] ?? "").nodes.filter(({ rates }: { rates?: object }) => rates);
+    assert.deepEqual([stderr, withRates.length], ["", 3]);
+  });
+}
 
 test("tail, read --follow and append --producer go on when their only address dies", { timeout }, async () => {
   const [first = "", ...others] = urls;

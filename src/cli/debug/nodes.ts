@@ -85,8 +85,9 @@ export async function callNode<T>(
   try {
     return await withClient(url, call, options);
   } catch (error) {
-    // If a load balancer sent the call to another node, try the next URL.
-    const isElsewhere = error instanceof RequestError && error.reason === "CLUSTER_REFUSED";
+    // Try the next URL if this one is down, or if a load balancer sent the call to another node.
+    const isElsewhere =
+      error instanceof RequestError && (error.kind === "unreachable" || error.reason === "CLUSTER_REFUSED");
     if (isElsewhere && others.length > 0) return await callNode({ id, urls: others }, call, options);
     if (!lacksService(error)) throw error;
     throw new CommandError("the node runs an older version without DebugService. Upgrade it to use this command.");

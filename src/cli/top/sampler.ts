@@ -3,7 +3,7 @@
  * @module
  */
 import { type NodeClient, toRequestError } from "../../client/index.ts";
-import { namesMax, type Overview } from "../../cluster/diagnosis/overview.ts";
+import { namesMax, type Overview, type StatusResponse } from "../../cluster/diagnosis/overview.ts";
 import type { GetActivityResponse } from "../../wire/gen/tailrace/v1/debug_pb.ts";
 import { overview } from "../cluster/ask-nodes.ts";
 import { callMaxMs, callNode, type Outcome, outcomeOf, targetsOf } from "../debug/nodes.ts";
@@ -33,10 +33,7 @@ export class Sampler {
 
   /** @throws {RequestError} No node answers. */
   async sample(): Promise<Sample> {
-    const timeoutMs = this.#entryId === undefined ? callMaxMs : askMaxMs;
-    const response = await this.#client.cluster.getServers({ namesMax }, { timeoutMs }).catch((error: unknown) => {
-      throw toRequestError(error);
-    });
+    const response = await this.#listNodes();
     const { servers } = response;
     const selfId = servers.find(({ isSelf }) => isSelf)?.id;
     if (!servers.some(({ id }) => id === this.#entryId)) this.#entryId = selfId;
@@ -49,5 +46,17 @@ export class Sampler {
     });
     const [seen, activities] = await Promise.all([overview(response), Promise.all(asked)]);
     return { atMs: Date.now(), overview: seen, activities: new Map(activities) };
+  }
+
+  /** The client doesn't repeat a call that timed out or was cut off, but it sends the next one to another node. */
+  async #listNodes(isRetry = false): Promise<StatusResponse> {
+    const isFirst = this.#entryId === undefined;
+    try {
+      return await this.#client.cluster.getServers({ namesMax }, { timeoutMs: isFirst ? callMaxMs : askMaxMs });
+    } catch (error) {
+      const failure = toRequestError(error);
+      if (isFirst || isRetry || failure.kind !== "lost") throw failure;
+      return await this.#listNodes(true);
+    }
   }
 }

@@ -231,6 +231,9 @@ export class LogReads {
     // If no batch is that new, `findTime` returns the commit index, which may have moved in the meantime.
     if (changes !== model.changes || (!first && model.isFollower)) return;
     const expected = first ? first.index : belowIndex;
+    // Recovery ends a corrupt log at its corruption. Like a read, a search finds nothing beyond that end.
+    const isLost = this.#log.corruption !== undefined && expected >= this.#log.durableEnd.index;
+    if (isLost && found.index <= this.#log.durableEnd.index) return;
     must(
       first ? found.index === expected : found.index >= expected,
       `group ${model.group}: time ${micros} is found at ${found.index}, not ${expected}`,

@@ -70,6 +70,20 @@ for (const what of ["closes", "hangs"]) {
   });
 }
 
+test("top goes on without an alarm when its node is paused, and has another name in the cluster", {
+  timeout,
+}, async () => {
+  const top = startCli(`${urls[0]}`.replace("127.0.0.1", "localhost"), ["top", "--json", "--interval", "200ms"]);
+  const updates = () => top.stdout().split("\n").length - 1;
+  await until(() => updates() > 3);
+  nodes[0]?.pause();
+  const seen = updates();
+  await until(() => updates() > seen + 1).finally(() => nodes[0]?.resume());
+  top.kill("SIGINT");
+  assert.equal((await top.ended).stderr, "");
+  await Promise.all(nodes.map((node, at) => node.ready(`${urls[at]}`)));
+});
+
 test("tail, read --follow and append --producer go on when their only address dies", { timeout }, async () => {
   const [first = "", ...others] = urls;
   await using tailrace = connect(others);

@@ -18,6 +18,8 @@ export interface Sample {
 
 /** Timeout of a request to one node. A node that hangs delays an update by this long. */
 const askMaxMs = 3000;
+/** A node that hangs can take two attempts: one at the given address, and one at the address that it advertises. */
+const attemptsMax = 3;
 
 export class Sampler {
   readonly #client: NodeClient;
@@ -49,14 +51,14 @@ export class Sampler {
   }
 
   /** The client doesn't repeat a call that timed out or was cut off, but it sends the next one to another node. */
-  async #listNodes(isRetry = false): Promise<StatusResponse> {
+  async #listNodes(attempt = 1): Promise<StatusResponse> {
     const isFirst = this.#entryId === undefined;
     try {
       return await this.#client.cluster.getServers({ namesMax }, { timeoutMs: isFirst ? callMaxMs : askMaxMs });
     } catch (error) {
       const failure = toRequestError(error);
-      if (isFirst || isRetry || failure.kind !== "lost") throw failure;
-      return await this.#listNodes(true);
+      if (isFirst || attempt === attemptsMax || failure.kind !== "lost") throw failure;
+      return await this.#listNodes(attempt + 1);
     }
   }
 }

@@ -24,7 +24,7 @@ export function addCredentialFlags(command: Command): void {
     "file with your access token or JWT; alternatively, set TAILRACE_TOKEN to the token itself",
   );
   command.hook("preAction", async () => {
-    const { ca, cert, key } = command.opts();
+    const { ca, cert, key, server } = command.opts();
     if ((cert === undefined) !== (key === undefined)) {
       throw new CommandError("--cert and --key belong together: give both.", exitCodes.usage);
     }
@@ -33,7 +33,8 @@ export function addCredentialFlags(command: Command): void {
     if (ca === undefined && cert === undefined && token === undefined) return;
     const { readCertificates } = await import("./common/connection.ts");
     await readCertificates({ ca, cert, key });
-    useCredentials({ ca, cert, key, token });
+    const isWithoutTls = [server].flat().every((url) => /^http:/i.test(url));
+    useCredentials({ ca, cert, key, token, isWithoutTls });
   });
 }
 

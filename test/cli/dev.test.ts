@@ -27,6 +27,16 @@ test("a node that is killed restarts, and SIGTERM stops all nodes", { timeout },
   assert.deepEqual(fs.readdirSync(data).sort(), ["n1", "n2", "n3"]);
 });
 
+test("nodes that require TLS become ready, and their URLs have https", { timeout }, async () => {
+  const certs = path.join(folder, "certs");
+  await runCli("", ["certs", "init", "--out", certs]);
+  const serveFlags = ["--tls-cert", path.join(certs, "server.crt"), "--tls-key", path.join(certs, "server.key")];
+  const cluster = await startDev({ nodes: 1, serveFlags });
+  assert.match(cluster.urls.join(), /^https:\/\/127\.0\.0\.1:\d+$/);
+  assert.doesNotMatch(cluster.output(), /connected without TLS/);
+  assert.equal(await cluster.end("SIGINT"), 0);
+});
+
 test("a node that is about to restart stops cleanly, too", { timeout }, async () => {
   const data = path.join(folder, "starting");
   const cluster = await startDev({ data, nodes: 2 });

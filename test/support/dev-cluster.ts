@@ -15,17 +15,21 @@ export interface DevClusterOptions {
   readonly data?: string;
   /** The first node's port. If absent, free ports are used. */
   readonly port?: number;
+  readonly serveFlags?: readonly string[];
 }
 
 /** Starts a cluster. Resolves when all its nodes are ready, and rejects with its output if it exits first. */
-export async function startDev({ nodes, data, port = 0 }: DevClusterOptions): Promise<DevCluster> {
+export async function startDev({ nodes, data, port = 0, serveFlags = [] }: DevClusterOptions): Promise<DevCluster> {
   const folder = data === undefined ? [] : ["--data", data];
-  const dev = new ServerProcess([...cliCommand, "dev", "--nodes", `${nodes}`, "--port", `${port}`, ...folder], {
-    // Its nodes outlive it if it is killed.
-    lastSignal: "SIGTERM",
-  });
+  const dev = new ServerProcess(
+    [...cliCommand, "dev", "--nodes", `${nodes}`, "--port", `${port}`, ...folder, "--", ...serveFlags],
+    {
+      // Its nodes outlive it if it is killed.
+      lastSignal: "SIGTERM",
+    },
+  );
   await dev.until("it was ready", () => dev.output().includes("Try, in another terminal:") || undefined);
   return Object.assign(dev, {
-    urls: [...dev.output().matchAll(/^ {2}n\d+ {2}(http:\S+)$/gm)].map(([, url = ""]) => url),
+    urls: [...dev.output().matchAll(/^ {2}n\d+ {2}(https?:\S+)$/gm)].map(([, url = ""]) => url),
   });
 }

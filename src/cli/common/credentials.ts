@@ -4,6 +4,8 @@ import type { BearerToken } from "./bearer-token.ts";
 /** The credentials that the command line presents to nodes, and the authorities that it trusts. */
 export interface Credentials extends Partial<TlsPaths> {
   readonly token?: BearerToken | undefined;
+  /** No address of the command uses TLS, so the certificate is never presented. */
+  readonly isWithoutTls?: boolean;
 }
 
 let given: Credentials = {};
@@ -19,6 +21,7 @@ export function givenCredentials(): Credentials {
 
 /** Describes the certificate or token in use, for messages. Undefined if there is none. */
 export function shownCredential(): string | undefined {
-  const { token, cert } = given;
-  return token === undefined ? cert : `the token in ${token.source}`;
+  const { token, cert, isWithoutTls } = given;
+  if (token !== undefined) return `the token in ${token.source}`;
+  return cert !== undefined && isWithoutTls ? `no credential, because ${cert} needs https:// in --server` : cert;
 }

@@ -14,7 +14,7 @@ import { BodyTooLargeError, causeOf } from "./proxy-limit.ts";
 export interface Ending {
   readonly message: string;
   readonly exitCode: number;
-  /** Why a node rejected the request, as docs/errors.md names it. */
+  /** Why a node rejected the request, as docs/reference/errors.md names it. */
   readonly reason?: string | undefined;
 }
 
@@ -106,7 +106,7 @@ export function tlsHintOf(problem: TlsProblem | undefined): string | undefined {
     case "no HTTP/2":
       return 'In nginx, add "http2" to the listen line ("http2 on;" since 1.25.1), and forward with grpc_pass';
     case "server has none":
-      return "Use http:// in --server, or start the node with --tls-cert and --tls-key";
+      return "Use http:// in --server or TAILRACE_SERVER, or start the node with --tls-cert and --tls-key";
     case "server requires it":
       return "Use https:// in --server";
     case undefined:

@@ -4,6 +4,8 @@
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import * as fs from "node:fs";
+import * as http from "node:http";
+import * as https from "node:https";
 import * as path from "node:path";
 import * as readline from "node:readline";
 import { fileURLToPath } from "node:url";
@@ -11,7 +13,7 @@ import { pause } from "../../client/retry.ts";
 import { devProcessVariable } from "../common/stop-signal.ts";
 
 export interface DevNodeOptions {
-  /** URL of the client port. */
+  /** URL of the API port. */
   readonly url: string;
   /** Arguments of `tailrace serve`. */
   readonly serveArgs: readonly string[];
@@ -99,14 +101,16 @@ async function becomesReady(child: ChildProcess, { url, stop }: DevNodeOptions):
   return false;
 }
 
-async function isServing(url: string): Promise<boolean> {
-  try {
-    const response = await fetch(`${url}/readyz`);
-    await response.arrayBuffer();
-    return response.ok;
-  } catch {
-    return false;
-  }
+/** The certificate is not verified: the node is this command's own child, and the request has no credential. */
+function isServing(url: string): Promise<boolean> {
+  const { get } = url.startsWith("https:") ? https : http;
+  return new Promise((resolve) => {
+    const request = get(`${url}/readyz`, { rejectUnauthorized: false, agent: false }, (response) => {
+      response.resume();
+      resolve(response.statusCode === 200);
+    });
+    request.on("error", () => resolve(false));
+  });
 }
 
 /** The command that started this program: the executable, or the same runtime with the sources or the build. */

@@ -15,7 +15,7 @@ import { createLinePrinter } from "./logger.ts";
 
 export interface DevOptions {
   readonly nodes: number;
-  /** Client port of the first node. 0 picks free ports. */
+  /** API port of the first node. 0 picks free ports. */
   readonly port: number;
   readonly data?: string;
   /** Passed to every node. */
@@ -30,7 +30,7 @@ interface NodeAddress {
 }
 
 const host = "127.0.0.1";
-/** Distance between the client ports of consecutive nodes. */
+/** Distance between the API ports of consecutive nodes. */
 const portStep = 10;
 
 /** Runs the command; resolves with the exit code. */
@@ -92,12 +92,13 @@ function serveArgs({ name, port, peerPort }: NodeAddress, all: readonly NodeAddr
   ];
 }
 
-async function addressesOf({ nodes, port }: DevOptions): Promise<NodeAddress[]> {
+async function addressesOf({ nodes, port, serveFlags }: DevOptions): Promise<NodeAddress[]> {
+  const hasTls = serveFlags.some((flag) => /^--tls-cert(=|$)/.test(flag)) || Boolean(process.env["TAILRACE_TLS_CERT"]);
   const free = port === 0 ? await freePorts(host, 2 * nodes) : [];
   return Array.from({ length: nodes }, (_, i) => {
     const apiPort = free[2 * i] ?? port + portStep * i;
     const peerPort = free[2 * i + 1] ?? apiPort + 1;
-    return { name: `n${i + 1}`, port: apiPort, peerPort, url: `http://${host}:${apiPort}` };
+    return { name: `n${i + 1}`, port: apiPort, peerPort, url: `${hasTls ? "https" : "http"}://${host}:${apiPort}` };
   });
 }
 
@@ -109,6 +110,9 @@ function banner(addresses: readonly NodeAddress[], folder: string): string {
     `A cluster of ${addresses.length} nodes is ready. Its data is in ${folder}`,
     ...addresses.map(({ name, url }) => `  ${name}  ${url}`),
     "",
+    ...(first?.startsWith("https:")
+      ? ["The nodes use TLS. Set TAILRACE_CA, TAILRACE_CERT and TAILRACE_KEY first."]
+      : []),
     "Try, in another terminal:",
     `  ${tailrace} cluster status --server ${first}`,
     `  echo hello | ${tailrace} append greetings --server ${second}`,

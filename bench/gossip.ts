@@ -1,6 +1,5 @@
 /**
  * Measures gossip in virtual time, in clusters of 3 to 1,000 members: convergence times, traffic and false positives.
- * Prints the tables of docs/gossip.md.
  * @module
  */
 import { type GossipSettings, gossipSettings } from "../src/gossip/settings.ts";

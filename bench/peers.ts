@@ -15,7 +15,7 @@ import { jetStream } from "./peers/jetstream.ts";
 import { machineFacts } from "./peers/machine.ts";
 import { type FoundProgram, type FoundPrograms, find, install, installHint, type Program } from "./peers/programs.ts";
 import { redis } from "./peers/redis.ts";
-import { jsonOf, type Measurement, pageOf, type Report } from "./peers/report.ts";
+import { jsonOf, type Measurement, type Report, tablesOf } from "./peers/report.ts";
 import { compareLarge, compareSmall } from "./peers/standalone.ts";
 import { compareThreeNodes } from "./peers/three-nodes.ts";
 
@@ -28,7 +28,7 @@ export interface PeersOptions extends Rounds {
   readonly json: string | undefined;
 }
 
-/** Prints docs/performance.md, and writes JSON if asked to. */
+/** Prints tables, and writes JSON if asked to. */
 export async function benchPeers(parent: string, options: PeersOptions): Promise<void> {
   const programs: FoundPrograms = {
     etcd: present(etcd, options),
@@ -56,7 +56,7 @@ export async function benchPeers(parent: string, options: PeersOptions): Promise
       ],
       measurements,
     };
-    process.stdout.write(pageOf(report));
+    console.log(tablesOf(report));
     if (options.json !== undefined) fs.writeFileSync(options.json, jsonOf(report));
   } finally {
     fs.rmSync(folder, { recursive: true, maxRetries: 10 });

@@ -1,4 +1,4 @@
-# A tailrace node: the executable on Debian. It runs as user 1000, and writes only to /data. docs/production.md has the details.
+# A tailrace node: the executable on Debian. It runs as user 1000, and writes only to /data. docs/reference/production.md has the details.
 #
 #   docker build -f deploy/Dockerfile -t tailrace .
 #   docker run --read-only --cap-drop ALL --stop-timeout 30 -p 127.0.0.1:8400:8400 -v tailrace:/data tailrace

@@ -7,7 +7,12 @@ import { join, relative } from "node:path";
 import { root, run } from "./run.mjs";
 
 const generatedFolder = join("src", "wire", "gen");
-const generatedFiles = ["docs/client-reference.md", "docs/settings.md", "deploy/observability/rules.yaml"];
+const generatedFiles = [
+  ...["client-api", "commands", "metrics", "performance", "rpc", "settings"].map((name) => `docs/reference/${name}.md`),
+  "docs/reference/performance.svg",
+  "README.md",
+  "deploy/observability/rules.yaml",
+];
 
 /** `findProblems` resolves with a description of the problems, or with an empty string. */
 export const staticChecks = [
@@ -30,7 +35,7 @@ async function generatedIsStale() {
     const problems = await Promise.all([
       tool("buf", ["generate", "--output", folder]),
       tool("node", [join("scripts", "reference.mjs"), folder]),
-      tool("bun", [join("scripts", "settings-page.ts"), folder]),
+      tool("bun", [join("scripts", "pages", "main.ts"), folder]),
       tool("node", [join("scripts", "alert-rules.mjs"), folder]),
     ]);
     if (problems.join("") !== "") return problems.join("\n");

@@ -6,7 +6,7 @@ import { rm } from "node:fs/promises";
 import { resolve } from "node:path";
 import { root, run } from "./run.mjs";
 
-/** The platforms of a release. A node doesn't run on Windows, and macOS is for development (docs/disk.md). */
+/** The platforms of a release. A node doesn't run on Windows, and macOS is for development (docs/internals/disk.md). */
 export const platforms = [
   "linux-x64",
   "linux-arm64",

@@ -1,5 +1,5 @@
 # Publishes the version of a tag: executables, image, npm package and Helm chart, each with a signed attestation of its origin.
-# docs/deploy-checklist.md says what the repository needs before the first release, and how to verify one.
+# docs/reference/deploy-checklist.md says what the repository needs before the first release, and how to verify one.
 name: release
 
 on:
@@ -249,6 +249,6 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
-          flags=(--verify-tag --notes "See CHANGELOG.md. docs/production.md says how to verify and install these files.")
+          flags=(--verify-tag --notes "See CHANGELOG.md. docs/reference/production.md says how to verify and install these files.")
           if [[ $CHANNEL == next ]]; then flags+=(--prerelease); fi
           gh release create "$GITHUB_REF_NAME" release/* "${flags[@]}"

@@ -1,5 +1,5 @@
 /**
- * Renders a comparison with other systems as docs/performance.md and as JSON.
+ * Renders a comparison with other systems as Markdown and as JSON.
  * @module
  */
 
@@ -27,19 +27,10 @@ export interface Report {
   readonly measurements: readonly Measurement[];
 }
 
-/** The whole page, in Markdown. */
-export function pageOf({ command, machine, systems, measurements }: Report): string {
+/** The measurements, the systems and the machine, in Markdown. */
+export function tablesOf({ machine, systems, measurements }: Report): string {
   return [
-    "# Performance",
-    "",
-    "This page compares tailrace with other systems, on one machine that also runs the client. Each system acknowledges an append when it is on disk.",
-    "Absolute figures depend on the machine: compare the ratios.",
-    "",
     compared(measurements),
-    "",
-    `Measured with \`${command}\`. Figures are medians of the rounds, and a ratio is the median of the`,
-    "rounds' ratios.",
-    "For times and memory, lower is better.",
     "",
     ...table(
       ["system", "version", "settings"],
@@ -50,7 +41,6 @@ export function pageOf({ command, machine, systems, measurements }: Report): str
       ["machine", ""],
       Object.entries(machine).map(([name, value]) => [name, value.toLocaleString("en")]),
     ),
-    "",
   ].join("\n");
 }
 
@@ -94,7 +84,7 @@ export function jsonOf(report: Report): string {
   return `${JSON.stringify({ ...report, measurements }, undefined, 2)}\n`;
 }
 
-function formatMedian(side: Side | undefined, unit: Unit): string {
+export function formatMedian(side: Side | undefined, unit: Unit): string {
   const value = median(side?.figures ?? []);
   const digits = value < 10 ? 2 : 0;
   const figure = value.toLocaleString("en", { minimumFractionDigits: digits, maximumFractionDigits: digits });
@@ -102,11 +92,11 @@ function formatMedian(side: Side | undefined, unit: Unit): string {
 }
 
 /** The median of the per-round ratios, so that a change of the machine's speed between rounds affects both sides. */
-function ratioOf(ours: Side | undefined, other: Side): number {
+export function ratioOf(ours: Side | undefined, other: Side): number {
   return median(other.figures.map((figure, round) => (ours?.figures[round] ?? Number.NaN) / figure));
 }
 
-function median(values: readonly number[]): number {
+export function median(values: readonly number[]): number {
   const sorted = values.toSorted((a, b) => a - b);
   const middle = Math.floor(sorted.length / 2);
   const [low = Number.NaN, high = Number.NaN] = [sorted[Math.ceil(sorted.length / 2) - 1], sorted[middle]];

@@ -1,5 +1,5 @@
 # An OpenTelemetry Collector that receives the traces of tailrace nodes, and sends them on to Jaeger, Tempo or a vendor.
-# It uses only components of the core distribution. See docs/tracing.md.
+# It uses only components of the core distribution. See docs/reference/tracing.md.
 #
 #   TRACES_BACKEND=http://tempo:4318 otelcol --config otel-collector.yaml
 #

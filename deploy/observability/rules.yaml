@@ -1,4 +1,4 @@
-# Recording and alert rules for Prometheus. docs/runbook.md has an entry for each alert.
+# Recording and alert rules for Prometheus. docs/reference/runbook.md has an entry for each alert.
 # Edit this file in deploy/helm/tailrace/. "npm run generate" copies it to deploy/observability/.
 #
 # - The nodes of one cluster are the targets that share the labels "job" and, if there is one, "namespace".
@@ -67,7 +67,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Streams have no leader"
-          runbook: docs/runbook.md#tailracenoleader
+          runbook: docs/reference/runbook.md#tailracenoleader
 
       - alert: TailraceNodeDown
         expr: |-
@@ -78,7 +78,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Node {{ $labels.node }} has crashed or is cut off"
-          runbook: docs/runbook.md#tailracenodedown
+          runbook: docs/reference/runbook.md#tailracenodedown
 
       - alert: TailraceNodeStopped
         expr: |-
@@ -89,7 +89,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Node {{ $labels.node }} was stopped and has not come back"
-          runbook: docs/runbook.md#tailracenodestopped
+          runbook: docs/reference/runbook.md#tailracenodestopped
 
       - alert: TailraceScrapeFails
         expr: |-
@@ -101,7 +101,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} returns no metrics"
-          runbook: docs/runbook.md#tailracescrapefails
+          runbook: docs/reference/runbook.md#tailracescrapefails
 
       # Service discovery drops the target of a node that is gone, and a new pod or machine may have another "instance".
       # The longer delay lets TailraceScrapeFails fire first, if that alert applies.
@@ -114,7 +114,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "No node of the job {{ $labels.job }} returns metrics"
-          runbook: docs/runbook.md#tailracenometrics
+          runbook: docs/reference/runbook.md#tailracenometrics
 
       - alert: TailraceSeedsInOtherCluster
         expr: max by (job, namespace) (tailrace_seeds_in_other_clusters) > 0
@@ -122,7 +122,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Nodes that should form one cluster belong to different clusters"
-          runbook: docs/runbook.md#tailraceseedsinothercluster
+          runbook: docs/reference/runbook.md#tailraceseedsinothercluster
 
       # The leader of the catalogue adds voters, so its setting counts.
       - alert: TailraceTooFewVoters
@@ -136,7 +136,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The cluster has fewer voters than --voters-wanted: {{ $value }}"
-          runbook: docs/runbook.md#tailracetoofewvoters
+          runbook: docs/reference/runbook.md#tailracetoofewvoters
 
       - alert: TailraceTooFewReplicas
         expr: |-
@@ -148,7 +148,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Streams have fewer replicas than they should: {{ $value }}"
-          runbook: docs/runbook.md#tailracetoofewreplicas
+          runbook: docs/reference/runbook.md#tailracetoofewreplicas
 
       - alert: TailraceFollowerLags
         expr: |-
@@ -164,7 +164,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Node {{ $labels.node }} is far behind the leader of a stream, or does not follow it"
-          runbook: docs/runbook.md#tailracefollowerlags
+          runbook: docs/reference/runbook.md#tailracefollowerlags
 
       - alert: TailraceHeartbeatsMissed
         expr: tailrace:heartbeats_missed:ratio_rate5m > 0.5
@@ -172,7 +172,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Node {{ $labels.node }} answers {{ $value | humanizePercentage }} of its heartbeats late"
-          runbook: docs/runbook.md#tailraceheartbeatsmissed
+          runbook: docs/reference/runbook.md#tailraceheartbeatsmissed
 
       - alert: TailraceLeadersChangeOften
         expr: |-
@@ -182,7 +182,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Leaders have kept changing for half an hour"
-          runbook: docs/runbook.md#tailraceleaderschangeoften
+          runbook: docs/reference/runbook.md#tailraceleaderschangeoften
 
       # A node may find corruption at startup, before the first scrape. Then Prometheus never sees the counter increase.
       - alert: TailraceCorruption
@@ -198,7 +198,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has found corrupt data"
-          runbook: docs/runbook.md#tailracecorruption
+          runbook: docs/reference/runbook.md#tailracecorruption
 
       - alert: TailraceDiskAlmostFull
         expr: |-
@@ -208,7 +208,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
-          runbook: docs/runbook.md#tailracediskalmostfull
+          runbook: docs/reference/runbook.md#tailracediskalmostfull
 
       - alert: TailraceDiskFull
         expr: |-
@@ -218,7 +218,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} rejects appends: its disk is full"
-          runbook: docs/runbook.md#tailracediskfull
+          runbook: docs/reference/runbook.md#tailracediskfull
 
       - alert: TailraceStorageLimitClose
         expr: tailrace_stored_bytes / (tailrace_stored_max_bytes > 0) > 0.9
@@ -226,7 +226,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} holds {{ $value | humanizePercentage }} of stored_max_bytes"
-          runbook: docs/runbook.md#tailracestoragelimitclose
+          runbook: docs/reference/runbook.md#tailracestoragelimitclose
 
       - alert: TailraceStreamLimitClose
         expr: max by (job, namespace) (tailrace_streams / tailrace_streams_max) > 0.9
@@ -234,7 +234,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The number of streams is at {{ $value | humanizePercentage }} of streams_max"
-          runbook: docs/runbook.md#tailracestreamlimitclose
+          runbook: docs/reference/runbook.md#tailracestreamlimitclose
 
       - alert: TailraceOpenFilesLimitClose
         expr: tailrace:open_files:ratio > 0.8
@@ -242,7 +242,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
-          runbook: docs/runbook.md#tailraceopenfileslimitclose
+          runbook: docs/reference/runbook.md#tailraceopenfileslimitclose
 
       - alert: TailraceConnectionLimitClose
         expr: |-
@@ -252,7 +252,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of a connection limit"
-          runbook: docs/runbook.md#tailraceconnectionlimitclose
+          runbook: docs/reference/runbook.md#tailraceconnectionlimitclose
 
       - alert: TailraceMemoryLimitClose
         expr: tailrace:memory:ratio > 0.85
@@ -260,7 +260,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit"
-          runbook: docs/runbook.md#tailracememorylimitclose
+          runbook: docs/reference/runbook.md#tailracememorylimitclose
 
       - alert: TailraceCertificateExpires
         expr: tailrace_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -268,7 +268,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The certificate {{ $labels.certificate }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          runbook: docs/runbook.md#tailracecertificateexpires
+          runbook: docs/reference/runbook.md#tailracecertificateexpires
 
       - alert: TailraceKeySetUnreadable
         expr: tailrace_jwt_key_set_failing == 1
@@ -276,7 +276,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot read the key set of --jwt-keys"
-          runbook: docs/runbook.md#tailracekeysetunreadable
+          runbook: docs/reference/runbook.md#tailracekeysetunreadable
 
       - alert: TailraceExposed
         expr: tailrace_exposures > 0
@@ -284,7 +284,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is open to everybody who can reach it"
-          runbook: docs/runbook.md#tailraceexposed
+          runbook: docs/reference/runbook.md#tailraceexposed
 
       # The time comes from "tailrace backup --metrics-file", or from kube-state-metrics for the chart's CronJob, which is
       # named after the pods. A CronJob that has never succeeded counts from its creation.
@@ -299,4 +299,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The backup job {{ or $labels.cronjob $labels.place }} has not succeeded recently"
-          runbook: docs/runbook.md#tailracebackupold
+          runbook: docs/reference/runbook.md#tailracebackupold

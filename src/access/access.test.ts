@@ -260,7 +260,7 @@ test("decisions match a reference implementation, before and after a policy chan
   );
 });
 
-/** The rules as docs/access.md states them, without indexes or caches. */
+/** The rules as docs/reference/access.md states them, without indexes or caches. */
 function reference(policy: Policy, subject: Subject, operation: Operation, stream: string | undefined): boolean {
   const { limits } = subject;
   const grants = (allowed: readonly Operation[]) =>

@@ -35,8 +35,8 @@ describe("parsePolicy() and formatPolicy()", () => {
     assert.deepEqual(parsePolicy(`\uFEFF${text.replaceAll("\n", "\r\n")}`), policy);
   });
 
-  test("read and write the example of docs/access.md", () => {
-    const page = fs.readFileSync(new URL("../../docs/access.md", import.meta.url), "utf8");
+  test("read and write the example of docs/reference/access.md", () => {
+    const page = fs.readFileSync(new URL("../../docs/reference/access.md", import.meta.url), "utf8");
     const [, example = ""] = /```json\n(.*?)```/s.exec(page) ?? [];
     assert.equal(formatPolicy(parsePolicy(example)), example);
   });

@@ -1,5 +1,5 @@
 /**
- * The access policy and its JSON format. docs/access.md describes both.
+ * The access policy and its JSON format. docs/reference/access.md describes both.
  * @module
  */
 

@@ -1,6 +1,6 @@
 /**
  * Which pieces of a store a backup may use. Besides pieces and manifests, a store has two kinds of notes
- * (docs/format.md, "Backups"): that a piece is damaged, and that pieces are being removed.
+ * (docs/internals/format.md, "Backups"): that a piece is damaged, and that pieces are being removed.
  * @module
  */
 import { ArchiveError } from "./archive-error.ts";

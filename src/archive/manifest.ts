@@ -1,6 +1,7 @@
 /**
  * The manifest of a backup lists its logs and their *pieces*: the stored objects that hold a log's batches
- * (docs/format.md, "Backups"). The manifest is written last: a backup is complete only once its manifest exists.
+ * (docs/internals/format.md, "Backups"). The manifest is written last: a backup is complete only once its manifest
+ * exists.
  * @module
  */
 import { createHash } from "node:crypto";

@@ -1,7 +1,7 @@
 /**
- * A piece is an object in the backup store. It holds consecutive batches of one segment, byte for byte (docs/format.md,
- * "Backups"). A piece never changes, and its name includes the log's digests at its start and its end. So all backups
- * of a log can share the pieces that they have in common.
+ * A piece is an object in the backup store. It holds consecutive batches of one segment, byte for byte
+ * (docs/internals/format.md, "Backups"). A piece never changes, and its name includes the log's digests at its start
+ * and its end. So all backups of a log can share the pieces that they have in common.
  * @module
  */
 

@@ -57,8 +57,8 @@ export class RequestError extends Error {
   }
 
   /**
-   * Why the node rejected the request, as named in docs/errors.md. Undefined without a detail, or if the reason is from
-   * a newer version.
+   * Why the node rejected the request, as named in docs/reference/errors.md. Undefined without a detail, or if the
+   * reason is from a newer version.
    */
   get reason(): keyof typeof Reason | undefined {
     return (Object.keys(Reason) as (keyof typeof Reason)[]).find((name) => Reason[name] === this.detail?.reason);

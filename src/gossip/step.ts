@@ -1,6 +1,6 @@
 /**
  * Cluster membership by gossip: SWIM (Das, Gupta, Motivala 2002) with Lifeguard (Dadgar, Phillips, Currey 2017), as a
- * pure state machine. docs/gossip.md describes the protocol.
+ * pure state machine. docs/internals/gossip.md describes the protocol.
  * - Each input carries the time, random numbers come from an injected function, and messages are returned as effects.
  * - The view is advisory. Nothing durable depends on it, and a restart may lose it.
  * - Messages may be lost, duplicated, delayed and reordered.

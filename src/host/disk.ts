@@ -1,6 +1,6 @@
 /**
- * The file system operations that the log needs. docs/disk.md lists what they guarantee, and what they don't. Paths are
- * absolute. Every call may throw `DiskError`, which is fatal. Calls that need space may throw `NoSpaceError`
+ * The file system operations that the log needs. docs/internals/disk.md lists what they guarantee, and what they don't.
+ * Paths are absolute. Every call may throw `DiskError`, which is fatal. Calls that need space may throw `NoSpaceError`
  * (model/disk-errors.ts).
  * @module
  */

@@ -1,5 +1,5 @@
 /**
- * The data folder of a node: the journal, and the logs that share it (docs/format.md, "The data folder").
+ * The data folder of a node: the journal, and the logs that share it (docs/internals/format.md, "The data folder").
  *
  * - A lock ensures that only one process has the folder open.
  * - The journal is written in *frames* of records. Each journal file begins with a *snapshot* of all groups.

@@ -1,5 +1,5 @@
 /**
- * Tracks the members of the cluster, and brings a new node into a cluster. docs/cluster-reference.md describes the
+ * Tracks the members of the cluster, and brings a new node into a cluster. docs/reference/cluster.md describes the
  * behaviour.
  * - Every node probes its seeds (`discovery.ts`): every second until it knows another member, and rarely after that.
  * - A node without a cluster joins the one it finds, or bootstraps one with other new nodes (`bootstrap.ts`). An

@@ -1,6 +1,6 @@
 /**
- * The types of a stored batch, shared by all layers. docs/format.md defines its bytes, and `log/` reads and writes
- * them.
+ * The types of a stored batch, shared by all layers. docs/internals/format.md defines its bytes, and `log/` reads and
+ * writes them.
  * @module
  */
 

@@ -1,6 +1,7 @@
 /**
- * The two kinds of disk failure (docs/disk.md). They are separate classes because they are handled in opposite ways: a
- * node that runs out of space rejects the append and keeps running, whereas any other failure stops the node.
+ * The two kinds of disk failure (docs/internals/disk.md). They are separate classes because they are handled in
+ * opposite ways: a node that runs out of space rejects the append and keeps running, whereas any other failure stops
+ * the node.
  * @module
  */
 import { HintedError } from "../base/hinted-error.ts";

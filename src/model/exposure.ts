@@ -81,7 +81,7 @@ export const exposureWords: Readonly<Record<Exposure, { readonly what: string; r
     todo: `${requireTls}. If this is intended, add --insecure-no-tls`,
   },
   clients_without_authentication: {
-    what: "anyone who can reach the client port can read, write and delete all streams",
+    what: "anyone who can reach the API port can read, write and delete all streams",
     todo: `${secure}. If this is intended, add --insecure-no-authentication`,
   },
   anonymous_administrators: {

@@ -1,6 +1,6 @@
 /**
  * The settings of a stream, one row each. The type of the settings, their validation, their encodings, their flags and
- * their table in docs/settings.md all follow from the rows.
+ * their table in docs/reference/settings.md all follow from the rows.
  *
  * To add a setting, add a row, and a field of the same name to `tailrace.v1.StreamSettings` and to
  * `tailrace.storage.v1.Settings`. Then run `npm run generate`. A new setting needs a `feature`.
@@ -34,7 +34,7 @@ interface Described {
   readonly canChange: boolean;
   /** The help of its flag. */
   readonly help: string;
-  /** Its description in docs/settings.md, if that differs from `help`. */
+  /** Its description in docs/reference/settings.md, if that differs from `help`. */
   readonly docs?: string;
 }
 

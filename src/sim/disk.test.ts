@@ -1,4 +1,4 @@
-/** The simulated disk gives the guarantees of docs/disk.md, and no others. */
+/** The simulated disk gives the guarantees of docs/internals/disk.md, and no others. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { Disk, DiskFile } from "../host/disk.ts";

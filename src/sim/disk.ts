@@ -1,6 +1,6 @@
 /**
- * A simulated disk that gives only the guarantees listed in docs/disk.md. All other behavior is random, and determined
- * by the seed.
+ * A simulated disk that gives only the guarantees listed in docs/internals/disk.md. All other behavior is random, and
+ * determined by the seed.
  * - Processes use the disk through `attach`. Each call takes effect and returns after a random delay.
  * - A kill ends one process. Its completed writes stay visible. A call in flight takes effect completely, partly or not
  *   at all.

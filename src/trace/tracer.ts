@@ -1,6 +1,7 @@
 /**
- * The tracer of a node: decides which calls are traced, and sends their spans to a collector. docs/tracing.md has the
- * rules. The tracer registers nothing globally, so a program that embeds a node keeps its own OpenTelemetry setup.
+ * The tracer of a node: decides which calls are traced, and sends their spans to a collector. docs/reference/tracing.md
+ * has the rules. The tracer registers nothing globally, so a program that embeds a node keeps its own OpenTelemetry
+ * setup.
  * @module
  */
 import { type SpanContext, SpanKind } from "@opentelemetry/api";

@@ -2,8 +2,9 @@
  * The kinds of control batches, one row each, and the state of a stream that they change. The state machine,
  * checkpoints, the gate for older nodes and `tailrace inspect` all follow from this file.
  *
- * To add a kind, describe it in docs/format.md, number it in both `BatchKind`s (`model/batch.ts` and record.proto), and
- * add its message to storage.proto and its row here. `Stream.change` appends it. A new kind needs a `feature`.
+ * To add a kind, describe it in docs/internals/format.md, number it in both `BatchKind`s (`model/batch.ts` and
+ * record.proto), and add its message to storage.proto and its row here. `Stream.change` appends it. A new kind needs a
+ * `feature`.
  * @module
  */
 import {

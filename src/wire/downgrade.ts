@@ -1,5 +1,5 @@
 /**
- * Whether the previous release can use a catalogue. docs/upgrades.md lists the same features, and
+ * Whether the previous release can use a catalogue. docs/reference/upgrades.md lists the same features, and
  * test/cluster/upgrade-back.test.ts tests each of them with that release.
  * @module
  */

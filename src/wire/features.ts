@@ -4,7 +4,8 @@
  * `Catalogue.needs`, so an older node stops instead of misreading the data.
  *
  * A row of `streamSettings` or `controlKinds` introduces a feature just by naming it. Rows may share a name, but never
- * with a feature that is released: that release would claim to support the new row. docs/upgrades.md lists the names.
+ * with a feature that is released: that release would claim to support the new row. docs/reference/upgrades.md lists
+ * the names.
  * @module
  */
 import { present } from "../base/assert.ts";

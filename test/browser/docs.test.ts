@@ -1,118 +1,113 @@
-/** docs/browser.md: each of its examples, run verbatim except for addresses and paths. */
+/** The web application of the guide, on the guide's secured cluster: verbatim except for ports. */
 import assert from "node:assert/strict";
-import * as fs from "node:fs";
 import * as path from "node:path";
-import { after, test } from "node:test";
-import { connect, json } from "../../src/client/index.ts";
-import { ask, storePolicy } from "../protocols/support/secured-node.ts";
-import { TestAuthority } from "../support/certificates.ts";
-import { run } from "../support/console-steps.ts";
+import { after, describe, test } from "node:test";
+import type { Page } from "playwright-core";
+import { read } from "../support/doc-pages.ts";
 import { hasNginx, runNginx } from "../support/nginx.ts";
-import { startNode } from "../support/node-process.ts";
+import { Reader } from "../support/reader.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
-import { bundlePage, bundling, createWebApp } from "../support/web-app.ts";
-import { ifChromium, type Pages, startPages } from "./support/pages.ts";
+import { bundling } from "../support/web-app.ts";
+import { ifChromium, startPages } from "./support/pages.ts";
 
-const text = fs.readFileSync(new URL("../../docs/browser.md", import.meta.url), "utf8");
-const blocks = [...text.matchAll(/```(\w+)\n(.*?)```/gs)].map(([, language, code = ""]) => ({ language, code }));
-const [page, build, serve, backend, tokens, nginx] = blocks.map(({ code }) => code);
-
+const guide = "guide/web-app.md";
+const answer = "Each word is on two disks before you see it. ";
 const timeout = 120_000;
-const price = { stock: "TLR", price: 12.5 };
-const closing: (() => Promise<unknown>)[] = [];
-after(async () => {
-  for (const close of closing) await close();
+
+describe("the web application of the guide", ifChromium, () => {
+  const reader = new Reader();
+  const { shell } = reader;
+  const closing: (() => Promise<unknown>)[] = [];
+  let page: Page;
+  let url = "";
+  after(async () => {
+    for (const close of closing.reverse()) await close();
+  });
+
+  async function untilShown(isExpected: (shown: string) => boolean): Promise<void> {
+    let shown = "";
+    const check = async () => {
+      shown = await page.evaluate(() => document.body.textContent ?? "");
+      return isExpected(shown);
+    };
+    await until(check, () => `the page shows "${shown}"`);
+  }
+
+  test("starts", { timeout }, async () => {
+    await reader.follow("guide/security.md", "Start a secured cluster");
+    const nodes = await reader.dev("guide/security.md");
+    closing.push(() => nodes.end("SIGINT"));
+    await reader.follow("guide/security.md", "Call it as the administrator");
+    await reader.follow("guide/security.md", "Let a backend in");
+    reader.save(guide);
+    shell.write("server.ts", adapted(shell.read("server.ts"), { "port: 3000": "port: 0" }));
+    assert.equal(shell.command(guide, "npx bun build"), bundling);
+    shell.sh(bundling);
+    // The test must be able to stop the backend, so it doesn't run below npx.
+    const backend = shell.start(guide, "npx bun server.ts", { "npx bun": process.execPath });
+    url = await backend.until("it listened", () => /Open (\S+)/.exec(backend.output())?.[1]);
+    const pages = await startPages({ script: "" });
+    closing.push(() => pages.close());
+    page = await pages.open();
+  });
+
+  test("shows an answer once, although the page is reloaded", { timeout }, async () => {
+    await page.goto(url);
+    await untilShown((shown) => shown !== "");
+    await page.reload();
+    await untilShown((shown) => shown === answer);
+  });
+
+  test("gives no token for a pattern", { timeout }, async () => {
+    assert.equal((await fetch(`${url}answers/*/token`, { method: "POST" })).status, 404);
+  });
+
+  test("shows an answer once, although a node is killed", { timeout }, async () => {
+    await page.goto(url);
+    await untilShown((shown) => shown !== "" && shown !== answer);
+    shell.run(guide, "kill -9");
+    await untilShown((shown) => shown === answer);
+  });
+
+  test("runs as the bundles for Fly.io, with its certificates in variables", { timeout }, async () => {
+    const fly = "guide/fly.md";
+    const source = shell.read("server.ts");
+    shell.write(
+      "server.ts",
+      source.replace(/const file = .*/, () => shell.command(fly, "const file = ")),
+    );
+    for (const program of ["server", "page"]) shell.run(fly, `npx bun build ${program}.ts`);
+    const [loop = ""] = /for file in ca.crt client-app.*?done/s.exec(read(`docs/${fly}`)) ?? [];
+    const backend = shell.spawn(`env -C web ${shell.sh(loop).replaceAll("\n", " ")} ${process.execPath} server.js`);
+    await page.goto(await backend.until("it listened", () => /Open (\S+)/.exec(backend.output())?.[1]));
+    await untilShown((shown) => shown === answer);
+  });
+
+  test("shows an answer through nginx", { timeout, ...unless(hasNginx, "nginx is not installed") }, async () => {
+    const [, configuration = ""] = /```nginx\n(.*?)```/s.exec(read("docs/reference/proxies.md")) ?? [];
+    const proxy = await runNginx((port) =>
+      adapted(configuration, {
+        "10.0.0.1:8400": reader.adapted("127.0.0.1:8410"),
+        "10.0.0.2:8400": reader.adapted("127.0.0.1:8420"),
+        "listen 443": `listen 127.0.0.1:${port}`,
+        "/etc/ssl/log.example.com": path.join(shell.folder, "certs", "server"),
+      }),
+    );
+    closing.push(() => proxy.close());
+    const nodes = `const nodes = ["https://log.example.com:${new URL(proxy.url).port}"];`;
+    shell.write("page.ts", shell.read("page.ts").replace(/const nodes = .*/, nodes));
+    assert.ok(shell.read("page.ts").includes(nodes));
+    shell.sh(bundling);
+    await page.goto(url);
+    await untilShown((shown) => shown === answer);
+  });
 });
 
 /** Replaces parts of an example. Fails if a part is missing. */
-function adapted(code = "", parts: Readonly<Record<string, string>>): string {
+function adapted(code: string, parts: Readonly<Record<string, string>>): string {
   return Object.entries(parts).reduce((changed, [part, by]) => {
     assert.ok(changed.includes(part), `no ${part} in ${code}`);
     return changed.replaceAll(part, by);
   }, code);
 }
-
-async function assertShows(pages: Pages, expected: string): Promise<void> {
-  const opened = await pages.open();
-  let shown: string | null = "";
-  await until(
-    async () => {
-      shown = await opened.evaluate(() => document.body.textContent);
-      return shown === expected;
-    },
-    () => `the page shows ${shown}`,
-  );
-}
-
-test("every example has a test", () => {
-  assert.deepEqual(
-    blocks.map(({ language }) => language),
-    ["ts", "sh", "sh", "ts", "ts", "nginx"],
-  );
-  assert.equal(build, `${bundling}\n`);
-});
-
-test("a page shows a stream", { ...ifChromium, timeout }, async () => {
-  const folder = createWebApp();
-  const pages = await startPages({ script: "" });
-  closing.push(() => pages.close());
-  const [, , ...args] = adapted(serve, { "https://app.example": pages.origin }).trim().split(" ");
-  const node = await startNode({ data: path.join(folder, "data"), args });
-  closing.push(() => node.end("SIGTERM"));
-  await connect(node.url).stream("prices", { codec: json() }).append(price);
-  pages.script = bundlePage(folder, adapted(page, { "http://127.0.0.1:8400": node.url }));
-  await assertShows(pages, "TLR 12.5 ");
-});
-
-test("a page shows a stream through nginx, with a token from its backend", {
-  ...ifChromium,
-  ...unless(hasNginx, "nginx is not installed"),
-  timeout,
-}, async () => {
-  const folder = createWebApp();
-  const authority = await TestAuthority.create(path.join(folder, "certs"));
-  const server = await authority.server();
-  const shop = await authority.client("shop");
-  let token = "";
-  const pages = await startPages({ script: "", token: () => token });
-  closing.push(() => pages.close());
-  const data = path.join(folder, "data");
-  const rule = { subject: "cert:shop", allow: ["read", "append"], streams: ["prices"] } as const;
-  await storePolicy(data, { roles: new Map(), rules: [rule] }, ["prices"]);
-  const args = [
-    ...["--tls-cert", server.cert, "--tls-key", server.key, "--client-ca", authority.ca],
-    ...["--cors-origins", pages.origin, "--trusted-proxies", "127.0.0.1"],
-  ];
-  const node = await startNode({ data, args, ca: authority.pem });
-  closing.push(() => node.end("SIGTERM"));
-  const credential = { ca: authority.pem, cert: fs.readFileSync(shop.cert), key: fs.readFileSync(shop.key) };
-  const append = { method: "POST", path: "/v1/streams/prices/records", body: JSON.stringify(price) };
-  assert.equal((await ask(node.url, append, { tls: credential, headers: {} })).status, 200);
-  const { host } = new URL(node.url);
-
-  fs.writeFileSync(path.join(folder, "backend.ts"), adapted(backend, { "localhost:8400": host }));
-  const call = `import { tokenForPage } from "./backend.ts"; console.log(await tokenForPage()); process.exit()`;
-  const printed = await run(`npx bun -e '${call}'`, process.env, folder);
-  token = printed.at(-1) ?? "";
-  assert.match(token, /^tailrace_/, printed.join("\n"));
-
-  const proxy = await runNginx((port) =>
-    adapted(nginx, {
-      "10.0.0.1:8400": host,
-      "  server 10.0.0.2:8400;\n": "",
-      "listen 443": `listen 127.0.0.1:${port}`,
-      "/etc/ssl/log.example.com.crt": server.cert,
-      "/etc/ssl/log.example.com.key": server.key,
-    }),
-  );
-  closing.push(() => proxy.close());
-  const { port } = new URL(proxy.url);
-  const shown = adapted(page, { 'connect("http://127.0.0.1:8400")': "tailrace" });
-  const [imports = "", reading] = shown.split("\n\n");
-  pages.script = bundlePage(
-    folder,
-    [imports, adapted(tokens, { "log.example.com": `log.example.com:${port}` }), reading].join("\n"),
-  );
-  await assertShows(pages, "TLR 12.5 ");
-});

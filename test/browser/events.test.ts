@@ -21,9 +21,9 @@ declare const EventSource: new (
 
 const timeout = 180_000;
 const closed = 2;
-const example = (name: string, language: string) => {
-  const page = fs.readFileSync(new URL(`../../docs/${name}`, import.meta.url), "utf8");
-  return new RegExp(`\`\`\`${language}\\n(.*?)\`\`\``, "s").exec(page)?.[1] ?? "";
+const example = (name: string, heading: string, language: string) => {
+  const page = fs.readFileSync(new URL(`../../docs/reference/${name}`, import.meta.url), "utf8");
+  return new RegExp(`\`\`\`${language}\\n(.*?)\`\`\``, "s").exec(page.slice(page.indexOf(`# ${heading}\n`)))?.[1] ?? "";
 };
 const numbers = (from: number, to: number) => Array.from({ length: to - from }, (_, at) => String(from + at));
 
@@ -73,11 +73,11 @@ describe("an EventSource", ifChromium, () => {
     node = await start("--listen", host);
   }
 
-  test("runs the example of docs/rest.md", { timeout }, async () => {
+  test("runs the example of docs/reference/rest.md", { timeout }, async () => {
     const page = await pages.open();
     const logged: string[] = [];
     page.on("console", (message) => logged.push(message.text()));
-    await page.evaluate(example("rest.md", "js").replace("http://localhost:8400", node.url));
+    await page.evaluate(example("rest.md", "Follow", "js").replace("http://localhost:8400", node.url));
     await appendLines(node.url, "shop/orders", 42);
     await until(() => logged.includes("42"));
     await page.close();
@@ -97,7 +97,7 @@ describe("an EventSource", ifChromium, () => {
 
   const proxied = { timeout, ...unless(hasNginx, "nginx is not installed") };
   test("resumes after a restart and a crash with no gap and no duplicate, also behind nginx", proxied, async () => {
-    const locations = example("http.md", "nginx").replace("http://127.0.0.1:8400", node.url);
+    const locations = example("proxies.md", "Server-Sent Events", "nginx").replace("http://127.0.0.1:8400", node.url);
     const nginx = await runNginx((port) => `server { listen 127.0.0.1:${port}; ${locations} }`);
     await appendLines(node.url, "one", ...numbers(0, 10));
     const target = "/v1/events?stream=one&stream=two";

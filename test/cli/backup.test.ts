@@ -349,8 +349,8 @@ test(
   },
 );
 
-test("the commands of docs/backup.md print what the page shows", async () => {
-  const page = fs.readFileSync(new URL("../../docs/backup.md", import.meta.url), "utf8");
+test("the commands of docs/reference/backup.md print what the page shows", async () => {
+  const page = fs.readFileSync(new URL("../../docs/reference/backup.md", import.meta.url), "utf8");
   const node = await start();
   await connect(node.url).stream("orders").append(new Uint8Array(1));
   const cwd = newPath();

@@ -1,4 +1,4 @@
-/** The recipe for a key set of one's own, as docs/identity-providers.md has it. */
+/** The recipe for a key set of one's own, as docs/reference/identity-providers.md has it. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -9,7 +9,7 @@ import { repository } from "../support/released.ts";
 import { temporaryFolder } from "./support.ts";
 
 test("a node accepts the token that the page's scripts create", { timeout: 120_000 }, async () => {
-  const page = fs.readFileSync(path.join(repository, "docs", "identity-providers.md"), "utf8");
+  const page = fs.readFileSync(path.join(repository, "docs", "reference", "identity-providers.md"), "utf8");
   const cwd = temporaryFolder();
   fs.symlinkSync(path.join(repository, "node_modules"), path.join(cwd, "node_modules"));
   const [, token] = [...page.matchAll(/^```js\n(.*?)^```/gms)].map(([, input]) =>

@@ -72,8 +72,8 @@ test("flags override variables, which override the file, which overrides the def
 });
 
 describe("config show", () => {
-  test("prints what docs/settings.md shows", { timeout }, () => {
-    const page = fs.readFileSync(new URL("../../docs/settings.md", import.meta.url), "utf8");
+  test("prints what docs/reference/settings.md shows", { timeout }, () => {
+    const page = fs.readFileSync(new URL("../../docs/reference/settings.md", import.meta.url), "utf8");
     write("tailrace.yaml", /```yaml\n(.*?)```/s.exec(page)?.[1] ?? "");
     const [, name = "", value = "", args = "", shown = ""] =
       /```console\n\$ (\w+)=(\S+) tailrace (.*?)\n(.*?)\n```/s.exec(page) ?? [];

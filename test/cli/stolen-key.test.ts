@@ -1,4 +1,7 @@
-/** The steps of "A stolen key" in docs/security.md end what a thief has set up, also under the previous release. */
+/**
+ * The steps of "A stolen key" in docs/reference/security.md end what a thief has set up, also under the previous
+ * release.
+ */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";

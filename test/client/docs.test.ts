@@ -1,4 +1,7 @@
-/** docs/client.md and docs/consumers.md: each of their examples, run verbatim except for the address. */
+/**
+ * docs/reference/client.md and docs/reference/consumers.md: each of their examples, run verbatim except for the
+ * address.
+ */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -9,7 +12,7 @@ import { cliCommand, type NodeProcess, ServerProcess, startNode } from "../suppo
 import { until } from "../support/until.ts";
 import { createWebApp } from "../support/web-app.ts";
 
-const pageOf = (name: string) => fs.readFileSync(new URL(`../../docs/${name}`, import.meta.url), "utf8");
+const pageOf = (name: string) => fs.readFileSync(new URL(`../../docs/reference/${name}`, import.meta.url), "utf8");
 const blocksOf = (page: string) => [...page.matchAll(/```(\w+)\n(.*?)```/gs)].map(([, , code = ""]) => code);
 const [first = "", once, cursor, prefix, worker, overHttp2, overGrpc, stockClient, ...others] = blocksOf(
   pageOf("client.md"),

@@ -1,6 +1,6 @@
 /**
- * The two ways of docs/fly.md to make an app public, each with one machine. HAProxy stands in for Fly.io's proxy. It
- * connects from 172.16.0.0/12, and does what the documentation says of the handlers in fly.toml.
+ * The two ways of docs/guide/fly.md to make an app public, each with one machine. HAProxy stands in for Fly.io's proxy.
+ * It connects from 172.16.0.0/12, and does what the documentation says of the handlers in fly.toml.
  */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -38,7 +38,7 @@ const canRun = unless(whyNot === undefined, whyNot ?? "");
 const timeout = 240_000;
 const publicName = `${appName}.fly.dev`;
 const proxySource = "172.19.2.97";
-const guide = fs.readFileSync(new URL("../../docs/fly.md", import.meta.url), "utf8");
+const guide = fs.readFileSync(new URL("../../docs/guide/fly.md", import.meta.url), "utf8");
 
 interface PublicApp {
   readonly app: FlyApp;

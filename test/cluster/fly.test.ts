@@ -1,6 +1,6 @@
 /**
  * A cluster with the exact command, environment, ports and checks of fly.toml. Its machines run in network namespaces,
- * and find each other by a name whose AAAA records change. The tests follow docs/fly.md and build on each other.
+ * and find each other by a name whose AAAA records change. The tests follow docs/guide/fly.md and build on each other.
  */
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";

@@ -1,6 +1,6 @@
 /**
- * The operations of docs/kubernetes.md on a cluster from the rendered Helm chart. Its pods have IPv6 addresses,
- * certificates from a stand-in for cert-manager, and no zone labels. The tests build on each other.
+ * The operations of docs/reference/kubernetes.md on a cluster from the rendered Helm chart. Its pods have IPv6
+ * addresses, certificates from a stand-in for cert-manager, and no zone labels. The tests build on each other.
  */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";

@@ -1,6 +1,6 @@
 /**
- * A cluster from the rendered Helm chart, installed as docs/kubernetes.md says for a laptop. The tests build on each
- * other.
+ * A cluster from the rendered Helm chart, installed as docs/reference/kubernetes.md says for a laptop. The tests build
+ * on each other.
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
@@ -25,7 +25,7 @@ describe("the Helm chart", { ...unless(whyNoKubernetes === undefined, whyNoKuber
   });
   after(() => kubernetes.close());
 
-  /** Runs a command from docs/kubernetes.md in the administrator's pod. */
+  /** Runs a command from docs/reference/kubernetes.md in the administrator's pod. */
   const runFromPage = (text: string) => kubernetes.run(commandWith(text).replace(/kubectl .* -- /, ""));
 
   test("C108: a fresh install forms a cluster, even if its pods start one after the other", { timeout }, async () => {

@@ -1,4 +1,7 @@
-/** A cluster moves to another certificate authority by the commands of docs/security.md, while clients append. */
+/**
+ * A cluster moves to another certificate authority by the commands of docs/reference/certificates.md, while clients
+ * append.
+ */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import * as fs from "node:fs";
@@ -17,15 +20,15 @@ const read = (name: string) => fs.readFileSync(path.join(certs, name), "utf8");
 /** With two nodes, every append depends on the connection between them. */
 const ids = ["n1", "n2"] as const;
 
-/** Runs a command exactly as docs/security.md shows it. */
+/** Runs a command exactly as docs/reference/certificates.md shows it. */
 async function run(command: string): Promise<void> {
   const tailrace = `tailrace() { ${cliCommand.map((word) => `'${word}'`).join(" ")} "$@"; }`;
   await promisify(execFile)("bash", ["-ec", `${tailrace}\n${command}`], { cwd: folder });
 }
 
 test("a cluster moves to another authority without a failed append", { timeout: 180_000 }, async () => {
-  const page = fs.readFileSync(fileURLToPath(new URL("../../docs/security.md", import.meta.url)), "utf8");
-  const [, chapter = ""] = /^### Move to another authority\n(.*?)^## /ms.exec(page) ?? [];
+  const page = fs.readFileSync(fileURLToPath(new URL("../../docs/reference/certificates.md", import.meta.url)), "utf8");
+  const [, chapter = ""] = /^## Move to another authority\n(.*?)^## /ms.exec(page) ?? [];
   const commands = [...chapter.matchAll(/^\d\. [^`]*(?:`ca\.crt`[^`]*)?`([^`]+)`/gm)].map(
     ([, command = ""]) => command,
   );

@@ -12,18 +12,18 @@ const nodes = new Map<string, ServerProcess>();
 const urlOf = (id: string) => `http://${host("abcde".indexOf(id) + 1)}:8400`;
 shell.env["TAILRACE_SERVER"] = urlOf("a");
 
-test("docs/cluster.md: three nodes form a cluster", options, async () => {
+test("docs/guide/cluster.md: three nodes form a cluster", options, async () => {
   for (const id of "abc") launch(id);
   await untilHealthy();
   shell.sh("echo one | tailrace append orders");
-  run("cluster.md", "tailrace cluster status");
-  assert.match(run("cluster.md", "tailrace cluster members"), /^a .*\nb .*\nc /m);
-  run("cluster.md", "tailrace cluster transfer", { NODE: "a" });
-  assert.match(run("cluster.md", "curl HOST/v1/cluster", { HOST: urlOf("b") }), /"c"/);
-  assert.match(run("upgrades.md", "tailrace cluster status"), /downgrade to 0\.1\.0: possible\n$/);
+  run("reference/cluster.md", "tailrace cluster status");
+  assert.match(run("reference/cluster.md", "tailrace cluster members"), /^a .*\nb .*\nc /m);
+  run("reference/cluster.md", "tailrace cluster transfer", { NODE: "a" });
+  assert.match(run("reference/cluster.md", "curl HOST/v1/cluster", { HOST: urlOf("b") }), /"c"/);
+  assert.match(run("reference/upgrades.md", "tailrace cluster status"), /downgrade to 0\.1\.0: possible\n$/);
 });
 
-test("docs/runbook.md and docs/debugging.md: a running cluster is examined", options, async () => {
+test("docs/reference/runbook.md and docs/reference/debugging.md: a running cluster is examined", options, async () => {
   for (const command of [
     "cluster status",
     "cluster members",
@@ -32,57 +32,59 @@ test("docs/runbook.md and docs/debugging.md: a running cluster is examined", opt
     "acl show",
     "debug bundle",
   ]) {
-    run("runbook.md", `tailrace ${command}`);
+    run("reference/runbook.md", `tailrace ${command}`);
   }
-  run("runbook.md", "tailrace debug profile", { NODE: "b --for 1s" });
-  run("debugging.md", "tailrace debug profile --node", { n2: "c", "30s": "1s" });
-  run("debugging.md", "tailrace debug heap", { n2: "c" });
-  run("debugging.md", "tailrace debug log-level debug");
-  run("debugging.md", "tailrace debug log-level warn", { n1: "a" });
+  run("reference/runbook.md", "tailrace debug profile", { NODE: "b --for 1s" });
+  run("reference/debugging.md", "tailrace debug profile --node", { n2: "c", "30s": "1s" });
+  run("reference/debugging.md", "tailrace debug heap", { n2: "c" });
+  run("reference/debugging.md", "tailrace debug log-level debug");
+  run("reference/debugging.md", "tailrace debug log-level warn", { n1: "a" });
   for (const [command, shown] of [
     ["cluster status --watch", "leader"],
     ["top", "LEADS"],
   ] as const) {
-    const watcher = shell.start("runbook.md", `tailrace ${command}`);
+    const watcher = shell.start("reference/runbook.md", `tailrace ${command}`);
     await until(() => watcher.output().includes(shown), watcher.output.bind(watcher));
     await watcher.end("SIGKILL");
   }
-  run("runbook.md", "tailrace cluster transfer --from", { NODE: "b" });
+  run("reference/runbook.md", "tailrace cluster transfer --from", { NODE: "b" });
 
   const STREAM = "scratch";
   shell.sh(`tailrace streams create ${STREAM}`);
-  for (const flag of ["age", "bytes"]) run("runbook.md", `tailrace streams set STREAM --retention-${flag}`, { STREAM });
-  run("runbook.md", "tailrace streams rm", { STREAM });
+  for (const flag of ["age", "bytes"])
+    run("reference/runbook.md", `tailrace streams set STREAM --retention-${flag}`, { STREAM });
+  run("reference/runbook.md", "tailrace streams rm", { STREAM });
 
   shell.sh("tailrace backup backups");
   for (const command of ["backup PLACE --list", "backup PLACE", "restore PLACE --check"]) {
-    run("runbook.md", `tailrace ${command}`, { PLACE: "backups" });
+    run("reference/runbook.md", `tailrace ${command}`, { PLACE: "backups" });
   }
 
-  run("runbook.md", "tailrace certs init");
-  for (const verb of ["show", "renew"]) run("runbook.md", `tailrace certs ${verb}`, { FILE: "certs/server.crt" });
+  run("reference/runbook.md", "tailrace certs init");
+  for (const verb of ["show", "renew"])
+    run("reference/runbook.md", `tailrace certs ${verb}`, { FILE: "certs/server.crt" });
 });
 
-test("docs/cluster-recovery.md: a node that lost its disk comes back under its name", options, async () => {
+test("docs/reference/cluster-recovery.md: a node that lost its disk comes back under its name", options, async () => {
   await loseDisks("b");
   launch("b");
   await untilHealthy();
   assert.equal(shell.sh(`tailrace read orders --server ${urlOf("b")} --consistency linearizable`), "one\n");
 });
 
-test("docs/cluster-recovery.md: a lost host is replaced", options, async () => {
+test("docs/reference/cluster-recovery.md: a lost host is replaced", options, async () => {
   await loseDisks("c");
   launch("d");
   await nodes.get("d")?.ready(urlOf("d"));
-  run("cluster-recovery.md", "tailrace cluster remove c");
-  run("cluster-recovery.md", "tailrace cluster add d");
+  run("reference/cluster-recovery.md", "tailrace cluster remove c");
+  run("reference/cluster-recovery.md", "tailrace cluster add d");
   await untilHealthy();
 });
 
-test("docs/cluster-recovery.md: replicas on lost disks are given up", options, async () => {
+test("docs/reference/cluster-recovery.md: replicas on lost disks are given up", options, async () => {
   launch("e");
   await nodes.get("e")?.ready(urlOf("e"));
-  for (const page of ["cluster.md", "runbook.md"]) {
+  for (const page of ["reference/cluster.md", "reference/runbook.md"]) {
     run(page, "tailrace cluster add", { NODE: "e" });
     run(page, "tailrace cluster remove", { NODE: "e" });
   }
@@ -97,48 +99,69 @@ test("docs/cluster-recovery.md: replicas on lost disks are given up", options, a
     () => shell.sh("tailrace cluster members"),
   );
 
-  run("runbook.md", "tailrace cluster recover", { NODE: "d" });
-  run("cluster.md", "tailrace cluster recover", { "NODE...": "d" });
-  assert.match(run("cluster-recovery.md", "tailrace cluster recover d e"), /single-/);
-  run("cluster-recovery.md", "tailrace cluster recover d e --accept-loss");
+  run("reference/runbook.md", "tailrace cluster recover", { NODE: "d" });
+  run("reference/cluster.md", "tailrace cluster recover", { "NODE...": "d" });
+  assert.match(run("reference/cluster-recovery.md", "tailrace cluster recover d e"), /single-/);
+  run("reference/cluster-recovery.md", "tailrace cluster recover d e --accept-loss");
   for (const stream of streams) shell.sh(`echo again | tailrace append ${stream}`);
 });
 
-test("docs/cluster-recovery.md and docs/cluster.md: the last node grows into a new cluster", options, async () => {
-  await loseDisks("b");
-  assert.equal(await nodes.get("a")?.end("SIGTERM"), 0);
-  run("cluster-recovery.md", "tailrace verify DIR", { DIR: "a" });
-  assert.match(run("cluster-recovery.md", "tailrace inspect DIR", { DIR: "a" }), /orders/);
-  for (const command of ["verify", "repair"]) run("runbook.md", `tailrace ${command} DIR`, { DIR: "a" });
-  // The findings depend on the machine.
-  assert.match(shell.sh(shell.command("runbook.md", "tailrace doctor --data", { DIR: "a" }), [0, 1]), /data-folder/);
-  run("cluster-recovery.md", "tailrace repair DIR --alone", { DIR: "a" });
+test(
+  "docs/reference/cluster-recovery.md and docs/guide/cluster.md: the last node grows into a new cluster",
+  options,
+  async () => {
+    await loseDisks("b");
+    assert.equal(await nodes.get("a")?.end("SIGTERM"), 0);
+    run("reference/cluster-recovery.md", "tailrace verify DIR", { DIR: "a" });
+    assert.match(run("reference/cluster-recovery.md", "tailrace inspect DIR", { DIR: "a" }), /orders/);
+    for (const command of ["verify", "repair"]) run("reference/runbook.md", `tailrace ${command} DIR`, { DIR: "a" });
+    // The findings depend on the machine.
+    assert.match(
+      shell.sh(shell.command("reference/runbook.md", "tailrace doctor --data", { DIR: "a" }), [0, 1]),
+      /data-folder/,
+    );
+    run("reference/cluster-recovery.md", "tailrace repair DIR --alone", { DIR: "a" });
 
-  const grow = (id: string, flags: string) => {
-    const start = `tailrace serve --data /var/lib/tailrace --listen ${flags}`;
-    nodes.set(id, shell.start("cluster.md", start, { "/var/lib/tailrace": id }));
-  };
-  const first = "10.0.0.1:8400 --peer-listen 10.0.0.1:8401";
-  grow("a", first);
-  await nodes.get("a")?.ready(urlOf("a"));
-  grow("b", "10.0.0.2");
-  grow("c", "10.0.0.3");
-  await untilHealthy();
-  await nodes.get("a")?.end("SIGTERM");
-  grow("a", `${first} --seeds`);
-  await untilHealthy();
-  assert.equal(shell.sh(`tailrace read orders --server ${urlOf("c")} --consistency linearizable`), "one\n");
-});
+    const grow = (id: string, flags: string) => {
+      const start = `tailrace serve --data /var/lib/tailrace --listen ${flags}`;
+      nodes.set(id, shell.start("guide/cluster.md", start, { "/var/lib/tailrace": id }));
+    };
+    const first = "10.0.0.1:8400 --peer-listen 10.0.0.1:8401";
+    grow("a", first);
+    await nodes.get("a")?.ready(urlOf("a"));
+    grow("b", "10.0.0.2");
+    grow("c", "10.0.0.3");
+    await untilHealthy();
+    await nodes.get("a")?.end("SIGTERM");
+    grow("a", `${first} --seeds`);
+    await untilHealthy();
+    assert.equal(shell.sh(`tailrace read orders --server ${urlOf("c")} --consistency linearizable`), "one\n");
+  },
+);
 
 test("every tailrace command in the blocks of these pages has run", options, () => {
-  assert.deepEqual(shell.notRun("cluster.md", "cluster-recovery.md", "upgrades.md", "runbook.md", "debugging.md"), []);
+  // test/guide.test.ts runs the commands for a cluster on one machine.
+  assert.deepEqual(
+    shell.notRun("guide/cluster.md").filter((command) => command.includes("10.0.0.")),
+    [],
+  );
+  assert.deepEqual(
+    shell.notRun(
+      "reference/cluster.md",
+      "reference/cluster-recovery.md",
+      "reference/upgrades.md",
+      "reference/runbook.md",
+      "reference/debugging.md",
+    ),
+    [],
+  );
 });
 
-/** Starts a node with the command from "Start three nodes" in docs/cluster.md. */
+/** Starts a node with the command from "Start three nodes" in docs/guide/cluster.md. */
 function launch(id: string): void {
   const address = new URL(urlOf(id)).hostname;
   const own = { "/var/lib/tailrace": id, "--node-id a": `--node-id ${id}`, "10.0.0.1:": `${address}:` };
-  nodes.set(id, shell.start("cluster.md", "tailrace serve --data /var/lib/tailrace --node-id", own));
+  nodes.set(id, shell.start("guide/cluster.md", "tailrace serve --data /var/lib/tailrace --node-id", own));
 }
 
 async function loseDisks(...ids: readonly string[]): Promise<void> {

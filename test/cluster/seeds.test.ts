@@ -22,7 +22,7 @@ const appendMaxMs = 4_000;
 /** How long the test appends while the node keeps trying to resolve the names. */
 const loadMs = 3_000;
 
-test("unresponsive name servers delay neither startup nor appends, and a seed that names a client port is reported", {
+test("unresponsive name servers delay neither startup nor appends, and a seed that names an API port is reported", {
   timeout: 120_000,
   ...unless(whyNoCuts === undefined, whyNoCuts ?? ""),
 }, async () => {

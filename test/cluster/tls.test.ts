@@ -18,7 +18,7 @@ import { type Scene, underLoad } from "./support/under-load.ts";
 /** The number of clients in a load. */
 const clients = 12;
 
-/** As in docs/security.md, with rules for the clients of this test. */
+/** As in docs/reference/certificates.md, with rules for the clients of this test. */
 const policy = {
   rules: [
     { subject: "anonymous", allow: ["append", "read", "create", "configure", "delete"], streams: ["*"] },
@@ -28,7 +28,7 @@ const policy = {
   ],
 };
 
-test("a cluster moves to TLS and an access policy as docs/security.md says, while clients append and follow", {
+test("a cluster moves to TLS and an access policy as docs/reference/certificates.md says, while clients append and follow", {
   timeout: 600_000,
 }, async () => {
   const authority = await TestAuthority.create(temporaryFolder());

@@ -1,7 +1,7 @@
 /**
- * The features that rule out a downgrade, as docs/upgrades.md lists them. Each test uses a feature, checks `cluster
- * status`, and starts the released version on the data folder. upgrade-rolling.test.ts covers the cases that need a
- * cluster.
+ * The features that rule out a downgrade, as docs/reference/upgrades.md lists them. Each test uses a feature, checks
+ * `cluster status`, and starts the released version on the data folder. upgrade-rolling.test.ts covers the cases that
+ * need a cluster.
  */
 import assert from "node:assert/strict";
 import * as path from "node:path";

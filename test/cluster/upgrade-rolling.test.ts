@@ -1,5 +1,6 @@
 /**
- * A cluster goes from the released version to this one and back, one node at a time, as docs/upgrades.md describes.
+ * A cluster goes from the released version to this one and back, one node at a time, as docs/reference/upgrades.md
+ * describes.
  */
 import assert from "node:assert/strict";
 import * as path from "node:path";

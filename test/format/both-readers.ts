@@ -1,6 +1,6 @@
 /**
- * The two readers of a data folder that tests compare: reader.py, written from docs/format.md alone, and the log
- * itself.
+ * The two readers of a data folder that tests compare: reader.py, written from docs/internals/format.md alone, and the
+ * log itself.
  * @module
  */
 import { spawnSync } from "node:child_process";

@@ -1,6 +1,6 @@
 /**
- * Creates the example folder of docs/format.md with a fixed clock and fixed random bytes, and compares it byte for
- * byte. If a format changes, the failure shows the lines to update in the page.
+ * Creates the example folder of docs/internals/format.md with a fixed clock and fixed random bytes, and compares it
+ * byte for byte. If a format changes, the failure shows the lines to update in the page.
  */
 
 import assert from "node:assert/strict";
@@ -20,9 +20,9 @@ import { temporaryFolder } from "../support/data-folder.ts";
 import { idleMachine } from "../support/replica-node.ts";
 import { payloadOf } from "../support/streams.ts";
 
-const page = fs.readFileSync(new URL("../../docs/format.md", import.meta.url), "utf8");
+const page = fs.readFileSync(new URL("../../docs/internals/format.md", import.meta.url), "utf8");
 
-describe("the example of docs/format.md", () => {
+describe("the example of docs/internals/format.md", () => {
   const folder = temporaryFolder();
   let making: Promise<void> | undefined;
 
@@ -63,7 +63,7 @@ async function makeExample(folder: string): Promise<void> {
 /** The lines that the page shows of a file. */
 function exampleOf(file: string): string {
   const [, lines = ""] = new RegExp(`\n\`\`\`example ${file}\n([^\`]*)\`\`\`\n`).exec(page) ?? [];
-  assert.notEqual(lines, "", `docs/format.md has no example of ${file}`);
+  assert.notEqual(lines, "", `docs/internals/format.md has no example of ${file}`);
   return lines;
 }
 

@@ -1,4 +1,4 @@
-"""Reads a data folder that no node has open, by docs/format.md and nothing else: Python's standard library, none of our code.
+"""Reads a data folder that no node has open, by docs/internals/format.md and nothing else: Python's standard library, none of our code.
 
     python3 reader.py FOLDER
 

@@ -1,6 +1,6 @@
 /**
- * Checks docs/format.md against the code. reader.py was written from that page alone, and must read the same data as
- * the log, however the node stopped.
+ * Checks docs/internals/format.md against the code. reader.py was written from that page alone, and must read the same
+ * data as the log, however the node stopped.
  */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";

@@ -1,6 +1,6 @@
 /**
- * Torn writes and corruption: reader.py, written from docs/format.md alone, must keep and reject the same data as
- * recovery does.
+ * Torn writes and corruption: reader.py, written from docs/internals/format.md alone, must keep and reject the same
+ * data as recovery does.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";

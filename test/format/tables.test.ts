@@ -1,4 +1,4 @@
-/** The tables of docs/format.md match the positions and numbers in src/log/format/format.ts. */
+/** The tables of docs/internals/format.md match the positions and numbers in src/log/format/format.ts. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { describe, test } from "node:test";
@@ -17,12 +17,12 @@ import {
 } from "../../src/log/format/format.ts";
 import { BatchKind } from "../../src/model/batch.ts";
 
-const page = fs.readFileSync(new URL("../../docs/format.md", import.meta.url), "utf8");
+const page = fs.readFileSync(new URL("../../docs/internals/format.md", import.meta.url), "utf8");
 
 /** The rows of the first table after `start`, without its header. */
 function tableBehind(start: string): string[][] {
   const at = page.indexOf(start);
-  assert.ok(at >= 0, `docs/format.md does not have "${start}"`);
+  assert.ok(at >= 0, `docs/internals/format.md does not have "${start}"`);
   const [, table = ""] = /\n\n(\|[^\n]*\n\| ---[^\n]*\n(?:\|[^\n]*\n)*)/.exec(page.slice(at)) ?? [];
   const rows = table.trimEnd().split("\n").slice(2);
   return rows.map((row) =>
@@ -40,7 +40,7 @@ function placesOf(constants: Readonly<Record<string, number>>): number[] {
     .map(([, place]) => place);
 }
 
-describe("tables of docs/format.md", () => {
+describe("tables of docs/internals/format.md", () => {
   const { entryOffsetAt, entryIndexAt, entryTimeAt, entryPositionAt, ...indexHeader } = indexFile;
   const tables = [
     { start: "### `id`", places: placesOf(idFile) },

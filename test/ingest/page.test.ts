@@ -1,6 +1,6 @@
 /**
- * Runs each block of docs/ingest.md. Only syslog-ng really runs: the requests of other shippers are built from their
- * settings.
+ * Runs each block of docs/reference/ingest.md. Only syslog-ng really runs: the requests of other shippers are built
+ * from their settings.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -11,6 +11,7 @@ import { parse } from "yaml";
 import { TestAuthority } from "../support/certificates.ts";
 import { chapterOf, check, run, stepsIn } from "../support/console-steps.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { read } from "../support/doc-pages.ts";
 import { hasNginx, runNginx } from "../support/nginx.ts";
 import { cliCommand, type NodeProcess, ServerProcess, startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
@@ -18,7 +19,7 @@ import { toolPath } from "../support/tools.ts";
 import { until } from "../support/until.ts";
 import { hasCurl, linesOf, numbers, startCurl, valuesOf } from "./support/curl.ts";
 
-const page = fs.readFileSync(new URL("../../docs/ingest.md", import.meta.url), "utf8");
+const page = fs.readFileSync(new URL("../../docs/reference/ingest.md", import.meta.url), "utf8");
 const options = { timeout: 180_000, ...unless(hasCurl, "curl with HTTP/2 is not installed") };
 const folder = temporaryFolder();
 const syslogNg = toolPath("syslog-ng");
@@ -35,7 +36,7 @@ function blocksIn(text: string): string[] {
 test("the page has no block that these tests leave out", () => {
   const steps = [...openChapters, "Tokens"].flatMap((chapter) => stepsIn(page, chapter));
   assert.equal(steps.length, page.match(/^\$ /gm)?.length);
-  assert.equal(blocksIn(page).length, 7);
+  assert.equal(blocksIn(page).length, 6);
 });
 
 describe("a node without certificates", options, () => {
@@ -76,7 +77,7 @@ describe("a node without certificates", options, () => {
   test("tail -F follows a file", options, () => follow(node.url, "live", ["old"]));
 
   test("Behind nginx", { ...options, ...unless(hasNginx, "nginx is not installed") }, async () => {
-    const [settings] = blocksIn(chapterOf(page, "Behind nginx"));
+    const [settings] = blocksIn(read("docs/reference/proxies.md").split("### Long and live bodies")[1] ?? "");
     const nginx = await runNginx(
       (port) => `server { listen 127.0.0.1:${port}; location / { proxy_pass ${node.url}; ${settings} } }`,
     );

@@ -13,7 +13,7 @@ import { Recording } from "./support/recording.ts";
 import { append, Scenes, untilAll } from "./support/scene.ts";
 
 const read = (file: string) => fs.readFileSync(new URL(file, import.meta.url), "utf8");
-const runbook = read("../../docs/runbook.md");
+const runbook = read("../../docs/reference/runbook.md");
 const scenes = new Scenes();
 const timeout = 60_000;
 
@@ -80,7 +80,7 @@ test("each alert has an entry in the runbook, with its severity and its delay", 
     const delay = rule.for === undefined ? "" : `, after ${rule.for.replace("m", " min")}`;
     assert.ok(entry.includes(`**Symptom** (${rule.labels?.["severity"]}${delay})`), entry);
     assert.match(entry, /\*\*Likely causes\.\*\*.*\*\*What to run\.\*\*.*\n {4}tailrace /s);
-    assert.equal(rule.annotations?.["runbook"], `docs/runbook.md#${rule.alert.toLowerCase()}`);
+    assert.equal(rule.annotations?.["runbook"], `docs/reference/runbook.md#${rule.alert.toLowerCase()}`);
   }
 });
 
@@ -114,7 +114,7 @@ test("the commands, flags and metrics of the runbook exist", () => {
   const serve = program.commands.find((each) => each.name() === "serve") ?? assert.fail();
   for (const [, flag = ""] of runbook.matchAll(/`(--[\w-]+)/g))
     assert.ok(flag === "--server" || hasFlag(serve, flag), flag);
-  const metrics = read("../../docs/metrics.md");
+  const metrics = read("../../docs/reference/metrics.md");
   for (const [name] of runbook.matchAll(/\btailrace_\w+/g))
     assert.match(metrics, new RegExp(`^\\| \`${name}[\`{]`, "m"));
 });

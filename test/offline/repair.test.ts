@@ -229,7 +229,7 @@ describe("a corrupt journal", () => {
     await assertServed(data, largeRecords, 3);
   });
 
-  test("conforms to docs/format.md after the repair", { ...python, timeout }, async () => {
+  test("conforms to docs/internals/format.md after the repair", { ...python, timeout }, async () => {
     const data = copied((await killed()).data);
     flip(data, "journal/0", frameWith(data, "journal/0", "small 3").position + 100);
     assert.equal((await repair(data, "--accept-loss")).code, 0);

@@ -15,28 +15,30 @@ import { gatedFeatures } from "../../src/wire/features.ts";
 const root = path.resolve(fileURLToPath(new URL("../..", import.meta.url)));
 const read = (name: string) => fs.readFileSync(path.join(root, name), "utf8");
 
-test("docs/replication.md has each invariant that a run of the simulator may name", () => {
-  const numbered = [...read("docs/replication.md").matchAll(/^(\d+)\. \*\*/gm)].map(([, number]) => Number(number));
+test("docs/internals/replication.md has each invariant that a run of the simulator may name", () => {
+  const numbered = [...read("docs/internals/replication.md").matchAll(/^(\d+)\. \*\*/gm)].map(([, number]) =>
+    Number(number),
+  );
   assert.deepEqual(
     numbered,
     Array.from({ length: 16 }, (_, i) => i + 1),
   );
 });
 
-test("docs/fly.md has the same steps as fly.toml", () => {
+test("docs/guide/fly.md has the same steps as fly.toml", () => {
   const steps = [...read("fly.toml").matchAll(/^# {3}(.+)$/gm)].map(([, step = ""]) => `    ${step}\n`);
   assert.ok(steps.length > 5);
-  assert.ok(read("docs/fly.md").includes(steps.join("")));
+  assert.ok(read("docs/guide/fly.md").includes(steps.join("")));
 });
 
-test("docs/upgrades.md has each feature that rules out a downgrade", () => {
+test("docs/reference/upgrades.md has each feature that rules out a downgrade", () => {
   const { version, blockedBy } = downgradeOf({
     policy: { version: 1, text: "{}" },
     tokens: { all: new Map() },
     chosenVoters: { ...noneChosen, lostDisks: ["a/00"] },
     features: gatedFeatures,
   });
-  const page = read("docs/upgrades.md");
+  const page = read("docs/reference/upgrades.md");
   assert.deepEqual(
     [...page.matchAll(/^\| `(\w+)` \|/gm)].map(([, name]) => name),
     blockedBy,

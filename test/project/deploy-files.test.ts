@@ -84,7 +84,7 @@ test("a machine that crashes is always restarted, and an upgrade begins by start
     restarts.map((restart) => [restart.text("policy"), restart.value("processes")]),
     [["always", ["app"]]],
   );
-  const [, upgrade = ""] = read("docs/fly.md").split("\n## Upgrade\n");
+  const [, upgrade = ""] = read("docs/reference/fly.md").split("\n## Upgrade\n");
   assert.match(upgrade, /^[^#]*fly status .*\n +fly machine start .*\n +tailrace cluster status\n +fly deploy /);
 });
 
@@ -94,7 +94,7 @@ test("the platform's proxy opens no more connections than fit into a limit of 10
 });
 
 test("each command of flyctl names the app, because fly.toml has another name", () => {
-  const text = read("docs/fly.md") + read("docs/deploy-checklist.md");
+  const text = read("docs/guide/fly.md") + read("docs/reference/fly.md") + read("docs/reference/deploy-checklist.md");
   const commands = text.match(/(?<=^ {4,}|`|&& |\| )fly (?:deploy|ips|machine|scale|secrets|status|volumes) [^`\n]+/gm);
   assert.ok(commands !== null && commands.length > 20);
   const isOnlyNamed = (command: string) => ["fly secrets import", "fly scale count"].includes(command);

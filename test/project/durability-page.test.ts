@@ -1,14 +1,10 @@
-/** docs/durability.md and docs/appends.md name an existing test for each guarantee. */
+/** docs/internals/guarantees.md names an existing test for each guarantee. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { describe, test } from "node:test";
 import { runCli } from "../support/cli.ts";
 
-/** The pages, each with a lower bound for its number of statements. */
-const pages = [
-  { name: "docs/durability.md", least: 20 },
-  { name: "docs/appends.md", least: 15 },
-];
+const pageName = "docs/internals/guarantees.md";
 
 /** The statements of a page, each with the tests that it names. */
 function statements(page: string): { words: string; tests: { file: string; name: string }[] }[] {
@@ -26,28 +22,27 @@ function statements(page: string): { words: string; tests: { file: string; name:
   });
 }
 
-for (const { name: pageName, least } of pages)
-  describe(pageName, () => {
-    const page = fs.readFileSync(new URL(`../../${pageName}`, import.meta.url), "utf8");
-    const all = statements(page);
+describe(pageName, () => {
+  const page = fs.readFileSync(new URL(`../../${pageName}`, import.meta.url), "utf8");
+  const all = statements(page);
 
-    test("has a list of statements under each heading", () => {
-      assert.ok(all.length > least);
-      const [, ...sections] = page.split(/^## .*$/m);
-      assert.ok(sections.length >= 4);
-      for (const section of sections) assert.match(section.trim(), /^- /);
-    });
-
-    for (const { words, tests } of all) {
-      test(`names a test for: ${words.slice(0, 80)}`, () => {
-        assert.notEqual(tests.length, 0, `no test is named for: ${words}`);
-        for (const { file, name } of tests) {
-          const source = fs.readFileSync(new URL(`../../${file}`, import.meta.url), "utf8");
-          assert.ok(source.includes(name), `${file} has no test "${name}"`);
-        }
-      });
-    }
+  test("has a list of statements under each heading", () => {
+    assert.ok(all.length > 70);
+    const [, ...sections] = page.split(/^## .*$/m);
+    assert.ok(sections.length >= 4);
+    for (const section of sections) assert.match(section.trim(), /^- /);
   });
+
+  for (const { words, tests } of all) {
+    test(`names a test for: ${words.slice(0, 80)}`, () => {
+      assert.notEqual(tests.length, 0, `no test is named for: ${words}`);
+      for (const { file, name } of tests) {
+        const source = fs.readFileSync(new URL(`../../${file}`, import.meta.url), "utf8");
+        assert.ok(source.includes(name), `${file} has no test "${name}"`);
+      }
+    });
+  }
+});
 
 test("no flag or variable weakens an acknowledgement", async () => {
   const { stdout } = await runCli("", ["serve", "--help"]);

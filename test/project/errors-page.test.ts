@@ -1,4 +1,4 @@
-/** docs/errors.md lists each reason of error.proto with the codes that clients get, and no other. */
+/** docs/reference/errors.md lists each reason of error.proto with the codes that clients get, and no other. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
@@ -7,7 +7,7 @@ import { codeToHttpStatus, codeToString } from "@connectrpc/connect/protocol-con
 import { type Reason, TailraceError } from "../../src/model/errors.ts";
 import { codes, reasons } from "../../src/server/protocol/errors.ts";
 
-const page = read("docs/errors.md");
+const page = read("docs/reference/errors.md");
 const proto = read("proto/tailrace/v1/error.proto");
 
 function read(path: string): string {
@@ -19,7 +19,7 @@ const declared = [
   ...proto.matchAll(/^ {2}\/\/ (?:([A-Z_]+): )?[^\n]*\n(?: {2}\/\/ [^\n]*\n)* {2}REASON_(\w+) = \d+;$/gm),
 ];
 
-test("docs/errors.md lists each reason of error.proto, with its code and HTTP status", () => {
+test("docs/reference/errors.md lists each reason of error.proto, with its code and HTTP status", () => {
   const [, table = ""] = page.split("| reason | gRPC code | HTTP | meaning | what to do |\n");
   const [, ...rows] = table.split("\n\n", 1)[0]?.trimEnd().split("\n") ?? [];
   const listed = rows.map(

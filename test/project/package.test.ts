@@ -110,8 +110,10 @@ describe("the published package", () => {
     run(compiler, [...flags, ...types, "user.ts"], folder);
   });
 
-  test("runs the example of docs/library.md, with await using, and then lets the process end", { timeout }, () => {
-    const page = fs.readFileSync(path.join(installed, "docs", "library.md"), "utf8");
+  test("runs the example of docs/reference/library.md, with await using, and then lets the process end", {
+    timeout,
+  }, () => {
+    const page = fs.readFileSync(path.join(installed, "docs", "reference", "library.md"), "utf8");
     const [, example = ""] = /```ts\n(.*?)```/s.exec(page) ?? [];
     assert.match(example, /await using/);
     const handlers =

@@ -71,6 +71,8 @@ function codeOf(page: string): string[] {
 
 /** Words in capitals are placeholders. In tables, `a\|b` lists alternatives. */
 function problemsIn(args: string): string[] {
+  const [, own, serveFlags] = /^(dev .*?) -- (.*)/.exec(args) ?? [];
+  if (own !== undefined) return [...problemsIn(own), ...problemsIn(`serve ${serveFlags}`)];
   const words = args.split(" ");
   let command = program;
   while (command.commands.length > 0 && /^[a-z]/.test(words[0] ?? "")) {

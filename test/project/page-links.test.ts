@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
-import { pages, proseOf, read, root, spansOf } from "../support/doc-pages.ts";
+import { anchorsOf, pages, proseOf, read, root, spansOf } from "../support/doc-pages.ts";
 
 test("each link in a page leads to a file and a heading", () => {
   const links = [...pages, "CHANGELOG.md"].flatMap((page) =>
@@ -30,16 +30,8 @@ test("each page that a source or deployment file mentions exists", () => {
   const files = ["fly.toml", ...["src", "deploy", "proto"].flatMap(filesIn)];
   assertAllExist(
     files.flatMap((from) =>
-      [...read(from).matchAll(/\bdocs\/[\w-]+\.md(#[\w-]+)?/g)].map(([target]) => ({ from, target })),
+      [...read(from).matchAll(/\bdocs\/[\w/-]+\.md(#[\w-]+)?/g)].map(([target]) => ({ from, target })),
     ),
-  );
-});
-
-test("the README links to every page", () => {
-  const readme = read("README.md");
-  assert.deepEqual(
-    pages.filter((page) => page !== "README.md" && !readme.includes(`](${page})`)),
-    [],
   );
 });
 
@@ -55,16 +47,6 @@ function assertAllExist(references: readonly { from: string; target: string }[])
 function exists(target: string): boolean {
   const [file = "", anchor] = target.split("#");
   return fs.existsSync(path.join(root, file)) && (anchor === undefined || anchorsOf(file).includes(anchor));
-}
-
-/** The anchors that GitHub derives from the headings. */
-function anchorsOf(page: string): string[] {
-  return [...proseOf(page).matchAll(/^#+ (.*)$/gm)].map(([, heading = ""]) =>
-    heading
-      .toLowerCase()
-      .replace(/[^\w -]/g, "")
-      .replaceAll(" ", "-"),
-  );
 }
 
 function filesIn(folder: string): string[] {

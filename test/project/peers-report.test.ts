@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { jsonOf, pageOf, type Report } from "../../bench/peers/report.ts";
+import { jsonOf, type Report, tablesOf } from "../../bench/peers/report.ts";
 
 const report: Report = {
   command: "npm run bench -- --peers",
@@ -21,8 +21,8 @@ const report: Report = {
 };
 
 describe("the report of `npm run bench -- --peers`", () => {
-  test("the page has a line for each comparison, with medians and the median of the rounds' ratios", () => {
-    const lines = pageOf(report).split("\n");
+  test("the tables have a line for each comparison, with medians and the median of the rounds' ratios", () => {
+    const lines = tablesOf(report).split("\n");
     assert.deepEqual(
       lines.filter((line) => line.startsWith("|")),
       [
@@ -40,7 +40,6 @@ describe("the report of `npm run bench -- --peers`", () => {
         "| syncs a second | 4,400   |",
       ],
     );
-    assert.ok(lines.some((line) => line.includes(`\`${report.command}\``)));
   });
 
   test("the JSON has each round, the medians and the ratios", () => {

@@ -1,4 +1,4 @@
-/** docs/settings.md names each setting of a stream and of a node, with its default, and no other. */
+/** docs/reference/settings.md names each setting of a stream and of a node, with its default, and no other. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
@@ -7,7 +7,7 @@ import { settingName } from "../../src/model/setting-name.ts";
 import { settingRows } from "../../src/model/stream-settings.ts";
 import { builtInSettings } from "../../src/stream/settings.ts";
 
-const page = fs.readFileSync(new URL("../../docs/settings.md", import.meta.url), "utf8");
+const page = fs.readFileSync(new URL("../../docs/reference/settings.md", import.meta.url), "utf8");
 
 /** Names and defaults of the table whose first column has this heading. */
 function table(head: string): [string, unknown][] {

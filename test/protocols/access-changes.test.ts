@@ -418,7 +418,7 @@ describe("an open call outlives its token", () => {
   /** A token that expires after this many lifetimes. */
   const tokenFor = (sub: string, lifetimes: number, claims = {}) =>
     known.token(sub, { exp: Math.floor(clock.nowMicros() / 1e6) + lifetimes * lifetimeS, ...claims });
-  /** Presents the token as docs/security.md advises, from a page of another origin. */
+  /** Presents the token as docs/reference/security.md advises, from a page of another origin. */
   const show = async ({ tls, headers }: Credential) => {
     const request = { method: "GET", path: "/v1/streams?page_size=1" };
     assert.equal((await ask(renewing.url, request, { tls, headers: { ...headers, ...page } })).status, 200);

@@ -331,7 +331,7 @@ describe("a rejection has the form of its protocol", () => {
   }
 });
 
-describe("each RPC needs the operation that docs/access.md names, and no other", () => {
+describe("each RPC needs the operation that docs/reference/access.md names, and no other", () => {
   for (const operation of operations) {
     test(operation, { timeout: 30_000 }, async () => {
       const caller = new RpcCaller(node.url, "gRPC", await known.certificate(operation));

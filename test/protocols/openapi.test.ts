@@ -1,4 +1,4 @@
-/** /openapi.json and the table in docs/rest.md describe the routes that a node serves, and no others. */
+/** /openapi.json and the table in docs/reference/rest.md describe the routes that a node serves, and no others. */
 
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -44,8 +44,8 @@ test("the document has all routes", () => {
   assert.deepEqual([...operations.keys()].sort(), served);
 });
 
-test("docs/rest.md lists all routes", () => {
-  const page = fs.readFileSync(new URL("../../docs/rest.md", import.meta.url), "utf8");
+test("docs/reference/rest.md lists all routes", () => {
+  const page = fs.readFileSync(new URL("../../docs/reference/rest.md", import.meta.url), "utf8");
   const [, table = ""] = /\| request \| does \|\n(.*?)\n\n/s.exec(page) ?? [];
   assert.deepEqual([...table.matchAll(/`([A-Z]+ \/[^` ]*)`/g)].map(([, route]) => route).sort(), served);
 });

@@ -1,4 +1,4 @@
-/** The tests of access try every route of these tables, and docs/access.md shows them. */
+/** The tests of access try every route of these tables, and docs/reference/access.md shows them. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
@@ -31,8 +31,8 @@ test("the tests know every page, and its permission", () => {
   assert.deepEqual(Object.fromEntries(needed), Object.fromEntries(pageOperations));
 });
 
-test("the table in docs/access.md has the permissions that the operations declare", () => {
-  const page = fs.readFileSync(new URL("../../docs/access.md", import.meta.url), "utf8");
+test("the table in docs/reference/access.md has the permissions that the operations declare", () => {
+  const page = fs.readFileSync(new URL("../../docs/reference/access.md", import.meta.url), "utf8");
   const rows = [...page.matchAll(/^\| `(\w+\/\w+)` \|[^|]*\| (?:`(\w+)`|none) \| (.*) \|$/gm)];
   const expected = [...rpcRequirements].map(([path, requirement]) => {
     const rpc = path.replace("/tailrace.v1.", "");

@@ -1,4 +1,4 @@
-/** Every command in docs/rest.md runs as written: over HTTP/1.1 and HTTP/2, directly and behind nginx. */
+/** Every command in docs/reference/rest.md runs as written: over HTTP/1.1 and HTTP/2, directly and behind nginx. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -9,7 +9,7 @@ import { hasNginx, startNginx } from "../support/nginx.ts";
 import { startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 
-const page = fs.readFileSync(new URL("../../docs/rest.md", import.meta.url), "utf8");
+const page = fs.readFileSync(new URL("../../docs/reference/rest.md", import.meta.url), "utf8");
 const steps = [...page.matchAll(/^## (.*)$/gm)].flatMap(([, chapter = ""]) => stepsIn(page, chapter));
 
 test("each command of the page is a step", () => {

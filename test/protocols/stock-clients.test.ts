@@ -161,8 +161,8 @@ function testTools(url: () => string): void {
   for (const protocol of ["grpc", "grpcweb", "connect"])
     test(`buf curl calls it by ${protocol}`, { timeout }, () => tryBuf(url(), protocol, `buf/${protocol}`));
 
-  test("does what docs/grpc.md shows", ifGrpcurl, async () => {
-    const page = fs.readFileSync(fileAt("../../docs/grpc.md"), "utf8");
+  test("does what docs/reference/grpc.md shows", ifGrpcurl, async () => {
+    const page = fs.readFileSync(fileAt("../../docs/reference/grpc.md"), "utf8");
     const steps = ["Tools", "Health"].flatMap((chapter) => stepsIn(page, chapter));
     assert.equal(steps.length, page.match(/^\$ /gm)?.length);
     const PATH = [path.dirname(buf), path.dirname(grpcurl ?? ""), process.env["PATH"]].join(path.delimiter);

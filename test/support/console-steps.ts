@@ -34,7 +34,10 @@ export function chapterOf(page: string, title: string): string {
 
 /** The steps of all console blocks of a chapter, in order. */
 export function stepsIn(page: string, chapter: string): Step[] {
-  const text = chapterOf(page, chapter);
+  return stepsOf(chapterOf(page, chapter));
+}
+
+export function stepsOf(text: string): Step[] {
   const steps: { command: string; expected: string[] }[] = [];
   for (const [, block = ""] of text.matchAll(/```console\n(.*?)```/gs)) {
     for (const line of block.trimEnd().split("\n")) {

@@ -14,7 +14,10 @@ export const pages: readonly string[] = [
   "CONTRIBUTING.md",
   "SECURITY.md",
   "examples/README.md",
-  ...fs.readdirSync(path.join(root, "docs")).map((name) => `docs/${name}`),
+  ...fs
+    .readdirSync(path.join(root, "docs"), { recursive: true, encoding: "utf8" })
+    .filter((name) => name.endsWith(".md"))
+    .map((name) => `docs/${name}`),
 ];
 
 const fencedBlock = /^ *```(.*)\n([\s\S]*?)^ *```$/gm;
@@ -43,4 +46,14 @@ export function commandLinesOf(page: string): string[] {
   const indented = linesOf(proseOf(page)).filter((line) => line.startsWith("    "));
   // Indented blocks have comments without "#", in a column of their own.
   return [...fenced, ...indented].map((line) => line.trim().replace(/^\$ | +# .*| {2,}.*/g, ""));
+}
+
+/** The anchors that GitHub derives from the headings. */
+export function anchorsOf(page: string): string[] {
+  return [...proseOf(page).matchAll(/^#+ (.*)$/gm)].map(([, heading = ""]) =>
+    heading
+      .toLowerCase()
+      .replace(/[^\w -]/g, "")
+      .replaceAll(" ", "-"),
+  );
 }

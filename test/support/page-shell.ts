@@ -32,12 +32,13 @@ export function host(number: number): string {
 }
 
 export class PageShell {
-  readonly folder = temporaryFolder();
+  readonly folder: string;
   readonly env: NodeJS.ProcessEnv;
   readonly #used = new Set<string>();
   readonly #started: ServerProcess[] = [];
 
-  constructor() {
+  constructor(folder = temporaryFolder()) {
+    this.folder = folder;
     const bin = temporaryFolder();
     const script = `#!/bin/sh\nexec ${cliCommand.map(shellWord).join(" ")} "$@"\n`;
     fs.writeFileSync(path.join(bin, "tailrace"), script, { mode: 0o755 });
@@ -60,13 +61,17 @@ export class PageShell {
     const findIn = (all: string[]) => all.find((one) => one === start) ?? all.find((one) => one.startsWith(start));
     const written = findIn(commandLinesOf(`docs/${page}`)) ?? findIn(spansOf(`docs/${page}`));
     assert.ok(written !== undefined, `docs/${page} has no command "${start}"`);
-    this.#used.add(`${page} ${written}`);
+    this.markRun(page, written);
     let command = written;
     for (const [part, text] of Object.entries(replacements)) {
       assert.ok(command.includes(part), `docs/${page}: "${part}" is not in ${command}`);
       command = command.replaceAll(part, text);
     }
     return command.replaceAll("10.0.0.", subnet);
+  }
+
+  markRun(page: string, command: string): void {
+    this.#used.add(`${page} ${command}`);
   }
 
   /** Runs a command, expects one of these exit codes, and returns its standard output. */

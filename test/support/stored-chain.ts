@@ -1,6 +1,6 @@
 /**
- * Verifies stored batches against docs/format.md alone: checksums, order, consecutive positions, and the digest chain
- * from batch 0 on. It shares no code with the log.
+ * Verifies stored batches against docs/internals/format.md alone: checksums, order, consecutive positions, and the
+ * digest chain from batch 0 on. It shares no code with the log.
  * @module
  */
 import assert from "node:assert/strict";

@@ -8,7 +8,7 @@ import * as path from "node:path";
 import { fileURLToPath } from "node:url";
 import { temporaryFolder } from "./data-folder.ts";
 
-/** The command in docs/browser.md. */
+/** The command in docs/guide/web-app.md. */
 export const bundling = "npx bun build page.ts --target=browser --minify --outfile=page.js";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));

@@ -75,7 +75,7 @@ test("a forwarded request has the same ids in the logs of both nodes, even if it
 });
 
 test("every line of a node's log, from its start to its stop, follows the schema in the docs", slow, async () => {
-  const page = fs.readFileSync(new URL("../../docs/tracing.md", import.meta.url), "utf8");
+  const page = fs.readFileSync(new URL("../../docs/reference/tracing.md", import.meta.url), "utf8");
   const rows = [...page.matchAll(/^\| `(\w+)` \| (string|number|object) \| ([^|]+) \|/gm)];
   const types = new Map(rows.map(([, name, type]) => [name, type]));
   const namesOn = (lines: string) => rows.filter((row) => row[3] === lines).map(([, name = ""]) => name);

@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains how to use these values.
+# docs/reference/kubernetes.md explains how to use these values.
 
 # Number of nodes: 1, 3, 5 or 7. All of them are voters.
 replicas: 3
@@ -44,7 +44,7 @@ admin:
   secretName: ""
 
 storage:
-  # By default, the default class of the Kubernetes cluster. The class can't change after the installation; docs/kubernetes.md
+  # By default, the default class of the Kubernetes cluster. The class can't change after the installation; docs/reference/kubernetes.md
   # says how to enlarge volumes.
   className: ""
   size: 10Gi
@@ -90,7 +90,7 @@ podDisruptionBudget:
 networkPolicy:
   # Only nodes of this release can reach the peer port.
   enabled: true
-  # The sources that can reach the client port besides this release's pods, as in "from" of a NetworkPolicy. Empty
+  # The sources that can reach the API port besides this release's pods, as in "from" of a NetworkPolicy. Empty
   # allows all.
   clients: []
 

@@ -66,7 +66,7 @@ function checkSyncs(syncs: number, writes: number | undefined): Finding {
       check,
       status: "unknown",
       message,
-      hint: "Test durability with a power cut under load: see docs/deploy-checklist.md",
+      hint: "Test durability with a power cut under load: see docs/reference/deploy-checklist.md",
     };
   }
   const measured = { syncs, deviceWrites: writes };

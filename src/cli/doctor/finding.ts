@@ -1,5 +1,5 @@
 /**
- * The result of a check. `--json` prints findings in this form (see docs/production.md).
+ * The result of a check. `--json` prints findings in this form (see docs/reference/production.md).
  * @module
  */
 import { hasHint } from "../common/failure.ts";

@@ -14,7 +14,7 @@ export async function checkPorts({
   cluster,
 }: ServedNodeOptions): Promise<{ findings: Finding[]; clientAddresses: readonly string[] }> {
   const findings: Finding[] = [];
-  // Keep the client port open while trying the peer port, so that the check fails if they are the same port.
+  // Keep the API port open while trying the peer port, so that the check fails if they are the same port.
   const servers: net.Server[] = [];
   const tryPort = async (flag: string, address: ServedNodeOptions["listen"]) => {
     try {

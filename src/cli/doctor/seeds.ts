@@ -92,7 +92,7 @@ function checkStatus(name: string, statusCode: number | undefined): Finding {
   return { check, status: "warning", message, hint };
 }
 
-/** Requests `/healthz`, which only a client port serves: a peer port answers 404. */
+/** Requests `/healthz`, which only an API port serves: a peer port answers 404. */
 function request(address: HostPort, keys: TlsKeys | undefined): Promise<http.IncomingMessage> {
   return new Promise((resolve, reject) => {
     const url = `//${writeHostPort(address)}/healthz`;

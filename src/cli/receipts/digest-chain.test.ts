@@ -8,7 +8,7 @@ import { DigestChain } from "./digest-chain.ts";
 
 const streamId = 5;
 
-/** A stored batch of two records in the layout of docs/format.md. `before` is the previous batch's digest. */
+/** A stored batch of two records in the layout of docs/internals/format.md. `before` is the previous batch's digest. */
 function batchOf(index: number, before: Uint8Array, change: (header: Buffer) => void = () => {}, kind = 0): Batch {
   const payload = kind === 1 ? Buffer.alloc(44, 1) : Buffer.from(`payload ${index}`);
   if (kind === 1) payload.set(before, 8);

@@ -1,6 +1,6 @@
 /**
- * Recomputes the digests of the stored batches that a node sends. This module follows docs/format.md and shares no code
- * with the log, so that the check is independent of the log's implementation.
+ * Recomputes the digests of the stored batches that a node sends. This module follows docs/internals/format.md and
+ * shares no code with the log, so that the check is independent of the log's implementation.
  * @module
  */
 import { createHash } from "node:crypto";

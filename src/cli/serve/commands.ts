@@ -46,7 +46,7 @@ export function addDev(program: Command, ended: Ended): void {
       The nodes are called n1, n2 and so on. The command prints their addresses and their logs. A node that exits or is
       killed restarts after a second. The file n1.pid in the data folder contains the process id of n1.
 
-      The peer port of a node is its client port plus 1: 8401 for n1, 8411 for n2.`,
+      The peer port of a node is its API port plus 1: 8401 for n1, 8411 for n2.`,
     examples: [
       "tailrace dev",
       "tailrace dev --nodes 5 --data ./data/five",
@@ -55,7 +55,7 @@ export function addDev(program: Command, ended: Ended): void {
   })
     .argument("[serve-flag...]", "flags after -- are passed to tailrace serve on each node")
     .option("--nodes <n>", "number of nodes", parseNodes, 3)
-    .option("--port <n>", "client port of n1; each further node adds 10; 0 picks free ports", parsePort, 8400)
+    .option("--port <n>", "API port of n1; each further node adds 10; 0 picks free ports", parsePort, 8400)
     .option("--data <folder>", "data folder (default: a temporary folder, removed on exit)")
     .action(async (serveFlags, options) => ended(await (await import("./dev.ts")).dev({ ...options, serveFlags })));
 }

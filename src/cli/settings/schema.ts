@@ -1,6 +1,6 @@
 /**
  * Every setting of a node. Each entry defines the setting's flag, its variable, its name in the config file, and its
- * rows in `tailrace config show` and docs/settings.md. After a change, run `npm run generate`.
+ * rows in `tailrace config show` and docs/reference/settings.md. After a change, run `npm run generate`.
  * @module
  */
 import { defaultLimits, type Limits, limitsAtMost, optionalLimits } from "../../model/limits.ts";
@@ -301,7 +301,7 @@ const entries = {
       docs:
         "maximum size of the batches in responses that clients have not received yet; further reads wait. " +
         "A batch counts four times while it is encoded as JSON or text. " +
-        "Concurrent responses to [one client](security.md#limits-for-each-client) may use at most three quarters. " +
+        "Concurrent responses to [one client](client-limits.md) may use at most three quarters. " +
         "Tails share a second budget of the same size, in which a batch counts four times while it is sent. " +
         "A tail that waits for memory keeps sending heartbeats",
     },

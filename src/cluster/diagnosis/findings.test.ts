@@ -50,7 +50,7 @@ const refusing = (id: string): Unreached => {
 };
 const startOrRepair =
   "Start the missing voters with their data folders. If a majority of the disks is permanently lost, stop the other nodes, and run " +
-  '"tailrace repair DIR --alone" on the most complete data folder: see "A majority is lost" in docs/cluster-recovery.md';
+  '"tailrace repair DIR --alone" on the most complete data folder: see "A majority is lost" in docs/reference/cluster-recovery.md';
 
 const cases: readonly Case[] = [
   { name: "all is well", expected: [] },

@@ -129,7 +129,7 @@ function quorum(overview: Overview, nowMs: number): Finding[] {
         `The cluster has no majority: ${up} of ${voters.length} voters ${up === 1 ? "is" : "are"} up, and ${needed} are needed. ` +
           `Missing: ${which.join(", ")}`,
         "Start the missing voters with their data folders. If a majority of the disks is permanently lost, stop the other nodes, and run " +
-          '"tailrace repair DIR --alone" on the most complete data folder: see "A majority is lost" in docs/cluster-recovery.md',
+          '"tailrace repair DIR --alone" on the most complete data folder: see "A majority is lost" in docs/reference/cluster-recovery.md',
       ),
     ];
   }

@@ -1,6 +1,7 @@
 /**
  * Checks that no frame of the journal is missing, and replays the frames. A frame is one checksummed write to the
- * journal. Its *records* are batches and changes to the state of logs, not a stream's records (see docs/format.md).
+ * journal. Its *records* are batches and changes to the state of logs, not a stream's records (see
+ * docs/internals/format.md).
  * @module
  */
 

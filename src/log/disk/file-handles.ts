@@ -1,6 +1,6 @@
 /**
  * Keeps recently used files open. A file in use stays open, because it must be synced through the same handle that
- * wrote it. Otherwise the system may not report a failed write (docs/disk.md).
+ * wrote it. Otherwise the system may not report a failed write (docs/internals/disk.md).
  * @module
  */
 import type { Disk, DiskFile } from "../../host/disk.ts";

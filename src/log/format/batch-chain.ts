@@ -1,6 +1,6 @@
 /**
- * Decides whether a stored batch continues its log (docs/format.md, "Batch"). Recovery, replication, the self-check of
- * a running node, backups and the offline tools all use these rules.
+ * Decides whether a stored batch continues its log (docs/internals/format.md, "Batch"). Recovery, replication, the
+ * self-check of a running node, backups and the offline tools all use these rules.
  * @module
  */
 

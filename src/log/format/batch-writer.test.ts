@@ -26,7 +26,7 @@ function writtenBatch(): Uint8Array {
 }
 
 describe("a batch's header", () => {
-  test("has the layout of docs/format.md", () => {
+  test("has the layout of docs/internals/format.md", () => {
     const fields = {
       "magic, version, kind, codec, 0, flags": [4, "5452 01 00 00 00 0000"],
       "payload length": [12, "04000000"],

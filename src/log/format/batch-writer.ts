@@ -1,5 +1,5 @@
 /**
- * Writes batch headers (docs/format.md, "Batch").
+ * Writes batch headers (docs/internals/format.md, "Batch").
  * @module
  */
 

@@ -6,7 +6,7 @@ import { DataFolderError } from "../../model/disk-errors.ts";
 import { checkNode, makeId, readId, writeId } from "./folder-id.ts";
 
 describe("the id file", () => {
-  test("has the layout of docs/format.md", () => {
+  test("has the layout of docs/internals/format.md", () => {
     const id = { nodeId: "abc", diskId: Uint8Array.from({ length: 16 }, (_, at) => at), crcKey: 0x01020304 };
     const file = Buffer.from(writeId(id, systemHash));
     assert.equal(file.length, 128);

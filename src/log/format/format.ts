@@ -1,6 +1,6 @@
 /**
- * The binary formats of a data folder: byte positions and constants, named as in docs/format.md. The code that reads
- * these formats and the code that writes them share only this module.
+ * The binary formats of a data folder: byte positions and constants, named as in docs/internals/format.md. The code
+ * that reads these formats and the code that writes them share only this module.
  * @module
  */
 import { batchHeaderBytes } from "../../model/batch.ts";
@@ -8,7 +8,7 @@ import { batchHeaderBytes } from "../../model/batch.ts";
 /** Version of all formats. Readers reject newer ones. */
 export const formatVersion = 1;
 
-/** Batch header (docs/format.md, "Batch"). */
+/** Batch header (docs/internals/format.md, "Batch"). */
 export const batchHeader = {
   bytes: batchHeaderBytes,
   crcAt: 0,
@@ -49,7 +49,7 @@ export const checkpointPrefixBytes = 40;
 /** Maximum size of a batch, header included. Also the maximum size of a flush. */
 export const batchMaxBytes = 8 << 20;
 
-/** Frame header (docs/format.md, "Journal"). */
+/** Frame header (docs/internals/format.md, "Journal"). */
 export const frameHeader = {
   bytes: 64,
   crcAt: 0,

@@ -47,7 +47,7 @@ async function beyond(file: DiskFile, from: number, number: number): Promise<num
 const zeros = new Uint8Array(8192);
 
 describe("a frame", () => {
-  test("has the layout of docs/format.md, and is padded to 4 KiB", () => {
+  test("has the layout of docs/internals/format.md, and is padded to 4 KiB", () => {
     const bytes = Buffer.from(frame(7, 100, { freed: 3 }));
     assert.equal(bytes.length, 4096);
     const length = 64 + 16 + 104;

@@ -1,8 +1,9 @@
 /**
  * Verifies batches from another replica before they are appended. They are stored byte for byte, or not at all.
  *
- * The digest of a batch covers the digest of the previous batch (docs/format.md, "Batch"). So a batch fits only one
- * position. Each batch is hashed once, here. The append then only checks that the log still ends at that position.
+ * The digest of a batch covers the digest of the previous batch (docs/internals/format.md, "Batch"). So a batch fits
+ * only one position. Each batch is hashed once, here. The append then only checks that the log still ends at that
+ * position.
  * @module
  */
 

@@ -1,7 +1,7 @@
 /**
- * The journal's index (docs/format.md, "The journal's index"). It locates the *clean frame*, which is the snapshot that
- * a clean stop writes, and the batches that are only in the journal. With the index, a starting node reads that one
- * frame instead of replaying the journal.
+ * The journal's index (docs/internals/format.md, "The journal's index"). It locates the *clean frame*, which is the
+ * snapshot that a clean stop writes, and the batches that are only in the journal. With the index, a starting node
+ * reads that one frame instead of replaying the journal.
  *
  * - The index is a cache. If it is missing or invalid, the node replays the journal.
  * - The index is valid only while the clean frame is the newest frame. At startup, the node removes the index before it

@@ -1,6 +1,6 @@
 /**
- * The number of the journal's newest synced frame, kept in a file of its own (docs/format.md, "The newest synced
- * frame"). Without it, a journal that lost its end would look like one whose last frames were never written.
+ * The number of the journal's newest synced frame, kept in a file of its own (docs/internals/format.md, "The newest
+ * synced frame"). Without it, a journal that lost its end would look like one whose last frames were never written.
  *
  * - The number is written after the frame's sync and before its acknowledgement. So it may lag, but never leads.
  * - No append waits for a sync of this file. The number is exact after a kill, because the page cache survives. After a

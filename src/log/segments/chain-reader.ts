@@ -1,6 +1,6 @@
 /**
- * Walks the chain of batches in a segment file (docs/format.md, "Segments"). Recovery and the offline tools both use
- * this walk, so they agree on where a log ends.
+ * Walks the chain of batches in a segment file (docs/internals/format.md, "Segments"). Recovery and the offline tools
+ * both use this walk, so they agree on where a log ends.
  * @module
  */
 

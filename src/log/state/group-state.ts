@@ -1,7 +1,7 @@
 /**
- * The state that the journal keeps for a group besides its batches, and its encoding in records (docs/format.md,
- * "Records"). The format calls a segment position a *mark*, and a truncation a *cut*. A group's *note* holds its
- * voters, and is opaque to the log. For the *floor*, see `Floor`.
+ * The state that the journal keeps for a group besides its batches, and its encoding in records
+ * (docs/internals/format.md, "Records"). The format calls a segment position a *mark*, and a truncation a *cut*. A
+ * group's *note* holds its voters, and is opaque to the log. For the *floor*, see `Floor`.
  * @module
  */
 import { allZero, getU64, putU32, putU64, roundUp, viewOf } from "../../base/bytes.ts";

@@ -1,6 +1,6 @@
 /**
- * Verifies checkpoints (invariant 10 in docs/replication.md): each one must match the state that follows from the base
- * of the log and the batches after it.
+ * Verifies checkpoints (invariant 10 in docs/internals/replication.md): each one must match the state that follows from
+ * the base of the log and the batches after it.
  * @module
  */
 

@@ -1,5 +1,5 @@
 /**
- * The invariants of a cluster (see docs/replication.md), checked after each step of each node.
+ * The invariants of a cluster (see docs/internals/replication.md), checked after each step of each node.
  * Related checks: `chain.ts` (chains of batches), `promise-watch.ts` (terms, votes and acknowledgements),
  * `session-watch.ts` (sessions), `audit.ts` (durable state), `checkpoints.ts`, and `history/` (responses to clients).
  * @module

@@ -4,7 +4,7 @@
  */
 import type { Operation } from "./history.ts";
 
-/** The violated rule: a numbered invariant from docs/replication.md, or a named rule. */
+/** The violated rule: a numbered invariant from docs/internals/replication.md, or a named rule. */
 export type Rule =
   /** Acknowledged records are durable, and no other records get their offsets. */
   | "invariant 6"

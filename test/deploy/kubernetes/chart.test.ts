@@ -1,4 +1,6 @@
-/** The Helm chart as Helm renders it, and docs/kubernetes.md. test/cluster/kubernetes.test.ts runs its pods. */
+/**
+ * The Helm chart as Helm renders it, and docs/reference/kubernetes.md. test/cluster/kubernetes.test.ts runs its pods.
+ */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as http from "node:http";
@@ -130,7 +132,7 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
     }
   });
 
-  test("only nodes reach the peer port, and only the release's pods and listed clients reach the client port", () => {
+  test("only nodes reach the peer port, and only the release's pods and listed clients reach the API port", () => {
     const rulesOf = (values: Values) =>
       only(render(values), "NetworkPolicy").spec.ingress.map(({ ports, from }) => [
         ports.map(({ port }) => port),
@@ -292,7 +294,7 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
     assert.match(helm(["template", "1log", chart]).output, /Cannot name a Service 1log-tailrace/);
   });
 
-  test("accepts the values in the Helm commands of docs/kubernetes.md", { timeout }, () => {
+  test("accepts the values in the Helm commands of docs/reference/kubernetes.md", { timeout }, () => {
     const changes = commands.filter((line) => /^helm (install|upgrade) /.test(line));
     assert.ok(changes.length > 5);
     for (const line of changes) {
@@ -338,7 +340,7 @@ test("the chart has the version of package.json", () => {
   assert.deepEqual([...(versions ?? [])], [`version: ${version}`, `appVersion: ${version}`]);
 });
 
-test("docs/kubernetes.md names files that exist", () => {
+test("docs/reference/kubernetes.md names files that exist", () => {
   const paths = [...page.matchAll(/[` ]((?:deploy\/(?:helm|Dockerfile)|test\/)[\w./-]*)/g)].map(([, name]) => name);
   const links = [...page.matchAll(/\]\((?!https?:)([\w./-]+)(?:#[\w-]+)?\)/g)].map(([, name]) => `docs/${name}`);
   const missing = [...paths, ...links].filter((name) => !fs.existsSync(`${chart}/../../../${name}`));

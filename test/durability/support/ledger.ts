@@ -1,6 +1,6 @@
 /**
  * Tracks what the logs of a killed process must contain according to its reports, and checks them. The bytes are
- * verified against docs/format.md alone, without sharing code with the log.
+ * verified against docs/internals/format.md alone, without sharing code with the log.
  * @module
  */
 import assert from "node:assert/strict";

@@ -38,7 +38,7 @@ Other pages: /v1/cluster /healthz /readyz /version /metrics /openapi.json
 
 export type Page = Operation<WebRequest, Response>;
 
-/** The pages, by their paths. docs/access.md lists their permissions. */
+/** The pages, by their paths. docs/reference/access.md lists their permissions. */
 export function createPages(registry: Registry, version: string): ReadonlyMap<string, Page> {
   const observing = { of: "cluster", operation: "observe" } as const;
   const open = { of: "nothing" } as const;

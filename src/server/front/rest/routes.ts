@@ -1,6 +1,7 @@
 /**
- * The routes of the REST interface, for curl, browsers and programs without protobuf. docs/rest.md describes them.
- * Those with a format of their own are listed here. The others are declared by their operations: see `message-route.ts`.
+ * The routes of the REST interface, for curl, browsers and programs without protobuf. docs/reference/rest.md describes
+ * them. Those with a format of their own are listed here. The others are declared by their operations: see
+ * `message-route.ts`.
  * @module
  */
 

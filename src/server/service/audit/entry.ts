@@ -1,5 +1,5 @@
 /**
- * An audit entry: the caller, method, stream and outcome of a call. docs/security.md describes its fields.
+ * An audit entry: the caller, method, stream and outcome of a call. docs/reference/audit.md describes its fields.
  * @module
  */
 import { withoutTokenSecrets } from "../../../model/token-secrets.ts";

@@ -85,7 +85,7 @@ export function certificateNotice(certificate: UsedCertificate, nowMs: number): 
   const which = `the ${isAuthority ? "authority" : "certificate"} in ${path} (--${name.replace("_", "-")})`;
   const effect = isAuthority ? "certificates that it issued are rejected" : "clients or peers reject it";
   const todo = isAuthority
-    ? 'Replace the authority: see "Move to another authority" in docs/security.md'
+    ? 'Replace the authority: see "Move to another authority" in docs/reference/certificates.md'
     : `Renew it, for example with "tailrace certs renew ${path}"`;
   if (beginMs > nowMs) {
     const what = `${which} is not valid before ${timeOf(beginMs)}: ${effect}`;

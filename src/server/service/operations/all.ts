@@ -8,7 +8,7 @@ import { streamService } from "./streams.ts";
 
 const services = [logService, streamService, consumerService, clusterService, debugService, accessService];
 
-/** The operations that clients can call. docs/access.md has the table of their permissions. */
+/** The operations that clients can call. docs/reference/access.md has the table of their permissions. */
 export const clientOperations: readonly RpcOperation[] = services.flatMap((service) => Object.values(service));
 
 /** The operations that only other nodes can call. */

@@ -153,7 +153,7 @@ export interface Manifest<Spec = unknown> {
 export const chart: string = fileURLToPath(new URL("../../../../deploy/helm/tailrace", import.meta.url));
 export const helmPath: string | undefined = toolPath("helm");
 export const whyNoHelm: string | undefined = helmPath === undefined ? "there is no helm" : undefined;
-/** The release and its namespace in docs/kubernetes.md. */
+/** The release and its namespace in docs/reference/kubernetes.md. */
 export const release = "tailrace";
 export const namespace = "tailrace";
 

@@ -1,5 +1,5 @@
 /**
- * The commands of docs/kubernetes.md, for the tests that run them.
+ * The commands of docs/reference/kubernetes.md, for the tests that run them.
  * @module
  */
 import { execFileSync } from "node:child_process";
@@ -8,7 +8,10 @@ import * as path from "node:path";
 import { present } from "../../../../src/base/assert.ts";
 import type { Kubernetes } from "./kubernetes.ts";
 
-export const page: string = fs.readFileSync(new URL("../../../../docs/kubernetes.md", import.meta.url), "utf8");
+export const page: string = fs.readFileSync(
+  new URL("../../../../docs/reference/kubernetes.md", import.meta.url),
+  "utf8",
+);
 
 /** The lines of its shell blocks. Continued lines are joined. */
 export const commands: readonly string[] = [...page.matchAll(/^ *```sh\n(.*?)^ *```$/gms)]
@@ -17,7 +20,7 @@ export const commands: readonly string[] = [...page.matchAll(/^ *```sh\n(.*?)^ *
 
 export function commandWith(text: string): string {
   const found = commands.find((line) => line.includes(text));
-  return present(found, `docs/kubernetes.md has a command with "${text}"`);
+  return present(found, `docs/reference/kubernetes.md has a command with "${text}"`);
 }
 
 /**

@@ -81,7 +81,7 @@ export type Cluster = Message<"tailrace.v1.Cluster"> & {
   leaderlessStreams: LeaderlessStream[];
 
   /**
-   * Whether the cluster can be downgraded to the previous release. Absent if the called node runs version 0.1.0.
+   * Whether the cluster can be downgraded to the previous release. Absent if the called node is too old to tell.
    *
    * @generated from field: tailrace.v1.Downgrade downgrade = 9;
    */
@@ -118,13 +118,13 @@ export const ClusterSchema: GenMessage<Cluster> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_cluster, 0);
 
 /**
- * Whether the previous release can run on the data folders of the cluster's nodes (docs/upgrades.md).
+ * Whether the previous release can run on the data folders of the cluster's nodes (docs/reference/upgrades.md).
  *
  * @generated from message tailrace.v1.Downgrade
  */
 export type Downgrade = Message<"tailrace.v1.Downgrade"> & {
   /**
-   * The previous release, such as `0.1.0`.
+   * The version of the previous release.
    *
    * @generated from field: string version = 1;
    */

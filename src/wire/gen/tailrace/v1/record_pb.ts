@@ -136,10 +136,10 @@ export type Batch = Message<"tailrace.v1.Batch"> & {
 
   /**
    * Forms PAYLOAD and STORED: the whole payload as stored, a serialized Records (for control batches, see
-   * docs/format.md). It may contain records outside the requested range: see `skip` and `take`.
+   * docs/internals/format.md). It may contain records outside the requested range: see `skip` and `take`.
    * Form PAYLOAD splits a batch that does not fit into a message of 4 MiB; all parts have the same `index`. Form STORED
-   * never splits a batch, since the digest covers all its bytes. To read batches of 4 MiB in that form (version 0.1.0
-   * accepted them), raise the client's message limit.
+   * never splits a batch, since the digest covers all its bytes. To read batches of 4 MiB in that form, raise the
+   * client's message limit.
    *
    * @generated from field: bytes payload = 2;
    */

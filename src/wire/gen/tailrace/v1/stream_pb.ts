@@ -686,7 +686,7 @@ export type ReadLogResponse = Message<"tailrace.v1.ReadLogResponse"> & {
   streamId: bigint;
 
   /**
-   * The first batches of the range, each with its header (docs/format.md): 2 MiB at most, or one larger batch.
+   * The first batches of the range, each with its header (docs/internals/format.md): 2 MiB at most, or one larger batch.
    *
    * @generated from field: bytes batches = 2;
    */

@@ -2960,7 +2960,7 @@ export const LeaseService: GenService<{
  */
 export const GossipService: GenService<{
   /**
-   * Delivers one gossip message (docs/gossip.md). It may be lost. A reply is a separate call.
+   * Delivers one gossip message (docs/internals/gossip.md). It may be lost. A reply is a separate call.
    *
    * @generated from rpc tailrace.peer.v1.GossipService.Gossip
    */

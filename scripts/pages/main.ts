@@ -1,0 +1,37 @@
+/**
+ * Writes the parts of the manual that follow from the source. `npm run generate` runs it.
+ * Usage: bun scripts/pages/main.ts [folder to write into]
+ * @module
+ */
+import * as fs from "node:fs";
+import * as path from "node:path";
+import { fileURLToPath } from "node:url";
+import { chartOf } from "./chart.ts";
+import { commandsPage } from "./commands.ts";
+import { figureParts, headlineParts } from "./figures.ts";
+import { withParts } from "./markdown.ts";
+import { metricParts } from "./metrics.ts";
+import { rpcPage } from "./rpc.ts";
+import { settingParts } from "./settings.ts";
+
+const root = fileURLToPath(new URL("../..", import.meta.url));
+const [output = root] = process.argv.slice(2);
+const read = (file: string) => fs.readFileSync(path.join(root, file), "utf8");
+const report = JSON.parse(read("bench/figures.json"));
+
+write("docs/reference/commands.md", commandsPage());
+write("docs/reference/rpc.md", rpcPage());
+write("docs/reference/performance.svg", chartOf(report));
+for (const [page, parts] of Object.entries({
+  "docs/reference/settings.md": settingParts(),
+  "docs/reference/metrics.md": metricParts(),
+  "docs/reference/performance.md": figureParts(report),
+  "README.md": headlineParts(report),
+})) {
+  write(page, withParts(page, read(page), parts));
+}
+
+function write(file: string, text: string): void {
+  fs.mkdirSync(path.dirname(path.join(output, file)), { recursive: true });
+  fs.writeFileSync(path.join(output, file), text);
+}

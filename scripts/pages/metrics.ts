@@ -1,0 +1,65 @@
+/**
+ * The tables of metrics, from their names, labels and help texts.
+ * @module
+ */
+import { pino } from "pino";
+import { Registry } from "prom-client";
+import { systemClock } from "../../src/host/clock.ts";
+import { TlsFailures } from "../../src/server/service/auth/tls-failures.ts";
+import { ApiMetrics } from "../../src/server/service/metrics/api-metrics.ts";
+import { registerClusterMetrics } from "../../src/server/service/metrics/cluster-metrics.ts";
+import { registerConsumerMetrics } from "../../src/server/service/metrics/consumer-metrics.ts";
+import { registerLogMetrics } from "../../src/server/service/metrics/log-metrics.ts";
+import {
+  registerAuditMetric,
+  registerCertificateMetric,
+  registerExposureMetric,
+  registerKeySetMetrics,
+  registerProcessMetrics,
+  registerReadinessMetric,
+  registerRuntimeMetrics,
+} from "../../src/server/service/metrics/process-metrics.ts";
+import { inline, type Parts, table } from "./markdown.ts";
+
+/** Stands for the sources of values. The metrics are registered, but never collected. */
+const unused = {} as never;
+
+export function metricParts(): Parts {
+  return {
+    "API metrics": tableOf((registry) => {
+      new ApiMetrics(registry, unused);
+      new TlsFailures(registry, systemClock, pino({ enabled: false }));
+      registerExposureMetric(registry, unused);
+      registerCertificateMetric(registry, unused);
+      registerKeySetMetrics(registry, unused);
+      registerAuditMetric(registry, unused);
+    }),
+    "process metrics": tableOf((registry) => {
+      registerProcessMetrics(registry, unused);
+      registerReadinessMetric(registry, unused);
+      registerRuntimeMetrics(registry, systemClock, unused)();
+    }),
+    "consumer metrics": tableOf((registry) => registerConsumerMetrics(registry, unused)),
+    "log metrics": tableOf((registry) => {
+      registerLogMetrics(registry, {
+        folder: unused,
+        streams: unused,
+        limits: unused,
+        syncSeconds: unused,
+        scrubber: unused,
+      });
+    }),
+    "cluster metrics": tableOf((registry) => registerClusterMetrics(registry, unused)),
+  };
+}
+
+function tableOf(register: (registry: Registry) => void): string {
+  const registry = new Registry();
+  register(registry);
+  const rows = registry.getMetricsAsArray().map((metric) => {
+    const labels = "labelNames" in metric && Array.isArray(metric.labelNames) ? metric.labelNames : [];
+    const name = `${metric.name}${labels.length > 0 ? `{${labels.join(", ")}}` : ""}`;
+    return [`\`${name}\``, String(metric.type), inline(metric.help)];
+  });
+  return table(["metric", "type", "meaning"], rows);
+}

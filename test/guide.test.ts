@@ -1,0 +1,108 @@
+/**
+ * Follows the guide, and compares the output of its commands. test/browser/docs.test.ts runs its web application,
+ * test/cluster/page-commands.test.ts its cluster on several hosts, and test/cluster/fly*.test.ts its Fly.io setup.
+ */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import * as path from "node:path";
+import { describe, test } from "node:test";
+import { root } from "./support/doc-pages.ts";
+import type { ServerProcess } from "./support/node-process.ts";
+import { host, needsLoopbackHosts } from "./support/page-shell.ts";
+import { Reader } from "./support/reader.ts";
+
+const options = { timeout: 180_000 };
+
+test("these tests know every page of the guide", () => {
+  assert.deepEqual(
+    fs.readdirSync(path.join(root, "docs", "guide")).sort(),
+    ["client", "cluster", "concepts", "first-steps", "fly", "operations", "security", "web-app"].map(
+      (name) => `${name}.md`,
+    ),
+  );
+});
+
+describe("a reader of the guide", () => {
+  const reader = new Reader();
+  const { shell } = reader;
+  let running: ServerProcess;
+
+  test("takes the first steps", options, async () => {
+    running = await reader.serve("guide/first-steps.md");
+    await reader.follow("guide/first-steps.md");
+  });
+
+  test("writes a function and backends", options, async () => {
+    reader.save("guide/client.md");
+    await reader.follow("guide/client.md");
+    assert.equal(await running.end("SIGINT"), 0);
+  });
+
+  test("runs a cluster, and kills a node", options, async () => {
+    running = await reader.dev("guide/cluster.md");
+    await reader.follow("guide/cluster.md");
+    assert.equal(await running.end("SIGINT"), 0);
+  });
+
+  test("secures a cluster", options, async () => {
+    await reader.follow("guide/security.md", "Start a secured cluster");
+    running = await reader.dev("guide/security.md");
+    for (const chapter of ["Call it as the administrator", "Let a backend in", "Hand out a token"]) {
+      await reader.follow("guide/security.md", chapter);
+    }
+  });
+
+  test("is told that a certificate needs TLS", options, () => {
+    const printed = shell.sh(reader.adapted("tailrace streams ls --server http://127.0.0.1:8410 2>&1"), [1]);
+    assert.match(printed, /presented no credential, because \S+client-admin\.crt needs https:\/\/ in --server/);
+  });
+
+  test("monitors it, backs it up and restores it", options, () => reader.follow("guide/operations.md"));
+
+  test("starts the restored node", options, async () => {
+    const restored = shell.spawn(`${shell.command("guide/operations.md", "tailrace serve", { ":8500": ":0" })}`);
+    const url = await restored.until("it was ready", () => /Ready at (https:[^ "]+)/.exec(restored.output())?.[1]);
+    assert.equal(shell.sh(`tailrace read answers/1 --server ${url}`), "hello\n");
+    await restored.end("SIGTERM");
+  });
+
+  test("calls it as if it ran on Fly.io", options, async () => {
+    const page = "guide/fly.md";
+    assert.match(shell.run(page, "tailrace cluster members"), /^n1 .*\nn2 .*\nn3 /m);
+    shell.run(page, "echo hello");
+    const token = shell.command(page, "TOKEN=");
+    const curl = shell.command(page, "curl -H", { "https://NAME.fly.dev": reader.adapted("http://127.0.0.1:8400") });
+    assert.ok(shell.sh(`${token}; ${curl}`).includes(btoa("hello")));
+    assert.equal(shell.run(page, "tailrace read"), "hello\n");
+    shell.sh("rm certs/client-app.*");
+    shell.run(page, "tailrace certs issue client app");
+    shell.run(page, "tailrace acl allow cert:app");
+    assert.equal(await running.end("SIGINT"), 0);
+    shell.sh("rm -r certs");
+    shell.run(page, "tailrace certs init");
+    shell.sh("cd certs && ls ca.crt server.crt server.key peer.crt peer.key");
+  });
+
+  test("secures two hosts, the first with the command that `certs init` prints", {
+    ...options,
+    ...needsLoopbackHosts,
+  }, async () => {
+    const page = "guide/security.md";
+    shell.sh("rm -r certs data");
+    const printed = shell.run(page, "tailrace certs init --host 10.0.0.1").replace(/\\\n */g, "");
+    const first = shell.spawn(
+      /tailrace serve .*/.exec(printed)?.[0].replace(/(0\.0\.0\.0|\[::\]):/g, `${host(1)}:`) ?? "",
+    );
+    await first.ready(`https://${host(1)}:8400`, shell.read("certs/ca.crt"));
+    shell.run(page, "tailrace certs issue server fra2");
+    shell.run(page, "tailrace certs issue peer fra2");
+    const second = shell.spawn(`${shell.command(page, "tailrace serve --node-id fra2")} --data data2`);
+    await second.ready(`https://${host(2)}:8400`, shell.read("certs/ca.crt"));
+    assert.match(shell.sh(`tailrace cluster members --server https://${host(2)}:8400`), /fra1.*\n.*fra2/);
+  });
+
+  test("has run every tailrace command of these pages", { ...options, ...needsLoopbackHosts }, () => {
+    const pages = ["first-steps", "concepts", "client", "security", "web-app", "fly", "operations"];
+    assert.deepEqual(shell.notRun(...pages.map((name) => `guide/${name}.md`)), []);
+  });
+});

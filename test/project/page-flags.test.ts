@@ -19,6 +19,7 @@ const foreignFlags = [
   ...["--atomic", "--rollback-on-failure", "--no-hooks", "--dry-run", "--set", "--stop-timeout", "--flycast"],
   ...["--exclude-machines", "--cacert"],
   ...["--protocol", "--data-binary", "--auth-no-challenge", "--unstable-no-legacy-abort", "--rounds", "--peers"],
+  "--install",
 ];
 
 test("each tailrace command in a page has valid subcommands, flags and choices", () => {

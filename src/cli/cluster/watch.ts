@@ -3,10 +3,11 @@
  * @module
  */
 import { Code } from "@connectrpc/connect";
-import { type NodeClient, toRequestError } from "../../client/index.ts";
+import { type NodeClient, RequestError } from "../../client/index.ts";
 import { pause } from "../../client/retry.ts";
 import { namesMax, type Overview } from "../../cluster/diagnosis/overview.ts";
 import { withCluster } from "../common/cluster-connection.ts";
+import { requestFailure } from "../common/connection.ts";
 import { whatFailed } from "../common/failure.ts";
 import type { Addresses } from "../common/options.ts";
 import { standardOutput } from "../common/output.ts";
@@ -35,7 +36,8 @@ export async function watchCluster(addresses: Addresses, text: (seen: Overview) 
           await show(last);
         }
       } catch (error) {
-        const failure = toRequestError(error);
+        const failure = requestFailure(error);
+        if (!(failure instanceof RequestError)) throw failure;
         // A call ends when its credential expires. The credential may have been renewed.
         if (failure.code === Code.Unauthenticated && hasResponded) continue;
         // A TLS failure is not final: during a switch to TLS, only some nodes require it.

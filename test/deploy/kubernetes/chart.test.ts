@@ -342,7 +342,9 @@ test("the chart has the version of package.json", () => {
 
 test("docs/reference/kubernetes.md names files that exist", () => {
   const paths = [...page.matchAll(/[` ]((?:deploy\/(?:helm|Dockerfile)|test\/)[\w./-]*)/g)].map(([, name]) => name);
-  const links = [...page.matchAll(/\]\((?!https?:)([\w./-]+)(?:#[\w-]+)?\)/g)].map(([, name]) => `docs/${name}`);
+  const links = [...page.matchAll(/\]\((?!https?:)([\w./-]+)(?:#[\w-]+)?\)/g)].map(
+    ([, name]) => `docs/reference/${name}`,
+  );
   const missing = [...paths, ...links].filter((name) => !fs.existsSync(`${chart}/../../../${name}`));
   assert.deepEqual(missing, []);
 });

@@ -39,6 +39,11 @@ test("the client appends and follows", options, async () => {
 
 test("CI runs the README's test command, and no other command is left out", () => {
   const commands = commandLinesOf("README.md").filter((line) => line !== "" && !line.startsWith("curl "));
-  assert.deepEqual(commands, ["npm ci && npm install --global .", "tailrace serve", "npm ci && npm test"]);
+  assert.deepEqual(commands, [
+    "npm ci && npm install --global .",
+    "tailrace serve",
+    "npm ci && npm start",
+    "npm ci && npm test",
+  ]);
   assert.ok(read(".ci/run").includes("\nnpm ci && npm test\n"));
 });

@@ -3,6 +3,8 @@
  * fences streams. For pipelined appends, see `appender.ts`.
  * @module
  */
+
+import type { MessageInitShape } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
 import { ErrorDetailSchema, Fate } from "../wire/gen/tailrace/v1/error_pb.ts";
@@ -12,10 +14,11 @@ import {
   ProducerSchema,
   Routing,
 } from "../wire/gen/tailrace/v1/log_pb.ts";
+import type { StreamSettingsSchema } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, positionLimit, toPosition } from "../wire/position.ts";
 import type { TailraceClient } from "./client.ts";
 import { type ProducerPlace, RequestError, toRequestError, withUnknownOutcome } from "./errors.ts";
-import { backoffMs, defaultTriesMax, lastTryMs, patientTriesMax, pause, whenAdmitted } from "./retry.ts";
+import { backoffMs, defaultTriesMax, lastTryMs, patientTriesMax, pause, whenAdmitted, whenAnswered } from "./retry.ts";
 
 /** A writer whose batches are stored once, even if they are sent again. */
 export interface Producer {
@@ -25,9 +28,12 @@ export interface Producer {
   readonly epoch?: number | undefined;
 }
 
+/** Settings of a stream, as the API has them. */
+export type NewStreamSettings = MessageInitShape<typeof StreamSettingsSchema>;
+
 export interface AppendOptions {
   readonly stream: string;
-  /** A serialized `tailrace.v1.Records`. */
+  /** A serialized `tailrace.v1.Records`. With `close`, it may be empty. */
   readonly payload: Uint8Array;
   /** The producer and this batch's sequence number, which make retries safe. */
   readonly producer?: (Producer & { readonly sequence: number }) | undefined;
@@ -35,6 +41,12 @@ export interface AppendOptions {
   readonly expectedOffset?: number | undefined;
   /** Append only if the stream has this fence token. Without a token, append only if the stream has none. */
   readonly fence?: Uint8Array | undefined;
+  /** Append only if this is above the stream's last writer sequence, compared bytewise. */
+  readonly writerSequence?: Uint8Array | undefined;
+  /** Close the stream with this batch. */
+  readonly close?: boolean | undefined;
+  /** Settings of the stream, if this batch creates it. */
+  readonly settings?: NewStreamSettings | undefined;
   /** Append only if the stream still has this id. */
   readonly streamId?: bigint | undefined;
   /** Reject the batch if another node leads the stream; the error has the leader's address. */
@@ -60,7 +72,18 @@ export const tryMaxMs = 60_000;
  * @throws {RequestError} `conflict` is set if a condition of the append did not hold.
  */
 export async function appendBatch(client: TailraceClient, options: AppendOptions): Promise<AppendResponse> {
+  const response = await sendBatch(client, options);
+  if (!options.close || response.closed) return response;
+  // The batch is a duplicate of one that didn't close the stream, or an older node has ignored `close`.
+  const { stream: name, fence, signal } = options;
+  const close = () => client.streams.closeStream({ name, fence, streamId: response.streamId }, signal && { signal });
+  await whenAnswered(close, signal).catch((error) => Promise.reject(withUnknownOutcome(toRequestError(error))));
+  return { ...response, closed: true };
+}
+
+async function sendBatch(client: TailraceClient, options: AppendOptions): Promise<AppendResponse> {
   const { stream, payload, producer, expectedOffset, fence, streamId, signal = new AbortController().signal } = options;
+  const { writerSequence, close = false } = options;
   const triesMax = producer === undefined ? 1 : (options.triesMax ?? defaultTriesMax);
   const callOptions = producer === undefined ? { signal } : { signal, timeoutMs: tryMaxMs };
   const request = {
@@ -69,6 +92,10 @@ export async function appendBatch(client: TailraceClient, options: AppendOptions
     expectedOffset: expectedOffset === undefined ? undefined : fromPosition(expectedOffset),
     fence,
     streamId,
+    writerSequence,
+    close,
+    // A later batch of a producer never creates a stream.
+    settings: producer?.sequence ? undefined : options.settings,
     ...(options.refuseElsewhere ? { routing: Routing.REFUSE } : {}),
   };
   let mayBeStored = options.sentAtMs !== undefined;
@@ -98,11 +125,13 @@ export interface Numbering {
   readonly producer: string;
   /** The number of this append. A producer numbers its appends consecutively, from 0. */
   readonly sequence: number;
+  /** Close the stream with these records. */
+  readonly close?: boolean | undefined;
   /** Stops waiting and rejects the call. */
   readonly signal?: AbortSignal | undefined;
 }
 
-interface NumberedBatch extends Numbering {
+interface NumberedBatch extends Numbering, Pick<AppendOptions, "settings"> {
   readonly stream: string;
   readonly payload: Uint8Array;
   readonly records: number;
@@ -110,7 +139,7 @@ interface NumberedBatch extends Numbering {
 
 /** Appends a batch that an earlier run of the program may have stored. @throws {RequestError} */
 export async function appendNumbered(client: TailraceClient, batch: NumberedBatch): Promise<AppendResponse> {
-  const { stream, payload, sequence, signal } = batch;
+  const { stream, payload, sequence, close, settings, signal } = batch;
   // Reject an empty name. Programs that take the name from an unset variable would all share one producer, and their
   // appends would be dropped as duplicates.
   if (typeof batch.producer !== "string" || batch.producer === "")
@@ -118,7 +147,15 @@ export async function appendNumbered(client: TailraceClient, batch: NumberedBatc
   const digest = await crypto.subtle.digest("SHA-256", new TextEncoder().encode(batch.producer));
   const producer = { id: new Uint8Array(digest, 0, producerIdBytes), sequence };
   try {
-    const response = await appendBatch(client, { stream, payload, producer, signal, triesMax: patientTriesMax });
+    const response = await appendBatch(client, {
+      stream,
+      payload,
+      producer,
+      close,
+      settings,
+      signal,
+      triesMax: patientTriesMax,
+    });
     checkDuplicate(batch, response);
     return response;
   } catch (error) {
@@ -189,6 +226,8 @@ export async function producerPlace(
     const failure = toRequestError(error);
     const { conflict } = failure;
     if (conflict?.kind === "sequenceGap" || conflict?.kind === "unknownProducer") return conflict.expected;
+    const next = failure.reason === "STREAM_CLOSED" ? failure.detail?.producer : undefined;
+    if (next) return { epoch: next.epoch, sequence: Number(next.sequence) };
     if (conflict?.kind !== "staleEpoch") throw failure;
     const [epoch, known] = [producer.epoch ?? 0, conflict.expected.epoch];
     const message = `Cannot append to stream "${stream}" in epoch ${epoch}: the producer is already in epoch ${known}`;

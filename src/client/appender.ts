@@ -11,6 +11,7 @@
  *   numbers. The stream stores each of them once.
  * @module
  */
+
 import { create } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
 import { RequestQueue } from "../base/request-queue.ts";
@@ -22,6 +23,7 @@ import {
   Routing,
 } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { fromPosition } from "../wire/position.ts";
+import type { NewStreamSettings } from "./append.ts";
 import { acknowledged, checkDuplicate, type Producer, producerMessage, tryMaxMs } from "./append.ts";
 import type { TailraceClient } from "./client.ts";
 import { hasTooManyOpen, RequestError, toRequestError, withUnknownOutcome } from "./errors.ts";
@@ -35,6 +37,10 @@ export interface AppendBatch {
   readonly records: number;
   /** Append only if this is the stream's next offset. */
   readonly expectedOffset?: number | undefined;
+  /** Append only if this is above the stream's last writer sequence, compared bytewise. */
+  readonly writerSequence?: Uint8Array | undefined;
+  /** Close the stream with this batch. The payload may then be empty. */
+  readonly close?: boolean | undefined;
 }
 
 export interface AppenderOptions<B extends AppendBatch> {
@@ -45,6 +51,8 @@ export interface AppenderOptions<B extends AppendBatch> {
   readonly producer?: (Producer & { readonly sequence?: number | undefined }) | undefined;
   /** Append only if the stream has this fence token. Without a token, append only if the stream has none. */
   readonly fence?: Uint8Array | undefined;
+  /** Settings of the stream, if the first batch creates it. */
+  readonly settings?: NewStreamSettings | undefined;
   /** Reject the batches if another node leads the stream; the error has the leader's address. */
   readonly refuseElsewhere?: boolean | undefined;
   /** With a producer: maximum number of consecutive tries without a response. Default: 10. */
@@ -302,8 +310,8 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     const { batch, sequence } = inFlight;
     inFlight.isSent = true;
     const firstTryAtMs = inFlight.mayBeStored ? inFlight.sinceMs : undefined;
-    const { stream, producer, fence, refuseElsewhere } = this.#options;
-    const { payload, expectedOffset } = batch;
+    const { stream, producer, fence, settings, refuseElsewhere } = this.#options;
+    const { payload, expectedOffset, writerSequence, close = false } = batch;
     requests.push(
       create(AppendStreamRequestSchema, {
         batch: payload,
@@ -311,6 +319,9 @@ export class Appender<B extends AppendBatch = AppendBatch> {
         ...(this.#isFirst && refuseElsewhere ? { routing: Routing.REFUSE } : {}),
         producer: producer && producerMessage(producer, sequence, firstTryAtMs),
         fence,
+        writerSequence,
+        close,
+        settings: this.#isFirst ? settings : undefined,
         expectedOffset: expectedOffset === undefined ? undefined : fromPosition(expectedOffset),
       }),
     );

@@ -1,4 +1,5 @@
 /// <reference lib="esnext.disposable" preserve="true" />
+
 import type { Transport } from "@connectrpc/connect";
 import { isLoopback } from "../base/loopback.ts";
 import { RecentValues } from "../base/recent-values.ts";
@@ -14,7 +15,7 @@ import { PrefixFollower, type PrefixReadOptions } from "./prefix-follower.ts";
 import { clusterNodes, isPage, type Resolver } from "./resolver.ts";
 import { PendingWork, SharedAbort } from "./sharing.ts";
 import { RecordReader, type StoredRecord } from "./stored-record.ts";
-import { Stream } from "./stream.ts";
+import { Stream, type StreamOptions, settingsOf } from "./stream.ts";
 import { Token, type TokenSource } from "./token.ts";
 
 type Address = string | URL;
@@ -108,9 +109,13 @@ export class Tailrace {
   }
 
   /** Returns a handle for a stream. If the stream doesn't exist, the first append or `create()` creates it. */
-  stream(name: string): Stream<Uint8Array>;
-  stream<In, Out>(name: string, options: { readonly codec: Codec<In, Out> }): Stream<In, Out>;
-  stream(name: string, { codec = bytes }: { readonly codec?: Codec<never, unknown> } = {}): Stream<never, unknown> {
+  stream<In, Out>(name: string, options: StreamOptions & { readonly codec: Codec<In, Out> }): Stream<In, Out>;
+  stream(name: string, options?: StreamOptions): Stream<Uint8Array>;
+  stream(
+    name: string,
+    options: StreamOptions & { readonly codec?: Codec<never, unknown> } = {},
+  ): Stream<never, unknown> {
+    const { codec = bytes } = options;
     if ("~standard" in codec) throw new TypeError("A validator is not a codec: pass json(validator)");
     const [client, closed, token] = [this.services, this.#closed, this.#token];
     const [appending, committing, pipeline] = [this.#appending, this.#committing, this.#pipeline];
@@ -119,12 +124,13 @@ export class Tailrace {
       this.#outboxes.set(name, kept);
       return kept;
     };
-    return new Stream<never, unknown>({ client, name, codec, token, appending, committing, closed, outbox });
+    const settings = settingsOf(options);
+    return new Stream<never, unknown>({ client, name, codec, token, settings, appending, committing, closed, outbox });
   }
 
   /**
    * Follows all streams whose names begin with the prefix, indefinitely. Streams that are created later are included,
-   * and deleted ones end silently. Each stream's records arrive in order and without gaps.
+   * and closed or deleted ones end silently. An idle lifetime is renewed only by the records that are delivered. Each stream's records arrive in order and without gaps.
    * @throws {RequestError}
    */
   follow(prefix: string, options?: PrefixReadOptions): AsyncGenerator<RecordOfStream<Uint8Array>, void>;

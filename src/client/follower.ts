@@ -44,7 +44,8 @@ interface FollowPosition extends Freshness {
 }
 
 /**
- * Yields parts (runs of consecutive batches) in order and without gaps, and returns when the signal aborts. While
+ * Yields parts (runs of consecutive batches) in order and without gaps, and returns when the signal aborts or
+ * the end of a closed stream is reached. While
  * tailing, each part has one batch. The first part of each connection may be empty.
  * @throws {RequestError} if the node rejects the request (no such stream, deleted stream, deleted records), or if the
  * connection fails before the first response; `isPassing` says whether to retry. Later connection losses, nodes that
@@ -67,6 +68,7 @@ export async function* followParts(client: TailraceClient, options: FollowOption
         isRepeated = false;
         yield part;
       }
+      return;
     } catch (error) {
       const failure = toRequestError(error, signal);
       if (failure.kind === "aborted") return;
@@ -105,7 +107,7 @@ function isNotReady({ detail }: RequestError, { atLeastOffset }: Freshness): boo
   return detail?.reason === Reason.NOT_READY && (atLeastOffset === undefined || detail.nextOffset === undefined);
 }
 
-/** Yields the parts of one connection, and updates `position` for the next connection. Ends only with an error. */
+/** Yields the parts of one connection, and updates `position` for the next connection. Returns at a close. */
 async function* partsOfConnection(
   client: TailraceClient,
   stream: string,
@@ -114,6 +116,7 @@ async function* partsOfConnection(
 ): AsyncGenerator<ReadPart, void> {
   let next = 0;
   let streamId = 0n;
+  let isClosed = false;
   const advance = ({ nextOffset, digest }: ReadPart) => {
     position.start = atOffset(nextOffset);
     position.previousDigest = digest;
@@ -121,10 +124,12 @@ async function* partsOfConnection(
   for await (const part of readParts(client, { stream, ...position, signal })) {
     next = part.nextOffset;
     streamId = part.streamId;
+    isClosed = part.isClosed === true;
     position.streamId = streamId;
     advance(part);
     yield part;
   }
+  if (isClosed) return;
   const { previousDigest } = position;
   for await (const part of tailParts(client, { stream, next, streamId, previousDigest }, signal)) {
     advance(part);
@@ -145,6 +150,7 @@ async function* tailParts(
   try {
     for await (const { frame } of client.log.tail(request, { signal: watchdog.signal })) {
       watchdog.reset();
+      if (frame.case === "end" && frame.value.reason === TailEndReason.CLOSED) return;
       if (frame.case === "end") throw endOf(stream, frame.value);
       if (frame.case !== "batch") continue;
       const part = partOf(frame.value, next, streamId);

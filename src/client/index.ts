@@ -7,6 +7,7 @@ export {
   type AppendOptions,
   appendBatch,
   fenceStream,
+  type NewStreamSettings,
   type Numbering,
   type Producer,
   producerPlace,
@@ -40,6 +41,6 @@ export {
 } from "./reader.ts";
 export { clusterNodes, type FoundNode, type Resolver } from "./resolver.ts";
 export type { StoredRecord } from "./stored-record.ts";
-export type { AppendConditions, From, LeasedRecord, Stream, StreamReadOptions } from "./stream.ts";
+export type { AppendConditions, From, LeasedRecord, Stream, StreamOptions, StreamReadOptions } from "./stream.ts";
 export type { TokenSource } from "./token.ts";
 export type { WorkOptions } from "./worker.ts";

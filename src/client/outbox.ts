@@ -7,10 +7,12 @@
  * - In Cloudflare Workers, the callers take turns to send the batches (see `sharing.ts`).
  * @module
  */
+
 import { Code } from "@connectrpc/connect";
 import { joinBytes } from "../base/bytes.ts";
 import type { AppendResponse } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { toPosition } from "../wire/position.ts";
+import type { NewStreamSettings } from "./append.ts";
 import { appendBatch } from "./append.ts";
 import type { AppendBatch } from "./appender.ts";
 import type { TailraceClient } from "./client.ts";
@@ -34,10 +36,11 @@ export interface Appended {
 /** Records to append together, atomically. */
 export interface OutgoingAppend extends Omit<AppendBatch, "payload"> {
   readonly payload: Uint8Array | Promise<Uint8Array>;
+  readonly settings?: NewStreamSettings | undefined;
   readonly signal: AbortSignal | undefined;
 }
 
-interface Waiting extends AppendBatch {
+interface Waiting extends AppendBatch, Pick<OutgoingAppend, "settings"> {
   /** Payload size plus `recordOverheadBytes` for each record. */
   readonly bytes: number;
   readonly resolve: (range: Appended) => void;
@@ -139,7 +142,8 @@ export class Outbox {
     }
   }
 
-  #enqueue({ records, expectedOffset, signal }: OutgoingAppend, payload: Uint8Array): Promise<Appended> {
+  #enqueue(outgoing: OutgoingAppend, payload: Uint8Array): Promise<Appended> {
+    const { records, expectedOffset, writerSequence, close, settings, signal } = outgoing;
     const { stream, closed } = this.#options;
     const bytes = payload.length + recordOverheadBytes * Math.max(records, 1);
     if (closed.aborted) return Promise.reject(notSent(stream, "the client is closed"));
@@ -151,7 +155,7 @@ export class Outbox {
     // Listen on a derived signal, because Node prints a warning if one signal has many listeners.
     const own = signal && AbortSignal.any([signal]);
     const add = (resolve: Waiting["resolve"], reject: Waiting["reject"]) => {
-      const waiting = { payload, records, expectedOffset, bytes, resolve, reject };
+      const waiting = { payload, records, expectedOffset, writerSequence, close, settings, bytes, resolve, reject };
       abort = () => this.#abort(waiting);
       own?.addEventListener("abort", abort);
       this.#awaited.add(waiting);
@@ -253,7 +257,9 @@ export class Outbox {
 
   /** Whether more appends are waiting than fit into a batch. */
   get #isFull(): boolean {
-    return this.#fitting() < this.#waiting.length;
+    const count = this.#fitting();
+    // An append and a close that are made in the same tick are no reason to open a pipeline.
+    return count < this.#waiting.length && !this.#waiting[count]?.close;
   }
 
   #takeBatch(): Waiting[] {
@@ -269,9 +275,11 @@ export class Outbox {
       records += next.records;
       bytes += next.bytes;
       const isTooMuch = records > this.#maxRecords || bytes > this.#maxBytes;
-      if (count > 0 && (next.expectedOffset !== undefined || isTooMuch)) break;
+      // These apply to a whole batch, so they must not be shared with other appends.
+      const isAlone = next.expectedOffset !== undefined || next.writerSequence || next.close;
+      if (count > 0 && (isAlone || isTooMuch)) break;
       count += 1;
-      if (next.expectedOffset !== undefined) break;
+      if (isAlone) break;
     }
     return count;
   }
@@ -291,6 +299,7 @@ export class Outbox {
     const failure = await pipeline(client, queue, {
       stream,
       producer: { ...producer },
+      settings: this.#waiting[0]?.settings,
       triesMax: patientTriesMax,
       // Without a token, assume that the credential is renewable: the transport may reload a client certificate.
       renewsCredential: () => token?.isRenewable ?? true,
@@ -317,9 +326,8 @@ export class Outbox {
     }
     batch.sentAtMs ??= Date.now();
     const payload = joinBytes(appends.map((waiting) => waiting.payload));
-    const request = { stream, payload, sentAtMs, signal, triesMax: patientTriesMax };
-    const store = () =>
-      appendBatch(client, { ...request, producer: { ...producer }, expectedOffset: appends[0]?.expectedOffset });
+    const request = { ...appends[0], stream, payload, sentAtMs, signal, triesMax: patientTriesMax };
+    const store = () => appendBatch(client, { ...request, producer: { ...producer } });
     try {
       const response = await store().catch((error: unknown) => {
         if (send !== this.#sends || !isForgotten(error)) throw error;

@@ -318,7 +318,8 @@ export class PrefixFollower {
     const isUnchecked = known === undefined || known.isUnchecked || listedDigest !== known.listedDigest;
     const listed = { end, listedDigest, isUnchecked, missing: 0, isListed: true };
     if (known !== undefined) {
-      Object.assign(known, listed);
+      // A restore can open a stream again.
+      Object.assign(known, listed, { hasEnded: known.hasEnded && stream.closed });
       return undefined;
     }
     const hasExisted = this.#isFirstList || this.#unavailable.delete(id);

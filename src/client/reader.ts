@@ -51,6 +51,8 @@ export interface ReadPart {
   readonly nextOffset: number;
   /** The `previousDigest` for continuing at `nextOffset`. */
   readonly digest?: Uint8Array | undefined;
+  /** The stream is closed, and this part reaches its end. */
+  readonly isClosed?: true;
 }
 
 /** Asks a node for the digest of a position, without a check. */
@@ -110,7 +112,14 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
       digest = new Uint8Array(batches.at(-1)?.digest ?? response.digest ?? digest);
       const following = isLast ? undefined : ask({ case: "offset", value: nextOffset }, streamId, end);
       const next = toPosition(nextOffset, "next_offset");
-      yield { batches, streamId, startOffset: next - records, nextOffset: next, digest };
+      yield {
+        batches,
+        streamId,
+        startOffset: next - records,
+        nextOffset: next,
+        digest,
+        ...(response.closed && { isClosed: true }),
+      };
       if (following === undefined) return;
       response = await following;
     }

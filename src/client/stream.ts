@@ -2,8 +2,10 @@
  * The high-level API of a stream, which appends and reads values.
  * @module
  */
+
 import { Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
+import type { NewStreamSettings } from "./append.ts";
 import { appendNumbered, type Numbering } from "./append.ts";
 import { checkWhole, timestampOf } from "./arguments.ts";
 import type { NodeClient } from "./client.ts";
@@ -31,9 +33,23 @@ export interface LeasedRecord<Out> extends StoredRecord<Out> {
   readonly signal: AbortSignal;
 }
 
+/** Settings that a stream gets if this client creates it. They don't change an existing stream. */
+export interface StreamOptions {
+  /** Media type of the values. A stream of `application/json` accepts only valid JSON. */
+  readonly contentType?: string | undefined;
+  /** The stream is deleted at this time. */
+  readonly expiresAt?: Date | undefined;
+  /** The stream is deleted after this time without an append or a read. It is rounded up to whole seconds. */
+  readonly idleTtlMs?: number | undefined;
+}
+
 export interface AppendConditions {
   /** Append only if this is the stream's next offset. */
   readonly expectedOffset?: number | undefined;
+  /** Append only if this text sorts after the stream's last writer sequence, by its bytes. Pad numbers with zeros. */
+  readonly writerSequence?: string | undefined;
+  /** Close the stream atomically with these records. */
+  readonly close?: boolean | undefined;
   /**
    * Stops waiting and rejects the call. Records that were already sent may still be stored: check the error's
    * `nothingWritten`.
@@ -54,7 +70,7 @@ export interface StreamReadOptions {
   readonly cursor?: string | undefined;
   /** Where to continue if unread records were deleted. By default that is an error with reason BELOW_LOG_START. */
   readonly ifDeleted?: "earliest" | "latest" | undefined;
-  /** Keep waiting for new records. Otherwise reading ends at the last record that existed when it began. */
+  /** Keep waiting for new records, until the stream is closed. Otherwise reading ends at the last record that existed when it began. */
   readonly follow?: boolean | undefined;
   /** The result of an append. Reading waits until that append's records can be read. */
   readonly after?: Pick<Appended, "nextOffset"> | undefined;
@@ -76,6 +92,7 @@ export interface StreamContext<In, Out> {
   readonly name: string;
   readonly codec: Codec<In, Out>;
   readonly token: Token | undefined;
+  readonly settings: NewStreamSettings | undefined;
   /** Pending appends. Closing the client waits for them. */
   readonly appending: PendingWork;
   /** Cursors with uncommitted progress. Closing the client commits that progress. */
@@ -108,18 +125,30 @@ export class Stream<In, Out = In> {
   /** Appends records atomically: all of them or none. */
   async appendAll(
     records: readonly NewRecord<In>[],
-    { expectedOffset, signal }: AppendConditions = {},
+    { expectedOffset, writerSequence, close, signal }: AppendConditions = {},
   ): Promise<Appended> {
-    const { appending, codec } = this.#context;
+    const { appending, codec, settings } = this.#context;
     if (expectedOffset !== undefined) checkWhole(expectedOffset, "expectedOffset");
     const outbox = this.#context.outbox();
     const pending = outbox.append({
       payload: payloadOf(records, codec),
       records: records.length,
       expectedOffset,
+      writerSequence: writerSequence === undefined ? undefined : new TextEncoder().encode(writerSequence),
+      close,
+      settings,
       signal,
     });
     return await appending.add(pending, outbox.calls);
+  }
+
+  /**
+   * Closes the stream permanently, after the appends that were made before. Readers end when they reach the end. Safe to
+   * repeat. A missing stream is created empty, so that its readers don't wait.
+   * @returns the end of the stream, as `nextOffset`.
+   */
+  async close(options: Pick<AppendConditions, "expectedOffset" | "signal"> = {}): Promise<Appended> {
+    return await this.appendAll([], { ...options, close: true });
   }
 
   /**
@@ -139,10 +168,10 @@ export class Stream<In, Out = In> {
    * outcome is unknown: an earlier run may have stored the records.
    */
   async appendOnce(records: readonly NewRecord<In>[], numbering: Numbering): Promise<Appended | undefined> {
-    const { client, codec, closed, appending } = this.#context;
+    const { client, codec, closed, appending, settings } = this.#context;
     checkOpen(closed, `append to "${this.name}"`);
     checkWhole(numbering.sequence, "sequence");
-    const batch = { ...numbering, stream: this.name, records: records.length };
+    const batch = { ...numbering, stream: this.name, records: records.length, settings };
     const pending = Promise.resolve(payloadOf(records, codec)).then((payload) =>
       appendNumbered(client, { ...batch, payload }),
     );
@@ -196,10 +225,11 @@ export class Stream<In, Out = In> {
    * forbid that. A read never creates it.
    */
   async create(): Promise<void> {
+    const { client, name, settings } = this.#context;
     try {
-      await whenAnswered(() => this.#context.client.streams.createStream({ name: this.name }));
+      await whenAnswered(() => client.streams.createStream({ name, settings }));
     } catch (error) {
-      // Ignore STREAM_EXISTS, which only means that the stream already exists with non-default settings.
+      // Ignore STREAM_EXISTS, which only means that the stream already exists with other settings.
       if (toRequestError(error).detail?.reason !== Reason.STREAM_EXISTS) throw error;
     }
   }
@@ -210,7 +240,8 @@ export class Stream<In, Out = In> {
   }
 
   /**
-   * Shares the stream's records with the other workers of the consumer group, until the signal aborts. Each record is
+   * Shares the stream's records with the other workers of the consumer group, until the signal aborts, or the
+   * stream is closed and all its records are acknowledged. Each record is
    * delivered at least once. Records with the same key are delivered in order, one at a time. A record is acknowledged
    * when `work` resolves. If `work` throws, the record is delivered again after a growing delay.
    * @throws {RequestError}
@@ -251,6 +282,17 @@ export class Stream<In, Out = In> {
       }
     }
   }
+}
+
+/** Undefined if no option is set. @throws {RangeError} */
+export function settingsOf({ contentType, expiresAt, idleTtlMs }: StreamOptions): NewStreamSettings | undefined {
+  if ((contentType ?? expiresAt ?? idleTtlMs) === undefined) return undefined;
+  if (idleTtlMs !== undefined) checkWhole(idleTtlMs, "idleTtlMs");
+  return {
+    contentType,
+    expiresAt: expiresAt === undefined ? undefined : timestampOf(expiresAt, "expiresAt"),
+    idleTtlS: idleTtlMs === undefined ? undefined : BigInt(Math.ceil(idleTtlMs / 1_000)),
+  };
 }
 
 function startOf(from: From): StartPosition {

@@ -39,6 +39,8 @@ export interface StreamPosition {
   isListed: boolean;
   /** Whether the stream was chosen for a tail. It keeps its place when it is no longer listed, until a node says why. */
   isChosen: boolean;
+  /** The stream is closed, and all its records were taken. It needs no tail. */
+  hasEnded?: boolean;
   /** Why a node has failed to serve the stream. Reset by the stream's next frame. */
   problem?: "unavailable" | "gone" | undefined;
 }
@@ -103,7 +105,7 @@ export class TailSet {
     this.#positions = positions;
     const size = this.tailMaxStreams;
     const chosen = positions
-      .filter(({ isListed, isChosen }) => isListed || isChosen)
+      .filter(({ isListed, isChosen, hasEnded }) => (isListed || isChosen) && !hasEnded)
       .sort((a, b) => b.activeAtMs - a.activeAtMs)
       .slice(0, this.#options.tailsMax * size);
     for (const position of positions) position.isChosen = false;
@@ -149,7 +151,8 @@ export class TailSet {
         const { done, value } = await next;
         if (done) throw new RequestError("lost", Code.Unavailable, "the tail ended early");
         part = this.#take(tail.positions, value);
-        this.#request(tail);
+        if (tail.positions.every(({ hasEnded }) => hasEnded)) this.#end(tail);
+        else this.#request(tail);
       } catch (error) {
         this.#onTailFailed(tail, toRequestError(error, this.#options.signal));
       }
@@ -255,7 +258,7 @@ export class TailSet {
       const endOffset = isToEnd ? fromPosition(Math.min(Math.max(end, next), next + turnMaxRecords)) : undefined;
       return { stream, streamId, start: create(PositionSchema, { at: start }), endOffset, previousDigest };
     });
-    return this.#client.log.tail({ streams, form: Form.PAYLOAD }, { signal });
+    return this.#client.log.tail({ streams, form: Form.PAYLOAD, passive: true }, { signal });
   }
 
   #take(positions: readonly StreamPosition[], { stream, frame }: TailResponse): PartOfStream | undefined {
@@ -265,6 +268,7 @@ export class TailSet {
       throw new RequestError("lost", Code.Unavailable, "the node is stopping");
     }
     position.isUnchecked = false;
+    if (frame.case === "end" && frame.value.reason === TailEndReason.CLOSED) position.hasEnded = true;
     if (frame.case === "end" && frame.value.reason === TailEndReason.DELETED) this.#drop(position, "deleted");
     else position.problem = undefined;
     if (frame.case === "heartbeat") {

@@ -48,7 +48,8 @@ const retryDelayMs = 1_000;
 const releaseMaxMs = 5 * 60_000;
 
 /**
- * Resolves when `context.signal` has aborted and the records in progress are finished.
+ * Resolves when `context.signal` has aborted and the records in progress are finished, or when the group has finished a
+ * closed stream.
  * @throws {RequestError} The node has rejected the worker.
  */
 export async function runWorker(context: WorkContext): Promise<void> {
@@ -81,6 +82,7 @@ export async function runWorker(context: WorkContext): Promise<void> {
       });
       streamId = response.streamId;
       failedTries = 0;
+      if (response.finished) break;
       if (response.records.length === 0) continue;
       const lease = new Lease(client, { stream, streamId, group, leaseId: response.leaseId }, response);
       for (const received of response.records) {

@@ -26,7 +26,10 @@ export class FeatureGate implements ClusterFeatures {
 
   constructor(context: AdminContext) {
     this.#context = context;
-    this.transient = { event_digests: new TrackedSupport(context, "event_digests") };
+    this.transient = {
+      event_digests: new TrackedSupport(context, "event_digests"),
+      short_lived_streams: new TrackedSupport(context, "short_lived_streams"),
+    };
   }
 
   /**

@@ -274,6 +274,10 @@ export class JournaledLog implements GroupLog {
     }
   }
 
+  lastRecordsHeader(index: number): Promise<BatchHeader | undefined> {
+    return this.#read(({ reader }) => reader.lastRecordsHeader(index));
+  }
+
   truncateSuffix(index: number, note?: Uint8Array): Promise<void> {
     const { changeLock, queue } = this.#active;
     return changeLock.change(async () => {

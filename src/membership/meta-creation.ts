@@ -22,9 +22,8 @@ export interface FolderCluster {
   /** As hexadecimal digits. */
   readonly clusterId: string;
   /**
-   * The first batch of `_meta` for a joining node. `_meta` is never trimmed, but after an offline repair it starts
-   * above index 0 on every node. In that case, this field holds a placeholder batch 0, which the leader's first
-   * checkpoint replaces.
+   * The first batch of `_meta` for a joining node. If `_meta` starts above index 0, after a trim or an offline
+   * repair, this field holds a placeholder batch 0, which the leader's first checkpoint replaces.
    */
   readonly firstBatch: FirstMetaBatch;
 }

@@ -13,9 +13,29 @@ export const BatchKind = {
   settings: 4,
   trim: 5,
   fence: 6,
+  /** The stream is being deleted, and its log accepts nothing more. */
   closed: 7,
+  /** Closes the stream to records, without adding any. */
+  final: 8,
 } as const;
 export type BatchKind = (typeof BatchKind)[keyof typeof BatchKind];
+
+/** Flags of a batch of records. An older reader ignores bits 0 to 7, and rejects a batch with any of bits 8 to 15. */
+export const BatchFlag = {
+  /** The first record's header `tailrace-sequence` is the stream's writer sequence from this batch on. */
+  writerSequence: 1 << 0,
+  /** The batch closes the stream: no records follow. */
+  final: 1 << 8,
+} as const;
+
+export function hasFlag({ flags = 0 }: Pick<BatchHeader, "flags">, flag: number): boolean {
+  return (flags & flag) !== 0;
+}
+
+/** Whether a batch closes its stream, with records or without. */
+export function isFinal(batch: Pick<BatchHeader, "kind" | "flags">): boolean {
+  return batch.kind === BatchKind.final || hasFlag(batch, BatchFlag.final);
+}
 
 /** Identifies a producer's batch, so that a retried append is recognized. */
 export interface ProducerPosition {
@@ -40,6 +60,8 @@ export const batchHeaderBytes = 128;
 export interface BatchHeader {
   readonly kind: BatchKind;
   readonly codec: number;
+  /** A sum of `BatchFlag`s. Absent or undefined if there are none. */
+  readonly flags?: number | undefined;
   readonly payloadBytes: number;
   readonly group: number;
   readonly index: number;

@@ -24,6 +24,8 @@ export type Reason =
   | "settings_changed"
   | "offset_taken"
   | "fenced"
+  | "stream_closed"
+  | "stale_writer_sequence"
   | "stale_epoch"
   | "sequence_gap"
   | "unknown_producer"
@@ -64,6 +66,8 @@ const codes: Record<Reason, ErrorCode> = {
   settings_changed: "failed_precondition",
   offset_taken: "failed_precondition",
   fenced: "failed_precondition",
+  stream_closed: "failed_precondition",
+  stale_writer_sequence: "failed_precondition",
   stale_epoch: "failed_precondition",
   sequence_gap: "failed_precondition",
   unknown_producer: "failed_precondition",
@@ -103,6 +107,8 @@ export interface ErrorFacts {
   readonly producer?: ProducerPosition;
   /** The current fence token. Empty if there is none. */
   readonly fence?: Uint8Array;
+  /** The last writer sequence of the stream. */
+  readonly writerSequence?: Uint8Array;
   readonly retryAfterMs?: number;
   /** The node that leads the stream. */
   readonly leader?: NodeAddress;

@@ -6,9 +6,11 @@
  * `tailrace.storage.v1.Settings`. Then run `npm run generate`. A new setting needs a `feature`.
  * @module
  */
+
+import { mediaTypePattern } from "./content-type.ts";
 import { settingName } from "./setting-name.ts";
 
-export type Setting = NumberSetting | TextSetting;
+export type Setting = NumberSetting | TextSetting | InstantSetting;
 
 /** A whole number: a size in bytes, a time in seconds, or a count. */
 export type NumberSetting = Described &
@@ -27,7 +29,16 @@ export type NumberSetting = Described &
 export type NodeLimit = "recordMaxBytes" | "batchMaxBytes";
 
 /** Empty text means that the setting is not set. */
-export type TextSetting = Described & Default<string, ""> & { readonly type: "text"; readonly maxBytes: number };
+export type TextSetting = Described &
+  Default<string, ""> & {
+    readonly type: "text";
+    readonly maxBytes: number;
+    /** The form that the text must have, and a hint for other texts. */
+    readonly form?: { readonly pattern: RegExp; readonly hint: string };
+  };
+
+/** A point in time, in microseconds since 1970. In messages it is a Timestamp. 0 means that it is not set. */
+export type InstantSetting = Described & Default<0, 0> & { readonly type: "instant" };
 
 interface Described {
   /** If false, the setting keeps the value that the stream was created with. */
@@ -49,7 +60,7 @@ type Default<Value, Omitted> =
 const dayS = 24 * 60 * 60;
 const noLimit = { means: "no limit", shown: "none" };
 
-/** Each name ends with its unit: `Bytes`, or `S` for seconds. Counts and texts have no unit. */
+/** Each name ends with its unit: `Bytes`, or `S` for seconds. Counts, texts and instants have none. */
 export const streamSettings = {
   /** Size at which a new segment starts. */
   segmentMaxBytes: {
@@ -133,6 +144,39 @@ export const streamSettings = {
     help: 'number of replicas, 1 to 7; "none" means 3, or the number of voters if that is lower',
     docs: "number of replicas, 1 to 7; 0: three, or all voters if the cluster has fewer",
   },
+  /** Media type of the values; empty: any bytes. */
+  contentType: {
+    type: "text",
+    maxBytes: 255,
+    form: { pattern: mediaTypePattern, hint: "Use a media type such as application/json or text/plain" },
+    default: "",
+    feature: "lifecycle",
+    canChange: false,
+    help: "media type of the values; a stream of application/json accepts only valid JSON",
+    docs: "media type of the values; a stream of `application/json` or `…+json` accepts only valid JSON",
+  },
+  /** When the stream is deleted; 0: never. */
+  expiresAt: {
+    type: "instant",
+    default: 0,
+    feature: "lifecycle",
+    canChange: false,
+    help: "delete the stream at this time, such as 2030-01-31T12:00:00Z, or +2h from now",
+    docs: "delete the stream at this time; absent: never",
+  },
+  /** The stream is deleted after this time without an append or a read; 0: never. */
+  idleTtlS: {
+    type: "time",
+    unit: "seconds",
+    min: 1,
+    max: 100 * 366 * dayS,
+    zero: { means: "no expiry", shown: "none" },
+    default: 0,
+    feature: "lifecycle",
+    canChange: false,
+    help: "delete the stream after this time without an append or a read; 1s or more, or none",
+    docs: "delete the stream after this time without an append or a read: 1 s to 100 years; 0: never",
+  },
 } as const satisfies Record<string, Setting>;
 
 type Table = typeof streamSettings;
@@ -171,4 +215,17 @@ export function settingsFrom(valueFor: (row: SettingRow) => SettingValue): Strea
 /** The settings that have a value. Only these are stored, because protobuf omits 0 and empty text. */
 export function settingsInUse(settings: Partial<StreamSettings>): Setting[] {
   return settingRows.filter(({ name }) => Boolean(settings[name])).map(({ setting }) => setting);
+}
+
+/** Settings for new streams, by the prefix of their names. Immutable: a change creates a new map. */
+export type PrefixDefaults = ReadonlyMap<string, Partial<StreamSettings>>;
+
+/** The defaults after those of one prefix were replaced. Empty settings remove the prefix. */
+export function withPrefix(
+  defaults: PrefixDefaults,
+  { prefix, settings }: { readonly prefix: string; readonly settings: Partial<StreamSettings> },
+): PrefixDefaults {
+  const changed = new Map(defaults).set(prefix, settings);
+  if (Object.keys(settings).length === 0) changed.delete(prefix);
+  return changed;
 }

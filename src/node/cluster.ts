@@ -2,6 +2,7 @@
  * The stage in which a node joins its cluster, unless it is standalone, and opens the catalogue and its streams.
  * @module
  */
+
 import { present } from "../base/assert.ts";
 import { joinCluster } from "../cluster/start/join.ts";
 import type { Listening } from "../cluster/start/listen.ts";
@@ -10,7 +11,9 @@ import { systemClock } from "../host/clock.ts";
 import { collectAfterEach } from "../host/garbage.ts";
 import { systemRandom } from "../host/random.ts";
 import type { DataFolder } from "../log/state/types.ts";
+import { NotLeaderError } from "../replica/replica-errors.ts";
 import { StandaloneReplicas } from "../replica/standalone.ts";
+import type { CatalogueCluster } from "../stream/local-streams.ts";
 import { type LocalStreams, openStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import type { NodeContext } from "./context.ts";
@@ -38,6 +41,8 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
     useFeature:
       replicating &&
       ((...use) => present(replicating.current.serving, "only a serving node changes streams").useFeature(...use)),
+    time: context.time,
+    cluster: replicating && catalogueCluster(replicating),
     createOnAppend,
     nearLimit: (usedBytes, maxBytes) => warnOfUsage(logger, usedBytes, maxBytes),
     retentionIntervalMs: options.retentionIntervalMs ?? 10_000,
@@ -48,6 +53,13 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
   status.reach({ kind: "catalogue", folder, streams });
   keepHeapDense(streams);
   return { streams, replicating };
+}
+
+function catalogueCluster({ current }: Replicating): CatalogueCluster {
+  return {
+    renewAtLeader: (ids) => current.routing?.routed.renew(ids) ?? Promise.reject(new NotLeaderError(metaGroup, null)),
+    mayTrimCatalogue: () => current.isOnAllNodes("short_lived_streams"),
+  };
 }
 
 async function join(peers: Listening, folder: DataFolder, { policy, openCalls }: Ports): Promise<Replicating> {

@@ -2,12 +2,14 @@
  * The context that all stages of a node share: its checked options, its telemetry, and the means to report and to stop.
  * @module
  */
+
 import * as path from "node:path";
 import type { Logger } from "pino";
 import { Registry } from "prom-client";
 import { Fault } from "../base/fault.ts";
 import { systemClock } from "../host/clock.ts";
 import { registerDefaultMetrics, registerProcessMetrics } from "../server/service/metrics/process-metrics.ts";
+import { AgreedClock } from "../stream/agreed-clock.ts";
 import type { NodeTracer } from "../trace/tracer.ts";
 import type { NodeOptions } from "./options.ts";
 import type { DisposalStack } from "./shutdown.ts";
@@ -26,6 +28,7 @@ export interface NodeContext extends CheckedSettings {
   /** Undefined if tracing is off. */
   readonly tracer: NodeTracer | undefined;
   readonly fault: Fault;
+  readonly time: AgreedClock;
 }
 
 /** @throws {StartError} The options are invalid or conflict with each other. */
@@ -43,7 +46,9 @@ export async function createContext(
   const tracer = await openTracer(options, logger);
   disposal.defer("traces", (limits) => tracer?.close(limits.exportMaxMs()));
   const createOnAppend = options.createOnAppend ?? true;
-  return { ...given, ...settings, dataFolder, createOnAppend, registry, tracer, fault: new Fault() };
+  const isStandalone = options.cluster === undefined;
+  const time = new AgreedClock({ clock: systemClock, isStandalone, warn: (text) => logger.warn(text) });
+  return { ...given, ...settings, dataFolder, createOnAppend, registry, tracer, time, fault: new Fault() };
 }
 
 async function openTracer({ tracing, cluster }: NodeOptions, logger: Logger): Promise<NodeTracer | undefined> {

@@ -135,6 +135,7 @@ async function openPeerPort(
   if (options.cluster === undefined) return undefined;
   return await listenForPeers({
     cluster: options.cluster,
+    time: context.time,
     dataFolder,
     version,
     api: { scheme: tls ? "https" : "http", host: address.host, port: address.port },

@@ -2,6 +2,7 @@
  * The last stage: the node starts its background work, and serves requests.
  * @module
  */
+
 import { version } from "../base/version.ts";
 import { type ClusterNode, serveCluster } from "../cluster/start/view.ts";
 import { systemClock } from "../host/clock.ts";
@@ -13,6 +14,7 @@ import type { DataFolder } from "../log/state/types.ts";
 import { StandaloneCluster } from "../server/api/standalone-cluster.ts";
 import type { ClusterView } from "../server/forward/cluster-view.ts";
 import { registerConsumerMetrics } from "../server/service/metrics/consumer-metrics.ts";
+import { registerLifecycleMetrics } from "../server/service/metrics/lifecycle-metrics.ts";
 import { registerLogMetrics } from "../server/service/metrics/log-metrics.ts";
 import { registerRuntimeMetrics } from "../server/service/metrics/process-metrics.ts";
 import { ClockWatch, type LastTime } from "../stream/clock-watch.ts";
@@ -41,6 +43,7 @@ export function startService(context: NodeContext, ports: Ports, storage: Storag
 
   const scrubber = startScrubber(context, folder, streams);
   registerLogMetrics(registry, { folder, streams, limits, syncSeconds, scrubber });
+  registerLifecycleMetrics(registry, { streams, time: context.time });
   registerConsumerMetrics(registry, { ...api.consumers, local: streams, served, clock: systemClock, logger });
   disposal.defer("background", registerRuntimeMetrics(registry, systemClock, memoryLimitBytes));
   warnOfFileSystem(context.dataFolder, logger);

@@ -27,7 +27,7 @@ export async function openStorage(context: NodeContext): Promise<Storage> {
     path: context.dataFolder,
     ...(options.nodeId === undefined ? {} : { nodeId: options.nodeId }),
     disk: nodeDisk((ms) => syncSeconds.add(ms / 1000)),
-    clock: systemClock,
+    clock: { ...systemClock, nowMicros: context.time.correctedMicros },
     hash: systemHash,
     random: systemRandom,
     idsFrom: metaGroup,

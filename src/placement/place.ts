@@ -32,9 +32,12 @@ export function place(request: PlaceRequest): readonly NodeId[] {
   return nodes;
 }
 
-/** Counts the replicas and the preferred leaders that these placements give to each node. */
-export function loadsOf(placements: Iterable<{ readonly nodes: readonly NodeId[] }>): ReadonlyMap<NodeId, Load> {
-  const loads = new Map<NodeId, Load>();
+/** Counts the replicas and the preferred leaders that these placements give to each node, on top of `before`. */
+export function loadsOf(
+  placements: Iterable<{ readonly nodes: readonly NodeId[] }>,
+  before: ReadonlyMap<NodeId, Load> = new Map(),
+): ReadonlyMap<NodeId, Load> {
+  const loads = new Map(before);
   for (const { nodes } of placements) {
     for (const [at, node] of nodes.entries()) {
       const { replicas, leaders } = loads.get(node) ?? { replicas: 0, leaders: 0 };

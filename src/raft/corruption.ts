@@ -17,6 +17,18 @@ import { endFetch, rejectAllFetches, stepDown, stop, unfetch } from "./step-down
 import { onTransfer } from "./transfer.ts";
 import type { NodeId } from "./types.ts";
 
+const catalogueGroup = 0;
+
+/**
+ * Whether a log that ends at `end` may consist of a placeholder. A node that joins through a node whose `_meta` is
+ * trimmed gets a made-up batch 0. That differs from the batch 0 of a node that hasn't applied the trim yet, but is no
+ * sign of corruption. Once that node has, it answers the next fetch with `restart`.
+ */
+export function mayBePlaceholder({ group }: Group, end: number): boolean {
+  // rule placeholder-is-no-conflict: otherwise a joining node and the leader of `_meta` would both stop
+  return group === catalogueGroup && end === 1;
+}
+
 /** Starts to verify this log, unless it is already being verified or repaired. `onLogVerified()` gets the result. */
 export function verifyOwnLog(g: Group, mismatch: Mismatch, context: StepContext): void {
   if (g.mismatch || g.repairing) return;

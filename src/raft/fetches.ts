@@ -8,7 +8,7 @@
 
 import { proposeLeaderChange } from "./announce.ts";
 import { advanceCommit } from "./commit.ts";
-import { verifyOwnLog } from "./corruption.ts";
+import { mayBePlaceholder, verifyOwnLog } from "./corruption.ts";
 import {
   type Group,
   hasCommittedInTerm,
@@ -67,7 +67,8 @@ export function onFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: Ste
   // rule find-contradictions: two different batches with the same index and term mean that one log is corrupt. Treating
   // that as a divergence could discard the good copy
   if (next <= log.end && log.contradicts(next, before)) {
-    verifyOwnLog(g, { kind: "follower", node, index: next - 1, otherLogIsValid: false }, context);
+    if (mayBePlaceholder(g, next)) sendToFollower(g, context, node, { kind: "notYet", group: g.group });
+    else verifyOwnLog(g, { kind: "follower", node, index: next - 1, otherLogIsValid: false }, context);
     return;
   }
   // rule count-after-check: a replica's progress counts only if its log matches this one

@@ -8,7 +8,7 @@
 import { assert, present } from "../base/assert.ts";
 import { BatchKind } from "../model/batch.ts";
 import { commitTo } from "./commit.ts";
-import { foundBadBatch } from "./corruption.ts";
+import { foundBadBatch, mayBePlaceholder } from "./corruption.ts";
 import { type Group, isLeaderOn, type Upstream, upstreamOf } from "./group.ts";
 import { startLag, updateLag, upstreamLags } from "./lag.ts";
 import { rankHash } from "./rank-hash.ts";
@@ -238,7 +238,9 @@ export function onBatches(g: Group, upstream: Upstream, message: Of<"batches">, 
   if (first) context.effect({ kind: "write", group: g.group, generation: g.log.generation, batches });
   upstream.matched = g.log.end;
   updateCommit(g, upstream, message.commit, context);
-  if (message.bad !== undefined) foundBadBatch(g, upstream, message.bad, context);
+  if (message.bad === undefined) return;
+  if (mayBePlaceholder(g, g.log.end)) restartFetchLater(g, upstream, context);
+  else foundBadBatch(g, upstream, message.bad, context);
 }
 
 /** The upstream reported its commit index. */

@@ -3,7 +3,8 @@
  * clock, disk or network. The driver passes inputs with the current time, and executes the returned effects.
  * @module
  */
-import { Deadlines } from "./deadlines.ts";
+import { Deadlines } from "../base/deadlines.ts";
+import { EarlyCalls } from "./early-calls.ts";
 import type { Effect } from "./effects.ts";
 import { FollowerSessions } from "./follower-sessions.ts";
 import { type Group, isCampaigning, openGroup } from "./group.ts";
@@ -37,6 +38,7 @@ export class RaftNode implements NodeContext {
   /** Groups whose lag may have changed since they last reported it. */
   readonly #mayLag = new Set<number>();
   readonly #calls = new Map<NodeId, Call[]>();
+  readonly #earlyCalls = new EarlyCalls();
   #effects: Effect[] = [];
   /** If a group has a lower number and isn't open, it was deleted or is placed on other nodes. */
   #knownBelow = 0;
@@ -144,6 +146,8 @@ export class RaftNode implements NodeContext {
         this.#groups.set(opened.group, group);
         // A sole voter knows the commit index at once.
         if (group.commitIsCurrent) this.effect({ kind: "commit", group: opened.group, index: group.log.commit });
+        const early = this.#earlyCalls.take(opened.group, this.nowMs - this.settings.electionMinMs);
+        if (early) stepCall(group, early, this);
         this.#stepped(group);
         return;
       }
@@ -178,7 +182,10 @@ export class RaftNode implements NodeContext {
         this.upstreams.receiving(input.node, input.number, input.forMs);
         return;
       case "called":
-        for (const call of input.calls) this.inGroup(call.group, (found) => stepCall(found, call, this));
+        for (const call of input.calls) {
+          const isOpen = this.inGroup(call.group, (found) => stepCall(found, call, this));
+          if (!isOpen) this.#earlyCalls.keep(call, this.nowMs);
+        }
         return;
     }
   }

@@ -33,6 +33,8 @@ export interface ClusterReplicasOptions {
   readonly place: (settings: VersionedSettings, pending: readonly NewStream[]) => readonly NodeId[];
   /** Closes a log to appends, whichever node leads it. @param replica The local replica, if any. */
   readonly endLog: (group: number, replica: Replica | undefined) => Promise<void>;
+  /** Whether all nodes keep a vote request that arrives before they have created its group. */
+  readonly keepEarlyVotes?: () => boolean;
   /** Called when a corrupt log has been replaced by an empty one. */
   readonly rebuilt: (group: number) => void;
   /** Called when the other voters couldn't repair a corrupt log. */
@@ -45,7 +47,7 @@ export interface ClusterReplicasOptions {
 const openingMax = 8;
 /** Delay before retrying to open a group after running out of file handles. */
 const openRetryMs = 100;
-/** Delay between the creation of a group and the campaign of its first voter. */
+/** Delay between the creation of a group and the campaign of its first voter, if other nodes may drop early votes. */
 const firstElectionMs = 25;
 /** The group of `_meta`, whose voters are the voters of the cluster. */
 const metaGroup = 0;
@@ -169,11 +171,11 @@ export class ClusterReplicas implements Replicas {
     return { replica, made: opened };
   }
 
-  /** A new group has no leader: its first voter campaigns as soon as the others have had time to create their logs. */
+  /** A new group has no leader: its first voter campaigns as soon as the others can hear it. */
   #campaignIfFirst({ group, self, state }: ReplicaGroup): void {
-    const { driver } = this.#options;
+    const { driver, keepEarlyVotes } = this.#options;
     if (state?.term !== 0 || state.log.voters[0] !== self || state.log.voters.length === 1) return;
-    driver.options.clock.after(firstElectionMs, () =>
+    driver.options.clock.after(keepEarlyVotes?.() ? 0 : firstElectionMs, () =>
       driver.called(driver.options.node, [{ kind: "stepUp", group, term: 0, from: self, to: self }]),
     );
   }

@@ -1,7 +1,8 @@
 /**
  * Keeps a group's state machine up to date with its log: loads it on first use, then applies each new batch.
  * - No log is read at startup, so the state machine of an unused stream costs nothing.
- * - Loading starts from a committed checkpoint and reads only control batches, unless the machine needs records.
+ * - Loading starts from a committed checkpoint and reads only control batches, unless the machine needs records. Of
+ *   the other batches, only the last one can change the state that readers see: it may close the stream.
  * - Batches appended during loading are read too, until the machine has caught up.
  * @module
  */
@@ -10,9 +11,11 @@ import { present } from "../base/assert.ts";
 import { none } from "../base/lists.ts";
 import type { Semaphore } from "../base/semaphore.ts";
 import type { GroupLog } from "../log/state/types.ts";
-import { type BatchHeader, BatchKind, type StoredBatch } from "../model/batch.ts";
+import { BatchFlag, type BatchHeader, BatchKind, hasFlag, isFinal, type StoredBatch } from "../model/batch.ts";
+import { writerSequenceOf } from "../model/writer-sequence.ts";
 import { type CheckpointState, decodeVoters, type StoredReplica, type TermStart } from "../wire/checkpoint.ts";
 import { decodeStoredCheckpoint } from "./checkpoints.ts";
+import { isCorruption } from "./replica-errors.ts";
 import type { GroupMachine } from "./types.ts";
 
 /** Bytes of batches that are read at a time. */
@@ -37,6 +40,8 @@ export class MachineLoader {
   /** Index of the checkpoint that the machine was restored from. */
   #from = 0;
   #committed = 0;
+  /** Batches of records were skipped, and the header of the last one has not been read yet. */
+  #hasSkipped = false;
   /** Number of truncations so far. A truncation invalidates the reads in progress. */
   #truncations = 0;
 
@@ -51,13 +56,17 @@ export class MachineLoader {
     return this.#isLoaded;
   }
 
-  /** Applies batches until the machine has caught up with the end of the log. */
-  async load(): Promise<void> {
+  /**
+   * Applies batches until the machine has caught up with the end of the log.
+   * @param canRepair If false, a corrupt last batch of records is left out: the log accepts no appends anyway.
+   */
+  async load(canRepair = true): Promise<void> {
     await this.#slots.acquire();
     try {
-      while (this.#next !== this.#log.appliedEnd) {
+      while (this.#next !== this.#log.appliedEnd || this.#hasSkipped) {
         if (this.#next === undefined) await this.#restoreNewest();
-        else await this.#readFrom(this.#next);
+        else if (this.#next !== this.#log.appliedEnd) await this.#readFrom(this.#next);
+        else await this.#readLastRecords(canRepair);
       }
       // Report the commit index only now. If it were reported earlier, the machine would consider itself up to date
       // while it still lacked committed batches.
@@ -101,8 +110,8 @@ export class MachineLoader {
   }
 
   /**
-   * Loads the producers, which only a leader needs. This reads every header since the last checkpoint. All batches must
-   * be durable, and no records may be appended meanwhile.
+   * Loads the producers and the writer sequence, which only a leader needs. This reads every header since the last
+   * checkpoint. All batches must be durable, and no records may be appended meanwhile.
    * @param check Throws when this replica has stopped leading.
    */
   async loadProducers(check: () => void): Promise<void> {
@@ -111,15 +120,22 @@ export class MachineLoader {
     try {
       const checkpoint = await this.#log.lastCheckpoint();
       check();
-      this.#machine.restoreProducers(decodeStoredCheckpoint(checkpoint).producers);
+      const { producers, writerSequence } = decodeStoredCheckpoint(checkpoint);
+      this.#machine.restoreProducers(producers);
+      let sequencedAt: number | undefined;
       for await (const header of this.#log.headers(checkpoint.index + 1)) {
         check();
         // rule restore-producers: otherwise a retry of a batch since the checkpoint would not be seen as a duplicate
         if (header.producer) this.#machine.addProduced(header);
+        if (hasFlag(header, BatchFlag.writerSequence)) sequencedAt = header.index;
         // Commit along the way: the machine keeps an undo entry for each uncommitted change, and a segment may have
         // millions of batches.
         this.committed(this.#log.commit.index);
       }
+      const sequenced = sequencedAt === undefined ? undefined : await this.#batchAt(sequencedAt);
+      check();
+      // rule restore-writer-sequence: otherwise a new leader would accept a sequence that is not the highest
+      this.#machine.restoreWriterSequence?.(sequenced ? writerSequenceOf(sequenced.payload) : writerSequence);
       this.hasProducers = true;
     } finally {
       this.#slots.release();
@@ -138,7 +154,7 @@ export class MachineLoader {
   async #restoreNewest(): Promise<void> {
     const truncations = this.#truncations;
     const newest = await this.#log.lastCheckpoint();
-    const checkpoint = newest.index < this.#log.commit.index ? newest : await this.#base();
+    const checkpoint = newest.index < this.#log.commit.index ? newest : await this.#batchAt(this.#log.base.index);
     if (checkpoint === undefined || truncations !== this.#truncations) return;
     this.#restore(decodeStoredCheckpoint(checkpoint), checkpoint.index);
   }
@@ -152,17 +168,28 @@ export class MachineLoader {
     this.#machine.restore(state, index);
   }
 
-  /** Reads the base checkpoint. Undefined if the base moved during the read. */
-  async #base(): Promise<StoredBatch | undefined> {
-    const { index } = this.#log.base;
-    const [base] = await this.#log.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
-    return base?.index === index ? base : undefined;
+  /** Undefined if the base moved beyond `index` during the read. */
+  async #batchAt(index: number): Promise<StoredBatch | undefined> {
+    const [batch] = await this.#log.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
+    return batch?.index === index ? batch : undefined;
+  }
+
+  async #readLastRecords(canRepair: boolean): Promise<void> {
+    const truncations = this.#truncations;
+    const last = await this.#log.lastRecordsHeader(this.#from + 1).catch((error: unknown) => {
+      if (canRepair || !isCorruption(error)) throw error;
+    });
+    if (truncations !== this.#truncations) return;
+    this.#hasSkipped = false;
+    // rule load-finds-close: otherwise a stream would be open again after a restart
+    if (last && isFinal(last)) this.#machine.closedBy?.(last.index);
   }
 
   async #readFrom(index: number): Promise<void> {
     const truncations = this.#truncations;
     const { durableEnd, appliedEnd } = this.#log;
     if (index < durableEnd.index && !this.#machine.needsRecords) {
+      this.#hasSkipped = this.#machine.closedBy !== undefined;
       for await (const control of this.#log.controlBatches(index)) {
         if (truncations !== this.#truncations) return;
         this.#applyBatch(control, control.payload);

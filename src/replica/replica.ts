@@ -350,7 +350,7 @@ export class Replica implements ReplicaMachine {
 
   async #load(): Promise<void> {
     try {
-      await this.#loader.load();
+      await this.#loader.load(this.#consensus.canRepair);
       await this.#consensus.loaded(this.#machine.logStart);
     } catch (error) {
       this.#consensus.logFailed(error);

@@ -46,6 +46,10 @@ export interface GroupMachine {
   /** Restores a checkpoint's producers, which only a leader needs. `addProduced` follows for later batches. */
   restoreProducers(producers: readonly StoredProducer[]): void;
   addProduced(batch: BatchHeader): void;
+  /** Restores the last writer sequence, after the producers. Only a leader needs it. */
+  restoreWriterSequence?(sequence: Uint8Array | undefined): void;
+  /** The batch of records at `index`, which loading has skipped, closes the stream. */
+  closedBy?(index: number): void;
   /** This replica has stopped leading. */
   forgetProducers(): void;
   /** The log was closed because of corruption. The machine has no log until the rebuild. */

@@ -1,16 +1,21 @@
 /**
- * Appends records to one stream: validates them, checks the limits, and builds the response.
+ * Appends records to one stream, or closes it: validates the records, checks the limits, and builds the response.
  * - The conditions of an append are checked when the append gets its position in the log (`stream-machine.ts`), after
  *   all earlier appends.
  * - A rejection or a duplicate may be based on uncommitted state. The response waits until that state is committed.
  * @module
  */
+
+import { checkJsonValues, isJsonType } from "../model/content-type.ts";
 import { TailraceError } from "../model/errors.ts";
+import type { Limits } from "../model/limits.ts";
 import { checkRecords } from "../model/records.ts";
+import type { StreamSettings } from "../model/stream-settings.ts";
+import { withWriterSequence } from "../model/writer-sequence.ts";
 import type { AppendedBatch } from "../replica/types.ts";
 import type { ProducedBatch } from "./producers.ts";
 import { breakPipeline, NotAdmitted, RecordsProposal } from "./records-proposal.ts";
-import { explainNoSpace, systemStream } from "./stream-errors.ts";
+import { explainNoSpace, streamExpired, systemStream } from "./stream-errors.ts";
 import type { StreamLog } from "./stream-log.ts";
 import type { AppendOptions, AppendResult, PipelineState } from "./types.ts";
 
@@ -39,30 +44,47 @@ async function appendPipelined(
 }
 
 /** @param number Position of the append in its pipeline. */
-async function appendOne(
+function appendOne(log: StreamLog, payload: Uint8Array, options: AppendOptions, number: number): Promise<AppendResult> {
+  if (log.stored.lifetime === undefined) return appendNow(log, payload, options, number);
+  return new Promise((resolve, reject) => {
+    const proceed = () => resolve(appendNow(log, payload, options, number));
+    const fail = (error: TailraceError) => {
+      if (options.pipeline) breakPipeline(options.pipeline, number);
+      reject(error);
+    };
+    if (log.hasExpired) fail(streamExpired(log.name));
+    // A closed stream stores nothing, and a writer that keeps trying must not keep it alive.
+    else if (log.isClosed) proceed();
+    else log.context.renewals.admit(log.stored.id, { stream: log.name, proceed, fail });
+  });
+}
+
+async function appendNow(
   log: StreamLog,
-  payload: Uint8Array,
+  given: Uint8Array,
   options: AppendOptions,
   number: number,
 ): Promise<AppendResult> {
-  const { field = "batch", pipeline } = options;
+  const { pipeline } = options;
   // The stream's own limits are stored in its log. After a restart, the log is not read until the first append. Until
   // then, check the records against the node's limits.
   const isLoaded = log.replica?.ready() === undefined;
   const limits = isLoaded ? log.machine.limits : log.context.limits;
   const { usage } = log.context;
-  let recordCount: number;
+  let checked: CheckedRecords;
   try {
     log.checkServed();
     if (log.isSystem && options.bySystem !== true) throw systemStream(log.name, "stream", "appended to");
-    recordCount = checkRecords(payload, limits, field);
-    if (options.isUnlimited !== true) usage.check(payload.length, "append to", log.name);
+    checked = checkedRecords(given, options, limits, log.machine.settings);
+    const isExempt = options.isUnlimited === true || checked.recordCount === 0;
+    if (!isExempt) usage.check(checked.payload.length, "append to", log.name);
   } catch (error) {
     if (mayBeDuplicate(log, error, options)) return await checkDuplicate(log, error, options, number);
     // Break the pipeline synchronously: the log could accept later appends before the caller sees this rejection.
     if (pipeline) breakPipeline(pipeline, number);
     throw error;
   }
+  const { payload, recordCount } = checked;
   let appended: AppendedBatch | undefined;
   usage.reserve(payload.length);
   try {
@@ -75,8 +97,36 @@ async function appendOne(
     usage.release(payload.length, appended === undefined || log.isDeleted ? undefined : log);
   }
   const { baseOffset, nextOffset, index, appendTimeMicros, digest } = appended;
-  log.times.appended(nextOffset, appendTimeMicros);
-  return { streamId: log.stored.id, startOffset: baseOffset, nextOffset, index, appendTimeMicros, digest };
+  if (recordCount > 0) log.times.appended(nextOffset, appendTimeMicros);
+  const receipt = { streamId: log.stored.id, startOffset: baseOffset, nextOffset, index, appendTimeMicros, digest };
+  if (options.close === undefined) return receipt;
+  log.context.closedCount += 1;
+  return { ...receipt, closed: true };
+}
+
+interface CheckedRecords {
+  /** The payload as it is stored. */
+  readonly payload: Uint8Array;
+  /** 0 for a close without records. */
+  readonly recordCount: number;
+}
+
+/**
+ * The checks that don't depend on the log. The content type never changes, so it is known before the log is read.
+ * @throws {TailraceError} `invalid_field` or `limit`.
+ */
+export function checkedRecords(
+  given: Uint8Array,
+  { close, writerSequence, field = "batch" }: AppendOptions,
+  limits: Limits,
+  { contentType }: StreamSettings,
+): CheckedRecords {
+  if (given.length === 0 && close) return { payload: given, recordCount: 0 };
+  const recordCount = checkRecords(given, limits, field);
+  if (isJsonType(contentType)) checkJsonValues(given, field);
+  if (writerSequence === undefined) return { payload: given, recordCount };
+  const payload = withWriterSequence(given, writerSequence);
+  return { payload, recordCount: checkRecords(payload, limits, field) };
 }
 
 async function send(log: StreamLog, proposal: RecordsProposal): Promise<AppendedBatch> {
@@ -144,7 +194,7 @@ async function resolveDenial(log: StreamLog, { denial, basis }: NotAdmitted): Pr
   }
   if (denial.kind === "rejected") throw denial.error;
   const { first } = denial;
-  return first === undefined ? { streamId: stored.id, duplicate: true } : receiptOf(log, first);
+  return first === undefined ? { streamId: stored.id, duplicate: true, ...closedIn(log) } : receiptOf(log, first);
 }
 
 /** A committed duplicate gets its receipt even if the log rejects appends. */
@@ -162,7 +212,11 @@ function receiptOf(
 ): AppendResult {
   const nextOffset = startOffset + recordCount;
   const streamId = log.stored.id;
-  return { streamId, startOffset, nextOffset, index, appendTimeMicros, digest, duplicate: true };
+  return { streamId, startOffset, nextOffset, index, appendTimeMicros, digest, duplicate: true, ...closedIn(log) };
+}
+
+function closedIn({ isClosed }: StreamLog): { readonly closed?: true } {
+  return isClosed ? { closed: true } : {};
 }
 
 function cannotAppend(log: StreamLog): string {

@@ -7,6 +7,8 @@
  */
 
 import { DataFolderError } from "../model/disk-errors.ts";
+import type { PrefixDefaults } from "../model/stream-settings.ts";
+import { withPrefix } from "../model/stream-settings.ts";
 import type {
   ChosenVoters,
   MetaChange,
@@ -16,6 +18,7 @@ import type {
   StoredTokens,
 } from "../wire/catalogue.ts";
 import type { GatedFeature } from "../wire/features.ts";
+import { withNewLifetimes } from "../wire/lifetime-changes.ts";
 
 /**
  * Maximum size of all stream entries in a checkpoint of `_meta`, which is a batch of at most 8 MiB. The access policy
@@ -37,7 +40,7 @@ type ReadChange = Omit<PositionedChange, "change"> & { readonly change: MetaChan
 /** The effect of a change. */
 export type CatalogueEvent =
   | { readonly kind: "created"; readonly stream: StoredStream }
-  /** The stream's nodes changed, or its deletion began. */
+  /** The stream's nodes changed, it was renewed, or its deletion began. */
   | { readonly kind: "changed"; readonly stream: StoredStream }
   | { readonly kind: "deleted"; readonly stream: StoredStream };
 
@@ -45,7 +48,7 @@ export class Catalogue {
   readonly clusterId: Uint8Array;
   /** All changes below this index are included. */
   end: number;
-  /** A close upper bound for the size of all stream entries in a checkpoint. See `bytesOf`. */
+  /** A close upper bound for the size of all stream entries and defaults in a checkpoint. See `bytesOf`. */
   streamBytes = 0;
   /** The nodes that an operator added to or removed from the cluster's voters. */
   chosen: ChosenVoters;
@@ -55,18 +58,24 @@ export class Catalogue {
   policy: StoredPolicy | undefined;
   /** Access tokens by their ids. Undefined until the first one is created. */
   tokens: StoredTokens | undefined;
+  defaults: PrefixDefaults;
+  /** What the placements give to each node. A node without replicas has no entry. */
+  readonly loads = new Map<string, { readonly replicas: number; readonly leaders: number }>();
   readonly #byId = new Map<number, StoredStream>();
   readonly #names = new Set<string>();
   /** In log order. */
   readonly #uncommitted: ReadChange[] = [];
 
-  constructor({ clusterId, features = [], streams, chosen, policy, tokens }: StoredCatalogue, end: number) {
+  constructor(stored: StoredCatalogue, end: number) {
+    const { clusterId, features = [], streams, chosen, policy, tokens, defaults = new Map() } = stored;
     this.clusterId = clusterId;
     this.features = features;
     this.end = end;
     this.chosen = chosen;
     this.policy = policy;
     this.tokens = tokens;
+    this.defaults = defaults;
+    this.streamBytes = defaults.size * defaultsMaxBytes;
     for (const stream of streams) this.#add(stream);
   }
 
@@ -116,8 +125,8 @@ export class Catalogue {
 
   /** State for a checkpoint at the end of the log: it includes uncommitted changes. */
   snapshot(): StoredCatalogue {
-    const { clusterId, chosen, policy, tokens } = this;
-    const committed = { clusterId, features: this.features, streams: [...this.streams()], chosen, policy, tokens };
+    const { clusterId, features, chosen, policy, tokens, defaults } = this;
+    const committed = { clusterId, features, streams: [...this.streams()], chosen, policy, tokens, defaults };
     if (this.#uncommitted.length === 0) return committed;
     const latest = new Catalogue(committed, this.end);
     for (const change of this.#uncommitted) latest.#apply(requireKnown(change));
@@ -132,19 +141,37 @@ export class Catalogue {
   #apply({ change, index, micros }: PositionedChange): CatalogueEvent[] {
     switch (change.kind) {
       case "created": {
-        const { creation, nodes } = change;
+        const { creation, nodes, lifetime } = change;
         if (this.#names.has(creation.name)) return [];
-        const stream = { id: index, createdMicros: micros, creation, nodes, isDeleting: false };
+        const stream = {
+          id: index,
+          createdMicros: micros,
+          creation,
+          nodes,
+          isDeleting: false,
+          ...(lifetime && { lifetime }),
+        };
         this.#add(stream);
         return [{ kind: "created", stream }];
       }
       case "deleting":
         return this.#change(change.id, { isDeleting: true });
+      case "renewed":
+      case "expired":
+        return withNewLifetimes(change, (id) => this.#byId.get(id)).flatMap((stream) =>
+          this.#change(stream.id, stream),
+        );
+      case "defaultsSet": {
+        const defaults = withPrefix(this.defaults, change);
+        this.streamBytes += (defaults.size - this.defaults.size) * defaultsMaxBytes;
+        this.defaults = defaults;
+        return [];
+      }
       case "deleted": {
         const stream = this.#byId.get(change.id);
         if (!stream) return [];
         this.#byId.delete(stream.id);
-        this.streamBytes -= bytesOf(stream);
+        this.#count(stream, -1);
         this.#names.delete(stream.creation.name);
         return [{ kind: "deleted", stream }];
       }
@@ -184,7 +211,7 @@ export class Catalogue {
 
   #add(stream: StoredStream): void {
     this.#byId.set(stream.id, stream);
-    this.streamBytes += bytesOf(stream);
+    this.#count(stream, 1);
     this.#names.add(stream.creation.name);
   }
 
@@ -193,8 +220,19 @@ export class Catalogue {
     if (!before) return [];
     const stream = { ...before, ...change };
     this.#byId.set(id, stream);
-    this.streamBytes += bytesOf(stream) - bytesOf(before);
+    this.#count(before, -1);
+    this.#count(stream, 1);
     return [{ kind: "changed", stream }];
+  }
+
+  /** Adds a stream to the totals, or takes it out. */
+  #count(stream: StoredStream, sign: 1 | -1): void {
+    this.streamBytes += sign * bytesOf(stream);
+    for (const [at, node] of stream.nodes.entries()) {
+      const { replicas = 0, leaders = 0 } = this.loads.get(node) ?? {};
+      if (replicas + sign === 0) this.loads.delete(node);
+      else this.loads.set(node, { replicas: replicas + sign, leaders: leaders + (at === 0 ? sign : 0) });
+    }
   }
 }
 
@@ -224,6 +262,8 @@ export function differences(before: Catalogue, after: Catalogue): CatalogueEvent
   return events;
 }
 
+/** A prefix and a content type of 255 bytes each, and all other settings. */
+const defaultsMaxBytes = 620;
 /** The default number of replicas of a stream in a cluster. */
 const usualNodes = 3;
 /** The length of generated node ids. */
@@ -234,10 +274,10 @@ const usualNodeIdBytes = 16;
  * replicas, because the streams of a standalone node get more replicas when the node becomes a cluster. The size is
  * estimated without encoding the entry, because a node loads thousands of streams at startup.
  */
-function bytesOf({ creation, nodes, soleVoter }: StoredStream): number {
+function bytesOf({ creation, nodes, soleVoter, lifetime }: StoredStream): number {
   const { name, startOffset, checkpoint } = creation;
   // The numeric and boolean fields, plus the tags and lengths of the other fields.
-  const fixedBytes = startOffset === 0 ? 29 : 38;
+  const fixedBytes = (startOffset === 0 ? 29 : 38) + (lifetime === undefined ? 0 : 20);
   const missingNodesBytes = Math.max(usualNodes - nodes.length, 0) * (usualNodeIdBytes + 2);
   const soleVoterBytes = soleVoter === undefined ? 0 : soleVoter.replica.length + 22;
   return (

@@ -7,6 +7,7 @@
 
 import type { StoredBatch } from "../model/batch.ts";
 import { TailraceError } from "../model/errors.ts";
+import { keptUntilOf } from "../model/lifetime.ts";
 import type { StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
 import { controlKinds, type StateChange } from "../wire/control-kinds.ts";
 import { appendRecords } from "./append-records.ts";
@@ -65,6 +66,10 @@ export class LocalStream implements Stream, RetainedStream {
     return this.log.isDeleted;
   }
 
+  get closed(): boolean {
+    return this.log.isClosed;
+  }
+
   get lagMs(): number | undefined {
     const { replica } = this.log;
     return replica === undefined ? 0 : replica.lagMs;
@@ -110,7 +115,7 @@ export class LocalStream implements Stream, RetainedStream {
     return this.log.replica?.leadership.kind === "elsewhere";
   }
 
-  isRetentionDue(nowMicros: number): boolean {
+  isRetentionDue(nowMicros: number | undefined): boolean {
     return this.log.retention.isDue(nowMicros);
   }
 
@@ -118,7 +123,7 @@ export class LocalStream implements Stream, RetainedStream {
     if (!this.log.isDeleted) this.log.recount();
   }
 
-  retain(nowMicros: number): Promise<void> {
+  retain(nowMicros: number | undefined): Promise<void> {
     return this.#changes.retain(nowMicros);
   }
 
@@ -154,6 +159,14 @@ export class LocalStream implements Stream, RetainedStream {
     return this.log.watchers.add(listener);
   }
 
+  use(): void {
+    this.log.context.renewals.use(this.id);
+  }
+
+  hold(): () => void {
+    return this.log.context.renewals.hold(this.id);
+  }
+
   atLeader<T>({ here }: LocalRequest<T>): Promise<T> {
     return here(this);
   }
@@ -166,7 +179,7 @@ export class LocalStream implements Stream, RetainedStream {
     const { log } = this;
     await log.ready();
     const committed = (await log.replica?.commitPosition()) ?? emptyPosition;
-    const { logStart, highWatermark } = this;
+    const { logStart, highWatermark, closed: isClosed } = this;
     const storedBytes = log.replica?.storedBytes ?? 0;
     let times: Pick<StreamDescription, "firstAppendTimeMicros" | "lastAppendTimeMicros"> = {};
     if (highWatermark > logStart) {
@@ -181,6 +194,7 @@ export class LocalStream implements Stream, RetainedStream {
         if (!(error instanceof TailraceError && error.reason === "damaged")) throw error;
       }
     }
+    const keptUntilMicros = log.stored.lifetime && keptUntilOf(log.stored.lifetime);
     return {
       name: this.name,
       id: this.id,
@@ -194,6 +208,8 @@ export class LocalStream implements Stream, RetainedStream {
       nextIndex: committed.index,
       state: this.#state(),
       fence: log.machine.facts.fence,
+      isClosed,
+      ...(keptUntilMicros === undefined ? {} : { keptUntilMicros }),
     };
   }
 

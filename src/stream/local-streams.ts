@@ -3,6 +3,7 @@
  * - A creation or deletion takes effect when its record in `_meta` is committed, whichever node appended it. The logs
  *   are created and removed afterwards: `reconcile`, which also runs at startup, removes logs that are not in the
  *   catalogue, and creates the missing ones. In a cluster, no log is created until the catalogue has caught up.
+ * - A stream whose lifetime is over can't be found, and its name is free as soon as its deletion is complete.
  * - Concurrent requests to create or delete the same stream share one record in `_meta`.
  * @module
  */
@@ -11,30 +12,41 @@ import { assert, present } from "../base/assert.ts";
 import type { Clock } from "../host/clock.ts";
 import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import { limitExceeded, TailraceError } from "../model/errors.ts";
+import { lifetimeOf } from "../model/lifetime.ts";
 import { type Limits, limitName, streamsMaxHint } from "../model/limits.ts";
 import { checkNoSecret, checkStreamName, isSystemName } from "../model/stream-name.ts";
+import type { PrefixDefaults } from "../model/stream-settings.ts";
 import { type StreamSettings, settingsInUse } from "../model/stream-settings.ts";
+import { isLeadershipError } from "../replica/replica-errors.ts";
 import type { NewStream, Replicas } from "../replica/replicas.ts";
 import { emptyState } from "../replica/types.ts";
 import type { ChosenVoters, Placement, StoredPolicy, StoredStream } from "../wire/catalogue.ts";
 import { featuresOf, type GatedFeature, type UseFeature } from "../wire/features.ts";
 import { CatalogueTokens, type TokenChanges } from "./access-tokens.ts";
+import { AgreedClock } from "./agreed-clock.ts";
 import { auditName, auditSettings } from "./audit-settings.ts";
+import type { Catalogue } from "./catalogue.ts";
 import { type CatalogueEvent, catalogueMaxBytes } from "./catalogue.ts";
 import { consumerSettings, consumersName } from "./consumer-settings.ts";
 import { CreationRate } from "./creation-rate.ts";
+import { Expiry } from "./expiry.ts";
 import { LocalStream } from "./local-stream.ts";
 import { type FirstStart, type MetaListener, MetaLog, metaGroup } from "./meta-log.ts";
+import { checkRoomFor, withDefaults } from "./prefix-defaults.ts";
 import { RecentBatches } from "./producers.ts";
+import type { Renew } from "./renewals.ts";
+import { StreamRenewals } from "./renewals.ts";
 import { RetentionSchedule } from "./retention-schedule.ts";
 import { fillSettings, sameSettings } from "./settings.ts";
 import { SortedNames } from "./sorted-names.ts";
 import {
+  expiresInThePast,
   explainNoSpace,
   nodeStopping,
   orDiskFull,
   policyChanged,
   streamExists,
+  streamExpired,
   streamNotFound,
   streamReplaced,
   systemStream,
@@ -59,6 +71,18 @@ export interface StreamsOptions extends FirstStart {
   readonly broken: (error: unknown) => void;
   /** The cluster's gate. Undefined on a standalone node, which records a feature without asking other nodes. */
   readonly useFeature: UseFeature | undefined;
+  /** Default: `clock`, as on a standalone node. */
+  readonly time?: Pick<AgreedClock, "now">;
+  /** Undefined on a standalone node. */
+  readonly cluster?: CatalogueCluster | undefined;
+}
+
+/** What the catalogue needs from the other nodes. */
+export interface CatalogueCluster {
+  /** Calls `renew` on the leader of the catalogue. */
+  readonly renewAtLeader: Renew;
+  /** Whether all nodes can follow a `_meta` that is trimmed. */
+  readonly mayTrimCatalogue: () => boolean;
 }
 
 export type LocalStreams = Omit<CatalogueStreams, keyof MetaListener>;
@@ -99,7 +123,9 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   readonly #placed = new Set<NewStream>();
   readonly #creationRate: CreationRate;
   readonly #retention: RetentionSchedule;
-  readonly #deletions = new Map<number, Promise<number>>();
+  readonly #expiry: Expiry;
+  readonly #renewals: StreamRenewals;
+  readonly #deletions = new Map<number, Promise<void>>();
   /** Resolves when the latest `chooseVoters` call has finished. */
   #lastChoice: Promise<void> = Promise.resolve();
   #reconciling: Promise<void> | undefined;
@@ -110,9 +136,13 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   readonly tokens: TokenChanges;
 
   constructor(options: StreamsOptions, meta: MetaLog) {
-    const { logs, limits, clock, retentionIntervalMs: intervalMs } = options;
+    const { logs, limits, clock, retentionIntervalMs: intervalMs, cluster } = options;
+    const time = options.time ?? new AgreedClock({ clock, isStandalone: true, warn: () => {} });
+    const failed = (error: unknown) => this.#unexpected(error);
+    const renewals = new StreamRenewals({ meta, clock, time, failed, renewAtLeader: cluster?.renewAtLeader });
     this.#options = options;
     this.#meta = meta;
+    this.#renewals = renewals;
     this.tokens = new CatalogueTokens(meta, limits);
     this.#creationRate = new CreationRate(limits.streamCreationsMaxPerS, clock);
     this.#context = {
@@ -123,9 +153,17 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       idOf: (name) => this.#byName.get(name)?.id,
       segmentStarted: (log) => this.#segmentStarted(log),
       useFeature: options.useFeature ?? ((feature) => this.#useFeatureStandalone(feature)),
+      renewals,
+      time,
+      mayTrimCatalogue: cluster?.mayTrimCatalogue ?? (() => logs.isStandalone),
+      closedCount: 0,
       isStopped: false,
     };
-    this.#retention = new RetentionSchedule({ clock, intervalMs, streams: () => this.#byName.values() });
+    // rule retention-uses-agreed-time: otherwise a leader whose clock is ahead would delete records early
+    const nowMicros = () => time.now()?.earliestMicros;
+    this.#retention = new RetentionSchedule({ clock, nowMicros, intervalMs, streams: () => this.#byName.values() });
+    const remove = async (id: number) => await this.#deleteOnce(this.byId(id));
+    this.#expiry = new Expiry({ meta, clock, time, renewals, remove, failed });
     this.#byName.set(meta.state.name, metaStream(meta, this.#context));
     for (const stored of meta.catalogue.streams()) this.#add(stored).log.open();
     this.#names = new SortedNames(this.#byName.keys());
@@ -147,6 +185,30 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     const system = [auditName, consumersName].filter((name) => this.#byName.has(name));
     return this.#byName.size - system.length - 1;
   }
+
+  /** What this node has done as a leader since its start. */
+  get counts(): { readonly closed: number; readonly expired: number; readonly renewed: number } {
+    return { closed: this.#context.closedCount, expired: this.#expiry.count, renewed: this.#renewals.count };
+  }
+
+  /** The replicas and the preferred leaders that the placements give to each node. */
+  get loads(): Catalogue["loads"] {
+    return this.#meta.catalogue.loads;
+  }
+
+  get defaults(): PrefixDefaults {
+    return this.#meta.catalogue.defaults;
+  }
+
+  /** @throws {NotLeaderError} This node doesn't lead the catalogue. */
+  async setDefaults(prefix: string, settings: Partial<StreamSettings>): Promise<void> {
+    const what = `Cannot set defaults for "${prefix}"`;
+    if (Object.keys(settings).length > 0) checkRoomFor(prefix, this.#meta.catalogue);
+    await orDiskFull(this.#meta.append({ kind: "defaultsSet", prefix, settings }), what);
+  }
+
+  /** Renews streams for another node. @throws {NotLeaderError} This node doesn't lead the catalogue. */
+  readonly renew: Renew = (ids) => this.#renewals.renewHere(ids);
 
   /** Entries of the catalogue. */
   stored(): Iterable<StoredStream> {
@@ -288,7 +350,10 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   }
 
   changed(events: readonly CatalogueEvent[]): void {
-    for (const event of events) this.#apply(event);
+    for (const event of events) {
+      this.#apply(event);
+      this.#expiry.changed(event);
+    }
     this.#options.logs.known(this.#meta.catalogue.end);
     // Create logs only now: a later event may have deleted the stream, or moved it away.
     for (const { stream } of events) this.#createLogIfPlaced(stream.id);
@@ -317,14 +382,20 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     return this.get(name, streamId);
   }
 
-  async getForAppend(name: string, streamId?: number, requester?: Requester): Promise<LocalStream> {
+  async getForAppend(
+    name: string,
+    streamId?: number,
+    requester?: Requester,
+    given: Partial<StreamSettings> = {},
+  ): Promise<LocalStream> {
     this.#checkServed();
     if (isSystemName(name)) throw systemStream(name, "stream", "appended to");
-    const mayCreate = this.#options.createOnAppend && streamId === undefined && !this.#byName.has(name);
-    if (!mayCreate) return this.#find(name, streamId, "stream");
+    const mayCreate = this.#options.createOnAppend && streamId === undefined;
+    if (mayCreate && this.#byName.get(name)?.log.hasExpired) await this.#deleteOnce(this.#byName.get(name));
+    if (!mayCreate || this.#byName.has(name)) return this.#find(name, streamId, "stream");
     checkStreamName(name, "stream");
     checkNoSecret(name, "stream");
-    const creation = this.#creations.get(name) ?? this.#startCreation(name, this.#options.defaults, requester);
+    const creation = this.#creations.get(name) ?? this.#startCreation(name, this.#settingsOf(name, given), requester);
     return await creation.stream;
   }
 
@@ -338,8 +409,8 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     this.#checkServed();
     checkStreamName(name, "name");
     if (isSystemName(name)) throw systemStream(name, "name", "created");
-    const { defaults, limits } = this.#options;
-    const settings = fillSettings(given, defaults, limits);
+    const settings = this.#settingsOf(name, given);
+    if (this.#byName.get(name)?.log.hasExpired) await this.#deleteOnce(this.#byName.get(name));
     const existing = this.#byName.get(name);
     const pending = this.#creations.get(name);
     const isNew = existing === undefined && pending === undefined;
@@ -365,13 +436,11 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   async delete(name: string, streamId?: number): Promise<number> {
     this.#checkServed();
     if (isSystemName(name)) throw systemStream(name, "name", "deleted");
-    const stream = this.#find(name, streamId, "name");
-    let deletion = this.#deletions.get(stream.id);
-    if (deletion === undefined) {
-      deletion = this.#delete(stream).finally(() => this.#deletions.delete(stream.id));
-      this.#deletions.set(stream.id, deletion);
-    }
-    return await deletion;
+    // The reconciler completes the deletion of an expired stream by its id.
+    const known = this.#byName.get(name);
+    const stream = known !== undefined && known.id === streamId ? known : this.#find(name, streamId, "name");
+    await this.#deleteOnce(stream);
+    return stream.id;
   }
 
   /** The audit stream. It is created if it doesn't exist. */
@@ -402,7 +471,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   list(request: { prefix: string; after?: string; limit: number }): StreamPage<LocalStream> {
     this.#checkServed();
     const { names, hasMore } = this.#names.page(request);
-    const streams = names.flatMap((name) => this.#byName.get(name) ?? []);
+    const streams = names.flatMap((name) => this.#byName.get(name) ?? []).filter(({ log }) => !log.hasExpired);
     const last = names.at(-1);
     return hasMore && last !== undefined ? { streams, next: last } : { streams };
   }
@@ -411,6 +480,8 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   stop(): void {
     this.#context.isStopped = true;
     this.#retention.stop();
+    this.#expiry.stop();
+    this.#renewals.stop();
     this.#meta.stop();
   }
 
@@ -431,8 +502,14 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       checkStreamName(name, field);
       throw streamNotFound(name);
     }
+    if (stream.log.hasExpired) throw streamExpired(name);
     if (streamId !== undefined && streamId !== stream.id) throw streamReplaced(name, streamId, stream.id);
     return stream;
+  }
+
+  #settingsOf(name: string, given: Partial<StreamSettings>): StreamSettings {
+    const { defaults, limits } = this.#options;
+    return fillSettings(withDefaults(this.defaults, name, given), defaults, limits);
   }
 
   /** Checks the limits, then begins the creation. System streams are exempt, and call `#begin` directly. */
@@ -440,6 +517,9 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     const { streamsMax } = this.#options.limits;
     const what = cannotCreate(name);
     const facts = { stream: name, fate: "nothing_written" } as const;
+    const { expiresAt } = settings;
+    const nowMicros = this.#context.time.now()?.earliestMicros ?? 0;
+    if (expiresAt > 0 && expiresAt <= nowMicros) throw expiresInThePast(name, expiresAt);
     if (this.count + this.#creations.size >= streamsMax) {
       const todo = streamsMaxHint(streamsMax);
       throw limitExceeded(what, { name: limitName("streamsMax"), value: streamsMax }, todo, facts);
@@ -467,7 +547,8 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     const placed = this.#options.logs.describeNew(state, 0, [...this.#placed]);
     this.#placed.add(placed);
     try {
-      const id = await this.#meta.append({ kind: "created", ...placed });
+      const lifetime = lifetimeOf(settings, this.#context.time.now()?.latestMicros);
+      const id = await this.#meta.append({ kind: "created", ...placed, ...(lifetime && { lifetime }) });
       // Find the stream by name, not by `id`: another leader may have created a stream of that name first.
       const stream = this.#byName.get(name);
       if (stream === undefined) throw streamNotFound(name, `it was deleted (its id was ${id})`);
@@ -479,7 +560,16 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     }
   }
 
-  async #delete(stream: LocalStream): Promise<number> {
+  /** Joins a deletion that is running. @param stream Undefined if it is deleted already. */
+  async #deleteOnce(stream: LocalStream | undefined): Promise<void> {
+    if (stream === undefined) return;
+    const deletion =
+      this.#deletions.get(stream.id) ?? this.#delete(stream).finally(() => this.#deletions.delete(stream.id));
+    this.#deletions.set(stream.id, deletion);
+    await deletion;
+  }
+
+  async #delete(stream: LocalStream): Promise<void> {
     const { id, name } = stream;
     const { logs } = this.#options;
     try {
@@ -490,7 +580,8 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       if (mustClose) {
         // Append this only once: a deletion is retried for as long as some of the stream's nodes are down.
         if (!stream.log.stored.isDeleting) await this.#meta.append({ kind: "deleting", id });
-        await logs.close(id);
+        // rule open-stream-needs-its-leader: nodes with an old catalogue would acknowledge appends to it
+        if (!stream.closed) await logs.close(id);
       } else stream.log.markDeleting(true);
       await this.#meta.append({ kind: "deleted", id });
     } catch (error) {
@@ -498,7 +589,6 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       throw explainNoSpace(error, `Cannot delete stream "${name}"`, { stream: name });
     }
     await this.#removals.get(id);
-    return id;
   }
 
   /** Applies a change of the catalogue to this node. */
@@ -554,10 +644,11 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
 
   /**
    * Reports an error from background work that no caller awaits. Disk errors are ignored here, because the data folder
-   * reports them. Errors during shutdown are ignored too, because a stopping node no longer creates or removes logs.
+   * reports them. So are errors during shutdown, and those that a later attempt or the next leader overcomes.
    */
   #unexpected(error: unknown): void {
     if (this.#context.isStopped || error instanceof DiskError || error instanceof TailraceError) return;
+    if (error instanceof NoSpaceError || isLeadershipError(error)) return;
     this.broken(error);
   }
 

@@ -21,6 +21,10 @@ import { builtInSettings } from "./settings.ts";
 export const metaName = "_meta";
 export const metaGroup = 0;
 
+/** The size at which a segment of `_meta` rolls is a multiple of this. */
+const segmentStepBytes = 4 << 20;
+const catalogueCopiesPerSegment = 3;
+
 /** Supplies the values that are needed to create `_meta`, when a node starts for the first time. */
 export interface FirstStart {
   /** 16 random bytes. */
@@ -105,7 +109,7 @@ export class MetaLog {
       recordCount: 1,
       // These changes are accepted even on a full disk: deletions free space, and a stolen token must always be
       // revocable.
-      freesSpace: change.kind === "deleted" || change.kind === "deleting" || change.kind === "tokenRevoked",
+      freesSpace: ["deleted", "deleting", "expired", "tokenRevoked"].includes(change.kind),
     });
     await this.reached(index + 1);
     return index;
@@ -145,6 +149,7 @@ class MetaMachine implements GroupMachine {
   listener: Pick<MetaListener, "changed" | "broken"> | undefined;
   #state: GroupState | undefined;
   #catalogue: Catalogue | undefined;
+  #settings: VersionedSettings | undefined;
 
   get catalogue(): Catalogue {
     return present(this.#catalogue, "_meta is loaded before it is used");
@@ -154,8 +159,17 @@ class MetaMachine implements GroupMachine {
     return present(this.#state, "_meta is loaded before it is used");
   }
 
+  /**
+   * A joining node replays the two newest segments, so they are kept small. But each begins with the whole catalogue,
+   * which should remain a small part of it.
+   */
   get settings(): VersionedSettings {
-    return this.state.settings;
+    const { settings } = this.state;
+    const steps = 1 + Math.floor((catalogueCopiesPerSegment * this.catalogue.streamBytes) / segmentStepBytes);
+    const segmentMaxBytes = Math.min(steps * segmentStepBytes, settings.segmentMaxBytes);
+    // The replica detects a change by the object's identity.
+    if (this.#settings?.segmentMaxBytes !== segmentMaxBytes) this.#settings = { ...settings, segmentMaxBytes };
+    return this.#settings;
   }
 
   /**

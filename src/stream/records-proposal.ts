@@ -1,4 +1,4 @@
-import { BatchKind, type ProducerPosition } from "../model/batch.ts";
+import { BatchFlag, BatchKind, type ProducerPosition } from "../model/batch.ts";
 import type { TailraceError } from "../model/errors.ts";
 import type { Limits } from "../model/limits.ts";
 import type { WriteTrace } from "../model/trace.ts";
@@ -13,9 +13,10 @@ interface ProposalOptions {
   readonly rejection?: TailraceError;
 }
 
-/** Records to append to a stream's log, with the conditions of the append. */
+/** Records to append to a stream's log, or a close without records, with the conditions of the append. */
 export class RecordsProposal implements Proposal {
-  readonly kind = BatchKind.records;
+  readonly kind: BatchKind;
+  readonly flags: number | undefined;
   readonly payload: Uint8Array;
   readonly recordCount: number;
   readonly producer: ProducerPosition | undefined;
@@ -29,6 +30,9 @@ export class RecordsProposal implements Proposal {
   readonly freesSpace: boolean;
 
   constructor(payload: Uint8Array, recordCount: number, { options, number, limits, rejection }: ProposalOptions) {
+    const isBare = recordCount === 0 && options.close === true && rejection === undefined;
+    this.kind = isBare ? BatchKind.final : BatchKind.records;
+    this.flags = isBare ? undefined : flagsOf(options);
     this.payload = payload;
     this.recordCount = recordCount;
     this.producer = options.producer;
@@ -36,8 +40,8 @@ export class RecordsProposal implements Proposal {
     this.number = number;
     this.limits = limits;
     this.rejection = rejection;
-    // A duplicate check writes nothing, so it must run even on a full disk.
-    this.freesSpace = rejection !== undefined;
+    // A duplicate check writes nothing, so it must run even on a full disk. So must a close, like any control batch.
+    this.freesSpace = rejection !== undefined || isBare;
   }
 
   get trace(): WriteTrace | undefined {
@@ -48,6 +52,12 @@ export class RecordsProposal implements Proposal {
     const { pipeline } = this.conditions;
     if (pipeline) breakPipeline(pipeline, this.number);
   }
+}
+
+function flagsOf({ close, writerSequence }: AppendOptions): number | undefined {
+  // rule close-is-a-flag: a new leader could keep the records, and drop a separate batch that closes the stream
+  const final = close ? BatchFlag.final : 0;
+  return final | (writerSequence ? BatchFlag.writerSequence : 0) || undefined;
 }
 
 /** Why a batch is not appended. */

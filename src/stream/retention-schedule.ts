@@ -19,14 +19,16 @@ export interface RetainedStream {
   /** Resolves when the state machine of its log is loaded. */
   ready(): Promise<void>;
   /** Whether a check may find something to remove. */
-  isRetentionDue(nowMicros: number): boolean;
-  retain(nowMicros: number): Promise<void>;
+  isRetentionDue(nowMicros: number | undefined): boolean;
+  retain(nowMicros: number | undefined): Promise<void>;
   /** Reports the stream's size to the node's `Usage`. */
   recount(): void;
 }
 
 export interface RetentionOptions {
   readonly clock: Clock;
+  /** The time by which records are too old, or undefined if it is not known. Default: that of `clock`. */
+  readonly nowMicros?: () => number | undefined;
   /** Interval between the starts of two rounds. A round checks all streams, in one or more turns. */
   readonly intervalMs: number;
   /** The streams that exist when a round begins. */
@@ -138,7 +140,8 @@ export class RetentionSchedule {
 
   /** Checks a stream. Returns false if the state in memory showed that there is nothing to do. */
   async #check(stream: RetainedStream): Promise<boolean> {
-    const nowMicros = this.#options.clock.nowMicros();
+    const { clock, nowMicros: timeOf = () => clock.nowMicros() } = this.#options;
+    const nowMicros = timeOf();
     stream.recount();
     if (stream.isLedElsewhere || this.#inBackground.has(stream)) return false;
     if (stream.isLoaded && !stream.isRetentionDue(nowMicros)) return false;
@@ -165,7 +168,7 @@ export class RetentionSchedule {
     });
   }
 
-  async #retain(stream: RetainedStream, nowMicros: number): Promise<void> {
+  async #retain(stream: RetainedStream, nowMicros: number | undefined): Promise<void> {
     try {
       await stream.ready();
       if (stream.isRetentionDue(nowMicros)) await stream.retain(nowMicros);

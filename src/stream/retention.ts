@@ -10,7 +10,6 @@
  * @module
  */
 import type { Replica } from "../replica/replica.ts";
-import type { Replicas } from "../replica/replicas.ts";
 import type { SegmentSize } from "../replica/types.ts";
 import type { StreamFacts } from "../wire/control-kinds.ts";
 import type { AppendTimes } from "./append-times.ts";
@@ -24,7 +23,7 @@ export interface RetainedLog {
   readonly logStart: number;
   readonly times: AppendTimes;
   readonly machine: { readonly facts: StreamFacts };
-  readonly context: { readonly logs: Pick<Replicas, "isStandalone"> };
+  readonly context: { readonly mayTrimCatalogue: () => boolean };
 }
 
 /**
@@ -74,24 +73,25 @@ export class StreamRetention {
     this.#skip = undefined;
   }
 
-  /** Whether a check may find something to remove. Reads nothing. The state machine must be loaded. */
-  isDue(nowMicros: number): boolean {
+  /**
+   * Whether a check may find something to remove. Reads nothing. The state machine must be loaded.
+   * @param nowMicros Undefined while the voters don't agree on the time. Then nothing is removed for its age.
+   */
+  isDue(nowMicros: number | undefined): boolean {
     const { replica, isDeleted, isDeleting, isCatalogue, machine, context } = this.#log;
     if (replica === undefined || isDeleted || isDeleting || replica.isCorrupt) return false;
-    // A cluster never trims the catalogue. Otherwise a joining node could get a different first batch, and a leader
-    // that still has the original first batch would treat that as a conflict.
-    if (isCatalogue) return context.logs.isStandalone && replica.segmentSizes().length > catalogueSegments;
+    if (isCatalogue) return replica.segmentSizes().length > catalogueSegments && context.mayTrimCatalogue();
     const { retentionBytes, retentionAgeS } = machine.facts.settings;
-    if (retentionBytes === 0 && retentionAgeS === 0) return false;
+    if (retentionBytes === 0 && (retentionAgeS === 0 || nowMicros === undefined)) return false;
     const skip = this.#skip;
-    if (skip === undefined || nowMicros >= skip.untilMicros) return true;
+    if (skip === undefined || (nowMicros ?? 0) >= skip.untilMicros) return true;
     const segments = replica.segmentSizes();
     if (skip.newest !== segments.at(-1)?.firstIndex || bytesOf(segments) >= skip.sizeBytes) return true;
     return skip.end !== undefined && skip.end !== replica.commit.offset;
   }
 
   /** Decides which part of the log to keep at `nowMicros`. */
-  async kept(replica: Replica, nowMicros: number): Promise<Kept> {
+  async kept(replica: Replica, nowMicros: number | undefined): Promise<Kept> {
     if (this.#log.isCatalogue) return await keepFrom(replica, replica.segmentSizes().at(-catalogueSegments));
     const { retentionBytes, retentionAgeS } = this.#log.machine.facts.settings;
     const { commit } = replica;
@@ -101,7 +101,8 @@ export class StreamRetention {
     const [oldest] = segments;
     const sizeBytes = retentionBytes > 0 && oldest && segments.length > 1 ? retentionBytes + oldest.sizeBytes : never;
     let skip: SkipUntil = { untilMicros: never, newest, sizeBytes };
-    if (retentionAgeS > 0) {
+    if (retentionAgeS > 0 && nowMicros === undefined) skip = { ...skip, untilMicros: 1 };
+    else if (retentionAgeS > 0 && nowMicros !== undefined) {
       const ageMicros = retentionAgeS * 1e6;
       const retained = await this.#firstRetained(replica, segments, commit.offset, { nowMicros, ageMicros });
       if (retained === undefined) return { what: "all" };

@@ -23,6 +23,9 @@ export { builtInSettings } from "../model/stream-settings.ts";
  * @throws {TailraceError} `invalid_field`, naming the field within `settings`. Only given settings are checked.
  */
 export function fillSettings(given: Partial<StreamSettings>, others: StreamSettings, limits: Limits): StreamSettings {
+  if (given.expiresAt && given.idleTtlS) {
+    throw invalidField("settings.expires_at", "idle_ttl_s is set too", "Give either a time or an idle lifetime");
+  }
   return settingsFrom((row) => {
     const value = given[row.name];
     if (value === undefined) return others[row.name];
@@ -36,8 +39,15 @@ export function changeSettings(given: Partial<StreamSettings>, now: StreamSettin
   const settings = fillSettings(given, now, limits);
   const fixed = differentSettings(settings, now).find(({ setting }) => !setting.canChange);
   if (fixed === undefined) return settings;
-  const why = `it was set to ${JSON.stringify(now[fixed.name])} when the stream was created, and can't change`;
+  const why = `it was set to ${shownSetting(fixed, now)} when the stream was created, and can't change`;
   throw invalidField(fixed.field, why, "Omit this setting, or create another stream");
+}
+
+/** A setting's value for an error message. */
+export function shownSetting({ name, setting }: SettingRow, settings: StreamSettings): string {
+  const value = settings[name];
+  if (setting.type !== "instant") return JSON.stringify(value);
+  return value === 0 ? "none" : new Date(Number(value) / 1000).toISOString();
 }
 
 /** Whether two sets of settings are equal. Their versions are not compared. */
@@ -64,14 +74,25 @@ function lowerLimit(node: number, own: number): number {
 /** @throws {TailraceError} `invalid_field` */
 export function checkSetting({ field, setting }: Omit<SettingRow, "name">, value: SettingValue, limits: Limits): void {
   if (setting.type === "text") checkText(field, setting, value);
+  else if (setting.type === "instant") checkInstant(field, value);
   else checkNumber(field, setting, value, limits);
 }
 
-function checkText(field: string, { maxBytes }: TextSetting, value: SettingValue): void {
+function checkText(field: string, { maxBytes, form }: TextSetting, value: SettingValue): void {
   const hint = `Use a text of at most ${maxBytes} bytes`;
   if (typeof value !== "string") throw invalidField(field, `${value} is not a text`, hint);
   const bytes = new TextEncoder().encode(value).length;
   if (bytes > maxBytes) throw invalidField(field, `it has ${bytes} bytes`, hint);
+  if (form?.pattern.test(value) === false)
+    throw invalidField(field, `${JSON.stringify(value)} is not valid`, form.hint);
+}
+
+/** Times are stored as microseconds below 2^53, which last until the year 2255. */
+const instantEndMicros = Date.UTC(2200, 0) * 1000;
+
+function checkInstant(field: string, value: SettingValue): void {
+  if (typeof value === "number" && Number.isInteger(value) && value >= 0 && value < instantEndMicros) return;
+  throw invalidField(field, "it is not a time before the year 2200", "Use an earlier time, or none");
 }
 
 function checkNumber(field: string, setting: NumberSetting, value: SettingValue, limits: Limits): void {

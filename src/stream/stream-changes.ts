@@ -44,7 +44,7 @@ export class StreamChanges {
   }
 
   /** Removes the records that the settings don't retain at `nowMicros`. */
-  retain(nowMicros: number): Promise<void> {
+  retain(nowMicros: number | undefined): Promise<void> {
     return this.#serialized(() => this.#retain(nowMicros), false);
   }
 
@@ -120,7 +120,7 @@ export class StreamChanges {
     return log.logStart;
   }
 
-  async #retain(nowMicros: number): Promise<void> {
+  async #retain(nowMicros: number | undefined): Promise<void> {
     const log = this.#log;
     const { replica } = log;
     if (replica === undefined) return;

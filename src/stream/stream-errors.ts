@@ -2,6 +2,7 @@
  * The errors of stream requests.
  * @module
  */
+
 import type { ProducerPosition } from "../model/batch.ts";
 import { diskAdvice } from "../model/disk-advice.ts";
 import { NoSpaceError } from "../model/disk-errors.ts";
@@ -11,7 +12,7 @@ import type { StreamSettings, VersionedSettings } from "../model/stream-settings
 import { auditName } from "./audit-settings.ts";
 import { consumersName } from "./consumer-settings.ts";
 import type { Verdict } from "./producers.ts";
-import { differentSettings } from "./settings.ts";
+import { differentSettings, shownSetting } from "./settings.ts";
 
 /** Where a stream starts and ends. */
 export interface StreamOffsets {
@@ -23,6 +24,27 @@ export interface StreamOffsets {
 export function streamNotFound(name: string, why = "no stream has this name", facts: ErrorFacts = {}): TailraceError {
   const words = { what: `Cannot find stream "${name}"`, why, todo: notFoundHint(name) };
   return new TailraceError("stream_not_found", words, { ...facts, stream: name });
+}
+
+export function streamExpired(name: string): TailraceError {
+  return streamNotFound(name, "it has expired", { fate: "nothing_written" });
+}
+
+/** An append needs a renewal of its stream, and that has failed with `cause`. */
+export function notRenewed(name: string, cause: unknown): TailraceError {
+  const what = `Cannot append to stream "${name}"`;
+  const facts = { stream: name, fate: "nothing_written" } as const;
+  if (cause instanceof TailraceError && cause.reason === "disk_full") {
+    return new TailraceError("disk_full", { what, why: cause.why, todo: cause.todo }, facts);
+  }
+  const why = "its idle lifetime must be renewed first, and the cluster's leader did not confirm that";
+  const todo = "Try again. If that doesn't help, check that a majority of the cluster's voters is running";
+  return new TailraceError("not_ready", { what, why, todo }, { ...facts, retryAfterMs: 200 });
+}
+
+export function expiresInThePast(name: string, expiresAtMicros: number): TailraceError {
+  const why = `stream "${name}" would expire at ${new Date(expiresAtMicros / 1000).toISOString()}, which has passed`;
+  return invalidField("settings.expires_at", why, "Give a later time, or change the defaults of the stream's prefix");
 }
 
 function notFoundHint(name: string): string {
@@ -100,7 +122,7 @@ export function streamExists(name: string, has: StreamSettings, asked: StreamSet
 
 function differences(has: StreamSettings, asked: StreamSettings): string {
   return differentSettings(has, asked)
-    .map(({ name }) => `${settingName(name)} is ${JSON.stringify(has[name])}, not ${JSON.stringify(asked[name])}`)
+    .map((row) => `${settingName(row.name)} is ${shownSetting(row, has)}, not ${shownSetting(row, asked)}`)
     .join("; ");
 }
 
@@ -143,6 +165,27 @@ export function fenced(name: string, given: Uint8Array, inForce: Uint8Array): Ta
   const todo = inForce.length > 0 ? takenOver : "Append without a fence token, or set one first";
   const words = { what: `Cannot append to stream "${name}"`, why, todo };
   return new TailraceError("fenced", words, { stream: name, fence: inForce, fate: "nothing_written" });
+}
+
+/** @param producer The batch that the append's producer would have sent next, so that it can tell what is stored. */
+export function streamClosed(name: string, nextOffset: number, producer: ProducerPosition | undefined): TailraceError {
+  const words = {
+    what: `Cannot append to stream "${name}"`,
+    why: `it is closed, and ends at offset ${nextOffset}`,
+    todo: "Append to another stream. A closed stream can't be opened again",
+  };
+  const facts = { stream: name, nextOffset, ...(producer && { producer }), fate: "nothing_written" } as const;
+  return new TailraceError("stream_closed", words, facts);
+}
+
+export function staleWriterSequence(name: string, last: Uint8Array): TailraceError {
+  const words = {
+    what: `Cannot append to stream "${name}"`,
+    why: `the writer sequence is not above the last one, ${JSON.stringify(new TextDecoder().decode(last))}`,
+    todo: 'Use a higher sequence. They are compared bytewise, so pad numbers with zeros: "10" is below "9"',
+  };
+  const facts = { stream: name, writerSequence: last, fate: "nothing_written" } as const;
+  return new TailraceError("stale_writer_sequence", words, facts);
 }
 
 /** An earlier append of the pipeline was rejected, and so are all later ones. */

@@ -10,6 +10,7 @@
 
 import { type BatchHeader, BatchKind } from "../model/batch.ts";
 import type { TailraceError } from "../model/errors.ts";
+import { isOver } from "../model/lifetime.ts";
 import type { Limits } from "../model/limits.ts";
 import { isSystemName } from "../model/stream-name.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
@@ -21,10 +22,12 @@ import type { StoredStream } from "../wire/catalogue.ts";
 import { type CheckpointState, createdStateBytes, decodeCheckpoint, type StoredProducer } from "../wire/checkpoint.ts";
 import type { StreamFacts } from "../wire/control-kinds.ts";
 import type { UseFeature } from "../wire/features.ts";
+import type { AgreedClock } from "./agreed-clock.ts";
 import { AppendTimes } from "./append-times.ts";
 import { metaGroup } from "./meta-log.ts";
 import type { RecentBatches } from "./producers.ts";
 import { NotAdmitted, RecordsProposal } from "./records-proposal.ts";
+import type { StreamRenewals } from "./renewals.ts";
 import { StreamRetention } from "./retention.ts";
 import { explainNoSpace, nodeStopping, streamNotFound, streamReplaced, withUnknownOutcome } from "./stream-errors.ts";
 import { StreamMachine } from "./stream-machine.ts";
@@ -41,6 +44,11 @@ export interface StreamContext {
   /** Called when a segment of a stream begins. */
   readonly segmentStarted: (log: StreamLog) => void;
   readonly useFeature: UseFeature;
+  readonly renewals: Pick<StreamRenewals, "use" | "hold" | "admit">;
+  readonly time: Pick<AgreedClock, "now">;
+  readonly mayTrimCatalogue: () => boolean;
+  /** Streams that this node has closed as their leader. */
+  closedCount: number;
   /** The node is stopping, and rejects requests. */
   isStopped: boolean;
 }
@@ -125,6 +133,21 @@ export class StreamLog implements GroupMachine, CountedLog {
     return this.#replica?.isLoaded ?? false;
   }
 
+  /** Whether the stream's close is committed on this node. False until the state machine is loaded. */
+  get isClosed(): boolean {
+    const [closedAt, replica] = [this.#machine?.closedAt, this.#replica];
+    if (closedAt === undefined || replica === undefined || !replica.isLoaded) return false;
+    // rule close-counts-once-committed: a reader would stop, and a new leader could append more records
+    return closedAt < replica.commit.index;
+  }
+
+  /** Whether the stream's lifetime is over. Clients don't find it any more, but it may not be deleted yet. */
+  get hasExpired(): boolean {
+    const { lifetime } = this.#stored;
+    if (lifetime === undefined) return false;
+    return isOver(lifetime, lifetime.expiresAtMicros > 0 ? this.context.time.now()?.earliestMicros : undefined);
+  }
+
   get isDeleted(): boolean {
     return this.#phase === "deleted";
   }
@@ -151,6 +174,14 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   addProduced(batch: BatchHeader): void {
     this.machine.addProduced(batch);
+  }
+
+  restoreWriterSequence(sequence: Uint8Array | undefined): void {
+    this.machine.restoreWriterSequence(sequence);
+  }
+
+  closedBy(index: number): void {
+    this.machine.closedAt = index;
   }
 
   forgetProducers(): void {

@@ -1,5 +1,5 @@
 /**
- * A stream's state machine. It derives the settings, log start, fence and producers from the log.
+ * A stream's state machine. It derives the settings, log start, fence, close, producers and writer sequence from the log.
  * - Appends are checked against the state at the end of the log, uncommitted batches included. Readers see the
  *   committed part.
  * - A checkpoint includes uncommitted changes too. This is safe, because the checkpoint can't be committed before those
@@ -8,18 +8,19 @@
  */
 
 import { sameBytes } from "../base/bytes.ts";
-import { type BatchHeader, BatchKind, type ProducerPosition } from "../model/batch.ts";
+import { BatchFlag, type BatchHeader, BatchKind, hasFlag, isFinal, type ProducerPosition } from "../model/batch.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { Limits } from "../model/limits.ts";
 import { checkRecords } from "../model/records.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
+import { isAfter, writerSequenceOf } from "../model/writer-sequence.ts";
 import type { GroupState, LogPosition } from "../replica/types.ts";
 import type { StoredProducer } from "../wire/checkpoint.ts";
 import { controlKindOf, factsIn, type StreamFacts } from "../wire/control-kinds.ts";
 import { Producers, producerLimits, RecentBatches, type Verdict } from "./producers.ts";
 import type { Denial, RecordsProposal } from "./records-proposal.ts";
 import { limitsOf } from "./settings.ts";
-import { fenced, notNext, offsetTaken, pipelineBroken } from "./stream-errors.ts";
+import { fenced, notNext, offsetTaken, pipelineBroken, staleWriterSequence, streamClosed } from "./stream-errors.ts";
 import { UndoList } from "./undo-list.ts";
 
 const noToken = new Uint8Array(0);
@@ -31,6 +32,10 @@ export class StreamMachine {
   readonly #recentBatches: RecentBatches;
   /** Loaded only on the leader. */
   #producers: Producers | undefined;
+  /** Valid only while the producers are loaded. */
+  #writerSequence: Uint8Array | undefined;
+  /** Index of the batch that closes the stream, committed or not. Undefined while the stream is open. */
+  closedAt: number | undefined;
   #committed: StreamFacts;
   #latest: StreamFacts;
   #limits: Limits;
@@ -65,8 +70,11 @@ export class StreamMachine {
     return this.#limits;
   }
 
-  restore(checkpoint: StreamFacts): void {
+  /** @param checkpoint Must be committed. */
+  restore(checkpoint: StreamFacts & Pick<GroupState, "isClosed">): void {
     this.#undo.clear();
+    // rule checkpoint-keeps-close: otherwise a trim would open the stream again
+    this.closedAt = checkpoint.isClosed ? 0 : undefined;
     this.#committed = factsIn(checkpoint);
     this.#setLatest(this.#committed);
   }
@@ -75,6 +83,10 @@ export class StreamMachine {
     this.forgetProducers();
     this.#producers = new Producers(this.#undo, producerLimits, this.#recentBatches);
     this.#producers.restore(producers);
+  }
+
+  restoreWriterSequence(sequence: Uint8Array | undefined): void {
+    this.#writerSequence = sequence;
   }
 
   addProduced({ producer, index, baseOffset, recordCount, appendTimeMicros, digest }: BatchHeader): void {
@@ -88,6 +100,7 @@ export class StreamMachine {
   forgetProducers(): void {
     this.#producers?.close();
     this.#producers = undefined;
+    this.#writerSequence = undefined;
   }
 
   /** Classifies a producer's batch against the end of the log. Undefined if the producers are not loaded. */
@@ -97,15 +110,20 @@ export class StreamMachine {
 
   /**
    * Returns why the records may not be appended at `at`, or undefined if they may. A duplicate takes precedence over
-   * every rejection. The other checks run in this order: pipeline, producer, fence, expected offset, limits.
+   * every rejection. The other checks run in this order: closed, pipeline, producer, fence, expected offset, writer
+   * sequence, limits.
    */
-  check({ payload, conditions, number, limits, rejection }: RecordsProposal, at: LogPosition): Denial | undefined {
-    const { producer, fence = noToken, expectedOffset, pipeline, field = "batch" } = conditions;
+  check(proposal: RecordsProposal, at: LogPosition): Denial | undefined {
+    const { payload, conditions, number, limits, rejection } = proposal;
+    const { producer, fence = noToken, expectedOffset, writerSequence, pipeline, field = "batch" } = conditions;
     const verdict: Verdict | undefined =
       producer && this.#producers?.mayHaveForgotten(producer, at.appendTimeMicros)
         ? { kind: "unknown_producer", expected: { epoch: producer.epoch, sequence: 0 } }
         : producer && this.classifyProducer(producer);
+    // rule duplicate-comes-first: a writer whose retry is rejected would store the records elsewhere, too
     if (verdict?.kind === "duplicate") return verdict;
+    // rule nothing-follows-close: readers have stopped at the close
+    if (this.closedAt !== undefined) return this.#afterClose(proposal, verdict, at);
     if (rejection) return { kind: "rejected", error: rejection };
     if (pipeline?.isBroken && number > (pipeline.brokenBy ?? 0))
       return { kind: "rejected", error: pipelineBroken(this.#name) };
@@ -117,16 +135,22 @@ export class StreamMachine {
     if (expectedOffset !== undefined && expectedOffset !== at.offset) {
       return { kind: "rejected", error: offsetTaken(this.#name, expectedOffset, at.offset) };
     }
+    const last = this.#writerSequence;
+    if (writerSequence && last && !isAfter(writerSequence, last)) {
+      return { kind: "rejected", error: staleWriterSequence(this.#name, last) };
+    }
     // The records were checked against `limits` before they were proposed. Check them again if the stream's settings
     // were unknown then, or have changed since.
-    if (limits !== this.#limits) return checkLimits(payload, this.#limits, field);
+    if (limits !== this.#limits && payload.length > 0) return checkLimits(payload, this.#limits, field);
     return undefined;
   }
 
   apply(batch: BatchHeader, payload: Uint8Array): void {
     const { kind, index } = batch;
-    if (kind === BatchKind.records) {
+    if (kind === BatchKind.records || kind === BatchKind.final) {
       this.addProduced(batch);
+      if (isFinal(batch)) this.closedAt = index;
+      if (this.#producers && hasFlag(batch, BatchFlag.writerSequence)) this.#sequenced(index, payload);
     } else if (kind === BatchKind.checkpoint) {
       this.#producers?.checkpointed(index, this.#checkpointTimeMicros);
     } else {
@@ -137,6 +161,7 @@ export class StreamMachine {
 
   truncate(index: number): void {
     this.#undo.truncate(index);
+    if (this.closedAt !== undefined && this.closedAt >= index) this.closedAt = undefined;
   }
 
   committed(index: number): void {
@@ -145,7 +170,32 @@ export class StreamMachine {
 
   snapshot({ appendTimeMicros }: LogPosition): GroupState {
     this.#checkpointTimeMicros = appendTimeMicros;
-    return { name: this.#name, ...this.#latest, producers: this.#producers?.snapshot(appendTimeMicros) ?? [] };
+    return {
+      name: this.#name,
+      ...this.#latest,
+      producers: this.#producers?.snapshot(appendTimeMicros) ?? [],
+      ...(this.closedAt === undefined ? {} : { isClosed: true }),
+      ...(this.#writerSequence && { writerSequence: this.#writerSequence }),
+    };
+  }
+
+  /** A second close without records succeeds, with the receipt of the log's last batch. */
+  #afterClose({ kind, conditions }: RecordsProposal, verdict: Verdict | undefined, at: LogPosition): Denial {
+    const { offset, index, appendTimeMicros, digest } = at;
+    const { producer, expectedOffset = offset } = conditions;
+    if (kind === BatchKind.final && expectedOffset === offset) {
+      const first = { sequence: 0, index: index - 1, startOffset: offset, recordCount: 0, appendTimeMicros, digest };
+      return { kind: "duplicate", first };
+    }
+    const { epoch = 0, sequence = 0 } = (verdict && "expected" in verdict ? verdict.expected : producer) ?? {};
+    const next = producer && { id: producer.id, epoch, sequence };
+    return { kind: "rejected", error: streamClosed(this.#name, offset, next) };
+  }
+
+  #sequenced(index: number, payload: Uint8Array): void {
+    const before = this.#writerSequence;
+    this.#writerSequence = writerSequenceOf(payload);
+    this.#undo.add(index, () => this.restoreWriterSequence(before));
   }
 
   #change(index: number, after: StreamFacts): void {

@@ -8,7 +8,7 @@
  */
 
 import type { ProducerPosition, StoredBatch } from "../model/batch.ts";
-import type { StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
+import type { PrefixDefaults, StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
 import type { Span, WriteTrace } from "../model/trace.ts";
 import type { StateChange } from "../wire/control-kinds.ts";
 import type { CatalogueEvent } from "./catalogue.ts";
@@ -27,12 +27,15 @@ export interface Receipt {
   readonly digest: Uint8Array;
   /** The batch was in the log already: this is the receipt of its first append. */
   readonly duplicate?: true;
+  /** The batch has closed the stream. For a duplicate: the stream is closed. */
+  readonly closed?: true;
 }
 
 /** The response to a duplicate that is too old for its receipt to be known. */
 export interface ForgottenDuplicate {
   readonly streamId: number;
   readonly duplicate: true;
+  readonly closed?: true;
   readonly startOffset?: undefined;
 }
 
@@ -49,7 +52,7 @@ export interface PipelineState {
   ended?: () => void;
 }
 
-/** `producer`, `fence` and `expectedOffset` are checked in this order, at the batch's position in the log. */
+/** The first four are checked in this order, at the batch's position in the log. */
 export interface AppendOptions {
   /** The producer and the number of its batch: a repeated batch gets the receipt of its first append. */
   readonly producer?: ProducerPosition;
@@ -57,6 +60,10 @@ export interface AppendOptions {
   readonly fence?: Uint8Array;
   /** The offset that the batch must get. */
   readonly expectedOffset?: number;
+  /** Must be above the stream's last writer sequence. Needs the feature `lifecycle`, as does `close`. */
+  readonly writerSequence?: Uint8Array;
+  /** Closes the stream with this batch. The payload may then be empty. */
+  readonly close?: true;
   /** Name of the request field that holds the payload, for error messages. Defaults to `batch`. */
   readonly field?: string;
   readonly pipeline?: PipelineState;
@@ -125,6 +132,9 @@ export interface StreamDescription {
   readonly state: "normal" | "read_only" | "deleting";
   /** The current fence token; empty if there is none. */
   readonly fence: Uint8Array;
+  readonly isClosed: boolean;
+  /** Absent if the stream never expires, or if the time is not known. */
+  readonly keptUntilMicros?: number;
 }
 
 /** One stream of this node. Every method throws `TailraceError` if the stream was deleted. */
@@ -141,12 +151,14 @@ export interface Stream {
   /** First offset that is not committed yet. */
   readonly highWatermark: number;
   readonly deleted: boolean;
+  /** The close is committed, so `highWatermark` is the stream's final end. Valid like `settings`. */
+  readonly closed: boolean;
   /** Time since this node last had all committed batches: 0 on the leader, undefined if no leader is known. */
   readonly lagMs: number | undefined;
   /**
    * Appends one batch atomically; resolves when it is committed. Batches are appended in the order of the calls.
-   * Throws `stale_epoch`, `sequence_gap`, `unknown_producer`, `fenced` or `offset_taken`, but only after the state that
-   * the error reports is committed.
+   * Throws `stale_epoch`, `sequence_gap`, `unknown_producer`, `fenced`, `offset_taken`, `stale_writer_sequence` or
+   * `stream_closed`, but only after the state that the error reports is committed.
    * @param payload A serialized `tailrace.v1.Records`. It is stored as it is, and must not be modified until the
    *   promise settles.
    */
@@ -183,6 +195,10 @@ export interface Stream {
   resolve(start: Start): Promise<number>;
   /** Calls `listener` after each commit and at deletion, until the returned function is called. */
   watch(listener: () => void): () => void;
+  /** Renews an idle lifetime, because a client has read the stream. */
+  use(): void;
+  /** Keeps renewing an idle lifetime while a client waits for records, until the returned function is called. */
+  hold(): () => void;
   /** Runs a request on this stream. A stream of a cluster has the same methods, which route the request first. */
   atLeader<T>(request: LocalRequest<T>): Promise<T>;
   atHolder<T>(request: LocalRequest<T>): Promise<T>;
@@ -261,8 +277,12 @@ export interface Streams<S = Stream> {
    * return a stream whose deletion this node hasn't seen yet; call `caughtUp` to rule that out.
    */
   find(name: string, streamId?: number, requester?: Requester): Promise<S>;
-  /** The stream to append to. A missing stream is created if the node is configured to do so. */
-  getForAppend(name: string, streamId?: number, requester?: Requester): Promise<S>;
+  /** The stream to append to. A missing stream is created, with `settings`, if the node is configured to do so. */
+  getForAppend(name: string, streamId?: number, requester?: Requester, settings?: Partial<StreamSettings>): Promise<S>;
+  /** The defaults of prefixes, as far as this node knows. */
+  readonly defaults: PrefixDefaults;
+  /** Replaces the defaults of a prefix with valid settings. Needs the feature `lifecycle`. Throws `limit`. */
+  setDefaults(prefix: string, settings: Partial<StreamSettings>, requester?: Requester): Promise<void>;
   /**
    * Resolves once this node knows all creations and deletions that any node acknowledged before the call.
    * @param name The stream that is looked up, for errors.
@@ -273,7 +293,7 @@ export interface Streams<S = Stream> {
    * leader.
    */
   listable(requester?: Requester): Promise<void>;
-  /** Absent settings get the node's defaults. Idempotent for equal settings. Throws `stream_exists`. */
+  /** Absent settings get the defaults of the prefix or the node. Idempotent for equal settings. Throws `stream_exists`. */
   create(
     name: string,
     settings: Partial<StreamSettings>,
@@ -291,5 +311,5 @@ export interface Streams<S = Stream> {
   onChange(listener: CatalogueListener): () => void;
 }
 
-/** Receives stream changes in order, once `list` reflects them. Policy, token and voter changes have no events. */
+/** Receives stream changes in order, once `list` reflects them. Other changes of the catalogue have no events. */
 export type CatalogueListener = (events: readonly CatalogueEvent[]) => void;

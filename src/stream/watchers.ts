@@ -38,7 +38,12 @@ export class Watchers {
   }
 
   #listen(): void {
-    this.#stopListening ??= this.#replica?.onCommit(() => this.wake());
+    const replica = this.#replica;
+    this.#stopListening ??= replica?.onCommit(() => {
+      this.wake();
+      // A checkpoint has replaced the log. It may close the stream without adding records. Reads report any error.
+      if (!replica.isLoaded) void Promise.allSettled([replica.ready()]).then(() => this.wake());
+    });
   }
 
   #unlisten(): void {

@@ -1,7 +1,7 @@
 import { varintBytes } from "../base/varint.ts";
 import { writeField, writeTime } from "./write-fields.ts";
 
-/** The fields of an AppendResponse, except `duplicate`. */
+/** The fields of an AppendResponse, except `duplicate` and `closed`. */
 export interface AppendReceipt {
   readonly streamId: number;
   readonly startOffset: number;

@@ -6,6 +6,8 @@
  */
 
 import { create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
+import type { Lifetime } from "../model/lifetime.ts";
+import type { PrefixDefaults, StreamSettings } from "../model/stream-settings.ts";
 import { type GatedFeature, gatedFeature, gatedFeatures, storedFeatures, usedFeatures } from "./features.ts";
 import {
   type AccessPolicy,
@@ -14,9 +16,11 @@ import {
   AccessTokenSchema,
   type Catalogue,
   CatalogueSchema,
+  type LifetimeSchema,
   MetaChangeSchema,
   type SoleVoterSchema,
   type TokenCreator as StoredCreator,
+  type Lifetime as StoredLifetime,
   type SoleVoter as StoredSoleVoter,
   type StreamCreated,
   StreamCreatedSchema,
@@ -27,6 +31,7 @@ import {
 } from "./gen/tailrace/storage/v1/storage_pb.ts";
 import { RecordsSchema } from "./gen/tailrace/v1/record_pb.ts";
 import { fromPosition, toPosition } from "./position.ts";
+import { givenSettings, settingsMessage } from "./settings.ts";
 
 /** The creation of a stream, with everything that batch 0 of its log needs. */
 export interface StoredCreation {
@@ -50,6 +55,8 @@ export interface StoredStream {
   readonly isDeleting: boolean;
   /** The most recent recovery decision that makes one replica the stream's only voter. */
   readonly soleVoter?: SoleVoter;
+  /** Absent if the stream never expires. */
+  readonly lifetime?: Lifetime;
 }
 
 /**
@@ -82,6 +89,7 @@ export interface StoredCatalogue {
   readonly policy?: StoredPolicy | undefined;
   /** Undefined until the first token is created. */
   readonly tokens?: StoredTokens | undefined;
+  readonly defaults?: PrefixDefaults | undefined;
 }
 
 /** Access tokens by id. Immutable: a change creates a new map. */
@@ -140,7 +148,12 @@ export const noneChosen: ChosenVoters = { added: [], removed: [], lostDisks: [] 
 
 /** One change of the catalogue. */
 export type MetaChange =
-  | { readonly kind: "created"; readonly creation: StoredCreation; readonly nodes: readonly string[] }
+  | ({ readonly kind: "created" } & Pick<StoredStream, "creation" | "nodes" | "lifetime">)
+  /** @see `renewed` in model/lifetime.ts */
+  | { readonly kind: "renewed"; readonly ids: readonly number[]; readonly nowMicros: number }
+  | { readonly kind: "expired"; readonly streams: readonly ExpiredStream[] }
+  /** Empty settings remove the prefix. */
+  | { readonly kind: "defaultsSet"; readonly prefix: string; readonly settings: Partial<StreamSettings> }
   | { readonly kind: "deleting"; readonly id: number }
   | { readonly kind: "deleted"; readonly id: number }
   | { readonly kind: "placed"; readonly placements: readonly Placement[] }
@@ -150,6 +163,12 @@ export type MetaChange =
   | { readonly kind: "policySet"; readonly policy: StoredPolicy }
   | { readonly kind: "tokenCreated"; readonly token: StoredToken }
   | { readonly kind: "tokenRevoked"; readonly id: string };
+
+/** A stream whose deadline has passed. It expires only if `renewedMicros` is still the time of its last renewal. */
+export interface ExpiredStream {
+  readonly id: number;
+  readonly renewedMicros: number;
+}
 
 /** The nodes that hold a stream, the preferred leader first. */
 export interface Placement {
@@ -173,8 +192,23 @@ export function decodeMetaChange(payload: Uint8Array): MetaChange | undefined {
   if (only === undefined || records.length > 1) return undefined;
   const { change } = fromBinary(MetaChangeSchema, only.value);
   switch (change.case) {
-    case "streamCreated":
-      return { kind: "created", creation: fromCreated(change.value), nodes: change.value.nodeIds };
+    case "streamCreated": {
+      const { nodeIds: nodes, lifetime } = change.value;
+      return { kind: "created", creation: fromCreated(change.value), nodes, ...fromLifetime(lifetime) };
+    }
+    case "streamsRenewed": {
+      const ids = change.value.ids.map((id) => toPosition(id, "streams_renewed.ids"));
+      return { kind: "renewed", ids, nowMicros: toPosition(change.value.renewedUs, "streams_renewed.renewed_us") };
+    }
+    case "streamsExpired": {
+      const streams = change.value.ids.map((id, at) => ({
+        id: toPosition(id, "streams_expired.ids"),
+        renewedMicros: toPosition(change.value.renewedUs[at] ?? 0n, "streams_expired.renewed_us"),
+      }));
+      return { kind: "expired", streams };
+    }
+    case "defaultsSet":
+      return { kind: "defaultsSet", prefix: change.value.prefix, settings: givenSettings(change.value.settings) };
     case "streamDeleting":
       return { kind: "deleting", id: toPosition(change.value.id, "stream_deleting.id") };
     case "streamDeleted":
@@ -205,7 +239,18 @@ export function decodeMetaChange(payload: Uint8Array): MetaChange | undefined {
 function changeMessage(change: MetaChange): NonNullable<MessageInitShape<typeof MetaChangeSchema>["change"]> {
   switch (change.kind) {
     case "created":
-      return { case: "streamCreated", value: toCreated(change.creation, change.nodes) };
+      return { case: "streamCreated", value: toCreated(change.creation, change.nodes, change.lifetime) };
+    case "renewed": {
+      const value = { ids: change.ids.map(fromPosition), renewedUs: fromPosition(change.nowMicros) };
+      return { case: "streamsRenewed", value };
+    }
+    case "expired": {
+      const ids = change.streams.map(({ id }) => fromPosition(id));
+      const renewedUs = change.streams.map(({ renewedMicros }) => fromPosition(renewedMicros));
+      return { case: "streamsExpired", value: { ids, renewedUs } };
+    }
+    case "defaultsSet":
+      return { case: "defaultsSet", value: { prefix: change.prefix, settings: settingsMessage(change.settings) } };
     case "deleting":
       return { case: "streamDeleting", value: { id: fromPosition(change.id) } };
     case "deleted":
@@ -237,8 +282,9 @@ export function encodeCatalogue({
   chosen,
   policy,
   tokens,
+  defaults = new Map(),
 }: StoredCatalogue): Catalogue {
-  // A restore or a repair builds a catalogue with the policy, but without the list of features.
+  // A restore or a repair may have the policy from elsewhere than the list of features.
   const isUsed = (feature: GatedFeature) =>
     features.includes(feature) || (feature === "view" && policy !== undefined && grantsView(policy));
   const needs = usedFeatures({ policy, tokens: { all: tokens }, features: gatedFeatures.filter(isUsed) });
@@ -248,6 +294,7 @@ export function encodeCatalogue({
     needs,
     policy: policy && toPolicy(policy),
     tokens: [...(tokens?.values() ?? [])].map(toToken),
+    defaults: [...defaults].map(([prefix, settings]) => ({ prefix, settings: settingsMessage(settings) })),
     chosen: isNoneChosen ? undefined : toChosen(chosen),
     streams: streams.map((stream) =>
       create(StreamEntrySchema, {
@@ -257,6 +304,7 @@ export function encodeCatalogue({
         nodeIds: [...stream.nodes],
         deleting: stream.isDeleting,
         soleVoter: stream.soleVoter && toSoleVoter(stream.soleVoter),
+        lifetime: stream.lifetime && toLifetime(stream.lifetime),
       }),
     ),
   });
@@ -267,31 +315,60 @@ export function decodeCatalogue(catalogue: Catalogue): StoredCatalogue | undefin
   const { clusterId, streams, chosen, policy, tokens, needs } = catalogue;
   if (!needs.every((need) => storedFeatures.some((known) => known === need))) return undefined;
   const features = gatedFeatures.filter((feature) => needs.includes(feature));
+  const defaults = new Map(catalogue.defaults.map(({ prefix, settings }) => [prefix, givenSettings(settings)]));
   return {
     clusterId,
     ...(features.length === 0 ? {} : { features }),
     ...(policy === undefined ? {} : { policy: fromPolicy(policy) }),
     ...(needs.includes("tokens") ? { tokens: new Map(tokens.map((token) => [token.id, fromToken(token)])) } : {}),
+    ...(defaults.size === 0 ? {} : { defaults }),
     chosen: chosen ? fromChosen(chosen) : noneChosen,
-    streams: streams.map(({ id, createdUs, creation, nodeIds, deleting, soleVoter }) => ({
+    streams: streams.map(({ id, createdUs, creation, nodeIds, deleting, soleVoter, lifetime }) => ({
       id: toPosition(id, "streams.id"),
       createdMicros: toPosition(createdUs, "streams.created_us"),
       creation: fromCreated(creation ?? create(StreamCreatedSchema)),
       nodes: nodeIds,
       isDeleting: deleting,
       ...fromSoleVoter(soleVoter),
+      ...fromLifetime(lifetime),
     })),
   };
 }
 
-function toCreated({ name, startOffset, checkpoint }: StoredCreation, nodes: readonly string[]): StreamCreated {
-  return create(StreamCreatedSchema, { name, startOffset: fromPosition(startOffset), checkpoint, nodeIds: [...nodes] });
+function toCreated(creation: StoredCreation, nodes: readonly string[], lifetime?: Lifetime): StreamCreated {
+  return create(StreamCreatedSchema, {
+    name: creation.name,
+    startOffset: fromPosition(creation.startOffset),
+    checkpoint: creation.checkpoint,
+    nodeIds: [...nodes],
+    lifetime: lifetime && toLifetime(lifetime),
+  });
 }
 
 function fromCreated({ name, startOffset, checkpoint }: StreamCreated): StoredCreation {
   const offset = toPosition(startOffset, "stream_created.start_offset");
   // A copy, because a view would retain the whole read buffer.
   return { name, startOffset: offset, checkpoint: new Uint8Array(checkpoint) };
+}
+
+function toLifetime(lifetime: Lifetime): MessageInitShape<typeof LifetimeSchema> {
+  return {
+    expiresAtUs: fromPosition(lifetime.expiresAtMicros),
+    idleTtlS: fromPosition(lifetime.idleTtlS),
+    renewedUs: fromPosition(lifetime.renewedMicros),
+    expired: lifetime.hasExpired,
+  };
+}
+
+function fromLifetime(stored: StoredLifetime | undefined): { lifetime?: Lifetime } {
+  if (stored === undefined) return {};
+  const lifetime = {
+    expiresAtMicros: toPosition(stored.expiresAtUs, "lifetime.expires_at_us"),
+    idleTtlS: toPosition(stored.idleTtlS, "lifetime.idle_ttl_s"),
+    renewedMicros: toPosition(stored.renewedUs, "lifetime.renewed_us"),
+    hasExpired: stored.expired,
+  };
+  return { lifetime };
 }
 
 function toSoleVoter({ replica, endIndex, number }: SoleVoter): MessageInitShape<typeof SoleVoterSchema> {

@@ -57,6 +57,10 @@ export interface CheckpointState extends StreamFacts {
   readonly voters: readonly StoredReplica[];
   readonly termStarts: readonly TermStart[];
   readonly producers: readonly StoredProducer[];
+  /** Absent while the stream is open. */
+  readonly isClosed?: true;
+  /** The last writer sequence. Absent if there was none. */
+  readonly writerSequence?: Uint8Array;
   /** Set only for the internal stream `_meta`, and only if this version of tailrace can read the catalogue. */
   readonly catalogue?: StoredCatalogue;
 }
@@ -72,6 +76,8 @@ export function encodeCheckpoint(state: CheckpointState): Uint8Array {
       ...toStoredFacts(state),
       termStarts: state.termStarts.map(({ term, index }) => ({ term: fromPosition(term), index: fromPosition(index) })),
       producers: state.producers.map(producerMessage),
+      closed: state.isClosed === true,
+      ...(state.writerSequence && { writerSequence: state.writerSequence }),
       ...(catalogue && (catalogue.needs.length === 0 ? { catalogue } : { extendedCatalogue: catalogue })),
     }),
   );
@@ -117,6 +123,8 @@ export function decodeCheckpoint(bytes: Uint8Array): CheckpointState {
       index: toPosition(index, "term_starts.index"),
     })),
     producers: message.producers.map(producerOf),
+    ...(message.closed ? { isClosed: true } : {}),
+    ...(message.writerSequence.length > 0 ? { writerSequence: new Uint8Array(message.writerSequence) } : {}),
     ...(catalogue === undefined ? {} : { catalogue }),
   };
 }

@@ -65,7 +65,7 @@ export interface ControlKind {
   readonly message?: DescMessage;
   /** An older node rejects a batch of an unknown kind. So none is appended until all nodes support this feature. */
   readonly feature?: string;
-  /** Returns the state after a batch: `facts` itself if nothing changes. Absent if only the replica acts on the kind. */
+  /** Returns the state after a batch: `facts` itself if nothing changes. Absent if the kind changes no fact. */
   apply?(facts: StreamFacts, payload: Uint8Array): StreamFacts;
 }
 
@@ -121,6 +121,7 @@ export const controlKinds = {
     change: (facts, fence) => ({ ...facts, fence }),
   }),
   closed: { number: BatchKind.closed },
+  final: { number: BatchKind.final, feature: "lifecycle" },
 } as const satisfies Record<Exclude<keyof typeof BatchKind, "records">, ControlKind>;
 
 const byNumber = new Map<BatchKind, ControlKind>(Object.values(controlKinds).map((kind) => [kind.number, kind]));

@@ -23,8 +23,13 @@ const catalogueContents = ["policy", "tokens"] as const;
  */
 const accessFeatures = ["view", "route_setters", "token_signers"] as const;
 
-/** Features that leave nothing in the data folder. They are used only while all nodes support them. */
-const transientFeatures = ["event_digests"] as const;
+/**
+ * Features that leave nothing in the data folder that an older node can't read. They are used only while all nodes
+ * support them.
+ * - `event_digests`: the ids of Server-Sent Events have digests.
+ * - `short_lived_streams`: `_meta` is trimmed, and a new stream elects its leader without a delay.
+ */
+const transientFeatures = ["event_digests", "short_lived_streams"] as const;
 
 /** A row of `streamSettings` or `controlKinds`. */
 export type GatedRow = object & { readonly feature?: string | undefined };
@@ -46,6 +51,9 @@ export const gatedFeatures: readonly GatedFeature[] = [
 export const storedFeatures: readonly StoredFeature[] = [...catalogueContents, ...gatedFeatures];
 /** The features that a node of this version reports in `HealthResponse.reads`. */
 export const supportedFeatures: readonly Feature[] = [...storedFeatures, ...transientFeatures];
+
+/** Closing, expiry, content types, writer sequences, and defaults for prefixes. */
+export const lifecycle: GatedFeature = present(gatedFeature(controlKinds.final.feature), "a row names it");
 
 /**
  * Must precede each write that an older node would misread. Records the first use of the feature, or rejects it unless

@@ -17,7 +17,8 @@ import zlib
 
 BORDER = 4096
 ZERO_DIGEST = bytes(32)
-RECORDS, CHECKPOINT, FENCE = 0, 1, 6
+RECORDS, CHECKPOINT, FENCE, FINAL = 0, 1, 6, 8
+HAS_WRITER_SEQUENCE, IS_FINAL = 1, 256
 PRODUCERS_MAX = 10000
 FORGET_AFTER_US = 7 * 86400 * 1000000
 FRAME, SNAPSHOT, CLEAN = 0, 1, 2
@@ -66,9 +67,10 @@ class Batch:
     def __init__(self, data, at):
         self.header = data[at : at + 128]
         header = self.header
-        if header[6] != 1 or header[7] > 7 or header[8] != 0 or header[9] != 0 or number(header, 10, 2) & 0xFF00:
+        if header[6] != 1 or header[7] > FINAL or header[8] != 0 or header[9] != 0 or number(header, 10, 2) & 0xFE00:
             raise Newer("a batch of version %d, kind %d, codec %d" % (header[6], header[7], header[8]))
         self.kind = header[7]
+        self.flags = number(header, 10, 2)
         self.group = number(header, 16)
         self.index = number(header, 24)
         self.base_offset = number(header, 32)
@@ -559,9 +561,37 @@ def check_checkpoints(batches, summary):
         before = batch
 
 
+def writer_sequence_of(batch):
+    """The value of the first header `tailrace-sequence` of the batch's first record."""
+    record = next(iter(fields(batch.payload)))[1]
+    headers = [dict(fields(value)) for field, value in fields(record) if field == 2]
+    return next((header.get(2) for header in headers if header.get(1) == b"tailrace-sequence"), None)
+
+
+def check_ending(batches, summary):
+    """No records follow a close, writer sequences increase, and each checkpoint agrees with the batches before it."""
+    closed, sequence = False, b""
+    for at, batch in enumerate(batches):
+        where = "batch %d of group %d" % (batch.index, batch.group)
+        if batch.kind == CHECKPOINT:
+            said = dict(fields(batch.payload[40:]))
+            told = (bool(said.get(10)), said.get(11, b""))
+            if at > 0 and told != (closed, sequence):
+                raise Corruption("%s tells of another close or writer sequence" % where)
+            closed, sequence = told
+        elif closed and batch.kind in (RECORDS, FINAL):
+            raise Corruption("%s follows the close of its stream" % where)
+        elif batch.flags & HAS_WRITER_SEQUENCE:
+            before, sequence = sequence, writer_sequence_of(batch)
+            if sequence is None or sequence <= before:
+                raise Corruption("%s has no higher writer sequence" % where)
+        closed = closed or batch.kind == FINAL or bool(batch.flags & IS_FINAL)
+    summary["closed"] += closed
+
+
 def main(folder):
     summary = {"frames": 0, "clean": False, "groups": 0, "segment_batches": 0, "tail_batches": 0, "index_entries": 0}
-    summary.update(creations=0, producers=0, fences=0)
+    summary.update(creations=0, producers=0, fences=0, closed=0)
     status = 0
     try:
         folder_id = Id(read_file(os.path.join(folder, "id")))
@@ -589,6 +619,7 @@ def main(folder):
         # Without `_meta` the logs can't be matched to streams.
         for batches in logs.values() if 0 in logs else []:
             check_checkpoints(batches, summary)
+            check_ending(batches, summary)
     except Corruption as corruption:
         print(corruption, file=sys.stderr)
         status = 1

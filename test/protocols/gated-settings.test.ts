@@ -6,10 +6,12 @@ import type { ClusterFeatures } from "../../src/server/forward/cluster-view.ts";
 import { withSettingRow } from "../support/setting-rows.ts";
 import { startTestNode } from "./support/test-node.ts";
 
+const unsupported = { isOnAllNodes: () => false, refresh: async () => {} };
+
 const closedGate: ClusterFeatures = {
   check: (_feature, what) =>
     Promise.reject(new TailraceError("cluster_refused", { what, why: "b is older", todo: "Upgrade it" })),
-  transient: { event_digests: { isOnAllNodes: () => false, refresh: async () => {} } },
+  transient: { event_digests: unsupported, short_lived_streams: unsupported },
 };
 
 test("a request with a gated setting is not routed unless all nodes support its feature", () =>

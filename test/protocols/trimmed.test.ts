@@ -65,6 +65,8 @@ function trimmed(streams: Streams): Streams {
     delete: (name, streamId) => streams.delete(name, streamId),
     cursors: () => streams.cursors(),
     isDeleted: (id) => streams.isDeleted(id),
+    defaults: streams.defaults,
+    setDefaults: (prefix, settings) => streams.setDefaults(prefix, settings),
     caughtUp: () => streams.caughtUp(),
     listable: () => streams.listable(),
     onChange: (listener) => streams.onChange(listener),

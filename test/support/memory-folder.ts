@@ -3,6 +3,7 @@
  * turn of the event loop after its content was queued, and are kept for the test to inspect. A test can hold a frame
  * back, reject it for lack of space, and reopen the folder with only its durable content.
  */
+
 import { createHash } from "node:crypto";
 import { stateless } from "../../src/log/state/log-state.ts";
 import type {
@@ -22,6 +23,7 @@ import type {
   TermStart,
   Vote,
 } from "../../src/log/state/types.ts";
+import type { BatchHeader } from "../../src/model/batch.ts";
 import { BatchKind, type ProducerPosition, type StoredBatch } from "../../src/model/batch.ts";
 import { NoSpaceError } from "../../src/model/disk-errors.ts";
 
@@ -418,6 +420,12 @@ class MemoryLog implements GroupLog {
 
   async *controlBatches(index: number): AsyncIterable<StoredBatch> {
     for await (const batch of this.headers(index)) if (batch.kind !== BatchKind.records) yield batch;
+  }
+
+  async lastRecordsHeader(index: number): Promise<BatchHeader | undefined> {
+    let last: BatchHeader | undefined;
+    for await (const batch of this.headers(index)) if (batch.kind === BatchKind.records) last = batch;
+    return last;
   }
 
   async termStarts(): Promise<TermStart[]> {

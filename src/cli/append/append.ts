@@ -3,10 +3,12 @@
  * @module
  */
 
+import type { AppendOptions } from "../../client/append.ts";
 import { AppendError, appendBatch, RequestError, type TailraceClient, toRequestError } from "../../client/index.ts";
-import { pause } from "../../client/retry.ts";
+import { pause, whenAnswered } from "../../client/retry.ts";
 import { type FieldPaths, RecordFields } from "../../model/record-fields.ts";
 import { checkStreamName, isSystemName } from "../../model/stream-name.ts";
+import { settingsMessage } from "../../wire/settings.ts";
 import { connectToCluster, reachableFirst } from "../common/cluster-connection.ts";
 import { connectionNotices } from "../common/connection-notices.ts";
 import type { ClientOptions } from "../common/declare.ts";
@@ -16,6 +18,8 @@ import { notice } from "../common/notice.ts";
 import { printResult } from "../common/output.ts";
 import { openBar } from "../common/progress.ts";
 import { stopSignal } from "../common/stop-signal.ts";
+import type { SettingsOptions } from "../streams/settings.ts";
+import { settingsOfFlags } from "../streams/settings.ts";
 import { findEarlierRun, OtherInputError } from "./earlier-run.ts";
 import type { SentBatch } from "./fitting-appender.ts";
 import { LongLineError } from "./line-batcher.ts";
@@ -25,7 +29,7 @@ import { findLongLine, placeOf } from "./long-line.ts";
 import type { Rate } from "./rate.ts";
 import { missingNotices, partialAppendError, requestFailed, stoppedWhileDisconnected, Tally } from "./report.ts";
 
-interface AppendCommandOptions extends ClientOptions, FieldPaths {
+interface AppendCommandOptions extends ClientOptions, FieldPaths, SettingsOptions {
   /** Whether each input becomes a single record, instead of one record per line. */
   readonly whole?: boolean;
   readonly rate?: Rate;
@@ -37,6 +41,8 @@ interface AppendCommandOptions extends ClientOptions, FieldPaths {
   readonly retries?: number;
   readonly expectedOffset?: number;
   readonly fence?: Uint8Array;
+  readonly writerSequence?: Uint8Array;
+  readonly close?: boolean;
   readonly routing?: "pass-on" | "refuse";
   readonly quiet?: boolean;
 }
@@ -62,6 +68,8 @@ export async function append(stream: string, files: readonly string[], options: 
   const producer = options.producer && { id: options.producer, epoch: options.epoch };
   const triesMax = 1 + retries;
   const fields = RecordFields.of(options);
+  const given = settingsOfFlags(options);
+  const settings = Object.keys(given).length === 0 ? undefined : settingsMessage(given);
   let inputError: CommandError | undefined;
   let feed: LineFeed | undefined;
   // True at first if there is a producer, because `findEarlierRun` retries while the node is unreachable.
@@ -80,6 +88,8 @@ export async function append(stream: string, files: readonly string[], options: 
       earlier,
       fence,
       expectedOffset,
+      writerSequence: options.writerSequence,
+      settings,
       triesMax,
       refuseElsewhere: options.routing === "refuse",
       format: { isWhole: options.whole, fields },
@@ -101,7 +111,13 @@ export async function append(stream: string, files: readonly string[], options: 
       },
     });
     inputError = await unlessGivenUp(takeInputs(feed, sources, stop.signal));
-    await unlessGivenUp(feed.finish());
+    const mayClose = options.close === true && inputError === undefined && !feed.isCutShort && !stop.signal.aborted;
+    await unlessGivenUp(feed.finish(mayClose));
+    if (mayClose && !tally.isClosed) {
+      const end = expectedOffset === undefined ? undefined : expectedOffset + tally.records + tally.recordsBefore;
+      const close = { stream, fence, settings, expectedOffset: end, streamId: tally.streamId };
+      await closeAfter(connection.client, close, tally);
+    }
   } catch (error) {
     if (!(error instanceof AppendError)) throw error instanceof RequestError ? requestFailed(error, stream) : error;
     const sent = feed?.firstUnacknowledged;
@@ -110,7 +126,15 @@ export async function append(stream: string, files: readonly string[], options: 
     const { before } = longLine;
     if (before.records > 0) {
       const identity = producer && { ...producer, sequence: sent?.number ?? 0 };
-      const append = { stream, fence, triesMax, producer: identity, expectedOffset: sent?.batch.expectedOffset };
+      const append = {
+        stream,
+        fence,
+        settings,
+        writerSequence: sent?.batch.writerSequence,
+        triesMax,
+        producer: identity,
+        expectedOffset: sent?.batch.expectedOffset,
+      };
       const appended = await appendBatch(connection.client, { ...append, ...before }).catch((failure: unknown) => {
         const unfinished = new AppendError(toRequestError(failure), tally.records, before.records);
         throw partialAppendError(unfinished, placeOf(before, 0), tally);
@@ -137,7 +161,22 @@ export async function append(stream: string, files: readonly string[], options: 
   if (tally.hasProducer && feed?.isCutShort && !options.quiet) {
     notice("stopped before the end of the input. Run the same command again to append the rest.");
   }
+  if (options.close && !tally.isClosed) notice("stopped before the end of the input, so the stream stays open.");
   return stop.exitCode ?? exitCodes.ok;
+}
+
+/** Closes the stream without records, because the last lines were sent before the input had ended. */
+async function closeAfter(
+  client: TailraceClient,
+  request: Omit<AppendOptions, "payload">,
+  tally: Tally,
+): Promise<void> {
+  try {
+    await whenAnswered(() => appendBatch(client, { ...request, payload: new Uint8Array(0), close: true }));
+    tally.isClosed = true;
+  } catch (error) {
+    throw requestFailed(toRequestError(error), request.stream, sentences(tally.soFar(), "The close was not confirmed"));
+  }
 }
 
 function checkName(stream: string): void {
@@ -183,7 +222,7 @@ async function takeInputs(
   signal: AbortSignal,
 ): Promise<CommandError | undefined> {
   try {
-    for (const source of sources) await feed.takeAll(source, signal);
+    for (const source of sources) await feed.takeAll(source, signal, source === sources.at(-1));
     return undefined;
   } catch (error) {
     if (error instanceof CommandError && !(error instanceof OtherInputError)) return error;

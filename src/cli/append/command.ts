@@ -2,11 +2,12 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import { parseBytes } from "../../base/units.ts";
 import { clientCommand } from "../common/declare.ts";
 import { type Ended, parseEpoch, parseFence, parseOffset } from "../common/options.ts";
+import { addStreamSettings } from "../streams/settings.ts";
 import { parseProducerId } from "./producer.ts";
 import type { Rate } from "./rate.ts";
 
 export function addAppend(program: Command, ended: Ended): void {
-  clientCommand(program, "append", {
+  const command = clientCommand(program, "append", {
     summary: "append lines to a stream, one record per line",
     description: `
       Appends lines to a stream, one record per line, and exits when all of them are durable.
@@ -24,6 +25,9 @@ export function addAppend(program: Command, ended: Ended): void {
   - A time may be RFC 3339 with a zone, or a number of seconds, milliseconds, microseconds or nanoseconds since 1970.
   - A line that is not a JSON object, or lacks the field, gets no key or time. The summary counts such lines.
   - A JSON array, indented JSON and lines that end with CR are rejected. Without these flags they get a warning.
+
+--close closes the stream with the last batch, atomically. If a slow input ends after its last lines were sent, the close
+follows them. After an error or Ctrl-C, the stream stays open.
 
 With --producer, it is safe to run the same command again, after a crash or when the input has grown: it appends only
 the lines that are missing. If the connection breaks, the command reconnects and resends the unacknowledged batches.
@@ -46,8 +50,10 @@ the lines that are missing. If the connection breaks, the command reconnects and
       "tailrace append photos --whole a.jpg b.jpg",
       "tail -F /var/log/app.log | tailrace append app.log",
       "echo hello | tailrace append greetings",
+      "echo done | tailrace append jobs/7 --close --idle-ttl 1d",
     ],
-  })
+  });
+  addStreamSettings(command, "append")
     .argument("<stream>", "name of the stream; a missing stream is created if the node allows it")
     .argument("[file...]", "files to append, in this order; - is standard input (default: standard input)")
     .addOption(new Option("--whole", "append each file as one record, not line by line").conflicts("producer"))
@@ -68,6 +74,12 @@ the lines that are missing. If the connection breaks, the command reconnects and
       parseFence,
     )
     .addOption(
+      new Option("--writer-sequence <text>", "append only if this sorts after the stream's last writer sequence")
+        .argParser(parseWriterSequence)
+        .conflicts("producer"),
+    )
+    .option("--close", "close the stream at the end of the input (see below)")
+    .addOption(
       new Option(
         "--routing <how>",
         "if another node leads the stream, forward the append (pass-on), or fail with the leader's address (refuse)",
@@ -80,6 +92,10 @@ the lines that are missing. If the connection breaks, the command reconnects and
     .action(async (stream, files, options) =>
       ended(await (await import("./append.ts")).append(stream, files, options)),
     );
+}
+
+function parseWriterSequence(text: string): Uint8Array {
+  return new TextEncoder().encode(text);
 }
 
 function parseField(text: string): string {

@@ -177,6 +177,8 @@ function splitBatch(batch: LineBatch, limits: BatchLimits, storesPosition: boole
       inputBytes: isLast ? batch.start.bytes + batch.inputBytes - start.bytes : inputBytes,
       origins: batch.origins.map((origin) => ({ ...origin, record: origin.record - before })),
       expectedOffset: expectedOffset === undefined ? undefined : expectedOffset + before,
+      writerSequence: pieces.length === 0 ? batch.writerSequence : undefined,
+      close: isLast && batch.close,
     });
     start = { bytes: start.bytes + inputBytes, records: start.records + records };
     inputBytes = 0;

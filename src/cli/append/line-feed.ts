@@ -35,6 +35,8 @@ export interface LineFeedOptions extends Omit<AppenderOptions<LineBatch>, "produ
    * Append only if this is the stream's next offset. Each later batch then expects the offset after the previous batch.
    */
   readonly expectedOffset?: number | undefined;
+  /** The writer sequence of the first batch. */
+  readonly writerSequence?: Uint8Array | undefined;
   /**
    * Called for each batch when it is durable, in order.
    * @param appended Undefined if the batch was skipped because an earlier run appended it.
@@ -65,6 +67,7 @@ export class LineFeed {
   /** Whether a newline is all that has followed that partial line so far. */
   #hasOnlyNewline = false;
   #expectedOffset: number | undefined;
+  readonly #writerSequence: Uint8Array | undefined;
   #timer: ReturnType<typeof setTimeout> | undefined;
   /** The partial batch has waited long enough, and is sent as soon as the appender can take it. */
   #isDue = false;
@@ -75,7 +78,7 @@ export class LineFeed {
 
   constructor(
     client: TailraceClient,
-    { format, rate, earlier, expectedOffset, onAppended, onWarning, ...options }: LineFeedOptions,
+    { format, rate, earlier, expectedOffset, writerSequence, onAppended, onWarning, ...options }: LineFeedOptions,
   ) {
     this.#batcher = new LineBatcher(format);
     this.#isWhole = format.isWhole === true;
@@ -85,6 +88,7 @@ export class LineFeed {
     this.#earlier = earlier;
     this.#beginLastBatch();
     this.#expectedOffset = expectedOffset;
+    this.#writerSequence = writerSequence;
     this.#onAppended = onAppended;
     this.#appender = new FittingAppender(client, {
       ...options,
@@ -113,12 +117,13 @@ export class LineFeed {
 
   /**
    * Reads an input to its end, or until the signal aborts. After an abort, an unfinished line is dropped.
+   * @param isLast The caller calls `finish` next, which sends the last lines.
    * @throws {AppendError} A batch failed.
    * @throws {CommandError} when the input can't be read, or holds a line that is too long. The caller may still call
    *   `finish`.
    * @throws {OtherInputError}
    */
-  async takeAll(source: LineSource, signal: AbortSignal): Promise<void> {
+  async takeAll(source: LineSource, signal: AbortSignal, isLast = false): Promise<void> {
     this.#batcher.begin(source.name);
     this.#isInLine = false;
     this.#hasOnlyNewline = false;
@@ -135,6 +140,7 @@ export class LineFeed {
           if (this.#hasOnlyNewline) this.#appendNewline();
           this.#batcher.end();
           isComplete = true;
+          if (isLast) break;
           if (this.#batcher.isFull) await this.#send();
           else this.#sendSoon();
           break;
@@ -153,12 +159,13 @@ export class LineFeed {
 
   /**
    * Sends the remaining lines, and resolves when all batches are durable.
+   * @param close Whether the remaining lines, if there are any, close the stream.
    * @throws {AppendError}
    * @throws {OtherInputError}
    */
-  async finish(): Promise<void> {
+  async finish(close = false): Promise<void> {
     clearTimeout(this.#timer);
-    if (!this.#batcher.isEmpty) await this.#send();
+    if (!this.#batcher.isEmpty) await this.#send(close);
     if (!this.#isCutShort && this.#batches < (this.#earlier?.batches ?? 0)) {
       throw otherInput("it ends before the last line that was already appended");
     }
@@ -218,7 +225,7 @@ export class LineFeed {
     this.#send().catch(() => {});
   }
 
-  #send(): Promise<void> {
+  #send(close = false): Promise<void> {
     clearTimeout(this.#timer);
     this.#timer = undefined;
     this.#isDue = false;
@@ -230,7 +237,8 @@ export class LineFeed {
       this.#skipBatch(this.#earlier, batch, number);
       return Promise.resolve();
     }
-    return this.#appender.send({ ...batch, expectedOffset });
+    const writerSequence = number === 0 ? this.#writerSequence : undefined;
+    return this.#appender.send({ ...batch, expectedOffset, writerSequence, close });
   }
 
   /** Skips a batch that an earlier run appended. */

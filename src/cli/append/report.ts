@@ -32,6 +32,8 @@ export class Tally {
   bytes = 0;
   /** Records that earlier runs appended. */
   recordsBefore = 0;
+  /** The stream is known to be closed. */
+  isClosed = false;
   /** Input bytes that earlier runs appended. */
   bytesBefore = 0;
   #first: AppendResponse | undefined;
@@ -50,6 +52,7 @@ export class Tally {
   /** Counts a durable batch. */
   add(batch: LineBatch, appended: AppendResponse | undefined, wasThere: boolean): void {
     this.#last = appended ?? this.#last;
+    this.isClosed ||= appended?.closed === true;
     if (wasThere) {
       this.recordsBefore += batch.records;
       this.bytesBefore += batch.inputBytes;
@@ -60,8 +63,17 @@ export class Tally {
     this.bytes += batch.inputBytes;
   }
 
+  /** Id of the stream that has the last batch. */
+  get streamId(): bigint | undefined {
+    return this.#last?.streamId;
+  }
+
   /** The summary as text. */
   summary(elapsedMs: number): string {
+    return `${this.#appended(elapsedMs)}${this.isClosed ? ". The stream is closed" : ""}`;
+  }
+
+  #appended(elapsedMs: number): string {
     const { stream, records, bytes, recordsBefore } = this;
     const before = this.hasProducer && recordsBefore > 0 ? `, ${this.#before()}` : "";
     const appended = `appended ${formatRecords(records)} to ${stream}${before}`;
@@ -93,6 +105,7 @@ export class Tally {
       ...(streamId === undefined ? {} : { streamId: Number(streamId) }),
       ...(index === undefined ? {} : { index: Number(index) }),
       ...(digest === undefined || digest.length === 0 ? {} : { digest: hex(digest) }),
+      ...(this.isClosed ? { closed: true } : {}),
     };
   }
 

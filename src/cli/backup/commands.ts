@@ -74,7 +74,10 @@ export function addBackup(program: Command, ended: Ended): void {
         .choices(["largest", "first", "last"] as const)
         .default("largest" as const),
     )
-    .option("--no-retention", "turn off retention by age in the restored streams, so that old records are kept")
+    .option(
+      "--no-retention",
+      "turn off retention by age and --expires-at in the restored streams, so that old records are kept",
+    )
     .option("--node-id <name>", "id of the node that will run on the folder (default: a random id)", parseName)
     .addOption(
       new Option("--check", "only verify the backup, and list its damage; needs no data folder").conflicts([

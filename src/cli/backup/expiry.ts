@@ -1,5 +1,5 @@
 /**
- * Finds the restored records that retention by age is about to delete. Their age counts from their append, so an old
+ * Finds the restored records that retention by age, or a fixed expiry, is about to delete. Their age counts from their append, so an old
  * backup may lose all its records as soon as a node starts.
  * @module
  */
@@ -17,6 +17,8 @@ const linesMax = 20;
 export interface Expiring {
   readonly name: string;
   readonly retentionAgeS: number;
+  /** Set if the whole stream expires at this time. */
+  readonly expiresAt?: string;
   readonly firstOffset: number;
   readonly endOffset: number;
 }
@@ -48,6 +50,12 @@ export class ExpirySeen {
   /** Retention deletes a segment when its newest record has expired. */
   expiring(name: string, nowMicros: number): Expiring | undefined {
     const retentionAgeS = this.settings?.retentionAgeS ?? 0;
+    const expiresAtMicros = this.settings?.expiresAt ?? 0;
+    if (expiresAtMicros > 0 && expiresAtMicros < nowMicros + warningMicros) {
+      const endOffset = [...this.#newest.values()].at(-1)?.endOffset ?? this.#logStart;
+      const expiresAt = new Date(expiresAtMicros / 1000).toISOString();
+      return { name, retentionAgeS, expiresAt, firstOffset: this.#logStart, endOffset };
+    }
     const cutoffMicros = nowMicros + warningMicros - retentionAgeS * 1e6;
     const endOffset = [...this.#newest.values()].findLast(({ micros }) => micros < cutoffMicros)?.endOffset ?? 0;
     const isAffected = retentionAgeS > 0 && endOffset > this.#logStart;
@@ -57,7 +65,8 @@ export class ExpirySeen {
 
 export function expiryWarnings(expiring: readonly Expiring[]): string[] {
   if (expiring.length === 0) return [];
-  const lines = expiring.slice(0, linesMax).map(({ name, retentionAgeS, firstOffset, endOffset }) => {
+  const lines = expiring.slice(0, linesMax).map(({ name, retentionAgeS, expiresAt, firstOffset, endOffset }) => {
+    if (expiresAt !== undefined) return `stream "${name}": the whole stream expires at ${expiresAt}.`;
     return `stream "${name}": offsets ${firstOffset} to ${endOffset - 1} expire, with a retention of ${formatDuration(retentionAgeS * 1000)}.`;
   });
   const more = expiring.length > linesMax ? " --json lists all streams." : "";

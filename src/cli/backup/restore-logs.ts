@@ -14,9 +14,10 @@ import { metaGroup, type StreamsSeen } from "../../log/check/streams-seen.ts";
 import type { SnapshotLog } from "../../log/recovery/new-journal.ts";
 import type { LogPosition } from "../../log/state/types.ts";
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
-import type { VersionedSettings } from "../../model/stream-settings.ts";
+import type { PrefixDefaults, VersionedSettings } from "../../model/stream-settings.ts";
 import type { StoredPolicy, StoredStream } from "../../wire/catalogue.ts";
 import { controlKinds } from "../../wire/control-kinds.ts";
+import type { GatedFeature } from "../../wire/features.ts";
 import { CommandError } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { readCatalogue } from "./catalogue.ts";
@@ -34,7 +35,7 @@ export interface Source {
   readonly manifest: Manifest;
   readonly acceptLoss: boolean;
   readonly part: PartChoice;
-  /** If false, retention by age is turned off. */
+  /** If false, retention by age and expiry at a fixed time are turned off. */
   readonly retention: boolean;
 }
 
@@ -48,6 +49,8 @@ export interface RestoredLogs {
   readonly emptied: readonly number[];
   readonly settings: VersionedSettings | undefined;
   readonly policy: StoredPolicy | undefined;
+  readonly defaults: PrefixDefaults;
+  readonly features: readonly GatedFeature[];
   readonly catalogueEnd: Omit<LogPosition, "digest">;
   readonly damaged: readonly Survey[];
   readonly expiring: readonly Expiring[];
@@ -111,7 +114,7 @@ export async function restoreLogs(
     folder,
     placed.map(({ group }) => group),
   );
-  const streams = results.flatMap((result) => entryOf(result, seen) ?? []).sort((a, b) => a.id - b.id);
+  const streams = results.flatMap((result) => entryOf(result, seen, source) ?? []).sort((a, b) => a.id - b.id);
   const listed = results.filter(({ log }) => seen.stream(log.id) !== undefined);
   return {
     manifest: { ...manifest, logs: listed.map(({ log }) => log) },
@@ -120,6 +123,8 @@ export async function restoreLogs(
     emptied: listed.filter((result) => result.placed === undefined).map(({ log }) => log.id),
     settings: seen.settings,
     policy,
+    defaults: seen.defaults,
+    features: [...seen.features],
     catalogueEnd: { term: 0, appendTimeMicros: 0, ...last, index: endIndex, offset: meta.nextOffset },
     damaged,
     expiring: results.flatMap((result) => result.expiring ?? []),
@@ -178,13 +183,18 @@ function learnCreation(seen: StreamsSeen, [first]: readonly StoredBatch[]): void
 }
 
 function withoutRetention(settings: VersionedSettings | undefined): NewBatch[] {
-  if (settings === undefined || settings.retentionAgeS === 0) return [];
-  const payload = controlKinds.settings.encode({ ...settings, version: settings.version + 1, retentionAgeS: 0 });
+  if (settings === undefined || settings.retentionAgeS + settings.expiresAt === 0) return [];
+  const changed = { ...settings, version: settings.version + 1, retentionAgeS: 0, expiresAt: 0 };
+  const payload = controlKinds.settings.encode(changed);
   return [{ kind: BatchKind.settings, recordCount: 0, payload }];
 }
 
 /** A stream's entry in the new catalogue. */
-function entryOf({ log, placed, damaged }: RestoredLog, seen: StreamsSeen): StoredStream | undefined {
+function entryOf(
+  { log, placed, damaged }: RestoredLog,
+  seen: StreamsSeen,
+  { retention }: Source,
+): StoredStream | undefined {
   const stream = seen.stream(log.id);
   if (stream === undefined) {
     notice(`Stream "${log.name}" is not restored: the backup has neither records nor settings of it. Create it again.`);
@@ -192,7 +202,9 @@ function entryOf({ log, placed, damaged }: RestoredLog, seen: StreamsSeen): Stor
   }
   // A stream that has lost all its batches continues at its old end, so that no offset is reused.
   const startOffset = damaged && placed === undefined ? log.nextOffset : stream.creation.startOffset;
-  return { ...stream, nodes: [], creation: { ...stream.creation, startOffset } };
+  const { lifetime, ...lasting } = stream;
+  const kept = !retention && lifetime?.expiresAtMicros && !lifetime.hasExpired ? lasting : stream;
+  return { ...kept, nodes: [], creation: { ...stream.creation, startOffset } };
 }
 
 /** The access policy of a backup whose catalogue has lost its last changes. */

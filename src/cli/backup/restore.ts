@@ -41,7 +41,7 @@ interface RestoreOptions extends CheckOptions {
   /** Defaults to a random id. */
   readonly nodeId?: string;
   readonly acceptLoss?: boolean;
-  /** If false, retention by age is turned off. */
+  /** If false, retention by age and expiry at a fixed time are turned off. */
   readonly retention: boolean;
 }
 
@@ -142,7 +142,7 @@ async function writeFolder(
   nodeId: string | undefined,
 ): Promise<RestoredLogs> {
   const { result: restored } = await withProgress((count) => restoreLogs(disk, folder, source, count));
-  const { placed, streams, emptied, settings, policy, catalogueEnd } = restored;
+  const { placed, streams, emptied, settings, policy, defaults, features, catalogueEnd } = restored;
   const id = makeId(systemRandom, nodeId);
   const catalogue = {
     old: undefined,
@@ -157,6 +157,8 @@ async function writeFolder(
     clusterId: undefined,
     settings,
     policy,
+    defaults,
+    features,
   };
   const nowMicros = systemClock.nowMicros();
   const clusterId = Buffer.from(newClusterId(nowMicros, systemRandom.bytes(16)), "hex");

@@ -144,6 +144,7 @@ function streamView(checked: CheckedFolder, log: CheckedLog, facts: StreamFacts)
   return {
     name: checked.names.of(group) ?? "-",
     id: group,
+    ...(facts.isClosed && { closed: true }),
     logNumber,
     batches,
     records,

@@ -1,6 +1,7 @@
 import type { Hash } from "../../host/hash.ts";
 import { metaGroup } from "../../log/check/streams-seen.ts";
 import { firstCheckpoint } from "../../log/format/batch-writer.ts";
+import { renewed } from "../../model/lifetime.ts";
 import { builtInSettings, type VersionedSettings } from "../../model/stream-settings.ts";
 import { noneChosen, type StoredStream } from "../../wire/catalogue.ts";
 import {
@@ -36,13 +37,23 @@ export function catalogueCheckpoint(
     producers: [],
     catalogue: {
       clusterId: plan.clusterId ?? options.clusterId,
-      streams: plan.streams.map((stream) => (made.has(stream.id) ? votedBy(stream, voter) : stream)),
+      streams: plan.streams
+        .map(withoutRenewal)
+        .map((stream) => (made.has(stream.id) ? votedBy(stream, voter) : stream)),
       chosen: noneChosen,
       policy: plan.policy,
+      defaults: plan.defaults,
+      features: plan.features,
     },
   });
   const appendTimeMicros = Math.max(options.nowMicros, plan.sinceMicros);
   return firstCheckpoint({ group: metaGroup, index, baseOffset: offset, term, appendTimeMicros }, state, options.hash);
+}
+
+/** An idle lifetime starts again when a node serves the stream. */
+function withoutRenewal(stream: StoredStream): StoredStream {
+  // rule restore-renews: the last renewal may be long ago, and the stream would expire at once
+  return stream.lifetime ? { ...stream, lifetime: renewed(stream.lifetime, 0) } : stream;
 }
 
 /**

@@ -10,9 +10,10 @@ import { isOnlyVoter, votersIn } from "../../log/check/voters.ts";
 import type { SegmentPosition } from "../../log/state/group-state.ts";
 import type { LogPosition } from "../../log/state/types.ts";
 import { DataFolderError } from "../../model/disk-errors.ts";
-import type { VersionedSettings } from "../../model/stream-settings.ts";
+import type { PrefixDefaults, VersionedSettings } from "../../model/stream-settings.ts";
 import type { StoredPolicy, StoredStream } from "../../wire/catalogue.ts";
 import type { StoredReplica } from "../../wire/checkpoint.ts";
+import type { GatedFeature } from "../../wire/features.ts";
 import { describeStream } from "./report.ts";
 
 /** The plan for one log. */
@@ -46,6 +47,8 @@ export interface NewCatalogue {
   readonly clusterId: Uint8Array | undefined;
   readonly settings: VersionedSettings | undefined;
   readonly policy: StoredPolicy | undefined;
+  readonly defaults: PrefixDefaults;
+  readonly features: readonly GatedFeature[];
 }
 
 /** The plan of a repair. */
@@ -197,6 +200,8 @@ function newCatalogue(
     clusterId: names.clusterId,
     settings: names.settings,
     policy: names.policy,
+    defaults: names.defaults,
+    features: [...names.features],
   };
 }
 

@@ -1,5 +1,6 @@
 import type { BatchPlace } from "../../log/check/log-findings.ts";
-import { BatchKind, type StoredBatch } from "../../model/batch.ts";
+import { BatchKind, isFinal, type StoredBatch } from "../../model/batch.ts";
+import type { CheckpointState } from "../../wire/checkpoint.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../../wire/checkpoint.ts";
 import { controlPayloadJson } from "../../wire/control-payload.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
@@ -44,11 +45,13 @@ export class StreamFacts {
   #later: StoredBatch[] = [];
   #producers = new Map<string, ProducerPlace>();
   lastMicros = 0;
+  isClosed = false;
 
   visit(batch: StoredBatch, { file, position }: BatchPlace): void {
     const name = kindName(batch.kind);
     this.kinds[name] = (this.kinds[name] ?? 0) + 1;
     this.lastMicros = batch.appendTimeMicros;
+    this.isClosed ||= isFinal(batch) || (batch.kind === BatchKind.checkpoint && stateIn(batch)?.isClosed === true);
     const { producer } = batch;
     if (producer) {
       const { epoch, sequence } = producer;
@@ -90,19 +93,22 @@ export class StreamFacts {
   }
 }
 
-/** The producers in a checkpoint; empty if it can't be decoded. */
-function producersIn({ payload }: StoredBatch): Map<string, ProducerPlace> {
+/** The state in a checkpoint; undefined if it can't be decoded. */
+function stateIn({ payload }: StoredBatch): CheckpointState | undefined {
   try {
-    const { producers } = decodeCheckpoint(payload.subarray(checkpointPrefixBytes));
-    return new Map(
-      producers.map(({ epoch, sequence, index, startOffset: offset, ...producer }) => {
-        const id = hex(producer.id);
-        return [id, { id, epoch, sequence, index, offset }];
-      }),
-    );
+    return decodeCheckpoint(payload.subarray(checkpointPrefixBytes));
   } catch {
-    return new Map();
+    return undefined;
   }
+}
+
+function producersIn(checkpoint: StoredBatch): Map<string, ProducerPlace> {
+  return new Map(
+    (stateIn(checkpoint)?.producers ?? []).map(({ epoch, sequence, index, startOffset: offset, ...producer }) => {
+      const id = hex(producer.id);
+      return [id, { id, epoch, sequence, index, offset }];
+    }),
+  );
 }
 
 /** The decoded payload of a control batch, or its bytes in hexadecimal if it can't be decoded. */

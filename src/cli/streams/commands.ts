@@ -8,14 +8,15 @@ const load = () => import("./streams.ts");
 
 export function addStreams(program: Command): void {
   const streams = subcommand(program, "streams", {
-    summary: "list, create, describe, change, fence, trim and delete streams",
-    description: "Lists, creates, describes, changes, fences, trims and deletes streams.",
+    summary: "list, create, describe, change, close, trim and delete streams",
+    description: "Lists, creates, describes, changes, fences, closes, trims and deletes streams.",
     examples: [
       "tailrace streams ls",
       "tailrace streams create orders --segment-max-bytes 256MiB",
       "tailrace streams describe orders",
       "tailrace streams set orders --retention-bytes 10GiB",
       "tailrace streams fence orders writer-2",
+      "tailrace streams close orders",
       "tailrace streams trim orders 1000000",
       "tailrace streams rm orders",
     ],
@@ -48,8 +49,11 @@ export function addStreams(program: Command): void {
     summary: "create a stream",
     description: `
       Creates a stream. Also succeeds if the stream already exists with the same settings. Omitted settings are copied
-      from the node's defaults.`,
-    examples: ["tailrace streams create orders --retention-age 30d"],
+      from the defaults of the name's prefix, or of the node.`,
+    examples: [
+      "tailrace streams create orders --retention-age 30d",
+      "tailrace streams create answers/42 --content-type application/json --idle-ttl 1d",
+    ],
   });
   addStreamSettings(create, "create")
     .argument("<stream>", "name of 1 to 255 characters from a-z A-Z 0-9 . _ / -, not beginning with _")
@@ -109,6 +113,19 @@ export function addStreams(program: Command): void {
       await (await load()).fenceStream(name, token ?? new Uint8Array(0), options);
     });
 
+  clientCommand(streams, "close", {
+    summary: "end a stream, so that it accepts no more records",
+    description: `
+      Closes a stream permanently. It keeps its records, and rejects later appends. Readers that follow it stop at its
+      end. Also succeeds if the stream is closed already.`,
+    examples: ["tailrace streams close answers/42"],
+  })
+    .argument("<stream>", "name of the stream")
+    .option("--expected-offset <n>", "close only if this is the stream's next offset", parseOffset)
+    .option("--fence <token>", "the stream's fence token, if it has one", parseFence)
+    .option("--json", "print JSON")
+    .action(async (name, options) => (await load()).closeStream(name, options));
+
   clientCommand(streams, "trim", {
     summary: "delete the oldest records of a stream",
     description: `
@@ -131,4 +148,44 @@ export function addStreams(program: Command): void {
     .argument("<stream...>", "names of the streams")
     .option("--json", "print one JSON object for each deleted stream")
     .action(async (names, options) => (await load()).deleteStreams(names, options));
+
+  addDefaults(streams);
+}
+
+function addDefaults(streams: Command): void {
+  const load = () => import("./defaults.ts");
+  const defaults = subcommand(streams, "defaults", {
+    summary: "give settings to all new streams under a prefix",
+    description: `
+      Manages the settings that a new stream gets if its creator omits them. If several prefixes match a name, each
+      setting comes from the longest one that has it. Existing streams don't change.`,
+    examples: ["tailrace streams defaults set answers/ --idle-ttl 1d", "tailrace streams defaults ls"],
+  });
+
+  clientCommand(defaults, "ls", {
+    summary: "list the prefixes that have defaults",
+    description: "Lists the prefixes that have defaults, with their settings.",
+    examples: ["tailrace streams defaults ls"],
+  })
+    .option("--json", "print one JSON object for each prefix")
+    .action(async (options) => (await load()).listDefaults(options));
+
+  const set = clientCommand(defaults, "set", {
+    summary: "replace the defaults of a prefix",
+    description: "Replaces all defaults of a prefix with the given settings.",
+    examples: ["tailrace streams defaults set answers/ --idle-ttl 1d --content-type application/json"],
+  });
+  addStreamSettings(set, "create")
+    .argument("<prefix>", "the beginning of stream names, such as answers/; '*' for all streams")
+    .option("--json", "print JSON")
+    .action(async (prefix, options) => (await load()).setDefaults(prefix, options));
+
+  clientCommand(defaults, "rm", {
+    summary: "remove the defaults of a prefix",
+    description: "Removes the defaults of a prefix. Also succeeds if it has none.",
+    examples: ["tailrace streams defaults rm answers/"],
+  })
+    .argument("<prefix>", "the prefix, as it is listed")
+    .option("--json", "print JSON")
+    .action(async (prefix, options) => (await load()).removeDefaults(prefix, options));
 }

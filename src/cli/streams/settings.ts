@@ -2,7 +2,12 @@
  * The settings of a stream on the command line: their flags, and how they are printed.
  * @module
  */
+
+import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import type { Command } from "commander";
+import { InvalidArgumentError } from "commander";
+import { parseIsoTime } from "../../base/iso-time.ts";
+import { parseDurationMs } from "../../base/units.ts";
 import { settingName } from "../../model/setting-name.ts";
 import {
   type Setting,
@@ -13,6 +18,7 @@ import {
 } from "../../model/stream-settings.ts";
 import type { StreamSettings as SettingsMessage } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { orNone, parseCount, parseSeconds, parseSize } from "../common/options.ts";
+import { isoOf } from "../read/json-printer.ts";
 
 /** A flag takes a time with any unit, so its name lacks the `S` of the setting's name. */
 type OptionName<Name> = Name extends `${infer Stem}S` ? Stem : Name;
@@ -26,19 +32,37 @@ const numberTypes = {
   count: { placeholder: "n", parse: parseCount },
 } as const;
 
-/** Adds a flag for each setting that a creation, or a change, may have. */
-export function addStreamSettings(command: Command, purpose: "create" | "change"): Command {
+/** Which settings a command takes. An append takes only those that can't be changed later. */
+const purposes = {
+  create: () => true,
+  change: ({ canChange }: Setting) => canChange,
+  append: ({ canChange }: Setting) => !canChange,
+};
+
+/** Adds a flag for each setting that the purpose allows. */
+export function addStreamSettings(command: Command, purpose: keyof typeof purposes): Command {
   for (const { name, setting } of settingRows) {
-    if (purpose === "change" && !setting.canChange) continue;
+    if (!purposes[purpose](setting)) continue;
     const flag = `--${wordsOf(name).join("-")}`;
-    if (setting.type === "text") {
-      command.option(`${flag} <text>`, setting.help);
-    } else {
+    const help = purpose === "append" ? `for a new stream: ${setting.help}` : setting.help;
+    if (setting.type === "text") command.option(`${flag} <text>`, help);
+    else if (setting.type === "instant") command.option(`${flag} <time>`, help, parseInstant);
+    else {
       const { placeholder, parse } = numberTypes[setting.type];
-      command.option(`${flag} <${placeholder}>`, setting.help, setting.zero ? orNone(parse) : parse);
+      command.option(`${flag} <${placeholder}>`, help, setting.zero ? orNone(parse) : parse);
     }
   }
   return command;
+}
+
+/** Returns microseconds since 1970. A time without a zone is local time. */
+function parseInstant(text: string): number {
+  const fromNowMs = text.startsWith("+") ? parseDurationMs(text.slice(1)) : undefined;
+  if (fromNowMs !== undefined) return (Date.now() + fromNowMs) * 1000;
+  const time = parseIsoTime(text);
+  if (time !== undefined && time.fault === undefined) return Math.max(time.micros, 1);
+  const fault = time === undefined ? "" : `That time ${time.fault}. `;
+  throw new InvalidArgumentError(`${fault}Give a time such as 2030-01-31T12:00:00Z, or +2h for two hours from now.`);
 }
 
 /** Only the settings whose flags were given. */
@@ -51,25 +75,28 @@ export function settingsOfFlags(options: SettingsOptions): Partial<StreamSetting
 }
 
 /** For JSON output: the values under their API names. 0 stands for `none`, as in the flags. */
-export function jsonOfSettings(message: SettingsMessage | undefined): Record<string, SettingValue> {
-  return Object.fromEntries(settingRows.map(({ name, setting }) => [name, plainValue(setting, message?.[name])]));
+export function jsonOfSettings(message: SettingsMessage | undefined, rows = settingRows): Record<string, SettingValue> {
+  const present = rows.filter(({ name, setting }) => setting.type !== "instant" || message?.[name] !== undefined);
+  return Object.fromEntries(present.map(({ name, setting }) => [name, plainValue(setting, message?.[name])]));
 }
 
 /** For text output: the name and value of each setting. */
-export function settingLines(message: SettingsMessage | undefined): [string, string][] {
-  return settingRows.map(({ name, setting }) => [
+export function settingLines(message: SettingsMessage | undefined, rows = settingRows): [string, string][] {
+  return rows.map(({ name, setting }) => [
     wordsOf(name).join(" "),
     shown(setting, plainValue(setting, message?.[name])),
   ]);
 }
 
 /** An older node omits the settings that it doesn't know. */
-function plainValue({ type }: Setting, field: bigint | string | undefined): SettingValue {
+function plainValue({ type }: Setting, field: bigint | string | Timestamp | undefined): SettingValue {
+  if (typeof field === "object") return isoOf(field);
   return type === "text" ? String(field ?? "") : Number(field ?? 0);
 }
 
 function shown(setting: Setting, value: SettingValue): string {
   if (setting.type === "text") return value === "" ? "none" : JSON.stringify(value);
+  if (setting.type === "instant") return value === 0 ? "none" : String(value);
   if (value === 0) return setting.zero?.shown ?? "none";
   return setting.type === "time" ? `${value} s` : String(value);
 }

@@ -1,5 +1,5 @@
 /**
- * `tailrace streams`: list, create, describe, set, fence, trim, delete.
+ * `tailrace streams`: list, create, describe, set, fence, close, trim, delete.
  * @module
  */
 
@@ -83,6 +83,20 @@ export async function fenceStream(name: string, token: Uint8Array, options: Clie
   await printResult(options, facts, `${verb} ${name} (id ${facts.id}): from offset ${nextOffset} on`);
 }
 
+interface CloseOptions extends ClientOptions {
+  readonly expectedOffset?: number;
+  readonly fence?: Uint8Array;
+}
+
+export async function closeStream(name: string, options: CloseOptions): Promise<void> {
+  const { server, fence, expectedOffset } = options;
+  const request = { name, fence, expectedOffset: expectedOffset === undefined ? undefined : BigInt(expectedOffset) };
+  const { streamId, nextOffset, duplicate } = await withCluster(server, ({ streams }) => streams.closeStream(request));
+  const facts = { name, id: toPosition(streamId, "stream_id"), nextOffset: toPosition(nextOffset, "next_offset") };
+  const line = `${duplicate ? "already closed:" : "closed"} ${name} (id ${facts.id}): ends at offset ${nextOffset}`;
+  await printResult(options, { ...facts, wasClosed: duplicate }, line);
+}
+
 export async function trimStream(name: string, offset: number, options: ClientOptions): Promise<void> {
   const request = { name, logStart: BigInt(offset) };
   const { streamId, logStart } = await withCluster(options.server, ({ streams }) => streams.trimStream(request));
@@ -125,7 +139,7 @@ export function tableRow(stream: Stream, withTime = true): string {
     isUnavailable(stream) ? "?" : formatCount(recordsIn(stream)),
     isUnavailable(stream) ? "?" : formatBytes(Number(stream.storedBytes)),
     stream.lastAppendTime ? isoOf(stream.lastAppendTime).replace(/\.\d+Z$/, "Z") : "-",
-    onOneLine(stream.name),
+    `${onOneLine(stream.name)}${stream.closed ? " (closed)" : ""}`,
   ];
   return aligned(cells, withTime);
 }
@@ -148,8 +162,9 @@ function description(stream: Stream): string {
   const lines: [string, string][] = [
     ["name", stream.name],
     ["id", String(stream.id)],
-    ["state", stateOf(stream.state)],
+    ["state", stream.closed && stream.state === StreamState.UNSPECIFIED ? "closed" : stateOf(stream.state)],
     ["created", stream.created ? isoOf(stream.created) : "-"],
+    ...(stream.keptUntil ? [["kept until", isoOf(stream.keptUntil)] satisfies [string, string]] : []),
     ["records", formatCount(recordsIn(stream))],
     ["log start", String(stream.logStart)],
     ["high watermark", String(stream.highWatermark)],
@@ -178,7 +193,9 @@ export function jsonOf(stream: Stream): object {
     name,
     id,
     state,
+    closed: stream.closed,
     created: created && isoOf(created),
+    keptUntil: stream.keptUntil && isoOf(stream.keptUntil),
     records: recordsIn(stream),
     logStart: toPosition(stream.logStart, "log_start"),
     highWatermark: toPosition(stream.highWatermark, "high_watermark"),

@@ -8,12 +8,13 @@ import type { Membership } from "../../membership/membership.ts";
 import type { NodeId } from "../../raft/types.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
 import type { ClusterStreams } from "../../server/forward/cluster-streams.ts";
+import type { ClusterFeatures } from "../../server/forward/cluster-view.ts";
 import type { TokenChanges } from "../../server/peer/leader-rpcs.ts";
 import type { PeerSessions } from "../../server/peer/peer-service.ts";
 import type { ClusterMetrics } from "../../server/service/metrics/cluster-metrics.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
-import type { UseFeature } from "../../wire/features.ts";
+import type { TransientFeature, UseFeature } from "../../wire/features.ts";
 
 /** The data folder is open. */
 interface Identified {
@@ -38,6 +39,7 @@ interface Routing extends Replicating {
 interface Serving extends Routing {
   readonly tokens: TokenChanges;
   readonly useFeature: UseFeature;
+  readonly features: ClusterFeatures;
   readonly metrics: ClusterMetrics;
 }
 
@@ -69,6 +71,11 @@ export class CurrentStage {
     return this.#stage && "metrics" in this.#stage ? this.#stage : undefined;
   }
 
+  /** False until all nodes have confirmed that they support the feature. */
+  isOnAllNodes(feature: TransientFeature): boolean {
+    return this.serving?.features.transient[feature].isOnAllNodes() === true;
+  }
+
   /** Whether an operator has declared a disk lost. `disk` has the form `NODE/DISK`. */
   isLost(disk: string): boolean {
     return this.routing?.streams.chosenVoters.lostDisks.includes(disk) ?? false;
@@ -77,9 +84,7 @@ export class CurrentStage {
   /** Describes a stream for a log line. */
   describeStream(id: number): string {
     if (id === metaGroup) return "the catalogue";
-    for (const stored of this.routing?.streams.stored() ?? []) {
-      if (stored.id === id) return `stream ${JSON.stringify(stored.creation.name)} (id ${id})`;
-    }
-    return `the stream with id ${id}`;
+    const name = this.routing?.streams.byId(id)?.name;
+    return name === undefined ? `the stream with id ${id}` : `stream ${JSON.stringify(name)} (id ${id})`;
   }
 }

@@ -82,7 +82,8 @@ function servicesOf(
   { health }: ClusterNodeOptions,
 ): Pick<PeerPortOptions, "health" | "members" | "sessions" | "copies" | "systemStreams" | "tokens"> {
   return {
-    health: () => current.identified && { node: current.identified.node, health: health() },
+    health: () =>
+      current.identified && { node: current.identified.node, health: health(), nowMicros: systemClock.nowMicros() },
     members: () => current.joining?.membership,
     sessions: () => current.replicating?.sessions,
     copies(clusterId, nodes) {

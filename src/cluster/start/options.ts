@@ -3,6 +3,7 @@
  * folder: `listen`, `join`, `replicate`, `route`, `view`. A node without seeds forms a cluster of one.
  * @module
  */
+
 import type { Logger } from "pino";
 import type { Registry } from "prom-client";
 import type { Caller } from "../../access/caller.ts";
@@ -14,6 +15,7 @@ import type { Limits } from "../../model/limits.ts";
 import type { ReplicationTraces } from "../../model/trace.ts";
 import type { ServerHealth } from "../../server/forward/cluster-view.ts";
 import type { PeerPortOptions } from "../../server/peer/peer-port.ts";
+import type { AgreedClock } from "../../stream/agreed-clock.ts";
 
 export interface ClusterNodeOptions {
   readonly cluster: ClusterOptions;
@@ -41,6 +43,8 @@ export interface ClusterNodeOptions {
   /** Audits a request to the peer port that was denied because of its sender. */
   readonly denied: PeerPortOptions["denied"];
   readonly limits: Limits;
+  /** Learns the voters' clocks from the cluster. */
+  readonly time: AgreedClock;
   readonly createOnAppend: boolean;
   /** This node's current health. */
   readonly health: () => ServerHealth;

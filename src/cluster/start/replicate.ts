@@ -2,6 +2,7 @@
  * The third stage of the cluster: the Raft driver and its network. After it, the node's logs may be opened.
  * @module
  */
+
 import { errorMessageOf } from "../../base/thrown.ts";
 import { systemClock } from "../../host/clock.ts";
 import { systemHash } from "../../host/hash.ts";
@@ -13,6 +14,7 @@ import { hexOf } from "../../replica/core-batch.ts";
 import { RaftDriver } from "../../replica/raft-driver.ts";
 import { sharedLimits } from "../../replica/replica.ts";
 import { NotLeaderError } from "../../replica/replica-errors.ts";
+import { askClock } from "../../server/peer/health.ts";
 import { PeerNetwork } from "../../server/peer/peer-network.ts";
 import type { PeerSessions } from "../../server/peer/peer-service.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
@@ -80,6 +82,12 @@ export function startReplication(joined: Joined): Replicating {
   disposal.defer("peers", () => driver.stop());
   const lagLog = new LagLog({ groups: () => driver.core.groups(), describe, clock: systemClock, logger });
   disposal.defer("streams", () => lagLog.stop());
+  options.time.follow({
+    self: node,
+    voters: () => (driver.core.group(metaGroup)?.log.voters ?? []).map(nodeOf),
+    ask: (peer) => joined.others.ask(peer, (transport) => askClock(transport, peer)),
+  });
+  disposal.defer("streams", () => options.time.stop());
   const logs: ClusterReplicas = replicasOf(joined, driver, watch);
   const replicating = { ...joined, driver, sessions: network.sessions, logs, watch };
   current.reach(replicating);
@@ -102,7 +110,7 @@ function replicasOf(
       const up = new Set(members.filter(({ state }) => state === "alive").map(({ id }) => id));
       return place({
         factor: replicationFactor,
-        load: loadsOf([...(current.routing?.streams.stored() ?? []), ...pending]),
+        load: loadsOf(pending, current.routing?.streams.loads),
         voters: [...new Set((driver.core.group(metaGroup)?.log.voters ?? []).map(nodeOf))],
         regions: new Map(members.map(({ id, region }) => [id, region])),
         alive: (node) => up.has(node),
@@ -110,6 +118,7 @@ function replicasOf(
     },
     endLog: (group, replica) =>
       current.routing?.routed.endLog(group, replica) ?? Promise.reject(new NotLeaderError(group, null)),
+    keepEarlyVotes: () => current.isOnAllNodes("short_lived_streams"),
     rebuilt: (group) => {
       watch.renewed += 1;
       logger.warn(

@@ -104,6 +104,12 @@ function openView(routing: Routing): ClusterView {
     foreignSeeds: () => membership.foreignSeeds.length,
   });
   const useFeature: UseFeature = (feature, action) => view.useFeature(feature, action, itself);
-  current.reach({ ...routing, tokens: view, useFeature, metrics: registerClusterMetrics(registry, source) });
+  current.reach({
+    ...routing,
+    tokens: view,
+    useFeature,
+    features: view.features,
+    metrics: registerClusterMetrics(registry, source),
+  });
   return view;
 }

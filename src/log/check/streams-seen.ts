@@ -1,7 +1,12 @@
 import { BatchKind, type StoredBatch } from "../../model/batch.ts";
-import type { VersionedSettings } from "../../model/stream-settings.ts";
+import { lifetimeOf } from "../../model/lifetime.ts";
+import type { PrefixDefaults, VersionedSettings } from "../../model/stream-settings.ts";
+import { settingsInUse, withPrefix } from "../../model/stream-settings.ts";
 import { decodeMetaChange, type StoredPolicy, type StoredStream } from "../../wire/catalogue.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, decodeVoters, type StoredReplica } from "../../wire/checkpoint.ts";
+import type { GatedFeature } from "../../wire/features.ts";
+import { featuresOf, lifecycle } from "../../wire/features.ts";
+import { withNewLifetimes } from "../../wire/lifetime-changes.ts";
 
 /** The id of `_meta`, the catalogue of streams. A stream's id is also the number of its Raft group. */
 export const metaGroup = 0;
@@ -29,12 +34,17 @@ export class StreamsSeen {
   voters: readonly StoredReplica[] = [];
   /** The newest access policy. */
   policy: StoredPolicy | undefined;
+  /** The newest defaults of prefixes. */
+  defaults: PrefixDefaults = new Map();
+  /** The gated features that the catalogue lists, or that a batch needs. */
+  readonly features = new Set<GatedFeature>();
 
   /**
    * The batches of each stream must be visited in order.
    * @param isConnected All earlier batches of the log are intact.
    */
   visit(batch: StoredBatch, isConnected: boolean): void {
+    if (batch.flags !== undefined || batch.kind === BatchKind.final) this.features.add(lifecycle);
     try {
       if (batch.kind === BatchKind.checkpoint) this.#checkpoint(batch, isConnected);
       else if (batch.group !== metaGroup) return;
@@ -58,14 +68,19 @@ export class StreamsSeen {
 
   #checkpoint(batch: StoredBatch, isConnected: boolean): void {
     const { group, appendTimeMicros: createdMicros, baseOffset: startOffset } = batch;
-    const { name, catalogue, settings, voters } = decodeCheckpoint(batch.payload.subarray(checkpointPrefixBytes));
+    const state = decodeCheckpoint(batch.payload.subarray(checkpointPrefixBytes));
+    const { name, catalogue, settings, voters } = state;
+    const needed = state.isClosed || state.writerSequence ? [lifecycle] : featuresOf(settingsInUse(settings));
+    for (const feature of [...needed, ...(catalogue?.features ?? [])]) this.features.add(feature);
     if (!this.#seen.has(group) && name !== "") {
       // A creation record holds the checkpoint of batch 0. Batch 0 has no predecessor, so the checkpoint's prefix (the
       // term and digest of the previous batch) must be zeros.
       const checkpoint = batch.payload.slice();
       checkpoint.fill(0, 0, checkpointPrefixBytes);
+      const lifetime = lifetimeOf(settings);
       this.#seen.set(group, {
         ...catalogueOnly,
+        ...(lifetime && { lifetime }),
         id: group,
         createdMicros,
         creation: { name, startOffset, checkpoint },
@@ -75,6 +90,7 @@ export class StreamsSeen {
     if (group !== metaGroup || catalogue === undefined) return;
     this.clusterId = catalogue.clusterId.slice();
     this.settings = settings;
+    this.defaults = catalogue.defaults ?? new Map();
     this.#notePolicy(catalogue.policy);
     if (isConnected) this.catalogue.clear();
     for (const stream of catalogue.streams) this.#note(stream, isConnected);
@@ -84,11 +100,14 @@ export class StreamsSeen {
     const change = decodeMetaChange(batch.payload);
     switch (change?.kind) {
       case "created": {
-        const { creation, nodes } = change;
+        const { creation, nodes, lifetime } = change;
         // Around a leader change, a name can be created twice. As in a node, only the first creation counts.
         if (isConnected && this.catalogue.has(this.#lastIdOf.get(creation.name) ?? -1)) return;
         const { index: id, appendTimeMicros: createdMicros } = batch;
-        this.#note({ id, createdMicros, creation, nodes, isDeleting: false }, isConnected);
+        this.#note(
+          { id, createdMicros, creation, nodes, isDeleting: false, ...(lifetime && { lifetime }) },
+          isConnected,
+        );
         return;
       }
       case "deleting": {
@@ -96,6 +115,16 @@ export class StreamsSeen {
         if (stream) this.#note({ ...stream, isDeleting: true }, isConnected);
         return;
       }
+      case "renewed":
+      case "expired":
+        for (const stream of withNewLifetimes(change, (id) => this.stream(id))) this.#note(stream, isConnected);
+        return;
+      case "defaultsSet":
+        this.defaults = withPrefix(this.defaults, change);
+        return;
+      case "featureUsed":
+        this.features.add(change.feature);
+        return;
       case "deleted":
         this.deleted.add(change.id);
         if (isConnected) this.catalogue.delete(change.id);

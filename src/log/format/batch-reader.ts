@@ -53,6 +53,7 @@ function decodeHeader(bytes: Uint8Array, group: number): BatchHeader | undefined
   const header: BatchHeader = {
     kind,
     codec: bytes[at.codecAt] ?? 0,
+    flags: readU16(bytes, at.flagsAt) || undefined,
     payloadBytes,
     group,
     index: readU64(bytes, at.indexAt),

@@ -11,6 +11,7 @@ import { batchHeader as at, checkpointPrefixBytes, digestBytes, formatVersion } 
 /** Fields of a batch header that the leader assigns. */
 export interface BatchFields {
   readonly kind: BatchKind;
+  readonly flags?: number | undefined;
   readonly group: number;
   readonly index: number;
   readonly baseOffset: number;
@@ -38,6 +39,7 @@ export function writeBatchHeader(
   putU16(header, at.magicAt, at.magic);
   header[at.versionAt] = formatVersion;
   header[at.kindAt] = fields.kind;
+  putU16(header, at.flagsAt, fields.flags ?? 0);
   putU32(header, at.payloadBytesAt, payload.length);
   putU64(header, at.groupAt, fields.group);
   putU64(header, at.indexAt, fields.index);

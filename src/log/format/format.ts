@@ -3,7 +3,7 @@
  * that reads these formats and the code that writes them share only this module.
  * @module
  */
-import { batchHeaderBytes } from "../../model/batch.ts";
+import { BatchFlag, batchHeaderBytes } from "../../model/batch.ts";
 
 /** Version of all formats. Readers reject newer ones. */
 export const formatVersion = 1;
@@ -33,8 +33,8 @@ export const batchHeader = {
   digestAt: 96,
   /** "TR". */
   magic: 0x5254,
-  /** A reader may ignore unknown flags in bits 0 to 7, but not in bits 8 to 15. */
-  flagsToKnow: 0xff00,
+  /** The unknown flags that a reader must reject: those in bits 8 to 15. It may ignore bits 0 to 7. */
+  flagsToKnow: 0xff00 & ~BatchFlag.final,
 } as const;
 
 /** Bytes of a producer's id. */

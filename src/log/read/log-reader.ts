@@ -181,6 +181,14 @@ export class LogReader {
     return [...found].sort((a, b) => a - b);
   }
 
+  /** Header of the last durable batch of records; `undefined` if there is none from `index` on. */
+  async lastRecordsHeader(index: number): Promise<BatchHeader | undefined> {
+    let last = this.#log.durable.index - 1;
+    const controls = new Set(await this.controls(index));
+    while (controls.has(last)) last -= 1;
+    return last < Math.max(index, this.#log.base.index) ? undefined : await this.headerAt(last);
+  }
+
   /** Headers of unflushed batches; `undefined` if they were flushed during the read. */
   async #unflushedHeaders(index: number): Promise<BatchHeader[] | undefined> {
     const { unflushed, group } = this.#log;

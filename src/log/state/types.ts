@@ -48,6 +48,8 @@ export interface Proposal {
   readonly payload: Uint8Array;
   /** Number of records; 0 for control batches. */
   readonly recordCount: number;
+  /** A sum of `BatchFlag`s, for the batch header. */
+  readonly flags?: number | undefined;
   /** The producer's id, epoch and sequence number, for the batch header. */
   readonly producer?: ProducerPosition | undefined;
   /** For trims and deletions: the batch may use the disk space that is reserved for operations that free space. */
@@ -316,6 +318,11 @@ export interface GroupLog {
    * @throws {TailraceError} `damaged`
    */
   controlBatches(index: number): AsyncIterable<StoredBatch>;
+  /**
+   * The header of the last durable batch of records. Undefined if there is none from `index` on.
+   * @throws {TailraceError} `damaged`
+   */
+  lastRecordsHeader(index: number): Promise<BatchHeader | undefined>;
 }
 
 export interface NewGroup {

@@ -120,10 +120,11 @@ export class PositionAssigner {
     const term = batch.begins?.term ?? assigned.term;
     assert(term >= assigned.term, `group ${group} begins term ${term}, below its current term ${assigned.term}`);
     const { index, offset: baseOffset } = assigned;
-    const { kind, recordCount, producer } = batch;
+    const { kind, flags, recordCount, producer } = batch;
     const fields = {
       kind,
       codec: 0,
+      flags,
       payloadBytes: payload.length,
       group,
       index,

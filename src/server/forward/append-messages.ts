@@ -32,11 +32,13 @@ export function withStreamId(append: Uint8Array, streamId: number): Uint8Array {
 }
 
 /** The conditions of an append as fields of its request. */
-export function conditions({ producer, fence, expectedOffset }: AppendOptions) {
+export function conditions({ producer, fence, expectedOffset, writerSequence, close }: AppendOptions) {
   return {
     ...(producer === undefined ? {} : { producer: { ...producer, sequence: fromPosition(producer.sequence) } }),
     ...(fence === undefined ? {} : { fence }),
     ...(expectedOffset === undefined ? {} : { expectedOffset: fromPosition(expectedOffset) }),
+    ...(writerSequence && { writerSequence }),
+    ...(close && { close }),
   };
 }
 
@@ -48,8 +50,9 @@ export function readAppendResponse(response: Uint8Array): AppendResult {
 export function appendAnswer(answer: AppendResponse): AppendResult {
   const streamId = toPosition(answer.streamId, "stream_id");
   const { startOffset, nextOffset, index, appendTime, digest, duplicate } = answer;
+  const closed = answer.closed ? { closed: answer.closed } : {};
   if (startOffset === undefined || nextOffset === undefined || index === undefined || appendTime === undefined) {
-    return { streamId, duplicate: true };
+    return { streamId, duplicate: true, ...closed };
   }
   return {
     streamId,
@@ -59,5 +62,6 @@ export function appendAnswer(answer: AppendResponse): AppendResult {
     appendTimeMicros: toMicros(appendTime, "append_time"),
     digest,
     ...(duplicate ? { duplicate } : {}),
+    ...closed,
   };
 }

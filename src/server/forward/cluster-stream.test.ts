@@ -8,6 +8,7 @@ import { defaultLimits } from "../../model/limits.ts";
 import { ClosedError, OutcomeUnknownError } from "../../replica/replica-errors.ts";
 import type { Replicas } from "../../replica/replicas.ts";
 import { emptyState } from "../../replica/types.ts";
+import { withoutCatalogue } from "../../sim/without-catalogue.ts";
 import { LocalStream } from "../../stream/local-stream.ts";
 import { RecentBatches } from "../../stream/producers.ts";
 import { builtInSettings } from "../../stream/settings.ts";
@@ -53,6 +54,7 @@ function streamOf(
     limits: defaultLimits,
     usage,
     recentBatches: new RecentBatches(),
+    ...withoutCatalogue,
     idOf: () => group.id,
     segmentStarted: () => {},
     useFeature: async () => {},

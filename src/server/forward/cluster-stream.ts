@@ -88,6 +88,10 @@ export class ClusterStream implements ServedStream {
     return this.#local.deleted || (this.#replica === undefined && this.#view().isDeleted);
   }
 
+  get closed(): boolean {
+    return this.#replica ? this.#local.closed : this.#view().isClosed;
+  }
+
   get lagMs(): number | undefined {
     return this.#replica ? this.#local.lagMs : this.#view().lagMs;
   }
@@ -206,6 +210,15 @@ export class ClusterStream implements ServedStream {
       stop();
       stopThere?.();
     };
+  }
+
+  /** A forwarded read is a use on the node that the client called. It may also be that node's own poll. */
+  use(): void {
+    if (this.#requester.routing !== "forwarded") this.#local.use();
+  }
+
+  hold(): () => void {
+    return this.#requester.routing === "forwarded" ? () => {} : this.#local.hold();
   }
 
   atLeader<T>({ verb, here, there, repeats, isRead = false, isChange = !isRead }: LeaderRequest<T>): Promise<T> {

@@ -35,6 +35,9 @@ async function lateStreams(
   let isKnown = false;
   const local = {
     ...methodsOf(all),
+    defaults: all.defaults,
+    setDefaults: all.setDefaults.bind(all),
+    renew: all.renew,
     get: (name: string, id?: number) => {
       if (name === "a" && !isKnown) throw streamNotFound(name);
       return all.get(name, id);

@@ -5,10 +5,11 @@
  * See `cluster-stream.ts` for a single stream.
  * @module
  */
+
 import type { DescMessage, MessageInitShape } from "@bufbuild/protobuf";
 import type { ProducerPosition } from "../../model/batch.ts";
 import { TailraceError } from "../../model/errors.ts";
-import type { StreamSettings, VersionedSettings } from "../../model/stream-settings.ts";
+import type { PrefixDefaults, StreamSettings, VersionedSettings } from "../../model/stream-settings.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { NotLeaderError } from "../../replica/replica-errors.ts";
 import { auditName } from "../../stream/audit-settings.ts";
@@ -35,6 +36,7 @@ import { Waits } from "./waits.ts";
 export interface KnownStreams extends Streams<LocalStream> {
   create: LocalStreams["create"];
   audit: LocalStreams["audit"];
+  renew: LocalStreams["renew"];
   /** Resolves once this node has applied all changes of the catalogue that it knows to be committed. */
   caughtUp(): Promise<void>;
 }
@@ -85,13 +87,21 @@ export class ClusterStreams implements Streams<ServedStream> {
     await this.#local.caughtUp();
   }
 
-  async getForAppend(name: string, streamId?: number, requester: Requester = itself): Promise<ServedStream> {
+  async getForAppend(
+    name: string,
+    streamId?: number,
+    requester: Requester = itself,
+    settings: Partial<StreamSettings> = {},
+  ): Promise<ServedStream> {
     if (!this.#createOnAppend || streamId !== undefined || this.#isKnown(name)) {
       return await this.find(name, streamId, requester);
     }
-    const here = async () => ({ stream: await this.#local.getForAppend(name, undefined, requester), created: true });
+    const here = async () => ({
+      stream: await this.#local.getForAppend(name, undefined, requester, settings),
+      created: true,
+    });
     try {
-      return (await this.#create(name, requester, here)).stream;
+      return (await this.#create(name, requester, here, settings)).stream;
     } catch (error) {
       // Another client created the stream with other settings. The append goes to any stream of that name.
       if (!hasReason(error, "stream_exists")) throw error;
@@ -120,6 +130,38 @@ export class ClusterStreams implements Streams<ServedStream> {
       if (id === known) throw error;
       return await this.#delete(name, id, requester);
     }
+  }
+
+  get defaults(): PrefixDefaults {
+    return this.#local.defaults;
+  }
+
+  async setDefaults(prefix: string, settings: Partial<StreamSettings>, requester: Requester = itself): Promise<void> {
+    const label = { what: `Cannot set defaults for "${prefix}"`, stream: "" };
+    const rejection = rejectionOfChange(this.#context, label);
+    if (rejection) throw rejection;
+    await this.#metaRoute(requester).lead<unknown>({
+      label,
+      here: () => this.#local.setDefaults(prefix, settings),
+      there: this.#rpc(StreamService.method.setDefaults, { prefix, settings: settingsMessage(settings) }),
+      // A retry could undo a change that another client made in between.
+      repeats: false,
+    });
+  }
+
+  /** Renews streams at the leader of `_meta`. Resolves with the ids of those that have expired or were deleted. */
+  async renew(ids: readonly number[]): Promise<readonly number[]> {
+    const { peers } = this.#context;
+    const request = { clusterId: peers.clusterId, ids: ids.map(fromPosition) };
+    return await this.#metaRoute(itself).lead({
+      label: { what: "Cannot renew streams", stream: "", isLookup: true },
+      here: () => this.#local.renew(ids),
+      there: async (node, callOptions) => {
+        const { goneIds } = await callPeer(peers, node, PeerService.method.renewStreams, request, callOptions);
+        return goneIds.map((id) => toPosition(id, "gone_ids"));
+      },
+      repeats: true,
+    });
   }
 
   async listable(requester: Requester = itself): Promise<void> {

@@ -83,5 +83,7 @@ export function streamMessage(stream: StreamDescription): StreamMessage {
     nextIndex: fromPosition(stream.nextIndex),
     state: states[stream.state],
     fence: stream.fence,
+    closed: stream.isClosed,
+    keptUntil: stream.keptUntilMicros === undefined ? undefined : fromMicros(stream.keptUntilMicros),
   });
 }

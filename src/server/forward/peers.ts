@@ -78,6 +78,8 @@ export interface PeerReadResponse extends ServedReadResult {
   readonly logStart: number;
   readonly highWatermark: number;
   readonly lagMs: number | undefined;
+  /** The stream is closed, and the response has reached its end. */
+  readonly closed?: true;
 }
 
 /** One AppendStream call to another node. Its appends are stored in order, up to the first one that is rejected. */

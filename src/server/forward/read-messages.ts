@@ -59,7 +59,7 @@ function startPosition(start: Start): NonNullable<MessageInitShape<typeof Positi
 
 /** Decodes all fields of a serialized ReadResponse except its batches. */
 export function readEnds(response: Uint8Array): Omit<PeerReadResponse, "batches"> {
-  const { nextOffset, logStart, highWatermark, lagMs, digest } = fromBinary(
+  const { nextOffset, logStart, highWatermark, lagMs, digest, closed } = fromBinary(
     ReadResponseSchema,
     splitRecords(response).rest,
   );
@@ -69,6 +69,7 @@ export function readEnds(response: Uint8Array): Omit<PeerReadResponse, "batches"
     highWatermark: toPosition(highWatermark, "high_watermark"),
     lagMs,
     ...(digest && { digest }),
+    ...(closed && { closed }),
   };
 }
 

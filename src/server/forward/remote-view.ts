@@ -24,8 +24,8 @@ import { readBatches, readEnds, readRequest } from "./read-messages.ts";
 import { hasReason, noHolder, noIntactCopy, type RequestLabel } from "./rejections.ts";
 
 const readPath = pathOf(LogService.method.read);
-/** A read that returns no records, only the stream's log start and high watermark. */
-const boundsOnly = { start: { at: "earliest" }, endOffset: 0, maxBytes: 1, controlBatches: false } as const;
+/** A read that returns no records, only the stream's log start and high watermark, and whether it is closed. */
+const boundsOnly = { start: { at: "latest" }, endOffset: 0, maxBytes: 1, controlBatches: false } as const;
 /** How long another node may take to catch up with the offsets that this node has already served. */
 const seenMaxWaitMs = 1_000;
 /** Soft limit for the records that a long poll returns. */
@@ -44,6 +44,7 @@ export class RemoteView {
   #lagMs: number | undefined;
   #isKnown = false;
   #isDeleted = false;
+  #isClosed = false;
   #isWatching = false;
   /** The result of the last long poll. All readers that follow the stream need these records next. */
   #newest: { readonly startOffset: number; readonly answer: PeerReadResponse } | undefined;
@@ -67,6 +68,11 @@ export class RemoteView {
 
   get isDeleted(): boolean {
     return this.#isDeleted;
+  }
+
+  /** Known once a read has reached the end. */
+  get isClosed(): boolean {
+    return this.#isClosed;
   }
 
   /**
@@ -117,6 +123,10 @@ export class RemoteView {
     this.#node = node;
     this.advance(ends);
     this.#lagMs = ends.lagMs;
+    if (ends.closed && !this.#isClosed) {
+      this.#isClosed = true;
+      for (const listener of [...this.#listeners]) listener();
+    }
     // The other node may have missed a trim, so its log start may be lower than the one that this node has already
     // reported. Such a response can't be passed on unchanged.
     const isUnchanged = response.length <= (read.forClient?.responseMaxBytes ?? -1) && ends.logStart === this.#logStart;
@@ -177,7 +187,7 @@ export class RemoteView {
     throw corruptions.length === nodes.size ? corruption : noIntactCopy(label, corruption);
   }
 
-  /** Calls `listener` when there are new records or the stream is deleted. Returns a function that unsubscribes. */
+  /** Calls `listener` when there are new records, or the stream is closed or deleted. Returns a function that unsubscribes. */
   watch(listener: () => void): () => void {
     const entry = (): void => listener();
     this.#listeners.add(entry);
@@ -193,7 +203,7 @@ export class RemoteView {
     // Whether `#highWatermark` is known to be a valid start for a read. False until the first response, and after an
     // error. While it is false, the poll asks only for the stream's bounds.
     let isReadable = false;
-    while (this.#listeners.size > 0 && !this.#isDeleted) {
+    while (this.#listeners.size > 0 && !this.#isDeleted && !this.#isClosed) {
       const before = this.#highWatermark;
       const end = { start: { at: "offset", offset: before }, maxBytes: newestMaxBytes, controlBatches: false } as const;
       const next = { ...(isReadable ? end : boundsOnly), atLeastOffset: before + 1, waitMs };

@@ -25,17 +25,25 @@ const tagDigestBytes = 12;
  * The `cache-control` header of a GET read. Records below the high watermark never change, but their stream's name may
  * later belong to another stream. So only reads with a stream id can be cached, and only if the stream is public:
  * caches can't tell certificates apart, and a browser keeps its cache when its user signs out. The maximum age never
- * exceeds the stream's retention age.
+ * exceeds the time for which the stream keeps records. A read of a closed stream by its name alone may be stored too, but
+ * the cache must revalidate it.
  */
 export function cacheControl(
-  { callers, permissions }: ApiContext,
+  { callers, permissions, clock }: ApiContext,
   response: ReadOutput,
   { stream, streamId }: { readonly stream: string; readonly streamId: number | undefined },
 ): string {
-  if (!response.isImmutable || streamId === undefined) return noStore;
+  if (!response.isImmutable || (streamId === undefined && !response.isAtClose)) return noStore;
   if (!callers.isOpen && !permissions.allows({ caller: anonymousCaller }, "view", stream)) return noStore;
-  const maxAgeS = Math.min(callers.isOpen ? openMaxAgeS : policyMaxAgeS, response.retentionAgeS || openMaxAgeS);
+  if (streamId === undefined) return "public, no-cache";
+  const maxAgeS = Math.min(callers.isOpen ? openMaxAgeS : policyMaxAgeS, keptForS(response, clock.nowMicros()));
   return `public, max-age=${maxAgeS}, immutable`;
+}
+
+function keptForS({ keeping: { retentionAgeS, expiresAt, idleTtlS } }: ReadOutput, nowMicros: number): number {
+  const untilExpiryS = expiresAt === 0 ? openMaxAgeS : Math.max((expiresAt - nowMicros) / 1e6, 0);
+  // Reads that a cache serves renew nothing, so it must come back well within the idle lifetime.
+  return Math.floor(Math.min(retentionAgeS || openMaxAgeS, untilExpiryS, idleTtlS / 2 || openMaxAgeS));
 }
 
 /**
@@ -45,14 +53,14 @@ export function cacheControl(
  * stream, and may be compressed.
  */
 export function entityTag(
-  { isImmutable, batches, nextOffset }: ReadOutput,
+  { isImmutable, isAtClose, batches, nextOffset }: ReadOutput,
   representation: string,
 ): string | undefined {
   const first = batches[0];
   const last = batches.at(-1);
   if (!isImmutable || first === undefined || last === undefined) return undefined;
   const digest = Buffer.from(last.batch.digest.subarray(0, tagDigestBytes)).toString("hex");
-  return `W/"${digest}.${first.batch.baseOffset + first.skip}.${nextOffset}.${representation}"`;
+  return `W/"${digest}.${first.batch.baseOffset + first.skip}.${nextOffset}${isAtClose ? "c" : ""}.${representation}"`;
 }
 
 /** Whether the header `if-none-match` names the tag, by the weak comparison of RFC 9110. */

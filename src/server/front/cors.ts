@@ -8,7 +8,7 @@ const preflightMaxAgeS = 7200;
 const exposedHeaders = [
   ...connectCors.exposedHeaders,
   ...["retry-after", "accept-encoding", "allow", "etag", "link", "traceresponse"],
-  ...["stream-id", "first-offset", "next-offset", "high-watermark", "lag-ms", "digest", "request-id"].map(
+  ...["stream-id", "first-offset", "next-offset", "high-watermark", "lag-ms", "digest", "closed", "request-id"].map(
     (name) => `tailrace-${name}`,
   ),
 ].join(",");

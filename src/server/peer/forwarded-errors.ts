@@ -58,6 +58,7 @@ function factsOf(detail: ErrorDetail): ErrorFacts {
     ...(retryAfterMs === undefined ? {} : { retryAfterMs }),
     ...(leader === undefined ? {} : { leader: { nodeId: leader.nodeId, url: leader.url } }),
     ...(fence === undefined ? {} : { fence }),
+    ...(detail.writerSequence === undefined ? {} : { writerSequence: detail.writerSequence }),
     ...(producer === undefined
       ? {}
       : { producer: { ...producer, sequence: toPosition(producer.sequence, "producer.sequence") } }),

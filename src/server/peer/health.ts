@@ -12,6 +12,8 @@ import type { ServerHealth } from "../forward/cluster-view.ts";
 export interface NodeHealth {
   readonly node: string;
   readonly health: ServerHealth;
+  /** The node's own clock. */
+  readonly nowMicros?: number;
 }
 
 /** Long enough for a distant node. */
@@ -27,7 +29,7 @@ export function healthService(own: () => NodeHealth | undefined): Pick<ServiceIm
     health: () => {
       const current = own();
       if (!current) throw new ConnectError("This node has not opened its data folder yet", Code.Unavailable);
-      const { node: nodeId, health } = current;
+      const { node: nodeId, health, nowMicros = 0 } = current;
       return {
         nodeId,
         kind: health.kind,
@@ -38,6 +40,7 @@ export function healthService(own: () => NodeHealth | undefined): Pick<ServiceIm
         notices: fromNotices(health.notices ?? []),
         peerSerialNumber: health.peerSerialNumber ?? "",
         takesClientCertificates: health.takesClientCertificates ?? false,
+        nowUs: BigInt(Math.max(nowMicros, 0)),
       };
     },
   };
@@ -66,6 +69,12 @@ export async function askHealth(transport: Transport, node: string): Promise<Ser
  */
 export async function askWhetherReads(transport: Transport, node: string, need: Feature): Promise<boolean | undefined> {
   return (await requestHealth(transport, node, featuresTimeoutMs))?.reads.includes(need);
+}
+
+/** Reads a node's clock, in microseconds. 0 if its version doesn't report it, undefined if it doesn't respond. */
+export async function askClock(transport: Transport, node: string): Promise<number | undefined> {
+  const response = await requestHealth(transport, node, featuresTimeoutMs);
+  return response && Number(response.nowUs);
 }
 
 /** Undefined if the node doesn't respond, or if another node has its address now. */

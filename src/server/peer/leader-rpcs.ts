@@ -1,10 +1,12 @@
 /**
  * The RPCs that other nodes use to ask a leader for changes that the public API doesn't offer:
  * - creating system streams, and appending to `_audit`;
+ * - renewing streams that have an idle lifetime;
  * - storing and revoking access tokens. The node that the client called generates the secret, and sends only its hash;
  * - recording the first use of a gated feature.
  * @module
  */
+
 import { Code, ConnectError, type ServiceImpl } from "@connectrpc/connect";
 import { TailraceError } from "../../model/errors.ts";
 import { auditName } from "../../stream/audit-settings.ts";
@@ -12,29 +14,34 @@ import type { LocalStreams } from "../../stream/local-streams.ts";
 import type { Requester } from "../../stream/types.ts";
 import { decodeMetaChange } from "../../wire/catalogue.ts";
 import type { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
-import { toPosition } from "../../wire/position.ts";
+import { fromPosition, toPosition } from "../../wire/position.ts";
 import type { ClusterChanges } from "../forward/cluster-view.ts";
 import { type ErrorMapper, rejectionOf } from "../protocol/errors.ts";
 import { asLeader, inCluster } from "./peer-call.ts";
 
-export type SystemStreams = Pick<LocalStreams, "audit" | "cursors" | "get">;
+export type SystemStreams = Pick<LocalStreams, "audit" | "cursors" | "get" | "renew">;
 export type TokenChanges = Pick<ClusterChanges, "createToken" | "revokeToken" | "useFeature">;
 
 /** @param own Returns undefined unless this node belongs to the given cluster. */
 export function systemStreamsService(
   own: (clusterId: string) => SystemStreams | undefined,
-): Pick<ServiceImpl<typeof PeerService>, "createAudit" | "createCursors" | "appendAudit"> {
-  const serve = async (clusterId: string, work: (streams: SystemStreams) => Promise<unknown>) => {
+): Pick<ServiceImpl<typeof PeerService>, "createAudit" | "createCursors" | "appendAudit" | "renewStreams"> {
+  const lead = async <T>(clusterId: string, work: (streams: SystemStreams) => Promise<T>) => {
     try {
-      await asLeader(() => work(inCluster(own(clusterId))));
-      return {};
+      return await asLeader(() => work(inCluster(own(clusterId))));
     } catch (error) {
       throw error instanceof TailraceError ? rejectionOf(error) : error;
     }
   };
+  const serve = (clusterId: string, work: (streams: SystemStreams) => Promise<unknown>) =>
+    lead(clusterId, work).then(() => ({}));
   return {
     createAudit: ({ clusterId }) => serve(clusterId, (streams) => streams.audit()),
     createCursors: ({ clusterId }) => serve(clusterId, (streams) => streams.cursors()),
+    renewStreams: async ({ clusterId, ids }) => {
+      const gone = await lead(clusterId, (streams) => streams.renew(ids.map((id) => toPosition(id, "ids"))));
+      return { goneIds: gone.map(fromPosition) };
+    },
     appendAudit: ({ clusterId, records, producerId: id, sequence }) => {
       const producer = { id, epoch: 0, sequence: toPosition(sequence, "sequence") };
       return serve(clusterId, (streams) => streams.get(auditName).append(records, { producer, bySystem: true }));

@@ -19,6 +19,7 @@ import { builtInSettings } from "../../stream/settings.ts";
 import { type StreamContext, StreamLog } from "../../stream/stream-log.ts";
 import type { AppendResult as StreamResult } from "../../stream/types.ts";
 import { Usage } from "../../stream/usage.ts";
+import { withoutCatalogue } from "../without-catalogue.ts";
 import { payloadOf, valueIn } from "./payload.ts";
 import { count, type World } from "./world.ts";
 
@@ -227,6 +228,7 @@ function contextOfOne(segmentStarted: () => void): StreamContext {
     limits,
     usage,
     recentBatches,
+    ...withoutCatalogue,
     idOf: () => undefined,
     segmentStarted,
     useFeature,

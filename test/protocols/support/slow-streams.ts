@@ -55,6 +55,8 @@ export function gated(streams: Streams): { streams: Streams; gate: Gate } {
       delete: (name, streamId) => streams.delete(name, streamId),
       cursors: () => streams.cursors(),
       isDeleted: (id) => streams.isDeleted(id),
+      defaults: streams.defaults,
+      setDefaults: (prefix, settings) => streams.setDefaults(prefix, settings),
       caughtUp: () => streams.caughtUp(),
       listable: () => streams.listable(),
       onChange: (listener) => streams.onChange(listener),

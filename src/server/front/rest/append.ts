@@ -20,10 +20,20 @@ import type { WebRequest } from "../web-request.ts";
 import { bodyBatches, type Pace, wholePayload } from "./body-batches.ts";
 import type { BodyFormat, SplitFormat } from "./body-splitters.ts";
 import { BodyUpload, type UploadTarget } from "./body-upload.ts";
-import { conditionNames, conditionsIn, idOf, oneOf, type Query, queryOf, routingOf } from "./query.ts";
+import {
+  conditionNames,
+  conditionsIn,
+  creationNames,
+  creationSettingsIn,
+  idOf,
+  oneOf,
+  type Query,
+  queryOf,
+  routingOf,
+} from "./query.ts";
 import { allFields, bodyOf, json, streamOf } from "./request.ts";
 
-const parameters = ["split", "key_field", "time_field", "stream_id", "routing", ...conditionNames];
+const parameters = ["split", "key_field", "time_field", "stream_id", "routing", ...conditionNames, ...creationNames];
 
 /** Content types of newline-delimited JSON. */
 const jsonLinesType = /^application\/(x-)?(ndjson|jsonl|jsonlines|json-lines)$/;
@@ -34,17 +44,21 @@ export async function appendBody(web: WebRequest, api: FrontContext, call: HttpC
   const split = splitOf(web, query);
   const fields = RecordFields.of({ keyField: pathOf(query, "key_field"), timeField: pathOf(query, "time_field") });
   const options = { ...conditionsIn(query), field: "body" };
-  const target = { stream, ...idOf(query), isRefusedElsewhere: routingOf(query) === Routing.REFUSE, options };
+  const isRefusedElsewhere = routingOf(query) === Routing.REFUSE;
+  const target = { stream, ...idOf(query), isRefusedElsewhere, options, settings: creationSettingsIn(query) };
   // A request with a producer is always stored as one batch. Each batch takes one sequence number, so a second batch
-  // would take the number of the client's next request, which would then be dropped as a duplicate.
-  if (split !== undefined && options.producer === undefined) {
+  // would take the number of the client's next request, which would then be dropped as a duplicate. A
+  // second batch would also repeat the writer sequence.
+  if (split !== undefined && options.producer === undefined && options.writerSequence === undefined) {
     const upload = await appendStreamed(web, api, call, target, { split, fields }, paceOf(web, api, query));
     const { receipt, recordCount, batchCount } = upload;
     if (receipt === undefined) throw invalidField("body", "it holds no record", "Send at least one record");
     return receiptResponse(receipt, { ...(batchCount > 1 && { recordCount, batchCount }), ...fields?.missing });
   }
   const body = await bodyOf(web, api, call);
-  const payload = split === undefined ? oneRecord(body, fields) : wholePayload(body, { split, fields });
+  // An empty body is an empty record, unless it closes the stream.
+  const isRecord = split === undefined && !(options.close && body.length === 0);
+  const payload = isRecord ? oneRecord(body, fields) : wholePayload(body, { split: split ?? "lines", fields });
   const receipt = fromBinary(
     AppendResponseSchema,
     await api.pipeline.run(logService.append, { ...target, payload }, call),
@@ -56,9 +70,11 @@ export async function appendBody(web: WebRequest, api: FrontContext, call: HttpC
 function splitOf(web: WebRequest, query: Query): SplitFormat | undefined {
   const type = (web.header("content-type")?.split(";", 1)[0] ?? "").trim().toLowerCase();
   const split = query.has("split") ? oneOf(query, "split", { lines: "lines", array: "array" }) : undefined;
+  // A browser's `fetch` and `curl -d ''` may send any content type with an empty body.
+  const isBareClose = query.get("close") === "true" && web.header("content-length") === "0";
   // The form content type is accepted with `split`, because it is the default of libcurl, and therefore of syslog-ng.
   // Without `split` it is rejected: the request probably comes from `curl -d`, which drops line breaks.
-  const isForm = type === "application/x-www-form-urlencoded" && split === undefined;
+  const isForm = type === "application/x-www-form-urlencoded" && split === undefined && !isBareClose;
   if (isForm || type.startsWith("multipart/")) {
     const hint = "Set the record's content type. With curl, use -H 'content-type: text/plain' --data-binary @FILE";
     throw invalidField("content-type", `a form (${type.slice(0, 80)}) can't be stored as a record`, hint);
@@ -100,6 +116,7 @@ async function appendStreamed(
   const upload = new BodyUpload(api, call, target);
   try {
     for await (const batch of bodyBatches(api, chunks, format, pace)) await upload.append(batch);
+    await upload.finish();
     return upload;
   } catch (error) {
     throw upload.explain(error);

@@ -3,6 +3,7 @@
  * - All batches are pinned to the id of the stream that got the first batch. If that stream is deleted and recreated
  *   meanwhile, none goes to the new stream.
  * - With an expected offset, each batch must directly follow the previous one.
+ * - Only the last batch closes the stream. If it was sent before the body had ended, a close without records follows.
  * - A stream may have a lower `batch_max_bytes` than the node. The upload learns that limit when the stream rejects a
  *   batch, and then splits its batches to fit.
  * @module
@@ -59,6 +60,12 @@ export class BodyUpload {
     }
   }
 
+  /** Call this when the whole body is appended. */
+  async finish(): Promise<void> {
+    if (!this.#target.options.close || this.receipt?.closed) return;
+    await this.append({ payload: new Uint8Array(0), bodyEnds: [], isLast: true });
+  }
+
   /** The error for the client. If the body has several batches, the error says which part of the body is stored. */
   explain(error: unknown): ConnectError {
     const failure = this.#api.mapError(error, this.#call.context);
@@ -100,7 +107,7 @@ export class BodyUpload {
       if (!isOnly) call.span = span;
       let failure: unknown;
       try {
-        return await api.pipeline.run(logService.append, this.#command(batch.payload), call);
+        return await api.pipeline.run(logService.append, this.#command(batch), call);
       } catch (error) {
         const mapped = api.mapError(error, call.context);
         failure = mapped;
@@ -125,14 +132,15 @@ export class BodyUpload {
       startOffset: present((this.receipt ?? receipt).startOffset, "a new batch has an offset"),
     };
     this.recordCount += bodyEnds.length;
-    this.batchCount++;
-    this.#bodyBytes = present(bodyEnds.at(-1), "a batch has a record");
+    if (bodyEnds.length > 0) this.batchCount++;
+    this.#bodyBytes = bodyEnds.at(-1) ?? this.#bodyBytes;
   }
 
-  #command(payload: Uint8Array): AppendCommand {
-    const command = { ...this.#target, payload };
+  #command({ payload, isLast }: BodyBatch): AppendCommand {
+    const { close, ...unclosed } = this.#target.options;
+    const options = isLast ? this.#target.options : unclosed;
+    const command = { ...this.#target, payload, options };
     if (this.receipt === undefined) return command;
-    const { options } = command;
     const follows = options.expectedOffset === undefined ? {} : { expectedOffset: Number(this.receipt.nextOffset) };
     return { ...command, streamId: Number(this.receipt.streamId), options: { ...options, ...follows } };
   }

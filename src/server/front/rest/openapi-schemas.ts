@@ -6,7 +6,7 @@
 import { type DescField, type DescMessage, ScalarType } from "@bufbuild/protobuf";
 import { ErrorDetailSchema, ReasonSchema } from "../../../wire/gen/tailrace/v1/error_pb.ts";
 import { AppendResponseSchema, ReadResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
-import { ListStreamsResponseSchema } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
+import { ListStreamsResponseSchema, SetDefaultsResponseSchema } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import { messageRoutes } from "./message-route.ts";
 
 export type Schema = Readonly<Record<string, unknown>>;
@@ -24,6 +24,7 @@ export function ref(name: string): Schema {
 const messages = [
   ReadResponseSchema,
   ListStreamsResponseSchema,
+  SetDefaultsResponseSchema,
   ...messageRoutes.map(({ method }) => method.output),
   ErrorDetailSchema,
 ];

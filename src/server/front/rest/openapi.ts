@@ -9,7 +9,7 @@ import type { MessageRoute } from "./message-route.ts";
 import { fieldOf, messageRoutes } from "./message-route.ts";
 import { allSchemas, digits, ref, type Schema, text } from "./openapi-schemas.ts";
 import { problemType } from "./problems.ts";
-import { conditionNames } from "./query.ts";
+import { conditionNames, creationNames } from "./query.ts";
 import { readNames } from "./read.ts";
 
 const count: Schema = { type: "integer", minimum: 0 };
@@ -57,6 +57,11 @@ const parameters = {
   producer_sequence: [digits, "The sequence number of the producer's batch, starting at 0"],
   fence: [text, "The current fence token"],
   expected_offset: [digits, "Append only at this offset"],
+  writer_sequence: [text, "Append only if this text sorts after the stream's last writer sequence"],
+  close: [{ type: "boolean" }, "Close the stream with these records. The body may be empty"],
+  content_type: [text, "If this append creates the stream: its content type"],
+  expires_at: [text, "If this append creates the stream: the RFC 3339 time at which it is deleted"],
+  idle_ttl: [text, "If this append creates the stream: delete it after this time without a use, such as 90s or 1d"],
   expected_version: [digits, "Fail unless the settings have this version"],
   prefix: [text, "Only names with this prefix"],
   page_size: [count, "Maximum number of streams in the page: 100 by default, at most 1000"],
@@ -111,14 +116,16 @@ const streamHeaders = {
   "Tailrace-Stream-Id": header("The id of the stream"),
   "Tailrace-First-Offset": header("The offset of the stream's first record"),
   "Tailrace-Next-Offset": header("The offset that the next append gets"),
+  "Tailrace-Closed": header("Present if the stream is closed", oneOf("true")),
 };
 const readHeaders = {
   ...streamHeaders,
   "Tailrace-Next-Offset": header("The offset to read from next"),
+  "Tailrace-Closed": header("Present if the response reaches the end of a closed stream", oneOf("true")),
   "Tailrace-High-Watermark": header("The offset after the stream's last record"),
   "Tailrace-Lag-Ms": header("How far this node may be behind the leader"),
   "Tailrace-Digest": header("The previous_digest of the next read, if this read had that parameter", text),
-  Link: header("The URL of the next read. Absent once the offset in `end` is reached", text),
+  Link: header("The URL of the next read. Absent at the offset in `end`, and at the end of a closed stream", text),
   ETag: header("Present only if the response has the complete requested range", text),
 };
 const lastEventId = { "Last-Event-ID": "For Server-Sent Events: continue after this event" };
@@ -138,7 +145,7 @@ const nameInPath = {
 
 const append: Operation = {
   summary: "Append one record of any type, or a record for each line or element",
-  query: ["split", "key_field", "time_field", "stream_id", "routing", ...conditionNames],
+  query: ["split", "key_field", "time_field", "stream_id", "routing", ...conditionNames, ...creationNames],
   body: {
     content: contentOf({
       "text/plain": text,
@@ -239,6 +246,19 @@ const paths: Record<string, Schema> = {
     parameters: [nameInPath],
     get: operation("getSettings", describe),
     patch: operation("updateSettings", configure),
+  },
+  "/v1/defaults": {
+    put: operation("setDefaults", {
+      summary: "Replace the default settings of new streams whose names have a prefix",
+      query: ["prefix"],
+      body: { ...settings, required: true },
+      responses: { 200: jsonResponse("The new defaults", "SetDefaultsResponse") },
+    }),
+    delete: operation("removeDefaults", {
+      summary: "Remove the defaults of a prefix",
+      query: ["prefix"],
+      responses: { 200: jsonResponse("The prefix has no defaults", "SetDefaultsResponse") },
+    }),
   },
   "/v1/session": {
     post: operation("beginSession", {

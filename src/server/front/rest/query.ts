@@ -5,7 +5,9 @@
 
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { parseIsoTime } from "../../../base/iso-time.ts";
+import { parseDurationMs } from "../../../base/units.ts";
 import { invalidField } from "../../../model/errors.ts";
+import type { StreamSettings } from "../../../model/stream-settings.ts";
 import type { AppendOptions } from "../../../stream/types.ts";
 import {
   AppendRequestSchema,
@@ -77,15 +79,45 @@ export const conditionNames = [
   "producer_sequence",
   "fence",
   "expected_offset",
+  "writer_sequence",
+  "close",
 ] as const;
+
+/** Query parameters for the settings of a stream that an append creates. */
+export const creationNames = ["content_type", "expires_at", "idle_ttl"] as const;
+
+/** Undefined if the query has none of `creationNames`. */
+export function creationSettingsIn(query: Query): Partial<StreamSettings> | undefined {
+  const [contentType, expiresAt, idleTtl] = creationNames.map((name) => query.get(name));
+  if ((contentType ?? expiresAt ?? idleTtl) === undefined) return undefined;
+  return {
+    // An unescaped +, as in application/ld+json, arrives as a space.
+    ...(contentType === undefined ? {} : { contentType: contentType.replace(/^([^;]*\w) (?=\w)/, "$1+") }),
+    ...(expiresAt === undefined ? {} : { expiresAt: Math.max(microsOf("expires_at", expiresAt, timeHint), 1) }),
+    ...(idleTtl === undefined ? {} : { idleTtlS: secondsOf("idle_ttl", idleTtl) }),
+  };
+}
+
+function secondsOf(name: string, text: string): number {
+  if (text === "none") return 0;
+  const ms = /^\d{1,12}$/.test(text) ? Number(text) * 1000 : parseDurationMs(text);
+  if (ms !== undefined && ms % 1000 === 0) return ms / 1000;
+  throw invalidField(
+    name,
+    `${quoted(text)} is not a duration in whole seconds`,
+    "Use seconds, or a time such as 90s, 12h or 7d",
+  );
+}
 
 /** The conditions of an append: the same fields as in an AppendRequest. */
 export function conditionsIn(query: Query): AppendOptions {
-  const fence = query.get("fence");
+  const [fence, writerSequence] = [query.get("fence"), query.get("writer_sequence")];
   const request = create(AppendRequestSchema, {
     producer: producerIn(query),
     fence: fence === undefined ? undefined : new TextEncoder().encode(fence),
     expectedOffset: bigintOf(query, "expected_offset"),
+    writerSequence: writerSequence === undefined ? undefined : new TextEncoder().encode(writerSequence),
+    close: oneOf(query, "close", { false: false, true: true }),
   });
   return conditionsOf(request);
 }
@@ -118,21 +150,23 @@ export function startOf(from = "earliest"): MessageInitShape<typeof PositionSche
   if (from === "earliest" || from === "latest") return { at: { case: from, value: true } };
   if (/^\d+$/.test(from)) return { at: { case: "offset", value: BigInt(from) } };
   if (/^-\d+$/.test(from)) return { at: { case: "beforeEnd", value: BigInt(from.slice(1)) } };
+  const hint =
+    "Use an offset, earliest, latest, -N for N records before the end, or a time such as 2026-01-31T12:00:00Z";
+  return { at: { case: "appendTime", value: fromMicros(microsOf("from", from, hint, "a position in a stream")) } };
+}
+
+const timeHint = "Use a time such as 2026-01-31T12:00:00Z";
+
+/** Parses a time with a zone. `hint` and `expected` are for a text that is no time at all. */
+function microsOf(name: string, text: string, hint: string, expected = "a time"): number {
   // An unescaped + of a time zone offset arrives as a space.
-  const time = parseIsoTime(from.replace(/(\d[T ]\d\d:\d\d\S*) (\d\d(?::?\d\d)?)$/i, "$1+$2"));
-  const shown = quoted(from);
-  if (time === undefined) {
-    const hint =
-      "Use an offset, earliest, latest, -N for N records before the end, or a time such as 2026-01-31T12:00:00Z";
-    throw invalidField("from", `${shown} is not a position in a stream`, hint);
-  }
-  if (time.fault !== undefined) {
-    throw invalidField("from", `${shown} ${time.fault}`, "Use a time such as 2026-01-31T12:00:00Z");
-  }
-  if (!time.hasZone) {
-    throw invalidField("from", `${shown} has no time zone`, "Add Z for UTC, or an offset such as +02:00");
-  }
-  return { at: { case: "appendTime", value: fromMicros(time.micros) } };
+  const time = parseIsoTime(text.replace(/(\d[T ]\d\d:\d\d\S*) (\d\d(?::?\d\d)?)$/i, "$1+$2"));
+  const shown = quoted(text);
+  if (time === undefined) throw invalidField(name, `${shown} is not ${expected}`, hint);
+  if (time.fault !== undefined) throw invalidField(name, `${shown} ${time.fault}`, timeHint);
+  if (!time.hasZone)
+    throw invalidField(name, `${shown} has no time zone`, "Add Z for UTC, or an offset such as +02:00");
+  return time.micros;
 }
 
 export function consistencyOf(query: Query): Consistency {

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { payloadOf } from "../../../../test/support/streams.ts";
 import { EventLoopTurns } from "../../../http/event-loop-turns.ts";
 import { BatchKind } from "../../../model/batch.ts";
+import { builtInSettings } from "../../../model/stream-settings.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import type { ReadOutput } from "../../service/operations/read.ts";
 import { recordsResponse } from "./read-body.ts";
@@ -37,7 +38,8 @@ function answerOf(): ReadOutput {
     logStart: 0,
     highWatermark: nextOffset,
     lagMs: 0,
-    retentionAgeS: 0,
+    isAtClose: false,
+    keeping: builtInSettings,
     isImmutable: true,
   };
 }

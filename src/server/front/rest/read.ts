@@ -98,7 +98,8 @@ function positionHeaders(answer: ReadOutput, query: Query): Record<string, strin
   if (lagMs !== undefined) headers["tailrace-lag-ms"] = String(Math.ceil(lagMs));
   const digest = answer.digest && Buffer.from(answer.digest).toString("hex");
   if (digest !== undefined) headers["tailrace-digest"] = digest;
-  if (nextOffset < Number(query.get("end") ?? Number.POSITIVE_INFINITY)) {
+  if (answer.isAtClose) headers["tailrace-closed"] = "true";
+  else if (nextOffset < Number(query.get("end") ?? Number.POSITIVE_INFINITY)) {
     const next = new URLSearchParams([...query]);
     next.set("from", String(nextOffset));
     next.set("stream_id", String(streamId));

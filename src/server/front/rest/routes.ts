@@ -19,7 +19,7 @@ import { unsupportedMethod } from "./problems.ts";
 import { readRecords } from "./read.ts";
 import { partOf, restPrefix } from "./request.ts";
 import { beginSession, endSession } from "./session.ts";
-import { changeSettings, createOne, describeOne, listAll } from "./streams.ts";
+import { changeDefaults, changeSettings, createOne, describeOne, listAll } from "./streams.ts";
 import { serveUnknown, serveWeb } from "./web-call.ts";
 
 interface Route {
@@ -37,6 +37,7 @@ const read = route("read", logService.read, readRecords);
 const follow = route("follow", logService.tail, followOne);
 const describe = route("get_stream", streamService.getStream, describeOne);
 const update = route("update_stream", streamService.updateStream, changeSettings);
+const setDefaults = route("set_defaults", streamService.setDefaults, changeDefaults);
 /** A session concerns only the caller's own credential. */
 const session = { needs: { of: "admission" } } as const;
 
@@ -49,6 +50,7 @@ export const routes: Record<string, Record<string, Route>> = {
   [`${streamPath}/records`]: { GET: read, POST: append, PUT: append },
   [`${streamPath}/settings`]: { GET: describe, PATCH: update },
   "/v1/streams": { GET: route("list_streams", streamService.listStreams, listAll) },
+  "/v1/defaults": { PUT: setDefaults, DELETE: setDefaults },
   "/v1/events": { GET: route("follow", logService.tail, followSeveral) },
   "/v1/session": {
     POST: route("begin_session", session, beginSession),

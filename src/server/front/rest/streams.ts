@@ -1,5 +1,5 @@
 /**
- * StreamService over REST: list, create, describe and configure.
+ * StreamService over REST: list, create, describe and configure streams, and set the defaults of a prefix.
  * @module
  */
 
@@ -9,6 +9,8 @@ import {
   CreateStreamRequestSchema,
   GetStreamRequestSchema,
   ListStreamsRequestSchema,
+  SetDefaultsRequestSchema,
+  SetDefaultsResponseSchema,
   type Stream,
   StreamSchema,
   type StreamSettings,
@@ -74,6 +76,17 @@ export async function changeSettings(web: WebRequest, api: FrontContext, call: H
   return streamResponse(stream);
 }
 
+/** Replaces the defaults of a prefix with the settings in the body. DELETE removes them. */
+export async function changeDefaults(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Response> {
+  const prefix = queryOf(web, ["prefix"]).get("prefix");
+  if (prefix === undefined)
+    throw invalidField("prefix", "it is missing", "Add ?prefix=answers/, or ?prefix=* for all streams");
+  const settings = web.method === "DELETE" ? undefined : settingsIn(await bodyOf(web, api, call));
+  const request = create(SetDefaultsRequestSchema, { prefix, settings });
+  const response = await api.pipeline.run(streamService.setDefaults, request, call);
+  return json(toJsonString(SetDefaultsResponseSchema, response, allFields), uncached);
+}
+
 function settingsIn(body: Uint8Array): StreamSettings {
   try {
     return fromJsonString(StreamSettingsSchema, checkedJsonText(StreamSettingsSchema, body, "reject"));
@@ -95,6 +108,7 @@ function streamResponse(stream: Stream = create(StreamSchema), status = 200): Re
     "tailrace-stream-id": String(stream.id),
     "tailrace-first-offset": String(stream.logStart),
     "tailrace-next-offset": String(stream.highWatermark),
+    ...(stream.closed && { "tailrace-closed": "true" }),
   };
   return json(toJsonString(StreamSchema, stream, allFields), headers, status);
 }

@@ -15,7 +15,7 @@ import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { findSuccessor } from "../stream-by-name.ts";
 import type { AppendCommand } from "./requests.ts";
-import { streamForAppend } from "./stream-for-append.ts";
+import { passGate, streamForAppend } from "./stream-for-append.ts";
 
 /**
  * An immediate rejection (a limit, a deleted stream, a full disk) arrives within this many microtask turns. The next
@@ -177,6 +177,8 @@ class Intake {
 
   async #take(command: AppendCommand): Promise<void> {
     this.#api.clients.appending(this.#call, command.payload.length, 1);
+    const gate = passGate(this.#api, command, this.#call);
+    if (gate !== undefined) await gate;
     const stream = await this.#streamOf(command);
     if (this.#isStopped) return;
     this.#call.fate = "unknown";

@@ -7,7 +7,7 @@ import type { ApiContext } from "../context.ts";
 import { findSuccessor } from "../stream-by-name.ts";
 import type { AppendCommand } from "./requests.ts";
 import { appendResponseBytes } from "./responses.ts";
-import { knownStream, streamForAppend } from "./stream-for-append.ts";
+import { knownStream, passGate, streamForAppend } from "./stream-for-append.ts";
 
 /** The result of an append: from the local stream, or a serialized AppendResponse from another node. */
 type Appended = AppendResult | Uint8Array;
@@ -20,6 +20,8 @@ export async function append(api: ApiContext, command: AppendCommand, call: Call
   span?.set({ "tailrace.bytes": payload.length });
   if (command.isRefusedElsewhere) call.refuseElsewhere();
   api.clients.appending(call, payload.length);
+  const gate = passGate(api, command, call);
+  if (gate !== undefined) await gate;
   let stream = knownStream(api, command, call) ?? (await call.raceDeadline(streamForAppend(api, command, call)));
   call.fate = "unknown";
   const appending: LeaderRequest<Appended> = {
@@ -30,7 +32,7 @@ export async function append(api: ApiContext, command: AppendCommand, call: Call
       message: (id) => withStreamId(command.message ?? appendMessage(command.stream, payload, options), id),
       answer: (response) => response,
     },
-    repeats: options.producer !== undefined,
+    repeats: options.producer !== undefined || (options.close === true && payload.length === 0),
   };
   for (let isLast = streamId !== undefined; ; isLast = true) {
     const { name } = stream;

@@ -1,5 +1,6 @@
 import { Waker } from "../../../base/waker.ts";
 import { TailraceError } from "../../../model/errors.ts";
+import type { StreamSettings } from "../../../model/stream-settings.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import type { ServedReadResult } from "../../forward/peers.ts";
 import { nodeLags } from "../../forward/rejections.ts";
@@ -29,8 +30,10 @@ export interface ReadOutput {
   readonly lagMs: number | undefined;
   /** True if every later read with the same stream id, start and end returns the same records. */
   readonly isImmutable: boolean;
-  /** The stream's retention age in seconds. 0 means no limit. */
-  readonly retentionAgeS: number;
+  /** The stream is closed, and `nextOffset` is its end. */
+  readonly isAtClose: boolean;
+  /** The settings that limit how long records are kept. */
+  readonly keeping: Pick<StreamSettings, "retentionAgeS" | "expiresAt" | "idleTtlS">;
 }
 
 /** Reads committed records once. Waits up to the query's `waitMs` for the first record. */
@@ -49,6 +52,7 @@ export async function read(api: ApiContext, query: ReadQuery, call: Call): Promi
       stream = await findSuccessor(api, stream, error, call);
     }
   }
+  stream.use();
   await waitUntil(api, stream, () => isReadable(stream, startOffset, query), endMs, call);
   if (query.waitMs > 0 && stream.deleted) throw deleted(stream);
   // The response to a forwarded read is not limited here: the forwarding node shortens it for its client.
@@ -90,7 +94,8 @@ function retainedBytes({ batches }: ReadOutput): number {
 
 /** Whether the read can stop waiting: records are available now, or none will ever be. */
 function isReadable(stream: ServedStream, startOffset: number, { endOffset }: ReadQuery): boolean {
-  return stream.deleted || stream.highWatermark > startOffset || (endOffset !== undefined && endOffset <= startOffset);
+  const isOver = stream.deleted || stream.closed || (endOffset !== undefined && endOffset <= startOffset);
+  return isOver || stream.highWatermark > startOffset;
 }
 
 /** @param fitsBytes Limit for the batches in the response. */
@@ -102,7 +107,7 @@ async function readOnce(
   fitsBytes: number,
 ): Promise<ReadOutput> {
   const { endOffset, startIndex, maxRecords, form, message } = query;
-  const { highWatermark: seenBefore } = stream;
+  const { highWatermark: seenBefore, closed: wasClosed } = stream;
   const found: ServedReadResult = await stream.read({
     startOffset,
     endOffset,
@@ -129,12 +134,15 @@ async function readOnce(
   // if another node served the read, so a response that reaches `endOffset` also counts as complete.
   const isBounded = query.start.at === "offset" && endOffset !== undefined;
   const isWhole = isBounded && (endOffset <= seenBefore || endOffset <= nextOffset);
+  // A closed stream has a fixed end, so a read of it needs no `endOffset`.
+  const isAtClose = stream.closed && nextOffset >= highWatermark;
+  const hasFixedStart = query.start.at === "offset" || query.start.at === "earliest";
   // The response to a linearizable read is never immutable, because it also reports the current end of the stream.
-  const isImmutable = isWhole && batches.length > 0 && !query.isLinearizable;
+  const isImmutable =
+    (isWhole || (hasFixedStart && (wasClosed || isAtClose))) && batches.length > 0 && !query.isLinearizable;
   const { response } = found;
-  const { retentionAgeS } = stream.settings;
   const position = { streamId: id, nextOffset, digest, logStart, highWatermark };
-  return { batches, response, ...position, lagMs, isImmutable, retentionAgeS };
+  return { batches, response, ...position, lagMs, isImmutable, isAtClose, keeping: stream.settings };
 }
 
 /** The offset after the last record. */
@@ -152,10 +160,10 @@ async function waitForOffset(
   call: Call,
 ): Promise<void> {
   await call.race(stream.ready());
-  await waitUntil(api, stream, () => stream.deleted || stream.highWatermark >= atLeast, endMs, call);
+  await waitUntil(api, stream, () => stream.deleted || stream.closed || stream.highWatermark >= atLeast, endMs, call);
   if (stream.deleted) throw deleted(stream);
   const { highWatermark: nextOffset, name, logStart } = stream;
-  if (nextOffset < atLeast) throw nodeLags(name, atLeast, { nextOffset, logStart });
+  if (nextOffset < atLeast && !stream.closed) throw nodeLags(name, atLeast, { nextOffset, logStart });
 }
 
 /** Waits until `isDone` returns true, `endMs` has passed, or the node stops. */
@@ -174,7 +182,7 @@ async function waitUntil(
     isOver = true;
     waker.wake();
   });
-  const stops = [stream.watch(waker.wake), api.drain.onDrain(waker.wake), call.onEnd(waker.wake)];
+  const stops = [stream.watch(waker.wake), stream.hold(), api.drain.onDrain(waker.wake), call.onEnd(waker.wake)];
   try {
     while (!isOver && !isDone()) {
       if (call.ended !== undefined) throw call.ended;

@@ -99,6 +99,7 @@ export async function receiveRecords(
     endMs: api.clock.monotonicMs() + waitMs,
   };
   return await withNamedStream(api, request, call, async (stream) => {
+    stream.use();
     const receivers = api.receivers.of(stream.id, group);
     const name = { streamId: stream.id, stream: stream.name, name: group };
     const receiver = new Receiver({ api, call, stream, name, query, receivers });
@@ -149,14 +150,14 @@ class Receiver {
     if (received !== undefined) return received;
     // This node may lag, so catch up with the leader and check again.
     await call.race(stream.confirm());
-    return this.#hasNew ? await this.#lease() : undefined;
+    return this.#hasNew || stream.closed ? await this.#lease() : undefined;
   }
 
   /** Like `poll`, but waits for records. */
   async wait(): Promise<ReceiveRecordsResponse | undefined> {
     const received = await this.#lease();
     if (received !== undefined) return received;
-    const { api, call, query, receivers } = this.#options;
+    const { api, call, stream, query, receivers } = this.#options;
     const { waker } = receivers;
     let isOver = false;
     let end = () => {};
@@ -168,7 +169,7 @@ class Receiver {
       };
     });
     const timer = api.clock.after(query.endMs - api.clock.monotonicMs(), end);
-    const stops = [api.drain.onDrain(end), call.onEnd(end)];
+    const stops = [api.drain.onDrain(end), call.onEnd(end), stream.hold()];
     receivers.waiting++;
     try {
       if (!(await receivers.watch(ended))) return undefined;
@@ -188,7 +189,7 @@ class Receiver {
     const { api, stream, receivers } = this.#options;
     const { waker } = receivers;
     const stop = stream.watch(() => {
-      if (stream.deleted || this.#hasNew) waker.wake();
+      if (stream.deleted || stream.closed || this.#hasNew) waker.wake();
     });
     try {
       while (!isOver()) {
@@ -214,7 +215,7 @@ class Receiver {
     return this.#idle.open < groupOpenMax && stream.highWatermark > (receivers.nextOffset ?? 0);
   }
 
-  /** Resolves with undefined if nothing can be leased now. Workers are served in order of arrival. */
+  /** Resolves with undefined if nothing can be leased now, but the group has not finished. Workers are served in order of arrival. */
   async #lease(): Promise<ReceiveRecordsResponse | undefined> {
     const { api, call, query, receivers } = this.#options;
     await receivers.turns.acquire();
@@ -253,6 +254,9 @@ class Receiver {
         api.clock.monotonicMs() >= giveUpMs
       ) {
         const { open, dueMs } = granted;
+        if (open === 0 && stream.closed && receivers.nextOffset >= stream.highWatermark) {
+          return create(ReceiveRecordsResponseSchema, { streamId: fromPosition(stream.id), finished: true });
+        }
         this.#idle = { open, retryMs: open === 0 ? undefined : Math.min(dueMs ?? pollMs, pollMs) };
         return undefined;
       }

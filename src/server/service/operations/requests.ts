@@ -8,6 +8,8 @@ import type { ProducerPosition } from "../../../model/batch.ts";
 import { invalidField, limitExceeded, TailraceError } from "../../../model/errors.ts";
 import { type Limits, limitName } from "../../../model/limits.ts";
 import { checkStreamName } from "../../../model/stream-name.ts";
+import type { StreamSettings } from "../../../model/stream-settings.ts";
+import { checkedWriterSequence } from "../../../model/writer-sequence.ts";
 import type { AppendOptions, BatchSlice, Start } from "../../../stream/types.ts";
 import {
   type AppendRequest,
@@ -22,6 +24,7 @@ import {
   type TailStart,
 } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { optionalPosition, toPosition } from "../../../wire/position.ts";
+import { givenSettings } from "../../../wire/settings.ts";
 import { toMicros } from "../../../wire/timestamp.ts";
 import { previousDigestOf } from "../history.ts";
 
@@ -38,6 +41,8 @@ export interface AppendCommand {
   readonly isRefusedElsewhere: boolean;
   /** The conditions of the append, and the name of the request field that held the payload. */
   readonly options: AppendOptions;
+  /** Settings of the stream, if this append creates it. */
+  readonly settings?: Partial<StreamSettings> | undefined;
 }
 
 /** How a response carries records. The form `stored` includes control batches too. */
@@ -93,6 +98,8 @@ export interface TailQuery {
   readonly form: ResponseForm;
   readonly maxBytes: number;
   readonly heartbeatMs: number;
+  /** Whether only sent records renew a stream's idle lifetime. Otherwise the open tail does. */
+  readonly isPassive?: boolean;
   /**
    * Called with the batches of a read after all their frames were consumed, so that their buffers can be recycled. Set
    * it only if payloads are sent without being re-encoded.
@@ -133,19 +140,23 @@ export function appendCommand(
   const payload = isBatch ? batch : records;
   const options = { ...conditionsOf(request), field: isBatch ? "batch" : "records" };
   const isRefusedElsewhere = request.routing === Routing.REFUSE;
-  const command = { stream, payload, message, isRefusedElsewhere, options };
+  const settings = request.settings && { settings: givenSettings(request.settings) };
+  const command = { stream, payload, message, isRefusedElsewhere, options, ...settings };
   return request.streamId === undefined ? command : { ...command, streamId: requestedStreamId(request) };
 }
 
 const unconditional: AppendOptions = {};
 
 /** Extracts the conditions of an append from its request. */
-export function conditionsOf({ producer, expectedOffset, fence }: AppendRequest | AppendStreamRequest): AppendOptions {
-  if (producer === undefined && expectedOffset === undefined && fence === undefined) return unconditional;
+export function conditionsOf(request: AppendRequest | AppendStreamRequest): AppendOptions {
+  const { producer, expectedOffset, fence, writerSequence, close } = request;
+  if ((producer ?? expectedOffset ?? fence ?? writerSequence) === undefined && !close) return unconditional;
   return {
     ...(producer === undefined ? {} : { producer: producerOf(producer) }),
     ...(expectedOffset === undefined ? {} : { expectedOffset: toPosition(expectedOffset, "expected_offset") }),
     ...(fence === undefined ? {} : { fence: fenceToken(fence, "fence") }),
+    ...(writerSequence && { writerSequence: checkedWriterSequence(writerSequence) }),
+    ...(close && { close }),
   };
 }
 
@@ -199,7 +210,8 @@ export function tailQuery(request: TailRequest, limits: Limits): TailQuery {
     seen.add(stream);
   }
   const heartbeatMs = heartbeatMsOf(request, limits);
-  return { streams, form: formOf(request.form), maxBytes: maxBytesOf(request.maxBytes, limits), heartbeatMs };
+  const maxBytes = maxBytesOf(request.maxBytes, limits);
+  return { streams, form: formOf(request.form), maxBytes, heartbeatMs, ...(request.passive && { isPassive: true }) };
 }
 
 /** The heartbeat interval of a tail or a watch. @throws {TailraceError} `invalid_field`, `limit` */

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { toBinary } from "@bufbuild/protobuf";
-
 import { BatchKind, type StoredBatch } from "../../../model/batch.ts";
+import { builtInSettings } from "../../../model/stream-settings.ts";
 import { ReadResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import type { ResponseForm } from "./requests.ts";
 import { fittingBatches, responseMaxBytes } from "./response-size.ts";
@@ -33,7 +33,7 @@ for (const form of ["records", "payload", "stored"] satisfies ResponseForm[])
     const slices = Array.from({ length: 40_000 }, (_, at) => ({ batch: tinyBatch(at), skip: 0, take: 1 }));
     const batches = fittingBatches(slices, form, responseMaxBytes(4 << 20));
     const ends = { streamId: positions, nextOffset: positions, logStart: 0, highWatermark: positions };
-    const answer = { batches, ...ends, lagMs: 1, retentionAgeS: 0, isImmutable: false };
+    const answer = { batches, ...ends, lagMs: 1, keeping: builtInSettings, isImmutable: false, isAtClose: false };
     const { length } = toBinary(ReadResponseSchema, readResponse(answer, form, "protobuf"));
     assert.ok(length <= 4 << 20 && length > 2 << 20, `${length} bytes`);
   });

@@ -31,7 +31,8 @@ const uint32Max = 2 ** 32 - 1;
 
 export function appendResponse(receipt: AppendResult): AppendResponse {
   const streamId = fromPosition(receipt.streamId);
-  if (receipt.startOffset === undefined) return create(AppendResponseSchema, { streamId, duplicate: true });
+  const closed = receipt.closed ?? false;
+  if (receipt.startOffset === undefined) return create(AppendResponseSchema, { streamId, duplicate: true, closed });
   return create(AppendResponseSchema, {
     streamId,
     startOffset: fromPosition(receipt.startOffset),
@@ -40,12 +41,15 @@ export function appendResponse(receipt: AppendResult): AppendResponse {
     appendTime: fromMicros(receipt.appendTimeMicros),
     digest: receipt.digest,
     duplicate: receipt.duplicate ?? false,
+    closed,
   });
 }
 
 /** A serialized AppendResponse. */
 export function appendResponseBytes(result: AppendResult): Uint8Array {
-  return result.duplicate ? toBinary(AppendResponseSchema, appendResponse(result)) : encodeAppendResponse(result);
+  return result.duplicate || result.closed
+    ? toBinary(AppendResponseSchema, appendResponse(result))
+    : encodeAppendResponse(result);
 }
 
 export function readResponse(result: ReadOutput, form: ResponseForm, encoding: Encoding): ReadResponse {
@@ -57,11 +61,13 @@ export function readResponse(result: ReadOutput, form: ResponseForm, encoding: E
     logStart: fromPosition(result.logStart),
     highWatermark: fromPosition(result.highWatermark),
     lagMs: result.lagMs === undefined ? undefined : Math.min(Math.ceil(result.lagMs), uint32Max),
+    closed: result.isAtClose,
   });
 }
 
 const endReasons = {
   reached_end: TailEndReason.REACHED_END,
+  closed: TailEndReason.CLOSED,
   deleted: TailEndReason.DELETED,
   reconnect: TailEndReason.RECONNECT,
 };

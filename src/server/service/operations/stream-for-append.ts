@@ -3,18 +3,36 @@
  * the client gets that rejection, and no empty stream is left behind.
  * @module
  */
+
 import { TailraceError } from "../../../model/errors.ts";
 import type { Limits } from "../../../model/limits.ts";
-import { checkRecords } from "../../../model/records.ts";
 import { isSystemName } from "../../../model/stream-name.ts";
 import type { StreamSettings } from "../../../model/stream-settings.ts";
+import { settingsInUse } from "../../../model/stream-settings.ts";
 import { emptyState } from "../../../replica/types.ts";
+import { checkedRecords } from "../../../stream/append-records.ts";
+import { withDefaults } from "../../../stream/prefix-defaults.ts";
 import { RecordsProposal } from "../../../stream/records-proposal.ts";
+import { fillSettings } from "../../../stream/settings.ts";
 import { StreamMachine } from "../../../stream/stream-machine.ts";
+import { featuresOf, lifecycle } from "../../../wire/features.ts";
+import { itself } from "../../forward/peers.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
-import { type ApiContext, openStreams } from "../context.ts";
+import { type ApiContext, openCluster, openStreams } from "../context.ts";
 import type { AppendCommand } from "./requests.ts";
+
+/**
+ * Records the first use of the feature `lifecycle`, if the append needs it. That precedes the append's routing, because an
+ * older leader would ignore the fields that it doesn't know. Undefined if there is nothing to wait for.
+ */
+export function passGate(api: ApiContext, command: AppendCommand, call: Call): Promise<void> | undefined {
+  const { stream, options, settings } = command;
+  const hasNewSettings = settings !== undefined && featuresOf(settingsInUse(settings)).length > 0;
+  if (!options.close && !options.writerSequence && !hasNewSettings) return undefined;
+  const what = options.close ? "close" : "append to";
+  return call.race(openCluster(api).useFeature(lifecycle, `Cannot ${what} stream "${stream || call.stream}"`, itself));
+}
 
 /** The synchronous fast path. Undefined if the lookup would wait or fail; `streamForAppend` handles these cases. */
 export function knownStream(
@@ -32,7 +50,7 @@ export function knownStream(
 
 /** @throws {TailraceError} */
 export async function streamForAppend(api: ApiContext, command: AppendCommand, call: Call): Promise<ServedStream> {
-  const { stream: name, streamId } = command;
+  const { stream: name, streamId, settings = {} } = command;
   const streams = openStreams(api);
   if (api.newStreamSettings === undefined || streamId !== undefined || isSystemName(name)) {
     return await streams.getForAppend(name, streamId, call);
@@ -42,12 +60,14 @@ export async function streamForAppend(api: ApiContext, command: AppendCommand, c
   } catch (error) {
     if (!isNotFound(error)) throw error;
   }
+  const { newStreamSettings, limits } = api;
+  const settingsOfNew = () => fillSettings(withDefaults(streams.defaults, name, settings), newStreamSettings, limits);
   const rejection =
-    api.permissions.whyNot(call, "create", name) ?? rejectionByNewStream(command, api.newStreamSettings, api.limits);
+    api.permissions.whyNot(call, "create", name) ?? rejectionByNewStream(command, settingsOfNew, limits);
   if (rejection === undefined) {
     // The call needs `create` only until the stream exists.
     const at = call.needs.push({ operation: "create", stream: name, checkedAt: api.permissions.changes }) - 1;
-    return await streams.getForAppend(name, undefined, call).finally(() => call.needs.splice(at, 1));
+    return await streams.getForAppend(name, undefined, call, settings).finally(() => call.needs.splice(at, 1));
   }
   try {
     // The stream may have been created through another node.
@@ -59,16 +79,18 @@ export async function streamForAppend(api: ApiContext, command: AppendCommand, c
 
 /** Why a stream without records would reject the append; undefined if it would accept it. */
 function rejectionByNewStream(
-  { stream, payload, options }: AppendCommand,
-  settings: StreamSettings,
+  { stream, payload: given, options }: AppendCommand,
+  settingsOfNew: () => StreamSettings,
   nodeLimits: Limits,
 ): TailraceError | undefined {
-  const machine = new StreamMachine(stream, { ...emptyState, settings: { version: 1, ...settings } }, nodeLimits);
-  machine.restoreProducers([]);
-  const { limits } = machine;
   try {
-    const recordCount = checkRecords(payload, limits, options.field ?? "batch");
+    const settings = { version: 1, ...settingsOfNew() };
+    const machine = new StreamMachine(stream, { ...emptyState, settings }, nodeLimits);
+    machine.restoreProducers([]);
+    const { limits } = machine;
+    const { payload, recordCount } = checkedRecords(given, options, limits, settings);
     const proposal = new RecordsProposal(payload, recordCount, { options, number: 0, limits });
+    // rule late-retry-creates-nothing: otherwise it would bring an expired stream back
     const denial = machine.check(proposal, beginning);
     return denial?.kind === "rejected" ? denial.error : undefined;
   } catch (error) {

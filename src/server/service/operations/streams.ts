@@ -3,13 +3,27 @@
  * @module
  */
 
-import { create } from "@bufbuild/protobuf";
+import { create, fromBinary } from "@bufbuild/protobuf";
 import { sleep } from "../../../base/sleep.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
-import { settingsInUse } from "../../../model/stream-settings.ts";
+import { isSystemName } from "../../../model/stream-name.ts";
+import { builtInSettings, settingsInUse } from "../../../model/stream-settings.ts";
+import { checkedPrefix } from "../../../stream/prefix-defaults.ts";
+import { fillSettings } from "../../../stream/settings.ts";
+import { systemStream } from "../../../stream/stream-errors.ts";
 import type { Requester, StreamPage } from "../../../stream/types.ts";
-import { featuresOf, type GatedFeature } from "../../../wire/features.ts";
+import { featuresOf, type GatedFeature, lifecycle } from "../../../wire/features.ts";
+import { AppendRequestSchema, AppendResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
+import type {
+  CloseStreamRequest,
+  CloseStreamResponse,
+  ListDefaultsRequest,
+  ListDefaultsResponse,
+  SetDefaultsRequest,
+  SetDefaultsResponse,
+} from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import {
+  CloseStreamResponseSchema,
   type CreateStreamRequest,
   type CreateStreamResponse,
   CreateStreamResponseSchema,
@@ -19,9 +33,11 @@ import {
   type GetStreamRequest,
   type GetStreamResponse,
   GetStreamResponseSchema,
+  ListDefaultsResponseSchema,
   type ListStreamsRequest,
   type ListStreamsResponse,
   ListStreamsResponseSchema,
+  SetDefaultsResponseSchema,
   type Stream as StreamMessage,
   StreamSchema,
   StreamService,
@@ -33,13 +49,15 @@ import {
 import { fromPosition, optionalPosition, toPosition } from "../../../wire/position.ts";
 import { givenSettings, settingsMessage } from "../../../wire/settings.ts";
 import { describe, streamMessage } from "../../forward/describe.ts";
+import { itself } from "../../forward/peers.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
-import { type ApiContext, openStreams } from "../context.ts";
+import { type ApiContext, openCluster, openStreams } from "../context.ts";
 import { operationsOf } from "../operation.ts";
 import { withStream } from "../stream-by-name.ts";
+import { append } from "./append.ts";
 import { readLog } from "./read-log.ts";
-import { requestedStreamId } from "./requests.ts";
+import { conditionsOf, requestedStreamId } from "./requests.ts";
 
 import { watch } from "./watch.ts";
 
@@ -112,6 +130,23 @@ export const streamService = operationsOf(StreamService, {
       return create(TrimStreamResponseSchema, { streamId: fromPosition(stream.id), logStart: fromPosition(logStart) });
     },
     withoutView: ({ streamId }, { logStart }) => create(TrimStreamResponseSchema, { streamId, logStart }),
+  },
+  closeStream: {
+    needs: { of: "request", operation: "append", field: "name", verb: "close" },
+    run: closeStream,
+  },
+  // A default can make the streams of other callers expire.
+  setDefaults: { needs: { of: "cluster", operation: "administer" }, run: setDefaults },
+  listDefaults: {
+    needs: { of: "cluster", operation: "observe" },
+    rest: {
+      method: "GET",
+      path: "/v1/defaults",
+      summary: "List the default settings of new streams, by prefix",
+      result: "The prefixes and their settings",
+      query: {},
+    },
+    run: listDefaults,
   },
   // The response includes records that a trim has hidden from readers.
   readLog: { needs: { of: "cluster", operation: "administer" }, run: readLog },
@@ -214,6 +249,35 @@ async function deleteStream(api: ApiContext, request: DeleteStreamRequest, call:
   const streamId = requestedStreamId(request);
   const deletedId = await call.race(openStreams(api).delete(request.name, streamId, call));
   return create(DeleteStreamResponseSchema, { streamId: fromPosition(deletedId) });
+}
+
+/** An append without records, except that it never creates the stream. */
+async function closeStream(api: ApiContext, request: CloseStreamRequest, call: Call): Promise<CloseStreamResponse> {
+  const { name, expectedOffset, fence } = request;
+  if (isSystemName(name)) throw systemStream(name, "name", "closed");
+  const options = conditionsOf(create(AppendRequestSchema, { expectedOffset, fence, close: true }));
+  const payload = new Uint8Array(0);
+  return await withStream(api, { name, streamId: requestedStreamId(request) }, call, async ({ id: streamId }) => {
+    const command = { stream: name, streamId, payload, options, isRefusedElsewhere: false };
+    const { nextOffset = 0n, duplicate } = fromBinary(AppendResponseSchema, await append(api, command, call));
+    return create(CloseStreamResponseSchema, { streamId: fromPosition(streamId), nextOffset, duplicate });
+  });
+}
+
+async function setDefaults(api: ApiContext, request: SetDefaultsRequest, call: Call): Promise<SetDefaultsResponse> {
+  const prefix = checkedPrefix(request.prefix);
+  const settings = givenSettings(request.settings);
+  fillSettings(settings, builtInSettings, api.limits);
+  await call.race(openCluster(api).useFeature(lifecycle, `Cannot set defaults for "${prefix}"`, itself));
+  await call.race(openStreams(api).setDefaults(prefix, settings, call));
+  return create(SetDefaultsResponseSchema, { defaults: { prefix, settings: settingsMessage(settings) } });
+}
+
+async function listDefaults(api: ApiContext, _: ListDefaultsRequest, call: Call): Promise<ListDefaultsResponse> {
+  await call.race(openStreams(api).caughtUp(call));
+  const sorted = [...openStreams(api).defaults].sort(([a], [b]) => (a < b ? -1 : 1));
+  const defaults = sorted.map(([prefix, settings]) => ({ prefix, settings: settingsMessage(settings) }));
+  return create(ListDefaultsResponseSchema, { defaults });
 }
 
 /** The `Requester` for one page of a list. All streams of the page share a time budget of `leaderMaxWaitMs`. */

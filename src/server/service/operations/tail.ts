@@ -33,11 +33,13 @@ export type TailFrame =
   | {
       readonly kind: "end";
       readonly stream: number;
-      readonly reason: "reached_end" | "deleted" | "reconnect";
+      readonly reason: EndReason;
       readonly nextOffset: number;
     }
   /** `retryUrl`: URL of another node; empty if none is known. */
   | { readonly kind: "end_all"; readonly retryAfterMs: number; readonly retryUrl: string };
+
+type EndReason = "reached_end" | "closed" | "deleted" | "reconnect";
 
 /** The reader's position in a stream, and where the stream starts and ends. */
 export interface TailHeartbeat {
@@ -197,6 +199,10 @@ class FollowedStream {
   #term: number | undefined;
   /** Whether a heartbeat has reported that the client has all records. */
   #wasCaughtUp = false;
+  /** Whether the last read found nothing, not even control batches. */
+  #isDrained = false;
+  /** Stops renewing the stream. */
+  #release = () => {};
 
   constructor(context: TailContext, number: number, request: TailedStream, stream: ServedStream, startOffset: number) {
     this.#context = context;
@@ -204,7 +210,13 @@ class FollowedStream {
     this.#request = request;
     this.#stream = stream;
     this.#nextOffset = startOffset;
-    context.stops.push(stream.watch(context.waker.wake));
+    context.stops.push(stream.watch(context.waker.wake), () => this.#release());
+    if (context.query.isPassive) return;
+    const release = stream.hold();
+    this.#release = () => {
+      this.#release = () => {};
+      release();
+    };
   }
 
   /** Checks that the position belongs to the stream's history. @throws {TailraceError} `history_changed` */
@@ -234,8 +246,9 @@ class FollowedStream {
     return this.#frame({ kind: "heartbeat", stream: this.#number, heartbeat });
   }
 
-  end(reason: "reached_end" | "deleted" | "reconnect"): TailFrame {
+  end(reason: EndReason): TailFrame {
     this.#hasEnded = true;
+    this.#release();
     return this.#frame({ kind: "end", stream: this.#number, reason, nextOffset: this.#nextOffset });
   }
 
@@ -247,10 +260,14 @@ class FollowedStream {
       yield this.end("deleted");
       return;
     }
+    // The close must be known before the read, or the read could miss the control batch that closes the stream.
+    const { closed } = stream;
+    this.#isDrained = query.form !== "stored";
     const sentBytes = yield* this.#batches();
     if (this.#hasEnded) return;
     const { endOffset } = this.#request;
     if (endOffset !== undefined && this.#nextOffset >= endOffset) yield this.end("reached_end");
+    else if (closed && this.#isDrained && this.#nextOffset >= stream.highWatermark) yield this.end("closed");
     else if (sentBytes > keptMaxBytes) yield this.heartbeat();
     else if (!this.#wasCaughtUp && this.#nextOffset >= stream.highWatermark) yield this.heartbeat();
     else if (api.clock.monotonicMs() - this.lastFrameMs >= query.heartbeatMs) yield this.heartbeat();
@@ -267,6 +284,7 @@ class FollowedStream {
     }
     const first = slices[0]?.batch;
     if (first === undefined) return 0;
+    if (slices.some(({ take }) => take > 0)) this.#stream.use();
     // A recovery may have happened while the tail was open. It always adds control batches in a new term.
     if (this.#digest?.length && (first.term !== this.#term || first.index !== this.#nextIndex))
       await this.checkHistory();
@@ -313,6 +331,7 @@ class FollowedStream {
         controlBatches: isStored,
       });
       const { batches } = await call.race(read);
+      this.#isDrained ||= batches.length === 0;
       return [...batches];
     } catch (error) {
       if (this.#stream.deleted) return this.end("deleted");

@@ -10,16 +10,18 @@ import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_timestamp } from "@bufbuild/protobuf/wkt";
 import type { Batch, Codec, Record } from "./record_pb.ts";
 import { file_tailrace_v1_record } from "./record_pb.ts";
+import type { StreamSettings } from "./stream_pb.ts";
+import { file_tailrace_v1_stream } from "./stream_pb.ts";
 import type { Message, UnknownEnum } from "@bufbuild/protobuf";
 
 /**
  * Describes the file tailrace/v1/log.proto.
  */
 export const file_tailrace_v1_log: GenFile = /*@__PURE__*/
-  fileDesc("ChV0YWlscmFjZS92MS9sb2cucHJvdG8SC3RhaWxyYWNlLnYxIr0CCg1BcHBlbmRSZXF1ZXN0EiQKB3JlY29yZHMYASADKAsyEy50YWlscmFjZS52MS5SZWNvcmQSDgoGc3RyZWFtGAIgASgJEg0KBWJhdGNoGAMgASgMEiEKBWNvZGVjGAQgASgOMhIudGFpbHJhY2UudjEuQ29kZWMSJwoIcHJvZHVjZXIYBSABKAsyFS50YWlscmFjZS52MS5Qcm9kdWNlchIcCg9leHBlY3RlZF9vZmZzZXQYBiABKARIAIgBARISCgVmZW5jZRgHIAEoDEgBiAEBEhYKCXN0cmVhbV9pZBgIIAEoBEgCiAEBEiUKB3JvdXRpbmcYCSABKA4yFC50YWlscmFjZS52MS5Sb3V0aW5nQhIKEF9leHBlY3RlZF9vZmZzZXRCCAoGX2ZlbmNlQgwKCl9zdHJlYW1faWQiTQoIUHJvZHVjZXISCgoCaWQYASABKAwSDQoFZXBvY2gYAiABKA0SEAoIc2VxdWVuY2UYAyABKAQSFAoMcmV0cnlfYWdlX21zGAQgASgNIusBCg5BcHBlbmRSZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSGQoMc3RhcnRfb2Zmc2V0GAIgASgESACIAQESGAoLbmV4dF9vZmZzZXQYAyABKARIAYgBARISCgVpbmRleBgEIAEoBEgCiAEBEi8KC2FwcGVuZF90aW1lGAUgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIOCgZkaWdlc3QYBiABKAwSEQoJZHVwbGljYXRlGAcgASgIQg8KDV9zdGFydF9vZmZzZXRCDgoMX25leHRfb2Zmc2V0QggKBl9pbmRleCLDAgoTQXBwZW5kU3RyZWFtUmVxdWVzdBIkCgdyZWNvcmRzGAEgAygLMhMudGFpbHJhY2UudjEuUmVjb3JkEg4KBnN0cmVhbRgCIAEoCRINCgViYXRjaBgDIAEoDBIhCgVjb2RlYxgEIAEoDjISLnRhaWxyYWNlLnYxLkNvZGVjEicKCHByb2R1Y2VyGAUgASgLMhUudGFpbHJhY2UudjEuUHJvZHVjZXISHAoPZXhwZWN0ZWRfb2Zmc2V0GAYgASgESACIAQESEgoFZmVuY2UYByABKAxIAYgBARIWCglzdHJlYW1faWQYCCABKARIAogBARIlCgdyb3V0aW5nGAkgASgOMhQudGFpbHJhY2UudjEuUm91dGluZ0ISChBfZXhwZWN0ZWRfb2Zmc2V0QggKBl9mZW5jZUIMCgpfc3RyZWFtX2lkIkUKFEFwcGVuZFN0cmVhbVJlc3BvbnNlEi0KCGFwcGVuZGVkGAEgASgLMhsudGFpbHJhY2UudjEuQXBwZW5kUmVzcG9uc2UikQEKCFBvc2l0aW9uEhAKBm9mZnNldBgBIAEoBEgAEjEKC2FwcGVuZF90aW1lGAIgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcEgAEhIKCGVhcmxpZXN0GAMgASgISAASEAoGbGF0ZXN0GAQgASgISAASFAoKYmVmb3JlX2VuZBgFIAEoBEgAQgQKAmF0IqgDCgtSZWFkUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSJAoFc3RhcnQYAiABKAsyFS50YWlscmFjZS52MS5Qb3NpdGlvbhITCgttYXhfcmVjb3JkcxgDIAEoDRIRCgltYXhfYnl0ZXMYBCABKA0SDwoHd2FpdF9tcxgFIAEoDRIfCgRmb3JtGAYgASgOMhEudGFpbHJhY2UudjEuRm9ybRIWCglzdHJlYW1faWQYByABKARIAIgBARIXCgplbmRfb2Zmc2V0GAggASgESAGIAQESLQoLY29uc2lzdGVuY3kYCSABKA4yGC50YWlscmFjZS52MS5Db25zaXN0ZW5jeRIcCg9hdF9sZWFzdF9vZmZzZXQYCiABKARIAogBARIYCgtzdGFydF9pbmRleBgLIAEoBEgDiAEBEhwKD3ByZXZpb3VzX2RpZ2VzdBgMIAEoDEgEiAEBQgwKCl9zdHJlYW1faWRCDQoLX2VuZF9vZmZzZXRCEgoQX2F0X2xlYXN0X29mZnNldEIOCgxfc3RhcnRfaW5kZXhCEgoQX3ByZXZpb3VzX2RpZ2VzdCLGAQoMUmVhZFJlc3BvbnNlEiMKB2JhdGNoZXMYASADKAsyEi50YWlscmFjZS52MS5CYXRjaBIRCglzdHJlYW1faWQYAiABKAQSEwoLbmV4dF9vZmZzZXQYAyABKAQSEQoJbG9nX3N0YXJ0GAQgASgEEhYKDmhpZ2hfd2F0ZXJtYXJrGAUgASgEEhMKBmxhZ19tcxgGIAEoDUgAiAEBEhMKBmRpZ2VzdBgHIAEoDEgBiAEBQgkKB19sYWdfbXNCCQoHX2RpZ2VzdCKAAQoLVGFpbFJlcXVlc3QSJwoHc3RyZWFtcxgBIAMoCzIWLnRhaWxyYWNlLnYxLlRhaWxTdGFydBIfCgRmb3JtGAIgASgOMhEudGFpbHJhY2UudjEuRm9ybRIRCgltYXhfYnl0ZXMYAyABKA0SFAoMaGVhcnRiZWF0X21zGAQgASgNIsEBCglUYWlsU3RhcnQSDgoGc3RyZWFtGAEgASgJEiQKBXN0YXJ0GAIgASgLMhUudGFpbHJhY2UudjEuUG9zaXRpb24SFgoJc3RyZWFtX2lkGAMgASgESACIAQESFwoKZW5kX29mZnNldBgEIAEoBEgBiAEBEhwKD3ByZXZpb3VzX2RpZ2VzdBgFIAEoDEgCiAEBQgwKCl9zdHJlYW1faWRCDQoLX2VuZF9vZmZzZXRCEgoQX3ByZXZpb3VzX2RpZ2VzdCK/AQoMVGFpbFJlc3BvbnNlEg4KBnN0cmVhbRgBIAEoDRIjCgViYXRjaBgCIAEoCzISLnRhaWxyYWNlLnYxLkJhdGNoSAASKwoJaGVhcnRiZWF0GAMgASgLMhYudGFpbHJhY2UudjEuSGVhcnRiZWF0SAASIwoDZW5kGAQgASgLMhQudGFpbHJhY2UudjEuVGFpbEVuZEgAEh8KA2dhcBgFIAEoCzIQLnRhaWxyYWNlLnYxLkdhcEgAQgcKBWZyYW1lIpEBCglIZWFydGJlYXQSEQoJc3RyZWFtX2lkGAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEEhYKDmhpZ2hfd2F0ZXJtYXJrGAMgASgEEhEKCWNhdWdodF91cBgEIAEoCBIRCglsb2dfc3RhcnQYBSABKAQSEwoGZGlnZXN0GAYgASgMSACIAQFCCQoHX2RpZ2VzdCIwCgNHYXASFAoMc3RhcnRfb2Zmc2V0GAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEIpcBCgdUYWlsRW5kEioKBnJlYXNvbhgBIAEoDjIaLnRhaWxyYWNlLnYxLlRhaWxFbmRSZWFzb24SCwoDYWxsGAIgASgIEhgKC25leHRfb2Zmc2V0GAMgASgESACIAQESEQoJcmV0cnlfdXJsGAQgASgJEhYKDnJldHJ5X2FmdGVyX21zGAUgASgNQg4KDF9uZXh0X29mZnNldCJTCgxGZW5jZVJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEg0KBXRva2VuGAIgASgMEhYKCXN0cmVhbV9pZBgDIAEoBEgAiAEBQgwKCl9zdHJlYW1faWQiNwoNRmVuY2VSZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSEwoLbmV4dF9vZmZzZXQYAiABKAQqNgoHUm91dGluZxIXChNST1VUSU5HX1VOU1BFQ0lGSUVEEAASEgoOUk9VVElOR19SRUZVU0UQASo/CgRGb3JtEhQKEEZPUk1fVU5TUEVDSUZJRUQQABIQCgxGT1JNX1BBWUxPQUQQARIPCgtGT1JNX1NUT1JFRBACKkgKC0NvbnNpc3RlbmN5EhsKF0NPTlNJU1RFTkNZX1VOU1BFQ0lGSUVEEAASHAoYQ09OU0lTVEVOQ1lfTElORUFSSVpBQkxFEAEqjQEKDVRhaWxFbmRSZWFzb24SHwobVEFJTF9FTkRfUkVBU09OX1VOU1BFQ0lGSUVEEAASHQoZVEFJTF9FTkRfUkVBU09OX1JFQ09OTkVDVBABEh8KG1RBSUxfRU5EX1JFQVNPTl9SRUFDSEVEX0VORBACEhsKF1RBSUxfRU5EX1JFQVNPTl9ERUxFVEVEEAMy6QIKCkxvZ1NlcnZpY2USQQoGQXBwZW5kEhoudGFpbHJhY2UudjEuQXBwZW5kUmVxdWVzdBobLnRhaWxyYWNlLnYxLkFwcGVuZFJlc3BvbnNlElcKDEFwcGVuZFN0cmVhbRIgLnRhaWxyYWNlLnYxLkFwcGVuZFN0cmVhbVJlcXVlc3QaIS50YWlscmFjZS52MS5BcHBlbmRTdHJlYW1SZXNwb25zZSgBMAESQAoEUmVhZBIYLnRhaWxyYWNlLnYxLlJlYWRSZXF1ZXN0GhkudGFpbHJhY2UudjEuUmVhZFJlc3BvbnNlIgOQAgESPQoEVGFpbBIYLnRhaWxyYWNlLnYxLlRhaWxSZXF1ZXN0GhkudGFpbHJhY2UudjEuVGFpbFJlc3BvbnNlMAESPgoFRmVuY2USGS50YWlscmFjZS52MS5GZW5jZVJlcXVlc3QaGi50YWlscmFjZS52MS5GZW5jZVJlc3BvbnNlQjUKD2NvbS50YWlscmFjZS52MUIITG9nUHJvdG9QAVoWdGFpbHJhY2UvdjE7dGFpbHJhY2V2MWIGcHJvdG8z", [file_google_protobuf_timestamp, file_tailrace_v1_record]);
+  fileDesc("ChV0YWlscmFjZS92MS9sb2cucHJvdG8SC3RhaWxyYWNlLnYxIq0DCg1BcHBlbmRSZXF1ZXN0EiQKB3JlY29yZHMYASADKAsyEy50YWlscmFjZS52MS5SZWNvcmQSDgoGc3RyZWFtGAIgASgJEg0KBWJhdGNoGAMgASgMEiEKBWNvZGVjGAQgASgOMhIudGFpbHJhY2UudjEuQ29kZWMSJwoIcHJvZHVjZXIYBSABKAsyFS50YWlscmFjZS52MS5Qcm9kdWNlchIcCg9leHBlY3RlZF9vZmZzZXQYBiABKARIAIgBARISCgVmZW5jZRgHIAEoDEgBiAEBEhYKCXN0cmVhbV9pZBgIIAEoBEgCiAEBEiUKB3JvdXRpbmcYCSABKA4yFC50YWlscmFjZS52MS5Sb3V0aW5nEg0KBWNsb3NlGAogASgIEhwKD3dyaXRlcl9zZXF1ZW5jZRgLIAEoDEgDiAEBEi0KCHNldHRpbmdzGAwgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3NCEgoQX2V4cGVjdGVkX29mZnNldEIICgZfZmVuY2VCDAoKX3N0cmVhbV9pZEISChBfd3JpdGVyX3NlcXVlbmNlIk0KCFByb2R1Y2VyEgoKAmlkGAEgASgMEg0KBWVwb2NoGAIgASgNEhAKCHNlcXVlbmNlGAMgASgEEhQKDHJldHJ5X2FnZV9tcxgEIAEoDSL7AQoOQXBwZW5kUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEhkKDHN0YXJ0X29mZnNldBgCIAEoBEgAiAEBEhgKC25leHRfb2Zmc2V0GAMgASgESAGIAQESEgoFaW5kZXgYBCABKARIAogBARIvCgthcHBlbmRfdGltZRgFIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDgoGZGlnZXN0GAYgASgMEhEKCWR1cGxpY2F0ZRgHIAEoCBIOCgZjbG9zZWQYCCABKAhCDwoNX3N0YXJ0X29mZnNldEIOCgxfbmV4dF9vZmZzZXRCCAoGX2luZGV4IrMDChNBcHBlbmRTdHJlYW1SZXF1ZXN0EiQKB3JlY29yZHMYASADKAsyEy50YWlscmFjZS52MS5SZWNvcmQSDgoGc3RyZWFtGAIgASgJEg0KBWJhdGNoGAMgASgMEiEKBWNvZGVjGAQgASgOMhIudGFpbHJhY2UudjEuQ29kZWMSJwoIcHJvZHVjZXIYBSABKAsyFS50YWlscmFjZS52MS5Qcm9kdWNlchIcCg9leHBlY3RlZF9vZmZzZXQYBiABKARIAIgBARISCgVmZW5jZRgHIAEoDEgBiAEBEhYKCXN0cmVhbV9pZBgIIAEoBEgCiAEBEiUKB3JvdXRpbmcYCSABKA4yFC50YWlscmFjZS52MS5Sb3V0aW5nEg0KBWNsb3NlGAogASgIEhwKD3dyaXRlcl9zZXF1ZW5jZRgLIAEoDEgDiAEBEi0KCHNldHRpbmdzGAwgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3NCEgoQX2V4cGVjdGVkX29mZnNldEIICgZfZmVuY2VCDAoKX3N0cmVhbV9pZEISChBfd3JpdGVyX3NlcXVlbmNlIkUKFEFwcGVuZFN0cmVhbVJlc3BvbnNlEi0KCGFwcGVuZGVkGAEgASgLMhsudGFpbHJhY2UudjEuQXBwZW5kUmVzcG9uc2UikQEKCFBvc2l0aW9uEhAKBm9mZnNldBgBIAEoBEgAEjEKC2FwcGVuZF90aW1lGAIgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcEgAEhIKCGVhcmxpZXN0GAMgASgISAASEAoGbGF0ZXN0GAQgASgISAASFAoKYmVmb3JlX2VuZBgFIAEoBEgAQgQKAmF0IqgDCgtSZWFkUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSJAoFc3RhcnQYAiABKAsyFS50YWlscmFjZS52MS5Qb3NpdGlvbhITCgttYXhfcmVjb3JkcxgDIAEoDRIRCgltYXhfYnl0ZXMYBCABKA0SDwoHd2FpdF9tcxgFIAEoDRIfCgRmb3JtGAYgASgOMhEudGFpbHJhY2UudjEuRm9ybRIWCglzdHJlYW1faWQYByABKARIAIgBARIXCgplbmRfb2Zmc2V0GAggASgESAGIAQESLQoLY29uc2lzdGVuY3kYCSABKA4yGC50YWlscmFjZS52MS5Db25zaXN0ZW5jeRIcCg9hdF9sZWFzdF9vZmZzZXQYCiABKARIAogBARIYCgtzdGFydF9pbmRleBgLIAEoBEgDiAEBEhwKD3ByZXZpb3VzX2RpZ2VzdBgMIAEoDEgEiAEBQgwKCl9zdHJlYW1faWRCDQoLX2VuZF9vZmZzZXRCEgoQX2F0X2xlYXN0X29mZnNldEIOCgxfc3RhcnRfaW5kZXhCEgoQX3ByZXZpb3VzX2RpZ2VzdCLWAQoMUmVhZFJlc3BvbnNlEiMKB2JhdGNoZXMYASADKAsyEi50YWlscmFjZS52MS5CYXRjaBIRCglzdHJlYW1faWQYAiABKAQSEwoLbmV4dF9vZmZzZXQYAyABKAQSEQoJbG9nX3N0YXJ0GAQgASgEEhYKDmhpZ2hfd2F0ZXJtYXJrGAUgASgEEhMKBmxhZ19tcxgGIAEoDUgAiAEBEhMKBmRpZ2VzdBgHIAEoDEgBiAEBEg4KBmNsb3NlZBgIIAEoCEIJCgdfbGFnX21zQgkKB19kaWdlc3QikQEKC1RhaWxSZXF1ZXN0EicKB3N0cmVhbXMYASADKAsyFi50YWlscmFjZS52MS5UYWlsU3RhcnQSHwoEZm9ybRgCIAEoDjIRLnRhaWxyYWNlLnYxLkZvcm0SEQoJbWF4X2J5dGVzGAMgASgNEhQKDGhlYXJ0YmVhdF9tcxgEIAEoDRIPCgdwYXNzaXZlGAUgASgIIsEBCglUYWlsU3RhcnQSDgoGc3RyZWFtGAEgASgJEiQKBXN0YXJ0GAIgASgLMhUudGFpbHJhY2UudjEuUG9zaXRpb24SFgoJc3RyZWFtX2lkGAMgASgESACIAQESFwoKZW5kX29mZnNldBgEIAEoBEgBiAEBEhwKD3ByZXZpb3VzX2RpZ2VzdBgFIAEoDEgCiAEBQgwKCl9zdHJlYW1faWRCDQoLX2VuZF9vZmZzZXRCEgoQX3ByZXZpb3VzX2RpZ2VzdCK/AQoMVGFpbFJlc3BvbnNlEg4KBnN0cmVhbRgBIAEoDRIjCgViYXRjaBgCIAEoCzISLnRhaWxyYWNlLnYxLkJhdGNoSAASKwoJaGVhcnRiZWF0GAMgASgLMhYudGFpbHJhY2UudjEuSGVhcnRiZWF0SAASIwoDZW5kGAQgASgLMhQudGFpbHJhY2UudjEuVGFpbEVuZEgAEh8KA2dhcBgFIAEoCzIQLnRhaWxyYWNlLnYxLkdhcEgAQgcKBWZyYW1lIpEBCglIZWFydGJlYXQSEQoJc3RyZWFtX2lkGAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEEhYKDmhpZ2hfd2F0ZXJtYXJrGAMgASgEEhEKCWNhdWdodF91cBgEIAEoCBIRCglsb2dfc3RhcnQYBSABKAQSEwoGZGlnZXN0GAYgASgMSACIAQFCCQoHX2RpZ2VzdCIwCgNHYXASFAoMc3RhcnRfb2Zmc2V0GAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEIpcBCgdUYWlsRW5kEioKBnJlYXNvbhgBIAEoDjIaLnRhaWxyYWNlLnYxLlRhaWxFbmRSZWFzb24SCwoDYWxsGAIgASgIEhgKC25leHRfb2Zmc2V0GAMgASgESACIAQESEQoJcmV0cnlfdXJsGAQgASgJEhYKDnJldHJ5X2FmdGVyX21zGAUgASgNQg4KDF9uZXh0X29mZnNldCJTCgxGZW5jZVJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEg0KBXRva2VuGAIgASgMEhYKCXN0cmVhbV9pZBgDIAEoBEgAiAEBQgwKCl9zdHJlYW1faWQiNwoNRmVuY2VSZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSEwoLbmV4dF9vZmZzZXQYAiABKAQqNgoHUm91dGluZxIXChNST1VUSU5HX1VOU1BFQ0lGSUVEEAASEgoOUk9VVElOR19SRUZVU0UQASo/CgRGb3JtEhQKEEZPUk1fVU5TUEVDSUZJRUQQABIQCgxGT1JNX1BBWUxPQUQQARIPCgtGT1JNX1NUT1JFRBACKkgKC0NvbnNpc3RlbmN5EhsKF0NPTlNJU1RFTkNZX1VOU1BFQ0lGSUVEEAASHAoYQ09OU0lTVEVOQ1lfTElORUFSSVpBQkxFEAEqqQEKDVRhaWxFbmRSZWFzb24SHwobVEFJTF9FTkRfUkVBU09OX1VOU1BFQ0lGSUVEEAASHQoZVEFJTF9FTkRfUkVBU09OX1JFQ09OTkVDVBABEh8KG1RBSUxfRU5EX1JFQVNPTl9SRUFDSEVEX0VORBACEhsKF1RBSUxfRU5EX1JFQVNPTl9ERUxFVEVEEAMSGgoWVEFJTF9FTkRfUkVBU09OX0NMT1NFRBAEMukCCgpMb2dTZXJ2aWNlEkEKBkFwcGVuZBIaLnRhaWxyYWNlLnYxLkFwcGVuZFJlcXVlc3QaGy50YWlscmFjZS52MS5BcHBlbmRSZXNwb25zZRJXCgxBcHBlbmRTdHJlYW0SIC50YWlscmFjZS52MS5BcHBlbmRTdHJlYW1SZXF1ZXN0GiEudGFpbHJhY2UudjEuQXBwZW5kU3RyZWFtUmVzcG9uc2UoATABEkAKBFJlYWQSGC50YWlscmFjZS52MS5SZWFkUmVxdWVzdBoZLnRhaWxyYWNlLnYxLlJlYWRSZXNwb25zZSIDkAIBEj0KBFRhaWwSGC50YWlscmFjZS52MS5UYWlsUmVxdWVzdBoZLnRhaWxyYWNlLnYxLlRhaWxSZXNwb25zZTABEj4KBUZlbmNlEhkudGFpbHJhY2UudjEuRmVuY2VSZXF1ZXN0GhoudGFpbHJhY2UudjEuRmVuY2VSZXNwb25zZUI1Cg9jb20udGFpbHJhY2UudjFCCExvZ1Byb3RvUAFaFnRhaWxyYWNlL3YxO3RhaWxyYWNldjFiBnByb3RvMw", [file_google_protobuf_timestamp, file_tailrace_v1_record, file_tailrace_v1_stream]);
 
 /**
- * One batch to append. Set exactly one of `records` and `batch`.
+ * One batch to append. Set exactly one of `records` and `batch`, or neither with `close`.
  *
  * @generated from message tailrace.v1.AppendRequest
  */
@@ -55,9 +57,9 @@ export type AppendRequest = Message<"tailrace.v1.AppendRequest"> & {
   codec: Codec;
 
   /**
-   * Identifies the writer, for exactly-once appends: see Producer. The leader checks `producer` first, then `fence`,
-   * then `expected_offset`, all in log order. So a retry of a stored batch is reported as a duplicate, and never fails
-   * the other two checks.
+   * Identifies the writer, for exactly-once appends: see Producer. A retry of a stored batch is reported as a duplicate,
+   * and fails no other check. Otherwise the leader checks, in log order: that the stream is open, then `producer`,
+   * `fence`, `expected_offset` and `writer_sequence`.
    *
    * @generated from field: tailrace.v1.Producer producer = 5;
    */
@@ -91,6 +93,30 @@ export type AppendRequest = Message<"tailrace.v1.AppendRequest"> & {
    * @generated from field: tailrace.v1.Routing routing = 9;
    */
   routing: Routing;
+
+  /**
+   * Close the stream atomically with this batch. Later appends fail with FAILED_PRECONDITION (`stream_closed`). A request
+   * without records only closes the stream, and also succeeds if it is closed already.
+   *
+   * @generated from field: bool close = 10;
+   */
+  close: boolean;
+
+  /**
+   * Append only if these 1 to 256 bytes are greater, compared bytewise, than the last writer sequence of the stream.
+   * Otherwise the call fails with FAILED_PRECONDITION (`stale_writer_sequence`). The first record is stored with the
+   * header `tailrace-sequence`, which has this value.
+   *
+   * @generated from field: optional bytes writer_sequence = 11;
+   */
+  writerSequence?: Uint8Array | undefined;
+
+  /**
+   * Settings of the stream, if this append creates it. They are ignored if the stream exists.
+   *
+   * @generated from field: tailrace.v1.StreamSettings settings = 12;
+   */
+  settings?: StreamSettings | undefined;
 };
 
 /**
@@ -210,6 +236,13 @@ export type AppendResponse = Message<"tailrace.v1.AppendResponse"> & {
    * @generated from field: bool duplicate = 7;
    */
   duplicate: boolean;
+
+  /**
+   * True if this batch has closed the stream. For a duplicate, true if the stream is closed.
+   *
+   * @generated from field: bool closed = 8;
+   */
+  closed: boolean;
 };
 
 /**
@@ -287,6 +320,27 @@ export type AppendStreamRequest = Message<"tailrace.v1.AppendStreamRequest"> & {
    * @generated from field: tailrace.v1.Routing routing = 9;
    */
   routing: Routing;
+
+  /**
+   * Close the stream atomically with this batch, as in AppendRequest.
+   *
+   * @generated from field: bool close = 10;
+   */
+  close: boolean;
+
+  /**
+   * As in AppendRequest.
+   *
+   * @generated from field: optional bytes writer_sequence = 11;
+   */
+  writerSequence?: Uint8Array | undefined;
+
+  /**
+   * As in AppendRequest. Only the value in the first request counts.
+   *
+   * @generated from field: tailrace.v1.StreamSettings settings = 12;
+   */
+  settings?: StreamSettings | undefined;
 };
 
 /**
@@ -547,6 +601,13 @@ export type ReadResponse = Message<"tailrace.v1.ReadResponse"> & {
    * @generated from field: optional bytes digest = 7;
    */
   digest?: Uint8Array | undefined;
+
+  /**
+   * True if the stream is closed and `next_offset` is its end: no record will ever follow. Such a read doesn't wait.
+   *
+   * @generated from field: bool closed = 8;
+   */
+  closed: boolean;
 };
 
 /**
@@ -590,6 +651,14 @@ export type TailRequest = Message<"tailrace.v1.TailRequest"> & {
    * @generated from field: uint32 heartbeat_ms = 4;
    */
   heartbeatMs: number;
+
+  /**
+   * An open tail keeps its streams from expiring (see `idle_ttl_s`). If this is true, it renews a stream only when it
+   * sends records of it. Meant for readers that follow all streams under a prefix.
+   *
+   * @generated from field: bool passive = 5;
+   */
+  passive: boolean;
 };
 
 /**
@@ -1046,11 +1115,18 @@ export const TailEndReason = {
   REACHED_END: 2,
 
   /**
-   * The stream was deleted. A new stream of the same name is a different stream.
+   * The stream was deleted, or has expired. A new stream of the same name is a different stream.
    *
    * @generated from enum value: TAIL_END_REASON_DELETED = 3;
    */
   DELETED: 3,
+
+  /**
+   * The stream is closed, and all its records were sent.
+   *
+   * @generated from enum value: TAIL_END_REASON_CLOSED = 4;
+   */
+  CLOSED: 4,
 } as const;
 
 /**

@@ -14,11 +14,12 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file tailrace/v1/stream.proto.
  */
 export const file_tailrace_v1_stream: GenFile = /*@__PURE__*/
-  fileDesc("Chh0YWlscmFjZS92MS9zdHJlYW0ucHJvdG8SC3RhaWxyYWNlLnYxIv4CCg5TdHJlYW1TZXR0aW5ncxIeChFzZWdtZW50X21heF9ieXRlcxgBIAEoBEgAiAEBEh4KEXNlZ21lbnRfbWF4X2FnZV9zGAIgASgESAGIAQESHAoPcmV0ZW50aW9uX2J5dGVzGAMgASgESAKIAQESHAoPcmV0ZW50aW9uX2FnZV9zGAQgASgESAOIAQESHQoQcmVjb3JkX21heF9ieXRlcxgFIAEoBEgEiAEBEhwKD2JhdGNoX21heF9ieXRlcxgGIAEoBEgFiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgHIAEoBEgGiAEBQhQKEl9zZWdtZW50X21heF9ieXRlc0IUChJfc2VnbWVudF9tYXhfYWdlX3NCEgoQX3JldGVudGlvbl9ieXRlc0ISChBfcmV0ZW50aW9uX2FnZV9zQhMKEV9yZWNvcmRfbWF4X2J5dGVzQhIKEF9iYXRjaF9tYXhfYnl0ZXNCFQoTX3JlcGxpY2F0aW9uX2ZhY3RvciKiAwoGU3RyZWFtEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSKwoHY3JlYXRlZBgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLQoIc2V0dGluZ3MYBCABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncxIRCglsb2dfc3RhcnQYBSABKAQSFgoOaGlnaF93YXRlcm1hcmsYBiABKAQSNQoRZmlyc3RfYXBwZW5kX3RpbWUYByABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEjQKEGxhc3RfYXBwZW5kX3RpbWUYCCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhQKDHN0b3JlZF9ieXRlcxgJIAEoBBIOCgZkaWdlc3QYCiABKAwSEgoKbmV4dF9pbmRleBgLIAEoBBInCgVzdGF0ZRgMIAEoDjIYLnRhaWxyYWNlLnYxLlN0cmVhbVN0YXRlEhgKEHNldHRpbmdzX3ZlcnNpb24YDSABKAQSDQoFZmVuY2UYDiABKAwiUgoTQ3JlYXRlU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEi0KCHNldHRpbmdzGAIgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MiTAoUQ3JlYXRlU3RyZWFtUmVzcG9uc2USIwoGc3RyZWFtGAEgASgLMhMudGFpbHJhY2UudjEuU3RyZWFtEg8KB2NyZWF0ZWQYAiABKAgivgEKE1VwZGF0ZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARItCghzZXR0aW5ncxgDIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzEiYKGWV4cGVjdGVkX3NldHRpbmdzX3ZlcnNpb24YBCABKARIAYgBAUIMCgpfc3RyZWFtX2lkQhwKGl9leHBlY3RlZF9zZXR0aW5nc192ZXJzaW9uIjsKFFVwZGF0ZVN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbSIgChBHZXRTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkiOAoRR2V0U3RyZWFtUmVzcG9uc2USIwoGc3RyZWFtGAEgASgLMhMudGFpbHJhY2UudjEuU3RyZWFtIksKEkxpc3RTdHJlYW1zUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSEQoJcGFnZV9zaXplGAIgASgNEhIKCnBhZ2VfdG9rZW4YAyABKAkiVAoTTGlzdFN0cmVhbXNSZXNwb25zZRIkCgdzdHJlYW1zGAEgAygLMhMudGFpbHJhY2UudjEuU3RyZWFtEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSI0CgxXYXRjaFJlcXVlc3QSDgoGcHJlZml4GAEgASgJEhQKDGhlYXJ0YmVhdF9tcxgCIAEoDSJOCg1XYXRjaFJlc3BvbnNlEioKB2NoYW5nZXMYASADKAsyGS50YWlscmFjZS52MS5TdHJlYW1DaGFuZ2USEQoJY2F1Z2h0X3VwGAIgASgIIjkKDFN0cmVhbUNoYW5nZRIMCgRuYW1lGAEgASgJEgoKAmlkGAIgASgEEg8KB2RlbGV0ZWQYAyABKAgiSQoTRGVsZXRlU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBQgwKCl9zdHJlYW1faWQiKQoURGVsZXRlU3RyZWFtUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEIloKEVRyaW1TdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESEQoJbG9nX3N0YXJ0GAMgASgEQgwKCl9zdHJlYW1faWQiOgoSVHJpbVN0cmVhbVJlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBBIRCglsb2dfc3RhcnQYAiABKAQibAoOUmVhZExvZ1JlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARITCgtzdGFydF9pbmRleBgDIAEoBBIRCgllbmRfaW5kZXgYBCABKARCDAoKX3N0cmVhbV9pZCJsCg9SZWFkTG9nUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEg8KB2JhdGNoZXMYAiABKAwSEgoKYmFzZV9pbmRleBgDIAEoBBIRCgllbmRfaW5kZXgYBCABKAQSDgoGZGlnZXN0GAUgASgMKoABCgtTdHJlYW1TdGF0ZRIcChhTVFJFQU1fU1RBVEVfVU5TUEVDSUZJRUQQABIaChZTVFJFQU1fU1RBVEVfUkVBRF9PTkxZEAESGQoVU1RSRUFNX1NUQVRFX0RFTEVUSU5HEAISHAoYU1RSRUFNX1NUQVRFX1VOQVZBSUxBQkxFEAMykgUKDVN0cmVhbVNlcnZpY2USUwoMQ3JlYXRlU3RyZWFtEiAudGFpbHJhY2UudjEuQ3JlYXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLkNyZWF0ZVN0cmVhbVJlc3BvbnNlElMKDFVwZGF0ZVN0cmVhbRIgLnRhaWxyYWNlLnYxLlVwZGF0ZVN0cmVhbVJlcXVlc3QaIS50YWlscmFjZS52MS5VcGRhdGVTdHJlYW1SZXNwb25zZRJPCglHZXRTdHJlYW0SHS50YWlscmFjZS52MS5HZXRTdHJlYW1SZXF1ZXN0Gh4udGFpbHJhY2UudjEuR2V0U3RyZWFtUmVzcG9uc2UiA5ACARJVCgtMaXN0U3RyZWFtcxIfLnRhaWxyYWNlLnYxLkxpc3RTdHJlYW1zUmVxdWVzdBogLnRhaWxyYWNlLnYxLkxpc3RTdHJlYW1zUmVzcG9uc2UiA5ACARJACgVXYXRjaBIZLnRhaWxyYWNlLnYxLldhdGNoUmVxdWVzdBoaLnRhaWxyYWNlLnYxLldhdGNoUmVzcG9uc2UwARJTCgxEZWxldGVTdHJlYW0SIC50YWlscmFjZS52MS5EZWxldGVTdHJlYW1SZXF1ZXN0GiEudGFpbHJhY2UudjEuRGVsZXRlU3RyZWFtUmVzcG9uc2USTQoKVHJpbVN0cmVhbRIeLnRhaWxyYWNlLnYxLlRyaW1TdHJlYW1SZXF1ZXN0Gh8udGFpbHJhY2UudjEuVHJpbVN0cmVhbVJlc3BvbnNlEkkKB1JlYWRMb2cSGy50YWlscmFjZS52MS5SZWFkTG9nUmVxdWVzdBocLnRhaWxyYWNlLnYxLlJlYWRMb2dSZXNwb25zZSIDkAIBQjgKD2NvbS50YWlscmFjZS52MUILU3RyZWFtUHJvdG9QAVoWdGFpbHJhY2UvdjE7dGFpbHJhY2V2MWIGcHJvdG8z", [file_google_protobuf_timestamp]);
+  fileDesc("Chh0YWlscmFjZS92MS9zdHJlYW0ucHJvdG8SC3RhaWxyYWNlLnYxIoIECg5TdHJlYW1TZXR0aW5ncxIeChFzZWdtZW50X21heF9ieXRlcxgBIAEoBEgAiAEBEh4KEXNlZ21lbnRfbWF4X2FnZV9zGAIgASgESAGIAQESHAoPcmV0ZW50aW9uX2J5dGVzGAMgASgESAKIAQESHAoPcmV0ZW50aW9uX2FnZV9zGAQgASgESAOIAQESHQoQcmVjb3JkX21heF9ieXRlcxgFIAEoBEgEiAEBEhwKD2JhdGNoX21heF9ieXRlcxgGIAEoBEgFiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgHIAEoBEgGiAEBEhkKDGNvbnRlbnRfdHlwZRgQIAEoCUgHiAEBEi4KCmV4cGlyZXNfYXQYESABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhcKCmlkbGVfdHRsX3MYEiABKARICIgBAUIUChJfc2VnbWVudF9tYXhfYnl0ZXNCFAoSX3NlZ21lbnRfbWF4X2FnZV9zQhIKEF9yZXRlbnRpb25fYnl0ZXNCEgoQX3JldGVudGlvbl9hZ2Vfc0ITChFfcmVjb3JkX21heF9ieXRlc0ISChBfYmF0Y2hfbWF4X2J5dGVzQhUKE19yZXBsaWNhdGlvbl9mYWN0b3JCDwoNX2NvbnRlbnRfdHlwZUINCgtfaWRsZV90dGxfcyLiAwoGU3RyZWFtEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSKwoHY3JlYXRlZBgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLQoIc2V0dGluZ3MYBCABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncxIRCglsb2dfc3RhcnQYBSABKAQSFgoOaGlnaF93YXRlcm1hcmsYBiABKAQSNQoRZmlyc3RfYXBwZW5kX3RpbWUYByABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEjQKEGxhc3RfYXBwZW5kX3RpbWUYCCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhQKDHN0b3JlZF9ieXRlcxgJIAEoBBIOCgZkaWdlc3QYCiABKAwSEgoKbmV4dF9pbmRleBgLIAEoBBInCgVzdGF0ZRgMIAEoDjIYLnRhaWxyYWNlLnYxLlN0cmVhbVN0YXRlEhgKEHNldHRpbmdzX3ZlcnNpb24YDSABKAQSDQoFZmVuY2UYDiABKAwSDgoGY2xvc2VkGA8gASgIEi4KCmtlcHRfdW50aWwYECABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wIlIKE0NyZWF0ZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRItCghzZXR0aW5ncxgCIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzIkwKFENyZWF0ZVN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbRIPCgdjcmVhdGVkGAIgASgIIr4BChNVcGRhdGVTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESLQoIc2V0dGluZ3MYAyABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncxImChlleHBlY3RlZF9zZXR0aW5nc192ZXJzaW9uGAQgASgESAGIAQFCDAoKX3N0cmVhbV9pZEIcChpfZXhwZWN0ZWRfc2V0dGluZ3NfdmVyc2lvbiI7ChRVcGRhdGVTdHJlYW1SZXNwb25zZRIjCgZzdHJlYW0YASABKAsyEy50YWlscmFjZS52MS5TdHJlYW0iIAoQR2V0U3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJIjgKEUdldFN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbSJLChJMaXN0U3RyZWFtc1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoDRISCgpwYWdlX3Rva2VuGAMgASgJIlQKE0xpc3RTdHJlYW1zUmVzcG9uc2USJAoHc3RyZWFtcxgBIAMoCzITLnRhaWxyYWNlLnYxLlN0cmVhbRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiNAoMV2F0Y2hSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIUCgxoZWFydGJlYXRfbXMYAiABKA0iTgoNV2F0Y2hSZXNwb25zZRIqCgdjaGFuZ2VzGAEgAygLMhkudGFpbHJhY2UudjEuU3RyZWFtQ2hhbmdlEhEKCWNhdWdodF91cBgCIAEoCCI5CgxTdHJlYW1DaGFuZ2USDAoEbmFtZRgBIAEoCRIKCgJpZBgCIAEoBBIPCgdkZWxldGVkGAMgASgIIkkKE0RlbGV0ZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBAUIMCgpfc3RyZWFtX2lkIikKFERlbGV0ZVN0cmVhbVJlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBCJaChFUcmltU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEhEKCWxvZ19zdGFydBgDIAEoBEIMCgpfc3RyZWFtX2lkIjoKElRyaW1TdHJlYW1SZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSEQoJbG9nX3N0YXJ0GAIgASgEIpgBChJDbG9zZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARIcCg9leHBlY3RlZF9vZmZzZXQYAyABKARIAYgBARISCgVmZW5jZRgEIAEoDEgCiAEBQgwKCl9zdHJlYW1faWRCEgoQX2V4cGVjdGVkX29mZnNldEIICgZfZmVuY2UiUAoTQ2xvc2VTdHJlYW1SZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSEwoLbmV4dF9vZmZzZXQYAiABKAQSEQoJZHVwbGljYXRlGAMgASgIIk8KDlByZWZpeERlZmF1bHRzEg4KBnByZWZpeBgBIAEoCRItCghzZXR0aW5ncxgCIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzIlMKElNldERlZmF1bHRzUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSLQoIc2V0dGluZ3MYAiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncyJEChNTZXREZWZhdWx0c1Jlc3BvbnNlEi0KCGRlZmF1bHRzGAEgASgLMhsudGFpbHJhY2UudjEuUHJlZml4RGVmYXVsdHMiFQoTTGlzdERlZmF1bHRzUmVxdWVzdCJFChRMaXN0RGVmYXVsdHNSZXNwb25zZRItCghkZWZhdWx0cxgBIAMoCzIbLnRhaWxyYWNlLnYxLlByZWZpeERlZmF1bHRzImwKDlJlYWRMb2dSZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESEwoLc3RhcnRfaW5kZXgYAyABKAQSEQoJZW5kX2luZGV4GAQgASgEQgwKCl9zdHJlYW1faWQibAoPUmVhZExvZ1Jlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBBIPCgdiYXRjaGVzGAIgASgMEhIKCmJhc2VfaW5kZXgYAyABKAQSEQoJZW5kX2luZGV4GAQgASgEEg4KBmRpZ2VzdBgFIAEoDCqAAQoLU3RyZWFtU3RhdGUSHAoYU1RSRUFNX1NUQVRFX1VOU1BFQ0lGSUVEEAASGgoWU1RSRUFNX1NUQVRFX1JFQURfT05MWRABEhkKFVNUUkVBTV9TVEFURV9ERUxFVElORxACEhwKGFNUUkVBTV9TVEFURV9VTkFWQUlMQUJMRRADMpAHCg1TdHJlYW1TZXJ2aWNlElMKDENyZWF0ZVN0cmVhbRIgLnRhaWxyYWNlLnYxLkNyZWF0ZVN0cmVhbVJlcXVlc3QaIS50YWlscmFjZS52MS5DcmVhdGVTdHJlYW1SZXNwb25zZRJTCgxVcGRhdGVTdHJlYW0SIC50YWlscmFjZS52MS5VcGRhdGVTdHJlYW1SZXF1ZXN0GiEudGFpbHJhY2UudjEuVXBkYXRlU3RyZWFtUmVzcG9uc2USTwoJR2V0U3RyZWFtEh0udGFpbHJhY2UudjEuR2V0U3RyZWFtUmVxdWVzdBoeLnRhaWxyYWNlLnYxLkdldFN0cmVhbVJlc3BvbnNlIgOQAgESVQoLTGlzdFN0cmVhbXMSHy50YWlscmFjZS52MS5MaXN0U3RyZWFtc1JlcXVlc3QaIC50YWlscmFjZS52MS5MaXN0U3RyZWFtc1Jlc3BvbnNlIgOQAgESQAoFV2F0Y2gSGS50YWlscmFjZS52MS5XYXRjaFJlcXVlc3QaGi50YWlscmFjZS52MS5XYXRjaFJlc3BvbnNlMAESUwoMRGVsZXRlU3RyZWFtEiAudGFpbHJhY2UudjEuRGVsZXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLkRlbGV0ZVN0cmVhbVJlc3BvbnNlEk0KClRyaW1TdHJlYW0SHi50YWlscmFjZS52MS5UcmltU3RyZWFtUmVxdWVzdBofLnRhaWxyYWNlLnYxLlRyaW1TdHJlYW1SZXNwb25zZRJQCgtDbG9zZVN0cmVhbRIfLnRhaWxyYWNlLnYxLkNsb3NlU3RyZWFtUmVxdWVzdBogLnRhaWxyYWNlLnYxLkNsb3NlU3RyZWFtUmVzcG9uc2USUAoLU2V0RGVmYXVsdHMSHy50YWlscmFjZS52MS5TZXREZWZhdWx0c1JlcXVlc3QaIC50YWlscmFjZS52MS5TZXREZWZhdWx0c1Jlc3BvbnNlElgKDExpc3REZWZhdWx0cxIgLnRhaWxyYWNlLnYxLkxpc3REZWZhdWx0c1JlcXVlc3QaIS50YWlscmFjZS52MS5MaXN0RGVmYXVsdHNSZXNwb25zZSIDkAIBEkkKB1JlYWRMb2cSGy50YWlscmFjZS52MS5SZWFkTG9nUmVxdWVzdBocLnRhaWxyYWNlLnYxLlJlYWRMb2dSZXNwb25zZSIDkAIBQjgKD2NvbS50YWlscmFjZS52MUILU3RyZWFtUHJvdG9QAVoWdGFpbHJhY2UvdjE7dGFpbHJhY2V2MWIGcHJvdG8z", [file_google_protobuf_timestamp]);
 
 /**
- * Settings of a stream. At creation, an absent field gets the node's default, which is then stored with the stream. In
- * a change, an absent field keeps its value. Field numbers 8 to 15 are reserved for placement and allowed codecs.
+ * Settings of a stream. At creation, an absent field gets the default of the name's prefix (see SetDefaults) or of
+ * the node, which is then stored with the stream. In a change, an absent field keeps its value. Field numbers 8 to 15
+ * are reserved for placement and allowed codecs.
  *
  * @generated from message tailrace.v1.StreamSettings
  */
@@ -76,6 +77,29 @@ export type StreamSettings = Message<"tailrace.v1.StreamSettings"> & {
    * @generated from field: optional uint64 replication_factor = 7;
    */
   replicationFactor?: bigint | undefined;
+
+  /**
+   * Media type of the values, such as `text/plain`. Fixed at creation. If it is `application/json` or ends with
+   * `+json`, the stream accepts only values that are valid JSON. The default, empty, means any bytes.
+   *
+   * @generated from field: optional string content_type = 16;
+   */
+  contentType?: string | undefined;
+
+  /**
+   * The stream is deleted at this time, with its cursors and groups. Fixed at creation. Absent: never.
+   *
+   * @generated from field: google.protobuf.Timestamp expires_at = 17;
+   */
+  expiresAt?: Timestamp | undefined;
+
+  /**
+   * The stream is deleted after this many seconds without an append or a read: 1 to 3,162,240,000. Fixed at creation.
+   * The default, 0, means never. A stream has either this or `expires_at`.
+   *
+   * @generated from field: optional uint64 idle_ttl_s = 18;
+   */
+  idleTtlS?: bigint | undefined;
 };
 
 /**
@@ -189,6 +213,21 @@ export type Stream = Message<"tailrace.v1.Stream"> & {
    * @generated from field: bytes fence = 14;
    */
   fence: Uint8Array;
+
+  /**
+   * The stream is closed: `high_watermark` is its final end.
+   *
+   * @generated from field: bool closed = 15;
+   */
+  closed: boolean;
+
+  /**
+   * The stream is kept at least until this time. With `idle_ttl_s`, uses move it. Absent if the stream never expires, or
+   * if the voters' clocks disagree.
+   *
+   * @generated from field: google.protobuf.Timestamp kept_until = 16;
+   */
+  keptUntil?: Timestamp | undefined;
 };
 
 /**
@@ -631,6 +670,197 @@ export const TrimStreamResponseSchema: GenMessage<TrimStreamResponse> = /*@__PUR
   messageDesc(file_tailrace_v1_stream, 16);
 
 /**
+ * Parameters of CloseStream.
+ *
+ * @generated from message tailrace.v1.CloseStreamRequest
+ */
+export type CloseStreamRequest = Message<"tailrace.v1.CloseStreamRequest"> & {
+  /**
+   * Name.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * Close only if the stream still has this id. Absent: any stream of this name.
+   *
+   * @generated from field: optional uint64 stream_id = 2;
+   */
+  streamId?: bigint | undefined;
+
+  /**
+   * Close only if this is the stream's next offset.
+   *
+   * @generated from field: optional uint64 expected_offset = 3;
+   */
+  expectedOffset?: bigint | undefined;
+
+  /**
+   * The stream's fence token, if it has one.
+   *
+   * @generated from field: optional bytes fence = 4;
+   */
+  fence?: Uint8Array | undefined;
+};
+
+/**
+ * Describes the message tailrace.v1.CloseStreamRequest.
+ * Use `create(CloseStreamRequestSchema)` to create a new message.
+ */
+export const CloseStreamRequestSchema: GenMessage<CloseStreamRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 17);
+
+/**
+ * Result of CloseStream. The close is durable.
+ *
+ * @generated from message tailrace.v1.CloseStreamResponse
+ */
+export type CloseStreamResponse = Message<"tailrace.v1.CloseStreamResponse"> & {
+  /**
+   * Id of the stream.
+   *
+   * @generated from field: uint64 stream_id = 1;
+   */
+  streamId: bigint;
+
+  /**
+   * The offset after the stream's last record.
+   *
+   * @generated from field: uint64 next_offset = 2;
+   */
+  nextOffset: bigint;
+
+  /**
+   * True if the stream was closed before.
+   *
+   * @generated from field: bool duplicate = 3;
+   */
+  duplicate: boolean;
+};
+
+/**
+ * Describes the message tailrace.v1.CloseStreamResponse.
+ * Use `create(CloseStreamResponseSchema)` to create a new message.
+ */
+export const CloseStreamResponseSchema: GenMessage<CloseStreamResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 18);
+
+/**
+ * Settings for new streams whose names begin with a prefix. If several prefixes match a name, each setting comes from
+ * the longest prefix that has it. `expires_at` and `idle_ttl_s` count as one setting.
+ *
+ * @generated from message tailrace.v1.PrefixDefaults
+ */
+export type PrefixDefaults = Message<"tailrace.v1.PrefixDefaults"> & {
+  /**
+   * Such as `answers/`. Empty: all streams.
+   *
+   * @generated from field: string prefix = 1;
+   */
+  prefix: string;
+
+  /**
+   * Only the settings that the prefix has.
+   *
+   * @generated from field: tailrace.v1.StreamSettings settings = 2;
+   */
+  settings?: StreamSettings | undefined;
+};
+
+/**
+ * Describes the message tailrace.v1.PrefixDefaults.
+ * Use `create(PrefixDefaultsSchema)` to create a new message.
+ */
+export const PrefixDefaultsSchema: GenMessage<PrefixDefaults> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 19);
+
+/**
+ * Parameters of SetDefaults.
+ *
+ * @generated from message tailrace.v1.SetDefaultsRequest
+ */
+export type SetDefaultsRequest = Message<"tailrace.v1.SetDefaultsRequest"> & {
+  /**
+   * The beginning of stream names. A pattern such as `answers/*` means the same as `answers/`.
+   *
+   * @generated from field: string prefix = 1;
+   */
+  prefix: string;
+
+  /**
+   * They replace all earlier settings of this prefix. Absent or empty: the prefix has no defaults any more.
+   *
+   * @generated from field: tailrace.v1.StreamSettings settings = 2;
+   */
+  settings?: StreamSettings | undefined;
+};
+
+/**
+ * Describes the message tailrace.v1.SetDefaultsRequest.
+ * Use `create(SetDefaultsRequestSchema)` to create a new message.
+ */
+export const SetDefaultsRequestSchema: GenMessage<SetDefaultsRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 20);
+
+/**
+ * Result of SetDefaults. The defaults apply to every later creation.
+ *
+ * @generated from message tailrace.v1.SetDefaultsResponse
+ */
+export type SetDefaultsResponse = Message<"tailrace.v1.SetDefaultsResponse"> & {
+  /**
+   * The prefix and its new settings.
+   *
+   * @generated from field: tailrace.v1.PrefixDefaults defaults = 1;
+   */
+  defaults?: PrefixDefaults | undefined;
+};
+
+/**
+ * Describes the message tailrace.v1.SetDefaultsResponse.
+ * Use `create(SetDefaultsResponseSchema)` to create a new message.
+ */
+export const SetDefaultsResponseSchema: GenMessage<SetDefaultsResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 21);
+
+/**
+ * Parameters of ListDefaults.
+ *
+ * @generated from message tailrace.v1.ListDefaultsRequest
+ */
+export type ListDefaultsRequest = Message<"tailrace.v1.ListDefaultsRequest"> & {
+};
+
+/**
+ * Describes the message tailrace.v1.ListDefaultsRequest.
+ * Use `create(ListDefaultsRequestSchema)` to create a new message.
+ */
+export const ListDefaultsRequestSchema: GenMessage<ListDefaultsRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 22);
+
+/**
+ * Result of ListDefaults.
+ *
+ * @generated from message tailrace.v1.ListDefaultsResponse
+ */
+export type ListDefaultsResponse = Message<"tailrace.v1.ListDefaultsResponse"> & {
+  /**
+   * In the byte order of the prefixes: at most 1,000 (`prefix_defaults_max`).
+   *
+   * @generated from field: repeated tailrace.v1.PrefixDefaults defaults = 1;
+   */
+  defaults: PrefixDefaults[];
+};
+
+/**
+ * Describes the message tailrace.v1.ListDefaultsResponse.
+ * Use `create(ListDefaultsResponseSchema)` to create a new message.
+ */
+export const ListDefaultsResponseSchema: GenMessage<ListDefaultsResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 23);
+
+/**
  * Parameters of ReadLog.
  *
  * @generated from message tailrace.v1.ReadLogRequest
@@ -670,7 +900,7 @@ export type ReadLogRequest = Message<"tailrace.v1.ReadLogRequest"> & {
  * Use `create(ReadLogRequestSchema)` to create a new message.
  */
 export const ReadLogRequestSchema: GenMessage<ReadLogRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 17);
+  messageDesc(file_tailrace_v1_stream, 24);
 
 /**
  * Result of ReadLog.
@@ -720,7 +950,7 @@ export type ReadLogResponse = Message<"tailrace.v1.ReadLogResponse"> & {
  * Use `create(ReadLogResponseSchema)` to create a new message.
  */
 export const ReadLogResponseSchema: GenMessage<ReadLogResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 18);
+  messageDesc(file_tailrace_v1_stream, 25);
 
 /**
  * Which requests a stream accepts.
@@ -857,6 +1087,37 @@ export const StreamService: GenService<{
     methodKind: "unary";
     input: typeof TrimStreamRequestSchema;
     output: typeof TrimStreamResponseSchema;
+  },
+  /**
+   * Closes a stream permanently: it keeps its records, and accepts no more. Readers are told when they reach the end.
+   * Safe to repeat. To close a stream together with its last records, set `close` in an AppendRequest.
+   *
+   * @generated from rpc tailrace.v1.StreamService.CloseStream
+   */
+  closeStream: {
+    methodKind: "unary";
+    input: typeof CloseStreamRequestSchema;
+    output: typeof CloseStreamResponseSchema;
+  },
+  /**
+   * Replaces the settings that new streams get if their names begin with a prefix. Existing streams don't change.
+   *
+   * @generated from rpc tailrace.v1.StreamService.SetDefaults
+   */
+  setDefaults: {
+    methodKind: "unary";
+    input: typeof SetDefaultsRequestSchema;
+    output: typeof SetDefaultsResponseSchema;
+  },
+  /**
+   * Lists the prefixes that have defaults.
+   *
+   * @generated from rpc tailrace.v1.StreamService.ListDefaults
+   */
+  listDefaults: {
+    methodKind: "unary";
+    input: typeof ListDefaultsRequestSchema;
+    output: typeof ListDefaultsResponseSchema;
   },
   /**
    * Reads the log of a stream as stored, for backups: committed batches of all kinds, from the checkpoint at which its

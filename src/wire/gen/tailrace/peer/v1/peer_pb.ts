@@ -16,7 +16,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file tailrace/peer/v1/peer.proto.
  */
 export const file_tailrace_peer_v1_peer: GenFile = /*@__PURE__*/
-  fileDesc("Cht0YWlscmFjZS9wZWVyL3YxL3BlZXIucHJvdG8SEHRhaWxyYWNlLnBlZXIudjEiJAoQRW5kUm91dGVzUmVxdWVzdBIQCgh0b2tlbl9pZBgBIAEoCSITChFFbmRSb3V0ZXNSZXNwb25zZSI5ChNDaGFuZ2VUb2tlbnNSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDgoGY2hhbmdlGAIgASgMIhYKFENoYW5nZVRva2Vuc1Jlc3BvbnNlIigKFExhdGVzdENhbGxlcnNSZXF1ZXN0EhAKCHN1YmplY3RzGAEgAygJIigKFUxhdGVzdENhbGxlcnNSZXNwb25zZRIPCgdjYWxsZXJzGAEgAygJIjkKEUxpc3RDb3BpZXNSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSEAoIbm9kZV9pZHMYAiADKAkiSgoSTGlzdENvcGllc1Jlc3BvbnNlEgwKBGRpc2sYASABKAkSJgoGY29waWVzGAIgAygLMhYudGFpbHJhY2UucGVlci52MS5Db3B5InsKBENvcHkSDQoFZ3JvdXAYASABKAQSDwoHcmVwbGljYRgCIAEoCRIOCgZ2b3RlcnMYAyADKAkSDAoEdGVybRgEIAEoBBIRCgllbmRfaW5kZXgYBSABKAQSEgoKZW5kX29mZnNldBgGIAEoBBIOCgZpc19sZWQYByABKAgifgoOU2Vzc2lvblJlcXVlc3QSJgoFaGVsbG8YASABKAsyFy50YWlscmFjZS5wZWVyLnYxLkhlbGxvEjMKCG1lc3NhZ2VzGAIgAygLMiEudGFpbHJhY2UucGVlci52MS5Gb2xsb3dlck1lc3NhZ2USDwoHcmVjZWlwdBgDIAEoBCJ9Cg9TZXNzaW9uUmVzcG9uc2USMQoIbWVzc2FnZXMYASADKAsyHy50YWlscmFjZS5wZWVyLnYxLkxlYWRlck1lc3NhZ2USJgoFcGllY2UYAiABKAsyFy50YWlscmFjZS5wZWVyLnYxLlBpZWNlEg8KB3JlY2VpcHQYAyABKAQiQwoFUGllY2USDQoFZ3JvdXAYASABKAQSDgoGb2Zmc2V0GAIgASgNEgwKBHNpemUYAyABKA0SDQoFYnl0ZXMYBCABKAwieAoFSGVsbG8SEgoKY2x1c3Rlcl9pZBgBIAEoCRIPCgdub2RlX2lkGAIgASgJEg8KB2Rpc2tfaWQYAyABKAkSEwoLaW5jYXJuYXRpb24YBCABKAQSDgoGbnVtYmVyGAUgASgEEhQKDHRha2VzX3BpZWNlcxgGIAEoCCImCgZCZWZvcmUSDAoEdGVybRgBIAEoBBIOCgZkaWdlc3QYAiABKAwi2QEKD0ZvbGxvd2VyTWVzc2FnZRINCgVncm91cBgBIAEoBBIMCgR0ZXJtGAIgASgEEigKBWZldGNoGAMgASgLMhcudGFpbHJhY2UucGVlci52MS5GZXRjaEgAEiQKA2FjaxgEIAEoCzIVLnRhaWxyYWNlLnBlZXIudjEuQWNrSAASLAoHdW5mZXRjaBgFIAEoCzIZLnRhaWxyYWNlLnBlZXIudjEuVW5mZXRjaEgAEhMKCWJhZF9iYXRjaBgGIAEoBEgAEg4KBGVjaG8YByABKARIAEIGCgRraW5kIqYBCgVGZXRjaBIKCgJpZBgBIAEoBBIPCgdyZXBsaWNhGAIgASgJEgwKBG5leHQYAyABKAQSKAoGYmVmb3JlGAQgASgLMhgudGFpbHJhY2UucGVlci52MS5CZWZvcmUSDwoHZHVyYWJsZRgFIAEoBBIOCgZjcmVkaXQYBiABKAQSFgoOY29tbWl0dGVkX29ubHkYByABKAgSDwoHbGVhdmluZxgIIAEoCCImCgNBY2sSDwoHZHVyYWJsZRgBIAEoBBIOCgZjcmVkaXQYAiABKAQiCQoHVW5mZXRjaCLJAwoNTGVhZGVyTWVzc2FnZRINCgVncm91cBgBIAEoBBIMCgR0ZXJtGAIgASgEEgoKAmlkGAMgASgEEhMKCWZvbGxvd2luZxgEIAEoBEgAEiwKB2JhdGNoZXMYBSABKAsyGS50YWlscmFjZS5wZWVyLnYxLkJhdGNoZXNIABIQCgZjb21taXQYBiABKARIABIuCghkaXZlcmdlZBgHIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuRGl2ZXJnZWRIABIsCgdyZXN0YXJ0GAggASgLMhkudGFpbHJhY2UucGVlci52MS5SZXN0YXJ0SAASFAoKbm90X2xlYWRlchgJIAEoCUgAEisKB25vdF95ZXQYCiABKAsyGC50YWlscmFjZS5wZWVyLnYxLk5vdFlldEgAEiYKBGdvbmUYCyABKAsyFi50YWlscmFjZS5wZWVyLnYxLkdvbmVIABISCghkaXNhZ3JlZRgMIAEoBEgAEiYKBGJlYXQYDSABKAsyFi50YWlscmFjZS5wZWVyLnYxLkJlYXRIABITCgZsYWdfbXMYDiABKA1IAYgBARINCgVsZWFkcxgPIAEoCEIGCgRraW5kQgkKB19sYWdfbXMiWAoHQmF0Y2hlcxIOCgZjb21taXQYASABKAQSDwoHYmF0Y2hlcxgCIAMoDBIsCgZ0cmFjZXMYAyADKAsyHC50YWlscmFjZS5wZWVyLnYxLkJhdGNoVHJhY2UiMAoKQmF0Y2hUcmFjZRINCgVpbmRleBgBIAEoBBITCgt0cmFjZXBhcmVudBgCIAEoCSIoCghEaXZlcmdlZBIPCgdhdF90ZXJtGAEgASgEEgsKA2VuZBgCIAEoBCJBCgdSZXN0YXJ0EgwKBGJhc2UYASABKAQSKAoGYmVmb3JlGAIgASgLMhgudGFpbHJhY2UucGVlci52MS5CZWZvcmUiCAoGTm90WWV0IgYKBEdvbmUiIQoEQmVhdBIJCgFuGAEgASgEEg4KBmVjaG9lZBgCIAEoBCJZCgtDYWxsUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg8KB25vZGVfaWQYAiABKAkSJQoFY2FsbHMYAyADKAsyFi50YWlscmFjZS5wZWVyLnYxLkNhbGwiDgoMQ2FsbFJlc3BvbnNlIpwCCgRDYWxsEg0KBWdyb3VwGAEgASgEEgwKBHRlcm0YAiABKAQSDAoEZnJvbRgDIAEoCRIKCgJ0bxgEIAEoCRImCgR2b3RlGAUgASgLMhYudGFpbHJhY2UucGVlci52MS5Wb3RlSAASKAoFdm90ZWQYBiABKAsyFy50YWlscmFjZS5wZWVyLnYxLlZvdGVkSAASJgoEbGVhZBgHIAEoCzIWLnRhaWxyYWNlLnBlZXIudjEuTGVhZEgAEisKB3N0ZXBfdXAYCCABKAsyGC50YWlscmFjZS5wZWVyLnYxLlN0ZXBVcEgAEi4KCG91dGRhdGVkGAkgASgLMhoudGFpbHJhY2UucGVlci52MS5PdXRkYXRlZEgAQgYKBGtpbmQiOAoEVm90ZRILCgNwcmUYASABKAgSEQoJbGFzdF90ZXJtGAIgASgEEhAKCGxhc3RfZW5kGAMgASgEIkQKBVZvdGVkEgsKA3ByZRgBIAEoCBINCgVhc2tlZBgCIAEoBBIPCgdncmFudGVkGAMgASgIEg4KBmxlYWRlchgEIAEoCSIGCgRMZWFkIggKBlN0ZXBVcCIKCghPdXRkYXRlZCJSCgxSYW5nZVJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRINCgVncm91cBgCIAEoBBIMCgRmcm9tGAMgASgEEhEKCW1heF9ieXRlcxgEIAEoBCI0Cg1SYW5nZVJlc3BvbnNlEg8KB2JhdGNoZXMYASABKAwSEgoKYmFzZV9pbmRleBgCIAEoBCKlAgoIR3JlZXRpbmcSEAoIcHJvdG9jb2wYASABKA0SDwoHbm9kZV9pZBgCIAEoCRIPCgdkaXNrX2lkGAMgASgJEhAKCGluc3RhbmNlGAQgASgJEg8KB3ZlcnNpb24YBSABKAkSEgoKY2x1c3Rlcl9pZBgGIAEoCRIUCgxwZWVyX2FkZHJlc3MYByABKAkSEwoLYXBpX2FkZHJlc3MYCCABKAkSDgoGcmVnaW9uGAkgASgJEgwKBHJvbGUYCiABKAkSFAoMY2xvY2tfbWljcm9zGAsgASgEEhgKEGJvb3RzdHJhcF9leHBlY3QYDCABKA0SNQoNYWNxdWFpbnRhbmNlcxgNIAMoCzIeLnRhaWxyYWNlLnBlZXIudjEuQWNxdWFpbnRhbmNlIjUKDEFjcXVhaW50YW5jZRIPCgdub2RlX2lkGAEgASgJEhQKDHBlZXJfYWRkcmVzcxgCIAEoCSJ9CgxHcmVldFJlcXVlc3QSLAoIZ3JlZXRpbmcYASABKAsyGi50YWlscmFjZS5wZWVyLnYxLkdyZWV0aW5nEhMKC2lzX2NhbGxiYWNrGAIgASgIEioKBWNsYWltGAMgASgLMhsudGFpbHJhY2UucGVlci52MS5EaXNrQ2xhaW0iLgoJRGlza0NsYWltEg8KB2Rpc2tfaWQYASABKAkSEAoIaW5zdGFuY2UYAiABKAkihgEKDUdyZWV0UmVzcG9uc2USLAoIZ3JlZXRpbmcYASABKAsyGi50YWlscmFjZS5wZWVyLnYxLkdyZWV0aW5nEhMKC3VucmVhY2hhYmxlGAIgASgJEg8KB3JlZnVzZWQYAyABKAkSEAoIb3JpZ2luYWwYBCABKAkSDwoHaXNfbG9zdBgFIAEoCCI3Cg9DbHVzdGVyUHJvcG9zYWwSEgoKY2x1c3Rlcl9pZBgBIAEoCRIQCghyZXBsaWNhcxgCIAMoCSK8AQoOUHJvcG9zZVJlcXVlc3QSDAoEZnJvbRgBIAEoCRIUCgxwZWVyX2FkZHJlc3MYAiABKAkSNAoHcHJvcG9zZRgDIAEoCzIhLnRhaWxyYWNlLnBlZXIudjEuQ2x1c3RlclByb3Bvc2FsSAASEgoIYWNjZXB0ZWQYBCABKAlIABI0CgdyZWZ1c2VkGAUgASgLMiEudGFpbHJhY2UucGVlci52MS5SZWZ1c2VkUHJvcG9zYWxIAEIGCgRraW5kIjIKD1JlZnVzZWRQcm9wb3NhbBISCgpjbHVzdGVyX2lkGAEgASgJEgsKA3doeRgCIAEoCSIRCg9Qcm9wb3NlUmVzcG9uc2UiMgoLSm9pblJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRIPCgdub2RlX2lkGAIgASgJImQKDEpvaW5SZXNwb25zZRISCgpjaGVja3BvaW50GAEgASgMEhQKDHN0YXJ0X29mZnNldBgCIAEoBBIaChJhcHBlbmRfdGltZV9taWNyb3MYAyABKAQSDgoGdm90ZXJzGAQgAygJIg8KDUhlYWx0aFJlcXVlc3Qi8wEKDkhlYWx0aFJlc3BvbnNlEg8KB25vZGVfaWQYASABKAkSDAoEa2luZBgCIAEoCRILCgN3aHkYAyABKAkSKAoJZXhwb3N1cmVzGAQgAygOMhUudGFpbHJhY2UudjEuRXhwb3N1cmUSDQoFcmVhZHMYBSADKAkSJAoHbm90aWNlcxgGIAMoCzITLnRhaWxyYWNlLnYxLk5vdGljZRIaChJwZWVyX3NlcmlhbF9udW1iZXIYByABKAkSIQoZdGFrZXNfY2xpZW50X2NlcnRpZmljYXRlcxgIIAEoCBIXCg9yZWplY3RzX2FwcGVuZHMYCSABKAgipgQKDUdvc3NpcFJlcXVlc3QSDwoHY2x1c3RlchgBIAEoCRInCgZzZW5kZXIYAiABKAsyFy50YWlscmFjZS5wZWVyLnYxLkNsYWltEg8KB2FkZHJlc3MYAyABKAkSJgoEcGluZxgEIAEoCzIWLnRhaWxyYWNlLnBlZXIudjEuUGluZ0gAEjUKDHBpbmdfcmVxdWVzdBgFIAEoCzIdLnRhaWxyYWNlLnBlZXIudjEuUGluZ1JlcXVlc3RIABIqCgNhY2sYBiABKAsyGy50YWlscmFjZS5wZWVyLnYxLkdvc3NpcEFja0gAEg4KBG5hY2sYByABKARIABIqCgZydW1vcnMYCCABKAsyGC50YWlscmFjZS5wZWVyLnYxLlJ1bW9yc0gAEiQKA3dobxgJIAEoCzIVLnRhaWxyYWNlLnBlZXIudjEuV2hvSAASLQoIc3luY19hc2sYCiABKAsyGS50YWlscmFjZS5wZWVyLnYxLlN5bmNBc2tIABITCglzeW5jX3NhbWUYCyABKARIABIvCglzeW5jX3BhZ2UYDCABKAsyGi50YWlscmFjZS5wZWVyLnYxLlN5bmNQYWdlSAASLwoJc3luY19uZXh0GA0gASgLMhoudGFpbHJhY2UucGVlci52MS5TeW5jTmV4dEgAEi8KCXN5bmNfcmVzdBgOIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuU3luY1Jlc3RIAEIGCgRraW5kIhAKDkdvc3NpcFJlc3BvbnNlIjoKBUNsYWltEgoKAmlkGAEgASgJEhAKCGluc3RhbmNlGAIgASgJEhMKC2luY2FybmF0aW9uGAMgASgEIoQBCgpNZW1iZXJJbmZvEgoKAmlkGAEgASgJEhAKCGluc3RhbmNlGAIgASgJEhQKDHBlZXJfYWRkcmVzcxgDIAEoCRITCgthcGlfYWRkcmVzcxgEIAEoCRIOCgZyZWdpb24YBSABKAkSDAoEcm9sZRgGIAEoCRIPCgd2ZXJzaW9uGAcgASgJIsEBCgVSdW1vchIoCgVhbGl2ZRgBIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuQWxpdmVIABIvCgdzdXNwZWN0GAIgASgLMhwudGFpbHJhY2UucGVlci52MS5BY2N1c2F0aW9uSAASLAoEZGVhZBgDIAEoCzIcLnRhaWxyYWNlLnBlZXIudjEuQWNjdXNhdGlvbkgAEicKBGxlZnQYBCABKAsyFy50YWlscmFjZS5wZWVyLnYxLkNsYWltSABCBgoEa2luZCJICgVBbGl2ZRIqCgRpbmZvGAEgASgLMhwudGFpbHJhY2UucGVlci52MS5NZW1iZXJJbmZvEhMKC2luY2FybmF0aW9uGAIgASgEIkAKCkFjY3VzYXRpb24SJgoFY2xhaW0YASABKAsyFy50YWlscmFjZS5wZWVyLnYxLkNsYWltEgoKAmJ5GAIgASgJIjEKBlJ1bW9ycxInCgZydW1vcnMYASADKAsyFy50YWlscmFjZS5wZWVyLnYxLlJ1bW9yIlEKBFBpbmcSEAoIc2VxdWVuY2UYASABKAQSDgoGdGFyZ2V0GAIgASgJEicKBnJ1bW9ycxgDIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuUnVtb3IiaQoLUGluZ1JlcXVlc3QSEAoIc2VxdWVuY2UYASABKAQSDgoGdGFyZ2V0GAIgASgJEg8KB2FkZHJlc3MYAyABKAkSJwoGcnVtb3JzGAQgAygLMhcudGFpbHJhY2UucGVlci52MS5SdW1vciJVCglHb3NzaXBBY2sSEAoIc2VxdWVuY2UYASABKAQSDQoFdXBfbXMYAiABKAQSJwoGcnVtb3JzGAMgAygLMhcudGFpbHJhY2UucGVlci52MS5SdW1vciIFCgNXaG8igAEKBUVudHJ5EioKBGluZm8YASABKAsyHC50YWlscmFjZS5wZWVyLnYxLk1lbWJlckluZm8SEwoLaW5jYXJuYXRpb24YAiABKAQSJgoCaXMYAyABKA4yGi50YWlscmFjZS5wZWVyLnYxLlN0YW5kaW5nEg4KBmFnZV9tcxgEIAEoBCJuCgdTeW5jQXNrEhAKCHNlcXVlbmNlGAEgASgEEhMKC2RpZ2VzdF9oaWdoGAIgASgHEhIKCmRpZ2VzdF9sb3cYAyABKAcSKAoHZW50cmllcxgEIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuRW50cnkicwoIU3luY1BhZ2USEAoIc2VxdWVuY2UYASABKAQSDQoFYWZ0ZXIYAiABKAkSEgoFdXBfdG8YAyABKAlIAIgBARIoCgdlbnRyaWVzGAQgAygLMhcudGFpbHJhY2UucGVlci52MS5FbnRyeUIICgZfdXBfdG8iVQoIU3luY05leHQSEAoIc2VxdWVuY2UYASABKAQSDQoFYWZ0ZXIYAiABKAkSKAoHZW50cmllcxgDIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuRW50cnkiNAoIU3luY1Jlc3QSKAoHZW50cmllcxgBIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuRW50cnkiMQoMQ2xvc2VSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDQoFZ3JvdXAYAiABKAQiDwoNQ2xvc2VSZXNwb25zZSIzCg5Db25maXJtUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg0KBWdyb3VwGAIgASgEIiAKD0NvbmZpcm1SZXNwb25zZRINCgVpbmRleBgBIAEoBCIoChJDcmVhdGVBdWRpdFJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCSIVChNDcmVhdGVBdWRpdFJlc3BvbnNlImAKEkFwcGVuZEF1ZGl0UmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg8KB3JlY29yZHMYAiABKAwSEwoLcHJvZHVjZXJfaWQYAyABKAwSEAoIc2VxdWVuY2UYBCABKAQiFQoTQXBwZW5kQXVkaXRSZXNwb25zZSIqChRDcmVhdGVDdXJzb3JzUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJIhcKFUNyZWF0ZUN1cnNvcnNSZXNwb25zZSLHAQoTTGVhc2VSZWNvcmRzUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSEQoJc3RyZWFtX2lkGAIgASgEEg0KBWdyb3VwGAMgASgJEhMKC21heF9yZWNvcmRzGAQgASgNEhEKCW1heF9ieXRlcxgFIAEoDRIQCghsZWFzZV9tcxgGIAEoDRIRCglsb2dfc3RhcnQYByABKAQSFAoMc3RhcnRfb2Zmc2V0GAggASgEEgwKBGtleXMYCSADKAYSDQoFYnl0ZXMYCiADKA0i1AEKFExlYXNlUmVjb3Jkc1Jlc3BvbnNlEhAKCGxlYXNlX2lkGAEgASgEEg8KB29mZnNldHMYAiADKAQSEgoKZGVsaXZlcmllcxgDIAMoDRIQCghsZWFzZV9tcxgEIAEoDRITCgtuZXh0X29mZnNldBgFIAEoBBIMCgRvcGVuGAYgASgNEhMKBmR1ZV9tcxgHIAEoDUgAiAEBEhQKDGRlYWRfb2Zmc2V0cxgIIAMoBBIaChJkZWFkX2xldHRlcl9zdHJlYW0YCSABKAlCCQoHX2R1ZV9tcyp0CghTdGFuZGluZxIYChRTVEFORElOR19VTlNQRUNJRklFRBAAEhIKDlNUQU5ESU5HX0FMSVZFEAESFAoQU1RBTkRJTkdfU1VTUEVDVBACEhEKDVNUQU5ESU5HX0RFQUQQAxIRCg1TVEFORElOR19MRUZUEAQy7gkKC1BlZXJTZXJ2aWNlElIKB1Nlc3Npb24SIC50YWlscmFjZS5wZWVyLnYxLlNlc3Npb25SZXF1ZXN0GiEudGFpbHJhY2UucGVlci52MS5TZXNzaW9uUmVzcG9uc2UoATABEkUKBENhbGwSHS50YWlscmFjZS5wZWVyLnYxLkNhbGxSZXF1ZXN0Gh4udGFpbHJhY2UucGVlci52MS5DYWxsUmVzcG9uc2USSAoFUmFuZ2USHi50YWlscmFjZS5wZWVyLnYxLlJhbmdlUmVxdWVzdBofLnRhaWxyYWNlLnBlZXIudjEuUmFuZ2VSZXNwb25zZRJOCgdDb25maXJtEiAudGFpbHJhY2UucGVlci52MS5Db25maXJtUmVxdWVzdBohLnRhaWxyYWNlLnBlZXIudjEuQ29uZmlybVJlc3BvbnNlEkgKBUNsb3NlEh4udGFpbHJhY2UucGVlci52MS5DbG9zZVJlcXVlc3QaHy50YWlscmFjZS5wZWVyLnYxLkNsb3NlUmVzcG9uc2USSAoFR3JlZXQSHi50YWlscmFjZS5wZWVyLnYxLkdyZWV0UmVxdWVzdBofLnRhaWxyYWNlLnBlZXIudjEuR3JlZXRSZXNwb25zZRJOCgdQcm9wb3NlEiAudGFpbHJhY2UucGVlci52MS5Qcm9wb3NlUmVxdWVzdBohLnRhaWxyYWNlLnBlZXIudjEuUHJvcG9zZVJlc3BvbnNlEkUKBEpvaW4SHS50YWlscmFjZS5wZWVyLnYxLkpvaW5SZXF1ZXN0Gh4udGFpbHJhY2UucGVlci52MS5Kb2luUmVzcG9uc2USSwoGSGVhbHRoEh8udGFpbHJhY2UucGVlci52MS5IZWFsdGhSZXF1ZXN0GiAudGFpbHJhY2UucGVlci52MS5IZWFsdGhSZXNwb25zZRJXCgpMaXN0Q29waWVzEiMudGFpbHJhY2UucGVlci52MS5MaXN0Q29waWVzUmVxdWVzdBokLnRhaWxyYWNlLnBlZXIudjEuTGlzdENvcGllc1Jlc3BvbnNlEloKC0NyZWF0ZUF1ZGl0EiQudGFpbHJhY2UucGVlci52MS5DcmVhdGVBdWRpdFJlcXVlc3QaJS50YWlscmFjZS5wZWVyLnYxLkNyZWF0ZUF1ZGl0UmVzcG9uc2USWgoLQXBwZW5kQXVkaXQSJC50YWlscmFjZS5wZWVyLnYxLkFwcGVuZEF1ZGl0UmVxdWVzdBolLnRhaWxyYWNlLnBlZXIudjEuQXBwZW5kQXVkaXRSZXNwb25zZRJgCg1DcmVhdGVDdXJzb3JzEiYudGFpbHJhY2UucGVlci52MS5DcmVhdGVDdXJzb3JzUmVxdWVzdBonLnRhaWxyYWNlLnBlZXIudjEuQ3JlYXRlQ3Vyc29yc1Jlc3BvbnNlEl0KDENoYW5nZVRva2VucxIlLnRhaWxyYWNlLnBlZXIudjEuQ2hhbmdlVG9rZW5zUmVxdWVzdBomLnRhaWxyYWNlLnBlZXIudjEuQ2hhbmdlVG9rZW5zUmVzcG9uc2USYAoNTGF0ZXN0Q2FsbGVycxImLnRhaWxyYWNlLnBlZXIudjEuTGF0ZXN0Q2FsbGVyc1JlcXVlc3QaJy50YWlscmFjZS5wZWVyLnYxLkxhdGVzdENhbGxlcnNSZXNwb25zZTLDAQoMTGVhc2VTZXJ2aWNlEl0KDExlYXNlUmVjb3JkcxIlLnRhaWxyYWNlLnBlZXIudjEuTGVhc2VSZWNvcmRzUmVxdWVzdBomLnRhaWxyYWNlLnBlZXIudjEuTGVhc2VSZWNvcmRzUmVzcG9uc2USVAoJRW5kUm91dGVzEiIudGFpbHJhY2UucGVlci52MS5FbmRSb3V0ZXNSZXF1ZXN0GiMudGFpbHJhY2UucGVlci52MS5FbmRSb3V0ZXNSZXNwb25zZTJcCg1Hb3NzaXBTZXJ2aWNlEksKBkdvc3NpcBIfLnRhaWxyYWNlLnBlZXIudjEuR29zc2lwUmVxdWVzdBogLnRhaWxyYWNlLnBlZXIudjEuR29zc2lwUmVzcG9uc2VCPAoUY29tLnRhaWxyYWNlLnBlZXIudjFCCVBlZXJQcm90b1ABWhd0YWlscmFjZS9wZWVyL3YxO3BlZXJ2MWIGcHJvdG8z", [file_tailrace_v1_cluster]);
+  fileDesc("Cht0YWlscmFjZS9wZWVyL3YxL3BlZXIucHJvdG8SEHRhaWxyYWNlLnBlZXIudjEiJAoQRW5kUm91dGVzUmVxdWVzdBIQCgh0b2tlbl9pZBgBIAEoCSITChFFbmRSb3V0ZXNSZXNwb25zZSI5ChNDaGFuZ2VUb2tlbnNSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDgoGY2hhbmdlGAIgASgMIhYKFENoYW5nZVRva2Vuc1Jlc3BvbnNlIjYKE1JlbmV3U3RyZWFtc1JlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRILCgNpZHMYAiADKAQiKAoUUmVuZXdTdHJlYW1zUmVzcG9uc2USEAoIZ29uZV9pZHMYASADKAQiKAoUTGF0ZXN0Q2FsbGVyc1JlcXVlc3QSEAoIc3ViamVjdHMYASADKAkiKAoVTGF0ZXN0Q2FsbGVyc1Jlc3BvbnNlEg8KB2NhbGxlcnMYASADKAkiOQoRTGlzdENvcGllc1JlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRIQCghub2RlX2lkcxgCIAMoCSJKChJMaXN0Q29waWVzUmVzcG9uc2USDAoEZGlzaxgBIAEoCRImCgZjb3BpZXMYAiADKAsyFi50YWlscmFjZS5wZWVyLnYxLkNvcHkiewoEQ29weRINCgVncm91cBgBIAEoBBIPCgdyZXBsaWNhGAIgASgJEg4KBnZvdGVycxgDIAMoCRIMCgR0ZXJtGAQgASgEEhEKCWVuZF9pbmRleBgFIAEoBBISCgplbmRfb2Zmc2V0GAYgASgEEg4KBmlzX2xlZBgHIAEoCCJ+Cg5TZXNzaW9uUmVxdWVzdBImCgVoZWxsbxgBIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuSGVsbG8SMwoIbWVzc2FnZXMYAiADKAsyIS50YWlscmFjZS5wZWVyLnYxLkZvbGxvd2VyTWVzc2FnZRIPCgdyZWNlaXB0GAMgASgEIn0KD1Nlc3Npb25SZXNwb25zZRIxCghtZXNzYWdlcxgBIAMoCzIfLnRhaWxyYWNlLnBlZXIudjEuTGVhZGVyTWVzc2FnZRImCgVwaWVjZRgCIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuUGllY2USDwoHcmVjZWlwdBgDIAEoBCJDCgVQaWVjZRINCgVncm91cBgBIAEoBBIOCgZvZmZzZXQYAiABKA0SDAoEc2l6ZRgDIAEoDRINCgVieXRlcxgEIAEoDCJ4CgVIZWxsbxISCgpjbHVzdGVyX2lkGAEgASgJEg8KB25vZGVfaWQYAiABKAkSDwoHZGlza19pZBgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIOCgZudW1iZXIYBSABKAQSFAoMdGFrZXNfcGllY2VzGAYgASgIIiYKBkJlZm9yZRIMCgR0ZXJtGAEgASgEEg4KBmRpZ2VzdBgCIAEoDCLZAQoPRm9sbG93ZXJNZXNzYWdlEg0KBWdyb3VwGAEgASgEEgwKBHRlcm0YAiABKAQSKAoFZmV0Y2gYAyABKAsyFy50YWlscmFjZS5wZWVyLnYxLkZldGNoSAASJAoDYWNrGAQgASgLMhUudGFpbHJhY2UucGVlci52MS5BY2tIABIsCgd1bmZldGNoGAUgASgLMhkudGFpbHJhY2UucGVlci52MS5VbmZldGNoSAASEwoJYmFkX2JhdGNoGAYgASgESAASDgoEZWNobxgHIAEoBEgAQgYKBGtpbmQipgEKBUZldGNoEgoKAmlkGAEgASgEEg8KB3JlcGxpY2EYAiABKAkSDAoEbmV4dBgDIAEoBBIoCgZiZWZvcmUYBCABKAsyGC50YWlscmFjZS5wZWVyLnYxLkJlZm9yZRIPCgdkdXJhYmxlGAUgASgEEg4KBmNyZWRpdBgGIAEoBBIWCg5jb21taXR0ZWRfb25seRgHIAEoCBIPCgdsZWF2aW5nGAggASgIIiYKA0FjaxIPCgdkdXJhYmxlGAEgASgEEg4KBmNyZWRpdBgCIAEoBCIJCgdVbmZldGNoIskDCg1MZWFkZXJNZXNzYWdlEg0KBWdyb3VwGAEgASgEEgwKBHRlcm0YAiABKAQSCgoCaWQYAyABKAQSEwoJZm9sbG93aW5nGAQgASgESAASLAoHYmF0Y2hlcxgFIAEoCzIZLnRhaWxyYWNlLnBlZXIudjEuQmF0Y2hlc0gAEhAKBmNvbW1pdBgGIAEoBEgAEi4KCGRpdmVyZ2VkGAcgASgLMhoudGFpbHJhY2UucGVlci52MS5EaXZlcmdlZEgAEiwKB3Jlc3RhcnQYCCABKAsyGS50YWlscmFjZS5wZWVyLnYxLlJlc3RhcnRIABIUCgpub3RfbGVhZGVyGAkgASgJSAASKwoHbm90X3lldBgKIAEoCzIYLnRhaWxyYWNlLnBlZXIudjEuTm90WWV0SAASJgoEZ29uZRgLIAEoCzIWLnRhaWxyYWNlLnBlZXIudjEuR29uZUgAEhIKCGRpc2FncmVlGAwgASgESAASJgoEYmVhdBgNIAEoCzIWLnRhaWxyYWNlLnBlZXIudjEuQmVhdEgAEhMKBmxhZ19tcxgOIAEoDUgBiAEBEg0KBWxlYWRzGA8gASgIQgYKBGtpbmRCCQoHX2xhZ19tcyJYCgdCYXRjaGVzEg4KBmNvbW1pdBgBIAEoBBIPCgdiYXRjaGVzGAIgAygMEiwKBnRyYWNlcxgDIAMoCzIcLnRhaWxyYWNlLnBlZXIudjEuQmF0Y2hUcmFjZSIwCgpCYXRjaFRyYWNlEg0KBWluZGV4GAEgASgEEhMKC3RyYWNlcGFyZW50GAIgASgJIigKCERpdmVyZ2VkEg8KB2F0X3Rlcm0YASABKAQSCwoDZW5kGAIgASgEIkEKB1Jlc3RhcnQSDAoEYmFzZRgBIAEoBBIoCgZiZWZvcmUYAiABKAsyGC50YWlscmFjZS5wZWVyLnYxLkJlZm9yZSIICgZOb3RZZXQiBgoER29uZSIhCgRCZWF0EgkKAW4YASABKAQSDgoGZWNob2VkGAIgASgEIlkKC0NhbGxSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDwoHbm9kZV9pZBgCIAEoCRIlCgVjYWxscxgDIAMoCzIWLnRhaWxyYWNlLnBlZXIudjEuQ2FsbCIOCgxDYWxsUmVzcG9uc2UinAIKBENhbGwSDQoFZ3JvdXAYASABKAQSDAoEdGVybRgCIAEoBBIMCgRmcm9tGAMgASgJEgoKAnRvGAQgASgJEiYKBHZvdGUYBSABKAsyFi50YWlscmFjZS5wZWVyLnYxLlZvdGVIABIoCgV2b3RlZBgGIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuVm90ZWRIABImCgRsZWFkGAcgASgLMhYudGFpbHJhY2UucGVlci52MS5MZWFkSAASKwoHc3RlcF91cBgIIAEoCzIYLnRhaWxyYWNlLnBlZXIudjEuU3RlcFVwSAASLgoIb3V0ZGF0ZWQYCSABKAsyGi50YWlscmFjZS5wZWVyLnYxLk91dGRhdGVkSABCBgoEa2luZCI4CgRWb3RlEgsKA3ByZRgBIAEoCBIRCglsYXN0X3Rlcm0YAiABKAQSEAoIbGFzdF9lbmQYAyABKAQiRAoFVm90ZWQSCwoDcHJlGAEgASgIEg0KBWFza2VkGAIgASgEEg8KB2dyYW50ZWQYAyABKAgSDgoGbGVhZGVyGAQgASgJIgYKBExlYWQiCAoGU3RlcFVwIgoKCE91dGRhdGVkIlIKDFJhbmdlUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg0KBWdyb3VwGAIgASgEEgwKBGZyb20YAyABKAQSEQoJbWF4X2J5dGVzGAQgASgEIjQKDVJhbmdlUmVzcG9uc2USDwoHYmF0Y2hlcxgBIAEoDBISCgpiYXNlX2luZGV4GAIgASgEIqUCCghHcmVldGluZxIQCghwcm90b2NvbBgBIAEoDRIPCgdub2RlX2lkGAIgASgJEg8KB2Rpc2tfaWQYAyABKAkSEAoIaW5zdGFuY2UYBCABKAkSDwoHdmVyc2lvbhgFIAEoCRISCgpjbHVzdGVyX2lkGAYgASgJEhQKDHBlZXJfYWRkcmVzcxgHIAEoCRITCgthcGlfYWRkcmVzcxgIIAEoCRIOCgZyZWdpb24YCSABKAkSDAoEcm9sZRgKIAEoCRIUCgxjbG9ja19taWNyb3MYCyABKAQSGAoQYm9vdHN0cmFwX2V4cGVjdBgMIAEoDRI1Cg1hY3F1YWludGFuY2VzGA0gAygLMh4udGFpbHJhY2UucGVlci52MS5BY3F1YWludGFuY2UiNQoMQWNxdWFpbnRhbmNlEg8KB25vZGVfaWQYASABKAkSFAoMcGVlcl9hZGRyZXNzGAIgASgJIn0KDEdyZWV0UmVxdWVzdBIsCghncmVldGluZxgBIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuR3JlZXRpbmcSEwoLaXNfY2FsbGJhY2sYAiABKAgSKgoFY2xhaW0YAyABKAsyGy50YWlscmFjZS5wZWVyLnYxLkRpc2tDbGFpbSIuCglEaXNrQ2xhaW0SDwoHZGlza19pZBgBIAEoCRIQCghpbnN0YW5jZRgCIAEoCSKGAQoNR3JlZXRSZXNwb25zZRIsCghncmVldGluZxgBIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuR3JlZXRpbmcSEwoLdW5yZWFjaGFibGUYAiABKAkSDwoHcmVmdXNlZBgDIAEoCRIQCghvcmlnaW5hbBgEIAEoCRIPCgdpc19sb3N0GAUgASgIIjcKD0NsdXN0ZXJQcm9wb3NhbBISCgpjbHVzdGVyX2lkGAEgASgJEhAKCHJlcGxpY2FzGAIgAygJIrwBCg5Qcm9wb3NlUmVxdWVzdBIMCgRmcm9tGAEgASgJEhQKDHBlZXJfYWRkcmVzcxgCIAEoCRI0Cgdwcm9wb3NlGAMgASgLMiEudGFpbHJhY2UucGVlci52MS5DbHVzdGVyUHJvcG9zYWxIABISCghhY2NlcHRlZBgEIAEoCUgAEjQKB3JlZnVzZWQYBSABKAsyIS50YWlscmFjZS5wZWVyLnYxLlJlZnVzZWRQcm9wb3NhbEgAQgYKBGtpbmQiMgoPUmVmdXNlZFByb3Bvc2FsEhIKCmNsdXN0ZXJfaWQYASABKAkSCwoDd2h5GAIgASgJIhEKD1Byb3Bvc2VSZXNwb25zZSIyCgtKb2luUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg8KB25vZGVfaWQYAiABKAkiZAoMSm9pblJlc3BvbnNlEhIKCmNoZWNrcG9pbnQYASABKAwSFAoMc3RhcnRfb2Zmc2V0GAIgASgEEhoKEmFwcGVuZF90aW1lX21pY3JvcxgDIAEoBBIOCgZ2b3RlcnMYBCADKAkiDwoNSGVhbHRoUmVxdWVzdCKDAgoOSGVhbHRoUmVzcG9uc2USDwoHbm9kZV9pZBgBIAEoCRIMCgRraW5kGAIgASgJEgsKA3doeRgDIAEoCRIoCglleHBvc3VyZXMYBCADKA4yFS50YWlscmFjZS52MS5FeHBvc3VyZRINCgVyZWFkcxgFIAMoCRIkCgdub3RpY2VzGAYgAygLMhMudGFpbHJhY2UudjEuTm90aWNlEhoKEnBlZXJfc2VyaWFsX251bWJlchgHIAEoCRIhChl0YWtlc19jbGllbnRfY2VydGlmaWNhdGVzGAggASgIEhcKD3JlamVjdHNfYXBwZW5kcxgJIAEoCBIOCgZub3dfdXMYCiABKAQipgQKDUdvc3NpcFJlcXVlc3QSDwoHY2x1c3RlchgBIAEoCRInCgZzZW5kZXIYAiABKAsyFy50YWlscmFjZS5wZWVyLnYxLkNsYWltEg8KB2FkZHJlc3MYAyABKAkSJgoEcGluZxgEIAEoCzIWLnRhaWxyYWNlLnBlZXIudjEuUGluZ0gAEjUKDHBpbmdfcmVxdWVzdBgFIAEoCzIdLnRhaWxyYWNlLnBlZXIudjEuUGluZ1JlcXVlc3RIABIqCgNhY2sYBiABKAsyGy50YWlscmFjZS5wZWVyLnYxLkdvc3NpcEFja0gAEg4KBG5hY2sYByABKARIABIqCgZydW1vcnMYCCABKAsyGC50YWlscmFjZS5wZWVyLnYxLlJ1bW9yc0gAEiQKA3dobxgJIAEoCzIVLnRhaWxyYWNlLnBlZXIudjEuV2hvSAASLQoIc3luY19hc2sYCiABKAsyGS50YWlscmFjZS5wZWVyLnYxLlN5bmNBc2tIABITCglzeW5jX3NhbWUYCyABKARIABIvCglzeW5jX3BhZ2UYDCABKAsyGi50YWlscmFjZS5wZWVyLnYxLlN5bmNQYWdlSAASLwoJc3luY19uZXh0GA0gASgLMhoudGFpbHJhY2UucGVlci52MS5TeW5jTmV4dEgAEi8KCXN5bmNfcmVzdBgOIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuU3luY1Jlc3RIAEIGCgRraW5kIhAKDkdvc3NpcFJlc3BvbnNlIjoKBUNsYWltEgoKAmlkGAEgASgJEhAKCGluc3RhbmNlGAIgASgJEhMKC2luY2FybmF0aW9uGAMgASgEIoQBCgpNZW1iZXJJbmZvEgoKAmlkGAEgASgJEhAKCGluc3RhbmNlGAIgASgJEhQKDHBlZXJfYWRkcmVzcxgDIAEoCRITCgthcGlfYWRkcmVzcxgEIAEoCRIOCgZyZWdpb24YBSABKAkSDAoEcm9sZRgGIAEoCRIPCgd2ZXJzaW9uGAcgASgJIsEBCgVSdW1vchIoCgVhbGl2ZRgBIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuQWxpdmVIABIvCgdzdXNwZWN0GAIgASgLMhwudGFpbHJhY2UucGVlci52MS5BY2N1c2F0aW9uSAASLAoEZGVhZBgDIAEoCzIcLnRhaWxyYWNlLnBlZXIudjEuQWNjdXNhdGlvbkgAEicKBGxlZnQYBCABKAsyFy50YWlscmFjZS5wZWVyLnYxLkNsYWltSABCBgoEa2luZCJICgVBbGl2ZRIqCgRpbmZvGAEgASgLMhwudGFpbHJhY2UucGVlci52MS5NZW1iZXJJbmZvEhMKC2luY2FybmF0aW9uGAIgASgEIkAKCkFjY3VzYXRpb24SJgoFY2xhaW0YASABKAsyFy50YWlscmFjZS5wZWVyLnYxLkNsYWltEgoKAmJ5GAIgASgJIjEKBlJ1bW9ycxInCgZydW1vcnMYASADKAsyFy50YWlscmFjZS5wZWVyLnYxLlJ1bW9yIlEKBFBpbmcSEAoIc2VxdWVuY2UYASABKAQSDgoGdGFyZ2V0GAIgASgJEicKBnJ1bW9ycxgDIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuUnVtb3IiaQoLUGluZ1JlcXVlc3QSEAoIc2VxdWVuY2UYASABKAQSDgoGdGFyZ2V0GAIgASgJEg8KB2FkZHJlc3MYAyABKAkSJwoGcnVtb3JzGAQgAygLMhcudGFpbHJhY2UucGVlci52MS5SdW1vciJVCglHb3NzaXBBY2sSEAoIc2VxdWVuY2UYASABKAQSDQoFdXBfbXMYAiABKAQSJwoGcnVtb3JzGAMgAygLMhcudGFpbHJhY2UucGVlci52MS5SdW1vciIFCgNXaG8igAEKBUVudHJ5EioKBGluZm8YASABKAsyHC50YWlscmFjZS5wZWVyLnYxLk1lbWJlckluZm8SEwoLaW5jYXJuYXRpb24YAiABKAQSJgoCaXMYAyABKA4yGi50YWlscmFjZS5wZWVyLnYxLlN0YW5kaW5nEg4KBmFnZV9tcxgEIAEoBCJuCgdTeW5jQXNrEhAKCHNlcXVlbmNlGAEgASgEEhMKC2RpZ2VzdF9oaWdoGAIgASgHEhIKCmRpZ2VzdF9sb3cYAyABKAcSKAoHZW50cmllcxgEIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuRW50cnkicwoIU3luY1BhZ2USEAoIc2VxdWVuY2UYASABKAQSDQoFYWZ0ZXIYAiABKAkSEgoFdXBfdG8YAyABKAlIAIgBARIoCgdlbnRyaWVzGAQgAygLMhcudGFpbHJhY2UucGVlci52MS5FbnRyeUIICgZfdXBfdG8iVQoIU3luY05leHQSEAoIc2VxdWVuY2UYASABKAQSDQoFYWZ0ZXIYAiABKAkSKAoHZW50cmllcxgDIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuRW50cnkiNAoIU3luY1Jlc3QSKAoHZW50cmllcxgBIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuRW50cnkiMQoMQ2xvc2VSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDQoFZ3JvdXAYAiABKAQiDwoNQ2xvc2VSZXNwb25zZSIzCg5Db25maXJtUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg0KBWdyb3VwGAIgASgEIiAKD0NvbmZpcm1SZXNwb25zZRINCgVpbmRleBgBIAEoBCIoChJDcmVhdGVBdWRpdFJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCSIVChNDcmVhdGVBdWRpdFJlc3BvbnNlImAKEkFwcGVuZEF1ZGl0UmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg8KB3JlY29yZHMYAiABKAwSEwoLcHJvZHVjZXJfaWQYAyABKAwSEAoIc2VxdWVuY2UYBCABKAQiFQoTQXBwZW5kQXVkaXRSZXNwb25zZSIqChRDcmVhdGVDdXJzb3JzUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJIhcKFUNyZWF0ZUN1cnNvcnNSZXNwb25zZSLHAQoTTGVhc2VSZWNvcmRzUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSEQoJc3RyZWFtX2lkGAIgASgEEg0KBWdyb3VwGAMgASgJEhMKC21heF9yZWNvcmRzGAQgASgNEhEKCW1heF9ieXRlcxgFIAEoDRIQCghsZWFzZV9tcxgGIAEoDRIRCglsb2dfc3RhcnQYByABKAQSFAoMc3RhcnRfb2Zmc2V0GAggASgEEgwKBGtleXMYCSADKAYSDQoFYnl0ZXMYCiADKA0i1AEKFExlYXNlUmVjb3Jkc1Jlc3BvbnNlEhAKCGxlYXNlX2lkGAEgASgEEg8KB29mZnNldHMYAiADKAQSEgoKZGVsaXZlcmllcxgDIAMoDRIQCghsZWFzZV9tcxgEIAEoDRITCgtuZXh0X29mZnNldBgFIAEoBBIMCgRvcGVuGAYgASgNEhMKBmR1ZV9tcxgHIAEoDUgAiAEBEhQKDGRlYWRfb2Zmc2V0cxgIIAMoBBIaChJkZWFkX2xldHRlcl9zdHJlYW0YCSABKAlCCQoHX2R1ZV9tcyp0CghTdGFuZGluZxIYChRTVEFORElOR19VTlNQRUNJRklFRBAAEhIKDlNUQU5ESU5HX0FMSVZFEAESFAoQU1RBTkRJTkdfU1VTUEVDVBACEhEKDVNUQU5ESU5HX0RFQUQQAxIRCg1TVEFORElOR19MRUZUEAQyzQoKC1BlZXJTZXJ2aWNlElIKB1Nlc3Npb24SIC50YWlscmFjZS5wZWVyLnYxLlNlc3Npb25SZXF1ZXN0GiEudGFpbHJhY2UucGVlci52MS5TZXNzaW9uUmVzcG9uc2UoATABEkUKBENhbGwSHS50YWlscmFjZS5wZWVyLnYxLkNhbGxSZXF1ZXN0Gh4udGFpbHJhY2UucGVlci52MS5DYWxsUmVzcG9uc2USSAoFUmFuZ2USHi50YWlscmFjZS5wZWVyLnYxLlJhbmdlUmVxdWVzdBofLnRhaWxyYWNlLnBlZXIudjEuUmFuZ2VSZXNwb25zZRJOCgdDb25maXJtEiAudGFpbHJhY2UucGVlci52MS5Db25maXJtUmVxdWVzdBohLnRhaWxyYWNlLnBlZXIudjEuQ29uZmlybVJlc3BvbnNlEkgKBUNsb3NlEh4udGFpbHJhY2UucGVlci52MS5DbG9zZVJlcXVlc3QaHy50YWlscmFjZS5wZWVyLnYxLkNsb3NlUmVzcG9uc2USSAoFR3JlZXQSHi50YWlscmFjZS5wZWVyLnYxLkdyZWV0UmVxdWVzdBofLnRhaWxyYWNlLnBlZXIudjEuR3JlZXRSZXNwb25zZRJOCgdQcm9wb3NlEiAudGFpbHJhY2UucGVlci52MS5Qcm9wb3NlUmVxdWVzdBohLnRhaWxyYWNlLnBlZXIudjEuUHJvcG9zZVJlc3BvbnNlEkUKBEpvaW4SHS50YWlscmFjZS5wZWVyLnYxLkpvaW5SZXF1ZXN0Gh4udGFpbHJhY2UucGVlci52MS5Kb2luUmVzcG9uc2USSwoGSGVhbHRoEh8udGFpbHJhY2UucGVlci52MS5IZWFsdGhSZXF1ZXN0GiAudGFpbHJhY2UucGVlci52MS5IZWFsdGhSZXNwb25zZRJXCgpMaXN0Q29waWVzEiMudGFpbHJhY2UucGVlci52MS5MaXN0Q29waWVzUmVxdWVzdBokLnRhaWxyYWNlLnBlZXIudjEuTGlzdENvcGllc1Jlc3BvbnNlEloKC0NyZWF0ZUF1ZGl0EiQudGFpbHJhY2UucGVlci52MS5DcmVhdGVBdWRpdFJlcXVlc3QaJS50YWlscmFjZS5wZWVyLnYxLkNyZWF0ZUF1ZGl0UmVzcG9uc2USWgoLQXBwZW5kQXVkaXQSJC50YWlscmFjZS5wZWVyLnYxLkFwcGVuZEF1ZGl0UmVxdWVzdBolLnRhaWxyYWNlLnBlZXIudjEuQXBwZW5kQXVkaXRSZXNwb25zZRJgCg1DcmVhdGVDdXJzb3JzEiYudGFpbHJhY2UucGVlci52MS5DcmVhdGVDdXJzb3JzUmVxdWVzdBonLnRhaWxyYWNlLnBlZXIudjEuQ3JlYXRlQ3Vyc29yc1Jlc3BvbnNlEl0KDFJlbmV3U3RyZWFtcxIlLnRhaWxyYWNlLnBlZXIudjEuUmVuZXdTdHJlYW1zUmVxdWVzdBomLnRhaWxyYWNlLnBlZXIudjEuUmVuZXdTdHJlYW1zUmVzcG9uc2USXQoMQ2hhbmdlVG9rZW5zEiUudGFpbHJhY2UucGVlci52MS5DaGFuZ2VUb2tlbnNSZXF1ZXN0GiYudGFpbHJhY2UucGVlci52MS5DaGFuZ2VUb2tlbnNSZXNwb25zZRJgCg1MYXRlc3RDYWxsZXJzEiYudGFpbHJhY2UucGVlci52MS5MYXRlc3RDYWxsZXJzUmVxdWVzdBonLnRhaWxyYWNlLnBlZXIudjEuTGF0ZXN0Q2FsbGVyc1Jlc3BvbnNlMsMBCgxMZWFzZVNlcnZpY2USXQoMTGVhc2VSZWNvcmRzEiUudGFpbHJhY2UucGVlci52MS5MZWFzZVJlY29yZHNSZXF1ZXN0GiYudGFpbHJhY2UucGVlci52MS5MZWFzZVJlY29yZHNSZXNwb25zZRJUCglFbmRSb3V0ZXMSIi50YWlscmFjZS5wZWVyLnYxLkVuZFJvdXRlc1JlcXVlc3QaIy50YWlscmFjZS5wZWVyLnYxLkVuZFJvdXRlc1Jlc3BvbnNlMlwKDUdvc3NpcFNlcnZpY2USSwoGR29zc2lwEh8udGFpbHJhY2UucGVlci52MS5Hb3NzaXBSZXF1ZXN0GiAudGFpbHJhY2UucGVlci52MS5Hb3NzaXBSZXNwb25zZUI8ChRjb20udGFpbHJhY2UucGVlci52MUIJUGVlclByb3RvUAFaF3RhaWxyYWNlL3BlZXIvdjE7cGVlcnYxYgZwcm90bzM", [file_tailrace_v1_cluster]);
 
 /**
  * @generated from message tailrace.peer.v1.EndRoutesRequest
@@ -90,6 +90,51 @@ export const ChangeTokensResponseSchema: GenMessage<ChangeTokensResponse> = /*@_
   messageDesc(file_tailrace_peer_v1_peer, 3);
 
 /**
+ * @generated from message tailrace.peer.v1.RenewStreamsRequest
+ */
+export type RenewStreamsRequest = Message<"tailrace.peer.v1.RenewStreamsRequest"> & {
+  /**
+   * 32 hexadecimal digits.
+   *
+   * @generated from field: string cluster_id = 1;
+   */
+  clusterId: string;
+
+  /**
+   * Ids of the streams.
+   *
+   * @generated from field: repeated uint64 ids = 2;
+   */
+  ids: bigint[];
+};
+
+/**
+ * Describes the message tailrace.peer.v1.RenewStreamsRequest.
+ * Use `create(RenewStreamsRequestSchema)` to create a new message.
+ */
+export const RenewStreamsRequestSchema: GenMessage<RenewStreamsRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_peer_v1_peer, 4);
+
+/**
+ * @generated from message tailrace.peer.v1.RenewStreamsResponse
+ */
+export type RenewStreamsResponse = Message<"tailrace.peer.v1.RenewStreamsResponse"> & {
+  /**
+   * The streams that were not renewed, because they have expired or were deleted.
+   *
+   * @generated from field: repeated uint64 gone_ids = 1;
+   */
+  goneIds: bigint[];
+};
+
+/**
+ * Describes the message tailrace.peer.v1.RenewStreamsResponse.
+ * Use `create(RenewStreamsResponseSchema)` to create a new message.
+ */
+export const RenewStreamsResponseSchema: GenMessage<RenewStreamsResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_peer_v1_peer, 5);
+
+/**
  * @generated from message tailrace.peer.v1.LatestCallersRequest
  */
 export type LatestCallersRequest = Message<"tailrace.peer.v1.LatestCallersRequest"> & {
@@ -106,7 +151,7 @@ export type LatestCallersRequest = Message<"tailrace.peer.v1.LatestCallersReques
  * Use `create(LatestCallersRequestSchema)` to create a new message.
  */
 export const LatestCallersRequestSchema: GenMessage<LatestCallersRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 4);
+  messageDesc(file_tailrace_peer_v1_peer, 6);
 
 /**
  * @generated from message tailrace.peer.v1.LatestCallersResponse
@@ -125,7 +170,7 @@ export type LatestCallersResponse = Message<"tailrace.peer.v1.LatestCallersRespo
  * Use `create(LatestCallersResponseSchema)` to create a new message.
  */
 export const LatestCallersResponseSchema: GenMessage<LatestCallersResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 5);
+  messageDesc(file_tailrace_peer_v1_peer, 7);
 
 /**
  * @generated from message tailrace.peer.v1.ListCopiesRequest
@@ -151,7 +196,7 @@ export type ListCopiesRequest = Message<"tailrace.peer.v1.ListCopiesRequest"> & 
  * Use `create(ListCopiesRequestSchema)` to create a new message.
  */
 export const ListCopiesRequestSchema: GenMessage<ListCopiesRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 6);
+  messageDesc(file_tailrace_peer_v1_peer, 8);
 
 /**
  * @generated from message tailrace.peer.v1.ListCopiesResponse
@@ -177,7 +222,7 @@ export type ListCopiesResponse = Message<"tailrace.peer.v1.ListCopiesResponse"> 
  * Use `create(ListCopiesResponseSchema)` to create a new message.
  */
 export const ListCopiesResponseSchema: GenMessage<ListCopiesResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 7);
+  messageDesc(file_tailrace_peer_v1_peer, 9);
 
 /**
  * The state of one replica's log.
@@ -240,7 +285,7 @@ export type Copy = Message<"tailrace.peer.v1.Copy"> & {
  * Use `create(CopySchema)` to create a new message.
  */
 export const CopySchema: GenMessage<Copy> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 8);
+  messageDesc(file_tailrace_peer_v1_peer, 10);
 
 /**
  * @generated from message tailrace.peer.v1.SessionRequest
@@ -271,7 +316,7 @@ export type SessionRequest = Message<"tailrace.peer.v1.SessionRequest"> & {
  * Use `create(SessionRequestSchema)` to create a new message.
  */
 export const SessionRequestSchema: GenMessage<SessionRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 9);
+  messageDesc(file_tailrace_peer_v1_peer, 11);
 
 /**
  * @generated from message tailrace.peer.v1.SessionResponse
@@ -304,7 +349,7 @@ export type SessionResponse = Message<"tailrace.peer.v1.SessionResponse"> & {
  * Use `create(SessionResponseSchema)` to create a new message.
  */
 export const SessionResponseSchema: GenMessage<SessionResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 10);
+  messageDesc(file_tailrace_peer_v1_peer, 12);
 
 /**
  * A part of an encoded LeaderMessage with batches. A group's pieces are in order. Those of other groups may come between.
@@ -342,7 +387,7 @@ export type Piece = Message<"tailrace.peer.v1.Piece"> & {
  * Use `create(PieceSchema)` to create a new message.
  */
 export const PieceSchema: GenMessage<Piece> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 11);
+  messageDesc(file_tailrace_peer_v1_peer, 13);
 
 /**
  * The follower's handshake.
@@ -398,7 +443,7 @@ export type Hello = Message<"tailrace.peer.v1.Hello"> & {
  * Use `create(HelloSchema)` to create a new message.
  */
 export const HelloSchema: GenMessage<Hello> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 12);
+  messageDesc(file_tailrace_peer_v1_peer, 14);
 
 /**
  * Identifies the batch before a position.
@@ -424,7 +469,7 @@ export type Before = Message<"tailrace.peer.v1.Before"> & {
  * Use `create(BeforeSchema)` to create a new message.
  */
 export const BeforeSchema: GenMessage<Before> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 13);
+  messageDesc(file_tailrace_peer_v1_peer, 15);
 
 /**
  * A message from follower to leader. A heartbeat response (`echo`) has no group or term.
@@ -489,7 +534,7 @@ export type FollowerMessage = Message<"tailrace.peer.v1.FollowerMessage"> & {
  * Use `create(FollowerMessageSchema)` to create a new message.
  */
 export const FollowerMessageSchema: GenMessage<FollowerMessage> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 14);
+  messageDesc(file_tailrace_peer_v1_peer, 16);
 
 /**
  * Asks the leader to send all batches from `next` on, including future ones.
@@ -560,7 +605,7 @@ export type Fetch = Message<"tailrace.peer.v1.Fetch"> & {
  * Use `create(FetchSchema)` to create a new message.
  */
 export const FetchSchema: GenMessage<Fetch> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 15);
+  messageDesc(file_tailrace_peer_v1_peer, 17);
 
 /**
  * Acknowledges batches.
@@ -588,7 +633,7 @@ export type Ack = Message<"tailrace.peer.v1.Ack"> & {
  * Use `create(AckSchema)` to create a new message.
  */
 export const AckSchema: GenMessage<Ack> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 16);
+  messageDesc(file_tailrace_peer_v1_peer, 18);
 
 /**
  * Cancels the fetch: the leader no longer tracks this follower.
@@ -603,7 +648,7 @@ export type Unfetch = Message<"tailrace.peer.v1.Unfetch"> & {
  * Use `create(UnfetchSchema)` to create a new message.
  */
 export const UnfetchSchema: GenMessage<Unfetch> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 17);
+  messageDesc(file_tailrace_peer_v1_peer, 19);
 
 /**
  * A message from leader to follower. A heartbeat (`beat`) has no group or term.
@@ -724,7 +769,7 @@ export type LeaderMessage = Message<"tailrace.peer.v1.LeaderMessage"> & {
  * Use `create(LeaderMessageSchema)` to create a new message.
  */
 export const LeaderMessageSchema: GenMessage<LeaderMessage> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 18);
+  messageDesc(file_tailrace_peer_v1_peer, 20);
 
 /**
  * Consecutive batches, as stored.
@@ -759,7 +804,7 @@ export type Batches = Message<"tailrace.peer.v1.Batches"> & {
  * Use `create(BatchesSchema)` to create a new message.
  */
 export const BatchesSchema: GenMessage<Batches> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 19);
+  messageDesc(file_tailrace_peer_v1_peer, 21);
 
 /**
  * Lets a follower add its spans to the trace of an append.
@@ -787,7 +832,7 @@ export type BatchTrace = Message<"tailrace.peer.v1.BatchTrace"> & {
  * Use `create(BatchTraceSchema)` to create a new message.
  */
 export const BatchTraceSchema: GenMessage<BatchTrace> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 20);
+  messageDesc(file_tailrace_peer_v1_peer, 22);
 
 /**
  * The follower's log diverges from the leader's.
@@ -815,7 +860,7 @@ export type Diverged = Message<"tailrace.peer.v1.Diverged"> & {
  * Use `create(DivergedSchema)` to create a new message.
  */
 export const DivergedSchema: GenMessage<Diverged> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 21);
+  messageDesc(file_tailrace_peer_v1_peer, 23);
 
 /**
  * Tells the follower to discard its log, and to fetch from the start of the leader's.
@@ -843,7 +888,7 @@ export type Restart = Message<"tailrace.peer.v1.Restart"> & {
  * Use `create(RestartSchema)` to create a new message.
  */
 export const RestartSchema: GenMessage<Restart> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 22);
+  messageDesc(file_tailrace_peer_v1_peer, 24);
 
 /**
  * The sender doesn't have the group yet.
@@ -858,7 +903,7 @@ export type NotYet = Message<"tailrace.peer.v1.NotYet"> & {
  * Use `create(NotYetSchema)` to create a new message.
  */
 export const NotYetSchema: GenMessage<NotYet> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 23);
+  messageDesc(file_tailrace_peer_v1_peer, 25);
 
 /**
  * The sender no longer has the group.
@@ -873,7 +918,7 @@ export type Gone = Message<"tailrace.peer.v1.Gone"> & {
  * Use `create(GoneSchema)` to create a new message.
  */
 export const GoneSchema: GenMessage<Gone> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 24);
+  messageDesc(file_tailrace_peer_v1_peer, 26);
 
 /**
  * A heartbeat.
@@ -901,7 +946,7 @@ export type Beat = Message<"tailrace.peer.v1.Beat"> & {
  * Use `create(BeatSchema)` to create a new message.
  */
 export const BeatSchema: GenMessage<Beat> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 25);
+  messageDesc(file_tailrace_peer_v1_peer, 27);
 
 /**
  * @generated from message tailrace.peer.v1.CallRequest
@@ -932,7 +977,7 @@ export type CallRequest = Message<"tailrace.peer.v1.CallRequest"> & {
  * Use `create(CallRequestSchema)` to create a new message.
  */
 export const CallRequestSchema: GenMessage<CallRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 26);
+  messageDesc(file_tailrace_peer_v1_peer, 28);
 
 /**
  * @generated from message tailrace.peer.v1.CallResponse
@@ -945,7 +990,7 @@ export type CallResponse = Message<"tailrace.peer.v1.CallResponse"> & {
  * Use `create(CallResponseSchema)` to create a new message.
  */
 export const CallResponseSchema: GenMessage<CallResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 27);
+  messageDesc(file_tailrace_peer_v1_peer, 29);
 
 /**
  * A message between two replicas, outside a session.
@@ -1020,7 +1065,7 @@ export type Call = Message<"tailrace.peer.v1.Call"> & {
  * Use `create(CallSchema)` to create a new message.
  */
 export const CallSchema: GenMessage<Call> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 28);
+  messageDesc(file_tailrace_peer_v1_peer, 30);
 
 /**
  * A vote request.
@@ -1055,7 +1100,7 @@ export type Vote = Message<"tailrace.peer.v1.Vote"> & {
  * Use `create(VoteSchema)` to create a new message.
  */
 export const VoteSchema: GenMessage<Vote> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 29);
+  messageDesc(file_tailrace_peer_v1_peer, 31);
 
 /**
  * A vote response.
@@ -1095,7 +1140,7 @@ export type Voted = Message<"tailrace.peer.v1.Voted"> & {
  * Use `create(VotedSchema)` to create a new message.
  */
 export const VotedSchema: GenMessage<Voted> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 30);
+  messageDesc(file_tailrace_peer_v1_peer, 32);
 
 /**
  * Announces that the sender is the leader.
@@ -1110,7 +1155,7 @@ export type Lead = Message<"tailrace.peer.v1.Lead"> & {
  * Use `create(LeadSchema)` to create a new message.
  */
 export const LeadSchema: GenMessage<Lead> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 31);
+  messageDesc(file_tailrace_peer_v1_peer, 33);
 
 /**
  * Tells the receiver to campaign now, for a leadership transfer.
@@ -1125,7 +1170,7 @@ export type StepUp = Message<"tailrace.peer.v1.StepUp"> & {
  * Use `create(StepUpSchema)` to create a new message.
  */
 export const StepUpSchema: GenMessage<StepUp> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 32);
+  messageDesc(file_tailrace_peer_v1_peer, 34);
 
 /**
  * Responds to a `Lead` of a lower term, so that its sender learns the higher one.
@@ -1140,7 +1185,7 @@ export type Outdated = Message<"tailrace.peer.v1.Outdated"> & {
  * Use `create(OutdatedSchema)` to create a new message.
  */
 export const OutdatedSchema: GenMessage<Outdated> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 33);
+  messageDesc(file_tailrace_peer_v1_peer, 35);
 
 /**
  * @generated from message tailrace.peer.v1.RangeRequest
@@ -1178,7 +1223,7 @@ export type RangeRequest = Message<"tailrace.peer.v1.RangeRequest"> & {
  * Use `create(RangeRequestSchema)` to create a new message.
  */
 export const RangeRequestSchema: GenMessage<RangeRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 34);
+  messageDesc(file_tailrace_peer_v1_peer, 36);
 
 /**
  * @generated from message tailrace.peer.v1.RangeResponse
@@ -1204,7 +1249,7 @@ export type RangeResponse = Message<"tailrace.peer.v1.RangeResponse"> & {
  * Use `create(RangeResponseSchema)` to create a new message.
  */
 export const RangeResponseSchema: GenMessage<RangeResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 35);
+  messageDesc(file_tailrace_peer_v1_peer, 37);
 
 /**
  * A node's description of itself in a handshake.
@@ -1307,7 +1352,7 @@ export type Greeting = Message<"tailrace.peer.v1.Greeting"> & {
  * Use `create(GreetingSchema)` to create a new message.
  */
 export const GreetingSchema: GenMessage<Greeting> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 36);
+  messageDesc(file_tailrace_peer_v1_peer, 38);
 
 /**
  * A peer that the sender knows.
@@ -1333,7 +1378,7 @@ export type Acquaintance = Message<"tailrace.peer.v1.Acquaintance"> & {
  * Use `create(AcquaintanceSchema)` to create a new message.
  */
 export const AcquaintanceSchema: GenMessage<Acquaintance> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 37);
+  messageDesc(file_tailrace_peer_v1_peer, 39);
 
 /**
  * @generated from message tailrace.peer.v1.GreetRequest
@@ -1364,7 +1409,7 @@ export type GreetRequest = Message<"tailrace.peer.v1.GreetRequest"> & {
  * Use `create(GreetRequestSchema)` to create a new message.
  */
 export const GreetRequestSchema: GenMessage<GreetRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 38);
+  messageDesc(file_tailrace_peer_v1_peer, 40);
 
 /**
  * Reports a process that started on a data folder with this disk id. An active cluster member with the same disk id
@@ -1392,7 +1437,7 @@ export type DiskClaim = Message<"tailrace.peer.v1.DiskClaim"> & {
  * Use `create(DiskClaimSchema)` to create a new message.
  */
 export const DiskClaimSchema: GenMessage<DiskClaim> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 39);
+  messageDesc(file_tailrace_peer_v1_peer, 41);
 
 /**
  * @generated from message tailrace.peer.v1.GreetResponse
@@ -1440,7 +1485,7 @@ export type GreetResponse = Message<"tailrace.peer.v1.GreetResponse"> & {
  * Use `create(GreetResponseSchema)` to create a new message.
  */
 export const GreetResponseSchema: GenMessage<GreetResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 40);
+  messageDesc(file_tailrace_peer_v1_peer, 42);
 
 /**
  * A proposal to bootstrap a cluster.
@@ -1468,7 +1513,7 @@ export type ClusterProposal = Message<"tailrace.peer.v1.ClusterProposal"> & {
  * Use `create(ClusterProposalSchema)` to create a new message.
  */
 export const ClusterProposalSchema: GenMessage<ClusterProposal> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 41);
+  messageDesc(file_tailrace_peer_v1_peer, 43);
 
 /**
  * A message of the bootstrap protocol.
@@ -1521,7 +1566,7 @@ export type ProposeRequest = Message<"tailrace.peer.v1.ProposeRequest"> & {
  * Use `create(ProposeRequestSchema)` to create a new message.
  */
 export const ProposeRequestSchema: GenMessage<ProposeRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 42);
+  messageDesc(file_tailrace_peer_v1_peer, 44);
 
 /**
  * Rejects a proposal.
@@ -1547,7 +1592,7 @@ export type RefusedProposal = Message<"tailrace.peer.v1.RefusedProposal"> & {
  * Use `create(RefusedProposalSchema)` to create a new message.
  */
 export const RefusedProposalSchema: GenMessage<RefusedProposal> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 43);
+  messageDesc(file_tailrace_peer_v1_peer, 45);
 
 /**
  * @generated from message tailrace.peer.v1.ProposeResponse
@@ -1560,7 +1605,7 @@ export type ProposeResponse = Message<"tailrace.peer.v1.ProposeResponse"> & {
  * Use `create(ProposeResponseSchema)` to create a new message.
  */
 export const ProposeResponseSchema: GenMessage<ProposeResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 44);
+  messageDesc(file_tailrace_peer_v1_peer, 46);
 
 /**
  * @generated from message tailrace.peer.v1.JoinRequest
@@ -1582,7 +1627,7 @@ export type JoinRequest = Message<"tailrace.peer.v1.JoinRequest"> & {
  * Use `create(JoinRequestSchema)` to create a new message.
  */
 export const JoinRequestSchema: GenMessage<JoinRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 45);
+  messageDesc(file_tailrace_peer_v1_peer, 47);
 
 /**
  * The initial state of the joining node's replica of group 0 (`_meta`).
@@ -1624,7 +1669,7 @@ export type JoinResponse = Message<"tailrace.peer.v1.JoinResponse"> & {
  * Use `create(JoinResponseSchema)` to create a new message.
  */
 export const JoinResponseSchema: GenMessage<JoinResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 46);
+  messageDesc(file_tailrace_peer_v1_peer, 48);
 
 /**
  * @generated from message tailrace.peer.v1.HealthRequest
@@ -1637,7 +1682,7 @@ export type HealthRequest = Message<"tailrace.peer.v1.HealthRequest"> & {
  * Use `create(HealthRequestSchema)` to create a new message.
  */
 export const HealthRequestSchema: GenMessage<HealthRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 47);
+  messageDesc(file_tailrace_peer_v1_peer, 49);
 
 /**
  * @generated from message tailrace.peer.v1.HealthResponse
@@ -1673,7 +1718,8 @@ export type HealthResponse = Message<"tailrace.peer.v1.HealthResponse"> & {
 
   /**
    * Features of `_meta` added after version 0.1.0 that the node can read, named as in `Catalogue.needs`. Also
-   * `event_digests`, if it accepts ids of Server-Sent Events that have digests.
+   * `event_digests`, if it accepts ids of Server-Sent Events that have digests, and `short_lived_streams`, if it can
+   * follow a `_meta` that is trimmed, and keeps a vote request until it has created the group.
    *
    * @generated from field: repeated string reads = 5;
    */
@@ -1706,6 +1752,13 @@ export type HealthResponse = Message<"tailrace.peer.v1.HealthResponse"> & {
    * @generated from field: bool rejects_appends = 9;
    */
   rejectsAppends: boolean;
+
+  /**
+   * The node's own clock, in microseconds since 1970. 0 from a version that doesn't report it.
+   *
+   * @generated from field: uint64 now_us = 10;
+   */
+  nowUs: bigint;
 };
 
 /**
@@ -1713,7 +1766,7 @@ export type HealthResponse = Message<"tailrace.peer.v1.HealthResponse"> & {
  * Use `create(HealthResponseSchema)` to create a new message.
  */
 export const HealthResponseSchema: GenMessage<HealthResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 48);
+  messageDesc(file_tailrace_peer_v1_peer, 50);
 
 /**
  * A gossip message.
@@ -1825,7 +1878,7 @@ export type GossipRequest = Message<"tailrace.peer.v1.GossipRequest"> & {
  * Use `create(GossipRequestSchema)` to create a new message.
  */
 export const GossipRequestSchema: GenMessage<GossipRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 49);
+  messageDesc(file_tailrace_peer_v1_peer, 51);
 
 /**
  * @generated from message tailrace.peer.v1.GossipResponse
@@ -1838,7 +1891,7 @@ export type GossipResponse = Message<"tailrace.peer.v1.GossipResponse"> & {
  * Use `create(GossipResponseSchema)` to create a new message.
  */
 export const GossipResponseSchema: GenMessage<GossipResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 50);
+  messageDesc(file_tailrace_peer_v1_peer, 52);
 
 /**
  * Identifies one process of a node, at one incarnation.
@@ -1873,7 +1926,7 @@ export type Claim = Message<"tailrace.peer.v1.Claim"> & {
  * Use `create(ClaimSchema)` to create a new message.
  */
 export const ClaimSchema: GenMessage<Claim> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 51);
+  messageDesc(file_tailrace_peer_v1_peer, 53);
 
 /**
  * A member's description of itself.
@@ -1934,7 +1987,7 @@ export type MemberInfo = Message<"tailrace.peer.v1.MemberInfo"> & {
  * Use `create(MemberInfoSchema)` to create a new message.
  */
 export const MemberInfoSchema: GenMessage<MemberInfo> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 52);
+  messageDesc(file_tailrace_peer_v1_peer, 54);
 
 /**
  * An update of a member's state.
@@ -1983,7 +2036,7 @@ export type Rumor = Message<"tailrace.peer.v1.Rumor"> & {
  * Use `create(RumorSchema)` to create a new message.
  */
 export const RumorSchema: GenMessage<Rumor> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 53);
+  messageDesc(file_tailrace_peer_v1_peer, 55);
 
 /**
  * The member is alive.
@@ -2007,7 +2060,7 @@ export type Alive = Message<"tailrace.peer.v1.Alive"> & {
  * Use `create(AliveSchema)` to create a new message.
  */
 export const AliveSchema: GenMessage<Alive> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 54);
+  messageDesc(file_tailrace_peer_v1_peer, 56);
 
 /**
  * One member's report that another is suspect or dead.
@@ -2035,7 +2088,7 @@ export type Accusation = Message<"tailrace.peer.v1.Accusation"> & {
  * Use `create(AccusationSchema)` to create a new message.
  */
 export const AccusationSchema: GenMessage<Accusation> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 55);
+  messageDesc(file_tailrace_peer_v1_peer, 57);
 
 /**
  * Rumors, newest first.
@@ -2054,7 +2107,7 @@ export type Rumors = Message<"tailrace.peer.v1.Rumors"> & {
  * Use `create(RumorsSchema)` to create a new message.
  */
 export const RumorsSchema: GenMessage<Rumors> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 56);
+  messageDesc(file_tailrace_peer_v1_peer, 58);
 
 /**
  * A direct probe.
@@ -2089,7 +2142,7 @@ export type Ping = Message<"tailrace.peer.v1.Ping"> & {
  * Use `create(PingSchema)` to create a new message.
  */
 export const PingSchema: GenMessage<Ping> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 57);
+  messageDesc(file_tailrace_peer_v1_peer, 59);
 
 /**
  * Asks the receiver to probe another member on the sender's behalf.
@@ -2131,7 +2184,7 @@ export type PingRequest = Message<"tailrace.peer.v1.PingRequest"> & {
  * Use `create(PingRequestSchema)` to create a new message.
  */
 export const PingRequestSchema: GenMessage<PingRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 58);
+  messageDesc(file_tailrace_peer_v1_peer, 60);
 
 /**
  * The reply to a probe.
@@ -2166,7 +2219,7 @@ export type GossipAck = Message<"tailrace.peer.v1.GossipAck"> & {
  * Use `create(GossipAckSchema)` to create a new message.
  */
 export const GossipAckSchema: GenMessage<GossipAck> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 59);
+  messageDesc(file_tailrace_peer_v1_peer, 61);
 
 /**
  * Asks the receiver to send its `MemberInfo`.
@@ -2181,7 +2234,7 @@ export type Who = Message<"tailrace.peer.v1.Who"> & {
  * Use `create(WhoSchema)` to create a new message.
  */
 export const WhoSchema: GenMessage<Who> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 60);
+  messageDesc(file_tailrace_peer_v1_peer, 62);
 
 /**
  * An entry of the member list.
@@ -2219,7 +2272,7 @@ export type Entry = Message<"tailrace.peer.v1.Entry"> & {
  * Use `create(EntrySchema)` to create a new message.
  */
 export const EntrySchema: GenMessage<Entry> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 61);
+  messageDesc(file_tailrace_peer_v1_peer, 63);
 
 /**
  * Starts a comparison of member lists (anti-entropy).
@@ -2261,7 +2314,7 @@ export type SyncAsk = Message<"tailrace.peer.v1.SyncAsk"> & {
  * Use `create(SyncAskSchema)` to create a new message.
  */
 export const SyncAskSchema: GenMessage<SyncAsk> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 62);
+  messageDesc(file_tailrace_peer_v1_peer, 64);
 
 /**
  * A page of the sender's member list.
@@ -2303,7 +2356,7 @@ export type SyncPage = Message<"tailrace.peer.v1.SyncPage"> & {
  * Use `create(SyncPageSchema)` to create a new message.
  */
 export const SyncPageSchema: GenMessage<SyncPage> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 63);
+  messageDesc(file_tailrace_peer_v1_peer, 65);
 
 /**
  * Replies to a page, and requests the next one.
@@ -2338,7 +2391,7 @@ export type SyncNext = Message<"tailrace.peer.v1.SyncNext"> & {
  * Use `create(SyncNextSchema)` to create a new message.
  */
 export const SyncNextSchema: GenMessage<SyncNext> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 64);
+  messageDesc(file_tailrace_peer_v1_peer, 66);
 
 /**
  * Entries that the last page lacked.
@@ -2359,7 +2412,7 @@ export type SyncRest = Message<"tailrace.peer.v1.SyncRest"> & {
  * Use `create(SyncRestSchema)` to create a new message.
  */
 export const SyncRestSchema: GenMessage<SyncRest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 65);
+  messageDesc(file_tailrace_peer_v1_peer, 67);
 
 /**
  * @generated from message tailrace.peer.v1.CloseRequest
@@ -2383,7 +2436,7 @@ export type CloseRequest = Message<"tailrace.peer.v1.CloseRequest"> & {
  * Use `create(CloseRequestSchema)` to create a new message.
  */
 export const CloseRequestSchema: GenMessage<CloseRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 66);
+  messageDesc(file_tailrace_peer_v1_peer, 68);
 
 /**
  * @generated from message tailrace.peer.v1.CloseResponse
@@ -2396,7 +2449,7 @@ export type CloseResponse = Message<"tailrace.peer.v1.CloseResponse"> & {
  * Use `create(CloseResponseSchema)` to create a new message.
  */
 export const CloseResponseSchema: GenMessage<CloseResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 67);
+  messageDesc(file_tailrace_peer_v1_peer, 69);
 
 /**
  * @generated from message tailrace.peer.v1.ConfirmRequest
@@ -2420,7 +2473,7 @@ export type ConfirmRequest = Message<"tailrace.peer.v1.ConfirmRequest"> & {
  * Use `create(ConfirmRequestSchema)` to create a new message.
  */
 export const ConfirmRequestSchema: GenMessage<ConfirmRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 68);
+  messageDesc(file_tailrace_peer_v1_peer, 70);
 
 /**
  * @generated from message tailrace.peer.v1.ConfirmResponse
@@ -2439,7 +2492,7 @@ export type ConfirmResponse = Message<"tailrace.peer.v1.ConfirmResponse"> & {
  * Use `create(ConfirmResponseSchema)` to create a new message.
  */
 export const ConfirmResponseSchema: GenMessage<ConfirmResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 69);
+  messageDesc(file_tailrace_peer_v1_peer, 71);
 
 /**
  * @generated from message tailrace.peer.v1.CreateAuditRequest
@@ -2458,7 +2511,7 @@ export type CreateAuditRequest = Message<"tailrace.peer.v1.CreateAuditRequest"> 
  * Use `create(CreateAuditRequestSchema)` to create a new message.
  */
 export const CreateAuditRequestSchema: GenMessage<CreateAuditRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 70);
+  messageDesc(file_tailrace_peer_v1_peer, 72);
 
 /**
  * @generated from message tailrace.peer.v1.CreateAuditResponse
@@ -2471,7 +2524,7 @@ export type CreateAuditResponse = Message<"tailrace.peer.v1.CreateAuditResponse"
  * Use `create(CreateAuditResponseSchema)` to create a new message.
  */
 export const CreateAuditResponseSchema: GenMessage<CreateAuditResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 71);
+  messageDesc(file_tailrace_peer_v1_peer, 73);
 
 /**
  * @generated from message tailrace.peer.v1.AppendAuditRequest
@@ -2511,7 +2564,7 @@ export type AppendAuditRequest = Message<"tailrace.peer.v1.AppendAuditRequest"> 
  * Use `create(AppendAuditRequestSchema)` to create a new message.
  */
 export const AppendAuditRequestSchema: GenMessage<AppendAuditRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 72);
+  messageDesc(file_tailrace_peer_v1_peer, 74);
 
 /**
  * @generated from message tailrace.peer.v1.AppendAuditResponse
@@ -2524,7 +2577,7 @@ export type AppendAuditResponse = Message<"tailrace.peer.v1.AppendAuditResponse"
  * Use `create(AppendAuditResponseSchema)` to create a new message.
  */
 export const AppendAuditResponseSchema: GenMessage<AppendAuditResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 73);
+  messageDesc(file_tailrace_peer_v1_peer, 75);
 
 /**
  * @generated from message tailrace.peer.v1.CreateCursorsRequest
@@ -2543,7 +2596,7 @@ export type CreateCursorsRequest = Message<"tailrace.peer.v1.CreateCursorsReques
  * Use `create(CreateCursorsRequestSchema)` to create a new message.
  */
 export const CreateCursorsRequestSchema: GenMessage<CreateCursorsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 74);
+  messageDesc(file_tailrace_peer_v1_peer, 76);
 
 /**
  * @generated from message tailrace.peer.v1.CreateCursorsResponse
@@ -2556,7 +2609,7 @@ export type CreateCursorsResponse = Message<"tailrace.peer.v1.CreateCursorsRespo
  * Use `create(CreateCursorsResponseSchema)` to create a new message.
  */
 export const CreateCursorsResponseSchema: GenMessage<CreateCursorsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 75);
+  messageDesc(file_tailrace_peer_v1_peer, 77);
 
 /**
  * @generated from message tailrace.peer.v1.LeaseRecordsRequest
@@ -2639,7 +2692,7 @@ export type LeaseRecordsRequest = Message<"tailrace.peer.v1.LeaseRecordsRequest"
  * Use `create(LeaseRecordsRequestSchema)` to create a new message.
  */
 export const LeaseRecordsRequestSchema: GenMessage<LeaseRecordsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 76);
+  messageDesc(file_tailrace_peer_v1_peer, 78);
 
 /**
  * @generated from message tailrace.peer.v1.LeaseRecordsResponse
@@ -2715,7 +2768,7 @@ export type LeaseRecordsResponse = Message<"tailrace.peer.v1.LeaseRecordsRespons
  * Use `create(LeaseRecordsResponseSchema)` to create a new message.
  */
 export const LeaseRecordsResponseSchema: GenMessage<LeaseRecordsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 77);
+  messageDesc(file_tailrace_peer_v1_peer, 79);
 
 /**
  * The state of a member.
@@ -2899,6 +2952,16 @@ export const PeerService: GenService<{
     methodKind: "unary";
     input: typeof CreateCursorsRequestSchema;
     output: typeof CreateCursorsResponseSchema;
+  },
+  /**
+   * Sent to the leader of `_meta`. Renews streams that have an idle lifetime, and returns when that is committed.
+   *
+   * @generated from rpc tailrace.peer.v1.PeerService.RenewStreams
+   */
+  renewStreams: {
+    methodKind: "unary";
+    input: typeof RenewStreamsRequestSchema;
+    output: typeof RenewStreamsResponseSchema;
   },
   /**
    * Sent to the leader of `_meta`. Creates or revokes an access token, and returns when that is committed.

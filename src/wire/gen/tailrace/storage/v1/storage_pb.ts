@@ -7,13 +7,17 @@
 
 import type { GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
+import type { Timestamp } from "@bufbuild/protobuf/wkt";
+import { file_google_protobuf_timestamp } from "@bufbuild/protobuf/wkt";
+import type { PrefixDefaults } from "../../v1/stream_pb.ts";
+import { file_tailrace_v1_stream } from "../../v1/stream_pb.ts";
 import type { Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file tailrace/storage/v1/storage.proto.
  */
 export const file_tailrace_storage_v1_storage: GenFile = /*@__PURE__*/
-  fileDesc("CiF0YWlscmFjZS9zdG9yYWdlL3YxL3N0b3JhZ2UucHJvdG8SE3RhaWxyYWNlLnN0b3JhZ2UudjEiOQoHUmVwbGljYRIPCgdkaXNrX2lkGAEgASgMEgwKBGxpZmUYAiABKA0SDwoHbm9kZV9pZBgDIAEoCSLSAQoIU2V0dGluZ3MSDwoHdmVyc2lvbhgBIAEoBBIZChFzZWdtZW50X21heF9ieXRlcxgCIAEoBBIZChFzZWdtZW50X21heF9hZ2VfcxgDIAEoBBIXCg9yZXRlbnRpb25fYnl0ZXMYBCABKAQSFwoPcmV0ZW50aW9uX2FnZV9zGAUgASgEEhgKEHJlY29yZF9tYXhfYnl0ZXMYBiABKAQSFwoPYmF0Y2hfbWF4X2J5dGVzGAcgASgEEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgIIAEoBCL2AgoKQ2hlY2twb2ludBIMCgRuYW1lGAEgASgJEiwKBnZvdGVycxgCIAMoCzIcLnRhaWxyYWNlLnN0b3JhZ2UudjEuUmVwbGljYRIvCghzZXR0aW5ncxgDIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuU2V0dGluZ3MSEQoJbG9nX3N0YXJ0GAQgASgEEjMKC3Rlcm1fc3RhcnRzGAUgAygLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5UZXJtU3RhcnQSNQoJcHJvZHVjZXJzGAYgAygLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5Qcm9kdWNlclN0YXRlEg0KBWZlbmNlGAcgASgMEjEKCWNhdGFsb2d1ZRgIIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ2F0YWxvZ3VlEjoKEmV4dGVuZGVkX2NhdGFsb2d1ZRgJIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ2F0YWxvZ3VlIigKCVRlcm1TdGFydBIMCgR0ZXJtGAEgASgEEg0KBWluZGV4GAIgASgEIp8BCg1Qcm9kdWNlclN0YXRlEgoKAmlkGAEgASgMEg0KBWVwb2NoGAIgASgNEhAKCHNlcXVlbmNlGAMgASgEEg0KBWluZGV4GAQgASgEEhQKDHN0YXJ0X29mZnNldBgFIAEoBBIUCgxyZWNvcmRfY291bnQYBiABKA0SFgoOYXBwZW5kX3RpbWVfdXMYByABKAQSDgoGZGlnZXN0GAggASgMIvkBCglDYXRhbG9ndWUSEgoKY2x1c3Rlcl9pZBgBIAEoDBIxCgdzdHJlYW1zGAIgAygLMiAudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1FbnRyeRIxCgZjaG9zZW4YAyABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlZvdGVyc0Nob3NlbhIxCgZwb2xpY3kYBCABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1BvbGljeRINCgVuZWVkcxgFIAMoCRIwCgZ0b2tlbnMYBiADKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLkFjY2Vzc1Rva2VuIq8BCgtBY2Nlc3NUb2tlbhIKCgJpZBgBIAEoCRITCgtzZWNyZXRfaGFzaBgCIAEoDBISCgpvcGVyYXRpb25zGAMgAygJEg8KB3N0cmVhbXMYBCADKAkSMgoHY3JlYXRvchgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEhIKCmNyZWF0ZWRfdXMYBiABKAQSEgoKZXhwaXJlc191cxgHIAEoBCJqCgxUb2tlbkNyZWF0b3ISDAoEbmFtZRgBIAEoCRINCgVyb2xlcxgCIAMoCRIVCg1hZG1pbmlzdHJhdG9yGAMgASgIEhUKDXNlcmlhbF9udW1iZXIYBCABKAkSDwoHc2lnbmVycxgFIAMoCSItCgxBY2Nlc3NQb2xpY3kSDwoHdmVyc2lvbhgBIAEoBBIMCgR0ZXh0GAIgASgJIrsBCgtTdHJlYW1FbnRyeRIKCgJpZBgBIAEoBBISCgpjcmVhdGVkX3VzGAIgASgEEjQKCGNyZWF0aW9uGAMgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1DcmVhdGVkEhAKCG5vZGVfaWRzGAQgAygJEhAKCGRlbGV0aW5nGAUgASgIEjIKCnNvbGVfdm90ZXIYBiABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlNvbGVWb3RlciI/CglTb2xlVm90ZXISDwoHcmVwbGljYRgBIAEoCRIRCgllbmRfaW5kZXgYAiABKAQSDgoGbnVtYmVyGAMgASgEIjwKDExlYWRlckNoYW5nZRIsCgZsZWFkZXIYASABKAsyHC50YWlscmFjZS5zdG9yYWdlLnYxLlJlcGxpY2EiNgoGVm90ZXJzEiwKBnZvdGVycxgBIAMoCzIcLnRhaWxyYWNlLnN0b3JhZ2UudjEuUmVwbGljYSItCgRUcmltEhEKCWxvZ19zdGFydBgBIAEoBBISCgpiYXNlX2luZGV4GAIgASgEIhYKBUZlbmNlEg0KBXRva2VuGAEgASgMIvEDCgpNZXRhQ2hhbmdlEjwKDnN0cmVhbV9jcmVhdGVkGAEgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1DcmVhdGVkSAASPAoOc3RyZWFtX2RlbGV0ZWQYAiABKAsyIi50YWlscmFjZS5zdG9yYWdlLnYxLlN0cmVhbURlbGV0ZWRIABI+Cg9zdHJlYW1fZGVsZXRpbmcYAyABKAsyIy50YWlscmFjZS5zdG9yYWdlLnYxLlN0cmVhbURlbGV0aW5nSAASPAoOc3RyZWFtc19wbGFjZWQYBCABKAsyIi50YWlscmFjZS5zdG9yYWdlLnYxLlN0cmVhbXNQbGFjZWRIABI6Cg12b3RlcnNfY2hvc2VuGAUgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5Wb3RlcnNDaG9zZW5IABIWCgxmZWF0dXJlX3VzZWQYECABKAlIABI3Cgpwb2xpY3lfc2V0GAYgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5BY2Nlc3NQb2xpY3lIABI5Cg10b2tlbl9jcmVhdGVkGAcgASgLMiAudGFpbHJhY2Uuc3RvcmFnZS52MS5BY2Nlc3NUb2tlbkgAEhcKDXRva2VuX3Jldm9rZWQYCCABKAlIAEIICgZjaGFuZ2UiWQoNU3RyZWFtQ3JlYXRlZBIMCgRuYW1lGAEgASgJEhQKDHN0YXJ0X29mZnNldBgCIAEoBBISCgpjaGVja3BvaW50GAMgASgMEhAKCG5vZGVfaWRzGAQgAygJIhsKDVN0cmVhbURlbGV0ZWQSCgoCaWQYASABKAQiHAoOU3RyZWFtRGVsZXRpbmcSCgoCaWQYASABKAQiQwoNU3RyZWFtc1BsYWNlZBIyCgpwbGFjZW1lbnRzGAEgAygLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5QbGFjZW1lbnQiXQoJUGxhY2VtZW50EgoKAmlkGAEgASgEEhAKCG5vZGVfaWRzGAIgAygJEjIKCnNvbGVfdm90ZXIYAyABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlNvbGVWb3RlciJUCgxWb3RlcnNDaG9zZW4SFgoOYWRkZWRfbm9kZV9pZHMYASADKAkSGAoQcmVtb3ZlZF9ub2RlX2lkcxgCIAMoCRISCgpsb3N0X2Rpc2tzGAMgAygJImYKBkN1cnNvchIOCgZzdHJlYW0YASABKAkSDgoGb2Zmc2V0GAIgASgEEg0KBW93bmVyGAggASgGEhQKDGNvbW1pdHRlZF91cxgDIAEoBBIXCg9wcmV2aW91c19kaWdlc3QYBCABKAwi8AIKBUdyb3VwEg4KBnN0cmVhbRgBIAEoCRIQCghsZWFzZV9tcxgCIAEoDRIaChJkZWFkX2xldHRlcl9zdHJlYW0YAyABKAkSFgoOZGVsaXZlcmllc19tYXgYBCABKA0SEwoLbmV4dF9vZmZzZXQYBSABKAQSFQoNbGFzdF9sZWFzZV9pZBgGIAEoBBIPCgdkZWxldGVkGAcgASgEEhAKCGNsb2NrX2lkGAggASgEEhIKCndyaXR0ZW5fbXMYCSABKAQSFAoMb2Zmc2V0X3N0ZXBzGAogAygEEgwKBGtleXMYCyADKAYSDQoFYnl0ZXMYDCADKA0SEgoKZGVsaXZlcmllcxgNIAMoDRITCgtsZWFzZV9zdGVwcxgOIAMoBBIRCglkdWVfc3RlcHMYDyADKBISDQoFb3duZXIYECABKAYSMAoGc2V0dGVyGBEgASgLMiAudGFpbHJhY2Uuc3RvcmFnZS52MS5Sb3V0ZVNldHRlciKDAQoLUm91dGVTZXR0ZXISMQoGaG9sZGVyGAEgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5Ub2tlbkNyZWF0b3ISEAoIdG9rZW5faWQYAiABKAkSGAoQdG9rZW5fZXhwaXJlc191cxgDIAEoBBIVCg10b2tlbl9yZXZva2VkGAQgASgIQkgKF2NvbS50YWlscmFjZS5zdG9yYWdlLnYxQgxTdG9yYWdlUHJvdG9QAVoddGFpbHJhY2Uvc3RvcmFnZS92MTtzdG9yYWdldjFiBnByb3RvMw");
+  fileDesc("CiF0YWlscmFjZS9zdG9yYWdlL3YxL3N0b3JhZ2UucHJvdG8SE3RhaWxyYWNlLnN0b3JhZ2UudjEiOQoHUmVwbGljYRIPCgdkaXNrX2lkGAEgASgMEgwKBGxpZmUYAiABKA0SDwoHbm9kZV9pZBgDIAEoCSKsAgoIU2V0dGluZ3MSDwoHdmVyc2lvbhgBIAEoBBIZChFzZWdtZW50X21heF9ieXRlcxgCIAEoBBIZChFzZWdtZW50X21heF9hZ2VfcxgDIAEoBBIXCg9yZXRlbnRpb25fYnl0ZXMYBCABKAQSFwoPcmV0ZW50aW9uX2FnZV9zGAUgASgEEhgKEHJlY29yZF9tYXhfYnl0ZXMYBiABKAQSFwoPYmF0Y2hfbWF4X2J5dGVzGAcgASgEEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgIIAEoBBIUCgxjb250ZW50X3R5cGUYCSABKAkSLgoKZXhwaXJlc19hdBgKIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEgoKaWRsZV90dGxfcxgLIAEoBCKfAwoKQ2hlY2twb2ludBIMCgRuYW1lGAEgASgJEiwKBnZvdGVycxgCIAMoCzIcLnRhaWxyYWNlLnN0b3JhZ2UudjEuUmVwbGljYRIvCghzZXR0aW5ncxgDIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuU2V0dGluZ3MSEQoJbG9nX3N0YXJ0GAQgASgEEjMKC3Rlcm1fc3RhcnRzGAUgAygLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5UZXJtU3RhcnQSNQoJcHJvZHVjZXJzGAYgAygLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5Qcm9kdWNlclN0YXRlEg0KBWZlbmNlGAcgASgMEjEKCWNhdGFsb2d1ZRgIIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ2F0YWxvZ3VlEjoKEmV4dGVuZGVkX2NhdGFsb2d1ZRgJIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ2F0YWxvZ3VlEg4KBmNsb3NlZBgKIAEoCBIXCg93cml0ZXJfc2VxdWVuY2UYCyABKAwiKAoJVGVybVN0YXJ0EgwKBHRlcm0YASABKAQSDQoFaW5kZXgYAiABKAQinwEKDVByb2R1Y2VyU3RhdGUSCgoCaWQYASABKAwSDQoFZXBvY2gYAiABKA0SEAoIc2VxdWVuY2UYAyABKAQSDQoFaW5kZXgYBCABKAQSFAoMc3RhcnRfb2Zmc2V0GAUgASgEEhQKDHJlY29yZF9jb3VudBgGIAEoDRIWCg5hcHBlbmRfdGltZV91cxgHIAEoBBIOCgZkaWdlc3QYCCABKAwiqAIKCUNhdGFsb2d1ZRISCgpjbHVzdGVyX2lkGAEgASgMEjEKB3N0cmVhbXMYAiADKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLlN0cmVhbUVudHJ5EjEKBmNob3NlbhgDIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVm90ZXJzQ2hvc2VuEjEKBnBvbGljeRgEIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzUG9saWN5Eg0KBW5lZWRzGAUgAygJEjAKBnRva2VucxgGIAMoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzVG9rZW4SLQoIZGVmYXVsdHMYByADKAsyGy50YWlscmFjZS52MS5QcmVmaXhEZWZhdWx0cyKvAQoLQWNjZXNzVG9rZW4SCgoCaWQYASABKAkSEwoLc2VjcmV0X2hhc2gYAiABKAwSEgoKb3BlcmF0aW9ucxgDIAMoCRIPCgdzdHJlYW1zGAQgAygJEjIKB2NyZWF0b3IYBSABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlRva2VuQ3JlYXRvchISCgpjcmVhdGVkX3VzGAYgASgEEhIKCmV4cGlyZXNfdXMYByABKAQiagoMVG9rZW5DcmVhdG9yEgwKBG5hbWUYASABKAkSDQoFcm9sZXMYAiADKAkSFQoNYWRtaW5pc3RyYXRvchgDIAEoCBIVCg1zZXJpYWxfbnVtYmVyGAQgASgJEg8KB3NpZ25lcnMYBSADKAkiLQoMQWNjZXNzUG9saWN5Eg8KB3ZlcnNpb24YASABKAQSDAoEdGV4dBgCIAEoCSLsAQoLU3RyZWFtRW50cnkSCgoCaWQYASABKAQSEgoKY3JlYXRlZF91cxgCIAEoBBI0CghjcmVhdGlvbhgDIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtQ3JlYXRlZBIQCghub2RlX2lkcxgEIAMoCRIQCghkZWxldGluZxgFIAEoCBIyCgpzb2xlX3ZvdGVyGAYgASgLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5Tb2xlVm90ZXISLwoIbGlmZXRpbWUYByABKAsyHS50YWlscmFjZS5zdG9yYWdlLnYxLkxpZmV0aW1lIloKCExpZmV0aW1lEhUKDWV4cGlyZXNfYXRfdXMYASABKAQSEgoKaWRsZV90dGxfcxgCIAEoBBISCgpyZW5ld2VkX3VzGAMgASgEEg8KB2V4cGlyZWQYBCABKAgiPwoJU29sZVZvdGVyEg8KB3JlcGxpY2EYASABKAkSEQoJZW5kX2luZGV4GAIgASgEEg4KBm51bWJlchgDIAEoBCI8CgxMZWFkZXJDaGFuZ2USLAoGbGVhZGVyGAEgASgLMhwudGFpbHJhY2Uuc3RvcmFnZS52MS5SZXBsaWNhIjYKBlZvdGVycxIsCgZ2b3RlcnMYASADKAsyHC50YWlscmFjZS5zdG9yYWdlLnYxLlJlcGxpY2EiLQoEVHJpbRIRCglsb2dfc3RhcnQYASABKAQSEgoKYmFzZV9pbmRleBgCIAEoBCIWCgVGZW5jZRINCgV0b2tlbhgBIAEoDCKmBQoKTWV0YUNoYW5nZRI8Cg5zdHJlYW1fY3JlYXRlZBgBIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtQ3JlYXRlZEgAEjwKDnN0cmVhbV9kZWxldGVkGAIgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1EZWxldGVkSAASPgoPc3RyZWFtX2RlbGV0aW5nGAMgASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1EZWxldGluZ0gAEjwKDnN0cmVhbXNfcGxhY2VkGAQgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1zUGxhY2VkSAASOgoNdm90ZXJzX2Nob3NlbhgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVm90ZXJzQ2hvc2VuSAASFgoMZmVhdHVyZV91c2VkGBAgASgJSAASNwoKcG9saWN5X3NldBgGIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzUG9saWN5SAASOQoNdG9rZW5fY3JlYXRlZBgHIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzVG9rZW5IABIXCg10b2tlbl9yZXZva2VkGAggASgJSAASPgoPc3RyZWFtc19yZW5ld2VkGAkgASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1zUmVuZXdlZEgAEj4KD3N0cmVhbXNfZXhwaXJlZBgKIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtc0V4cGlyZWRIABIzCgxkZWZhdWx0c19zZXQYCyABKAsyGy50YWlscmFjZS52MS5QcmVmaXhEZWZhdWx0c0gAQggKBmNoYW5nZSKKAQoNU3RyZWFtQ3JlYXRlZBIMCgRuYW1lGAEgASgJEhQKDHN0YXJ0X29mZnNldBgCIAEoBBISCgpjaGVja3BvaW50GAMgASgMEhAKCG5vZGVfaWRzGAQgAygJEi8KCGxpZmV0aW1lGAUgASgLMh0udGFpbHJhY2Uuc3RvcmFnZS52MS5MaWZldGltZSIxCg5TdHJlYW1zUmVuZXdlZBILCgNpZHMYASADKAQSEgoKcmVuZXdlZF91cxgCIAEoBCIxCg5TdHJlYW1zRXhwaXJlZBILCgNpZHMYASADKAQSEgoKcmVuZXdlZF91cxgCIAMoBCIbCg1TdHJlYW1EZWxldGVkEgoKAmlkGAEgASgEIhwKDlN0cmVhbURlbGV0aW5nEgoKAmlkGAEgASgEIkMKDVN0cmVhbXNQbGFjZWQSMgoKcGxhY2VtZW50cxgBIAMoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuUGxhY2VtZW50Il0KCVBsYWNlbWVudBIKCgJpZBgBIAEoBBIQCghub2RlX2lkcxgCIAMoCRIyCgpzb2xlX3ZvdGVyGAMgASgLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5Tb2xlVm90ZXIiVAoMVm90ZXJzQ2hvc2VuEhYKDmFkZGVkX25vZGVfaWRzGAEgAygJEhgKEHJlbW92ZWRfbm9kZV9pZHMYAiADKAkSEgoKbG9zdF9kaXNrcxgDIAMoCSJmCgZDdXJzb3ISDgoGc3RyZWFtGAEgASgJEg4KBm9mZnNldBgCIAEoBBINCgVvd25lchgIIAEoBhIUCgxjb21taXR0ZWRfdXMYAyABKAQSFwoPcHJldmlvdXNfZGlnZXN0GAQgASgMIvACCgVHcm91cBIOCgZzdHJlYW0YASABKAkSEAoIbGVhc2VfbXMYAiABKA0SGgoSZGVhZF9sZXR0ZXJfc3RyZWFtGAMgASgJEhYKDmRlbGl2ZXJpZXNfbWF4GAQgASgNEhMKC25leHRfb2Zmc2V0GAUgASgEEhUKDWxhc3RfbGVhc2VfaWQYBiABKAQSDwoHZGVsZXRlZBgHIAEoBBIQCghjbG9ja19pZBgIIAEoBBISCgp3cml0dGVuX21zGAkgASgEEhQKDG9mZnNldF9zdGVwcxgKIAMoBBIMCgRrZXlzGAsgAygGEg0KBWJ5dGVzGAwgAygNEhIKCmRlbGl2ZXJpZXMYDSADKA0SEwoLbGVhc2Vfc3RlcHMYDiADKAQSEQoJZHVlX3N0ZXBzGA8gAygSEg0KBW93bmVyGBAgASgGEjAKBnNldHRlchgRIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuUm91dGVTZXR0ZXIigwEKC1JvdXRlU2V0dGVyEjEKBmhvbGRlchgBIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEhAKCHRva2VuX2lkGAIgASgJEhgKEHRva2VuX2V4cGlyZXNfdXMYAyABKAQSFQoNdG9rZW5fcmV2b2tlZBgEIAEoCEJIChdjb20udGFpbHJhY2Uuc3RvcmFnZS52MUIMU3RvcmFnZVByb3RvUAFaHXRhaWxyYWNlL3N0b3JhZ2UvdjE7c3RvcmFnZXYxYgZwcm90bzM", [file_google_protobuf_timestamp, file_tailrace_v1_stream]);
 
 /**
  * A copy of a stream's log on one disk. A different disk, or a new generation on the same disk, is a different replica.
@@ -112,6 +116,27 @@ export type Settings = Message<"tailrace.storage.v1.Settings"> & {
    * @generated from field: uint64 replication_factor = 8;
    */
   replicationFactor: bigint;
+
+  /**
+   * Media type of the values. Empty: none. This field and the following ones need "lifecycle".
+   *
+   * @generated from field: string content_type = 9;
+   */
+  contentType: string;
+
+  /**
+   * When the stream expires. The catalogue's `Lifetime` decides; this copy is what clients are shown.
+   *
+   * @generated from field: google.protobuf.Timestamp expires_at = 10;
+   */
+  expiresAt?: Timestamp | undefined;
+
+  /**
+   * The stream expires after this many seconds without a use. 0: never. A copy, like `expires_at`.
+   *
+   * @generated from field: uint64 idle_ttl_s = 11;
+   */
+  idleTtlS: bigint;
 };
 
 /**
@@ -192,6 +217,20 @@ export type Checkpoint = Message<"tailrace.storage.v1.Checkpoint"> & {
    * @generated from field: tailrace.storage.v1.Catalogue extended_catalogue = 9;
    */
   extendedCatalogue?: Catalogue | undefined;
+
+  /**
+   * The stream is closed. Needs "lifecycle".
+   *
+   * @generated from field: bool closed = 10;
+   */
+  closed: boolean;
+
+  /**
+   * The last writer sequence. Empty: none. Needs "lifecycle".
+   *
+   * @generated from field: bytes writer_sequence = 11;
+   */
+  writerSequence: Uint8Array;
 };
 
 /**
@@ -347,6 +386,13 @@ export type Catalogue = Message<"tailrace.storage.v1.Catalogue"> & {
    * @generated from field: repeated tailrace.storage.v1.AccessToken tokens = 6;
    */
   tokens: AccessToken[];
+
+  /**
+   * Settings for new streams, by prefix. Needs "lifecycle".
+   *
+   * @generated from field: repeated tailrace.v1.PrefixDefaults defaults = 7;
+   */
+  defaults: PrefixDefaults[];
 };
 
 /**
@@ -543,6 +589,13 @@ export type StreamEntry = Message<"tailrace.storage.v1.StreamEntry"> & {
    * @generated from field: tailrace.storage.v1.SoleVoter sole_voter = 6;
    */
   soleVoter?: SoleVoter | undefined;
+
+  /**
+   * Absent if the stream never expires.
+   *
+   * @generated from field: tailrace.storage.v1.Lifetime lifetime = 7;
+   */
+  lifetime?: Lifetime | undefined;
 };
 
 /**
@@ -551,6 +604,48 @@ export type StreamEntry = Message<"tailrace.storage.v1.StreamEntry"> & {
  */
 export const StreamEntrySchema: GenMessage<StreamEntry> = /*@__PURE__*/
   messageDesc(file_tailrace_storage_v1_storage, 9);
+
+/**
+ * When a stream expires. Times are microseconds since 1970, by the clock on which the voters agree. Needs "lifecycle".
+ *
+ * @generated from message tailrace.storage.v1.Lifetime
+ */
+export type Lifetime = Message<"tailrace.storage.v1.Lifetime"> & {
+  /**
+   * A fixed time. 0 if `idle_ttl_s` is set.
+   *
+   * @generated from field: uint64 expires_at_us = 1;
+   */
+  expiresAtUs: bigint;
+
+  /**
+   * The stream expires after this many seconds without a use.
+   *
+   * @generated from field: uint64 idle_ttl_s = 2;
+   */
+  idleTtlS: bigint;
+
+  /**
+   * Time of the last renewal. 0: unknown, and the stream doesn't expire before its next renewal.
+   *
+   * @generated from field: uint64 renewed_us = 3;
+   */
+  renewedUs: bigint;
+
+  /**
+   * The stream has expired, and is being deleted.
+   *
+   * @generated from field: bool expired = 4;
+   */
+  expired: boolean;
+};
+
+/**
+ * Describes the message tailrace.storage.v1.Lifetime.
+ * Use `create(LifetimeSchema)` to create a new message.
+ */
+export const LifetimeSchema: GenMessage<Lifetime> = /*@__PURE__*/
+  messageDesc(file_tailrace_storage_v1_storage, 10);
 
 /**
  * Recovers a stream that has permanently lost a majority of its replicas. One replica becomes the only voter, and other
@@ -587,7 +682,7 @@ export type SoleVoter = Message<"tailrace.storage.v1.SoleVoter"> & {
  * Use `create(SoleVoterSchema)` to create a new message.
  */
 export const SoleVoterSchema: GenMessage<SoleVoter> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 10);
+  messageDesc(file_tailrace_storage_v1_storage, 11);
 
 /**
  * Payload of a leader change batch: the first of a term.
@@ -608,7 +703,7 @@ export type LeaderChange = Message<"tailrace.storage.v1.LeaderChange"> & {
  * Use `create(LeaderChangeSchema)` to create a new message.
  */
 export const LeaderChangeSchema: GenMessage<LeaderChange> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 11);
+  messageDesc(file_tailrace_storage_v1_storage, 12);
 
 /**
  * Payload of a voters batch.
@@ -629,7 +724,7 @@ export type Voters = Message<"tailrace.storage.v1.Voters"> & {
  * Use `create(VotersSchema)` to create a new message.
  */
 export const VotersSchema: GenMessage<Voters> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 12);
+  messageDesc(file_tailrace_storage_v1_storage, 13);
 
 /**
  * Payload of a trim batch.
@@ -657,7 +752,7 @@ export type Trim = Message<"tailrace.storage.v1.Trim"> & {
  * Use `create(TrimSchema)` to create a new message.
  */
 export const TrimSchema: GenMessage<Trim> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 13);
+  messageDesc(file_tailrace_storage_v1_storage, 14);
 
 /**
  * Payload of a fence batch.
@@ -678,7 +773,7 @@ export type Fence = Message<"tailrace.storage.v1.Fence"> & {
  * Use `create(FenceSchema)` to create a new message.
  */
 export const FenceSchema: GenMessage<Fence> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 14);
+  messageDesc(file_tailrace_storage_v1_storage, 15);
 
 /**
  * Value of a record of `_meta`: one change of the catalogue. A batch holds one.
@@ -763,6 +858,30 @@ export type MetaChange = Message<"tailrace.storage.v1.MetaChange"> & {
      */
     value: string;
     case: "tokenRevoked";
+  } | {
+    /**
+     * Streams with an idle lifetime were used.
+     *
+     * @generated from field: tailrace.storage.v1.StreamsRenewed streams_renewed = 9;
+     */
+    value: StreamsRenewed;
+    case: "streamsRenewed";
+  } | {
+    /**
+     * Streams have expired, which starts their deletion.
+     *
+     * @generated from field: tailrace.storage.v1.StreamsExpired streams_expired = 10;
+     */
+    value: StreamsExpired;
+    case: "streamsExpired";
+  } | {
+    /**
+     * The defaults of a prefix were replaced. Without settings, they were removed.
+     *
+     * @generated from field: tailrace.v1.PrefixDefaults defaults_set = 11;
+     */
+    value: PrefixDefaults;
+    case: "defaultsSet";
   } | { case: undefined; value?: undefined };
 };
 
@@ -771,7 +890,7 @@ export type MetaChange = Message<"tailrace.storage.v1.MetaChange"> & {
  * Use `create(MetaChangeSchema)` to create a new message.
  */
 export const MetaChangeSchema: GenMessage<MetaChange> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 15);
+  messageDesc(file_tailrace_storage_v1_storage, 16);
 
 /**
  * Everything a replica needs to build batch 0 of a new group, byte for byte. The batch's header is derived from these
@@ -807,6 +926,13 @@ export type StreamCreated = Message<"tailrace.storage.v1.StreamCreated"> & {
    * @generated from field: repeated string node_ids = 4;
    */
   nodeIds: string[];
+
+  /**
+   * Absent if the stream never expires, and within a `StreamEntry`, which has a field of its own.
+   *
+   * @generated from field: tailrace.storage.v1.Lifetime lifetime = 5;
+   */
+  lifetime?: Lifetime | undefined;
 };
 
 /**
@@ -814,7 +940,63 @@ export type StreamCreated = Message<"tailrace.storage.v1.StreamCreated"> & {
  * Use `create(StreamCreatedSchema)` to create a new message.
  */
 export const StreamCreatedSchema: GenMessage<StreamCreated> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 16);
+  messageDesc(file_tailrace_storage_v1_storage, 17);
+
+/**
+ * Renews streams. It has no effect on a stream that is being deleted.
+ *
+ * @generated from message tailrace.storage.v1.StreamsRenewed
+ */
+export type StreamsRenewed = Message<"tailrace.storage.v1.StreamsRenewed"> & {
+  /**
+   * Ids of the streams.
+   *
+   * @generated from field: repeated uint64 ids = 1;
+   */
+  ids: bigint[];
+
+  /**
+   * Their `renewed_us` becomes this time, or increases by 1 if it is not below it. 0 sets it to 0.
+   *
+   * @generated from field: uint64 renewed_us = 2;
+   */
+  renewedUs: bigint;
+};
+
+/**
+ * Describes the message tailrace.storage.v1.StreamsRenewed.
+ * Use `create(StreamsRenewedSchema)` to create a new message.
+ */
+export const StreamsRenewedSchema: GenMessage<StreamsRenewed> = /*@__PURE__*/
+  messageDesc(file_tailrace_storage_v1_storage, 18);
+
+/**
+ * Starts the deletion of streams that have expired.
+ *
+ * @generated from message tailrace.storage.v1.StreamsExpired
+ */
+export type StreamsExpired = Message<"tailrace.storage.v1.StreamsExpired"> & {
+  /**
+   * Ids of the streams.
+   *
+   * @generated from field: repeated uint64 ids = 1;
+   */
+  ids: bigint[];
+
+  /**
+   * For each id, the `renewed_us` that the leader saw. A stream that has another value now does not expire.
+   *
+   * @generated from field: repeated uint64 renewed_us = 2;
+   */
+  renewedUs: bigint[];
+};
+
+/**
+ * Describes the message tailrace.storage.v1.StreamsExpired.
+ * Use `create(StreamsExpiredSchema)` to create a new message.
+ */
+export const StreamsExpiredSchema: GenMessage<StreamsExpired> = /*@__PURE__*/
+  messageDesc(file_tailrace_storage_v1_storage, 19);
 
 /**
  * Completes the deletion of a stream.
@@ -835,7 +1017,7 @@ export type StreamDeleted = Message<"tailrace.storage.v1.StreamDeleted"> & {
  * Use `create(StreamDeletedSchema)` to create a new message.
  */
 export const StreamDeletedSchema: GenMessage<StreamDeleted> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 17);
+  messageDesc(file_tailrace_storage_v1_storage, 20);
 
 /**
  * Starts the deletion of a stream.
@@ -856,7 +1038,7 @@ export type StreamDeleting = Message<"tailrace.storage.v1.StreamDeleting"> & {
  * Use `create(StreamDeletingSchema)` to create a new message.
  */
 export const StreamDeletingSchema: GenMessage<StreamDeleting> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 18);
+  messageDesc(file_tailrace_storage_v1_storage, 21);
 
 /**
  * New placements of streams.
@@ -877,7 +1059,7 @@ export type StreamsPlaced = Message<"tailrace.storage.v1.StreamsPlaced"> & {
  * Use `create(StreamsPlacedSchema)` to create a new message.
  */
 export const StreamsPlacedSchema: GenMessage<StreamsPlaced> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 19);
+  messageDesc(file_tailrace_storage_v1_storage, 22);
 
 /**
  * The nodes of one stream.
@@ -912,7 +1094,7 @@ export type Placement = Message<"tailrace.storage.v1.Placement"> & {
  * Use `create(PlacementSchema)` to create a new message.
  */
 export const PlacementSchema: GenMessage<Placement> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 20);
+  messageDesc(file_tailrace_storage_v1_storage, 23);
 
 /**
  * The nodes that an operator explicitly added to or removed from the voters, regardless of `voters_wanted`. Replaces
@@ -948,7 +1130,7 @@ export type VotersChosen = Message<"tailrace.storage.v1.VotersChosen"> & {
  * Use `create(VotersChosenSchema)` to create a new message.
  */
 export const VotersChosenSchema: GenMessage<VotersChosen> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 21);
+  messageDesc(file_tailrace_storage_v1_storage, 24);
 
 /**
  * Value of a record in `_consumers` with the key `STREAM_ID/cursor/NAME`.
@@ -997,7 +1179,7 @@ export type Cursor = Message<"tailrace.storage.v1.Cursor"> & {
  * Use `create(CursorSchema)` to create a new message.
  */
 export const CursorSchema: GenMessage<Cursor> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 22);
+  messageDesc(file_tailrace_storage_v1_storage, 25);
 
 /**
  * Value of a record in `_consumers` with the key `STREAM_ID/group/NAME`.
@@ -1134,7 +1316,7 @@ export type Group = Message<"tailrace.storage.v1.Group"> & {
  * Use `create(GroupSchema)` to create a new message.
  */
 export const GroupSchema: GenMessage<Group> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 23);
+  messageDesc(file_tailrace_storage_v1_storage, 26);
 
 /**
  * The caller that set the dead-letter stream of a group.
@@ -1176,5 +1358,5 @@ export type RouteSetter = Message<"tailrace.storage.v1.RouteSetter"> & {
  * Use `create(RouteSetterSchema)` to create a new message.
  */
 export const RouteSetterSchema: GenMessage<RouteSetter> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 24);
+  messageDesc(file_tailrace_storage_v1_storage, 27);
 

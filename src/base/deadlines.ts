@@ -8,7 +8,10 @@ interface Entry {
   readonly atMs: number;
 }
 
-/** A binary heap with lazy deletion: a replaced entry stays until it reaches the top. */
+/** The heap is rebuilt when it has this many entries more than twice the number of keys. */
+const replacedMax = 1024;
+
+/** A binary heap with lazy deletion: a replaced entry stays until it reaches the top, or the heap is rebuilt. */
 export class Deadlines {
   readonly #heap: Entry[] = [];
   readonly #at = new Map<number, number>();
@@ -23,6 +26,11 @@ export class Deadlines {
     }
   }
 
+  /** The number of keys that have a deadline. */
+  get size(): number {
+    return this.#at.size;
+  }
+
   /** Sets or replaces the deadline of a key. Infinity removes it. */
   set(key: number, atMs: number): void {
     if (this.#at.get(key) === atMs) return;
@@ -32,6 +40,9 @@ export class Deadlines {
     }
     this.#at.set(key, atMs);
     this.#push({ key, atMs });
+    if (this.#heap.length < 2 * this.#at.size + replacedMax) return;
+    this.#heap.length = 0;
+    for (const [key, atMs] of this.#at) this.#push({ key, atMs });
   }
 
   /** Removes and returns the key with the earliest deadline, if that is due. */

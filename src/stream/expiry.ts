@@ -1,0 +1,186 @@
+/**
+ * Deletes the streams whose lifetime is over. Every node tracks the deadlines, and the leader of the catalogue acts on
+ * them in two steps. It first records the expiry, which has no effect if a renewal was committed in between. From then on
+ * clients don't find the stream, and it is deleted like any other.
+ * See also: the deadlines (`model/lifetime.ts`), renewals (`renewals.ts`), the time (`agreed-clock.ts`).
+ * @module
+ */
+
+import { clockToleranceMicros } from "../base/clock-tolerance.ts";
+import { Deadlines } from "../base/deadlines.ts";
+import type { Clock, Timer } from "../host/clock.ts";
+import type { Lifetime } from "../model/lifetime.ts";
+import { deadlineOf } from "../model/lifetime.ts";
+import type { ExpiredStream, StoredStream } from "../wire/catalogue.ts";
+import type { AgreedClock, AgreedTime } from "./agreed-clock.ts";
+import type { CatalogueEvent } from "./catalogue.ts";
+import type { MetaLog } from "./meta-log.ts";
+import type { StreamRenewals } from "./renewals.ts";
+
+export interface ExpiryOptions {
+  readonly meta: Pick<MetaLog, "catalogue" | "append" | "replica">;
+  readonly clock: Clock;
+  readonly time: Pick<AgreedClock, "now">;
+  readonly renewals: Pick<StreamRenewals, "use" | "isWaiting">;
+  /** Deletes a stream that has expired. */
+  readonly remove: (id: number) => Promise<unknown>;
+  readonly failed: (error: unknown) => void;
+}
+
+const checkEveryMs = 100;
+/** A longer gap between two checks means that the process was stalled. */
+const stallMs = 1_000;
+/** After an election or a stall, idle streams are kept for their lifetime, but at most this long. */
+const graceMaxMs = 60_000;
+/** How soon a stream is checked again if its expiry has to wait, or has failed. */
+const retryMicros = 500_000;
+const deletionsMax = 64;
+/** The deadline of a stream whose expiry is recorded. It is due even if the time is unknown. */
+const atOnce = 0;
+/** The deadline of a stream whose last renewal has no time. */
+const onceTimeIsKnown = 1;
+
+export class Expiry {
+  /** Streams that this node has deleted as the leader. */
+  count = 0;
+  readonly #options: ExpiryOptions;
+  /** By stream id, in microseconds. */
+  readonly #deadlines = new Deadlines();
+  /** Expired streams that wait because `deletionsMax` deletions are running, oldest first. */
+  readonly #queued = new Set<number>();
+  #running = 0;
+  #checkedAtMs = Number.NEGATIVE_INFINITY;
+  /** Since when this node has led the catalogue without a stall. Undefined if it doesn't lead. */
+  #attentiveSinceMs: number | undefined;
+  /** The agreed time at the last check of this term. */
+  #lastMicros = Number.POSITIVE_INFINITY;
+  #timer: Timer | undefined;
+  #isStopped = false;
+
+  constructor(options: ExpiryOptions) {
+    this.#options = options;
+    for (const stream of options.meta.catalogue.streams()) this.#track(stream);
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+  }
+
+  changed({ kind, stream }: CatalogueEvent): void {
+    if (stream.lifetime === undefined) return;
+    if (kind !== "deleted") this.#track(stream);
+    else {
+      this.#deadlines.set(stream.id, Number.POSITIVE_INFINITY);
+      this.#queued.delete(stream.id);
+    }
+  }
+
+  #track({ id, lifetime, isDeleting }: StoredStream): void {
+    if (lifetime === undefined) return;
+    // A deletion that a client has begun needs no expiry.
+    const deadline = isDeleting ? Number.POSITIVE_INFINITY : (deadlineOf(lifetime) ?? onceTimeIsKnown);
+    this.#deadlines.set(id, lifetime.hasExpired ? atOnce : deadline);
+    this.#schedule();
+  }
+
+  #schedule(): void {
+    if (this.#timer !== undefined || this.#isStopped || this.#deadlines.size === 0) return;
+    this.#timer = this.#options.clock.after(checkEveryMs, () => {
+      this.#timer = undefined;
+      this.#check();
+      this.#schedule();
+    });
+  }
+
+  #check(): void {
+    const { meta, clock, time } = this.#options;
+    const nowMs = clock.monotonicMs();
+    const hasStalled = nowMs - this.#checkedAtMs > stallMs;
+    this.#checkedAtMs = nowMs;
+    if (meta.replica.leadership.kind !== "here") {
+      this.#attentiveSinceMs = undefined;
+      this.#lastMicros = Number.POSITIVE_INFINITY;
+      // A sole voter campaigns only on request.
+      if (meta.replica.leadership.kind === "unknown") meta.replica.requestLeader();
+      return;
+    }
+    if (this.#attentiveSinceMs === undefined || hasStalled) this.#attentiveSinceMs = nowMs;
+    const now = time.now();
+    if (now !== undefined) this.#resetFutureRenewals(now);
+    const nowMicros = now?.earliestMicros ?? atOnce;
+    const expired: ExpiredStream[] = [];
+    for (let id = this.#deadlines.takeDue(nowMicros); id !== undefined; id = this.#deadlines.takeDue(nowMicros)) {
+      const { lifetime } = meta.catalogue.stream(id) ?? {};
+      if (lifetime === undefined) continue;
+      if (lifetime.hasExpired) {
+        this.#queued.add(id);
+        continue;
+      }
+      const waitMicros = this.#waitMicros(id, lifetime, nowMs - this.#attentiveSinceMs);
+      if (waitMicros === 0) expired.push({ id, renewedMicros: lifetime.renewedMicros });
+      this.#deadlines.set(id, nowMicros + (waitMicros || retryMicros));
+    }
+    if (expired.length > 0) void this.#record(expired);
+    this.#removeQueued();
+  }
+
+  /** How long a stream whose deadline has passed must still be kept. */
+  #waitMicros(id: number, { idleTtlS, renewedMicros }: Lifetime, attentiveMs: number): number {
+    const { renewals } = this.#options;
+    if (idleTtlS === 0) return 0;
+    if (renewedMicros === 0) renewals.use(id);
+    // rule waiting-renewal-defers-expiry: a full disk rejects renewals, but accepts deletions
+    const isUsed = renewals.isWaiting(id);
+    if (isUsed || renewedMicros === 0) return retryMicros;
+    // rule grace-after-stall: other nodes have had no chance to report their readers
+    return Math.max(Math.min(idleTtlS * 1000, graceMaxMs) - attentiveMs, 0) * 1000;
+  }
+
+  /** A renewal from a time when most clocks were ahead would keep its stream until that time comes. */
+  #resetFutureRenewals({ latestMicros }: AgreedTime): void {
+    const { meta, failed } = this.#options;
+    const mayBeEarlier = latestMicros < this.#lastMicros - clockToleranceMicros;
+    this.#lastMicros = latestMicros;
+    if (!mayBeEarlier) return;
+    const isAhead = ({ lifetime }: StoredStream) =>
+      (lifetime?.renewedMicros ?? 0) > latestMicros + clockToleranceMicros;
+    const ids = [...meta.catalogue.streams()].filter(isAhead).map(({ id }) => id);
+    if (ids.length > 0) meta.append({ kind: "renewed", ids, nowMicros: 0 }).catch(failed);
+  }
+
+  async #record(streams: readonly ExpiredStream[]): Promise<void> {
+    const { meta, failed } = this.#options;
+    await meta.append({ kind: "expired", streams }).catch(failed);
+    // Don't wait for the next check.
+    for (const { id } of streams) {
+      if (meta.catalogue.stream(id)?.lifetime?.hasExpired !== true) continue;
+      this.#deadlines.set(id, Number.POSITIVE_INFINITY);
+      this.#queued.add(id);
+    }
+    this.#removeQueued();
+  }
+
+  #removeQueued(): void {
+    for (const id of this.#queued) {
+      if (this.#running >= deletionsMax || this.#isStopped) return;
+      this.#queued.delete(id);
+      void this.#remove(id);
+    }
+  }
+
+  async #remove(id: number): Promise<void> {
+    const { meta, remove, failed } = this.#options;
+    this.#running += 1;
+    try {
+      await remove(id);
+      this.count += 1;
+    } catch (error) {
+      failed(error);
+      const stream = meta.catalogue.stream(id);
+      if (stream !== undefined) this.#track(stream);
+    }
+    this.#running -= 1;
+    this.#removeQueued();
+  }
+}

@@ -1,0 +1,56 @@
+/**
+ * Default settings for the new streams under a prefix. They are part of the catalogue, so they hold whichever node leads
+ * it.
+ * @module
+ */
+
+import { invalidField, limitExceeded } from "../model/errors.ts";
+import { checkNoSecret, checkStreamName, isSystemName, streamNameMaxBytes } from "../model/stream-name.ts";
+import type { PrefixDefaults, StreamSettings } from "../model/stream-settings.ts";
+import type { Catalogue } from "./catalogue.ts";
+import { catalogueMaxBytes } from "./catalogue.ts";
+
+/** Limit on the prefixes that have defaults. */
+const prefixDefaultsMax = 1_000;
+
+/** The settings that a new stream gets from its prefixes and its creator. The node's defaults supply the rest. */
+export function withDefaults(
+  defaults: PrefixDefaults,
+  name: string,
+  given: Partial<StreamSettings>,
+): Partial<StreamSettings> {
+  let settings: Partial<StreamSettings> = {};
+  for (let length = 0; defaults.size > 0 && length <= name.length; length++) {
+    const ofPrefix = defaults.get(name.slice(0, length));
+    if (ofPrefix !== undefined) settings = overlaid(settings, ofPrefix);
+  }
+  return overlaid(settings, given);
+}
+
+/** A lifetime replaces a lifetime of the other kind, too. Otherwise a default could end a stream before its creator meant. */
+function overlaid(below: Partial<StreamSettings>, above: Partial<StreamSettings>): Partial<StreamSettings> {
+  const given = Object.fromEntries(Object.entries(above).filter(([, value]) => value !== undefined));
+  const hasLifetime = above.expiresAt !== undefined || above.idleTtlS !== undefined;
+  return { ...below, ...(hasLifetime ? { expiresAt: 0, idleTtlS: 0 } : {}), ...given };
+}
+
+/** Returns the prefix without a trailing `*`. @throws {TailraceError} `invalid_field` */
+export function checkedPrefix(pattern: string): string {
+  const prefix = pattern.replace(/\*$/, "");
+  checkNoSecret(prefix, "prefix");
+  if (isSystemName(prefix)) throw invalidField("prefix", "system streams have no defaults", "Omit the leading _");
+  // A prefix is valid if some name begins with it.
+  checkStreamName(prefix.length < streamNameMaxBytes ? `${prefix}x` : prefix, "prefix");
+  return prefix;
+}
+
+/** @throws {TailraceError} `limit`: no further prefix fits. */
+export function checkRoomFor(prefix: string, { defaults, streamBytes }: Catalogue): void {
+  if (defaults.has(prefix)) return;
+  const what = `Cannot set defaults for "${prefix}"`;
+  const hint = "Remove defaults that you don't need, or use shorter prefixes that cover more streams";
+  if (defaults.size >= prefixDefaultsMax)
+    throw limitExceeded(what, { name: "prefix_defaults_max", value: prefixDefaultsMax }, hint);
+  if (streamBytes >= catalogueMaxBytes)
+    throw limitExceeded(what, { name: "catalogue_max_bytes", value: catalogueMaxBytes }, hint);
+}

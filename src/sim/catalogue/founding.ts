@@ -15,7 +15,7 @@ import { emptyState } from "../../replica/types.ts";
 import { metaGroup, metaName } from "../../stream/meta-log.ts";
 import { builtInSettings } from "../../stream/settings.ts";
 import { noneChosen } from "../../wire/catalogue.ts";
-import { encodeCheckpoint } from "../../wire/checkpoint.ts";
+import { createdStateBytes, decodeCheckpoint, encodeCheckpoint } from "../../wire/checkpoint.ts";
 import type { SimRandom } from "../random.ts";
 
 export interface Founding {
@@ -29,11 +29,13 @@ const foundedMicros = 1_800_000_000_000_000;
 /**
  * Returns a function that each starting node calls. It resolves once all nodes have reported their replicas.
  * @param names The streams that exist from the beginning.
+ * @param metaSegmentBytes A segment size for `_meta` that is far below the real one, so that it is trimmed often.
  */
 export function founder(
   nodeCount: number,
   names: readonly string[],
   random: SimRandom,
+  metaSegmentBytes?: number,
 ): (self: ReplicaId) => Promise<Founding> {
   const voters = new Set<ReplicaId>();
   let found: (founding: Founding) => void = () => {};
@@ -41,9 +43,17 @@ export function founder(
     found = resolve;
   });
   return (self) => {
-    if (!voters.has(self) && voters.add(self).size === nodeCount) found(foundingOf([...voters], names, random));
+    if (voters.has(self) || voters.add(self).size < nodeCount) return founding;
+    const first = foundingOf([...voters], names, random);
+    found(metaSegmentBytes === undefined ? first : { ...first, firstBatch: withSegments(first, metaSegmentBytes) });
     return founding;
   };
+}
+
+function withSegments({ firstBatch }: Founding, segmentMaxBytes: number): FirstMetaBatch {
+  const state = decodeCheckpoint(createdStateBytes(firstBatch));
+  const { checkpoint } = creationOf({ ...state, settings: { ...state.settings, segmentMaxBytes } }, 0, state.voters);
+  return { ...firstBatch, checkpoint };
 }
 
 function foundingOf(voters: readonly ReplicaId[], names: readonly string[], random: SimRandom): Founding {

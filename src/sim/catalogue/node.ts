@@ -1,9 +1,11 @@
 /**
- * A simulated node that runs the real catalogue: `_meta`, the streams in it, and the reconciler. Only gossip and the
- * forwarding of requests are left out.
+ * A simulated node that runs the real catalogue: `_meta`, the streams in it, their expiry, and the reconciler. Only
+ * gossip and the forwarding of requests are left out.
  * @module
  */
+
 import { pino } from "pino";
+import type { Clock } from "../../host/clock.ts";
 import type { Disk } from "../../host/disk.ts";
 import { systemHash as hash } from "../../host/hash.ts";
 import { openDataFolder } from "../../log/data-folder.ts";
@@ -12,12 +14,13 @@ import { createMeta, newMetaLog } from "../../membership/meta-creation.ts";
 import { defaultLimits } from "../../model/limits.ts";
 import type { Member } from "../../model/member.ts";
 import { Reconciler } from "../../placement/reconciler.ts";
-import { lanSettings, type NodeId, type ReplicaId, replicaId } from "../../raft/types.ts";
+import { lanSettings, type NodeId, nodeOf, type ReplicaId, replicaId } from "../../raft/types.ts";
 import { ClusterReplicas } from "../../replica/cluster-replicas.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import { RaftDriver } from "../../replica/raft-driver.ts";
 import { sharedLimits } from "../../replica/replica.ts";
 import { NotLeaderError } from "../../replica/replica-errors.ts";
+import { AgreedClock } from "../../stream/agreed-clock.ts";
 import { type LocalStreams, openStreams } from "../../stream/local-streams.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import { builtInSettings } from "../../stream/settings.ts";
@@ -25,9 +28,11 @@ import { createdStateBytes, decodeCheckpoint } from "../../wire/checkpoint.ts";
 import { logOptions } from "../cluster/draw-plan.ts";
 import type { Peer, SimNetwork } from "../cluster/network.ts";
 import { folderPath, volumeBytes } from "../cluster/node.ts";
+import { pausedDisk } from "../cluster/paused-disk.ts";
+import { ProcessClock } from "../cluster/process-clock.ts";
 import { SimDisk, type Tally } from "../disk.ts";
 import type { SimRandom } from "../random.ts";
-import { SimClock, type Timeline } from "../timeline.ts";
+import type { Timeline } from "../timeline.ts";
 import type { Founding } from "./founding.ts";
 
 /** State that all nodes of a run share. */
@@ -37,6 +42,7 @@ export interface CatalogueWorld {
   readonly nodes: readonly CatalogueNode[];
   readonly tally: Tally;
   readonly trace: (line: string) => void;
+  readonly retentionIntervalMs: number;
   /** Fails the run. */
   readonly fail: (error: unknown) => void;
   /** Resolves once every node has reported its replica of `_meta`. */
@@ -47,7 +53,13 @@ export interface CatalogueWorld {
 export interface CatalogueProcess extends Peer {
   readonly folder: DataFolder;
   readonly streams: LocalStreams;
+  readonly time: AgreedClock;
 }
+
+/** The true time when a run begins. */
+export const startMicros = 1_800_000_000_000_000;
+/** Timeout of a call to another node. */
+const callMaxMs = 2_000;
 
 const logger = pino({ enabled: false });
 
@@ -57,10 +69,15 @@ export class CatalogueNode {
   process: CatalogueProcess | undefined;
   /** The next start replaces `_meta` with an empty log, as it does if `_meta` is corrupt. */
   mustRebuildMeta = false;
+  /** That log begins with a made-up batch, as it does if it comes from a node whose `_meta` is trimmed. */
+  getsPlaceholder = false;
+  isPaused = false;
   readonly #world: CatalogueWorld;
   readonly #random: SimRandom;
   readonly #disk: SimDisk;
   #kill: (() => void) | undefined;
+  #clock: ProcessClock | undefined;
+  #clockErrorMs = 0;
 
   constructor(id: NodeId, world: CatalogueWorld, random: SimRandom) {
     const { timeline, tally } = world;
@@ -80,7 +97,28 @@ export class CatalogueNode {
       if (isAlive()) this.#world.fail(error);
     };
     this.#kill = () => disk.kill();
-    this.#open(disk, isAlive, broken).catch(broken);
+    const wallOffsetMicros = startMicros + this.#clockErrorMs * 1000;
+    const clock = new ProcessClock(this.#world.timeline, { rate: 1, wallOffsetMicros, isAlive });
+    this.#clock = clock;
+    this.#open(pausedDisk(disk, clock), clock, isAlive, broken).catch(broken);
+  }
+
+  /** Stops or continues the process, as SIGSTOP and SIGCONT do. */
+  pause(isPaused: boolean): void {
+    this.isPaused = isPaused;
+    if (isPaused) this.#clock?.pause();
+    else this.#clock?.resume();
+  }
+
+  /** Sets how far the machine's wall clock is ahead of the true time. */
+  setClockError(errorMs: number): void {
+    this.#clock?.jump(errorMs - this.#clockErrorMs);
+    this.#clockErrorMs = errorMs;
+  }
+
+  /** Takes all free space of the volume, or gives it back. */
+  fillDisk(isFull: boolean): void {
+    this.#disk.totalBytes = isFull ? this.#disk.totalBytes - this.#disk.space.freeBytes : volumeBytes;
   }
 
   /** Kills the process. After a power cut, its unsynced writes may be lost. */
@@ -90,6 +128,7 @@ export class CatalogueNode {
     this.#kill?.();
     this.#kill = undefined;
     this.process = undefined;
+    this.isPaused = false;
     const peer = network.peers.get(this.id);
     peer?.driver.stop();
     if (peer) network.ended(peer);
@@ -100,18 +139,31 @@ export class CatalogueNode {
     return this.process?.driver.core.group(group)?.role.kind === "leader";
   }
 
-  async #open(disk: Disk, isAlive: () => boolean, broken: (error: unknown) => void): Promise<void> {
-    const { timeline, network, nodes, found } = this.#world;
-    const clock = new SimClock(timeline, isAlive);
+  async #open(
+    disk: Disk,
+    clock: ProcessClock,
+    isAlive: () => boolean,
+    broken: (error: unknown) => void,
+  ): Promise<void> {
+    const { network, nodes, found, retentionIntervalMs } = this.#world;
+    const time = new AgreedClock({ clock, isStandalone: false, warn: this.#world.trace });
+    const logClock: Clock = {
+      nowMicros: time.correctedMicros,
+      monotonicMs: () => clock.monotonicMs(),
+      after: (delayMs, wake) => clock.after(delayMs, wake),
+    };
     const random = this.#random.fork();
     // A log stores its commit index when it is flushed, so flush often.
     const settings = { ...logOptions, unflushedMaxBytes: random.pick([100, 300, 500]) };
-    const folder = await openDataFolder({ path: folderPath, disk, clock, hash, settings, random });
+    const folder = await openDataFolder({ path: folderPath, disk, clock: logClock, hash, settings, random });
     const { firstBatch, checkpoint } = await found(replicaId(this.id, hexOf(folder.diskId), 0));
     if (folder.log(metaGroup) === undefined) {
       await createMeta(folder, firstBatch);
       if (checkpoint) await folder.log(metaGroup)?.install(checkpoint);
-    } else if (this.mustRebuildMeta) await folder.rebuild(newMetaLog(firstBatch));
+    } else if (this.mustRebuildMeta) {
+      const appendTimeMicros = firstBatch.appendTimeMicros + (this.getsPlaceholder ? 1 : 0);
+      await folder.rebuild(newMetaLog({ ...firstBatch, appendTimeMicros }));
+    }
     if (!isAlive()) return;
     this.mustRebuildMeta = false;
     const driver: RaftDriver = new RaftDriver({
@@ -132,11 +184,17 @@ export class CatalogueNode {
       get isAlive() {
         return isAlive();
       },
-      run: (work) => {
-        if (isAlive()) work();
-      },
+      run: (work) => clock.run(work),
     };
     network.peers.set(this.id, peer);
+    time.follow({
+      self: this.id,
+      voters: () => (driver.core.group(metaGroup)?.log.voters ?? []).map(nodeOf),
+      ask: (id) => {
+        const other = nodes.find((node) => node.id === id);
+        return this.#call(clock, other, async () => other && other.#clock?.nowMicros()).catch(() => undefined);
+      },
+    });
     const logs = new ClusterReplicas({
       driver,
       folder,
@@ -146,20 +204,29 @@ export class CatalogueNode {
         const first = random.between(0, nodes.length - 1);
         return [...nodes, ...nodes].slice(first, first + replicationFactor).map(({ id }) => id);
       },
-      endLog: (group) => this.#endLog(group),
+      endLog: (group) => Promise.race([this.#endLog(group), timeout(clock, group)]),
+      keepEarlyVotes: () => true,
       rebuilt: () => {},
       repairFailed: () => {},
       left: () => {},
     });
-    const streams = await openStreams({
+    const streams: LocalStreams = await openStreams({
       logs,
       clock,
       broken,
       limits: defaultLimits,
       defaults: builtInSettings,
-      useFeature: undefined,
+      time,
+      useFeature: (feature): Promise<void> => streams.useFeature(feature),
+      cluster: {
+        mayTrimCatalogue: () => true,
+        renewAtLeader: (ids) => {
+          const leader = nodes.find((node) => node.leads(metaGroup) && this.#reaches(node));
+          return this.#call(clock, leader, ({ streams }) => streams.renew(ids));
+        },
+      },
       createOnAppend: false,
-      retentionIntervalMs: 10_000,
+      retentionIntervalMs,
       nearLimit: () => {},
       clusterId: () => random.bytes(16),
       nowMicros: () => clock.nowMicros(),
@@ -179,12 +246,34 @@ export class CatalogueNode {
       canLead: async () => true,
       replaced: () => {},
     });
-    this.process = Object.assign(peer, { folder, streams });
+    this.process = Object.assign(peer, { folder, streams, time });
+  }
+
+  /** Runs `work` on another node. The request or the response is lost if a link is cut, or a process has ended. */
+  #call<T>(clock: Clock, to: CatalogueNode | undefined, work: (process: CatalogueProcess) => Promise<T>): Promise<T> {
+    const { timeline, network } = this.#world;
+    const delayMs = network.plan.delayMaxMs / 2;
+    const called = new Promise<T>((resolve, reject) => {
+      const respond = (settle: () => void) => {
+        if (to !== undefined && !network.isCut(to.id, this.id)) clock.after(delayMs, settle);
+      };
+      timeline.after(delayMs, () => {
+        const process = to?.process;
+        if (process === undefined || network.isCut(this.id, process.node)) return;
+        process.run(() =>
+          work(process).then(
+            (response) => respond(() => resolve(response)),
+            (error: unknown) => respond(() => reject(error)),
+          ),
+        );
+      });
+    });
+    return Promise.race([called, timeout(clock, metaGroup, to === undefined ? 100 : callMaxMs)]);
   }
 
   /** Closes a log at its leader, if this node can reach one. */
   async #endLog(group: number): Promise<void> {
-    const reached = this.#world.nodes.filter((node) => this.#reaches(node));
+    const reached = this.#world.nodes.filter((node) => this.#reaches(node) && !node.isPaused);
     for (const node of reached) node.process?.driver.group(group)?.requestLeader();
     const replica = reached.find((node) => node.leads(group))?.process?.streams.byId(group)?.log.replica;
     if (replica === undefined) throw new NotLeaderError(group, null);
@@ -200,4 +289,8 @@ export class CatalogueNode {
     const { id } = node;
     return { id, state, isSelf: node === this, role: "voter", peerAddress: "", apiUrl: "", region: "", version: "" };
   }
+}
+
+function timeout(clock: Clock, group: number, ms = callMaxMs): Promise<never> {
+  return new Promise((_, reject) => clock.after(ms, () => reject(new NotLeaderError(group, null))));
 }

@@ -5,21 +5,16 @@
  * - after all faults have ended, the other streams accept appends, and no node has a log of a deleted stream.
  * @module
  */
-import { isBug } from "../../base/assert.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
-import { SimNetwork } from "../cluster/network.ts";
 import { payloadOf } from "../cluster/payload.ts";
 import { count } from "../cluster/world.ts";
-import type { Tally } from "../disk.ts";
 import { Broken, must } from "../must.ts";
 import { SimRandom } from "../random.ts";
 import type { SimulationOptions, SimulationReport } from "../simulation.ts";
-import { passTime, Timeline } from "../timeline.ts";
 import { founder } from "./founding.ts";
-import { CatalogueNode, type CatalogueProcess, type CatalogueWorld } from "./node.ts";
+import type { CatalogueNode, CatalogueProcess, CatalogueWorld } from "./node.ts";
 
-/** The numbers of the episodes to run. The seed and the number determine an episode. */
-export type Episodes = readonly number[];
+import { type Episodes, outcomeOf, progressMs, runWorld, wait } from "./world.ts";
 
 /** The events that a run counts. */
 export const events = {
@@ -30,47 +25,28 @@ export const events = {
 } as const;
 
 const allEpisodes: Episodes = [0, 1, 2];
-/** Time within which a cluster without faults must make progress. All times are virtual milliseconds. */
-const progressMs = 30_000;
-/** Timeout of one request. */
-const requestMs = 2_000;
 /** How long the faults after a deletion last. It is enough for two elections. */
 const faultsMs = 4_000;
 /** Enough time for a node to start. */
 const startMs = 400;
 const pollMs = 20;
 
-export async function runCatalogue(
+export function runCatalogue(
   seed: number,
-  { nodes: size, script = allEpisodes, trace }: SimulationOptions<Episodes, never> = {},
+  options: SimulationOptions<Episodes, never> = {},
 ): Promise<SimulationReport<Episodes>> {
-  const timeline = new Timeline();
-  const tally: Tally = new Map();
-  const timedTrace = trace && ((line: string) => trace(`${timeline.nowMs.toFixed(2).padStart(10)} ${line}`));
-  let fail: (error: unknown) => void = () => {};
-  const failed = new Promise<never>((_, reject) => {
-    fail = reject;
-  });
-  const random = SimRandom.of(seed, 1);
-  const plan = { delayMinMs: 0.1, delayMaxMs: random.pick([1, 10]), lost: 0, doubled: 0, late: 0 };
-  const links = { timeline, random: random.fork(), plan, trace: timedTrace };
-  const network = new SimNetwork({ ...links, count: (what) => count({ tally }, what) });
-  const nodes: CatalogueNode[] = [];
-  const nodeCount = size ?? random.pick([3, 5]);
-  const found = founder(nodeCount, random.chance(0.3) ? allEpisodes.map(nameOf) : [], random.fork());
-  const world: CatalogueWorld = { timeline, network, nodes, tally, fail, found, trace: timedTrace ?? (() => {}) };
-  for (let i = 1; i <= nodeCount; i++) nodes.push(new CatalogueNode(`n${i}`, world, random.fork()));
-  let failure: Error | undefined;
-  // An unhandled error would end a real process. Here it ends the run.
-  process.on("unhandledRejection", fail);
-  try {
-    await passTime(timeline, Promise.race([new Run(world).play(seed, script), failed]));
-  } catch (error) {
-    failure = error instanceof Error ? error : new Error(String(error));
-  } finally {
-    process.off("unhandledRejection", fail);
-  }
-  return { seed, script, failure, tally };
+  const { script = allEpisodes } = options;
+  return runWorld(
+    seed,
+    { ...options, script },
+    {
+      network: () => ({ lost: 0, doubled: 0, late: 0 }),
+      founder: (nodeCount, random) =>
+        founder(nodeCount, random.chance(0.3) ? allEpisodes.map(nameOf) : [], random.fork()),
+      retentionIntervalMs: 10_000,
+      play: (world) => new Run(world).play(seed, script),
+    },
+  );
 }
 
 function nameOf(episode: number): string {
@@ -110,7 +86,7 @@ class Run {
     trace(`--- stream ${id} is deleted`);
     count(this.#world, events.deleted);
     this.#deleted.add(id);
-    await this.#sleep(random.skewed(1, 100));
+    await wait(this.#world, random.skewed(1, 100));
     const crashed = nodes.filter((node) => !lagging.includes(node) && random.chance(0.7));
     for (const node of crashed) node.crash({ isPowerCut: random.chance(0.5) });
     const rebuilt = crashed.length > 0 && random.chance(0.4) ? oneOf(crashed, random)[0] : undefined;
@@ -121,7 +97,7 @@ class Run {
     this.#world.network.healAll();
     this.#isolate(nodes.filter((node) => lagging.includes(node) || random.chance(node === rebuilt ? 0.8 : 0.3)));
     for (const node of crashed) node.start();
-    await this.#sleep(startMs);
+    await wait(this.#world, startMs);
     if (crashed.some(({ process }) => process?.streams.byId(id))) count(this.#world, events.outdated);
     for (let ms = 0; ms < faultsMs; ms += pollMs) await this.#poll();
   }
@@ -185,7 +161,7 @@ class Run {
         if (isAcknowledged) this.#world.fail(new Broken(`an append to the deleted stream ${id} was acknowledged`));
       });
     }
-    await this.#sleep(pollMs);
+    await wait(this.#world, pollMs);
   }
 
   /** Appends at a node that considers itself the stream's leader. Resolves with whether that was acknowledged. */
@@ -201,15 +177,13 @@ class Run {
     return process !== undefined && (await this.#succeeds(request(process)));
   }
 
-  #succeeds(request: Promise<unknown>): Promise<boolean> {
-    const outcome = request.then(
-      () => true,
-      (error: unknown) => {
-        if (isBug(error)) this.#world.fail(error);
-        return false;
-      },
+  async #succeeds(request: Promise<unknown>): Promise<boolean> {
+    return (
+      (await outcomeOf(
+        this.#world,
+        request.then(() => true),
+      )) === true
     );
-    return Promise.race([outcome, this.#sleep(requestMs).then(() => false)]);
   }
 
   async #until(holds: () => Promise<boolean>, otherwise: string): Promise<void> {
@@ -219,9 +193,5 @@ class Run {
       must(timeline.nowMs < untilMs, `${otherwise} within ${progressMs} ms after all faults ended`);
       await this.#poll();
     }
-  }
-
-  #sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => this.#world.timeline.after(ms, resolve));
   }
 }

@@ -1,6 +1,8 @@
 import { withoutParts } from "../shrink.ts";
 import type { Simulation } from "../simulation.ts";
-import { type Episodes, events, runCatalogue } from "./run.ts";
+import { lifecycleEvents, runLifecycle } from "./lifecycle.ts";
+import { events, runCatalogue } from "./run.ts";
+import type { Episodes } from "./world.ts";
 
 /** The catalogue of a cluster, and the logs that nodes create and remove for it. */
 export const catalogueSimulation: Simulation<Episodes, never> = {
@@ -15,4 +17,12 @@ export const catalogueSimulation: Simulation<Episodes, never> = {
     return text.match(/\d+/g)?.map(Number) ?? [];
   },
   expectedEvents: Object.values(events),
+};
+
+/** Streams that close and expire, with wrong clocks among the faults. */
+export const lifecycleSimulation: Simulation<Episodes, never> = {
+  ...catalogueSimulation,
+  name: "lifecycle",
+  run: runLifecycle,
+  expectedEvents: Object.values(lifecycleEvents),
 };

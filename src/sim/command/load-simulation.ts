@@ -13,6 +13,8 @@ export async function loadSimulation(name: SimulationName): Promise<Simulation<u
       return (await import("../cluster/simulation.ts")).clusterSimulation;
     case "catalogue":
       return (await import("../catalogue/simulation.ts")).catalogueSimulation;
+    case "lifecycle":
+      return (await import("../catalogue/simulation.ts")).lifecycleSimulation;
     case "gossip":
       return (await import("../gossip-simulation.ts")).gossipSimulation;
   }

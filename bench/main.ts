@@ -2,7 +2,7 @@
  * `npm run bench -- [PART...] [--folder FOLDER]`: runs the named benchmarks, or all that `onRequest` doesn't list.
  * Their files go to a new folder in FOLDER, which is removed afterwards. `--cluster` and `--peers` are aliases for
  * `cluster` and `peers`. `peers` and `bulk` accept `--install` and `--json FILE`. `peers`, `bulk`, `client` and
- * `tracing` accept `--rounds N` and `--seconds N`.
+ * `tracing` accept `--rounds N` and `--seconds N`. `lifecycle` accepts `--seconds N`, `--cycles N` and `--streams N`.
  * @module
  */
 import os from "node:os";
@@ -11,6 +11,7 @@ import { benchClient } from "./client.ts";
 import { benchCluster } from "./cluster.ts";
 import { benchReclamation } from "./freeing.ts";
 import { benchGossip } from "./gossip.ts";
+import { benchLifecycle } from "./lifecycle.ts";
 import { benchLog } from "./log.ts";
 import { benchPeers } from "./peers.ts";
 import { benchRaft } from "./raft.ts";
@@ -27,13 +28,20 @@ const { values, positionals } = parseArgs({
     install: { type: "boolean", default: false },
     json: { type: "string" },
     rounds: { type: "string", default: "5" },
-    seconds: { type: "string", default: "2" },
+    seconds: { type: "string" },
+    cycles: { type: "string" },
+    streams: { type: "string" },
   },
   allowPositionals: true,
 });
 
-const rounds = { rounds: positive("rounds", values.rounds), seconds: positive("seconds", values.seconds) };
+const rounds = { rounds: positive("rounds", values.rounds), seconds: positive("seconds", values.seconds ?? "2") };
 const peersOptions = { ...rounds, install: values.install, json: values.json };
+const lifecycleOptions = {
+  seconds: positive("seconds", values.seconds ?? "10"),
+  cycles: values.cycles === undefined ? undefined : positive("cycles", values.cycles),
+  streams: values.streams === undefined ? undefined : positive("streams", values.streams),
+};
 
 const parts = new Map<string, (folder: string) => Promise<void> | void>([
   ["log", benchLog],
@@ -44,6 +52,7 @@ const parts = new Map<string, (folder: string) => Promise<void> | void>([
   ["raft", benchRaft],
   ["gossip", benchGossip],
   ["cluster", benchCluster],
+  ["lifecycle", (folder) => benchLifecycle(folder, lifecycleOptions)],
   ["released", benchReleased],
   ["client", (folder) => benchClient(folder, rounds)],
   ["peers", (folder) => benchPeers(folder, { ...peersOptions, isBulkOnly: false })],
@@ -55,7 +64,7 @@ for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.e
 
 const named = [...positionals, ...(["cluster", "peers"] as const).filter((name) => values[name])];
 // These benchmarks occupy the whole machine for minutes, so they run only on request.
-const onRequest = ["client", "cluster", "released", "peers", "bulk"];
+const onRequest = ["client", "cluster", "lifecycle", "released", "peers", "bulk"];
 const usual = [...parts.keys()].filter((name) => !onRequest.includes(name));
 for (const name of named.length > 0 ? named : usual) {
   const part = parts.get(name);

@@ -9,6 +9,7 @@ import { TlsFailures } from "../../src/server/service/auth/tls-failures.ts";
 import { ApiMetrics } from "../../src/server/service/metrics/api-metrics.ts";
 import { registerClusterMetrics } from "../../src/server/service/metrics/cluster-metrics.ts";
 import { registerConsumerMetrics } from "../../src/server/service/metrics/consumer-metrics.ts";
+import { registerLifecycleMetrics } from "../../src/server/service/metrics/lifecycle-metrics.ts";
 import { registerLogMetrics } from "../../src/server/service/metrics/log-metrics.ts";
 import {
   registerAuditMetric,
@@ -49,6 +50,7 @@ export function metricParts(): Parts {
         scrubber: unused,
       });
     }),
+    "lifecycle metrics": tableOf((registry) => registerLifecycleMetrics(registry, unused)),
     "cluster metrics": tableOf((registry) => registerClusterMetrics(registry, unused)),
   };
 }

@@ -130,7 +130,8 @@ export class Tailrace {
 
   /**
    * Follows all streams whose names begin with the prefix, indefinitely. Streams that are created later are included,
-   * and closed or deleted ones end silently. An idle lifetime is renewed only by the records that are delivered. Each stream's records arrive in order and without gaps.
+   * and closed or deleted ones end silently. Each stream's records arrive in order and without gaps. Only delivered
+   * records renew an idle lifetime.
    * @throws {RequestError}
    */
   follow(prefix: string, options?: PrefixReadOptions): AsyncGenerator<RecordOfStream<Uint8Array>, void>;

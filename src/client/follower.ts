@@ -44,9 +44,8 @@ interface FollowPosition extends Freshness {
 }
 
 /**
- * Yields parts (runs of consecutive batches) in order and without gaps, and returns when the signal aborts or
- * the end of a closed stream is reached. While
- * tailing, each part has one batch. The first part of each connection may be empty.
+ * Yields parts (runs of consecutive batches) in order and without gaps. Returns when the signal aborts, or at the end of
+ * a closed stream. While tailing, each part has one batch. The first part of each connection may be empty.
  * @throws {RequestError} if the node rejects the request (no such stream, deleted stream, deleted records), or if the
  * connection fails before the first response; `isPassing` says whether to retry. Later connection losses, nodes that
  * are not ready and throttling are retried internally.

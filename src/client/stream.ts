@@ -240,10 +240,10 @@ export class Stream<In, Out = In> {
   }
 
   /**
-   * Shares the stream's records with the other workers of the consumer group, until the signal aborts, or the
-   * stream is closed and all its records are acknowledged. Each record is
-   * delivered at least once. Records with the same key are delivered in order, one at a time. A record is acknowledged
-   * when `work` resolves. If `work` throws, the record is delivered again after a growing delay.
+   * Shares the stream's records with the other workers of the consumer group, until the signal aborts, or the stream is
+   * closed and all its records are acknowledged. Each record is delivered at least once. Records with the same key are
+   * delivered in order, one at a time. A record is acknowledged when `work` resolves. If `work` throws, the record is
+   * delivered again after a growing delay.
    * @throws {RequestError}
    */
   async work(group: string, work: (record: LeasedRecord<Out>) => unknown, options: WorkOptions = {}): Promise<void> {

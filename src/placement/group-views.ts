@@ -81,7 +81,8 @@ export class GroupViews {
     { steadySinceMs, commit, triedAtMs }: LeaderState,
     nowMs: number,
   ): FollowerView[] {
-    const enough = g.log.end - this.#catchUpMaxBatches;
+    // A replica that has only batch 0 hasn't shown yet that it can follow this log.
+    const enough = Math.max(2, g.log.end - this.#catchUpMaxBatches);
     const views: FollowerView[] = [];
     for (const [replica, { isLeaving }] of g.pendingFetches) {
       const durable = durableEndOf(g, role, replica);

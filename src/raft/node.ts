@@ -184,6 +184,7 @@ export class RaftNode implements NodeContext {
       case "called":
         for (const call of input.calls) {
           const isOpen = this.inGroup(call.group, (found) => stepCall(found, call, this));
+          // rule early-vote-is-kept: otherwise a new stream would wait for an election timeout
           if (!isOpen) this.#earlyCalls.keep(call, this.nowMs);
         }
         return;

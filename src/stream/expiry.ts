@@ -134,7 +134,7 @@ export class Expiry {
     const isUsed = renewals.isWaiting(id);
     if (isUsed || renewedMicros === 0) return retryMicros;
     // rule grace-after-stall: other nodes have had no chance to report their readers
-    return Math.max(Math.min(idleTtlS * 1000, graceMaxMs) - attentiveMs, 0) * 1000;
+    return Math.ceil(Math.max(Math.min(idleTtlS * 1000, graceMaxMs) - attentiveMs, 0)) * 1000;
   }
 
   /** A renewal from a time when most clocks were ahead would keep its stream until that time comes. */

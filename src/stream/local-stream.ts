@@ -33,6 +33,8 @@ import type {
 /** Position of a log that doesn't exist yet. */
 const emptyPosition = { index: 0, digest: new Uint8Array(32) };
 
+const nothingHeld = () => {};
+
 export class LocalStream implements Stream, RetainedStream {
   readonly log: StreamLog;
   readonly #changes: StreamChanges;
@@ -164,7 +166,7 @@ export class LocalStream implements Stream, RetainedStream {
   }
 
   hold(): () => void {
-    return this.log.context.renewals.hold(this.id);
+    return this.log.stored.lifetime === undefined ? nothingHeld : this.log.context.renewals.hold(this.id);
   }
 
   atLeader<T>({ here }: LocalRequest<T>): Promise<T> {

@@ -47,7 +47,7 @@ export class StreamRenewals {
   #due = new Set<number>();
   /** Streams of the report that is on its way. */
   #sending: ReadonlySet<number> | undefined;
-  /** The number of readers that wait for each stream's records. */
+  /** The number of calls that wait for each stream. */
   readonly #held = new Map<number, number>();
   /** In the order of their arrival. The limits on calls and request bodies bound them. */
   readonly #appends = new Map<number, WaitingAppend[]>();
@@ -72,7 +72,7 @@ export class StreamRenewals {
     this.#schedule();
   }
 
-  /** Counts the stream as used until the returned function is called. */
+  /** Counts the stream as used at each report, until the returned function is called. */
   hold(id: number): () => void {
     if (!this.#options.meta.catalogue.stream(id)?.lifetime?.idleTtlS) return () => {};
     this.#held.set(id, (this.#held.get(id) ?? 0) + 1);
@@ -81,7 +81,6 @@ export class StreamRenewals {
       const left = (this.#held.get(id) ?? 1) - 1;
       if (left === 0) this.#held.delete(id);
       else this.#held.set(id, left);
-      this.use(id);
     };
   }
 

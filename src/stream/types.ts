@@ -197,7 +197,7 @@ export interface Stream {
   watch(listener: () => void): () => void;
   /** Renews an idle lifetime, because a client has read the stream. */
   use(): void;
-  /** Keeps renewing an idle lifetime while a client waits for records, until the returned function is called. */
+  /** Keeps renewing an idle lifetime while a client waits for records or for a leader, until the returned function is called. */
   hold(): () => void;
   /** Runs a request on this stream. A stream of a cluster has the same methods, which route the request first. */
   atLeader<T>(request: LocalRequest<T>): Promise<T>;

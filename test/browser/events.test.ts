@@ -95,6 +95,17 @@ describe("an EventSource", ifChromium, () => {
     await reader.close();
   });
 
+  test("stops reconnecting at the end of a closed stream", { timeout }, async () => {
+    await appendLines(node.url, "answer", "a");
+    const reader = await follow(`${node.url}/v1/streams/answer/records`);
+    await reader.next("message");
+    await restCall(node.url, "POST", "answer/records?close=true", "b");
+    await reader.givesUp();
+    assert.deepEqual([(await reader.of("message")).length, (await reader.of("end")).length], [2, 1]);
+    assert.deepEqual((await reader.of("end"))[0]?.data, { stream: "answer", nextOffset: "2", closed: true });
+    await reader.close();
+  });
+
   const proxied = { timeout, ...unless(hasNginx, "nginx is not installed") };
   test("resumes after a restart and a crash with no gap and no duplicate, also behind nginx", proxied, async () => {
     const locations = example("proxies.md", "Server-Sent Events", "nginx").replace("http://127.0.0.1:8400", node.url);

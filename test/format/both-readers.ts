@@ -31,6 +31,7 @@ export interface ReadByPage {
     readonly creations: number;
     readonly producers: number;
     readonly fences: number;
+    readonly closed: number;
   };
 }
 

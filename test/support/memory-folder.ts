@@ -24,7 +24,7 @@ import type {
   Vote,
 } from "../../src/log/state/types.ts";
 import type { BatchHeader } from "../../src/model/batch.ts";
-import { BatchKind, type ProducerPosition, type StoredBatch } from "../../src/model/batch.ts";
+import { BatchKind, type StoredBatch } from "../../src/model/batch.ts";
 import { NoSpaceError } from "../../src/model/disk-errors.ts";
 
 /** The content of a frame, as text: `made 3`, `vote 3 term 1`, `batch 3.2 records`. */
@@ -457,7 +457,7 @@ class MemoryLog implements GroupLog {
     }
     const micros = this.#folder.nowMicros;
     const term = batch.begins?.term ?? this.#term();
-    const stored = this.#put(batch.kind, batch.payload, batch.recordCount, micros, term, undefined, batch.producer);
+    const stored = this.#put(batch.kind, batch.payload, batch.recordCount, micros, term, undefined, batch);
     lines.push(`batch ${this.group}.${stored.index} ${kindNames[stored.kind]}`);
     this.machine.apply(stored, batch.payload, true);
     return { ...stored, nextOffset: stored.baseOffset + stored.recordCount };
@@ -497,7 +497,7 @@ class MemoryLog implements GroupLog {
     appendTimeMicros: number,
     term: number,
     baseOffset?: number,
-    producer?: ProducerPosition,
+    { producer, flags }: Pick<Proposal, "producer" | "flags"> = {},
   ): StoredBatch {
     const end = positionAfter(this.batches, this.batches.length);
     const digest = createHash("sha256")
@@ -515,6 +515,7 @@ class MemoryLog implements GroupLog {
       term,
       appendTimeMicros,
       ...(producer ? { producer } : {}),
+      ...(flags ? { flags } : {}),
       digest: new Uint8Array(digest.digest()),
       header: new Uint8Array(headerBytes),
       payload,

@@ -1,6 +1,6 @@
 import { type Setting, type SettingName, streamSettings } from "../../src/model/stream-settings.ts";
 
-/** Runs a test with a changed row in the table of settings. No setting of this version is gated or fixed. */
+/** Runs a test with a changed row in the table of settings. */
 export async function withSettingRow(
   name: SettingName,
   changes: Partial<Pick<Setting, "feature" | "canChange">>,

@@ -5,6 +5,7 @@ import { RecordsWriter } from "../../src/model/records-writer.ts";
 import type { StreamSettings } from "../../src/model/stream-settings.ts";
 import type { Replicas } from "../../src/replica/replicas.ts";
 import { StandaloneReplicas } from "../../src/replica/standalone.ts";
+import type { AgreedClock } from "../../src/stream/agreed-clock.ts";
 import { type LocalStreams, openStreams } from "../../src/stream/local-streams.ts";
 import { builtInSettings } from "../../src/stream/settings.ts";
 import type { UseFeature } from "../../src/wire/features.ts";
@@ -15,6 +16,7 @@ export interface StreamsTestOptions {
   readonly limits?: Partial<Limits>;
   readonly defaults?: Partial<StreamSettings>;
   readonly clock?: Clock;
+  readonly time?: AgreedClock;
   readonly retentionIntervalMs?: number;
   /** Default: the replicas of a standalone node. */
   readonly logs?: Replicas;
@@ -33,6 +35,7 @@ export function streamsOf(folder: DataFolder, options: StreamsTestOptions = {}):
     clock: options.clock ?? systemClock,
     retentionIntervalMs: options.retentionIntervalMs ?? 2 ** 31 - 1,
     useFeature: options.useFeature,
+    ...(options.time && { time: options.time }),
     nearLimit: options.nearLimit ?? (() => {}),
     broken: (error) => {
       throw error;

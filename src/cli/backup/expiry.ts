@@ -70,6 +70,6 @@ export function expiryWarnings(expiring: readonly Expiring[]): string[] {
     return `stream "${name}": offsets ${firstOffset} to ${endOffset - 1} expire, with a retention of ${formatDuration(retentionAgeS * 1000)}.`;
   });
   const more = expiring.length > linesMax ? " --json lists all streams." : "";
-  const what = `Retention deletes restored records of ${counted(expiring.length, "stream")} when the node starts, or within an hour`;
+  const what = `${expiring.some(({ expiresAt }) => expiresAt) ? "Expiry or retention" : "Retention"} deletes restored records of ${counted(expiring.length, "stream")} when the node starts, or within an hour`;
   return [...lines, `${what}. To keep them, restore to an empty folder again, with --no-retention.${more}`];
 }

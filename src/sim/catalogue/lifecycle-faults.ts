@@ -39,7 +39,7 @@ export async function injectFaults(world: CatalogueWorld, random: SimRandom, unt
   while (timeline.nowMs < untilMs) {
     // The leader of the catalogue matters most.
     const node = (random.chance(0.4) ? nodes.find((each) => each.leads(metaGroup)) : undefined) ?? anyNode();
-    const fault = random.pick(["crash", "crash", "pause", "cut", "cut", "full", "clock", "clock"]);
+    const fault = random.pick(["crash", "crash", "pause", "cut", "cut", "full", "clock", "clock"] as const);
     count(world, faultEvents[fault]);
     trace(`--- fault: ${fault}, ${fault === "clock" ? misdated.id : node.id}`);
     switch (fault) {

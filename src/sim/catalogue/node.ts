@@ -110,6 +110,10 @@ export class CatalogueNode {
     else this.#clock?.resume();
   }
 
+  get wallMicros(): number | undefined {
+    return this.#clock?.nowMicros();
+  }
+
   /** Sets how far the machine's wall clock is ahead of the true time. */
   setClockError(errorMs: number): void {
     this.#clock?.jump(errorMs - this.#clockErrorMs);
@@ -192,7 +196,7 @@ export class CatalogueNode {
       voters: () => (driver.core.group(metaGroup)?.log.voters ?? []).map(nodeOf),
       ask: (id) => {
         const other = nodes.find((node) => node.id === id);
-        return this.#call(clock, other, async () => other && other.#clock?.nowMicros()).catch(() => undefined);
+        return this.#call(clock, other, async () => other?.wallMicros).catch(() => undefined);
       },
     });
     const logs = new ClusterReplicas({

@@ -44,6 +44,8 @@ export const restRpcs: ReadonlyMap<string, string> = new Map([
   ["rest/list_streams", "/tailrace.v1.StreamService/ListStreams"],
   ["rest/get_stream", "/tailrace.v1.StreamService/GetStream"],
   ["rest/update_stream", "/tailrace.v1.StreamService/UpdateStream"],
+  ["rest/set_defaults", "/tailrace.v1.StreamService/SetDefaults"],
+  ["rest/list_defaults", "/tailrace.v1.StreamService/ListDefaults"],
   ["rest/get_servers", "/tailrace.v1.ClusterService/GetServers"],
 ]);
 

@@ -188,7 +188,11 @@ class Intake {
     const startMs = this.#api.clock.monotonicMs();
     const outcome = stream.append(command.payload, span ? { ...options, trace: span } : options);
     if (span) endWith(span, outcome);
-    const ended = () => this.#api.appendTimes.ended(stream.name, startMs);
+    const release = stream.hold();
+    const ended = () => {
+      release();
+      this.#api.appendTimes.ended(stream.name, startMs);
+    };
     outcome.then(ended, () => {
       ended();
       // After a rejection, accept no more requests. `next` reports the rejection to the client in order.

@@ -37,6 +37,8 @@ export async function append(api: ApiContext, command: AppendCommand, call: Call
   for (let isLast = streamId !== undefined; ; isLast = true) {
     const { name } = stream;
     const startMs = api.clock.monotonicMs();
+    // A short lifetime must not end while the stream elects a leader.
+    const release = stream.hold();
     try {
       const appended = await call.raceDeadline(stream.atLeader(appending));
       const isResponse = appended instanceof Uint8Array;
@@ -48,6 +50,7 @@ export async function append(api: ApiContext, command: AppendCommand, call: Call
       if (isLast) throw error;
       stream = await findSuccessor(api, stream, error, call, () => streamForAppend(api, command, call));
     } finally {
+      release();
       api.appendTimes.ended(name, startMs);
     }
   }

@@ -33,6 +33,7 @@ export async function readLog(api: ApiContext, request: ReadLogRequest, call: Ca
   if (startIndex > endIndex)
     throw invalidField("end_index", "it is below start_index", "Use start_index or a higher index");
   const here = async (stream: Stream) => {
+    // rule backup-renews-nothing: this is no `use`, or a nightly backup would keep every stream for ever
     const id = fromPosition(stream.id);
     if (endIndex === 0) {
       const { baseIndex, index, digest } = await stream.extent();

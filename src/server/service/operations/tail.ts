@@ -212,6 +212,7 @@ class FollowedStream {
     this.#nextOffset = startOffset;
     context.stops.push(stream.watch(context.waker.wake), () => this.#release());
     if (context.query.isPassive) return;
+    stream.use();
     const release = stream.hold();
     this.#release = () => {
       this.#release = () => {};

@@ -1,0 +1,81 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ManualClock } from "../../test/support/manual-clock.ts";
+import { MemoryFolder } from "../../test/support/memory-folder.ts";
+import { payloadOf, streamsOf } from "../../test/support/streams.ts";
+import { AgreedClock } from "./agreed-clock.ts";
+
+const trueMicros = 1_800_000_000_000_000;
+const yearS = 365 * 86_400;
+
+/**
+ * The clock of a node among voters whose clocks are wrong by these seconds, its own first.
+ * @param others Undefined for a node that is down, and "old" for one that doesn't report its clock.
+ */
+async function among(ownS: number, ...others: (number | "old" | undefined)[]) {
+  const clock = new ManualClock(trueMicros + ownS * 1e6);
+  const warnings: string[] = [];
+  const time = new AgreedClock({ clock, isStandalone: false, warn: (text) => warnings.push(text) });
+  const errorOf = (micros: number) => (micros - trueMicros - clock.monotonicMs() * 1000) / 1e6;
+  time.follow({
+    self: "self",
+    voters: () => ["self", ...others.keys()].map(String),
+    ask: async (node) => {
+      const errorS = others[Number(node)];
+      return errorS === "old" ? 0 : errorS === undefined ? undefined : clock.nowMicros() + (errorS - ownS) * 1e6;
+    },
+  });
+  await clock.pass(5_000);
+  const bounds = () => {
+    const now = time.now();
+    return now && [errorOf(now.earliestMicros), errorOf(now.latestMicros)];
+  };
+  return { clock, time, others, warnings, bounds, stampError: () => errorOf(time.correctedMicros()) };
+}
+
+test("one wrong clock of three changes nothing, whichever node has it", async () => {
+  for (const errorS of [yearS, -yearS, 30, -30]) {
+    assert.deepEqual((await among(0, errorS, 0)).bounds(), [0, 0]);
+    assert.deepEqual((await among(errorS, 0, 0)).bounds(), [0, 0]);
+  }
+});
+
+test("with a voter down, data is deleted by the slower clock and stamped by the faster one", async () => {
+  assert.deepEqual((await among(30, 0, undefined)).bounds(), [0, 30]);
+});
+
+test("without a majority that agrees, the time is unknown, and the operator is told once", async () => {
+  const { bounds, warnings, others, clock } = await among(0, yearS, undefined);
+  assert.deepEqual([bounds(), warnings.length], [undefined, 1]);
+  assert.match(warnings[0] ?? "", /no majority agrees. Expiry and retention by age are paused/);
+  others[1] = 0;
+  await clock.pass(2_000);
+  assert.deepEqual(bounds(), [0, 0]);
+  assert.equal((await among(0, undefined, undefined)).bounds(), undefined);
+});
+
+test("a node with a wrong clock stamps its batches with the agreed time, and says so", async () => {
+  const { stampError, warnings } = await among(-yearS, 0, 0);
+  assert.equal(stampError(), 0);
+  assert.match(warnings.at(-1) ?? "", /clock is 31536000 s behind the majority/);
+});
+
+test("nodes that don't report their clocks count as agreeing", async () => {
+  assert.deepEqual((await among(7, "old", "old")).bounds(), [7, 7]);
+});
+
+test("retention by age follows the agreed time, and waits while that is unknown", async () => {
+  const { clock, time, others } = await among(yearS, 0, 0);
+  const folder = new MemoryFolder();
+  folder.nowMicros = trueMicros;
+  const streams = await streamsOf(folder, { clock, time, retentionIntervalMs: 10_000 });
+  const { stream } = await streams.create("s", { retentionAgeS: 60 });
+  await stream.append(payloadOf("a"));
+  await clock.pass(20_000);
+  others[1] = undefined;
+  await clock.pass(120_000);
+  assert.equal(stream.logStart, 0);
+  others[1] = 0;
+  await clock.pass(20_000);
+  assert.equal(stream.logStart, 1);
+});

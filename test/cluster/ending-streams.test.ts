@@ -1,0 +1,192 @@
+/** Streams that close and expire in a cluster, through any node, and during an upgrade from release 1e7a800. */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import * as path from "node:path";
+import { test } from "node:test";
+import { freePorts } from "../../src/cli/serve/free-ports.ts";
+import { connect, text } from "../../src/client/index.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
+import { EventReader } from "../support/events.ts";
+import { cliCommand, type NodeProcess, startNode } from "../support/node-process.ts";
+import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
+import { unless } from "../support/skip.ts";
+import { until } from "../support/until.ts";
+import { SteadyWriter } from "./support/steady-writer.ts";
+
+const timeout = 400_000;
+const root = temporaryFolder();
+
+/** Three voters, and a place for a fourth node. */
+class Nodes {
+  readonly running: NodeProcess[] = [];
+  readonly #folder = fs.mkdtempSync(path.join(root, "cluster-"));
+  readonly #addresses: readonly string[];
+
+  constructor(ports: readonly number[]) {
+    this.#addresses = ports.map((port) => `127.0.0.1:${port}`);
+  }
+
+  static async run(program: readonly string[], body: (nodes: Nodes) => Promise<void>): Promise<void> {
+    const nodes = new Nodes(await freePorts("127.0.0.1", 8));
+    try {
+      await Promise.all([0, 1, 2].map((at) => nodes.restart(at, program)));
+      await body(nodes);
+    } finally {
+      await Promise.all(nodes.running.map((node) => node.end("SIGKILL")));
+    }
+  }
+
+  url(at: number): string {
+    return `http://${this.#addresses[at]}`;
+  }
+
+  async restart(at: number, program: readonly string[] = cliCommand): Promise<void> {
+    await this.running[at]?.end("SIGTERM");
+    const args = [
+      ...["--node-id", `n${at}`, "--listen", this.#addresses[at] ?? "", "--peer-listen", this.#addresses[4 + at] ?? ""],
+      ...["--seeds", this.#addresses.slice(4, 7).join(), "--retention-interval", "1s"],
+      ...(at < 3 ? ["--bootstrap-expect", "3"] : []),
+    ];
+    this.running[at] = await startNode({ data: path.join(this.#folder, `n${at}`), program, args });
+  }
+
+  /** Repeats a REST call while leaders change. */
+  async rest(at: number, method: string, target: string, body?: string) {
+    let [status, content] = [0, ""];
+    await until(
+      async () => {
+        const response = await fetch(`${this.url(at)}/v1/${target}`, { method, body: body ?? null });
+        [status, content] = [response.status, await response.text()];
+        return status !== 503 && !content.includes("doesn't answer");
+      },
+      () => content,
+    );
+    return { ...JSON.parse(content), status };
+  }
+
+  async isGone(at: number, name: string): Promise<boolean> {
+    return (await this.rest(at, "GET", `streams/${name}`)).status === 404;
+  }
+}
+
+test("every node reports a close and renews a stream, with or without a replica", { timeout }, () =>
+  Nodes.run(cliCommand, async (nodes) => {
+    const all = [0, 1, 2];
+    await nodes.rest(1, "PUT", "defaults?prefix=one/", '{"replicationFactor": 1, "idleTtlS": 3}');
+    for (const ending of ["last", undefined]) {
+      const target = `streams/one/${ending}/records`;
+      await nodes.rest(2, "POST", target, "a");
+      const readers = await Promise.all(all.map((at) => EventReader.open(`${nodes.url(at)}/v1/${target}?from=latest`)));
+      const working = all.map((at) =>
+        connect(nodes.url(at), { picker: "configured" })
+          .stream(`one/${ending}`)
+          .work("g", () => {}),
+      );
+      await nodes.rest(0, "POST", `${target}?close=true`, ending);
+      await Promise.all([...readers.map(({ ended }) => ended), ...working]);
+      for (const reader of readers)
+        assert.deepEqual([reader.values, reader.of("end").length], [ending ? [ending] : [], 1]);
+      for (const at of all) {
+        assert.equal((await nodes.rest(at, "GET", target)).closed, true);
+        assert.equal((await nodes.rest(at, "POST", target, "late")).reason, "REASON_STREAM_CLOSED");
+      }
+    }
+
+    // Each stream is read at one node only. The unread one has twice the lifetime, and goes first.
+    for (const at of all) await nodes.rest(at, "POST", `streams/one/read-at-${at}/records`, "a");
+    await nodes.rest(0, "POST", "streams/one/unread/records?idle_ttl=6", "a");
+    await until(async () => {
+      for (const at of all)
+        assert.equal((await nodes.rest(at, "GET", `streams/one/read-at-${at}/records`)).status, 200);
+      return await nodes.isGone(1, "one/unread");
+    });
+    await until(async () => (await nodes.rest(2, "GET", "streams")).streams.length === 0);
+  }),
+);
+
+test("closes, sequences and expiry outlast the leader, and a node joins a trimmed catalogue", { timeout }, () =>
+  Nodes.run(cliCommand, async (nodes) => {
+    await nodes.rest(0, "POST", "streams/closed/records?close=true", "a");
+    await nodes.rest(0, "POST", "streams/sequenced/records?writer_sequence=5", "a");
+    await nodes.rest(0, "POST", "streams/idle/records?idle_ttl=5", "a");
+    // Long settings fill `_meta` faster than creations would.
+    const { streams } = connect(nodes.url(0)).services;
+    const filler = { prefix: "x".repeat(250), settings: { contentType: `a/${"b".repeat(250)}` } };
+    await until(async () => {
+      await Promise.allSettled(Array.from({ length: 500 }, () => streams.setDefaults(filler)));
+      return (await nodes.rest(0, "GET", "streams/_meta")).logStart !== "0";
+    });
+    for (const at of [0, 1, 2]) {
+      await nodes.running[at]?.end("SIGKILL");
+      const other = (at + 1) % 3;
+      assert.equal((await nodes.rest(other, "POST", "streams/closed/records", "b")).reason, "REASON_STREAM_CLOSED");
+      const stale = await nodes.rest(other, "POST", "streams/sequenced/records?writer_sequence=4", "b");
+      assert.equal(stale.reason, "REASON_STALE_WRITER_SEQUENCE");
+      await nodes.restart(at);
+    }
+    await until(() => nodes.isGone(0, "idle"));
+    await nodes.restart(3);
+    const listed = (await nodes.rest(3, "GET", "streams")).streams as { name: string; closed: boolean }[];
+    assert.deepEqual(
+      listed.map(({ name, closed }) => [name, closed]),
+      [
+        ["closed", true],
+        ["sequenced", false],
+      ],
+    );
+  }),
+);
+
+const withRelease = { timeout, ...unless(hasReleased(secondReleasedCommit), "this clone lacks the released commit") };
+
+test(
+  "under load, the features wait for the last upgrade, and a downgrade works until their first use",
+  withRelease,
+  () => {
+    const sources = fs.mkdtempSync(path.join(root, "released-"));
+    unpackReleased(sources, secondReleasedCommit);
+    const released = [process.execPath, path.join(sources, "src/cli/main.ts")];
+    return Nodes.run(released, async (nodes) => {
+      const client = connect([0, 1, 2].map((at) => nodes.url(at)));
+      const stream = client.stream("load", { codec: text });
+      const writer = new SteadyWriter("load", ({ sequence }) => stream.append(String(sequence)));
+      const restart = async (at: number, program?: readonly string[]) => {
+        await nodes.restart(at, program);
+        await writer.appendMore();
+      };
+      const attempts = async (at: number) => [
+        await nodes.rest(at, "POST", "streams/load/records?close=true"),
+        await nodes.rest(at, "POST", "streams/load/records?writer_sequence=1", "x"),
+        await nodes.rest(at, "POST", "streams/new/records?idle_ttl=1h", "x"),
+        await nodes.rest(at, "PUT", "streams/new", '{"contentType": "text/plain"}'),
+        await nodes.rest(at, "PUT", "defaults?prefix=a/", '{"retentionAgeS": 60}'),
+      ];
+      await writer.appendMore();
+      await restart(0);
+      for (const { message } of await attempts(0)) assert.match(message, /can't: n1 \(version .*n2 \(version/);
+      await restart(1);
+      for (const { message } of await attempts(1)) assert.match(message, /can't: n2 \(version [^,]*$/);
+      await restart(2);
+      await nodes.rest(2, "POST", "streams/plain/records", "x");
+      await restart(1, released);
+      assert.deepEqual(
+        [(await nodes.rest(1, "GET", "streams/plain")).highWatermark, await nodes.isGone(1, "new")],
+        ["1", true],
+      );
+      await restart(1);
+      await writer.stop();
+
+      await stream.close();
+      const values: string[] = [];
+      for await (const { value } of stream.read({ follow: true })) values.push(value);
+      assert.deepEqual(
+        values,
+        Array.from({ length: writer.acknowledged }, (_, at) => String(at)),
+      );
+      const { cluster } = await client.services.cluster.getServers({});
+      assert.deepEqual(cluster?.downgrade?.blockedBy, ["lifecycle"]);
+      await client.close();
+      await assert.rejects(nodes.restart(1, released), /version/);
+    });
+  },
+);

@@ -1,0 +1,157 @@
+/** Random runs of the lifecycle simulator, and directed runs of its cluster. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { founder } from "../../src/sim/catalogue/founding.ts";
+import type { CatalogueNode, CatalogueProcess, CatalogueWorld } from "../../src/sim/catalogue/node.ts";
+import { lifecycleSimulation } from "../../src/sim/catalogue/simulation.ts";
+import { outcomeOf, progressMs, runWorld, wait } from "../../src/sim/catalogue/world.ts";
+import { metaGroup } from "../../src/stream/meta-log.ts";
+import { isLong } from "../support/long.ts";
+import { payloadOf } from "../support/streams.ts";
+
+const timeout = 1_200_000;
+
+test("no record vanishes early, nothing follows a close, and no stream comes back", { timeout }, async () => {
+  const [first, seeds] = isLong ? [Date.now() % 1e9, 100] : [1, 12];
+  const seen = new Set<string>();
+  for (let seed = first; seed < first + seeds; seed++) {
+    const { failure, tally } = await lifecycleSimulation.run(seed, {});
+    assert.equal(failure, undefined, `npm run sim -- lifecycle --from ${seed} --trace: ${failure?.message}`);
+    for (const event of tally.keys()) seen.add(event);
+  }
+  assert.deepEqual(
+    lifecycleSimulation.expectedEvents.filter((event) => !seen.has(event)),
+    [],
+  );
+});
+
+/** Three nodes without faults of their own. */
+class Directed {
+  readonly world: CatalogueWorld;
+
+  constructor(world: CatalogueWorld) {
+    this.world = world;
+  }
+
+  static async run(seed: number, play: (cluster: Directed) => Promise<void>): Promise<void> {
+    const { failure } = await runWorld(
+      seed,
+      { nodes: 3, script: [] },
+      {
+        network: () => ({ lost: 0, doubled: 0, late: 0 }),
+        founder: (count, random) => founder(count, [], random.fork(), 20_000),
+        retentionIntervalMs: 1_000,
+        async play(world) {
+          const cluster = new Directed(world);
+          for (const node of world.nodes) node.start();
+          await cluster.until(() => world.nodes.every((node) => cluster.isCurrent(node)));
+          await play(cluster);
+        },
+      },
+    );
+    if (failure) throw failure;
+  }
+
+  get leader(): CatalogueProcess {
+    return this.world.nodes.find((node) => node.leads(metaGroup))?.process ?? assert.fail("_meta has no leader");
+  }
+
+  isCurrent({ process }: CatalogueNode): boolean {
+    return process?.driver.core.group(metaGroup)?.commitIsCurrent === true;
+  }
+
+  async until(holds: () => boolean): Promise<void> {
+    for (const endMs = this.world.timeline.nowMs + progressMs; !holds(); await wait(this.world, 10))
+      assert.ok(this.world.timeline.nowMs < endMs, `it never happened: ${holds}`);
+  }
+
+  /** Creates a stream whose only replica is not on the leader of `_meta`, with one record. */
+  async streamElsewhere(): Promise<{ id: number; name: string; holder: CatalogueNode }> {
+    for (let count = 0; ; count++) {
+      const { id, name } = (await this.leader.streams.create(`s${count}`, { replicationFactor: 1 })).stream;
+      const holder = this.world.nodes.find((node) => this.leader.streams.nodesOf(id).includes(node.id));
+      if (holder === undefined || holder.leads(metaGroup)) continue;
+      await wait(this.world, 200);
+      assert.equal(await this.accepts(holder, id), true);
+      return { id, name, holder };
+    }
+  }
+
+  /** Appends changes of about 400 bytes to `_meta`. */
+  async fillMeta(changes: number): Promise<void> {
+    for (let count = 0; count < changes; count++) {
+      const change = this.leader.streams.setDefaults("a/", { contentType: `a/${"b".repeat(250)}${count}` });
+      assert.equal(await outcomeOf(this.world, change.then(() => "set")), "set");
+    }
+  }
+
+  async accepts({ process }: CatalogueNode, id: number): Promise<boolean> {
+    process?.driver.group(id)?.requestLeader();
+    await wait(this.world, 200);
+    const stream = process?.streams.byId(id);
+    const outcome = stream?.log.replica && (await outcomeOf(this.world, stream.append(payloadOf("a"), {})));
+    return outcome !== undefined && !(outcome instanceof Error);
+  }
+
+  isolate({ id }: CatalogueNode): void {
+    for (const other of this.world.nodes.filter((node) => node.id !== id)) {
+      this.world.network.cut(id, other.id);
+      this.world.network.cut(other.id, id);
+    }
+  }
+}
+
+test("an open stream is not deleted while its leader is out of reach, and still accepts appends", () =>
+  Directed.run(1, async (cluster) => {
+    const { id, name, holder } = await cluster.streamElsewhere();
+    cluster.isolate(holder);
+    const deleted = await outcomeOf(cluster.world, cluster.leader.streams.delete(name, id));
+    assert.deepEqual([deleted === id, await cluster.accepts(holder, id)], [false, true]);
+  }));
+
+test("a node that restarts with an outdated catalogue doesn't create a deleted stream again", async () => {
+  let outdated = 0;
+  for (let seed = 1; seed <= 3; seed++) {
+    await Directed.run(seed, async (cluster) => {
+      const { id, name, holder } = await cluster.streamElsewhere();
+      // A node stores the commit index of a log when it flushes that log.
+      await cluster.fillMeta(150);
+      await cluster.leader.streams.delete(name, id);
+      await cluster.until(() => holder.process?.folder.log(id) === undefined);
+      holder.crash({ isPowerCut: false });
+      cluster.isolate(holder);
+      holder.start();
+      await wait(cluster.world, 1_500);
+      if (holder.process?.streams.byId(id)) outdated++;
+      assert.equal(await cluster.accepts(holder, id), false);
+    });
+  }
+  assert.ok(outdated > 0);
+});
+
+test("a new stream has a leader long before an election timeout", () =>
+  Directed.run(1, async (cluster) => {
+    const { nodes, timeline } = cluster.world;
+    for (let count = 0; count < 20; count++) {
+      const beginMs = timeline.nowMs;
+      const { stream } = await cluster.leader.streams.create(`s${count}`, { replicationFactor: 3 });
+      await cluster.until(() => nodes.some((node) => node.leads(stream.id)));
+      assert.ok(timeline.nowMs - beginMs < 500, `stream ${count} waited ${timeline.nowMs - beginMs} ms`);
+    }
+  }));
+
+test("a node with a made-up batch 0 stops no leader, and catches up once _meta is trimmed", () =>
+  Directed.run(1, async (cluster) => {
+    const { nodes } = cluster.world;
+    const joining = nodes.find((node) => !node.leads(metaGroup)) ?? assert.fail("there is a follower");
+    await cluster.leader.streams.create("first", { replicationFactor: 1 });
+    joining.crash({ isPowerCut: false });
+    [joining.mustRebuildMeta, joining.getsPlaceholder] = [true, true];
+    joining.start();
+    await wait(cluster.world, 5_000);
+    const roles = nodes.map(({ process }) => process?.driver.core.group(metaGroup)?.role.kind);
+    assert.ok(!roles.includes("stopped"), roles.join());
+    await cluster.fillMeta(300);
+    await cluster.until(() => cluster.leader.folder.log(metaGroup)?.base.index !== 0);
+    await cluster.until(() => joining.process?.streams.count === 1 && joining.process.streams.defaults.size === 1);
+  }));

@@ -53,6 +53,8 @@ export interface AppenderOptions<B extends AppendBatch> {
   readonly fence?: Uint8Array | undefined;
   /** Settings of the stream, if the first batch creates it. */
   readonly settings?: NewStreamSettings | undefined;
+  /** Append only if the stream still has this id. */
+  readonly streamId?: bigint | undefined;
   /** Reject the batches if another node leads the stream; the error has the leader's address. */
   readonly refuseElsewhere?: boolean | undefined;
   /** With a producer: maximum number of consecutive tries without a response. Default: 10. */
@@ -315,7 +317,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     requests.push(
       create(AppendStreamRequestSchema, {
         batch: payload,
-        ...(this.#isFirst ? { stream, streamId: this.#streamId } : {}),
+        ...(this.#isFirst ? { stream, streamId: this.#streamId ?? this.#options.streamId } : {}),
         ...(this.#isFirst && refuseElsewhere ? { routing: Routing.REFUSE } : {}),
         producer: producer && producerMessage(producer, sequence, firstTryAtMs),
         fence,

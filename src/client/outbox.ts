@@ -37,10 +37,12 @@ export interface Appended {
 export interface OutgoingAppend extends Omit<AppendBatch, "payload"> {
   readonly payload: Uint8Array | Promise<Uint8Array>;
   readonly settings?: NewStreamSettings | undefined;
+  /** Append only if the stream still has this id. */
+  readonly streamId?: bigint | undefined;
   readonly signal: AbortSignal | undefined;
 }
 
-interface Waiting extends AppendBatch, Pick<OutgoingAppend, "settings"> {
+interface Waiting extends AppendBatch, Pick<OutgoingAppend, "settings" | "streamId"> {
   /** Payload size plus `recordOverheadBytes` for each record. */
   readonly bytes: number;
   readonly resolve: (range: Appended) => void;
@@ -143,7 +145,7 @@ export class Outbox {
   }
 
   #enqueue(outgoing: OutgoingAppend, payload: Uint8Array): Promise<Appended> {
-    const { records, expectedOffset, writerSequence, close, settings, signal } = outgoing;
+    const { records, signal } = outgoing;
     const { stream, closed } = this.#options;
     const bytes = payload.length + recordOverheadBytes * Math.max(records, 1);
     if (closed.aborted) return Promise.reject(notSent(stream, "the client is closed"));
@@ -155,7 +157,7 @@ export class Outbox {
     // Listen on a derived signal, because Node prints a warning if one signal has many listeners.
     const own = signal && AbortSignal.any([signal]);
     const add = (resolve: Waiting["resolve"], reject: Waiting["reject"]) => {
-      const waiting = { payload, records, expectedOffset, writerSequence, close, settings, bytes, resolve, reject };
+      const waiting = { ...outgoing, payload, bytes, resolve, reject };
       abort = () => this.#abort(waiting);
       own?.addEventListener("abort", abort);
       this.#awaited.add(waiting);
@@ -258,8 +260,9 @@ export class Outbox {
   /** Whether more appends are waiting than fit into a batch. */
   get #isFull(): boolean {
     const count = this.#fitting();
-    // An append and a close that are made in the same tick are no reason to open a pipeline.
-    return count < this.#waiting.length && !this.#waiting[count]?.close;
+    const next = this.#waiting[count];
+    // Neither a close nor an append that names another id is a reason to open a pipeline.
+    return next !== undefined && !next.close && next.streamId === this.#waiting[0]?.streamId;
   }
 
   #takeBatch(): Waiting[] {
@@ -277,7 +280,7 @@ export class Outbox {
       const isTooMuch = records > this.#maxRecords || bytes > this.#maxBytes;
       // These apply to a whole batch, so they must not be shared with other appends.
       const isAlone = next.expectedOffset !== undefined || next.writerSequence || next.close;
-      if (count > 0 && (isAlone || isTooMuch)) break;
+      if (count > 0 && (isAlone || isTooMuch || next.streamId !== this.#waiting[0]?.streamId)) break;
       count += 1;
       if (isAlone) break;
     }
@@ -300,6 +303,7 @@ export class Outbox {
       stream,
       producer: { ...producer },
       settings: this.#waiting[0]?.settings,
+      streamId: this.#waiting[0]?.streamId,
       triesMax: patientTriesMax,
       // Without a token, assume that the credential is renewable: the transport may reload a client certificate.
       renewsCredential: () => token?.isRenewable ?? true,

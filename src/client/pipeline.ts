@@ -25,7 +25,7 @@ export interface AppendQueue<Append extends AppendBatch> {
 
 export type PipelineOptions = Pick<
   AppenderOptions<AppendBatch>,
-  "stream" | "producer" | "settings" | "triesMax" | "renewsCredential"
+  "stream" | "producer" | "settings" | "streamId" | "triesMax" | "renewsCredential"
 >;
 
 /** Maximum number of batches in flight. */

@@ -10,6 +10,7 @@ import { appendNumbered, type Numbering } from "./append.ts";
 import { checkWhole, timestampOf } from "./arguments.ts";
 import type { NodeClient } from "./client.ts";
 import type { Codec } from "./codec.ts";
+import { createChecked } from "./create.ts";
 import { Committer, Cursor } from "./cursor.ts";
 import { checkOpen, toRequestError } from "./errors.ts";
 import { followParts } from "./follower.ts";
@@ -107,6 +108,8 @@ export class Stream<In, Out = In> {
   readonly name: string;
   readonly #context: StreamContext<In, Out>;
   readonly #records: RecordReader<Out>;
+  /** The stream that this handle last created, or else first appended to. */
+  #streamId: bigint | undefined;
 
   constructor(context: StreamContext<In, Out>) {
     this.name = context.name;
@@ -130,6 +133,8 @@ export class Stream<In, Out = In> {
     const { appending, codec, settings } = this.#context;
     if (expectedOffset !== undefined) checkWhole(expectedOffset, "expectedOffset");
     const outbox = this.#context.outbox();
+    // After an expiry, a new stream would look complete to its readers, although its beginning is missing.
+    const needsSameStream = close || settings?.idleTtlS !== undefined || settings?.expiresAt !== undefined;
     const pending = outbox.append({
       payload: payloadOf(records, codec),
       records: records.length,
@@ -137,14 +142,17 @@ export class Stream<In, Out = In> {
       writerSequence: writerSequence === undefined ? undefined : new TextEncoder().encode(writerSequence),
       close,
       settings,
+      streamId: needsSameStream ? this.#streamId : undefined,
       signal,
     });
-    return await appending.add(pending, outbox.calls);
+    const appended = await appending.add(pending, outbox.calls);
+    this.#streamId ??= appended.streamId;
+    return appended;
   }
 
   /**
    * Closes the stream permanently, after the appends that were made before. Readers end when they reach the end. Safe to
-   * repeat. A missing stream is created empty, so that its readers don't wait.
+   * repeat. If this handle has not been used to write, a missing stream is created empty, so that its readers don't wait.
    * @returns the end of the stream, as `nextOffset`.
    */
   async close(options: Pick<AppendConditions, "expectedOffset" | "signal"> = {}): Promise<Appended> {
@@ -227,10 +235,12 @@ export class Stream<In, Out = In> {
   async create(): Promise<void> {
     const { client, name, settings } = this.#context;
     try {
-      await whenAnswered(() => client.streams.createStream({ name, settings }));
+      this.#streamId = (await whenAnswered(() => createChecked(client, name, settings))).stream?.id;
     } catch (error) {
       // Ignore STREAM_EXISTS, which only means that the stream already exists with other settings.
-      if (toRequestError(error).detail?.reason !== Reason.STREAM_EXISTS) throw error;
+      const { detail } = toRequestError(error);
+      if (detail?.reason !== Reason.STREAM_EXISTS) throw error;
+      this.#streamId = detail.streamId || undefined;
     }
   }
 

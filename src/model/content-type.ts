@@ -6,9 +6,6 @@ import { findJsonSyntaxError } from "../base/json-syntax.ts";
 import { invalidField } from "./errors.ts";
 import { eachRecord, recordValue } from "./records.ts";
 
-/** A media type with optional parameters (RFC 9110, section 8.3.1), or the empty text. */
-export const mediaTypePattern = /^(?:[\w!#$&^.+-]+\/[\w!#$&^.+-]+(?: *;[ -~]*)?)?$/;
-
 export function isJsonType(contentType: string): boolean {
   return contentType !== "" && /^(?:application\/json|[^;]+\+json) *(?:;|$)/i.test(contentType);
 }

@@ -7,8 +7,10 @@
  * @module
  */
 
-import { mediaTypePattern } from "./content-type.ts";
 import { settingName } from "./setting-name.ts";
+
+/** A media type with optional parameters (RFC 9110, section 8.3.1), or the empty text. */
+const mediaTypePattern = /^(?:[\w!#$&^.+-]+\/[\w!#$&^.+-]+(?: *;[ -~]*)?)?$/;
 
 export type Setting = NumberSetting | TextSetting | InstantSetting;
 

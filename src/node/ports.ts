@@ -99,6 +99,7 @@ function apiOf(context: NodeContext, { tls, tokens }: Credentials, { permissions
     limits,
     newStreamSettings: context.createOnAppend ? context.defaults : undefined,
     clock: systemClock,
+    agreedMicros: context.time.correctedMicros,
     logger,
     registry,
     version,

@@ -82,7 +82,7 @@ export class GroupViews {
     nowMs: number,
   ): FollowerView[] {
     // A replica that has only batch 0 hasn't shown yet that it can follow this log.
-    const enough = Math.max(2, g.log.end - this.#catchUpMaxBatches);
+    const enough = Math.max(Math.min(2, g.log.end), g.log.end - this.#catchUpMaxBatches);
     const views: FollowerView[] = [];
     for (const [replica, { isLeaving }] of g.pendingFetches) {
       const durable = durableEndOf(g, role, replica);

@@ -115,6 +115,7 @@ test("an append waits for a renewal unless a committed one covers it, and later 
   const outcomes = leader.append(leader.append([], "first"), "second");
   await leader.clock.pass(100);
   assert.deepEqual(outcomes, []);
+  leader.before = () => {};
   commit();
   await leader.expiresAfter(10_000);
   assert.deepEqual(outcomes, ["first", "second"]);

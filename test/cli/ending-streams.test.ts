@@ -70,6 +70,7 @@ test("defaults are set, listed and removed", options, async () => {
   );
   assert.deepEqual(lifetimes, ["90", "0"]);
   assert.match((await run(url, ["streams", "defaults", "set", "a b", "--idle-ttl", "1s"])).stderr, /Invalid prefix/);
+  assert.match((await run(url, ["streams", "defaults", "set", "", "--idle-ttl", "1s"])).stderr, /prefix is empty/);
 });
 
 test("a restore keeps closes and defaults, renews idle streams, and warns of a fixed expiry", options, async () => {

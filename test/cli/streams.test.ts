@@ -36,6 +36,8 @@ const defaults = {
   recordMaxBytes: 0,
   batchMaxBytes: 0,
   replicationFactor: 0,
+  contentType: "",
+  idleTtlS: 0,
 };
 
 test("no stream yet", { timeout }, async () => {
@@ -95,6 +97,9 @@ test("describe shows the state of a stream", { timeout }, async () => {
       "record max bytes",
       "batch max bytes",
       "replication factor",
+      "content type",
+      "expires at",
+      "idle ttl",
     ],
   );
   assert.match(stdout, /^high watermark {5}3$/m);
@@ -118,7 +123,7 @@ test("set changes the given settings, and prints the version", { timeout }, asyn
   const expected = { ...defaults, retentionAgeS: 30 * 86_400, recordMaxBytes: 65_536, batchMaxBytes: 1 << 20 };
   assert.deepEqual({ settings, settingsVersion, name }, { settings: expected, settingsVersion: 3, name: "kept" });
   const { stdout } = await streams("describe", "kept");
-  assert.deepEqual(stdout.trimEnd().split("\n").slice(-8), [
+  assert.deepEqual(stdout.trimEnd().split("\n").slice(-11), [
     "settings version   3",
     "segment max bytes  67108864",
     "segment max age    604800 s",
@@ -127,6 +132,9 @@ test("set changes the given settings, and prints the version", { timeout }, asyn
     "record max bytes   65536",
     "batch max bytes    1048576",
     "replication factor default",
+    "content type       none",
+    "expires at         none",
+    "idle ttl           none",
   ]);
 });
 

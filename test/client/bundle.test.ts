@@ -13,9 +13,9 @@ const generated = path.join("src", "wire", "gen");
 
 const folder = createWebApp();
 
-test("a page with the client loads less than 43 KB, and no server-only modules", { timeout: 60_000 }, async () => {
+test("a page with the client loads less than 45 KB, and no server-only modules", { timeout: 60_000 }, async () => {
   const code = bundlePage(folder, 'export { connect, json } from "tailrace/client";\n');
-  assert.ok(gzipSync(code).length < 43_000, `${gzipSync(code).length} bytes`);
+  assert.ok(gzipSync(code).length < 45_000, `${gzipSync(code).length} bytes`);
   assert.ok(!/["'](?:node:|@connectrpc\/connect-node)/.test(code));
 
   const { connect, json } = (await import(path.join(folder, "page.js"))) as typeof import("../../src/client/index.ts");

@@ -4,6 +4,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
+import { http2 } from "../../src/client/http2.ts";
 import { connect, text } from "../../src/client/index.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { EventReader } from "../support/events.ts";
@@ -110,7 +111,7 @@ test("closes, sequences and expiry outlast the leader, and a node joins a trimme
     await nodes.rest(0, "POST", "streams/sequenced/records?writer_sequence=5", "a");
     await nodes.rest(0, "POST", "streams/idle/records?idle_ttl=5", "a");
     // Long settings fill `_meta` faster than creations would.
-    const { streams } = connect(nodes.url(0)).services;
+    const { streams } = connect(nodes.url(0), { http: http2() }).services;
     const filler = { prefix: "x".repeat(250), settings: { contentType: `a/${"b".repeat(250)}` } };
     await until(async () => {
       await Promise.allSettled(Array.from({ length: 500 }, () => streams.setDefaults(filler)));
@@ -164,10 +165,21 @@ test(
       await writer.appendMore();
       await restart(0);
       for (const { message } of await attempts(0)) assert.match(message, /can't: n1 \(version .*n2 \(version/);
+      const atOldNode = connect(nodes.url(1), { picker: "configured" }).stream("ignored", { idleTtlMs: 60_000 });
+      await assert.rejects(atOldNode.create(), /too old. It has created the stream without them/);
       await restart(1);
       for (const { message } of await attempts(1)) assert.match(message, /can't: n2 \(version [^,]*$/);
       await restart(2);
       await nodes.rest(2, "POST", "streams/plain/records", "x");
+      const unused = [
+        await nodes.rest(2, "POST", "streams/new/records?expires_at=2020-01-01T00:00:00Z", "x"),
+        await nodes.rest(2, "POST", "streams/new/records?content_type=application/json", "x"),
+        await nodes.rest(2, "DELETE", "defaults?prefix=a/"),
+      ];
+      assert.deepEqual(
+        unused.map(({ status }) => status),
+        [400, 400, 200],
+      );
       await restart(1, released);
       assert.deepEqual(
         [(await nodes.rest(1, "GET", "streams/plain")).highWatermark, await nodes.isGone(1, "new")],
@@ -186,7 +198,6 @@ test(
       const { cluster } = await client.services.cluster.getServers({});
       assert.deepEqual(cluster?.downgrade?.blockedBy, ["lifecycle"]);
       await client.close();
-      await assert.rejects(nodes.restart(1, released), /version/);
     });
   },
 );

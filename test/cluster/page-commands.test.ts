@@ -54,6 +54,7 @@ test("docs/reference/runbook.md and docs/reference/debugging.md: a running clust
   for (const flag of ["age", "bytes"])
     run("reference/runbook.md", `tailrace streams set STREAM --retention-${flag}`, { STREAM });
   run("reference/runbook.md", "tailrace streams rm", { STREAM });
+  run("reference/runbook.md", "tailrace streams defaults set", { PREFIX: "scratch/" });
 
   shell.sh("tailrace backup backups");
   for (const command of ["backup PLACE --list", "backup PLACE", "restore PLACE --check"]) {

@@ -10,6 +10,7 @@ import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { crc32 } from "node:zlib";
 import { DataFolderError } from "../../src/model/disk-errors.ts";
+import { builtInSettings } from "../../src/stream/settings.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { unless } from "../support/skip.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
@@ -42,7 +43,9 @@ describe("a kept data folder", () => {
       assert.equal(folder.report.kind, "recovered");
       assert.deepEqual(await batchLinesOf(folder), batches);
       const streams = await streamsOf(folder);
-      assert.deepEqual(await describeStreams(streams), listed);
+      // Settings that were added after the folder was written have their defaults.
+      const completed = listed.map((stream) => ({ ...stream, settings: { ...builtInSettings, ...stream.settings } }));
+      assert.deepEqual(await describeStreams(streams), completed);
       // A producer's repeated last batch is recognized as a duplicate, and the fence still applies.
       const produced = batches.filter(({ producer }) => producer !== null);
       const last = produced.at(-1);

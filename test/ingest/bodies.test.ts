@@ -55,7 +55,7 @@ for (const version of ["HTTP/1.1", "HTTP/2"] as const) {
         const { status, ...receipt } = await startCurl([flag, ...expecting, "-T", file, url("put")]).end();
         assert.equal(status, 200);
         const fields = ["streamId", "startOffset", "nextOffset", "index", "appendTime", "digest", "duplicate"];
-        assert.deepEqual(Object.keys(receipt), fields);
+        assert.deepEqual(Object.keys(receipt), [...fields, "closed"]);
         assert.deepEqual(await batchesOf(node.url, `${prefix}/put`), [lines.map((value) => ({ value }))]);
       });
 

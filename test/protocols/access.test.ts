@@ -48,6 +48,8 @@ const restRequests: Readonly<Record<string, (stream: string) => RestRequest>> = 
   "rest/list_streams": () => ({ method: "GET", path: "/v1/streams" }),
   "rest/get_stream": (stream) => ({ method: "GET", path: `/v1/streams/${stream}/settings` }),
   "rest/update_stream": (stream) => ({ method: "PATCH", path: `/v1/streams/${stream}/settings`, body: "{}" }),
+  "rest/set_defaults": () => ({ method: "DELETE", path: "/v1/defaults?prefix=none/" }),
+  "rest/list_defaults": () => ({ method: "GET", path: "/v1/defaults" }),
   "rest/get_servers": () => ({ method: "GET", path: "/v1/cluster" }),
 };
 

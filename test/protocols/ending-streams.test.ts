@@ -154,8 +154,43 @@ describe("a closed stream", () => {
 });
 
 describe("a lifetime", () => {
+  test(
+    "fails the handle whose stream it has ended, instead of starting a stream without a beginning",
+    options,
+    async () => {
+      await rest("PUT", "defaults?prefix=handle/", '{"idleTtlS": 1}');
+      const unaware = client.stream("handle/default", { codec: text });
+      const aware = client.stream("handle/own", { codec: text, idleTtlMs: 1_000 });
+      const created = client.stream("handle/created", { codec: text });
+      await Promise.all([unaware.append("a"), aware.append("a"), created.create()]);
+      for (const { name } of [unaware, aware, created]) await until(() => isGone(name));
+      const gone = { reason: "STREAM_NOT_FOUND", nothingWritten: true };
+      await assert.rejects(aware.append("b"), gone);
+      await Promise.all([1, 2, 3].map(() => assert.rejects(aware.append("x".repeat(700_000)), gone)));
+      await assert.rejects(aware.close(), gone);
+      await assert.rejects(created.close(), gone);
+      await unaware.append("b");
+      const replaced = { reason: "STREAM_REPLACED", nothingWritten: true };
+      await assert.rejects(unaware.close(), replaced);
+      await assert.rejects(unaware.append("c", { close: true }), replaced);
+      await rest("PUT", "defaults?prefix=handle/", "{}");
+      await aware.create();
+      assert.equal((await aware.append("a", { close: true })).offset, 0);
+    },
+  );
+
+  test("isn't renewed by repeated closes", options, async () => {
+    const { streamId } = (await append("reclosed", "idle_ttl=1&close=true", "a")).json;
+    const close = () => client.services.streams.closeStream({ name: "reclosed", streamId: BigInt(streamId) });
+    const repeat = async () => {
+      for (;;) await close();
+    };
+    await assert.rejects(Promise.all([repeat(), repeat()]), /it has expired|no stream has this name/);
+  });
+
   test("deletes the stream with its cursors and groups, and frees its name", options, async () => {
-    const stream = client.stream("e/fixed", { codec: text, expiresAt: new Date(Date.now() + 3_000) });
+    const expiresAt = new Date(Date.now() + 3_000);
+    const stream = client.stream("e/fixed", { codec: text, expiresAt });
     const { streamId } = await stream.append("a");
     await stream.cursor("c").commit(1);
     await client.services.consumers.setGroup({ stream: "e/fixed", group: "g" });
@@ -166,7 +201,7 @@ describe("a lifetime", () => {
       [...cursors, ...groups].filter((each) => each.stream === "e/fixed"),
       [],
     );
-    await assert.rejects(stream.append("b"), /which has passed/);
+    await assert.rejects(client.stream("e/fixed", { codec: text, expiresAt }).append("b"), /which has passed/);
     assert.ok(BigInt((await append("e/fixed", "", "b")).json.streamId) > streamId);
   });
 
@@ -271,4 +306,9 @@ test("a stale writer sequence is rejected with the last one", options, async () 
   await assert.rejects(stream.append("b", { writerSequence: "001" }), { reason: "STALE_WRITER_SEQUENCE" });
   assert.equal(atob((await append("w/1", "writer_sequence=002", "b")).json.detail.writerSequence), "002");
   assert.equal((await append("w/1", "writer_sequence=003&split=lines", "b\nc")).json.nextOffset, "3");
+});
+
+test("an empty prefix and a writer sequence that is not UTF-8 are rejected", options, async () => {
+  assert.match((await rest("PUT", "defaults?prefix=", '{"idleTtlS": 1}')).json.message, /missing or empty/);
+  assert.match((await append("bytes", "writer_sequence=%FF", "a")).json.message, /not UTF-8/);
 });

@@ -46,13 +46,16 @@ describe("reflection", () => {
       }, async () => {
         const log = "tailrace/v1/log.proto";
         const cases: [Question, unknown][] = [
-          [symbol("tailrace.v1.LogService"), [log, "google/protobuf/timestamp.proto", "tailrace/v1/record.proto"]],
+          [
+            symbol("tailrace.v1.LogService"),
+            [log, "google/protobuf/timestamp.proto", "tailrace/v1/record.proto", "tailrace/v1/stream.proto"],
+          ],
           [symbol("no.such\n\0<b>"), Code.NotFound],
           [symbol("tailrace.v1.LogService.Append"), [log]],
           [symbol("tailrace.v1.LogService.Nope"), Code.NotFound],
           [symbol("tailrace.v1.ReadRequest.wait_ms"), [log]],
           [symbol("tailrace.v1.FORM_PAYLOAD"), [log]],
-          [symbol("tailrace.v1.ErrorDetail"), ["tailrace/v1/error.proto", "tailrace/v1/stream.proto"]],
+          [symbol("tailrace.v1.ErrorDetail"), ["tailrace/v1/error.proto"]],
           [file(log), [log]],
           [{ case: "allExtensionNumbersOfType", value: "tailrace.v1.Record" }, "allExtensionNumbersResponse"],
           [{ case: "allExtensionNumbersOfType", value: "nope" }, Code.NotFound],

@@ -362,6 +362,8 @@ const others: Case[] = [
         recordMaxBytes: "0",
         batchMaxBytes: "0",
         replicationFactor: "0",
+        contentType: "",
+        idleTtlS: "0",
       },
     },
   },

@@ -35,7 +35,14 @@ describe("REST", () => {
     assert.equal(response.status, 200);
     assert.equal(response.headers.get("content-type"), "application/json");
     const { digest, appendTime, ...rest } = (await response.json()) as Record<string, string>;
-    assert.deepEqual(rest, { streamId: "2", startOffset: "0", nextOffset: "1", index: "2", duplicate: false });
+    assert.deepEqual(rest, {
+      streamId: "2",
+      startOffset: "0",
+      nextOffset: "1",
+      index: "2",
+      duplicate: false,
+      closed: false,
+    });
     assert.equal(Buffer.from(digest ?? "", "base64").length, 32);
     assert.match(appendTime ?? "", /^\d{4}-/);
     const read = (await (await get("first")).json()) as { batches: { records: { value: string }[] }[] };
@@ -171,7 +178,7 @@ describe("REST", () => {
     });
     assert.equal(status, 200);
     const { batches, streamId, ...rest } = JSON.parse(await (await get("full")).text());
-    assert.deepEqual(rest, { nextOffset: "2", logStart: "0", highWatermark: "2", lagMs: 0 });
+    assert.deepEqual(rest, { nextOffset: "2", logStart: "0", highWatermark: "2", lagMs: 0, closed: false });
     const [{ appendTime, digest, ...batch }] = batches;
     const records = [{ value: "" }, { value: "", headers: [{ name: "empty", value: "" }] }];
     assert.deepEqual(batch, { records, startOffset: "0", recordCount: 2, index: "2", term: "1" });
@@ -434,6 +441,8 @@ describe("REST: settings", () => {
       recordMaxBytes: "0",
       batchMaxBytes: "0",
       replicationFactor: "0",
+      contentType: "",
+      idleTtlS: "0",
     };
     assert.deepEqual([shown.name, shown.settings], ["set/records", settings]);
     const response = await patch("set/records", '{"retentionAgeS": 60, "retention_bytes": "1073741824"}');

@@ -147,6 +147,8 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
             recordMaxBytes: "0",
             batchMaxBytes: "0",
             replicationFactor: "0",
+            contentType: "",
+            idleTtlS: "0",
           },
           settingsVersion: "2",
           nextIndex: "",

@@ -81,7 +81,13 @@ class Directed {
   async fillMeta(changes: number): Promise<void> {
     for (let count = 0; count < changes; count++) {
       const change = this.leader.streams.setDefaults("a/", { contentType: `a/${"b".repeat(250)}${count}` });
-      assert.equal(await outcomeOf(this.world, change.then(() => "set")), "set");
+      assert.equal(
+        await outcomeOf(
+          this.world,
+          change.then(() => "set"),
+        ),
+        "set",
+      );
     }
   }
 

@@ -7,11 +7,11 @@ import { accessTokenId } from "../../access/access-token.ts";
 import type { AccessToken } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { withCluster } from "../common/cluster-connection.ts";
 import { exitCodes } from "../common/exit.ts";
+import { isoOf } from "../common/iso-of.ts";
 import { notice } from "../common/notice.ts";
 import type { Addresses } from "../common/options.ts";
 import { printResult, standardOutput } from "../common/output.ts";
 import { columns } from "../common/table.ts";
-import { isoOf } from "../read/json-printer.ts";
 
 export interface TokensOptions {
   readonly server: Addresses;

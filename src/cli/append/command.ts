@@ -2,7 +2,7 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import { parseBytes } from "../../base/units.ts";
 import { clientCommand } from "../common/declare.ts";
 import { type Ended, parseEpoch, parseFence, parseOffset } from "../common/options.ts";
-import { addStreamSettings } from "../streams/settings.ts";
+import { addStreamSettings } from "../common/stream-settings.ts";
 import { parseProducerId } from "./producer.ts";
 import type { Rate } from "./rate.ts";
 
@@ -26,8 +26,8 @@ export function addAppend(program: Command, ended: Ended): void {
   - A line that is not a JSON object, or lacks the field, gets no key or time. The summary counts such lines.
   - A JSON array, indented JSON and lines that end with CR are rejected. Without these flags they get a warning.
 
---close closes the stream with the last batch, atomically. If a slow input ends after its last lines were sent, the close
-follows them. After an error or Ctrl-C, the stream stays open.
+--close closes the stream with the last batch, atomically. If a slow input ends after its last lines were sent, the
+close follows them. After an error or Ctrl-C, the stream stays open.
 
 With --producer, it is safe to run the same command again, after a crash or when the input has grown: it appends only
 the lines that are missing. If the connection breaks, the command reconnects and resends the unacknowledged batches.

@@ -17,9 +17,9 @@ import {
 import { toNotices } from "../../wire/notice.ts";
 import { toPosition } from "../../wire/position.ts";
 import { sentences } from "../common/failure.ts";
+import { isoOf } from "../common/iso-of.ts";
 import { onOneLine } from "../common/one-line.ts";
 import { columns } from "../common/table.ts";
-import { isoOf } from "../read/json-printer.ts";
 
 /** The findings, then a table of the nodes with their load and lag. */
 export function statusText(overview: Overview, nowMs: number): string {

@@ -13,10 +13,10 @@ import { withCluster } from "../common/cluster-connection.ts";
 import { pagesOf } from "../common/connection.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
+import { isoOf } from "../common/iso-of.ts";
 import { notice } from "../common/notice.ts";
 import { printResult, printResults } from "../common/output.ts";
 import { columns } from "../common/table.ts";
-import { isoOf } from "../read/json-printer.ts";
 import { parseStartPosition, startPositionWords } from "../read/start-position.ts";
 
 type Consumers = NodeClient["consumers"];

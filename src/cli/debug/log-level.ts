@@ -7,10 +7,10 @@ import type { LogLevel } from "../../wire/gen/tailrace/v1/debug_pb.ts";
 import type { CommandClient } from "../common/connection.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { exitCodes } from "../common/exit.ts";
+import { isoOf } from "../common/iso-of.ts";
 import { notice } from "../common/notice.ts";
 import { printResults } from "../common/output.ts";
 import { columns } from "../common/table.ts";
-import { isoOf } from "../read/json-printer.ts";
 import { callMaxMs, callNode, discover, type Outcome, outcomeOf, targetNamed, whyOf } from "./nodes.ts";
 
 interface LogLevelOptions extends ClientOptions {

@@ -4,7 +4,7 @@ import type { CheckpointState } from "../../wire/checkpoint.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../../wire/checkpoint.ts";
 import { controlPayloadJson } from "../../wire/control-payload.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
-import { isoOf } from "../read/json-printer.ts";
+import { isoOf } from "../common/iso-of.ts";
 
 export function kindName(kind: BatchKind): string {
   return Object.entries(BatchKind).find(([, value]) => value === kind)?.[0] ?? String(kind);

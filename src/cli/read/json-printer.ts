@@ -2,12 +2,11 @@
  * Prints records as JSON, one per line. `tailrace tail` puts the member `stream` first.
  * @module
  */
-import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { sliceRecords } from "../../model/records.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { type JsonStyle, jsonMembers } from "../../wire/record-json.ts";
-import { toMicros } from "../../wire/timestamp.ts";
+import { isoOf } from "../common/iso-of.ts";
 import { unescapedControls } from "../common/one-line.ts";
 import { RecordPrinter } from "./record-printer.ts";
 
@@ -47,12 +46,4 @@ export function textOrBase64(name: string, bytes: Uint8Array): object {
   } catch {
     return { [`${name}Base64`]: Buffer.from(bytes).toString("base64") };
   }
-}
-
-/** ISO 8601 in UTC, with microseconds unless the time is a whole number of milliseconds. */
-export function isoOf(time: Timestamp): string {
-  const micros = toMicros(time, "time");
-  const iso = new Date(Math.floor(micros / 1000)).toISOString();
-  const rest = micros - Math.floor(micros / 1000) * 1000;
-  return rest === 0 ? iso : `${iso.slice(0, -1)}${String(rest).padStart(3, "0")}Z`;
 }

@@ -2,7 +2,7 @@ import { type Command, Option } from "commander";
 import { clientCommand, subcommand } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { durationBetween, parseCount, parseFence, parseOffset } from "../common/options.ts";
-import { addStreamSettings } from "./settings.ts";
+import { addStreamSettings } from "../common/stream-settings.ts";
 
 const load = () => import("./streams.ts");
 

@@ -14,7 +14,7 @@ import { CommandError, exitCodes } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { onOneLine } from "../common/one-line.ts";
 import { jsonLine, printResult, standardOutput } from "../common/output.ts";
-import { jsonOfSettings, type SettingsOptions, settingLines, settingsOfFlags } from "./settings.ts";
+import { jsonOfSettings, type SettingsOptions, settingLines, settingsOfFlags } from "../common/stream-settings.ts";
 
 export async function listDefaults(options: ClientOptions): Promise<void> {
   const { defaults } = await withCluster(options.server, ({ streams }) => streams.listDefaults({}));
@@ -42,6 +42,8 @@ async function replace(
   settings: Partial<StreamSettings>,
   { server }: ClientOptions,
 ): Promise<PrefixDefaults> {
+  // An unset shell variable must not reach all streams.
+  if (prefix === "") throw new CommandError("the prefix is empty. For all streams, give '*'.", exitCodes.usage);
   const request = { prefix, settings: settingsMessage(settings) };
   const { defaults } = await withCluster(server, ({ streams }) => streams.setDefaults(request));
   return present(defaults, "the response has no defaults");

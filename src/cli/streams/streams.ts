@@ -7,6 +7,7 @@ import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { present } from "../../base/assert.ts";
 import { clockToleranceMicros } from "../../base/clock-tolerance.ts";
 import { formatBytes, formatCount, hex } from "../../base/units.ts";
+import { createChecked } from "../../client/create.ts";
 import { fenceStream as fence } from "../../client/index.ts";
 import { systemClock } from "../../host/clock.ts";
 import { type Stream, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
@@ -17,11 +18,12 @@ import { pagesOf } from "../common/connection.ts";
 import { shownCredential } from "../common/credentials.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
+import { isoOf } from "../common/iso-of.ts";
 import { notice } from "../common/notice.ts";
 import { onOneLine, terminalSafeJson } from "../common/one-line.ts";
 import { jsonLine, printResult, standardOutput } from "../common/output.ts";
-import { isoOf, textOrBase64 } from "../read/json-printer.ts";
-import { jsonOfSettings, type SettingsOptions, settingLines, settingsOfFlags } from "./settings.ts";
+import { jsonOfSettings, type SettingsOptions, settingLines, settingsOfFlags } from "../common/stream-settings.ts";
+import { textOrBase64 } from "../read/json-printer.ts";
 
 export interface ListOptions extends ClientOptions {
   readonly prefix?: string;
@@ -45,8 +47,8 @@ export async function listStreams({ server, prefix = "", json }: ListOptions): P
 }
 
 export async function createStream(name: string, options: ClientOptions & SettingsOptions): Promise<void> {
-  const request = { name, settings: settingsMessage(settingsOfFlags(options)) };
-  const { stream, created } = await withCluster(options.server, ({ streams }) => streams.createStream(request));
+  const settings = settingsMessage(settingsOfFlags(options));
+  const { stream, created } = await withCluster(options.server, (client) => createChecked(client, name, settings));
   const line = `${created ? "created" : "already exists:"} ${name} (id ${stream?.id})`;
   await printResult(options, { isNew: created, ...(stream && jsonOf(stream)) }, line);
 }

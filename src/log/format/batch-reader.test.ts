@@ -27,6 +27,7 @@ describe("the batch reader", () => {
     assert.deepEqual(readBatch(bytes, group, systemHash), {
       kind: BatchKind.records,
       codec: 0,
+      flags: undefined,
       payloadBytes: 40,
       group,
       index: 4,
@@ -99,7 +100,7 @@ describe("the batch reader", () => {
     { name: "offset span", bytes: { 44: 2 } },
     { name: "version", bytes: { 6: 2 } },
     { name: "kind", bytes: { 7: 200 } },
-    { name: "mandatory flag", bytes: { 11: 1 } },
+    { name: "mandatory flag", bytes: { 11: 2 } },
   ];
   for (const { name, bytes } of newer) {
     test(`reports a newer version for an unknown ${name}`, () => {

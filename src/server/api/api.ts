@@ -54,6 +54,8 @@ export interface ApiOptions {
   /** Settings of streams that are created by their first append. If absent, appends don't create streams. */
   readonly newStreamSettings?: StreamSettings | undefined;
   readonly clock: Clock;
+  /** The time by which streams expire. Default: that of `clock`. */
+  readonly agreedMicros?: () => number;
   readonly logger: Logger;
   /** Registry for the port's metrics. `/metrics` returns everything in it. */
   readonly registry: Registry;
@@ -166,6 +168,7 @@ export function createApi(options: ApiOptions): Api {
     limits,
     newStreamSettings: options.newStreamSettings,
     clock,
+    agreedMicros: options.agreedMicros ?? (() => clock.nowMicros()),
     metrics,
     appendTimes: new AppendTimes(clock),
     debug: options.debug,

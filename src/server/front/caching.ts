@@ -29,14 +29,14 @@ const tagDigestBytes = 12;
  * the cache must revalidate it.
  */
 export function cacheControl(
-  { callers, permissions, clock }: ApiContext,
+  { callers, permissions, agreedMicros }: ApiContext,
   response: ReadOutput,
   { stream, streamId }: { readonly stream: string; readonly streamId: number | undefined },
 ): string {
   if (!response.isImmutable || (streamId === undefined && !response.isAtClose)) return noStore;
   if (!callers.isOpen && !permissions.allows({ caller: anonymousCaller }, "view", stream)) return noStore;
   if (streamId === undefined) return "public, no-cache";
-  const maxAgeS = Math.min(callers.isOpen ? openMaxAgeS : policyMaxAgeS, keptForS(response, clock.nowMicros()));
+  const maxAgeS = Math.min(callers.isOpen ? openMaxAgeS : policyMaxAgeS, keptForS(response, agreedMicros()));
   return `public, max-age=${maxAgeS}, immutable`;
 }
 

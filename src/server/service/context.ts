@@ -41,6 +41,8 @@ export interface ApiContext {
   /** Settings of streams that are created by their first append. Undefined if appends don't create streams. */
   readonly newStreamSettings: StreamSettings | undefined;
   readonly clock: Clock;
+  /** The time by which streams expire. In a cluster, it may differ from `clock`. */
+  readonly agreedMicros: () => number;
   readonly metrics: ApiMetrics;
   readonly appendTimes: AppendTimes;
   readonly debug: DebugContext | undefined;

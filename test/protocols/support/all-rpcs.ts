@@ -77,7 +77,9 @@ export function requestOn(rpc: string, stream: string): JsonObject {
     (value, { name, isList }) => ({ [name]: isList ? [value] : value }),
     stream,
   );
-  return request as JsonObject;
+  // The condition fails, so the stream stays open for the next calls of a test.
+  const condition = rpc.endsWith("/CloseStream") && { expectedOffset: "1000000" };
+  return { ...(request as JsonObject), ...condition };
 }
 
 function isFile(value: unknown): value is DescFile {

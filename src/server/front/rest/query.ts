@@ -112,6 +112,9 @@ function secondsOf(name: string, text: string): number {
 /** The conditions of an append: the same fields as in an AppendRequest. */
 export function conditionsIn(query: Query): AppendOptions {
   const [fence, writerSequence] = [query.get("fence"), query.get("writer_sequence")];
+  // Decoding has replaced each invalid byte with this character, so different sequences would compare as equal.
+  if (writerSequence?.includes("\uFFFD"))
+    throw invalidField("writer_sequence", "it is not UTF-8", "Send text, such as a number padded with zeros");
   const request = create(AppendRequestSchema, {
     producer: producerIn(query),
     fence: fence === undefined ? undefined : new TextEncoder().encode(fence),

@@ -79,8 +79,9 @@ export async function changeSettings(web: WebRequest, api: FrontContext, call: H
 /** Replaces the defaults of a prefix with the settings in the body. DELETE removes them. */
 export async function changeDefaults(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Response> {
   const prefix = queryOf(web, ["prefix"]).get("prefix");
-  if (prefix === undefined)
-    throw invalidField("prefix", "it is missing", "Add ?prefix=answers/, or ?prefix=* for all streams");
+  // An empty prefix is more likely an unset variable than a wish to change all streams.
+  if (!prefix)
+    throw invalidField("prefix", "it is missing or empty", "Add ?prefix=answers/, or ?prefix=* for all streams");
   const settings = web.method === "DELETE" ? undefined : settingsIn(await bodyOf(web, api, call));
   const request = create(SetDefaultsRequestSchema, { prefix, settings });
   const response = await api.pipeline.run(streamService.setDefaults, request, call);

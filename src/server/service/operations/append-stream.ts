@@ -14,6 +14,7 @@ import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { findSuccessor } from "../stream-by-name.ts";
+import { holdForAppend } from "./append.ts";
 import type { AppendCommand } from "./requests.ts";
 import { passGate, streamForAppend } from "./stream-for-append.ts";
 
@@ -188,7 +189,7 @@ class Intake {
     const startMs = this.#api.clock.monotonicMs();
     const outcome = stream.append(command.payload, span ? { ...options, trace: span } : options);
     if (span) endWith(span, outcome);
-    const release = stream.hold();
+    const release = holdForAppend(stream);
     const ended = () => {
       release();
       this.#api.appendTimes.ended(stream.name, startMs);

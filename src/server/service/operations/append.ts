@@ -1,4 +1,4 @@
-import type { AppendResult } from "../../../stream/types.ts";
+import type { AppendResult, Stream } from "../../../stream/types.ts";
 import { appendedRange } from "../../../wire/append-response.ts";
 import { appendMessage, appendPath, withStreamId } from "../../forward/append-messages.ts";
 import type { LeaderRequest } from "../../forward/served-stream.ts";
@@ -37,8 +37,7 @@ export async function append(api: ApiContext, command: AppendCommand, call: Call
   for (let isLast = streamId !== undefined; ; isLast = true) {
     const { name } = stream;
     const startMs = api.clock.monotonicMs();
-    // A short lifetime must not end while the stream elects a leader.
-    const release = stream.hold();
+    const release = holdForAppend(stream);
     try {
       const appended = await call.raceDeadline(stream.atLeader(appending));
       const isResponse = appended instanceof Uint8Array;
@@ -54,4 +53,9 @@ export async function append(api: ApiContext, command: AppendCommand, call: Call
       api.appendTimes.ended(name, startMs);
     }
   }
+}
+
+/** Keeps a short lifetime from ending while the stream elects a leader. Returns the function that ends this. */
+export function holdForAppend(stream: Pick<Stream, "closed" | "hold">): () => void {
+  return stream.closed ? () => {} : stream.hold();
 }

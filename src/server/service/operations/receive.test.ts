@@ -40,7 +40,7 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
   await stream.append(payloadOf(...values));
   const dead = await streams.getForAppend("dead");
   const { name, id, logStart, highWatermark } = stream;
-  const here: Here & Pick<Stream, "name" | "id" | "deleted"> = {
+  const here: Here & Pick<Stream, "name" | "id" | "deleted" | "use" | "hold"> = {
     name,
     id,
     logStart,
@@ -49,6 +49,8 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
     read: (request) => stream.read(request),
     resolve: (start) => stream.resolve(start),
     confirm: async () => {},
+    use: () => stream.use(),
+    hold: () => stream.hold(),
   };
   change(here);
   const find = async (streamName: string) => (streamName === "a" ? here : streams.get(streamName));

@@ -30,8 +30,11 @@ export function passGate(api: ApiContext, command: AppendCommand, call: Call): P
   const { stream, options, settings } = command;
   const hasNewSettings = settings !== undefined && featuresOf(settingsInUse(settings)).length > 0;
   if (!options.close && !options.writerSequence && !hasNewSettings) return undefined;
-  const what = options.close ? "close" : "append to";
-  return call.race(openCluster(api).useFeature(lifecycle, `Cannot ${what} stream "${stream || call.stream}"`, itself));
+  const cluster = openCluster(api);
+  const action = `Cannot ${options.close ? "close" : "append to"} stream "${stream || call.stream}"`;
+  if (options.close || options.writerSequence) return call.race(cluster.useFeature(lifecycle, action, itself));
+  // Settings count as a use only if they create a stream, so a rejected append doesn't rule out a downgrade.
+  return cluster.features && call.race(cluster.features.check(lifecycle, action));
 }
 
 /** The synchronous fast path. Undefined if the lookup would wait or fail; `streamForAppend` handles these cases. */

@@ -268,8 +268,13 @@ async function setDefaults(api: ApiContext, request: SetDefaultsRequest, call: C
   const prefix = checkedPrefix(request.prefix);
   const settings = givenSettings(request.settings);
   fillSettings(settings, builtInSettings, api.limits);
-  await call.race(openCluster(api).useFeature(lifecycle, `Cannot set defaults for "${prefix}"`, itself));
-  await call.race(openStreams(api).setDefaults(prefix, settings, call));
+  // Removing nothing must not rule out a downgrade.
+  const isRemoval = Object.keys(settings).length === 0;
+  if (isRemoval) await call.race(openStreams(api).caughtUp(call));
+  if (!isRemoval || openStreams(api).defaults.has(prefix)) {
+    await call.race(openCluster(api).useFeature(lifecycle, `Cannot set defaults for "${prefix}"`, itself));
+    await call.race(openStreams(api).setDefaults(prefix, settings, call));
+  }
   return create(SetDefaultsResponseSchema, { defaults: { prefix, settings: settingsMessage(settings) } });
 }
 

@@ -17,8 +17,8 @@ import {
   settingRows,
 } from "../../model/stream-settings.ts";
 import type { StreamSettings as SettingsMessage } from "../../wire/gen/tailrace/v1/stream_pb.ts";
-import { orNone, parseCount, parseSeconds, parseSize } from "../common/options.ts";
-import { isoOf } from "../read/json-printer.ts";
+import { isoOf } from "./iso-of.ts";
+import { orNone, parseCount, parseSeconds, parseSize } from "./options.ts";
 
 /** A flag takes a time with any unit, so its name lacks the `S` of the setting's name. */
 type OptionName<Name> = Name extends `${infer Stem}S` ? Stem : Name;

@@ -207,7 +207,9 @@ describe("a server that can't be reached", () => {
   });
 
   test("never responds", async () => {
-    const { says } = await failure(await listenRaw(() => {}), { connectMaxMs: 50 });
+    // On a busy machine, the time to connect would make the server count as far, and give it more time.
+    const clock = { ...systemClock, monotonicMs: () => 0 };
+    const { says } = await failure(await listenRaw(() => {}), { clock, connectMaxMs: 50 });
     assert.equal(says, "failed: no answer within 0.05 s");
   });
 

@@ -15,8 +15,10 @@ export async function createChecked(
   settings: NewStreamSettings | undefined,
 ): Promise<CreateStreamResponse> {
   const response = await streams.createStream({ name, settings });
-  const needsLifecycle = settings?.idleTtlS || settings?.expiresAt || settings?.contentType;
-  if (!needsLifecycle || response.stream?.settings?.idleTtlS !== undefined) return response;
+  // A caller without the permission `view` gets back only the settings that it gave.
+  const names = ["idleTtlS", "expiresAt", "contentType"] as const;
+  const isKnown = names.some((each) => response.stream?.settings?.[each] !== undefined);
+  if (isKnown || !names.some((each) => settings?.[each])) return response;
   const advice = response.created ? "It has created the stream without them: delete it, and upgrade" : "Upgrade";
   const message = `Cannot give "${name}" a lifetime or content type: the node is too old. ${advice} all nodes`;
   throw new RequestError("refused", Code.FailedPrecondition, message);

@@ -12,6 +12,7 @@ export type Reason =
   | "invalid_field"
   | "stream_not_found"
   | "stream_replaced"
+  | "group_not_found"
   | "stream_exists"
   | "below_log_start"
   | "past_end"
@@ -54,6 +55,7 @@ const codes: Record<Reason, ErrorCode> = {
   invalid_field: "invalid_argument",
   stream_not_found: "not_found",
   stream_replaced: "not_found",
+  group_not_found: "not_found",
   stream_exists: "already_exists",
   below_log_start: "out_of_range",
   past_end: "out_of_range",

@@ -5,6 +5,7 @@ import { ClusterService } from "../wire/gen/tailrace/v1/cluster_pb.ts";
 import { ConsumerService } from "../wire/gen/tailrace/v1/consumer_pb.ts";
 import { LogService } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService } from "../wire/gen/tailrace/v1/stream_pb.ts";
+import { withReason } from "./errors.ts";
 
 /** The services that the low-level functions, such as `appendBatch`, need. */
 export interface TailraceClient {
@@ -49,7 +50,8 @@ function serviceClient<Service extends DescService>(service: Service, transport:
 
 async function unary(transport: Transport, method: DescMethodUnary, input: Message, options: CallOptions = {}) {
   const { signal, timeoutMs, headers, contextValues, onHeader, onTrailer } = options;
-  const { header, message, trailer } = await transport.unary(method, signal, timeoutMs, headers, input, contextValues);
+  const response = transport.unary(method, signal, timeoutMs, headers, input, contextValues);
+  const { header, message, trailer } = await response.catch((error) => Promise.reject(withReason(error)));
   onHeader?.(header);
   onTrailer?.(trailer);
   return message;
@@ -62,10 +64,14 @@ function stream(transport: Transport, method: DescMethodStreaming, input: Messag
     method.methodKind === "server_streaming" ? once(input) : (input as unknown as AsyncIterable<Message>);
   const response = transport.stream(method, signal, timeoutMs, headers, requests, contextValues);
   return (async function* () {
-    const { header, message, trailer } = await response;
-    onHeader?.(header);
-    yield* message;
-    onTrailer?.(trailer);
+    try {
+      const { header, message, trailer } = await response;
+      onHeader?.(header);
+      yield* message;
+      onTrailer?.(trailer);
+    } catch (error) {
+      throw withReason(error);
+    }
   })();
 }
 

@@ -282,7 +282,8 @@ export class ClusterTransport implements Transport {
   /** Records a failed call. Returns whether another node may succeed. */
   #failed(node: Node, { kind, code, detail }: RequestError): boolean {
     if (kind === "refused") return detail?.reason === Reason.NOT_READY;
-    if (kind === "aborted") return false;
+    // The node is not at fault if the token function has failed.
+    if (kind === "aborted" || code === Code.Unauthenticated) return false;
     node.isUp = false;
     // The connection may be dead without having closed, and the transport would reuse it.
     if (code === Code.DeadlineExceeded) node.transport = this.#options.transportOf(node.url);

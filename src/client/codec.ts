@@ -47,6 +47,22 @@ export const text: Codec<string> = {
 };
 
 /**
+ * The codec for one sequence of writes. UTF-8 can't encode half of a surrogate pair, so a first half at the end of a
+ * text moves to the record that begins with the second half.
+ */
+export function forWrites<In, Out>(codec: Codec<In, Out>): Codec<In, Out> {
+  if ((codec as unknown) !== text) return codec;
+  let half = "";
+  const encode = (value: unknown) => {
+    if (typeof value !== "string" || value === "") return text.encode(value as string);
+    const joined = (value.charCodeAt(0) & 0xfc00) === 0xdc00 ? half + value : value;
+    half = (value.charCodeAt(value.length - 1) & 0xfc00) === 0xd800 ? value.slice(-1) : "";
+    return text.encode(half ? joined.slice(0, -1) : joined);
+  };
+  return { ...codec, encode };
+}
+
+/**
  * Values as JSON.
  * @param schema Checks values before they are appended and after they are read. Without a schema, the type is not
  * checked at run time.

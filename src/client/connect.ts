@@ -6,6 +6,7 @@ import { RecentValues } from "../base/recent-values.ts";
 import { createClient, type NodeClient } from "./client.ts";
 import { ClusterTransport } from "./cluster-transport.ts";
 import { bytes, type Codec } from "./codec.ts";
+import { type Connection, observed } from "./connection.ts";
 import { type CommitConditions, Committer } from "./cursor.ts";
 import { checkOpen } from "./errors.ts";
 import { createFetchTransport } from "./fetch-transport.ts";
@@ -13,9 +14,11 @@ import { Outbox, type Pipeline } from "./outbox.ts";
 import { nearest, type Picker } from "./picker.ts";
 import { PrefixFollower, type PrefixReadOptions } from "./prefix-follower.ts";
 import { clusterNodes, isPage, type Resolver } from "./resolver.ts";
+import { type StreamOptions, settingsOf } from "./settings.ts";
+import { SharedTails } from "./shared-tails.ts";
 import { PendingWork, SharedAbort } from "./sharing.ts";
 import { RecordReader, type StoredRecord } from "./stored-record.ts";
-import { Stream, type StreamOptions, settingsOf } from "./stream.ts";
+import { Stream } from "./stream.ts";
 import { Token, type TokenSource } from "./token.ts";
 
 type Address = string | URL;
@@ -49,6 +52,8 @@ export interface ConnectOptions {
    * and discovered nodes are only a fallback.
    */
   readonly picker?: Picker | "configured" | undefined;
+  /** Called when `connection.state` changes, at the first failure already. */
+  readonly onConnection?: ((connection: Connection) => void) | undefined;
 }
 
 /**
@@ -71,6 +76,8 @@ export class Tailrace {
   readonly services: NodeClient;
   readonly #token: Token | undefined;
   readonly #pipeline: Pipeline | undefined;
+  readonly #tails: SharedTails | undefined;
+  #connection: Connection = { state: "connecting" };
   readonly #closed = new SharedAbort();
   readonly #appending = new PendingWork();
   readonly #committing = new PendingWork();
@@ -101,11 +108,23 @@ export class Tailrace {
       (token === undefined || isPrivate(found)) &&
       !(isPublicPage && isLocal(found));
     const closed = this.#closed;
-    this.services = createClient(
+    const routed =
       typeof transport === "function"
         ? new ClusterTransport({ addresses, transportOf: transport, mayCall, resolver, picker, closed })
-        : transport,
-    );
+        : transport;
+    const report = (connection: Connection) => {
+      const isChange = connection.state !== this.#connection.state;
+      this.#connection = connection;
+      // An error of the listener must not fail the call that has caused the change.
+      if (isChange) Promise.resolve(connection).then(options.onConnection).catch(console.error);
+    };
+    this.services = createClient(observed(routed, report));
+    this.#tails = isPage() ? new SharedTails(this.services) : undefined;
+  }
+
+  /** Whether calls get through, judging by the latest one. */
+  get connection(): Connection {
+    return this.#connection;
   }
 
   /** Returns a handle for a stream. If the stream doesn't exist, the first append or `create()` creates it. */
@@ -117,7 +136,7 @@ export class Tailrace {
   ): Stream<never, unknown> {
     const { codec = bytes } = options;
     if ("~standard" in codec) throw new TypeError("A validator is not a codec: pass json(validator)");
-    const [client, closed, token] = [this.services, this.#closed, this.#token];
+    const [client, closed, token, tails] = [this.services, this.#closed, this.#token, this.#tails];
     const [appending, committing, pipeline] = [this.#appending, this.#committing, this.#pipeline];
     const outbox = () => {
       const kept = this.#outboxes.get(name) ?? new Outbox({ client, stream: name, closed, token, pipeline });
@@ -125,7 +144,18 @@ export class Tailrace {
       return kept;
     };
     const settings = settingsOf(options);
-    return new Stream<never, unknown>({ client, name, codec, token, settings, appending, committing, closed, outbox });
+    return new Stream<never, unknown>({
+      client,
+      name,
+      codec,
+      token,
+      tails,
+      settings,
+      appending,
+      committing,
+      closed,
+      outbox,
+    });
   }
 
   /**
@@ -141,7 +171,11 @@ export class Tailrace {
   ): AsyncGenerator<RecordOfStream<Out>, void>;
   async *follow(
     prefix: string,
-    { codec = bytes, ...options }: PrefixReadOptions & { readonly codec?: Codec<never, unknown> } = {},
+    {
+      codec = bytes,
+      onUndecodable: skip,
+      ...options
+    }: PrefixReadOptions & { readonly codec?: Codec<never, unknown> } = {},
   ): AsyncGenerator<RecordOfStream<unknown>, void> {
     checkOpen(this.#closed, `follow "${prefix}"`);
     const { signal, stop } = this.#closed.listen(options.signal);
@@ -162,8 +196,13 @@ export class Tailrace {
         const done = (offset: number, digest: Uint8Array) =>
           committerOf(stream, streamId).done(offset, streamId, digest);
         const onDone = options.cursor === undefined ? undefined : done;
-        const records = new RecordReader(stream, codec).recordsOf(part, signal, onDone);
-        for (const record of records) yield { ...(record instanceof Promise ? await record : record), stream };
+        const onUndecodable =
+          skip && ((error: TypeError, record: StoredRecord<Uint8Array>) => skip(error, { ...record, stream }));
+        const records = new RecordReader(stream, codec, { onUndecodable });
+        for (const decoding of records.recordsOf(part, signal, onDone)) {
+          const record = decoding instanceof Promise ? await decoding : decoding;
+          if (record !== undefined) yield { ...record, stream };
+        }
       }
     } finally {
       stop();

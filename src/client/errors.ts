@@ -68,6 +68,7 @@ export class RequestError extends Error {
   get todo(): string {
     if (this.detail !== undefined) return this.detail.todo;
     if (tlsProblem(this) !== undefined) return "Check the URL's scheme, and the certificates passed to http2()";
+    if (isTokenFailure(this)) return "Make the token function return a token";
     const isDown = this.kind === "unreachable" && this.code === Code.Unavailable;
     return isDown ? "Start the node, or check its address" : "";
   }
@@ -107,6 +108,7 @@ export class RequestError extends Error {
 
   /** Whether to retry an append that has a producer: the retry may succeed, or reveal the outcome of this try. */
   get isWorthATry(): boolean {
+    if (isTokenFailure(this)) return false;
     return this.isPassing || (this.detail?.fate === Fate.UNKNOWN && this.code !== Code.FailedPrecondition);
   }
 }
@@ -178,6 +180,37 @@ export class SilenceError extends RequestError {
 export function isCopyFailure({ kind, code, detail }: RequestError): boolean {
   const reason = detail?.reason;
   return kind === "refused" && (reason === Reason.DAMAGED || (code === Code.Internal && reason === Reason.UNSPECIFIED));
+}
+
+/**
+ * Whether the token function has failed. That ends a call at once. Only readers and workers that are already running
+ * keep retrying: the function of a page fails whenever the page is offline.
+ */
+export function isTokenFailure({ kind, code }: RequestError): boolean {
+  return kind === "unreachable" && code === Code.Unauthenticated;
+}
+
+/** Whether a node has rejected a batch for its size or for one of its records, so that a part of it may be accepted. */
+export function isAboutRecords({ kind, nothingWritten, code, detail }: RequestError): boolean {
+  if (kind !== "refused" || !nothingWritten) return false;
+  return code === Code.InvalidArgument || /(record|batch|request)_max/.test(detail?.limit?.name ?? "");
+}
+
+/** Adds the outcome to the message of an append that reached no node. */
+export function ofAppend(stream: string, failure: RequestError): RequestError {
+  const { kind, code, message, detail, cause } = failure;
+  if (kind !== "unreachable") return failure;
+  return new RequestError(kind, code, `The append to "${stream}" wrote nothing: ${message}`, detail, cause);
+}
+
+/** An error of `tailrace.services`. */
+export type ServiceError = ConnectError & Pick<RequestError, "reason" | "todo">;
+
+/** Turns a `ConnectError` into a `ServiceError`. */
+export function withReason(error: unknown): unknown {
+  if (!(error instanceof ConnectError)) return error;
+  const { reason, todo } = toRequestError(error);
+  return Object.assign(error, { reason, todo });
 }
 
 /** Whether the stream was deleted, and perhaps created again. */

@@ -221,7 +221,7 @@ async function postByFetch(url: string, { headers, body, signal }: PostRequest):
  */
 export function isRenewable(error: unknown, token: Token | undefined): boolean {
   if (!(error instanceof ConnectError) || error.code !== Code.Unauthenticated || !token?.isRenewable) return false;
-  return error.findDetails(ErrorDetailSchema)[0]?.fate !== Fate.UNKNOWN;
+  return !(error.cause instanceof NotConnectedError) && error.findDetails(ErrorDetailSchema)[0]?.fate !== Fate.UNKNOWN;
 }
 
 /** The requests of a call, each with its length prefix. */

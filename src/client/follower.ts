@@ -6,11 +6,11 @@
 import { create } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
 import { ErrorDetailSchema, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
-import { Form, PositionSchema, type TailEnd, TailEndReason } from "../wire/gen/tailrace/v1/log_pb.ts";
+import { Form, type TailEnd, TailEndReason, type TailResponse } from "../wire/gen/tailrace/v1/log_pb.ts";
 import type { Batch } from "../wire/gen/tailrace/v1/record_pb.ts";
 import { toPosition } from "../wire/position.ts";
 import type { TailraceClient } from "./client.ts";
-import { hasTooManyOpen, isCopyFailure, RequestError, toRequestError } from "./errors.ts";
+import { hasTooManyOpen, isCopyFailure, isTokenFailure, RequestError, toRequestError } from "./errors.ts";
 import { atOffset, type Freshness, type ReadPart, readParts, recordsOf, type StartPosition } from "./reader.ts";
 import { backoffMs, lastTryMs, patientTriesMax, pause, Watchdog } from "./retry.ts";
 
@@ -34,6 +34,18 @@ export interface FollowOptions extends Freshness {
   readonly hasNewCredential?: (() => boolean) | undefined;
   /** Called after reconnecting, with the offset at which reading continues. */
   readonly onReconnected?: (offset: number) => void;
+  /** Called on each connection, when the caller has taken the records that were stored before. */
+  readonly onCaughtUp?: (() => void) | undefined;
+  /** Supplies the frames of the tail. Default: a call of its own. */
+  readonly tail?: ((position: TailPosition, signal: AbortSignal) => AsyncIterable<TailResponse>) | undefined;
+}
+
+/** Where a tail starts in one stream. */
+export interface TailPosition {
+  readonly stream: string;
+  readonly streamId: bigint;
+  readonly next: number;
+  readonly previousDigest: Uint8Array | undefined;
 }
 
 interface FollowPosition extends Freshness {
@@ -51,7 +63,7 @@ interface FollowPosition extends Freshness {
  * are not ready and throttling are retried internally.
  */
 export async function* followParts(client: TailraceClient, options: FollowOptions): AsyncGenerator<ReadPart, void> {
-  const { stream, signal = new AbortController().signal } = options;
+  const { signal = new AbortController().signal } = options;
   const { start, streamId, previousDigest, linearizable, atLeastOffset } = options;
   const position: FollowPosition = { start, streamId, previousDigest, linearizable, atLeastOffset };
   let failedTries = 0;
@@ -61,15 +73,16 @@ export async function* followParts(client: TailraceClient, options: FollowOption
   let isRepeated = false;
   while (!signal.aborted) {
     try {
-      for await (const part of partsOfConnection(client, stream, position, signal)) {
+      for await (const part of partsOfConnection(client, options, position, signal)) {
         if (failedTries > 0) options.onReconnected?.(part.startOffset);
         failedTries = 0;
         isRepeated = false;
         yield part;
       }
       return;
-    } catch (error) {
-      const failure = toRequestError(error, signal);
+    } catch (failure) {
+      // Other errors come from the caller's callbacks.
+      if (!(failure instanceof RequestError)) throw failure;
       if (failure.kind === "aborted") return;
       // Without `hasNewCredential`, assume that there is a new credential: the transport may have reloaded a client
       // certificate.
@@ -87,7 +100,7 @@ export async function* followParts(client: TailraceClient, options: FollowOption
       }
       if (failedTries === 0) lastTryAtMs = Date.now() + lastTryMs;
       const hasTries = failedTries + 1 < patientTriesMax && Date.now() < lastTryAtMs;
-      const isDown = failure.kind !== "refused" && options.isPatient && hasTries;
+      const isDown = failure.kind !== "refused" && !isTokenFailure(failure) && options.isPatient && hasTries;
       const canWait = position.streamId !== undefined || isDown || isNotReady(failure, options);
       if (!failure.isThrottled && !(failure.isPassing && canWait)) throw failure;
       wasLost ||= failure.kind === "lost";
@@ -109,7 +122,7 @@ function isNotReady({ detail }: RequestError, { atLeastOffset }: Freshness): boo
 /** Yields the parts of one connection, and updates `position` for the next connection. Returns at a close. */
 async function* partsOfConnection(
   client: TailraceClient,
-  stream: string,
+  { stream, onCaughtUp, tail = (from, signal) => openTail(client, [from], signal) }: FollowOptions,
   position: FollowPosition,
   signal: AbortSignal,
 ): AsyncGenerator<ReadPart, void> {
@@ -128,26 +141,35 @@ async function* partsOfConnection(
     advance(part);
     yield part;
   }
+  if (signal.aborted) return;
+  onCaughtUp?.();
   if (isClosed) return;
   const { previousDigest } = position;
-  for await (const part of tailParts(client, { stream, next, streamId, previousDigest }, signal)) {
+  for await (const part of tailParts(tail, { stream, next, streamId, previousDigest }, signal)) {
     advance(part);
     yield part;
   }
 }
 
-async function* tailParts(
+export function openTail(
   client: TailraceClient,
-  from: Pick<FollowOptions, "stream" | "previousDigest"> & { readonly next: number; readonly streamId: bigint },
+  positions: readonly TailPosition[],
+  signal: AbortSignal,
+): AsyncIterable<TailResponse> {
+  const streams = positions.map(({ next, ...others }) => ({ ...others, start: { at: atOffset(next) } }));
+  return client.log.tail({ streams, form: Form.PAYLOAD }, { signal });
+}
+
+async function* tailParts(
+  tail: NonNullable<FollowOptions["tail"]>,
+  from: TailPosition,
   callerSignal: AbortSignal,
 ): AsyncGenerator<ReadPart, void> {
-  const { stream, streamId, previousDigest } = from;
+  const { stream, streamId } = from;
   let next = from.next;
   const watchdog = new Watchdog(callerSignal);
-  const start = create(PositionSchema, { at: atOffset(next) });
-  const request = { streams: [{ stream, start, streamId, previousDigest }], form: Form.PAYLOAD };
   try {
-    for await (const { frame } of client.log.tail(request, { signal: watchdog.signal })) {
+    for await (const { frame } of tail(from, watchdog.signal)) {
       watchdog.reset();
       if (frame.case === "end" && frame.value.reason === TailEndReason.CLOSED) return;
       if (frame.case === "end") throw endOf(stream, frame.value);

@@ -16,6 +16,7 @@ export { type AppendBatch, AppendError, Appender, type AppenderOptions } from ".
 export { createClient, type NodeClient, type TailraceClient } from "./client.ts";
 export { bytes, type Codec, json, protobuf, type StandardSchema, text } from "./codec.ts";
 export { type ConnectOptions, connect, type Http, type RecordOfStream, Tailrace } from "./connect.ts";
+export type { Connection } from "./connection.ts";
 export type { Cursor } from "./cursor.ts";
 export {
   type Conflict,
@@ -23,6 +24,7 @@ export {
   NotConnectedError,
   type ProducerPlace,
   RequestError,
+  type ServiceError,
   toRequestError,
 } from "./errors.ts";
 export { type FollowOptions, followParts } from "./follower.ts";
@@ -40,7 +42,10 @@ export {
   type StartPosition,
 } from "./reader.ts";
 export { clusterNodes, type FoundNode, type Resolver } from "./resolver.ts";
-export type { StoredRecord } from "./stored-record.ts";
-export type { AppendConditions, From, LeasedRecord, Stream, StreamOptions, StreamReadOptions } from "./stream.ts";
+export type { StreamDescription, StreamOptions } from "./settings.ts";
+export type { ReadRecord, StoredRecord } from "./stored-record.ts";
+export type { AppendConditions, LeasedRecord, Stream } from "./stream.ts";
+export type { From, StreamReadOptions } from "./stream-read.ts";
 export type { TokenSource } from "./token.ts";
 export type { WorkOptions } from "./worker.ts";
+export type { WriteOptions } from "./writer.ts";

@@ -16,7 +16,7 @@ import type { NewStreamSettings } from "./append.ts";
 import { appendBatch } from "./append.ts";
 import type { AppendBatch } from "./appender.ts";
 import type { TailraceClient } from "./client.ts";
-import { RequestError } from "./errors.ts";
+import { isAboutRecords, ofAppend, RequestError, toRequestError } from "./errors.ts";
 import type { AppendQueue, sendPipelined } from "./pipeline.ts";
 import { type PooledProducer, releaseProducer, takeProducer } from "./producer-pool.ts";
 import { patientTriesMax } from "./retry.ts";
@@ -344,15 +344,14 @@ export class Outbox {
     } catch (error) {
       if (send !== this.#sends) return;
       this.#batches.shift();
-      this.#failed(appends, producer, error);
+      this.#failed(appends, producer, ofAppend(stream, toRequestError(error)));
     }
   }
 
-  #failed(batch: readonly Waiting[], producer: PooledProducer, error: unknown): void {
-    const isRejected = error instanceof RequestError && error.kind === "refused" && error.nothingWritten;
-    if (!isRejected) beginEpoch(producer);
+  #failed(batch: readonly Waiting[], producer: PooledProducer, error: RequestError): void {
+    if (error.kind !== "refused" || !error.nothingWritten) beginEpoch(producer);
     // Split the batch, so that one bad append, such as an oversized record, doesn't fail the others.
-    if (isRejected && batch.length > 1 && isAboutRecords(error)) {
+    if (batch.length > 1 && isAboutRecords(error)) {
       const { name, value } = error.detail?.limit ?? {};
       if (name === "batch_max_records") this.#maxRecords = Number(value);
       if (name === "batch_max_bytes") this.#maxBytes = Number(value);
@@ -396,10 +395,6 @@ function beginEpoch(producer: PooledProducer): void {
 function isForgotten(error: unknown): boolean {
   const conflict = error instanceof RequestError && error.nothingWritten ? error.conflict?.kind : undefined;
   return conflict === "unknownProducer" || conflict === "sequenceGap";
-}
-
-function isAboutRecords({ code, detail }: RequestError): boolean {
-  return code === Code.InvalidArgument || /(record|batch|request)_max/.test(detail?.limit?.name ?? "");
 }
 
 function rangeOf({ startOffset, streamId }: AppendResponse, before: number, records: number): Appended {

@@ -29,9 +29,11 @@ import {
   whenAdmitted,
   whenAnswered,
 } from "./retry.ts";
+import type { StoredRecord } from "./stored-record.ts";
 import { type PartOfStream, type StreamPosition, type TailEvents, TailSet } from "./tail-set.ts";
+import { type VisibilityOptions, whileVisible } from "./visibility.ts";
 
-export interface PrefixReadOptions {
+export interface PrefixReadOptions extends VisibilityOptions {
   /**
    * Where to start in existing streams. Default: "earliest". Streams created later are read from their first record.
    */
@@ -48,6 +50,10 @@ export interface PrefixReadOptions {
    * are polled. Default: 1, because a browser has few connections. May be `Infinity`.
    */
   readonly tailsMax?: number | undefined;
+  /** As in `read`. */
+  readonly onUndecodable?:
+    | ((error: TypeError, record: StoredRecord<Uint8Array> & { readonly stream: string }) => unknown)
+    | undefined;
   /** Ends reading, without an error. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -142,9 +148,13 @@ export class PrefixFollower {
   }
 
   /** Yields each stream's parts in order and without gaps, until the signal aborts. @throws {RequestError} */
-  async *parts(): AsyncGenerator<PartOfStream, void> {
+  parts(): AsyncGenerator<PartOfStream, void> {
+    return whileVisible(this.#options, this.#options.signal, (signal) => this.#parts(signal));
+  }
+
+  async *#parts(callerSignal: AbortSignal): AsyncGenerator<PartOfStream, void> {
     const ended = new AbortController();
-    const signal = either(this.#options.signal, ended.signal);
+    const signal = either(callerSignal, ended.signal);
     void this.#watch(signal);
     try {
       while (!signal.aborted) yield* this.#round(signal);

@@ -2,7 +2,7 @@
  * Retries, backoff and timeouts.
  * @module
  */
-import { SilenceError, toRequestError } from "./errors.ts";
+import { isTokenFailure, SilenceError, toRequestError } from "./errors.ts";
 
 const firstDelayMs = 100;
 const lastDelayMs = 5_000;
@@ -54,7 +54,7 @@ export async function whenAnswered<T>(request: () => Promise<T>, signal?: AbortS
       const failure = toRequestError(error, signal);
       if (failedTries === 0) lastTryAtMs = Date.now() + lastTryMs;
       const isLast = failedTries + 1 >= patientTriesMax || Date.now() >= lastTryAtMs;
-      if (!failure.isPassing || isLast) throw failure;
+      if (!failure.isPassing || isLast || isTokenFailure(failure)) throw failure;
       await pause(Math.max(failure.retryAfterMs, backoffMs(failedTries++)), signal);
     }
   }

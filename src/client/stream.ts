@@ -7,21 +7,20 @@ import { Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
 import type { NewStreamSettings } from "./append.ts";
 import { appendNumbered, type Numbering } from "./append.ts";
-import { checkWhole, timestampOf } from "./arguments.ts";
-import type { NodeClient } from "./client.ts";
-import type { Codec } from "./codec.ts";
+import { checkWhole } from "./arguments.ts";
+import { type Codec, forWrites } from "./codec.ts";
 import { createChecked } from "./create.ts";
-import { Committer, Cursor } from "./cursor.ts";
-import { checkOpen, toRequestError } from "./errors.ts";
-import { followParts } from "./follower.ts";
+import { Cursor } from "./cursor.ts";
+import { checkOpen, isDeletion, type RequestError, toRequestError } from "./errors.ts";
 import { type NewRecord, payloadOf, type RecordFields } from "./new-record.ts";
 import type { Appended, Outbox } from "./outbox.ts";
-import { atOffset, type ReadPart, readParts, type StartPosition } from "./reader.ts";
-import { whenAnswered } from "./retry.ts";
-import type { PendingWork, SharedAbort } from "./sharing.ts";
-import { dateOf, RecordReader, type StoredRecord } from "./stored-record.ts";
-import type { Token } from "./token.ts";
+import { either, responseMaxMs, whenAnswered } from "./retry.ts";
+import { descriptionOf, type StreamDescription, type StreamOptions, settingsOf } from "./settings.ts";
+import type { PendingWork } from "./sharing.ts";
+import { dateOf, type ReadRecord, RecordReader, type StoredRecord } from "./stored-record.ts";
+import { type ReadContext, readRecords, type StreamReadOptions } from "./stream-read.ts";
 import { runWorker, type WorkOptions } from "./worker.ts";
+import { createWriter, type WriteOptions } from "./writer.ts";
 
 /** A record that is leased to this worker of a consumer group. */
 export interface LeasedRecord<Out> extends StoredRecord<Out> {
@@ -32,16 +31,6 @@ export interface LeasedRecord<Out> extends StoredRecord<Out> {
    * record.
    */
   readonly signal: AbortSignal;
-}
-
-/** Settings that a stream gets if this client creates it. They don't change an existing stream. */
-export interface StreamOptions {
-  /** Media type of the values. A stream of `application/json` accepts only valid JSON. */
-  readonly contentType?: string | undefined;
-  /** The stream is deleted at this time. */
-  readonly expiresAt?: Date | undefined;
-  /** The stream is deleted after this time without an append or a read. It is rounded up to whole seconds. */
-  readonly idleTtlMs?: number | undefined;
 }
 
 export interface AppendConditions {
@@ -58,48 +47,11 @@ export interface AppendConditions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Where reading starts: at an offset, at an append time, or a number of records before the end. */
-export type From = "earliest" | "latest" | number | Date | { readonly last: number };
-
-export interface StreamReadOptions {
-  /** Where to start. Default: "earliest". With `cursor`, this applies only if the cursor doesn't exist yet. */
-  readonly from?: From | undefined;
-  /**
-   * Continue at this cursor, and commit it every few seconds and at the end. A record counts as processed when the loop
-   * asks for the next one. If you break out of the loop, the current record is read again next time.
-   */
-  readonly cursor?: string | undefined;
-  /** Where to continue if unread records were deleted. By default that is an error with reason BELOW_LOG_START. */
-  readonly ifDeleted?: "earliest" | "latest" | undefined;
-  /** Keep waiting for new records, until the stream is closed. Otherwise reading ends at the last record that existed when it began. */
-  readonly follow?: boolean | undefined;
-  /** The result of an append. Reading waits until that append's records can be read. */
-  readonly after?: Pick<Appended, "nextOffset"> | undefined;
-  /** Return all records that were acknowledged to any client before the read began. */
-  readonly linearizable?: boolean | undefined;
-  /** Ends reading, without an error. */
-  readonly signal?: AbortSignal | undefined;
-}
-
-interface ReadStart {
-  readonly start: StartPosition;
-  /** Read only if the stream still has this id. */
-  readonly streamId?: bigint | undefined;
-  readonly previousDigest?: Uint8Array | undefined;
-}
-
-export interface StreamContext<In, Out> {
-  readonly client: NodeClient;
-  readonly name: string;
+export interface StreamContext<In, Out> extends ReadContext<Out> {
   readonly codec: Codec<In, Out>;
-  readonly token: Token | undefined;
   readonly settings: NewStreamSettings | undefined;
   /** Pending appends. Closing the client waits for them. */
   readonly appending: PendingWork;
-  /** Cursors with uncommitted progress. Closing the client commits that progress. */
-  readonly committing: PendingWork;
-  /** Aborts when the client is closed. */
-  readonly closed: SharedAbort;
   /** The outbox that all appends of the client to this stream share. */
   readonly outbox: () => Outbox;
 }
@@ -110,10 +62,13 @@ export class Stream<In, Out = In> {
   readonly #records: RecordReader<Out>;
   /** The stream that this handle last created, or else first appended to. */
   #streamId: bigint | undefined;
+  /** The settings that this handle creates the stream with. */
+  #settings: NewStreamSettings | undefined;
 
   constructor(context: StreamContext<In, Out>) {
     this.name = context.name;
-    this.#context = context;
+    this.#context = { ...context, codec: forWrites(context.codec) };
+    this.#settings = context.settings;
     this.#records = new RecordReader(context.name, context.codec);
   }
 
@@ -130,7 +85,8 @@ export class Stream<In, Out = In> {
     records: readonly NewRecord<In>[],
     { expectedOffset, writerSequence, close, signal }: AppendConditions = {},
   ): Promise<Appended> {
-    const { appending, codec, settings } = this.#context;
+    const { appending, codec } = this.#context;
+    const settings = this.#settings;
     if (expectedOffset !== undefined) checkWhole(expectedOffset, "expectedOffset");
     const outbox = this.#context.outbox();
     // After an expiry, a new stream would look complete to its readers, although its beginning is missing.
@@ -176,10 +132,10 @@ export class Stream<In, Out = In> {
    * outcome is unknown: an earlier run may have stored the records.
    */
   async appendOnce(records: readonly NewRecord<In>[], numbering: Numbering): Promise<Appended | undefined> {
-    const { client, codec, closed, appending, settings } = this.#context;
+    const { client, codec, closed, appending } = this.#context;
     checkOpen(closed, `append to "${this.name}"`);
     checkWhole(numbering.sequence, "sequence");
-    const batch = { ...numbering, stream: this.name, records: records.length, settings };
+    const batch = { ...numbering, stream: this.name, records: records.length, settings: this.#settings };
     const pending = Promise.resolve(payloadOf(records, codec)).then((payload) =>
       appendNumbered(client, { ...batch, payload }),
     );
@@ -190,58 +146,90 @@ export class Stream<In, Out = In> {
   }
 
   /**
+   * Returns a writer that stores each value as a record, without a hole: after a failure, no later value is stored.
+   * Closing the writer resolves when all records are durable, and closes the stream. Aborting leaves the stream open.
+   */
+  writable(options: WriteOptions = {}): WritableStream<In> {
+    if (options.expectedOffset !== undefined) checkWhole(options.expectedOffset, "expectedOffset");
+    const onStored = (streamId: bigint) => {
+      this.#streamId ??= streamId;
+    };
+    return createWriter({ ...this.#context, settings: this.#settings, streamId: this.#streamId, onStored }, options);
+  }
+
+  /**
    * Reads records in order and without a gap. If the connection breaks, reading continues after the last record.
    * @throws {RequestError}
    */
-  async *read(options: StreamReadOptions = {}): AsyncGenerator<StoredRecord<Out>, void> {
-    const { closed, committing } = this.#context;
-    checkOpen(closed, `read "${this.name}"`);
-    const { signal, stop } = closed.listen(options.signal);
-    const cursor = options.cursor === undefined ? undefined : this.cursor(options.cursor);
-    const committer =
-      cursor && new Committer((offset, conditions) => cursor.commit(offset, conditions), { committing, signal });
-    try {
-      const position = await cursor?.find(signal);
-      const origin =
-        position === undefined
-          ? { start: startOf(options.from ?? "earliest") }
-          : { start: atOffset(position.offset), streamId: position.streamId, previousDigest: position.previousDigest };
-      // Commit the starting position at once. Otherwise, after a restart, "latest" in `from` or `ifDeleted` would skip
-      // the records that were appended in between.
-      let isDue = position === undefined && (options.from ?? "earliest") !== "earliest";
-      let nextOffset = position?.offset ?? Number.POSITIVE_INFINITY;
-      for await (const part of this.#parts(origin, options, signal)) {
-        const hasSkipped = part.startOffset > nextOffset;
-        const previousDigest = part.batches.length === 0 ? part.digest : undefined;
-        if (isDue || hasSkipped) await cursor?.commit(part.startOffset, { streamId: part.streamId, previousDigest });
-        isDue = false;
-        nextOffset = part.nextOffset;
-        const done =
-          committer && ((offset: number, digest: Uint8Array) => committer.done(offset, part.streamId, digest));
-        for (const record of this.#records.recordsOf(part, signal, done)) yield record;
-      }
-    } catch (error) {
-      if (!signal.aborted) throw error;
-    } finally {
-      stop();
-      await committer?.end();
-    }
+  read(options: StreamReadOptions = {}): AsyncGenerator<ReadRecord<Out>, void> {
+    return readRecords(this.#context, options);
+  }
+
+  /** Like `read`, but returns only the values, as a web stream. Canceling it ends the read. */
+  readable(options: StreamReadOptions = {}): ReadableStream<Out> {
+    const canceled = new AbortController();
+    const records = this.read({ ...options, signal: either(options.signal, canceled.signal) });
+    const source: UnderlyingDefaultSource<Out> = {
+      async pull(controller) {
+        const { done, value } = await records.next();
+        if (canceled.signal.aborted) return;
+        if (done) controller.close();
+        else controller.enqueue(value.value);
+      },
+      async cancel() {
+        canceled.abort();
+        await records.return();
+      },
+    };
+    // Reading ahead would move a cursor past records that nobody has processed.
+    return new ReadableStream(source, { highWaterMark: 0 });
   }
 
   /**
    * Creates the stream if it doesn't exist. An append also creates the stream, unless the nodes are configured to
    * forbid that. A read never creates it.
+   * @param options Added to the settings of the handle.
+   * @throws {RequestError} with the reason STREAM_EXISTS if you pass `options`, and the stream has other settings.
    */
-  async create(): Promise<void> {
-    const { client, name, settings } = this.#context;
+  async create(options?: StreamOptions): Promise<void> {
+    const { client, name } = this.#context;
+    const settings = options ? Object.assign({}, this.#context.settings, settingsOf(options)) : this.#settings;
     try {
       this.#streamId = (await whenAnswered(() => createChecked(client, name, settings))).stream?.id;
+      this.#settings = settings;
     } catch (error) {
-      // Ignore STREAM_EXISTS, which only means that the stream already exists with other settings.
       const { detail } = toRequestError(error);
-      if (detail?.reason !== Reason.STREAM_EXISTS) throw error;
+      if (detail?.reason !== Reason.STREAM_EXISTS || options !== undefined) throw error;
       this.#streamId = detail.streamId || undefined;
     }
+  }
+
+  /** The stream's state and settings. Undefined if it doesn't exist. @throws {RequestError} */
+  async describe(): Promise<StreamDescription | undefined> {
+    const { client, name } = this.#context;
+    const response = await whenAnswered(() => client.streams.getStream({ name }, inTime)).catch(unlessDeleted);
+    return response?.stream && descriptionOf(response.stream);
+  }
+
+  /** Deletes the records below an offset. @throws {RequestError} */
+  async trim(offset: number): Promise<void> {
+    checkWhole(offset, "offset");
+    const request = { name: this.name, logStart: fromPosition(offset) };
+    await whenAnswered(() => this.#context.client.streams.trimStream(request, inTime));
+  }
+
+  /** Deletes the stream with its cursors and groups, after the pending appends. Does nothing if it doesn't exist. */
+  async delete(): Promise<void> {
+    const { client, name, outbox } = this.#context;
+    await outbox().calls.ended();
+    // With the id, a retry can't delete a stream that was created in the meantime. Only `view` reveals the id.
+    const found = await this.describe().catch((error: RequestError) => {
+      if (error.reason !== "DENIED") throw error;
+      return { streamId: undefined };
+    });
+    const request = { name, streamId: found?.streamId };
+    if (found) await whenAnswered(() => client.streams.deleteStream(request, inTime)).catch(unlessDeleted);
+    this.#streamId = undefined;
   }
 
   /** A named position in the stream, stored by the cluster. `read` can commit it automatically. */
@@ -273,50 +261,10 @@ export class Stream<In, Out = In> {
       },
     }).finally(stop);
   }
-
-  async *#parts(first: ReadStart, options: StreamReadOptions, signal: AbortSignal): AsyncGenerator<ReadPart, void> {
-    const { client, name, token } = this.#context;
-    const { linearizable, after, follow, ifDeleted } = options;
-    // Without a token, assume that there is a new credential: the transport may have reloaded a client certificate.
-    const hasNewCredential = () => token?.isRenewable ?? true;
-    for (let origin = first; ; ) {
-      const freshness = { linearizable, atLeastOffset: after?.nextOffset };
-      const request = { ...origin, ...freshness, stream: name, isPatient: true, signal };
-      try {
-        yield* follow ? followParts(client, { ...request, hasNewCredential }) : readParts(client, request);
-        return;
-      } catch (error) {
-        const isDeleted = toRequestError(error).detail?.reason === Reason.BELOW_LOG_START;
-        if (!isDeleted || ifDeleted === undefined) throw error;
-        origin = { start: startOf(ifDeleted), streamId: origin.streamId };
-      }
-    }
-  }
 }
 
-/** Undefined if no option is set. @throws {RangeError} */
-export function settingsOf({ contentType, expiresAt, idleTtlMs }: StreamOptions): NewStreamSettings | undefined {
-  if ((contentType ?? expiresAt ?? idleTtlMs) === undefined) return undefined;
-  if (idleTtlMs !== undefined) checkWhole(idleTtlMs, "idleTtlMs");
-  return {
-    contentType,
-    expiresAt: expiresAt === undefined ? undefined : timestampOf(expiresAt, "expiresAt"),
-    idleTtlS: idleTtlMs === undefined ? undefined : BigInt(Math.ceil(idleTtlMs / 1_000)),
-  };
-}
+const inTime = { timeoutMs: responseMaxMs };
 
-function startOf(from: From): StartPosition {
-  if (from === "earliest") return { case: "earliest", value: true };
-  if (from === "latest") return { case: "latest", value: true };
-  if (typeof from === "number") {
-    checkWhole(from, "from");
-    return atOffset(from);
-  }
-  if (from instanceof Date) return { case: "appendTime", value: timestampOf(from, "from") };
-  if (typeof from !== "object") {
-    const given = typeof from === "string" ? `"${from}"` : `${from}, of type ${typeof from}`;
-    throw new TypeError(`from is ${given}: give "earliest", "latest", a number, a Date or { last }`);
-  }
-  checkWhole(from.last, "last");
-  return { case: "beforeEnd", value: fromPosition(from.last) };
+function unlessDeleted(error: RequestError): undefined {
+  if (!isDeletion(error)) throw error;
 }

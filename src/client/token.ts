@@ -2,6 +2,8 @@
  * A client's token, given as a string or as a function that fetches a fresh token.
  * @module
  */
+import { Code, ConnectError } from "@connectrpc/connect";
+import { NotConnectedError } from "./errors.ts";
 import { SharedWork } from "./sharing.ts";
 
 /**
@@ -76,8 +78,9 @@ export class Token {
     let token: string;
     try {
       token = typeof this.#source === "function" ? await this.#source() : this.#source;
+      if (typeof token !== "string") throw new TypeError(`it returned type ${typeof token}`);
     } catch (error) {
-      if (!before || before === this.#rejected || expiryMs(before) <= Date.now()) throw error;
+      if (!before || before === this.#rejected || expiryMs(before) <= Date.now()) throw failureOf(error);
       this.#renewAtMs = Date.now() + askAgainMs;
       return before;
     }
@@ -87,6 +90,12 @@ export class Token {
     this.#renewAtMs = token === before ? Number.POSITIVE_INFINITY : renewalMs(token, Date.now());
     return token;
   }
+}
+
+/** See `isTokenFailure`. */
+function failureOf(cause: unknown): ConnectError {
+  const why = new NotConnectedError(`the token function failed: ${(cause as Error)?.message ?? cause}`, { cause });
+  return new ConnectError(why.message, Code.Unauthenticated, undefined, undefined, why);
 }
 
 function renewalMs(token: string, nowMs: number): number {

@@ -9,7 +9,7 @@
 import type { ReceivedRecord } from "../wire/gen/tailrace/v1/consumer_pb.ts";
 import { checkWhole } from "./arguments.ts";
 import type { NodeClient } from "./client.ts";
-import { hasTooManyOpen, toRequestError } from "./errors.ts";
+import { hasTooManyOpen, isTokenFailure, toRequestError } from "./errors.ts";
 import { backoffMs, patientTriesMax, pause, responseMaxMs, whenAnswered } from "./retry.ts";
 
 export interface WorkOptions {
@@ -96,7 +96,7 @@ export async function runWorker(context: WorkContext): Promise<void> {
       }
     } catch (error) {
       const why = toRequestError(error, stop);
-      const canWait = streamId !== undefined || failedTries + 1 < patientTriesMax;
+      const canWait = streamId !== undefined || (failedTries + 1 < patientTriesMax && !isTokenFailure(why));
       // After a failed try, a "too many open calls" error is retried too: the calls of a lost connection may still
       // count toward the node's limit.
       const isThrottled = why.isThrottled || (failedTries > 0 && hasTooManyOpen(why));

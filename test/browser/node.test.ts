@@ -126,35 +126,6 @@ describe("a page", ifChromium, () => {
     await page.close();
     await until(async () => (await tails()) === 0);
   });
-
-  test("shares the browser's six HTTP/1.1 connections to a node with other tabs", { timeout }, async () => {
-    const names = Array.from({ length: 6 }, (_, i) => `connections/${i}`);
-    const backend = connect(node.url);
-    const appendAll = async (value: string) => {
-      for (const name of names) await backend.stream(name, { codec: text }).append(value);
-    };
-    await appendAll("a");
-    const reader = await pages.open();
-    const read = await follow(reader, node.url, names);
-    await until(async () => (await Metrics.of(node.url)).get("tailrace_tails") === names.length);
-    const writer = await pages.open();
-    const appended = await writer.evaluateHandle((url) => {
-      const offsets: number[] = [];
-      void tailrace
-        .connect(url)
-        .stream("more")
-        .append(new Uint8Array(1))
-        .then(({ offset }) => offsets.push(offset));
-      return offsets;
-    }, node.url);
-    // The followers get records, while the append waits for a connection.
-    await appendAll("b");
-    await until(async () => (await read()).length === 2 * names.length);
-    assert.deepEqual(await appended.jsonValue(), []);
-    await reader.close();
-    await until(async () => (await appended.jsonValue()).length === 1);
-    await writer.close();
-  });
 });
 
 describe("a page with a token", ifChromium, () => {

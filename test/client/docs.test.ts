@@ -14,7 +14,7 @@ import { createWebApp } from "../support/web-app.ts";
 
 const pageOf = (name: string) => fs.readFileSync(new URL(`../../docs/reference/${name}`, import.meta.url), "utf8");
 const blocksOf = (page: string) => [...page.matchAll(/```(\w+)\n(.*?)```/gs)].map(([, , code = ""]) => code);
-const [first = "", once, cursor, prefix, worker, overHttp2, overGrpc, stockClient, ...others] = blocksOf(
+const [first = "", piped, once, cursor, prefix, worker, overHttp2, overGrpc, stockClient, ...others] = blocksOf(
   pageOf("client.md"),
 );
 const consumers = pageOf("consumers.md");
@@ -51,6 +51,12 @@ test("every example has a test", () => {
 });
 
 test("the client appends and follows", () => assertPrints([first], ["0 12.5"]));
+
+test("values are piped into a stream", () => {
+  const printing =
+    'for await (const { offset } of tailrace.stream("import").read({ follow: true })) console.log(offset)';
+  return assertPrints([beginning, piped, printing], ["0"]);
+});
 
 test("a program that runs twice appends once", async () => {
   for (const _ of [1, 2]) await assertPrints([beginning, once], ["removed 0"]);

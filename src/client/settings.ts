@@ -1,0 +1,92 @@
+/**
+ * The settings and state of a stream, as applications see them.
+ * @module
+ */
+import type { Stream } from "../wire/gen/tailrace/v1/stream_pb.ts";
+import type { NewStreamSettings } from "./append.ts";
+import { checkWhole, timestampOf } from "./arguments.ts";
+import { dateOf } from "./stored-record.ts";
+
+/**
+ * Settings that a stream gets if this client creates it. They don't change an existing stream. Durations are rounded up
+ * to whole seconds.
+ */
+export interface StreamOptions {
+  /** Media type of the values. A stream of `application/json` accepts only valid JSON. */
+  readonly contentType?: string | undefined;
+  /** The stream is deleted at this time. */
+  readonly expiresAt?: Date | undefined;
+  /** The stream is deleted after this time without an append or a read. */
+  readonly idleTtlMs?: number | undefined;
+  /** Segments are deleted when their newest record has this age. */
+  readonly retentionAgeMs?: number | undefined;
+  /** Older segments are deleted as long as this many bytes are left. */
+  readonly retentionBytes?: number | undefined;
+  /** Age at which a new segment begins. */
+  readonly segmentMaxAgeMs?: number | undefined;
+  /** Size at which a new segment begins. */
+  readonly segmentMaxBytes?: number | undefined;
+  readonly recordMaxBytes?: number | undefined;
+  readonly batchMaxBytes?: number | undefined;
+  /** Number of replicas. */
+  readonly replicationFactor?: number | undefined;
+}
+
+/** The state of a stream. */
+export interface StreamDescription {
+  /** Distinguishes the stream from a later one with the same name. */
+  readonly streamId: bigint;
+  readonly created: Date;
+  /** Offset of the first record that was not trimmed. */
+  readonly startOffset: number;
+  /** The offset that follows the last record. */
+  readonly nextOffset: number;
+  readonly storedBytes: number;
+  readonly closed: boolean;
+  /** The stream doesn't expire before this time. Undefined if it has no lifetime. */
+  readonly keptUntil: Date | undefined;
+  /** Settings that are off, or that follow the node's, are absent. */
+  readonly settings: StreamOptions;
+}
+
+/** The numeric options, each with its field in the API, and the size of that field's unit. */
+const numbers = [
+  ["idleTtlMs", "idleTtlS", 1_000],
+  ["retentionAgeMs", "retentionAgeS", 1_000],
+  ["segmentMaxAgeMs", "segmentMaxAgeS", 1_000],
+  ...(["retentionBytes", "segmentMaxBytes", "recordMaxBytes", "batchMaxBytes", "replicationFactor"] as const).map(
+    (name) => [name, name, 1] as const,
+  ),
+] as const;
+
+/** Undefined if no option is set. @throws {RangeError} */
+export function settingsOf(options: StreamOptions): NewStreamSettings | undefined {
+  const { contentType, expiresAt } = options;
+  const settings: NewStreamSettings = {};
+  if (contentType !== undefined) settings.contentType = contentType;
+  if (expiresAt !== undefined) settings.expiresAt = timestampOf(expiresAt, "expiresAt");
+  for (const [option, field, unit] of numbers) {
+    const value = options[option];
+    if (value === undefined) continue;
+    checkWhole(value, option);
+    settings[field] = BigInt(Math.ceil(value / unit));
+  }
+  return Object.keys(settings).length === 0 ? undefined : settings;
+}
+
+export function descriptionOf({ id, settings, closed, keptUntil, ...stream }: Stream): StreamDescription {
+  const options: { -readonly [Name in keyof StreamOptions]: StreamOptions[Name] } = {};
+  if (settings?.contentType) options.contentType = settings.contentType;
+  if (settings?.expiresAt) options.expiresAt = dateOf(settings.expiresAt);
+  for (const [option, field, unit] of numbers) if (settings?.[field]) options[option] = Number(settings[field]) * unit;
+  return {
+    streamId: id,
+    created: dateOf(stream.created),
+    startOffset: Number(stream.logStart),
+    nextOffset: Number(stream.highWatermark),
+    storedBytes: Number(stream.storedBytes),
+    closed,
+    keptUntil: keptUntil && dateOf(keptUntil),
+    settings: options,
+  };
+}

@@ -1,0 +1,103 @@
+/**
+ * Writes values to a stream without a hole: the stored records are always a prefix of the written ones.
+ * - One batch is in flight at a time, and the first failure ends the writer.
+ * - The writer keeps one producer epoch and one stream id. So it also fails if its earlier records were lost, or if the
+ *   stream was deleted.
+ * @module
+ */
+import { joinBytes } from "../base/bytes.ts";
+import { appendBatch, type NewStreamSettings } from "./append.ts";
+import type { TailraceClient } from "./client.ts";
+import type { Codec } from "./codec.ts";
+import { checkOpen, isAboutRecords, ofAppend, toRequestError } from "./errors.ts";
+import { payloadOf, type RecordFields } from "./new-record.ts";
+import { releaseProducer, takeProducer } from "./producer-pool.ts";
+import { patientTriesMax } from "./retry.ts";
+import type { PendingWork, SharedAbort } from "./sharing.ts";
+
+/** The `RecordFields` apply to each record. */
+export interface WriteOptions extends RecordFields {
+  /** Write only if this is the stream's next offset. With 0, a function that runs twice doesn't write twice. */
+  readonly expectedOffset?: number | undefined;
+  /** Leave the stream open when the writer is closed. */
+  readonly keepOpen?: boolean | undefined;
+}
+
+export interface WriterContext<In> {
+  readonly client: TailraceClient;
+  readonly name: string;
+  readonly codec: Codec<In, unknown>;
+  readonly settings: NewStreamSettings | undefined;
+  readonly streamId: bigint | undefined;
+  /** Called with the stream's id after each batch. */
+  readonly onStored: (streamId: bigint) => void;
+  readonly appending: PendingWork;
+  readonly closed: SharedAbort;
+}
+
+/** When this much is queued, a write waits until all of it is stored. So these also limit a batch. */
+const queueMaxRecords = 5_000;
+const queueMaxBytes = 1 << 20;
+
+export function createWriter<In>(context: WriterContext<In>, options: WriteOptions): WritableStream<In> {
+  const { client, name: stream, codec, settings, appending, closed } = context;
+  let { streamId } = context;
+  let { expectedOffset } = options;
+  const producer = takeProducer(stream, undefined);
+  /** The payloads of the records that are not stored yet. */
+  const queue: Uint8Array[] = [];
+  let queuedBytes = 0;
+  /** Lowered when the node rejects a batch as too large. */
+  let batchMaxRecords = queueMaxRecords;
+  let isCloseDue = false;
+  /** Stays rejected after a failure. */
+  let sending: Promise<void> | undefined;
+
+  const sendBatch = async () => {
+    const batch = queue.slice(0, batchMaxRecords);
+    const close = isCloseDue && batch.length === queue.length;
+    const payload = joinBytes(batch);
+    const request = { stream, payload, producer, close, settings, streamId, expectedOffset, triesMax: patientTriesMax };
+    try {
+      ({ streamId } = await appendBatch(client, request));
+    } catch (error) {
+      const failure = toRequestError(error);
+      if (batch.length < 2 || !isAboutRecords(failure)) throw ofAppend(stream, failure);
+      batchMaxRecords = batch.length >> 1;
+      return;
+    }
+    context.onStored(streamId);
+    producer.sequence += 1;
+    expectedOffset = undefined;
+    queue.splice(0, batch.length);
+    queuedBytes -= payload.length;
+    if (close) isCloseDue = false;
+  };
+  const sendAll = async () => {
+    await Promise.resolve();
+    while (queue.length > 0 || isCloseDue) await sendBatch();
+    sending = undefined;
+  };
+  const send = () => {
+    sending ??= appending.add(sendAll());
+    return sending;
+  };
+
+  return new WritableStream<In>({
+    async write(value, controller) {
+      checkOpen(closed, `write to "${stream}"`);
+      const payload = await payloadOf([{ ...options, value }], codec);
+      queue.push(payload);
+      queuedBytes += payload.length;
+      if (sending === undefined) send().catch((error) => controller.error(error));
+      if (queue.length >= queueMaxRecords || queuedBytes >= queueMaxBytes) await sending;
+    },
+    async close() {
+      isCloseDue = !options.keepOpen;
+      await send();
+      releaseProducer(stream, producer);
+    },
+    // The accepted values are still stored. The stream stays open, so that readers don't take it for complete.
+    abort: async () => await sending,
+  });
+}

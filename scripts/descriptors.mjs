@@ -1,74 +1,74 @@
 /**
- * `node scripts/descriptors.mjs FOLDER` shrinks the client's browser bundle. Generated code embeds message descriptors
- * in base64, and parsing them needs the descriptor schema, which takes 5 KB. This script replaces the base64 with
- * object literals, which need no schema and compress better. It rewrites the generated `.js` or `.ts` files in FOLDER.
+ * `node scripts/descriptors.mjs FOLDER` shrinks the client's browser bundle. In the generated `.js` or `.ts` files of
+ * the public API in FOLDER, it replaces the base64 descriptors with the form that src/wire/compact-descriptor.ts reads.
  */
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
-import { extname, join, sep } from "node:path";
+import { extname, join } from "node:path";
 import { fromBinary } from "@bufbuild/protobuf";
-import { FileDescriptorProtoSchema, file_google_protobuf_timestamp } from "@bufbuild/protobuf/wkt";
+import { protoCamelCase } from "@bufbuild/protobuf/reflect";
+import {
+  FieldDescriptorProto_Label,
+  FileDescriptorProtoSchema,
+  file_google_protobuf_timestamp,
+  MethodOptions_IdempotencyLevel,
+} from "@bufbuild/protobuf/wkt";
 
-/** Lists that must be present even if they are empty. */
-const lists = new Set(["messageType", "nestedType", "enumType", "field", "oneofDecl", "service", "extension"]);
-
-const optionalLabel = 1;
-
-/** Whether this is a synthetic oneof, which protoc adds for each optional field. */
-function isOneofOfOptional({ $typeName, name }) {
-  return $typeName === "google.protobuf.OneofDescriptorProto" && name.startsWith("_");
-}
-
-/** A part of a descriptor without its defaults, and without options that only generators use. */
-function plain(part) {
-  if (Array.isArray(part)) return part.filter((each) => !isOneofOfOptional(each)).map(plain);
-  if (typeof part !== "object") return part;
-  const isMethod = part.$typeName === "google.protobuf.MethodDescriptorProto";
-  const fields = Object.entries(part).filter(([name, value]) => {
-    if (name === "$typeName" || name === "$unknown" || name === "dependency" || value === undefined) return false;
-    // The generated function `complete` restores these fields at runtime.
-    if ((name === "label" && value === optionalLabel) || (name === "oneofIndex" && part.proto3Optional)) return false;
-    if (name === "options") return isMethod || value.mapEntry === true;
-    return !Array.isArray(value) || value.length > 0 || lists.has(name);
-  });
-  return Object.fromEntries(fields.map(([name, value]) => [name, plain(value)]));
-}
-
-const literal = (file) => JSON.stringify(plain(file)).replace(/"(\w+)":/g, "$1:");
-
-const names = readdirSync(process.argv[2], { recursive: true }).filter((name) => /_pb\.[jt]s$/.test(name));
+const folder = join(process.argv[2], "tailrace", "v1");
+const names = readdirSync(folder).filter((name) => /_pb\.[jt]s$/.test(name));
 const extension = extname(names[0]);
+const importFileDesc = `import { fileDesc } from "../../../compact-descriptor${extension}";`;
+
 for (const name of names) {
-  const own = `from "${"../".repeat(name.split(sep).length - 1)}files${extension}"`;
-  const path = join(process.argv[2], name);
-  const code = readFileSync(path, "utf8")
+  const code = readFileSync(join(folder, name), "utf8")
     .replace(/fileDesc\("([^"]+)"/, (_, base64) => {
-      return `fileDesc(${literal(fromBinary(FileDescriptorProtoSchema, Buffer.from(base64, "base64")))}`;
+      return `fileDesc(${compactFile(fromBinary(FileDescriptorProtoSchema, Buffer.from(base64, "base64")))}`;
     })
-    .replace(/^import \{(.*) fileDesc,/m, (_, before) => `import { fileDesc } ${own};\nimport {${before}`)
-    .replace(/(import \{ file_google_protobuf_timestamp \}) from "[^"]+"/, `$1 ${own}`);
-  writeFileSync(path, code);
+    .replace(/^import \{(.*) fileDesc,/m, `${importFileDesc}\nimport {$1`)
+    .replace(/(import \{ file_google_protobuf_timestamp \}) from "[^"]+"/, `$1 from "./timestamp${extension}"`);
+  writeFileSync(join(folder, name), code);
 }
 writeFileSync(
-  join(process.argv[2], `files${extension}`),
-  `import { createFileRegistry } from "@bufbuild/protobuf";
-import { protoCamelCase } from "@bufbuild/protobuf/reflect";
-
-function complete({ field, nestedType, oneofDecl }) {
-  for (const each of field) {
-    each.jsonName ??= protoCamelCase(each.name);
-    each.label ??= ${optionalLabel};
-    if (each.proto3Optional) each.oneofIndex = oneofDecl.push({ name: "_" + each.name }) - 1;
-  }
-  nestedType.forEach(complete);
-}
-
-export function fileDesc(literal, imports = []) {
-  literal.messageType.forEach(complete);
-  const dependency = imports.map(({ proto }) => proto.name);
-  const file = { $typeName: "google.protobuf.FileDescriptorProto", ...literal, dependency };
-  return createFileRegistry(file, (name) => imports.find(({ proto }) => proto.name === name)).getFile(file.name);
-}
-
-export const file_google_protobuf_timestamp = /*@__PURE__*/ fileDesc(${literal(file_google_protobuf_timestamp.proto)});
+  join(folder, `timestamp${extension}`),
+  `${importFileDesc}
+export const file_google_protobuf_timestamp = /*@__PURE__*/ fileDesc(${compactFile(file_google_protobuf_timestamp.proto)});
 `,
 );
+
+function compactFile({ name, messageType, enumType, service }) {
+  const declarations = (list, membersOf) => list.map((each) => [each.name, ...membersOf(each)].join(" ")).join(";");
+  return JSON.stringify([
+    name.replace(/\.proto$/, ""),
+    declarations(messageType, fieldsOf),
+    declarations(enumType, valuesOf),
+    declarations(service, methodsOf),
+  ]);
+}
+
+function fieldsOf({ name, field, oneofDecl, nestedType, enumType }) {
+  if (nestedType.length + enumType.length > 0) {
+    throw new Error(`Cannot compact ${name}: it has a map or a nested type. Extend src/wire/compact-descriptor.ts`);
+  }
+  return field.map((each, index) => {
+    const isInOneof = Object.hasOwn(each, "oneofIndex") && !each.proto3Optional;
+    const oneof = isInOneof ? `${protoCamelCase(oneofDecl[each.oneofIndex].name)}.` : "";
+    const mark = each.label === FieldDescriptorProto_Label.REPEATED ? "*" : each.proto3Optional ? "?" : ":";
+    const type = each.typeName.split(".").at(-1) || each.type;
+    return oneof + protoCamelCase(each.name) + mark + type + numberAfter(field[index - 1]?.number ?? 0, each);
+  });
+}
+
+function valuesOf({ name, value }) {
+  const prefix = `${name.replace(/\B[A-Z]/g, "_$&")}_`;
+  return value.map((each, index) => each.name.slice(prefix.length) + numberAfter(value[index - 1]?.number ?? -1, each));
+}
+
+function methodsOf({ method }) {
+  return method.map(({ name, clientStreaming, serverStreaming, options }) => {
+    const isSafe = options?.idempotencyLevel === MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS;
+    return name + (clientStreaming ? "<" : "") + (serverStreaming ? ">" : "") + (isSafe ? "!" : "");
+  });
+}
+
+function numberAfter(previous, { number }) {
+  return number === previous + 1 ? "" : `=${number}`;
+}

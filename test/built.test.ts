@@ -65,6 +65,27 @@ test("stock clients and the gRPC client call a node with the exports of the pack
   }),
 );
 
+test("a node of the built package serves its schema by reflection", slow, () =>
+  withNode(async (url) => {
+    const program = `
+    import { fromBinary } from "@bufbuild/protobuf";
+    import { FileDescriptorProtoSchema } from "@bufbuild/protobuf/wkt";
+    import { createClient } from "@connectrpc/connect";
+    import { createGrpcTransport } from "@connectrpc/connect-node";
+    import { ServerReflection } from "./dist/wire/gen/grpc/reflection/v1/reflection_pb.js";
+
+    async function* requests() {
+      yield { messageRequest: { case: "fileContainingSymbol", value: "tailrace.v1.LogService" } };
+    }
+    const client = createClient(ServerReflection, createGrpcTransport({ baseUrl: ${JSON.stringify(url)} }));
+    for await (const { messageResponse } of client.serverReflectionInfo(requests())) {
+      const [file] = messageResponse.value.fileDescriptorProto;
+      console.log(fromBinary(FileDescriptorProtoSchema, file).service[0].method[0].inputType);
+    }`;
+    assert.equal(runModule(program), ".tailrace.v1.AppendRequest\n");
+  }),
+);
+
 test("tailrace/proto exports every file of the API", slow, () => {
   const program = `
     const names = Object.keys(await import("tailrace/proto"));

@@ -4,18 +4,19 @@ import * as path from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
-import type { DescFile } from "@bufbuild/protobuf";
+import { create, type DescFile, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { FileDescriptorProtoSchema } from "@bufbuild/protobuf/wkt";
 import { startTestNode } from "../protocols/support/test-node.ts";
 import { bundlePage, createWebApp } from "../support/web-app.ts";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
-const generated = path.join("src", "wire", "gen");
+const generated = path.join("src", "wire", "gen", "tailrace", "v1");
 
 const folder = createWebApp();
 
-test("a page with the client loads less than 45 KB, and no server-only modules", { timeout: 60_000 }, async () => {
+test("a page with the client loads less than 40 KB, and no server-only modules", { timeout: 60_000 }, async () => {
   const code = bundlePage(folder, 'export { connect, json } from "tailrace/client";\n');
-  assert.ok(gzipSync(code).length < 45_000, `${gzipSync(code).length} bytes`);
+  assert.ok(gzipSync(code).length < 40_000, `${gzipSync(code).length} bytes`);
   assert.ok(!/["'](?:node:|@connectrpc\/connect-node)/.test(code));
 
   const { connect, json } = (await import(path.join(folder, "page.js"))) as typeof import("../../src/client/index.ts");
@@ -30,35 +31,46 @@ test("a page with the client loads less than 45 KB, and no server-only modules",
   }
 });
 
-/** The descriptors of a file, as text. */
-function described({ messages, enums, services }: DescFile): string {
-  const show = (name: string, value: unknown) => {
-    if (name === "proto" || name === "parent" || name === "file") return undefined;
-    if (name === "oneof") return (value as { name: string } | undefined)?.name;
-    if (name === "message" || name === "enum" || name === "input" || name === "output") {
-      return (value as { typeName: string } | undefined)?.typeName;
-    }
-    return value;
-  };
-  return JSON.stringify([messages, enums, services], show, 1);
-}
+test("a page doesn't load the exports that it doesn't import", { timeout: 60_000 }, () => {
+  const bytesOf = (names: string) => gzipSync(bundlePage(folder, `export { ${names} } from "tailrace/client";`)).length;
+  const basic = bytesOf("connect, json");
+  for (const [name, bytesMin] of Object.entries({ Appender: 1000, protobuf: 20 })) {
+    const added = bytesOf(`connect, json, ${name}`) - basic;
+    assert.ok(added > bytesMin, `${name} adds only ${added} bytes, so the page has it anyway`);
+  }
+  for (const [name, bytesMax] of Object.entries({ json: 2000, RequestError: 10_000 })) {
+    const bytes = bytesOf(name);
+    assert.ok(bytes < bytesMax, `${name} takes ${bytes} bytes`);
+  }
+});
 
 test("the build preserves the descriptors of messages and services", async () => {
-  const names = fs.readdirSync(path.join(root, generated), { recursive: true, encoding: "utf8" });
-  for (const name of names.filter((each) => each.endsWith("_pb.ts"))) {
+  for (const name of fs.readdirSync(path.join(root, generated))) {
     const files = [root, path.join(folder, "node_modules", "tailrace")].map(async (from) => {
       const exported = Object.entries(await import(path.join(from, generated, name)));
       return exported.find(([key]) => key.startsWith("file_"))?.[1] as DescFile;
     });
     const [source, built] = await Promise.all(files);
     assert.ok(source && built && source !== built);
-    assert.equal(described(built), described(source));
-    // Reflection sends these.
-    const fieldsOf = ({ proto }: DescFile) =>
-      proto.messageType.map(({ field, oneofDecl }) => [
-        field.map((each) => [each.label, Object.hasOwn(each, "oneofIndex") && oneofDecl[each.oneofIndex]?.name]),
-        oneofDecl.map((oneof) => oneof.name),
-      ]);
-    assert.deepEqual(fieldsOf(built), fieldsOf(source));
+    assert.deepEqual(described(built), described(source));
+    // Reflection sends these bytes. The options of a file are only for code generators.
+    const sent = ({ proto: { $typeName, ...fields } }: DescFile) => {
+      const bytes = toBinary(FileDescriptorProtoSchema, create(FileDescriptorProtoSchema, fields));
+      return { ...fromBinary(FileDescriptorProtoSchema, bytes), options: undefined };
+    };
+    assert.deepEqual(sent(built), sent(source));
   }
 });
+
+/** The descriptors of a file without their cycles: a reference is replaced with the name of its target. */
+function described(file: DescFile): unknown {
+  const references = ["parent", "file", "oneof", "message", "enum", "input", "output", "dependencies"];
+  const show = (name: string, value: unknown) => {
+    if (name === "proto") return undefined;
+    if (references.includes(name)) return value && String(value);
+    if (typeof value === "function") return name === "toString" ? "a function" : String(value());
+    const isDescriptor = value instanceof Object && "kind" in value;
+    return isDescriptor ? { ...value, shownAs: String(value) } : value;
+  };
+  return JSON.parse(JSON.stringify(file, show));
+}

@@ -2,7 +2,7 @@
  * The .proto files of the public services, as reflection sends them. Loaded by the first reflection call.
  * @module
  */
-import { clone, type DescEnum, type DescFile, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { create, type DescEnum, type DescFile, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { nestedTypes } from "@bufbuild/protobuf/reflect";
 import { base64Decode } from "@bufbuild/protobuf/wire";
 import { FileDescriptorProtoSchema, SourceCodeInfoSchema } from "@bufbuild/protobuf/wkt";
@@ -35,7 +35,9 @@ function add(file: DescFile): SchemaFile {
 }
 
 function descriptorOf({ proto }: DescFile): Uint8Array {
-  const commented = clone(FileDescriptorProtoSchema, proto);
+  // In the built package, `proto` consists of plain objects. Without the type name, `create` makes messages of them.
+  const { $typeName, ...fields } = proto;
+  const commented = create(FileDescriptorProtoSchema, fields);
   const text = comments.get(proto.name);
   if (text !== undefined) commented.sourceCodeInfo = fromBinary(SourceCodeInfoSchema, base64Decode(text));
   return toBinary(FileDescriptorProtoSchema, commented);

@@ -93,7 +93,7 @@ export const heavy = [
   "test/durability/",
   ...names("test/trace/", ["cluster", "collector", "mixed-cluster"]),
   ...names("test/observability/", ["alerts", "dashboard", "limits", "runtimes", "series"]),
-  ...names("test/project/", ["package", "install"]),
+  ...names("test/project/", ["package", "client-package", "install"]),
   "test/real-input.test.ts",
   ...names("test/sim/", ["rules", "cluster-rules", "gossip-rules", "lifecycle-rules"]),
 ];

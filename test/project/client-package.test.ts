@@ -1,0 +1,137 @@
+/** The package `tailrace-client`: built, packed, installed into an empty folder, and used from there. */
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import * as fs from "node:fs";
+import * as path from "node:path";
+import { after, before, test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { temporaryFolder } from "../support/data-folder.ts";
+import { type NodeProcess, startNode } from "../support/node-process.ts";
+import { hasDeno } from "../support/runtimes.ts";
+import { unless } from "../support/skip.ts";
+
+const root = fileURLToPath(new URL("../../", import.meta.url));
+const { version, dependencies } = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf8"));
+const folder = temporaryFolder();
+const app = path.join(folder, "app");
+const installed = path.join(app, "node_modules", "tailrace-client");
+const tool = (name: string) => path.join(root, "node_modules", ".bin", name);
+
+/** Generous, because installing may have to contact the registry. */
+const slow = { timeout: 240_000 };
+
+let node: NodeProcess;
+before(async () => {
+  node = await startNode({ data: path.join(folder, "data") });
+});
+after(() => node.end("SIGTERM"));
+
+test("installs three packages, itself included", slow, () => {
+  run(root, "npm", "run", "build:client", "--", folder);
+  run(folder, "npm", "pack", "./tailrace-client");
+  install(app, `../tailrace-client-${version}.tgz`);
+  const { packages } = JSON.parse(fs.readFileSync(path.join(app, "package-lock.json"), "utf8"));
+  assert.deepEqual(
+    Object.keys(packages).map((name) => name.replace("node_modules/", "")),
+    ["", "@bufbuild/protobuf", "@connectrpc/connect", "tailrace-client"],
+  );
+});
+
+test("has a licence and a README, and nothing of the server", () => {
+  assert.deepEqual(fs.readdirSync(installed).sort(), ["LICENSE", "README.md", "cjs", "esm", "package.json"]);
+  const files = fs.readdirSync(installed, { recursive: true, encoding: "utf8" });
+  assert.deepEqual(
+    files.filter((file) => /\.test\.|server|peer_pb|storage_pb|\/(log|raft|cli)\//.test(file)),
+    [],
+  );
+});
+
+/** A program that appends over `fetch` and reads over HTTP/2, with the given way to load a module. */
+const programWith = (load: string) => `(async () => {
+  const { connect, text } = ${load}("tailrace-client");
+  const { http2 } = ${load}("tailrace-client/http2");
+  const { LogService } = ${load}("tailrace-client/proto");
+  const [url, name] = process.argv.slice(2);
+  const [writer, reader] = [connect(url), connect(url, { http: http2() })];
+  await writer.stream(name + "/a", { codec: text }).append(LogService.typeName);
+  for await (const { value } of reader.stream(name + "/a", { codec: text }).read()) console.log(value);
+  for await (const { offset } of reader.follow(name + "/")) if (offset === 0) break;
+  await Promise.all([writer.close(), reader.close()]);
+})();`;
+
+for (const { runtime, command, file, isThere = true } of [
+  // Node 20.15 can't require an ES module. In later versions this flag has the same effect.
+  { runtime: "node", command: ["node", ...withoutRequireOfModules()], file: "require.cjs" },
+  { runtime: "node", command: ["node"], file: "import.mjs" },
+  { runtime: "bun", command: [tool("bun"), "--no-install"], file: "import.mjs" },
+  { runtime: "deno", command: [tool("deno"), "run", "-A"], file: "import.mjs", isThere: hasDeno },
+]) {
+  test(`appends and reads on ${runtime}: ${file}`, {
+    ...unless(isThere, `${runtime} is not installed`),
+    ...slow,
+  }, () => {
+    fs.writeFileSync(path.join(app, file), programWith(file === "require.cjs" ? "require" : "await import"));
+    assert.equal(run(app, ...command, file, node.url, `${runtime}-${file}`), "tailrace.v1.LogService\n");
+  });
+}
+
+test("runs the example of its README", slow, () => {
+  const [, example = ""] = /```ts\n(.*?)```/s.exec(fs.readFileSync(path.join(installed, "README.md"), "utf8")) ?? [];
+  fs.writeFileSync(path.join(app, "readme.mjs"), example.replace("http://127.0.0.1:8400", node.url));
+  assert.equal(run(app, "node", "readme.mjs"), "Hello\n");
+});
+
+const typedProgram = `
+  import { connect, json } from "tailrace-client";
+  import { grpc } from "tailrace-client/grpc";
+  import { http2 } from "tailrace-client/http2";
+  import type { AppendRequest } from "tailrace-client/proto";
+  const orders = connect("", { http: http2() ?? grpc() }).stream("orders", { codec: json<number>() });
+  orders.append(1);
+  // A type that is missing from the package would be any, and these lines would compile.
+  // @ts-expect-error The codec takes numbers.
+  orders.append("one");
+  // @ts-expect-error A name is a string.
+  export const name: AppendRequest["stream"] = 1;`;
+
+test("has types for nodenext, bundler and commonjs, which need neither skipLibCheck nor @types/node", slow, () => {
+  for (const file of ["user.mts", "user.cts", "user.ts"]) fs.writeFileSync(path.join(app, file), typedProgram);
+  const flags = ["--noEmit", "--strict", "--target", "es2022"];
+  run(app, tool("tsc"), ...flags, "--module", "nodenext", "user.mts", "user.cts");
+  run(app, tool("tsc"), ...flags, "--module", "esnext", "--moduleResolution", "bundler", "user.ts");
+  // TypeScript 5 is the last version in which commonjs ignores the `exports` of a package.
+  const older = path.join(folder, "typescript-5");
+  install(older, "typescript@5.9.3");
+  run(app, path.join(older, "node_modules", ".bin", "tsc"), ...flags, "--module", "commonjs", "user.ts");
+});
+
+test("gRPC names the optional peer that it lacks, and works once that is installed", slow, () => {
+  const program = `
+    import { connect } from "tailrace-client";
+    import { grpc } from "tailrace-client/grpc";
+    const tailrace = connect(process.argv[2], { http: grpc() });
+    console.log((await tailrace.stream("grpc").append(new Uint8Array(1))).nextOffset);
+    await tailrace.close();`;
+  fs.writeFileSync(path.join(app, "grpc.mjs"), program);
+  assert.throws(() => run(app, "node", "grpc.mjs", node.url), /Cannot find package '@connectrpc\/connect-node'/);
+  install(app, `@connectrpc/connect-node@${dependencies["@connectrpc/connect-node"]}`);
+  assert.equal(run(app, "node", "grpc.mjs", node.url), "1\n");
+});
+
+function withoutRequireOfModules(): string[] {
+  const flag = "--no-experimental-require-module";
+  return spawnSync("node", [flag, "--version"]).status === 0 ? [flag] : [];
+}
+
+function install(project: string, what: string): void {
+  if (fs.mkdirSync(project, { recursive: true })) fs.writeFileSync(path.join(project, "package.json"), "{}");
+  run(project, "npm", "install", "--prefer-offline", "--no-audit", "--no-fund", what);
+}
+
+/** Returns the output of a command. */
+function run(cwd: string, ...[command = "", ...args]: string[]): string {
+  const env = { ...process.env, NO_COLOR: "1" };
+  const { status, stdout, stderr, error } = spawnSync(command, args, { cwd, env, encoding: "utf8" });
+  assert.equal(status, 0, `${command} ${args.join(" ")}: ${error?.message ?? ""}\n${stdout}${stderr}`);
+  return stdout;
+}

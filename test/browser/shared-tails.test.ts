@@ -16,13 +16,14 @@ declare const client: Tailrace;
 const timeout = 120_000;
 
 describe("the readers of a page", ifChromium, () => {
+  const folder = temporaryFolder();
   let pages: Pages;
   let node: NodeProcess;
   let backend: Tailrace;
   before(async () => {
     pages = await startPages();
     const args = ["--cors-origins", pages.origin, "--tail-max-streams", "20"];
-    node = await startNode({ data: path.join(temporaryFolder(), "data"), args });
+    node = await startNode({ data: path.join(folder, "data"), args });
     backend = connect(node.url);
   });
   after(async () => {

@@ -3,7 +3,9 @@
  * @module
  */
 import { present } from "../base/assert.ts";
+import { RecentValues } from "../base/recent-values.ts";
 import type { Clock } from "../host/clock.ts";
+import { TailraceError } from "../model/errors.ts";
 import type { Stream } from "../stream/types.ts";
 import {
   type ClockTime,
@@ -12,6 +14,8 @@ import {
   type RouteSetter,
   type StoredConsumerGroup,
 } from "../wire/consumer-group.ts";
+import type { UseFeature } from "../wire/features.ts";
+import type { RecordFacts } from "./backlogs.ts";
 import {
   type ConsumerLog,
   type ConsumerName,
@@ -29,7 +33,7 @@ import {
   type LeaseUpdate,
   leaseRecords,
   postponeRecords,
-  type RecordFacts,
+  releaseRecords,
   resetGroup,
   undoDelivery,
 } from "./leases.ts";
@@ -64,12 +68,36 @@ export interface ConsumerGroupChange {
   readonly check?: (group: StoredConsumerGroup) => void;
   readonly deliveriesMax?: number | undefined;
   readonly nextOffset?: number | undefined;
+  /** The position, if the group is new. */
+  readonly startOffset?: number | undefined;
+}
+
+export interface GroupLeaseRequest extends Pick<LeaseRequest, "maxRecords" | "maxBytes"> {
+  /** Defaults to the group's lease duration. */
+  readonly leaseMs: number | undefined;
+  /** Identifies the worker's call for `undoReceive`. 0 for none. */
+  readonly receiveId?: bigint;
+  readonly mustExist?: boolean;
+  /** If true, the group acts as if it had no dead-letter stream. */
+  readonly isRouteStopped?: (group: StoredConsumerGroup) => boolean;
+  readonly useFeature?: UseFeature;
 }
 
 const defaultLeaseMs = 30_000;
 const defaultDeliveriesMax = 10;
+/** Limit on the remembered ReceiveRecords calls. The records of a forgotten call wait for their lease to expire. */
+const receivesMax = 50_000;
+/** Minimum time between two attempts to use backlogs, because each attempt asks all nodes. */
+const askGateAgainMs = 5_000;
 
-interface Granted extends Omit<Leased, "dueMs"> {
+/** A ReceiveRecords call that has an id. */
+interface Receive {
+  readonly isUndone: boolean;
+  /** Its latest lease, and the offsets in it that are moved to the dead-letter stream. */
+  readonly lease: { readonly id: number; readonly dead: readonly number[] } | undefined;
+}
+
+export interface Granted extends Omit<Leased, "dueMs"> {
   readonly leaseMs: number;
   /**
    * Time until the next open (unacknowledged) record can be leased. Ignores the records that this request leased, and
@@ -96,6 +124,10 @@ export class ConsumerGroups {
    * same id, they started at the same moment, so their monotonic clocks agree anyway.
    */
   readonly #clockId: number;
+  readonly #receives = new RecentValues<Receive>(receivesMax);
+  /** The catalogue is known to list the feature `key_backlogs`. */
+  #maySkip = false;
+  #askGateAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(log: ConsumerLog, clock: Pick<Clock, "monotonicMs" | "nowMicros">) {
     this.#log = log;
@@ -104,24 +136,69 @@ export class ConsumerGroups {
   }
 
   /**
-   * Leases records, and creates the group if it doesn't exist. Writes nothing if the group is unchanged.
-   * @param isRouteStopped If true, the group acts as if it had no dead-letter stream.
+   * Leases records, and creates the group unless it must exist. Writes nothing if the group is unchanged.
+   * @returns `undone` if the worker has undone the call.
    */
-  lease(
+  async lease(
     log: Stream,
     name: ConsumerGroupName,
     facts: RecordFacts,
-    { maxRecords, maxBytes, leaseMs }: Omit<LeaseRequest, "leaseMs"> & { readonly leaseMs: number | undefined },
-    isRouteStopped: (group: StoredConsumerGroup) => boolean = () => false,
-  ): Promise<Granted> {
-    return this.#log.transact(log, (values) => {
-      const known = this.#find(values, name) ?? this.#create(values, name, facts.logStart);
-      const grantedMs = leaseMs ?? known.group.leaseMs;
-      const keepsDead = isRouteStopped(known.group);
-      const leased = leaseRecords(known.group, facts, { maxRecords, maxBytes, leaseMs: grantedMs, keepsDead });
+    request: GroupLeaseRequest,
+  ): Promise<Granted | "missing" | "undone"> {
+    const { maxRecords, maxBytes, receiveId = 0n } = request;
+    const key = receiveKey(name, receiveId);
+    const isUndone = () => this.#receives.get(key)?.isUndone === true;
+    const granted = await this.#log.transact(log, (values) => {
+      if (isUndone()) return "undone";
+      const found = this.#find(values, name);
+      if (found === undefined && request.mustExist) return "missing";
+      const known = found ?? this.#create(values, name, facts.logStart);
+      const leaseMs = request.leaseMs ?? known.group.leaseMs;
+      const keepsDead = request.isRouteStopped?.(known.group) ?? false;
+      const maySkip = this.#maySkip;
+      const leased = leaseRecords(known.group, facts, { maxRecords, maxBytes, leaseMs, keepsDead, maySkip });
       store(values, name, known, leased.group);
       const dueMs = leased.dueMs === undefined ? undefined : Math.max(leased.dueMs - known.group.written.ms, 0);
-      return { ...leased, leaseMs: grantedMs, dueMs };
+      return { ...leased, leaseMs, dueMs };
+    });
+    if (typeof granted === "string") return granted;
+    if (granted.records.length === 0) {
+      const isAllowed = granted.needsSkip && (await this.#allowSkipping(request));
+      return isAllowed ? await this.lease(log, name, facts, request) : granted;
+    }
+    if (receiveId === 0n) return granted;
+    // Only a committed lease is remembered: after a failed write, another worker's lease gets the same id.
+    const dead = [...granted.dead];
+    this.#receives.set(key, { isUndone: isUndone(), lease: { id: granted.group.lastLeaseId, dead } });
+    if (!isUndone()) return granted;
+    await this.undoReceive(log, name, receiveId);
+    return "undone";
+  }
+
+  /** Records the first use of backlogs. Resolves with false while the cluster has older nodes. */
+  async #allowSkipping({ useFeature }: GroupLeaseRequest): Promise<boolean> {
+    if (this.#maySkip) return true;
+    if (useFeature === undefined || this.#clock.monotonicMs() < this.#askGateAtMs) return false;
+    this.#askGateAtMs = this.#clock.monotonicMs() + askGateAgainMs;
+    try {
+      await useFeature("key_backlogs", "Cannot skip the records of a blocked key");
+      this.#maySkip = true;
+    } catch (error) {
+      if (!(error instanceof TailraceError)) throw error;
+    }
+    return this.#maySkip;
+  }
+
+  /** Undoes the delivery of a ReceiveRecords call, and keeps the call from leasing more. Idempotent. */
+  async undoReceive(log: Stream, name: ConsumerName, receiveId: bigint): Promise<void> {
+    const key = receiveKey(name, receiveId);
+    const lease = this.#receives.get(key)?.lease;
+    this.#receives.set(key, { isUndone: true, lease });
+    await this.#change(log, { name, offsets: [] }, (group) => {
+      if (lease === undefined) return { group, lost: [] };
+      // Dead records were not delivered, and a node may be moving them.
+      const offsets = group.open.map(({ offset }) => offset).filter((offset) => !lease.dead.includes(offset));
+      return undoDelivery(group, lease.id, offsets);
     });
   }
 
@@ -147,6 +224,13 @@ export class ConsumerGroups {
     return { lost, ms: chosenMs };
   }
 
+  /** Takes records back for another delivery, or as dead. Resolves with the offsets that the lease no longer held. */
+  release(log: Stream, leased: LeasedRecords, delayMs: number, isDead = false): Promise<readonly number[]> {
+    return this.#change(log, leased, (group) =>
+      releaseRecords(group, leased.leaseId, leased.offsets, { dueMs: group.written.ms + delayMs, isDead }),
+    );
+  }
+
   /** Undoes a delivery that reached no worker. Resolves with the offsets that the lease no longer held. */
   undoDelivery(log: Stream, leased: LeasedRecords): Promise<readonly number[]> {
     return this.#change(log, leased, (group) => undoDelivery(group, leased.leaseId, leased.offsets));
@@ -156,7 +240,7 @@ export class ConsumerGroups {
   async set(
     log: Stream,
     name: ConsumerGroupName,
-    { nextOffset, check, ...settings }: ConsumerGroupChange,
+    { nextOffset, startOffset, check, ...settings }: ConsumerGroupChange,
     findLogStart: () => Promise<number>,
   ): Promise<ConsumerGroup> {
     /** Resolves with undefined if the group is new and its first offset is not known yet. */
@@ -179,7 +263,8 @@ export class ConsumerGroups {
       });
     // A new group needs the stream's first offset. A worker may create the group during that lookup, so the whole
     // transaction runs again afterwards.
-    return (await change(nextOffset)) ?? present(await change(await findLogStart()), "the group has a first offset");
+    const group = await change(nextOffset ?? startOffset);
+    return group ?? present(await change(await findLogStart()), "the group has a first offset");
   }
 
   /** Marks the dead-letter routes that an access token has set as revoked. */
@@ -227,7 +312,7 @@ export class ConsumerGroups {
    */
   #change(
     log: Stream,
-    { name, offsets }: LeasedRecords,
+    { name, offsets }: Omit<LeasedRecords, "leaseId">,
     change: (group: StoredConsumerGroup) => LeaseUpdate,
   ): Promise<readonly number[]> {
     return this.#log.transact(log, (values) => {
@@ -253,6 +338,7 @@ export class ConsumerGroups {
   #create(values: KeyedValues, name: ConsumerGroupName, nextOffset: number): LoadedConsumerGroup {
     this.#log.checkNew(values, "group", name, groupLimits, decodeConsumerGroup);
     const group = {
+      id: this.#clock.nowMicros(),
       stream: name.stream,
       owner: name.owner,
       leaseMs: defaultLeaseMs,
@@ -264,6 +350,7 @@ export class ConsumerGroups {
       deleted: 0,
       written: this.#now,
       open: [],
+      backlogs: [],
     };
     return { group, isStored: false };
   }
@@ -275,4 +362,8 @@ export class ConsumerGroups {
 
 function store(values: KeyedValues, name: ConsumerName, known: LoadedConsumerGroup, group: StoredConsumerGroup): void {
   if (group !== known.group || !known.isStored) values.set(keyOf("group", name), encodeConsumerGroup(group));
+}
+
+function receiveKey(name: ConsumerName, receiveId: bigint): string {
+  return `${keyOf("group", name)}/${receiveId}`;
 }

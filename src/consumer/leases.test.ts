@@ -7,20 +7,21 @@ import {
   type OpenRecord,
   type StoredConsumerGroup,
 } from "../wire/consumer-group.ts";
+import { groupOpenMax, type RecordFacts, rescanOffset } from "./backlogs.ts";
 import {
   acknowledgeRecords,
   groupAt,
-  groupOpenMax,
   type Leased,
   type LeaseRequest,
   leaseRecords,
   postponeRecords,
-  type RecordFacts,
+  releaseRecords,
   resetGroup,
   undoDelivery,
 } from "./leases.ts";
 
 const empty: StoredConsumerGroup = {
+  id: 1,
   stream: "orders",
   leaseMs: 1_000,
   deadLetterStream: "",
@@ -30,6 +31,7 @@ const empty: StoredConsumerGroup = {
   deleted: 0,
   written: { clockId: 1, ms: 0 },
   open: [],
+  backlogs: [],
 };
 const request: LeaseRequest = { maxRecords: 100, maxBytes: 1_000, leaseMs: 1_000 };
 
@@ -133,6 +135,58 @@ describe("a record", () => {
   });
 });
 
+describe("a record that crashes its worker", () => {
+  /** Runs ten records, of which offset 3 crashes every lease that has it. Returns the leases and the dead letters. */
+  function crash(deliveriesMax: number) {
+    let group = { ...empty, deadLetterStream: "dead", deliveriesMax };
+    const leases: string[] = [];
+    const dead: number[] = [];
+    do {
+      const leased = leaseRecords(group, factsOf(Array(10).fill(0)), request);
+      const offsets = offsetsOf(leased);
+      dead.push(...leased.dead);
+      if (offsets.length > leased.dead.size) leases.push(leased.isAlone ? `${offsets}` : `${offsets.length} records`);
+      const done = offsets.includes(3) ? [...leased.dead] : offsets;
+      const stored = encodeConsumerGroup(acknowledgeRecords(leased.group, leased.group.lastLeaseId, done).group);
+      group = at(decodeConsumerGroup(stored), group.written.ms + (offsets.length === 0 ? 1_000 : 0));
+    } while (group.open.length > 0);
+    return { leases: leases.join(", "), dead };
+  }
+
+  test("is the only one that reaches the dead letters", () => {
+    const each = "0, 1, 2, 3, 4, 5, 6, 7, 8, 9";
+    assert.deepEqual(crash(1), { leases: `10 records, ${each}`, dead: [3] });
+    assert.deepEqual(crash(2), { leases: `10 records, ${each}`, dead: [3] });
+    assert.deepEqual(crash(5), { leases: `10 records, 10 records, ${each}, 3, 3`, dead: [3] });
+  });
+
+  test("stays alone after an undone delivery, but not after a release", () => {
+    const group = { ...empty, deadLetterStream: "dead", deliveriesMax: 10 };
+    const again = (last: StoredConsumerGroup, ms: number) => leaseRecords(at(last, ms), factsOf([0, 0]), request);
+    const alone = again(again(again(group, 0).group, 1_000).group, 2_000).group;
+    const second = again(alone, 2_000).group;
+    assert.equal(again(undoDelivery(second, alone.lastLeaseId, [0]).group, 2_000).isAlone, true);
+    const released = releaseRecords(second, alone.lastLeaseId, [0], { dueMs: 0, isDead: false }).group;
+    assert.deepEqual([offsetsOf(again(released, 2_000)), again(released, 2_000).isAlone], [[0], false]);
+  });
+});
+
+test("a busy key is skipped only if its first record has failed, or the group has stalled", () => {
+  const facts = factsOf([...Array(groupOpenMax + 5).fill(7), 8]);
+  const { group } = leaseRecords(empty, facts, { ...request, leaseMs: 60_000 });
+  const failed = releaseRecords(group, group.lastLeaseId, [0], { dueMs: 60_000, isDead: false }).group;
+  const outcomes = [at(group, 999), at(group, 1_000), failed].map((full) => {
+    const gated = leaseRecords(full, facts, request);
+    assert.equal(gated.group, full);
+    return [gated.needsSkip, offsetsOf(leaseRecords(full, facts, { ...request, maySkip: true }))];
+  });
+  assert.deepEqual(outcomes, [
+    [false, []],
+    [true, [groupOpenMax + 5]],
+    [true, [groupOpenMax + 5]],
+  ]);
+});
+
 test("a group with too many open records leases no new ones", () => {
   const keys = Array.from({ length: 2 * groupOpenMax }, () => 7);
   const { group, records } = leaseRecords(empty, factsOf(keys), request);
@@ -151,8 +205,19 @@ class Model {
   /** By offset: the lease that a worker has, and until when. */
   readonly held = new Map<number, { readonly leaseId: number; readonly endMs: number }>();
 
+  /** By key: the offsets of its records. */
+  readonly #offsets = new Map<number, number[]>();
+
   constructor(keys: readonly number[]) {
     this.keys = keys;
+    for (const [offset, key] of keys.entries()) {
+      if (this.#offsets.get(key)?.push(offset) === undefined) this.#offsets.set(key, [offset]);
+    }
+  }
+
+  /** Where a node reads next. */
+  get wanted(): number {
+    return rescanOffset(this.group) ?? this.group.nextOffset;
   }
 
   lease(from: number, count: number, asked: LeaseRequest): void {
@@ -162,13 +227,12 @@ class Model {
     this.group = leased.group;
     assert.ok(leased.records.length <= asked.maxRecords);
     for (const { offset } of leased.records) {
-      const key = this.keys[offset];
+      const key = this.keys[offset] ?? 0;
       const others = [...this.held].filter(([other, { endMs }]) => endMs > this.nowMs && this.keys[other] === key);
       assert.ok(this.#isFree(offset), `${offset} is leased already`);
       assert.deepEqual(key === 0 ? [] : others, [], `key ${key} is leased already`);
-      for (let earlier = this.logStart; earlier < offset; earlier++) {
-        assert.ok(key === 0 || this.keys[earlier] !== key || this.done.has(earlier), `${earlier} was to come first`);
-      }
+      const first = this.#offsets.get(key)?.find((other) => other >= this.logStart && !this.done.has(other));
+      assert.ok(key === 0 || first === offset, `${first} was to come before ${offset}`);
       assert.ok(!this.done.has(offset), `${offset} is done`);
       this.held.set(offset, { leaseId: leased.group.lastLeaseId, endMs: this.nowMs + asked.leaseMs });
     }
@@ -209,10 +273,12 @@ class Model {
   }
 
   check(): void {
-    const { open, nextOffset, deleted } = this.group;
+    const { open, backlogs, nextOffset, deleted } = this.group;
     assert.deepEqual(decodeConsumerGroup(encodeConsumerGroup(this.group)).open.map(known), open.map(known));
     assert.ok(open.length <= groupOpenMax);
-    assert.equal(this.done.size + open.length + deleted, nextOffset, "each record is done, open or deleted");
+    const skipped = backlogs.reduce((sum, { count }) => sum + count, 0);
+    assert.equal(this.done.size + open.length + skipped + deleted, nextOffset, "each record is counted once");
+    if (this.logStart === 0) assert.equal(deleted, 0);
   }
 
   #isFree(offset: number): boolean {
@@ -295,6 +361,43 @@ test("whatever workers do, each record is leased to one at a time, in the order 
     assert.deepEqual([model.group.nextOffset, model.group.open], [records, []]);
   });
   fc.assert(property, { numRuns: 500 });
+});
+
+test("blocked keys hold up no other key, and their records follow in order", () => {
+  const runs = fc.array(fc.record({ key: fc.nat(6), length: fc.nat(400) }), { maxLength: 8 });
+  /** Requests of nodes with an outdated view, leases that expire, and trims. */
+  const upsets = fc.array(fc.record({ from: fc.nat(3_000), isTrim: fc.nat(9).map((roll) => roll === 0) }));
+  const property = fc.property(runs, fc.integer({ min: 1, max: 3 }), upsets, (chosen, blockedKeys, upset) => {
+    const busy = Array.from({ length: 1_200 }, (_, index) => 1 + (index % blockedKeys));
+    const model = new Model([...busy, ...chosen.flatMap(({ key, length }) => Array(length).fill(key)), 9]);
+    const { keys } = model;
+    const asked = { maxRecords: 100, maxBytes: 10_000, leaseMs: 10, maySkip: true };
+    const work = (isBlocked: (offset: number) => boolean) => {
+      for (let round = 0, before: unknown; before !== model.group; round++) {
+        const { from, isTrim } = (round % 20 === 0 ? upset.pop() : undefined) ?? {};
+        if (from !== undefined && isTrim) model.logStart = Math.max(model.logStart, Math.min(from, keys.length));
+        if (from !== undefined) model.lease(from, 300, asked);
+        if (round % 100 === 0) model.check();
+        before = model.group;
+        model.lease(model.wanted, 300, asked);
+        for (const [offset, { leaseId }] of [...model.held]) {
+          if (!isBlocked(offset)) model.acknowledge(leaseId, [offset]);
+        }
+      }
+      model.check();
+    };
+    const left = () => [...keys.keys()].filter((offset) => offset >= model.logStart && !model.done.has(offset));
+    const isBlocked = (offset: number) => busy.includes(keys[offset] ?? 0, busy.length - blockedKeys);
+    for (let round = 0; round < 3; round++) {
+      work(isBlocked);
+      model.pass(1_000);
+    }
+    assert.ok(left().every(isBlocked));
+    upset.length = 0;
+    work(() => false);
+    assert.deepEqual([left(), model.group.open, model.group.backlogs], [[], [], []]);
+  });
+  fc.assert(property, { numRuns: 15 });
 });
 
 test("a group that is reset leases its records again, and forgets their old leases", () => {

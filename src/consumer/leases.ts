@@ -3,28 +3,21 @@
  * - Among records with the same key, only the first unacknowledged one is leased.
  * - A record belongs to its last lease until it is leased again, even after that lease has expired. So a late
  *   acknowledgement still counts.
+ * - A record that may have crashed its worker is leased alone.
  * - An unchanged group is returned as the same object.
  * @module
  */
 import type { ClockTime, OpenRecord, StoredConsumerGroup } from "../wire/consumer-group.ts";
+import { groupOpenMax, newRecord, type RecordFacts, rescan, skipBlocked } from "./backlogs.ts";
 
-/** Maximum number of open records in a group: the unacknowledged records below the group's next offset. */
-export const groupOpenMax = 1_000;
 /** How long a node may take to move records to the dead-letter stream. After that, they may be leased again. */
 const deadLeaseMaxMs = 30_000;
-
-/** Key hashes and sizes of consecutive records, starting at `startOffset`. */
-export interface RecordFacts {
-  readonly logStart: number;
-  readonly startOffset: number;
-  /** Key hashes, or 0 for a record without a key. Here and in `bytes`, item i describes offset `startOffset + i`. */
-  readonly keys: readonly bigint[];
-  readonly bytes: readonly number[];
-}
 
 export interface LeaseRequest {
   /** If true, records that were delivered too often are delivered again, as without a dead-letter stream. */
   readonly keepsDead?: boolean;
+  /** If true, blocked keys may get backlogs, which older nodes can't read. */
+  readonly maySkip?: boolean;
   readonly maxRecords: number;
   /** A larger first record is leased alone. */
   readonly maxBytes: number;
@@ -45,65 +38,112 @@ export interface Leased {
    * waits for an earlier record with the same key.
    */
   readonly dueMs: number | undefined;
+  /** The only record may have crashed a worker. */
+  readonly isAlone: boolean;
+  /** Blocked keys fill the group, and `maySkip` would make room. */
+  readonly needsSkip: boolean;
 }
 
 /** Leases the open records that are due again, then new records. */
-export function leaseRecords(group: StoredConsumerGroup, facts: RecordFacts, request: LeaseRequest): Leased {
-  const nowMs = group.written.ms;
+export function leaseRecords(stored: StoredConsumerGroup, facts: RecordFacts, request: LeaseRequest): Leased {
+  const nowMs = stored.written.ms;
+  const hasNew = newRecord(facts, stored.nextOffset, nowMs) !== undefined;
+  const roomy = hasNew ? skipBlocked(stored) : stored;
+  const group = rescan(dropTrimmed(request.maySkip ? roomy : stored, facts.logStart), facts);
+  const deliveriesMax = request.keepsDead || group.deadLetterStream === "" ? undefined : group.deliveriesMax;
   const leaseId = group.lastLeaseId + 1;
-  const open: OpenRecord[] = [];
   const records: OpenRecord[] = [];
   const dead = new Set<number>();
-  /** Keys of open records. */
-  const keys = new Set<bigint>();
   let bytes = 0;
   let dueMs: number | undefined;
+
+  /** Keys of open records. */
+  const keys = new Set<bigint>();
+  const firsts = new Set(group.open.filter(({ key }) => key === 0n || (!keys.has(key) && keys.add(key))));
+  const suspect = [...firsts].find((record) => record.dueMs <= nowMs && nextStep(record, deliveriesMax) === "alone");
   const fits = (record: OpenRecord) =>
-    records.length < request.maxRecords && (records.length === 0 || bytes + record.bytes <= request.maxBytes);
-  const lease = (record: OpenRecord): void => {
-    const isDead = !request.keepsDead && group.deadLetterStream !== "" && record.deliveries >= group.deliveriesMax;
-    const deliveries = record.deliveries + (isDead ? 0 : 1);
-    const leaseMs = isDead ? Math.min(request.leaseMs, deadLeaseMaxMs) : request.leaseMs;
-    const leased = { ...record, deliveries, leaseId, dueMs: nowMs + leaseMs };
+    suspect === undefined
+      ? records.length < request.maxRecords && (records.length === 0 || bytes + record.bytes <= request.maxBytes)
+      : record === suspect;
+  const lease = (record: OpenRecord): OpenRecord => {
+    const isDead = nextStep(record, deliveriesMax) === "dead";
+    const { deliveries, unreleased } = record;
+    const leased = isDead
+      ? { ...record, leaseId, dueMs: nowMs + Math.min(request.leaseMs, deadLeaseMaxMs) }
+      : {
+          ...record,
+          deliveries: deliveries + 1,
+          unreleased: unreleased + 1,
+          isDead,
+          leaseId,
+          dueMs: nowMs + request.leaseMs,
+        };
     if (isDead) dead.add(record.offset);
     bytes += record.bytes;
     records.push(leased);
-    open.push(leased);
+    return leased;
   };
 
-  for (const record of group.open) {
-    const { key, offset } = record;
-    const isFirst = key === 0n || !keys.has(key);
-    const isFree = isFirst && record.dueMs <= nowMs;
-    if (isFree && offset < facts.logStart) continue;
-    if (key !== 0n) keys.add(key);
-    if (isFree && fits(record)) {
-      lease(record);
-      continue;
-    }
-    open.push(record);
-    if (isFirst) dueMs = Math.min(dueMs ?? record.dueMs, record.dueMs);
-  }
-  const deletedOpen = group.open.length - open.length;
+  const open = group.open.map((record) => {
+    if (!firsts.has(record)) return record;
+    if (record.dueMs <= nowMs && fits(record)) return lease(record);
+    dueMs = Math.min(dueMs ?? record.dueMs, record.dueMs);
+    return record;
+  });
 
-  const firstOffset = Math.max(group.nextOffset, facts.logStart);
-  let nextOffset = firstOffset;
-  for (let at = nextOffset - facts.startOffset; at >= 0 && at < facts.keys.length; at++) {
-    const key = facts.keys[at] ?? 0n;
-    const record = { offset: nextOffset, key, bytes: facts.bytes[at] ?? 0, deliveries: 0, leaseId: 0, dueMs: nowMs };
-    const waits = key !== 0n && keys.has(key);
-    if (open.length >= groupOpenMax || !fits(record)) break;
+  const backlogs = new Map(group.backlogs.map((backlog) => [backlog.key, backlog]));
+  let { nextOffset } = group;
+  for (; open.length < groupOpenMax; nextOffset++) {
+    const record = newRecord(facts, nextOffset, nowMs);
+    if (record === undefined || !fits(record)) break;
+    const { key } = record;
+    const backlog = backlogs.get(key);
+    if (backlog !== undefined) backlogs.set(key, { ...backlog, count: backlog.count + 1 });
+    else open.push(keys.has(key) ? record : lease(record));
     if (key !== 0n) keys.add(key);
-    if (waits) open.push(record);
-    else lease(record);
-    nextOffset++;
   }
 
-  const isChanged = records.length > 0 || deletedOpen > 0 || nextOffset !== group.nextOffset;
-  if (!isChanged) return { group, records, dead, dueMs };
-  const deleted = group.deleted + deletedOpen + firstOffset - group.nextOffset;
+  const result = {
+    records,
+    dead,
+    dueMs,
+    isAlone: suspect !== undefined,
+    needsSkip: !request.maySkip && roomy !== stored,
+  };
+  if (records.length === 0 && nextOffset === group.nextOffset) return { ...result, group };
   const lastLeaseId = records.length > 0 ? leaseId : group.lastLeaseId;
-  return { group: { ...group, open, nextOffset, deleted, lastLeaseId }, records, dead, dueMs };
+  return { ...result, group: { ...group, open, backlogs: [...backlogs.values()], nextOffset, lastLeaseId } };
+}
+
+/** Drops the records below the log start, except those that are leased or delayed, or wait for such a record. */
+function dropTrimmed(group: StoredConsumerGroup, logStart: number): StoredConsumerGroup {
+  const held = new Set<bigint>();
+  const open = group.open.filter(({ key, offset, dueMs }) => {
+    if (offset >= logStart) return true;
+    if (dueMs <= group.written.ms) return held.has(key);
+    if (key !== 0n) held.add(key);
+    return true;
+  });
+  const nextOffset = Math.max(group.nextOffset, logStart);
+  const dropped = group.open.length - open.length + nextOffset - group.nextOffset;
+  return dropped === 0 ? group : { ...group, open, nextOffset, deleted: group.deleted + dropped };
+}
+
+/**
+ * What happens to a record that is due. A lease may expire because another record crashed the worker, so only the expiry
+ * of a lease that was `alone` makes a record dead. Isolation is slow, and most workers die for other reasons: it begins
+ * after the second expiry in a row, or earlier for the last delivery.
+ * @param deliveriesMax Undefined if records can't be moved to a dead-letter stream.
+ */
+function nextStep(
+  { deliveries, unreleased: expiries, isDead }: OpenRecord,
+  deliveriesMax: number | undefined,
+): "deliver" | "alone" | "dead" {
+  if (deliveriesMax !== undefined) {
+    if (isDead || (deliveries >= deliveriesMax && expiries !== 1)) return "dead";
+    if (expiries === 1 && deliveries + 1 >= deliveriesMax) return "alone";
+  }
+  return expiries >= 2 ? "alone" : "deliver";
 }
 
 /** The result of changing leased records. */
@@ -135,12 +175,23 @@ export function postponeRecords(
   return changeRecords(group, leaseId, offsets, (record) => ({ ...record, dueMs }));
 }
 
+/** Takes records back from a worker that has failed to process them. They may be leased again from `dueMs` on. */
+export function releaseRecords(
+  group: StoredConsumerGroup,
+  leaseId: number,
+  offsets: readonly number[],
+  { dueMs, isDead }: Pick<OpenRecord, "dueMs" | "isDead">,
+): LeaseUpdate {
+  return changeRecords(group, leaseId, offsets, (record) => ({ ...record, unreleased: 0, isDead, dueMs }));
+}
+
 /** Undoes the delivery of records that reached no worker. They may be leased at once. */
 export function undoDelivery(group: StoredConsumerGroup, leaseId: number, offsets: readonly number[]): LeaseUpdate {
   const dueMs = group.written.ms;
   // Clearing the lease id makes a repeated request a no-op.
   return changeRecords(group, leaseId, offsets, (record) => {
-    return { ...record, deliveries: record.deliveries - 1, leaseId: 0, dueMs };
+    const unreleased = Math.max(record.unreleased - 1, 0);
+    return { ...record, deliveries: record.deliveries - 1, unreleased, leaseId: 0, dueMs };
   });
 }
 
@@ -178,7 +229,7 @@ function splitRecords(
 
 /** Moves the group to an offset, and revokes all its leases. */
 export function resetGroup(group: StoredConsumerGroup, nextOffset: number): StoredConsumerGroup {
-  return { ...group, nextOffset, open: [] };
+  return { ...group, nextOffset, open: [], backlogs: [] };
 }
 
 /**

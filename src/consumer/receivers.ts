@@ -37,6 +37,8 @@ export class ConsumerGroupReceivers {
    * request for the group.
    */
   nextOffset: number | undefined;
+  /** Where the group needs earlier records to be read again, as far as this node knows. */
+  rescanOffset: number | undefined;
   /**
    * The highest log start that a read has reported. A node without a replica may have no other way to learn the log
    * start.
@@ -49,6 +51,11 @@ export class ConsumerGroupReceivers {
   readonly moving = new Map<number, bigint>();
   readonly turns = new Semaphore(turnsMax);
   readonly #watch = new Semaphore(1);
+
+  /** Where to read the records for the next lease request. */
+  get windowOffset(): number | undefined {
+    return this.rescanOffset ?? this.nextOffset;
+  }
 
   /** Waits to become the watching worker. Resolves with false if `end` resolves first. */
   async watch(end: Promise<void>): Promise<boolean> {

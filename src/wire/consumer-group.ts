@@ -8,6 +8,8 @@ import { fromPosition, toPosition } from "./position.ts";
  * and the group's name.
  */
 export interface StoredConsumerGroup {
+  /** Differs from the ids of earlier groups with the same name. 0 if an older node has written the group. */
+  readonly id: number;
   /** Name of the stream. */
   readonly stream: string;
   /** How long records are leased by default. */
@@ -29,8 +31,17 @@ export interface StoredConsumerGroup {
   readonly deleted: number;
   /** When this value was written. The time is from a monotonic clock, which is different in each process. */
   readonly written: ClockTime;
-  /** The records below `nextOffset` that are not acknowledged, by offset. */
+  /** The records below `nextOffset` that are not acknowledged and in no backlog, by offset. */
   readonly open: readonly OpenRecord[];
+  readonly backlogs: readonly Backlog[];
+}
+
+/** All records of one key from `offset` up to the group's next offset. They were never leased. */
+export interface Backlog {
+  /** Hash of the key. */
+  readonly key: bigint;
+  readonly offset: number;
+  readonly count: number;
 }
 
 export interface RouteSetter {
@@ -53,6 +64,10 @@ export interface OpenRecord {
   readonly bytes: number;
   /** How many times it was leased. */
   readonly deliveries: number;
+  /** How many times it was leased since a worker last released it. Once it is due, all these leases have expired. */
+  readonly unreleased: number;
+  /** A worker has asked to move it to the dead-letter stream. */
+  readonly isDead: boolean;
   /** Its last lease. Meaningless before the first delivery. */
   readonly leaseId: number;
   /** When the record may be leased again, on the same clock as `StoredGroup.written`. */
@@ -62,6 +77,7 @@ export interface OpenRecord {
 export function encodeConsumerGroup(group: StoredConsumerGroup): Uint8Array {
   const { open, written, lastLeaseId, setter } = group;
   const message = create(GroupSchema, {
+    id: fromPosition(group.id),
     stream: group.stream,
     leaseMs: group.leaseMs,
     deadLetterStream: group.deadLetterStream,
@@ -84,6 +100,11 @@ export function encodeConsumerGroup(group: StoredConsumerGroup): Uint8Array {
     deliveries: open.map(({ deliveries }) => deliveries),
     leaseSteps: open.map(({ leaseId, deliveries }) => fromPosition(deliveries === 0 ? 0 : lastLeaseId - leaseId)),
     dueSteps: open.map(({ dueMs }) => BigInt(dueMs - written.ms)),
+    unreleased: open.map(({ unreleased }) => unreleased),
+    deadOffsets: open.filter(({ isDead }) => isDead).map(({ offset }) => fromPosition(offset)),
+    backlogs: group.backlogs.map(({ key, offset, count }) => {
+      return { key, offset: fromPosition(offset), count: fromPosition(count) };
+    }),
   });
   return toBinary(GroupSchema, message);
 }
@@ -96,8 +117,10 @@ export function decodeConsumerGroup(value: Uint8Array): StoredConsumerGroup {
     clockId: toPosition(message.clockId, "clock_id"),
     ms: toPosition(message.writtenMs, "written_ms"),
   };
+  const dead = new Set(message.deadOffsets.map(Number));
   let offset = 0;
   return {
+    id: toPosition(message.id, "id"),
     stream: message.stream,
     leaseMs: message.leaseMs,
     deadLetterStream: message.deadLetterStream,
@@ -115,10 +138,13 @@ export function decodeConsumerGroup(value: Uint8Array): StoredConsumerGroup {
         key: keys[at] ?? 0n,
         bytes: bytes[at] ?? 0,
         deliveries: deliveries[at] ?? 0,
+        unreleased: message.unreleased[at] ?? 0,
+        isDead: dead.has(offset),
         leaseId: lastLeaseId - Number(leaseSteps[at] ?? 0n),
         dueMs: written.ms + Number(dueSteps[at] ?? 0n),
       };
     }),
+    backlogs: message.backlogs.map(({ key, offset, count }) => ({ key, offset: Number(offset), count: Number(count) })),
   };
 }
 

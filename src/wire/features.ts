@@ -20,8 +20,9 @@ const catalogueContents = ["policy", "tokens"] as const;
  * - `view`: it would ignore a whole policy with this operation, blocks included.
  * - `route_setters`: it would drop the setter of a dead-letter route, and the route would never stop.
  * - `token_signers`: it would drop the signers of an access token, and the token would outlive the trust in them.
+ * - `key_backlogs`: it would drop the backlogs of a consumer group, and never deliver their records.
  */
-const accessFeatures = ["view", "route_setters", "token_signers"] as const;
+const namedFeatures = ["view", "route_setters", "token_signers", "key_backlogs"] as const;
 
 /**
  * Features that leave nothing in the data folder that an older node can't read. They are used only while all nodes
@@ -37,7 +38,7 @@ export type GatedRow = object & { readonly feature?: string | undefined };
 /** Only this module creates such names, so code can't record a misspelled feature that no node could read. */
 type RowFeature = string & { readonly namedByRow: true };
 
-export type GatedFeature = (typeof accessFeatures)[number] | RowFeature;
+export type GatedFeature = (typeof namedFeatures)[number] | RowFeature;
 /** A feature that the catalogue lists once it was used. */
 export type StoredFeature = (typeof catalogueContents)[number] | GatedFeature;
 export type TransientFeature = (typeof transientFeatures)[number];
@@ -46,7 +47,7 @@ export type Feature = StoredFeature | TransientFeature;
 const tableRows: readonly GatedRow[] = [...settingRows.map(({ setting }) => setting), ...Object.values(controlKinds)];
 
 export const gatedFeatures: readonly GatedFeature[] = [
-  ...new Set([...accessFeatures, ...(namedBy(tableRows) as RowFeature[])]),
+  ...new Set([...namedFeatures, ...(namedBy(tableRows) as RowFeature[])]),
 ];
 export const storedFeatures: readonly StoredFeature[] = [...catalogueContents, ...gatedFeatures];
 /** The features that a node of this version reports in `HealthResponse.reads`. */

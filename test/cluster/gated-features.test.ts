@@ -36,78 +36,101 @@ test("the release rejects a catalogue that has used a gated feature, also a rest
   };
   assert.notEqual(withPolicy("read"), undefined);
   assert.equal(withPolicy("view"), undefined);
-  for (const feature of ["view", "route_setters"] as const) {
+  for (const feature of ["view", "route_setters", "key_backlogs"] as const) {
     assert.equal(old.decodeMetaChange(encodeMetaChange({ kind: "featureUsed", feature })), undefined);
     assert.equal(old.decodeCatalogue(encodeCatalogue({ ...catalogue, features: [feature] })), undefined);
   }
 });
 
-test("view and new dead-letter routes wait for the last upgrade, and old routes keep working", options, async () => {
-  const old = { program: [process.execPath, path.join(sources, "src/cli/main.ts")] };
-  const cluster = await RestartableCluster.start(folder, () => old);
-  /** Repeats a call while leaders change. */
-  const rpc = async (at: number, name: string, message: object, credential?: Credential) => {
-    let answer = { status: 0, body: "" };
-    await until(async () => {
-      answer = await cluster.rpc(at, name, message, credential);
-      return answer.status !== 503 && !answer.body.includes("doesn't answer");
-    });
-    return { status: answer.status, ...JSON.parse(answer.body) };
-  };
-  const upgrade = async (at: number) => {
-    await cluster.kill(at);
-    await cluster.start(at, { program: cliCommand });
-    await cluster.ready(at);
-  };
-  const route = (at: number, group: string, credential?: Credential) =>
-    rpc(at, "ConsumerService/SetGroup", { stream: "a", group, deadLetterStream: "dead", deliveriesMax: 1 }, credential);
-  /** Fails the record once. Resolves with whether it then left the group. */
-  const isMoved = async (at: number, group: string) => {
-    const { leaseId } = await rpc(at, "ConsumerService/ReceiveRecords", { stream: "a", group });
-    await rpc(at, "ConsumerService/ReleaseRecords", { stream: "a", group, leaseId, offsets: ["0"] });
-    const { status, records } = await rpc(at, "ConsumerService/ReceiveRecords", { stream: "a", group });
-    assert.equal(status, 200);
-    return records === undefined;
-  };
-  const view = { policy: JSON.stringify({ rules: [{ subject: "anonymous", allow: ["view"], streams: ["a"] }] }) };
-  const secret = "5".repeat(48);
-  try {
-    for (const name of ["a", "dead"]) await rpc(0, "StreamService/CreateStream", { name });
-    await rpc(0, "LogService/Append", { stream: "a", records: [{ value: "AA==" }] });
-    for (const group of ["during", "after"]) assert.equal((await route(0, group)).status, 200);
-    await rpc(0, "ConsumerService/CommitCursor", { stream: "a", cursor: `tailrace_0123456789abcdef_${secret}` });
+test(
+  "view, backlogs and new dead-letter routes wait for the last upgrade, and old routes keep working",
+  options,
+  async () => {
+    const old = { program: [process.execPath, path.join(sources, "src/cli/main.ts")] };
+    const cluster = await RestartableCluster.start(folder, () => old);
+    /** Repeats a call while leaders change. */
+    const rpc = async (at: number, name: string, message: object, credential?: Credential) => {
+      let answer = { status: 0, body: "" };
+      await until(async () => {
+        answer = await cluster.rpc(at, name, message, credential);
+        return answer.status !== 503 && !answer.body.includes("doesn't answer");
+      });
+      return { status: answer.status, ...JSON.parse(answer.body) };
+    };
+    const upgrade = async (at: number) => {
+      await cluster.kill(at);
+      await cluster.start(at, { program: cliCommand });
+      await cluster.ready(at);
+    };
+    const route = (at: number, group: string, credential?: Credential) =>
+      rpc(
+        at,
+        "ConsumerService/SetGroup",
+        { stream: "a", group, deadLetterStream: "dead", deliveriesMax: 1 },
+        credential,
+      );
+    /** Fails the record once. Resolves with whether it then left the group. */
+    const isMoved = async (at: number, group: string) => {
+      const { leaseId } = await rpc(at, "ConsumerService/ReceiveRecords", { stream: "a", group });
+      await rpc(at, "ConsumerService/ReleaseRecords", { stream: "a", group, leaseId, offsets: ["0"] });
+      const { status, records } = await rpc(at, "ConsumerService/ReceiveRecords", { stream: "a", group });
+      assert.equal(status, 200);
+      return records === undefined;
+    };
+    const view = { policy: JSON.stringify({ rules: [{ subject: "anonymous", allow: ["view"], streams: ["a"] }] }) };
+    const secret = "5".repeat(48);
+    try {
+      for (const name of ["a", "dead"]) await rpc(0, "StreamService/CreateStream", { name });
+      await rpc(0, "LogService/Append", { stream: "a", records: [{ value: "AA==" }] });
+      for (const group of ["during", "after"]) assert.equal((await route(0, group)).status, 200);
+      await rpc(0, "ConsumerService/CommitCursor", { stream: "a", cursor: `tailrace_0123456789abcdef_${secret}` });
 
-    await upgrade(0);
-    const rejections = [
-      await rpc(0, "AccessService/SetPolicy", view),
-      await rpc(0, "AccessService/CreateToken", { allow: ["view"], streams: ["a"] }),
-      await route(0, "new"),
-    ];
-    for (const { message } of rejections) assert.match(message, /these nodes can't: n1 \(version .*n2 \(version/);
-    assert.equal((await route(0, "during")).status, 200);
-    assert.equal(await isMoved(0, "during"), true);
+      await upgrade(0);
+      const rejections = [
+        await rpc(0, "AccessService/SetPolicy", view),
+        await rpc(0, "AccessService/CreateToken", { allow: ["view"], streams: ["a"] }),
+        await route(0, "new"),
+      ];
+      for (const { message } of rejections) assert.match(message, /these nodes can't: n1 \(version .*n2 \(version/);
+      assert.equal((await route(0, "during")).status, 200);
+      assert.equal(await isMoved(0, "during"), true);
 
-    await upgrade(1);
-    await upgrade(2);
-    assert.equal((await rpc(1, "AccessService/SetPolicy", view)).status, 200);
-    assert.equal(await isMoved(2, "after"), true);
-    let metrics = "";
-    for (const at of [0, 1, 2]) {
-      const read = { method: "GET", path: "/v1/streams/a/records" };
-      await until(async () => (await cluster.ask(at, read, cluster.known.none)).status === 200);
-      metrics += (await cluster.ask(at, { method: "GET", path: "/metrics" })).body;
-      // At least two of these nodes must forward to the leader of `_consumers`.
-      const rights = { allow: ["read", "configure", "append"], streams: ["*"] };
-      const { token, accessToken } = await rpc(at, "AccessService/CreateToken", rights);
-      assert.equal((await route(at, `g${at}`, bearer(cluster.known.none, token))).status, 200);
-      assert.equal((await rpc(at, "AccessService/RevokeToken", { id: accessToken.id })).status, 200);
-      assert.equal(await isMoved(at, `g${at}`), false);
+      const busy = { stream: "busy", group: "g" };
+      for (const keys of [Array(1_000).fill("AA=="), ["AQ=="]]) {
+        await rpc(0, "LogService/Append", { stream: "busy", records: keys.map((key) => ({ key })) });
+      }
+      await rpc(0, "ConsumerService/ReceiveRecords", { ...busy, leaseMs: 600_000 });
+      await upgrade(1);
+      assert.equal((await rpc(0, "ConsumerService/ReceiveRecords", { ...busy, waitMs: 2_000 })).records, undefined);
+
+      await upgrade(2);
+      const { records } = await rpc(0, "ConsumerService/ReceiveRecords", { ...busy, waitMs: 20_000 });
+      assert.equal(records[0].offset, "1000");
+      assert.equal((await rpc(1, "AccessService/SetPolicy", view)).status, 200);
+      assert.equal(await isMoved(2, "after"), true);
+      let metrics = "";
+      for (const at of [0, 1, 2]) {
+        const read = { method: "GET", path: "/v1/streams/a/records" };
+        await until(async () => (await cluster.ask(at, read, cluster.known.none)).status === 200);
+        metrics += (await cluster.ask(at, { method: "GET", path: "/metrics" })).body;
+        // At least two of these nodes must forward to the leader of `_consumers`.
+        const rights = { allow: ["read", "configure", "append"], streams: ["*"] };
+        const { token, accessToken } = await rpc(at, "AccessService/CreateToken", rights);
+        assert.equal((await route(at, `g${at}`, bearer(cluster.known.none, token))).status, 200);
+        assert.equal((await rpc(at, "AccessService/RevokeToken", { id: accessToken.id })).status, 200);
+        assert.equal(await isMoved(at, `g${at}`), false);
+      }
+      assert.match(metrics, /cursor="tailrace_0123456789abcdef_…"/);
+      assert.ok(!metrics.includes(secret));
+      const { cluster: status } = await rpc(2, "ClusterService/GetServers", {});
+      assert.deepEqual(status.downgrade.blockedBy.slice(-4).sort(), [
+        "key_backlogs",
+        "route_setters",
+        "token_signers",
+        "view",
+      ]);
+    } finally {
+      await cluster.kill(0, 1, 2);
     }
-    assert.match(metrics, /cursor="tailrace_0123456789abcdef_…"/);
-    assert.ok(!metrics.includes(secret));
-    const { cluster: status } = await rpc(2, "ClusterService/GetServers", {});
-    assert.deepEqual(status.downgrade.blockedBy.slice(-3).sort(), ["route_setters", "token_signers", "view"]);
-  } finally {
-    await cluster.kill(0, 1, 2);
-  }
-});
+  },
+);

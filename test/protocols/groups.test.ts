@@ -117,6 +117,72 @@ describe("records", () => {
     assert.deepEqual((await receive(stream)).records, ["0 a"]);
   });
 
+  test("of an undone call are free at once, and their delivery doesn't count", { timeout }, async () => {
+    const stream = "undone";
+    const undo = (receiveId: string) => change("ReleaseRecords", stream, "0", [], { receiveId });
+    await append(stream, "a", "b");
+    await receive(stream, { receiveId: "1", maxRecords: 1 });
+    await receive(stream, { receiveId: "2" });
+    await undo("1");
+    assert.deepEqual((await receive(stream)).records, ["0 a"]);
+    await undo("1");
+    // This release overtakes its call.
+    await undo("3");
+    await append(stream, "c");
+    assert.deepEqual((await receive(stream, { receiveId: "3", waitMs: 30_000 })).records, []);
+    assert.deepEqual((await receive(stream)).records, ["2 c"]);
+  });
+
+  test("that are released as dead are moved at once, if there is a dead-letter stream", { timeout }, async () => {
+    const [stream, dead] = ["hopeless", "hopeless/dead"];
+    await append(dead, "first");
+    await append(stream, "k=bad", "k=good");
+    await change("ReleaseRecords", stream, (await receive(stream)).leaseId, ["0"], { dead: true });
+    const again = await receive(stream);
+    assert.deepEqual(again.records, ["0 bad 2"]);
+    await ask(any(), "ConsumerService/SetGroup", { stream, group: "g", deadLetterStream: dead });
+    await change("ReleaseRecords", stream, again.leaseId, ["0"], { dead: true });
+    assert.deepEqual((await receive(stream)).records, ["1 good"]);
+    const read = await ask(any(), "LogService/Read", { stream: dead, start: { offset: "1" } });
+    assert.ok(JSON.stringify(read).includes(JSON.stringify({ name: "tailrace-deliveries", value: base64("2") })));
+  });
+
+  test("get their last delivery alone after a lease has expired", { timeout }, async () => {
+    const stream = "crash";
+    await append("crash/dead", "first");
+    await append(stream, "a", "b");
+    const group = { stream, group: "g" };
+    await ask(any(), "ConsumerService/SetGroup", { ...group, deadLetterStream: "crash/dead", deliveriesMax: 1 });
+    await receive(stream, { leaseMs: 1_000 });
+    const { records, alone } = await ask(any(), "ConsumerService/ReceiveRecords", { ...group, waitMs: 30_000 });
+    assert.deepEqual([(records as JsonObject[]).length, alone], [1, true]);
+  });
+
+  test("of other keys pass 10,000 records of a failing key, which follow in order", { timeout }, async () => {
+    const stream = "busy";
+    const describe = async () => {
+      const { group } = await ask(any(), "ConsumerService/GetGroup", { stream, group: "g" });
+      const { lag, open, skipped, oldestOffset } = group as JsonObject;
+      return { lag, open, skipped, oldestOffset };
+    };
+    for (let batch = 0; batch < 10; batch++) await append(stream, ...Array(1_000).fill("k=x"));
+    await append(stream, "other=y");
+    const first = await receive(stream);
+    await change("ReleaseRecords", stream, first.leaseId, ["0"], { delayMs: 60_000 });
+    const other = await receive(stream, { waitMs: 30_000 });
+    assert.deepEqual(other.records, ["10000 y"]);
+    await change("AcknowledgeRecords", stream, other.leaseId, ["10000"]);
+    await change("AcknowledgeRecords", stream, first.leaseId, ["0"]);
+    await ask(any(), "LogService/Append", { stream, close: true });
+    assert.deepEqual(await describe(), { lag: "9999", open: undefined, skipped: "9999", oldestOffset: "1" });
+    for (let offset = 1; offset < 120; offset++) {
+      const { leaseId, records } = await receive(stream);
+      assert.deepEqual(records, [`${offset} x`]);
+      await change("AcknowledgeRecords", stream, leaseId, [`${offset}`]);
+    }
+    assert.equal((await describe()).lag, "9880");
+  });
+
   test("cause no writes while workers wait for them", { timeout }, async () => {
     const stream = "idle";
     await append(stream, "k=1", "k=2");
@@ -187,6 +253,27 @@ describe("a group", () => {
     // Without an offset, only the settings change.
     await ask(any(), "ConsumerService/SetGroup", { stream, group: "g", leaseMs: 1_000 });
     assert.equal((await groupOf(stream))?.["open"], 2);
+  });
+
+  test("starts at start_offset only if it is new", { timeout }, async () => {
+    const stream = "start";
+    await append(stream, "a", "b", "c");
+    for (const startOffset of ["1", "2"])
+      await ask(any(), "ConsumerService/SetGroup", { stream, group: "g", startOffset });
+    assert.deepEqual((await receive(stream)).records, ["1 b", "2 c"]);
+  });
+
+  test("that is deleted fails the calls that need it, and comes back with another id", { timeout }, async () => {
+    const group = { stream: "deleted", group: "g" };
+    const idOf = async () => (await ask(any(), "ConsumerService/ReceiveRecords", group))["groupId"];
+    await append(group.stream, "a");
+    const id = await idOf();
+    const waiting = any().call("ConsumerService/ReceiveRecords", { ...group, mustExist: true, waitMs: 30_000 });
+    assert.equal(await idOf(), id);
+    await ask(any(), "ConsumerService/DeleteGroup", group);
+    assert.equal((await waiting).error?.detail?.reason, Reason.GROUP_NOT_FOUND);
+    assert.deepEqual(await ask(any(), "ConsumerService/GetGroup", group), {});
+    assert.notEqual(await idOf(), id);
   });
 
   test("counts the records that were deleted before they were acknowledged", { timeout }, async () => {

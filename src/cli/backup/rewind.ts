@@ -47,5 +47,7 @@ function rewound(key: string, value: Uint8Array, end: number): Uint8Array | unde
   }
   const group = kind === "group" ? decodeConsumerGroup(value) : undefined;
   if (group === undefined || group.nextOffset <= end) return undefined;
-  return encodeConsumerGroup({ ...group, nextOffset: end, open: group.open.filter(({ offset }) => offset < end) });
+  const isKept = ({ offset }: { readonly offset: number }) => offset < end;
+  const [open, backlogs] = [group.open.filter(isKept), group.backlogs.filter(isKept)];
+  return encodeConsumerGroup({ ...group, nextOffset: end, open, backlogs });
 }

@@ -55,6 +55,7 @@ const blockerWords = new Map([
   ["view", 'the operation "view" was granted'],
   ["token_signers", "an access token was bound to its creator's key"],
   ["route_setters", "a dead-letter stream was bound to the caller that set it"],
+  ["key_backlogs", "a group skipped the records of a blocked key"],
   ["lifecycle", "a close, a lifetime, a content type, a writer sequence or defaults for a prefix were used"],
 ]);
 

@@ -3,9 +3,9 @@
  * @module
  */
 import { create } from "@bufbuild/protobuf";
+import { groupOpenMax } from "../../../consumer/backlogs.ts";
 import { checkConsumerName } from "../../../consumer/consumer-log.ts";
 import type { ConsumerGroup, ConsumerGroupName, LeasedRecords } from "../../../consumer/groups.ts";
-import { groupOpenMax } from "../../../consumer/leases.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { checkStreamName, isSystemName } from "../../../model/stream-name.ts";
 import { systemStream } from "../../../stream/stream-errors.ts";
@@ -84,15 +84,35 @@ export async function releaseRecords(
   request: ReleaseRecordsRequest,
   call: Call,
 ): Promise<ReleaseRecordsResponse> {
+  if (request.receiveId !== 0n) return await undoReceive(api, request, call);
   const response = await changeLease(api, request, call, (leased) => releasing(api, request, leased));
   return response ?? create(method.releaseRecords.output, { lostOffsets: request.offsets });
+}
+
+async function undoReceive(
+  api: ApiContext,
+  request: ReleaseRecordsRequest,
+  call: Call,
+): Promise<ReleaseRecordsResponse> {
+  checkConsumerName("group", request.group);
+  return await withNamedStream(api, request, call, async ({ id: streamId }) => {
+    // An older leader ignores `receive_id`, and must not act on the other fields instead.
+    const undoing = consumerRequest(method.releaseRecords, { ...request, offsets: [] }, streamId, async (log) => {
+      await api.groups.undoReceive(log, { streamId, name: request.group }, request.receiveId);
+      return {};
+    });
+    // This may create `_consumers`, because the release can overtake the first call of the first group.
+    const response = await atConsumersLeader(api, call, undoing);
+    api.receivers.of(streamId, request.group).waker.wake();
+    return response;
+  });
 }
 
 function releasing(api: ApiContext, request: ReleaseRecordsRequest, leased: LeasedRecords) {
   return consumerRequest(method.releaseRecords, request, leased.name.streamId, async (log) => {
     const lost = request.undelivered
       ? await api.groups.undoDelivery(log, leased)
-      : (await api.groups.postpone(log, leased, request.delayMs)).lost;
+      : await api.groups.release(log, leased, request.delayMs, request.dead);
     return { lostOffsets: lost.map(fromPosition) };
   });
 }
@@ -118,7 +138,8 @@ export async function setGroup(api: ApiContext, request: SetGroupRequest, call: 
     throw invalidField("deliveries_max", `${deliveriesMax} is out of range`, `Use 1 to ${deliveriesMaxLimit}`);
   }
   const leaseMs = request.leaseMs === undefined ? undefined : leaseMsOf(request.leaseMs);
-  const offset = optionalPosition(request.offset, "offset");
+  const isMove = request.offset !== undefined;
+  const offset = optionalPosition(request.offset ?? request.startOffset, isMove ? "offset" : "start_offset");
   const setter = deadLetterStream ? await checkRoute(api, request, deadLetterStream, call) : undefined;
   const check = (group: StoredConsumerGroup) => {
     call.authorize();
@@ -129,12 +150,14 @@ export async function setGroup(api: ApiContext, request: SetGroupRequest, call: 
   };
   return await withNamedStream(api, request, call, async (stream) => {
     const name = { streamId: stream.id, stream: stream.name, name: request.group, owner: ownerOf(api, call) };
-    const nextOffset = offset === undefined ? undefined : await offsetToStore(api, stream, offset, "the group", call);
-    const checked = nextOffset === undefined ? request : { ...request, offset: fromPosition(nextOffset) };
+    const startOffset = offset === undefined ? undefined : await offsetToStore(api, stream, offset, "the group", call);
+    const nextOffset = isMove ? startOffset : undefined;
+    const checked = { ...request };
+    if (startOffset !== undefined) checked[isMove ? "offset" : "startOffset"] = fromPosition(startOffset);
     // Uses the node's own identity: the lookup may go to another node, and the caller may lack read permission.
     const findLogStart = () => openStreams(api).get(stream.name, stream.id, itself).resolve({ at: "earliest" });
     const setting = consumerRequest(method.setGroup, checked, stream.id, async (log) => {
-      const change = { leaseMs, deadLetterStream, deliveriesMax, nextOffset, setter, check };
+      const change = { leaseMs, deadLetterStream, deliveriesMax, nextOffset, startOffset, setter, check };
       return { group: messageOf(api, await api.groups.set(log, name, change, findLogStart), call) };
     });
     const response = await atConsumersLeader(api, call, setting);
@@ -213,7 +236,7 @@ export async function getGroup(api: ApiContext, request: GetGroupRequest, call: 
     });
     const response = await atConsumersLeaderIfExists(api, call, getting);
     const groups = response?.group === undefined ? [] : [response.group];
-    await addLag(api, groups, call, (group) => group);
+    await addLag(api, groups, call, progressOf);
     hideRoutes(api, groups, call);
     return response ?? create(method.getGroup.output);
   });
@@ -227,7 +250,7 @@ export async function listGroups(api: ApiContext, request: ListGroupsRequest, ca
     }),
   );
   const { groups = [], nextPageToken = "" } = response ?? {};
-  await addLag(api, groups, call, (group) => group);
+  await addLag(api, groups, call, progressOf);
   hideRoutes(api, groups, call);
   return create(method.listGroups.output, { groups, nextPageToken });
 }
@@ -242,12 +265,18 @@ export async function deleteGroup(
     const deleting = consumerRequest(method.deleteGroup, request, streamId, async (log) => {
       return { deleted: await api.groups.delete(log, { streamId, name: request.group }) };
     });
-    return (await atConsumersLeaderIfExists(api, call, deleting)) ?? create(method.deleteGroup.output);
+    const response = await atConsumersLeaderIfExists(api, call, deleting);
+    api.receivers.of(streamId, request.group).waker.wake();
+    return response ?? create(method.deleteGroup.output);
   });
 }
 
+function progressOf({ nextOffset, open, skipped }: GroupMessage) {
+  return { nextOffset, open: open + Number(skipped) };
+}
+
 function messageOf(api: ApiContext, group: ConsumerGroup, call: Call): GroupMessage {
-  const { stream, name, leaseMs, deadLetterStream, deliveriesMax, open } = group;
+  const { stream, name, leaseMs, deadLetterStream, deliveriesMax, open, backlogs } = group;
   return create(GroupSchema, {
     stream,
     name,
@@ -259,7 +288,8 @@ function messageOf(api: ApiContext, group: ConsumerGroup, call: Call): GroupMess
     streamId: fromPosition(group.streamId),
     nextOffset: fromPosition(group.nextOffset),
     open: open.length,
-    oldestOffset: fromPosition(open[0]?.offset ?? group.nextOffset),
+    oldestOffset: fromPosition(Math.min(open[0]?.offset ?? group.nextOffset, ...backlogs.map(({ offset }) => offset))),
+    skipped: fromPosition(backlogs.reduce((sum, { count }) => sum + count, 0)),
     deleted: fromPosition(group.deleted),
   });
 }

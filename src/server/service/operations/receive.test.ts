@@ -84,9 +84,10 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
       const bytes = values.map(() => 10);
       const facts = { logStart: 0, startOffset: 0, keys: values.map(() => key), bytes };
       const leased = await groups.lease(log, group, facts, { maxRecords, maxBytes: 1e6, leaseMs: 60_000 });
+      assert.ok(typeof leased !== "string");
       const offsets = leased.records.map(({ offset }) => offset);
       await groups.acknowledge(log, { name: group, leaseId: leased.group.lastLeaseId, offsets: done });
-      await groups.postpone(log, { name: group, leaseId: leased.group.lastLeaseId, offsets }, 0);
+      await groups.release(log, { name: group, leaseId: leased.group.lastLeaseId, offsets }, 0);
     },
     set: (settings: ConsumerGroupChange) => groups.set(log, group, settings, async () => 0),
     group: () => groups.get(log, group),
@@ -279,7 +280,7 @@ test("a worker that always loses records to others gets a response in time", asy
     lease: async () => {
       nextOffset = 1 + (nextOffset % 2);
       await new Promise((resolve) => setImmediate(resolve));
-      const group = { lastLeaseId: 0, nextOffset, open: [], deadLetterStream: "" };
+      const group = { id: 1, lastLeaseId: 0, nextOffset, open: [], backlogs: [], deadLetterStream: "" };
       return { group, records: [], dead: new Set(), dueMs: undefined, leaseMs: 1 };
     },
   };

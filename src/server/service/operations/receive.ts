@@ -1,15 +1,16 @@
 /**
  * The operation ReceiveRecords, which leases records to a worker (a client) of a consumer group. The node that the
  * worker called reads the next records that have never been leased (the "window"), and sends their key hashes and sizes
- * to the leader of `_consumers`. The leader decides which records to lease.
+ * to the leader of `_consumers`. The leader decides which records to lease. For the backlog of a key, it asks for an
+ * earlier window.
  * @module
  */
 
 import { createHash } from "node:crypto";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { groupOpenMax, type RecordFacts, rescanOffset } from "../../../consumer/backlogs.ts";
 import { checkConsumerName } from "../../../consumer/consumer-log.ts";
 import type { ConsumerGroupName } from "../../../consumer/groups.ts";
-import { groupOpenMax, type RecordFacts } from "../../../consumer/leases.ts";
 import type { ConsumerGroupReceivers } from "../../../consumer/receivers.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { eachRecord, recordKey, sliceRecords } from "../../../model/records.ts";
@@ -36,13 +37,13 @@ import {
   RecordSchema,
   RecordsSchema,
 } from "../../../wire/gen/tailrace/v1/record_pb.ts";
-import { fromPosition, toPosition } from "../../../wire/position.ts";
+import { fromPosition, optionalPosition, toPosition } from "../../../wire/position.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";
 import { itself, pathOf } from "../../forward/peers.ts";
 import { nodeLags } from "../../forward/rejections.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
-import { type ApiContext, openStreams } from "../context.ts";
+import { type ApiContext, openCluster, openStreams } from "../context.ts";
 import { atConsumersLeader, type ConsumerRequest, ownerOf, withNamedStream } from "./consumer-requests.ts";
 import { isRouteStopped, moveError } from "./dead-letter-routes.ts";
 import { acknowledgeDead, leaseMsOf, releaseUnread } from "./groups.ts";
@@ -54,6 +55,8 @@ interface ReceiveQuery {
   readonly maxRecords: number;
   readonly maxBytes: number;
   readonly leaseMs: number;
+  readonly receiveId: bigint;
+  readonly mustExist: boolean;
   /** The monotonic time at which to stop waiting and respond without records. */
   readonly endMs: number;
 }
@@ -80,6 +83,8 @@ const contentionRetryMs = 1_000;
  * through another node, which unblocks later records with the same key.
  */
 const pollMs = 250;
+/** How often a call with `must_exist` checks whether its idle group was deleted through another node. */
+const existencePollMs = 5_000;
 
 export async function receiveRecords(
   api: ApiContext,
@@ -96,6 +101,8 @@ export async function receiveRecords(
     maxRecords: maxRecords === 0 ? defaultMaxRecords : maxRecords,
     maxBytes: maxBytesOf(request.maxBytes, api.limits),
     leaseMs: request.leaseMs === 0 ? 0 : leaseMsOf(request.leaseMs),
+    receiveId: request.receiveId,
+    mustExist: request.mustExist,
     endMs: api.clock.monotonicMs() + waitMs,
   };
   return await withNamedStream(api, request, call, async (stream) => {
@@ -105,7 +112,7 @@ export async function receiveRecords(
     const receiver = new Receiver({ api, call, stream, name, query, receivers });
     const response = await (waitMs > 0 ? receiver.wait() : receiver.poll());
     if (call.ended !== undefined) throw call.ended;
-    return response ?? create(ReceiveRecordsResponseSchema, { streamId: fromPosition(stream.id) });
+    return response ?? receiver.response();
   });
 }
 
@@ -138,9 +145,16 @@ interface Idle {
 class Receiver {
   readonly #options: ReceiverOptions;
   #idle: Idle = { open: 0, retryMs: undefined };
+  #groupId = 0n;
 
   constructor(options: ReceiverOptions) {
     this.#options = options;
+  }
+
+  /** A response without records. */
+  response(): ReceiveRecordsResponse {
+    const streamId = fromPosition(this.#options.stream.id);
+    return create(ReceiveRecordsResponseSchema, { streamId, groupId: this.#groupId });
   }
 
   /** Resolves with undefined if nothing can be leased now. */
@@ -212,7 +226,7 @@ class Receiver {
    */
   get #hasNew(): boolean {
     const { stream, receivers } = this.#options;
-    return this.#idle.open < groupOpenMax && stream.highWatermark > (receivers.nextOffset ?? 0);
+    return this.#idle.open < groupOpenMax && stream.highWatermark > (receivers.windowOffset ?? 0);
   }
 
   /** Resolves with undefined if nothing can be leased now, but the group has not finished. Workers are served in order of arrival. */
@@ -236,37 +250,51 @@ class Receiver {
   async #leaseNow(): Promise<ReceiveRecordsResponse | undefined> {
     const { api, stream, receivers, query } = this.#options;
     const giveUpMs = Math.max(query.endMs, api.clock.monotonicMs() + contentionRetryMs);
+    let isSkipping = false;
     for (;;) {
       if (stream.deleted) throw streamNotFound(stream.name, "it was deleted");
-      const { facts, records } = await this.#window();
+      const { facts, records } = await this.#window(isSkipping);
       const granted = await this.#grant(facts);
+      if (granted.missing) throw groupNotFound(this.#options.name);
+      if (granted.undone) return this.response();
+      this.#groupId = granted.groupId;
       receivers.nextOffset = toPosition(granted.nextOffset, "next_offset");
+      receivers.rescanOffset = optionalPosition(granted.rescanOffset, "rescan_offset");
+      const wanted = receivers.rescanOffset ?? receivers.nextOffset;
       if (granted.leaseId > 0n) {
         const received = await this.#load(granted, records);
         if (received.length > 0) {
-          const { leaseId, leaseMs } = granted;
-          const streamId = fromPosition(stream.id);
-          return create(ReceiveRecordsResponseSchema, { records: received, streamId, leaseId, leaseMs });
+          const { leaseId, leaseMs, alone } = granted;
+          return { ...this.response(), records: received, leaseId, leaseMs, alone };
         }
       } else if (
-        receivers.nextOffset === facts.startOffset ||
-        stream.highWatermark <= receivers.nextOffset ||
+        wanted === facts.startOffset ||
+        stream.highWatermark <= wanted ||
+        api.drain.isDraining ||
         api.clock.monotonicMs() >= giveUpMs
       ) {
         const { open, dueMs } = granted;
-        if (open === 0 && stream.closed && receivers.nextOffset >= stream.highWatermark) {
-          return create(ReceiveRecordsResponseSchema, { streamId: fromPosition(stream.id), finished: true });
-        }
-        this.#idle = { open, retryMs: open === 0 ? undefined : Math.min(dueMs ?? pollMs, pollMs) };
+        const isDone = open === 0 && receivers.rescanOffset === undefined;
+        if (isDone && stream.closed && wanted >= stream.highWatermark) return { ...this.response(), finished: true };
+        const idleMs = query.mustExist ? existencePollMs : undefined;
+        this.#idle = { open, retryMs: isDone ? idleMs : Math.min(dueMs ?? pollMs, pollMs) };
         return undefined;
+      } else {
+        isSkipping = wanted === facts.startOffset + facts.keys.length;
       }
     }
   }
 
-  /** Reads the first records that were never leased, as far as this node knows. */
-  async #window(): Promise<{ readonly facts: RecordFacts; readonly records: StoredRecords }> {
+  /**
+   * Reads the records that the group needs next, as far as this node knows.
+   * @param isSkipping The group has passed over the whole previous window.
+   */
+  async #window(isSkipping: boolean): Promise<{ readonly facts: RecordFacts; readonly records: StoredRecords }> {
     const { call, stream, receivers, query } = this.#options;
-    const next = receivers.nextOffset;
+    const next = receivers.windowOffset;
+    // Each window costs a write, so a search through many records uses large ones.
+    const isSearch = isSkipping || receivers.rescanOffset !== undefined;
+    const maxRecords = isSearch ? groupOpenMax : Math.max(query.maxRecords, windowMinRecords);
     const earliest = next === undefined ? await call.race(stream.resolve({ at: "earliest" })) : stream.logStart;
     receivers.logStart = Math.max(receivers.logStart, earliest);
     const records: StoredRecords = new Map();
@@ -278,7 +306,6 @@ class Receiver {
       const facts = { logStart, startOffset, keys, bytes };
       if (startOffset >= stream.highWatermark) return { facts, records };
       try {
-        const maxRecords = Math.max(query.maxRecords, windowMinRecords);
         const read = { startOffset, maxRecords, maxBytes: query.maxBytes, controlBatches: false };
         const { batches } = await call.race(stream.read(read));
         for (const slice of batches) addRecords(records, slice);
@@ -304,6 +331,8 @@ class Receiver {
       maxRecords: query.maxRecords,
       maxBytes: Math.min(query.maxBytes, responseMaxBytes(query.maxBytes)),
       leaseMs: query.leaseMs,
+      receiveId: query.receiveId,
+      mustExist: query.mustExist,
       logStart: fromPosition(logStart),
       startOffset: fromPosition(startOffset),
       keys: [...keys],
@@ -436,12 +465,18 @@ function leasing(api: ApiContext, request: LeaseRecordsRequest, call: Call): Con
         keys: request.keys,
         bytes: request.bytes,
       };
-      const { maxRecords, maxBytes, leaseMs } = request;
-      const asked = { maxRecords, maxBytes, leaseMs: leaseMs === 0 ? undefined : leaseMs };
-      const granted = await api.groups.lease(log, { ...name, owner: ownerOf(api, call) }, facts, asked, (group) =>
-        isRouteStopped(api, group),
-      );
+      const granted = await api.groups.lease(log, { ...name, owner: ownerOf(api, call) }, facts, {
+        maxRecords: request.maxRecords,
+        maxBytes: request.maxBytes,
+        leaseMs: request.leaseMs === 0 ? undefined : request.leaseMs,
+        receiveId: request.receiveId,
+        mustExist: request.mustExist,
+        isRouteStopped: (group) => isRouteStopped(api, group),
+        useFeature: (feature, action) => openCluster(api).useFeature(feature, action, itself),
+      });
+      if (typeof granted === "string") return create(LeaseRecordsResponseSchema, { [granted]: true });
       const { group, records, dead, dueMs } = granted;
+      const rescanAt = rescanOffset(group);
       return releaseOnCancel(
         create(LeaseRecordsResponseSchema, {
           leaseId: fromPosition(records.length === 0 ? 0 : group.lastLeaseId),
@@ -453,6 +488,9 @@ function leasing(api: ApiContext, request: LeaseRecordsRequest, call: Call): Con
           dueMs,
           deadOffsets: [...dead].map(fromPosition),
           deadLetterStream: group.deadLetterStream,
+          groupId: fromPosition(group.id),
+          alone: granted.isAlone,
+          rescanOffset: rescanAt === undefined ? undefined : fromPosition(rescanAt),
         }),
       );
     },
@@ -462,6 +500,14 @@ function leasing(api: ApiContext, request: LeaseRecordsRequest, call: Call): Con
       answer: (response) => releaseOnCancel(fromBinary(LeaseRecordsResponseSchema, response)),
     },
   };
+}
+
+function groupNotFound({ stream, name }: ConsumerGroupName): TailraceError {
+  return new TailraceError("group_not_found", {
+    what: `Cannot receive records of "${stream}"`,
+    why: `its group "${name}" was deleted or never created`,
+    todo: "Create the group, or stop the worker",
+  });
 }
 
 function addRecords(records: StoredRecords, { batch, skip, take }: BatchSlice): void {

@@ -1,0 +1,97 @@
+/**
+ * Keeps a blocked key from filling its group. The records that wait behind the key's first record are replaced with a
+ * backlog: an offset and a count. The group passes over the key's later records, and reads them again once the key has
+ * no open record.
+ * - A key with a backlog has no open record at or above the backlog's offset.
+ * - A trim can make a backlog's count too high, but never too low. The rescan corrects it.
+ * @module
+ */
+import type { Backlog, OpenRecord, StoredConsumerGroup } from "../wire/consumer-group.ts";
+
+/** Maximum number of open records in a group, and of its backlogs. */
+export const groupOpenMax = 1_000;
+/** If a full group has opened no record for this long, its keys count as blocked although no record has failed. */
+const stallMs = 1_000;
+/** Maximum number of records that are open for a key after a rescan. */
+const reopenMax = 100;
+
+/** Key hashes and sizes of consecutive records, starting at `startOffset`. */
+export interface RecordFacts {
+  readonly logStart: number;
+  readonly startOffset: number;
+  /** Key hashes, or 0 for a record without a key. Here and in `bytes`, item i describes offset `startOffset + i`. */
+  readonly keys: readonly bigint[];
+  readonly bytes: readonly number[];
+}
+
+/** The record at `offset`, before its first delivery. Undefined if `facts` don't describe it. */
+export function newRecord(facts: RecordFacts, offset: number, nowMs: number): OpenRecord | undefined {
+  const key = facts.keys[offset - facts.startOffset];
+  if (key === undefined) return undefined;
+  const bytes = facts.bytes[offset - facts.startOffset] ?? 0;
+  return { offset, key, bytes, deliveries: 0, unreleased: 0, isDead: false, leaseId: 0, dueMs: nowMs };
+}
+
+/** Makes room in a full group: moves the waiting records of blocked keys to backlogs. Otherwise returns `group`. */
+export function skipBlocked(group: StoredConsumerGroup): StoredConsumerGroup {
+  if (group.open.length < groupOpenMax) return group;
+  // An undelivered record is due from the time when it was opened.
+  const isStalled = group.open.every(({ deliveries, dueMs }) => deliveries > 0 || dueMs + stallMs <= group.written.ms);
+  const backlogs = new Map(group.backlogs.map((backlog) => [backlog.key, backlog]));
+  const firsts = new Map<bigint, OpenRecord>();
+  const open = group.open.filter((record) => {
+    const { key, offset } = record;
+    const first = firsts.get(key);
+    if (first === undefined && key !== 0n) firsts.set(key, record);
+    if (first === undefined || !(isStalled || hasFailed(first))) return true;
+    const known = backlogs.get(key);
+    if (known === undefined && backlogs.size >= groupOpenMax) return true;
+    backlogs.set(key, { key, offset: Math.min(known?.offset ?? offset, offset), count: (known?.count ?? 0) + 1 });
+    return false;
+  });
+  return open.length === group.open.length ? group : { ...group, open, backlogs: [...backlogs.values()] };
+}
+
+function hasFailed({ deliveries, unreleased }: OpenRecord): boolean {
+  return deliveries > 1 || deliveries > unreleased;
+}
+
+/** Opens the records in `facts` that are next in a backlog, and applies trims to the backlogs. */
+export function rescan(group: StoredConsumerGroup, facts: RecordFacts): StoredConsumerGroup {
+  if (group.backlogs.length === 0) return group;
+  const { nextOffset } = group;
+  const open = [...group.open];
+  const openOfKey = new Map<bigint, number>();
+  for (const { key } of open) openOfKey.set(key, (openOfKey.get(key) ?? 0) + 1);
+  // Half of the group's room stays free for other keys.
+  const share = Math.max(Math.min(Math.floor(groupOpenMax / 2 / group.backlogs.length), reopenMax), 1);
+  const backlogs: Backlog[] = [];
+  let { deleted } = group;
+  let isChanged = false;
+  for (const backlog of group.backlogs) {
+    let { key, offset, count } = backlog;
+    offset = Math.min(Math.max(offset, facts.logStart), nextOffset);
+    const openMax = Math.min(open.length + share - (openOfKey.get(key) ?? 0), groupOpenMax);
+    for (; offset < nextOffset && count > 0 && open.length < openMax; offset++) {
+      const found = facts.keys[offset - facts.startOffset];
+      if (found === undefined) break;
+      const record = found === key ? newRecord(facts, offset, group.written.ms) : undefined;
+      if (record === undefined) continue;
+      open.push(record);
+      count--;
+    }
+    const left = Math.min(count, nextOffset - offset);
+    deleted += count - left;
+    if (left > 0) backlogs.push({ key, offset, count: left });
+    isChanged ||= offset !== backlog.offset || left !== backlog.count;
+  }
+  return isChanged ? { ...group, open: open.sort((a, b) => a.offset - b.offset), backlogs, deleted } : group;
+}
+
+/** The offset from which `rescan` needs facts. Undefined while each key with a backlog has an open record. */
+export function rescanOffset({ open, backlogs }: StoredConsumerGroup): number | undefined {
+  if (backlogs.length === 0 || open.length >= groupOpenMax) return undefined;
+  const busy = new Set(open.map(({ key }) => key));
+  const offsets = backlogs.filter(({ key }) => !busy.has(key)).map(({ offset }) => offset);
+  return offsets.length === 0 ? undefined : Math.min(...offsets);
+}

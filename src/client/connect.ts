@@ -12,7 +12,7 @@ import { checkOpen } from "./errors.ts";
 import { createFetchTransport } from "./fetch-transport.ts";
 import { Outbox, type Pipeline } from "./outbox.ts";
 import { nearest, type Picker } from "./picker.ts";
-import { PrefixFollower, type PrefixReadOptions } from "./prefix-follower.ts";
+import type { PrefixReadOptions } from "./prefix-follower.ts";
 import { clusterNodes, isPage, type Resolver } from "./resolver.ts";
 import { type StreamOptions, settingsOf } from "./settings.ts";
 import { SharedTails } from "./shared-tails.ts";
@@ -178,6 +178,8 @@ export class Tailrace {
     }: PrefixReadOptions & { readonly codec?: Codec<never, unknown> } = {},
   ): AsyncGenerator<RecordOfStream<unknown>, void> {
     checkOpen(this.#closed, `follow "${prefix}"`);
+    // Loaded on first use, so that a bundler can leave it out of a page's first script.
+    const { PrefixFollower } = await import("./prefix-follower.ts");
     const { signal, stop } = this.#closed.listen(options.signal);
     const context = { committing: this.#committing, signal };
     const follower = new PrefixFollower(this.services, { ...options, prefix, signal });

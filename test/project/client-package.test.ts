@@ -5,6 +5,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { after, before, test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { install, run } from "../support/commands.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { hasDeno } from "../support/runtimes.ts";
@@ -100,9 +101,8 @@ test("has types for nodenext, bundler and commonjs, which need neither skipLibCh
   run(app, tool("tsc"), ...flags, "--module", "nodenext", "user.mts", "user.cts");
   run(app, tool("tsc"), ...flags, "--module", "esnext", "--moduleResolution", "bundler", "user.ts");
   // TypeScript 5 is the last version in which commonjs ignores the `exports` of a package.
-  const older = path.join(folder, "typescript-5");
-  install(older, "typescript@5.9.3");
-  run(app, path.join(older, "node_modules", ".bin", "tsc"), ...flags, "--module", "commonjs", "user.ts");
+  const older = install(path.join(folder, "typescript-5"), "typescript@5.9.3");
+  run(app, path.join(older, "tsc"), ...flags, "--module", "commonjs", "user.ts");
 });
 
 test("gRPC names the optional peer that it lacks, and works once that is installed", slow, () => {
@@ -121,17 +121,4 @@ test("gRPC names the optional peer that it lacks, and works once that is install
 function withoutRequireOfModules(): string[] {
   const flag = "--no-experimental-require-module";
   return spawnSync("node", [flag, "--version"]).status === 0 ? [flag] : [];
-}
-
-function install(project: string, what: string): void {
-  if (fs.mkdirSync(project, { recursive: true })) fs.writeFileSync(path.join(project, "package.json"), "{}");
-  run(project, "npm", "install", "--prefer-offline", "--no-audit", "--no-fund", what);
-}
-
-/** Returns the output of a command. */
-function run(cwd: string, ...[command = "", ...args]: string[]): string {
-  const env = { ...process.env, NO_COLOR: "1" };
-  const { status, stdout, stderr, error } = spawnSync(command, args, { cwd, env, encoding: "utf8" });
-  assert.equal(status, 0, `${command} ${args.join(" ")}: ${error?.message ?? ""}\n${stdout}${stderr}`);
-  return stdout;
 }

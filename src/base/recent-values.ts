@@ -25,6 +25,10 @@ export class RecentValues<Value> {
     return this.#latest.size + this.#earlier.size;
   }
 
+  values(): Value[] {
+    return [...this.#earlier.values(), ...this.#latest.values()];
+  }
+
   get(key: string): Value | undefined {
     const latest = this.#latest.get(key);
     if (latest !== undefined) return latest;

@@ -3,6 +3,7 @@
 import type { Transport } from "@connectrpc/connect";
 import { isLoopback } from "../base/loopback.ts";
 import { RecentValues } from "../base/recent-values.ts";
+import { checkWhole } from "./arguments.ts";
 import { createClient, type NodeClient } from "./client.ts";
 import { ClusterTransport } from "./cluster-transport.ts";
 import { bytes, type Codec } from "./codec.ts";
@@ -14,6 +15,7 @@ import { Outbox, type Pipeline } from "./outbox.ts";
 import { nearest, type Picker } from "./picker.ts";
 import type { PrefixReadOptions } from "./prefix-follower.ts";
 import { clusterNodes, isPage, type Resolver } from "./resolver.ts";
+import { pause, stopMaxMs } from "./retry.ts";
 import { type StreamOptions, settingsOf } from "./settings.ts";
 import { SharedTails } from "./shared-tails.ts";
 import { PendingWork, SharedAbort } from "./sharing.ts";
@@ -79,6 +81,8 @@ export class Tailrace {
   readonly #tails: SharedTails | undefined;
   #connection: Connection = { state: "connecting" };
   readonly #closed = new SharedAbort();
+  readonly #closing = new SharedAbort();
+  readonly #working = new PendingWork();
   readonly #appending = new PendingWork();
   readonly #committing = new PendingWork();
   readonly #outboxes = new RecentValues<Outbox>(outboxesMax, ({ calls }) => !calls.isEmpty);
@@ -152,6 +156,8 @@ export class Tailrace {
       tails,
       settings,
       appending,
+      closing: this.#closing,
+      working: this.#working,
       committing,
       closed,
       outbox,
@@ -215,14 +221,28 @@ export class Tailrace {
   }
 
   /**
-   * Waits for pending appends, ends all reads, and commits their cursors. If workers append through this client, stop
-   * them first.
+   * Stops the workers, and waits for their handlers, which may still append. Then waits for pending appends, ends all
+   * reads, and commits their cursors. Appends that are still pending at the deadline are rejected.
+   * @param options.timeoutMs A deadline for all of this. Without it, each worker has its `stopTimeoutMs`, and appends
+   *   and commits are given up after 10 s each if the client is offline.
    */
-  async close(): Promise<void> {
-    await this.#appending.ended();
+  async close({ timeoutMs }: { readonly timeoutMs?: number | undefined } = {}): Promise<void> {
+    if (timeoutMs !== undefined) checkWhole(timeoutMs, "timeoutMs", 2 ** 31 - 1);
+    const done = new AbortController();
+    const deadline = timeoutMs === undefined ? undefined : pause(timeoutMs, done.signal);
+    const wait = async (pending: PendingWork) => {
+      const ended = pending.ended();
+      do await Promise.race([ended, deadline ?? pause(stopMaxMs, done.signal)]);
+      while (!pending.isEmpty && !deadline && (pending === this.#working || this.#connection.state === "online"));
+    };
+    this.#closing.abort();
+    if (!this.#working.isEmpty) await wait(this.#working);
+    await wait(this.#appending);
     this.#closed.abort();
+    for (const outbox of this.#outboxes.values()) outbox.abandon();
     // A failed commit is reported to its reader, so `close` ignores it.
-    await this.#committing.ended();
+    await Promise.all([this.#working.ended(), wait(this.#committing)]);
+    done.abort();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

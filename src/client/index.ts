@@ -44,8 +44,9 @@ export {
 export { clusterNodes, type FoundNode, type Resolver } from "./resolver.ts";
 export type { StreamDescription, StreamOptions } from "./settings.ts";
 export type { ReadRecord, StoredRecord } from "./stored-record.ts";
-export type { AppendConditions, LeasedRecord, Stream } from "./stream.ts";
+export type { AppendConditions, Stream } from "./stream.ts";
 export type { From, StreamReadOptions } from "./stream-read.ts";
 export type { TokenSource } from "./token.ts";
-export type { WorkOptions } from "./worker.ts";
+export { PermanentError, WorkError, type WorkErrorKind } from "./work-errors.ts";
+export type { BatchWorkOptions, LeasedRecord, WorkOptions } from "./worker.ts";
 export type { WriteOptions } from "./writer.ts";

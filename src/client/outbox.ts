@@ -144,6 +144,11 @@ export class Outbox {
     }
   }
 
+  /** Rejects the pending appends, and stops retrying them. */
+  abandon(): void {
+    for (const waiting of [...this.#awaited]) this.#abort(waiting, "the client is closed");
+  }
+
   #enqueue(outgoing: OutgoingAppend, payload: Uint8Array): Promise<Appended> {
     const { records, signal } = outgoing;
     const { stream, closed } = this.#options;
@@ -175,7 +180,7 @@ export class Outbox {
    * Rejects an append whose signal has aborted. A batch in flight is still retried as long as a caller waits for any
    * append, because later batches depend on its sequence number.
    */
-  #abort(waiting: Waiting): void {
+  #abort(waiting: Waiting, why = "the signal has aborted"): void {
     const { stream } = this.#options;
     this.#awaited.delete(waiting);
     if (this.#awaited.size === 0) {
@@ -190,7 +195,7 @@ export class Outbox {
     }
     this.#waiting.splice(at, 1);
     this.#waitingBytes -= waiting.bytes;
-    this.#settle([waiting], ({ reject }) => reject(notSent(stream, "the signal has aborted")));
+    this.#settle([waiting], ({ reject }) => reject(notSent(stream, why)));
   }
 
   async #sendAll(): Promise<void> {

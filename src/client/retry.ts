@@ -32,6 +32,9 @@ export async function whenAdmitted<T>(request: () => Promise<T>, signal?: AbortS
 /** After this time without a response to a unary call, the connection counts as dead. */
 export const responseMaxMs = 30_000;
 
+/** Default deadline for stopping a worker or closing a client. */
+export const stopMaxMs = 10_000;
+
 /** Default number of tries. With backoff they span about 15 s, which is long enough for a node to restart. */
 export const defaultTriesMax = 10;
 

@@ -129,7 +129,7 @@ export async function* readRecords<Out>(
 }
 
 /** Resolves when the stream exists, with whether it was missing. @throws {RequestError} */
-async function waitForStream({ client, name }: ReadContext<unknown>, signal: AbortSignal): Promise<boolean> {
+export async function waitForStream({ client, name }: ReadContext<unknown>, signal: AbortSignal): Promise<boolean> {
   let wasMissing = false;
   for (let tries = 0; ; tries++) {
     try {
@@ -178,7 +178,7 @@ function partsOf(
   });
 }
 
-function startOf(from: From): ReadStart {
+export function startOf(from: From): ReadStart {
   if (from === "earliest" || from === "latest") return { start: { case: from, value: true } };
   if (typeof from === "number") {
     checkWhole(from, "from");

@@ -17,21 +17,10 @@ import type { Appended, Outbox } from "./outbox.ts";
 import { either, responseMaxMs, whenAnswered } from "./retry.ts";
 import { descriptionOf, type StreamDescription, type StreamOptions, settingsOf } from "./settings.ts";
 import type { PendingWork } from "./sharing.ts";
-import { dateOf, type ReadRecord, RecordReader, type StoredRecord } from "./stored-record.ts";
-import { type ReadContext, readRecords, type StreamReadOptions } from "./stream-read.ts";
-import { runWorker, type WorkOptions } from "./worker.ts";
+import type { ReadRecord } from "./stored-record.ts";
+import { readRecords, type StreamReadOptions } from "./stream-read.ts";
+import { type BatchWorkOptions, type LeasedRecord, runWorker, type WorkContext, type WorkOptions } from "./worker.ts";
 import { createWriter, type WriteOptions } from "./writer.ts";
-
-/** A record that is leased to this worker of a consumer group. */
-export interface LeasedRecord<Out> extends StoredRecord<Out> {
-  /** Number of deliveries, including this one. If it is above 1, another worker may have started on the record. */
-  readonly deliveries: number;
-  /**
-   * Aborts if the lease is lost, because the cluster couldn't be reached for too long. Then another worker gets the
-   * record.
-   */
-  readonly signal: AbortSignal;
-}
 
 export interface AppendConditions {
   /** Append only if this is the stream's next offset. */
@@ -47,7 +36,7 @@ export interface AppendConditions {
   readonly signal?: AbortSignal | undefined;
 }
 
-export interface StreamContext<In, Out> extends ReadContext<Out> {
+export interface StreamContext<In, Out> extends WorkContext<Out> {
   readonly codec: Codec<In, Out>;
   readonly settings: NewStreamSettings | undefined;
   /** Pending appends. Closing the client waits for them. */
@@ -59,7 +48,6 @@ export interface StreamContext<In, Out> extends ReadContext<Out> {
 export class Stream<In, Out = In> {
   readonly name: string;
   readonly #context: StreamContext<In, Out>;
-  readonly #records: RecordReader<Out>;
   /** The stream that this handle last created, or else first appended to. */
   #streamId: bigint | undefined;
   /** The settings that this handle creates the stream with. */
@@ -69,7 +57,6 @@ export class Stream<In, Out = In> {
     this.name = context.name;
     this.#context = { ...context, codec: forWrites(context.codec) };
     this.#settings = context.settings;
-    this.#records = new RecordReader(context.name, context.codec);
   }
 
   /**
@@ -244,22 +231,10 @@ export class Stream<In, Out = In> {
    * delivered again after a growing delay.
    * @throws {RequestError}
    */
-  async work(group: string, work: (record: LeasedRecord<Out>) => unknown, options: WorkOptions = {}): Promise<void> {
-    const { client, name, closed } = this.#context;
-    checkOpen(closed, `work on "${name}"`);
-    const { signal, stop } = closed.listen(options.signal);
-    await runWorker({
-      ...options,
-      client,
-      group,
-      stream: name,
-      signal,
-      work: async ({ record, offset, deliveries, appendTime }, signal) => {
-        if (record === undefined) throw new TypeError("the node sent no record");
-        const stored = await this.#records.recordOf(record, Number(offset), dateOf(appendTime));
-        await work({ ...stored, deliveries, signal });
-      },
-    }).finally(stop);
+  work(group: string, work: (records: LeasedRecord<Out>[]) => unknown, options: BatchWorkOptions): Promise<void>;
+  work(group: string, work: (record: LeasedRecord<Out>) => unknown, options?: WorkOptions): Promise<void>;
+  work(group: string, work: (input: never) => unknown, options: WorkOptions = {}): Promise<void> {
+    return runWorker(this.#context, group, work, options);
   }
 }
 

@@ -19,7 +19,7 @@ import { descriptionOf, type StreamDescription, type StreamOptions, settingsOf }
 import type { PendingWork } from "./sharing.ts";
 import type { ReadRecord } from "./stored-record.ts";
 import { readRecords, type StreamReadOptions } from "./stream-read.ts";
-import { type BatchWorkOptions, type LeasedRecord, runWorker, type WorkContext, type WorkOptions } from "./worker.ts";
+import type { BatchWorkOptions, LeasedRecord, WorkContext, WorkOptions } from "./worker.ts";
 import { createWriter, type WriteOptions } from "./writer.ts";
 
 export interface AppendConditions {
@@ -233,8 +233,11 @@ export class Stream<In, Out = In> {
    */
   work(group: string, work: (records: LeasedRecord<Out>[]) => unknown, options: BatchWorkOptions): Promise<void>;
   work(group: string, work: (record: LeasedRecord<Out>) => unknown, options?: WorkOptions): Promise<void>;
-  work(group: string, work: (input: never) => unknown, options: WorkOptions = {}): Promise<void> {
-    return runWorker(this.#context, group, work, options);
+  async work(group: string, work: (input: never) => unknown, options: WorkOptions = {}): Promise<void> {
+    const context = this.#context;
+    checkOpen(context.closing, `work on "${this.name}"`);
+    // Loaded on first use, so that a bundler can leave it out of a page's first script.
+    await context.working.add(import("./worker.ts").then(({ runWorker }) => runWorker(context, group, work, options)));
   }
 }
 

@@ -11,7 +11,7 @@ import { Code } from "@connectrpc/connect";
 import type { ReceiveRecordsResponse } from "../wire/gen/tailrace/v1/consumer_pb.ts";
 import { ErrorDetailSchema, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { checkWhole } from "./arguments.ts";
-import { checkOpen, hasTooManyOpen, isTokenFailure, RequestError, toRequestError } from "./errors.ts";
+import { hasTooManyOpen, isTokenFailure, RequestError, toRequestError } from "./errors.ts";
 import { findGroup, type GroupName, type GroupSettings, setUpGroup } from "./group-setup.ts";
 import { type HeldRecord, Leases, microtasks } from "./lease.ts";
 import { backoffMs, patientTriesMax, pause, responseMaxMs, stopMaxMs, whenAnswered } from "./retry.ts";
@@ -99,7 +99,6 @@ export async function runWorker<Out>(
   handler: Handler,
   options: Options,
 ): Promise<void> {
-  checkOpen(context.closing, `work on "${context.name}"`);
   const { batchSize = 1, concurrency = Math.max(10, batchSize) } = options;
   checkCount(batchSize, "batchSize", concurrencyMax);
   checkCount(concurrency, "concurrency", concurrencyMax);
@@ -110,7 +109,7 @@ export async function runWorker<Out>(
     const value = options[name] ?? 0;
     if (typeof value !== "function") checkWhole(value, name, timeMaxMs);
   }
-  await context.working.add(new Worker(context, group, handler, options, concurrency).run());
+  await new Worker(context, group, handler, options, concurrency).run();
 }
 
 function checkCount(value: number, name: string, max: number): void {

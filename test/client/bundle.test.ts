@@ -29,7 +29,7 @@ test("a page that appends and follows loads less than 40 KB, if its bundler spli
       break;
     }
     await tailrace.close();`;
-  // With a top-level await, the bundler moves shared code to a second script, and the two compress worse than one.
+  // With a top-level await, the bundler moves shared code to further scripts.
   const [imports, ...body] = page.trim().split("\n");
   fs.writeFileSync(path.join(folder, "split.ts"), `${imports} (async () => { ${body.join("\n")} })();`);
   // The bundler of Vite.
@@ -43,7 +43,10 @@ test("a page that appends and follows loads less than 40 KB, if its bundler spli
   try {
     assert.equal(run(folder, "node", "split/split.js", node.url, "prefix"), "a\n");
     const chunks = fs.readdirSync(path.join(folder, "split")).filter((name) => name.includes("-"));
-    assert.deepEqual(chunks.map((name) => /^(prefix-follower|worker)-/.exec(name)?.[1]).sort(), ["prefix-follower"]);
+    assert.deepEqual(chunks.map((name) => /^(prefix-follower|worker)-/.exec(name)?.[1]).sort(), [
+      "prefix-follower",
+      "worker",
+    ]);
     for (const name of chunks) fs.rmSync(path.join(folder, "split", name));
     assert.equal(run(folder, "node", "split/split.js", node.url), "a\n");
   } finally {
@@ -51,11 +54,11 @@ test("a page that appends and follows loads less than 40 KB, if its bundler spli
   }
 });
 
-test("the whole client in one script takes less than 46 KB, and no server-only modules", {
+test("the whole client in one script takes less than 47 KB, and no server-only modules", {
   timeout: 60_000,
 }, async () => {
   const code = bundlePage(folder, 'export { connect, json } from "tailrace/client";\n');
-  assert.ok(gzipSync(code).length < 46_000, `${gzipSync(code).length} bytes`);
+  assert.ok(gzipSync(code).length < 47_000, `${gzipSync(code).length} bytes`);
   assert.ok(!/["'](?:node:|@connectrpc\/connect-node)/.test(code));
 
   const { connect, json } = (await import(path.join(folder, "page.js"))) as typeof import("../../src/client/index.ts");

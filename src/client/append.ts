@@ -55,6 +55,8 @@ export interface AppendOptions {
   readonly triesMax?: number | undefined;
   /** When the batch was first sent (`Date.now()`), if an earlier call has sent it and the outcome is unknown. */
   readonly sentAtMs?: number | undefined;
+  /** Awaited before a retry, in place of the pause, if no try so far can have stored the batch. May throw to give up. */
+  readonly whileUnstored?: ((pause: Promise<void>, why: RequestError) => Promise<void>) | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -114,7 +116,8 @@ async function sendBatch(client: TailraceClient, options: AppendOptions): Promis
       const isLast = failedTries + 1 >= triesMax || Date.now() >= lastTryAtMs;
       if (!failure.isWorthATry || isLast) throw mayBeStored ? withUnknownOutcome(failure) : failure;
       mayBeStored ||= !failure.nothingWritten;
-      await pause(Math.max(failure.retryAfterMs, backoffMs(failedTries++)), signal);
+      const paused = pause(Math.max(failure.retryAfterMs, backoffMs(failedTries++)), signal);
+      await (mayBeStored ? paused : (options.whileUnstored?.(paused, failure) ?? paused));
     }
   }
 }

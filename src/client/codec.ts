@@ -55,9 +55,12 @@ export function forWrites<In, Out>(codec: Codec<In, Out>): Codec<In, Out> {
   let half = "";
   const encode = (value: unknown) => {
     if (typeof value !== "string" || value === "") return text.encode(value as string);
-    const joined = (value.charCodeAt(0) & 0xfc00) === 0xdc00 ? half + value : value;
-    half = (value.charCodeAt(value.length - 1) & 0xfc00) === 0xd800 ? value.slice(-1) : "";
-    return text.encode(half ? joined.slice(0, -1) : joined);
+    // A used half is kept, because the caller may repeat an append that has failed.
+    if ((value.charCodeAt(0) & 0xfc00) !== 0xdc00) half = "";
+    const joined = half + value;
+    if ((value.charCodeAt(value.length - 1) & 0xfc00) !== 0xd800) return text.encode(joined);
+    half = value.slice(-1);
+    return text.encode(joined.slice(0, -1));
   };
   return { ...codec, encode };
 }

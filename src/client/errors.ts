@@ -196,11 +196,9 @@ export function isAboutRecords({ kind, nothingWritten, code, detail }: RequestEr
   return code === Code.InvalidArgument || /(record|batch|request)_max/.test(detail?.limit?.name ?? "");
 }
 
-/** Adds the outcome to the message of an append that reached no node. */
-export function ofAppend(stream: string, failure: RequestError): RequestError {
-  const { kind, code, message, detail, cause } = failure;
-  if (kind !== "unreachable") return failure;
-  return new RequestError(kind, code, `The append to "${stream}" wrote nothing: ${message}`, detail, cause);
+/** The same failure, with a message that begins with its context. */
+export function inContext(context: string, { kind, code, message, detail, cause }: RequestError): RequestError {
+  return new RequestError(kind, code, `${context}: ${message}`, detail, cause);
 }
 
 /** An error of `tailrace.services`. */

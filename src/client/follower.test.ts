@@ -98,6 +98,18 @@ describe("readParts()", () => {
     assert.deepEqual(reads, ["offset 0", "offset 2 to 6", "offset 5 to 6"]);
   });
 
+  test("asks for small responses after a timeout, until one is fast", async () => {
+    const asked: number[] = [];
+    const read = ({ maxBytes }: ReadRequest) => {
+      if (asked.push(maxBytes) === 1) throw new ConnectError("too slow", Code.DeadlineExceeded);
+      const start = asked.length - 2;
+      return { batches: [batchOf([start, 1])], streamId: 5n, nextOffset: BigInt(start + 1), highWatermark: 2n };
+    };
+    const client = createClient(createRouterTransport((router) => router.service(LogService, { read })));
+    assert.deepEqual(await ranges(readParts(client, { stream, start: atOffset(0) })), ["0-1", "1-2"]);
+    assert.deepEqual(asked, [0, 65_536, 0]);
+  });
+
   test("begins inside a batch", async () => {
     const { client } = nodeOf([held]);
     assert.deepEqual(await ranges(readParts(client, { stream, start: atOffset(3) })), ["3-5", "5-6"]);

@@ -35,7 +35,7 @@ export interface FollowOptions extends Freshness {
   /** Called after reconnecting, with the offset at which reading continues. */
   readonly onReconnected?: (offset: number) => void;
   /** Called on each connection, when the caller has taken the records that were stored before. */
-  readonly onCaughtUp?: (() => void) | undefined;
+  readonly onCaughtUp?: (() => unknown) | undefined;
   /** Supplies the frames of the tail. Default: a call of its own. */
   readonly tail?: ((position: TailPosition, signal: AbortSignal) => AsyncIterable<TailResponse>) | undefined;
 }
@@ -142,7 +142,7 @@ async function* partsOfConnection(
     yield part;
   }
   if (signal.aborted) return;
-  onCaughtUp?.();
+  await onCaughtUp?.();
   if (isClosed) return;
   const { previousDigest } = position;
   for await (const part of tailParts(tail, { stream, next, streamId, previousDigest }, signal)) {

@@ -16,7 +16,7 @@ import type { NewStreamSettings } from "./append.ts";
 import { appendBatch } from "./append.ts";
 import type { AppendBatch } from "./appender.ts";
 import type { TailraceClient } from "./client.ts";
-import { isAboutRecords, ofAppend, RequestError, toRequestError } from "./errors.ts";
+import { inContext, isAboutRecords, RequestError, toRequestError } from "./errors.ts";
 import type { AppendQueue, sendPipelined } from "./pipeline.ts";
 import { type PooledProducer, releaseProducer, takeProducer } from "./producer-pool.ts";
 import { patientTriesMax } from "./retry.ts";
@@ -54,6 +54,8 @@ interface Batch {
   readonly appends: readonly Waiting[];
   /** When the batch was first sent. */
   sentAtMs?: number;
+  /** Why its tries have failed. Defined only between two tries, and only if none can have stored the batch. */
+  unstored?: RequestError | undefined;
 }
 
 export type Pipeline = typeof sendPipelined;
@@ -183,9 +185,20 @@ export class Outbox {
   #abort(waiting: Waiting, why = "the signal has aborted"): void {
     const { stream } = this.#options;
     this.#awaited.delete(waiting);
-    if (this.#awaited.size === 0) {
+    const [batch] = this.#batches;
+    const unstored = batch?.appends.includes(waiting) ? batch.unstored : undefined;
+    if (this.#awaited.size === 0 || unstored) {
       this.#abandoned.abort();
       this.#abandoned = new SharedAbort();
+    }
+    if (batch && unstored) {
+      // The other appends are sent as a new batch, with the same sequence number.
+      this.#sends += 1;
+      this.#batches[0] = { appends: batch.appends.filter((each) => each !== waiting), unstored };
+      this.#settle([waiting], ({ reject }) =>
+        reject(notSent(stream, `the signal has aborted, and ${unstored.message}`)),
+      );
+      return;
     }
     const at = this.#waiting.indexOf(waiting);
     if (at < 0) {
@@ -335,7 +348,14 @@ export class Outbox {
     }
     batch.sentAtMs ??= Date.now();
     const payload = joinBytes(appends.map((waiting) => waiting.payload));
-    const request = { ...appends[0], stream, payload, sentAtMs, signal, triesMax: patientTriesMax };
+    batch.unstored = undefined;
+    const whileUnstored = async (pause: Promise<void>, why: RequestError) => {
+      if (send === this.#sends) batch.unstored = why;
+      await pause;
+      batch.unstored = undefined;
+      if (send !== this.#sends) throw why;
+    };
+    const request = { ...appends[0], stream, payload, sentAtMs, signal, whileUnstored, triesMax: patientTriesMax };
     const store = () => appendBatch(client, { ...request, producer: { ...producer } });
     try {
       const response = await store().catch((error: unknown) => {
@@ -349,7 +369,7 @@ export class Outbox {
     } catch (error) {
       if (send !== this.#sends) return;
       this.#batches.shift();
-      this.#failed(appends, producer, ofAppend(stream, toRequestError(error)));
+      this.#failed(appends, producer, toRequestError(error));
     }
   }
 
@@ -362,7 +382,11 @@ export class Outbox {
       if (name === "batch_max_bytes") this.#maxBytes = Number(value);
       const half = batch.length >> 1;
       this.#batches.unshift({ appends: batch.slice(0, half) }, { appends: batch.slice(half) });
-    } else this.#settle(batch, ({ reject }) => reject(error));
+      return;
+    }
+    const context = `The append to "${this.#options.stream}" wrote nothing`;
+    const failure = error.kind === "unreachable" ? inContext(context, error) : error;
+    this.#settle(batch, ({ reject }) => reject(failure));
   }
 
   #stored(batch: readonly Waiting[], producer: PooledProducer, response: AppendResponse): void {

@@ -60,6 +60,10 @@ export const noDigest: Uint8Array = new Uint8Array(0);
 
 /** How long a node may wait for an offset that it doesn't have yet. */
 const offsetMaxWaitMs = 10_000;
+/** The size of responses after one has timed out. It arrives in time at 20 kbit/s. */
+const slowLinkMaxBytes = 64 << 10;
+/** If such a response arrives within this time, the link is fast enough for the default size. */
+const fastResponseMs = 1_000;
 /** The only stream whose id is 0. */
 const metaStream = "_meta";
 /** The largest value that a request's `max_records` field can hold. */
@@ -75,6 +79,7 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
   const signal = either(options.signal, abort.signal);
   let left = options.maxRecords ?? Number.POSITIVE_INFINITY;
   let digest = options.previousDigest ?? noDigest;
+  let maxBytes = 0;
   const ask = (start: StartPosition, streamId?: bigint, endOffset?: bigint): Promise<ReadResponse> => {
     const request = {
       stream: options.stream,
@@ -88,8 +93,18 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
         ? freshnessOf(options)
         : { endOffset, atLeastOffset: endOffset, waitMs: offsetMaxWaitMs }),
     };
-    const send = async () =>
-      checkComplete(await client.log.read(request, { signal, timeoutMs: responseMaxMs }), options.stream);
+    const send = async (): Promise<ReadResponse> => {
+      try {
+        const beginMs = Date.now();
+        const response = await client.log.read({ ...request, maxBytes }, { signal, timeoutMs: responseMaxMs });
+        if (Date.now() - beginMs < fastResponseMs) maxBytes = 0;
+        return checkComplete(response, options.stream);
+      } catch (error) {
+        if (maxBytes > 0 || toRequestError(error).code !== Code.DeadlineExceeded) throw error;
+        maxBytes = slowLinkMaxBytes;
+        return await send();
+      }
+    };
     const repeat = endOffset === undefined ? whenAdmitted : whenAnswered;
     const response = options.isPatient ? repeat(send, signal) : send();
     response.catch(() => {}); // Avoids an unhandled rejection if the caller stops before this is awaited.

@@ -16,7 +16,7 @@ import type { SharedTails } from "./shared-tails.ts";
 import type { PendingWork, SharedAbort } from "./sharing.ts";
 import { type DecodeOptions, parsePosition, type ReadRecord, RecordReader } from "./stored-record.ts";
 import type { Token } from "./token.ts";
-import { type VisibilityOptions, whileVisible } from "./visibility.ts";
+import { isPaused, type VisibilityOptions, whileVisible } from "./visibility.ts";
 
 /**
  * Where reading starts: at an offset, at an append time, a number of records before the end, or after the record that
@@ -43,7 +43,7 @@ export interface StreamReadOptions extends DecodeOptions, VisibilityOptions {
   /** Keep waiting for new records, until the stream is closed. Otherwise reading ends at the last record that existed when it began. */
   readonly follow?: boolean | undefined;
   /** Called when the loop has processed the records that existed when it began, and again after each reconnection. */
-  readonly onCaughtUp?: (() => void) | undefined;
+  readonly onCaughtUp?: (() => unknown) | undefined;
   /** The result of an append. Reading waits until that append's records can be read. */
   readonly after?: Pick<Appended, "nextOffset"> | undefined;
   /** Return all records that were acknowledged to any client before the read began. */
@@ -119,7 +119,7 @@ export async function* readRecords<Out>(
       }
       if (nextOffset >= to || left === 0) return;
     }
-    if (!options.follow && !signal.aborted) options.onCaughtUp?.();
+    if (!options.follow && !signal.aborted) await options.onCaughtUp?.();
   } catch (error) {
     if (!signal.aborted) throw error;
   } finally {
@@ -147,17 +147,17 @@ export async function waitForStream({ client, name }: ReadContext<unknown>, sign
   }
 }
 
-function partsOf(
+async function* partsOf(
   { client, name, token, tails }: ReadContext<unknown>,
   first: ReadStart,
   options: StreamReadOptions,
   callerSignal: AbortSignal,
 ): AsyncGenerator<ReadPart, void> {
-  const { linearizable, after, follow, ifDeleted, limit, onCaughtUp } = options;
+  const { linearizable, after, ifDeleted, limit, onCaughtUp } = options;
   // Without a token, assume that there is a new credential: the transport may have reloaded a client certificate.
   const hasNewCredential = () => token?.isRenewable ?? true;
   let origin = first;
-  return whileVisible(follow ? options : {}, callerSignal, async function* (signal) {
+  async function* read(signal: AbortSignal, follow: boolean) {
     for (;;) {
       const freshness = { linearizable, atLeastOffset: after?.nextOffset };
       const request = { ...origin, ...freshness, stream: name, isPatient: true, signal };
@@ -175,7 +175,10 @@ function partsOf(
         origin = { ...startOf(ifDeleted), streamId: origin.streamId };
       }
     }
-  });
+  }
+  // A tab that starts hidden reads once, so that "latest" means now.
+  if (!options.follow || isPaused(options)) yield* read(callerSignal, false);
+  if (options.follow) yield* whileVisible(options, callerSignal, (signal) => read(signal, true));
 }
 
 export function startOf(from: From): ReadStart {

@@ -152,16 +152,22 @@ export class Stream<In, Out = In> {
     return readRecords(this.#context, options);
   }
 
-  /** Like `read`, but returns only the values, as a web stream. Canceling it ends the read. */
+  /**
+   * Like `read`, but returns only the values, as a web stream. Canceling it ends the read. If the signal aborts or the
+   * client is closed, the web stream fails, so that a pipe doesn't take a part for the whole.
+   */
   readable(options: StreamReadOptions = {}): ReadableStream<Out> {
     const canceled = new AbortController();
     const records = this.read({ ...options, signal: either(options.signal, canceled.signal) });
+    const { closed } = this.#context;
     const source: UnderlyingDefaultSource<Out> = {
       async pull(controller) {
         const { done, value } = await records.next();
         if (canceled.signal.aborted) return;
-        if (done) controller.close();
-        else controller.enqueue(value.value);
+        if (!done) return controller.enqueue(value.value);
+        options.signal?.throwIfAborted();
+        checkOpen(closed, "read");
+        controller.close();
       },
       async cancel() {
         canceled.abort();

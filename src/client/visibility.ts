@@ -12,6 +12,10 @@ export interface VisibilityOptions {
   readonly whenHidden?: "pause" | undefined;
 }
 
+export function isPaused({ whenHidden }: VisibilityOptions): boolean {
+  return whenHidden === "pause" && globalThis.document?.hidden === true;
+}
+
 /**
  * Runs `read` while the page is visible. Hiding the page aborts the signal of that run, and showing it starts the next
  * one. Ends when a run ends for another reason.

@@ -9,7 +9,7 @@ import { joinBytes } from "../base/bytes.ts";
 import { appendBatch, type NewStreamSettings } from "./append.ts";
 import type { TailraceClient } from "./client.ts";
 import type { Codec } from "./codec.ts";
-import { checkOpen, isAboutRecords, ofAppend, toRequestError } from "./errors.ts";
+import { checkOpen, inContext, isAboutRecords, RequestError, toRequestError } from "./errors.ts";
 import { payloadOf, type RecordFields } from "./new-record.ts";
 import { releaseProducer, takeProducer } from "./producer-pool.ts";
 import { patientTriesMax } from "./retry.ts";
@@ -47,6 +47,7 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
   /** The payloads of the records that are not stored yet. */
   const queue: Uint8Array[] = [];
   let queuedBytes = 0;
+  let stored = 0;
   /** Lowered when the node rejects a batch as too large. */
   let batchMaxRecords = queueMaxRecords;
   let isCloseDue = false;
@@ -62,14 +63,14 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
       ({ streamId } = await appendBatch(client, request));
     } catch (error) {
       const failure = toRequestError(error);
-      if (batch.length < 2 || !isAboutRecords(failure)) throw ofAppend(stream, failure);
+      if (batch.length < 2 || !isAboutRecords(failure)) throw stopped(stream, stored, failure);
       batchMaxRecords = batch.length >> 1;
       return;
     }
     context.onStored(streamId);
     producer.sequence += 1;
     expectedOffset = undefined;
-    queue.splice(0, batch.length);
+    stored += queue.splice(0, batch.length).length;
     queuedBytes -= payload.length;
     if (close) isCloseDue = false;
   };
@@ -100,4 +101,12 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
     // The accepted values are still stored. The stream stays open, so that readers don't take it for complete.
     abort: async () => await sending,
   });
+}
+
+/** @param stored The number of the writer's records that were acknowledged. */
+function stopped(stream: string, stored: number, failure: RequestError): RequestError {
+  const context = `The writer of "${stream}" has stopped after ${stored} records`;
+  if (failure.detail === undefined || failure.reason !== "SEQUENCE_GAP") return inContext(context, failure);
+  const detail = { ...failure.detail, todo: "Read the stream to see what is left, and write the rest again" };
+  return new RequestError("refused", failure.code, `${context}: the stream has lost some of them`, detail);
 }

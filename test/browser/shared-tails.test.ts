@@ -154,6 +154,11 @@ describe("the readers of a page", ifChromium, () => {
       await untilTails(0);
       tabs.push({ page, reader });
     }
+    const background = await open();
+    await setHidden(background, true);
+    const late = await follow(background, "tabs/a", { whenHidden: "pause", from: { last: 1 } });
+    await late.gets("a");
+    tabs.push({ page: background, reader: late });
     await streamOf("tabs/a").append("b");
     for (const { page, reader } of tabs) {
       await setHidden(page, false);

@@ -62,9 +62,12 @@ test("a port without a node is reported at once, and the append succeeds when th
     await node.end("SIGKILL");
     await until(() => tailrace.connection.state === "offline");
 
-    const wrongPort = connect(node.url);
+    // The abort comes between two tries.
+    const wrongPort = connect(node.url, { onConnection: () => setTimeout(() => giveUp.abort()) });
+    const giveUp = new AbortController();
+    const aborted = wrongPort.stream("a", { codec: text }).append("x", giveUp);
     const appended = wrongPort.stream("a", { codec: text }).append("a");
-    await until(() => wrongPort.connection.state === "offline");
+    await assert.rejects(aborted, { nothingWritten: true, message: /the signal has aborted, and .* can't be reached/ });
     const { message, nothingWritten, todo } = wrongPort.connection.error;
     assert.deepEqual(
       [message, nothingWritten, todo],

@@ -53,8 +53,7 @@ test("every example has a test", () => {
 test("the client appends and follows", () => assertPrints([first], ["0 12.5"]));
 
 test("values are piped into a stream", () => {
-  const printing =
-    'for await (const { offset } of tailrace.stream("import").read({ follow: true })) console.log(offset)';
+  const printing = 'for await (const { offset } of tailrace.stream("copy").read({ follow: true })) console.log(offset)';
   return assertPrints([beginning, piped, printing], ["0"]);
 });
 

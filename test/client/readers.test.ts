@@ -127,6 +127,20 @@ test("a read is a ReadableStream, which reads nothing ahead and can be canceled 
   await assert.rejects(tailrace.stream("none").readable().getReader().read(), { reason: "STREAM_NOT_FOUND" });
 });
 
+test("a pipe from a read that is aborted doesn't close its destination", async () => {
+  const [source, copy] = [await streamOf("source", "a"), tailrace.stream("copy", { codec: text })];
+  const stop = new AbortController();
+  const readable = source.readable({ follow: true, signal: stop.signal, onCaughtUp: () => stop.abort() });
+  await assert.rejects(readable.pipeTo(copy.writable()), { name: "AbortError" });
+  assert.deepEqual([await joined(copy.read()), (await copy.describe()).closed], ["a", false]);
+});
+
+test("a rejection of onCaughtUp ends the read", async () => {
+  const stream = await streamOf("rejecting", "a");
+  const onCaughtUp = () => Promise.reject(new Error("no"));
+  for (const follow of [false, true]) await assert.rejects(all(stream.read({ follow, onCaughtUp })), /^Error: no$/);
+});
+
 test("a handle creates with settings, describes, trims, closes and deletes", async () => {
   const stream = tailrace.stream("managed", { codec: text, contentType: "text/plain" });
   assert.equal(await stream.describe(), undefined);

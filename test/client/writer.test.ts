@@ -67,7 +67,7 @@ test("nothing is stored after a batch that has failed, although the node is reac
   await isSent;
   for (const value of numbers(124)) await writer.write(value);
   outage.resolve(new Response("", { status: 403 }));
-  await assert.rejects(writer.closed, /status 403/);
+  await assert.rejects(writer.closed, /stopped after 1 records: .*status 403/);
   await assert.rejects(writer.write("later"));
   await streamOf("outage").close();
   assert.deepEqual(await stored("outage"), ["first"]);
@@ -103,6 +103,8 @@ test("a character that is split over two writes stays whole", async () => {
   const halves = "a😀😀b".split("");
   await sourceOf(halves).pipeTo(streamOf("split").writable());
   const appended = streamOf("split-appends");
-  for (const value of ["a\ud83d", "", "\ude00\ud83d", "\ude00b"]) await appended.append(value);
+  for (const value of ["a\ud83d", "", "\ude00\ud83d"]) await appended.append(value);
+  await assert.rejects(appended.append("\ude00b", { expectedOffset: 0 }), { reason: "OFFSET_TAKEN" });
+  await appended.append("\ude00b");
   for (const name of ["split", "split-appends"]) assert.equal((await stored(name)).join(""), "a😀😀b");
 });

@@ -196,6 +196,15 @@ export function isAboutRecords({ kind, nothingWritten, code, detail }: RequestEr
   return code === Code.InvalidArgument || /(record|batch|request)_max/.test(detail?.limit?.name ?? "");
 }
 
+/**
+ * Whether the stream has forgotten the producer after days of inactivity, or has lost its latest batches in a disk
+ * failure.
+ */
+export function isForgotten(error: unknown): boolean {
+  const conflict = error instanceof RequestError && error.nothingWritten ? error.conflict?.kind : undefined;
+  return conflict === "unknownProducer" || conflict === "sequenceGap";
+}
+
 /** The same failure, with a message that begins with its context. */
 export function inContext(context: string, { kind, code, message, detail, cause }: RequestError): RequestError {
   return new RequestError(kind, code, `${context}: ${message}`, detail, cause);

@@ -16,7 +16,7 @@ import type { NewStreamSettings } from "./append.ts";
 import { appendBatch } from "./append.ts";
 import type { AppendBatch } from "./appender.ts";
 import type { TailraceClient } from "./client.ts";
-import { inContext, isAboutRecords, RequestError, toRequestError } from "./errors.ts";
+import { inContext, isAboutRecords, isForgotten, RequestError, toRequestError } from "./errors.ts";
 import type { AppendQueue, sendPipelined } from "./pipeline.ts";
 import { type PooledProducer, releaseProducer, takeProducer } from "./producer-pool.ts";
 import { patientTriesMax } from "./retry.ts";
@@ -415,15 +415,6 @@ export class Outbox {
 function beginEpoch(producer: PooledProducer): void {
   producer.epoch += 1;
   producer.sequence = 0;
-}
-
-/**
- * Whether the stream has forgotten the producer after days of inactivity, or has lost its latest batches in a disk
- * failure. The producer can then start again in a new epoch.
- */
-function isForgotten(error: unknown): boolean {
-  const conflict = error instanceof RequestError && error.nothingWritten ? error.conflict?.kind : undefined;
-  return conflict === "unknownProducer" || conflict === "sequenceGap";
 }
 
 function rangeOf({ startOffset, streamId }: AppendResponse, before: number, records: number): Appended {

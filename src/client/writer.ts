@@ -9,7 +9,15 @@ import { joinBytes } from "../base/bytes.ts";
 import { appendBatch, type NewStreamSettings } from "./append.ts";
 import type { TailraceClient } from "./client.ts";
 import type { Codec } from "./codec.ts";
-import { checkOpen, inContext, isAboutRecords, RequestError, toRequestError } from "./errors.ts";
+import {
+  checkOpen,
+  inContext,
+  isAboutRecords,
+  isForgotten,
+  RequestError,
+  toRequestError,
+  withUnknownOutcome,
+} from "./errors.ts";
 import { payloadOf, type RecordFields } from "./new-record.ts";
 import { releaseProducer, takeProducer } from "./producer-pool.ts";
 import { patientTriesMax } from "./retry.ts";
@@ -104,9 +112,12 @@ export function createWriter<In>(context: WriterContext<In>, options: WriteOptio
 }
 
 /** @param stored The number of the writer's records that were acknowledged. */
-function stopped(stream: string, stored: number, failure: RequestError): RequestError {
+function stopped(stream: string, stored: number, cause: RequestError): RequestError {
   const context = `The writer of "${stream}" has stopped after ${stored} records`;
-  if (failure.detail === undefined || failure.reason !== "SEQUENCE_GAP") return inContext(context, failure);
+  // `nothingWritten` must not invite the caller to write everything again.
+  const failure = stored === 0 ? cause : withUnknownOutcome(cause);
+  if (failure.detail === undefined || !isForgotten(cause)) return inContext(context, failure);
   const detail = { ...failure.detail, todo: "Read the stream to see what is left, and write the rest again" };
-  return new RequestError("refused", failure.code, `${context}: the stream has lost some of them`, detail);
+  const message = `${context}: the stream was restored, or the writer was idle for days`;
+  return new RequestError("refused", failure.code, message, detail);
 }

@@ -45,7 +45,7 @@ test("a writer can leave the stream open, and can refuse to write after another"
 test("nothing is stored after a record that the node rejects", async () => {
   const stream = streamOf("rejected", { recordMaxBytes: 100 });
   const values = [...numbers(10), "x".repeat(200), ...numbers(124)];
-  await assert.rejects(sourceOf(values).pipeTo(stream.writable()), { reason: "LIMIT" });
+  await assert.rejects(sourceOf(values).pipeTo(stream.writable()), { reason: "LIMIT", nothingWritten: false });
   assert.deepEqual([await stored("rejected"), (await stream.describe()).closed], [numbers(10), false]);
 });
 

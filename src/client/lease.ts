@@ -16,6 +16,10 @@ const tickMs = 50;
 const stallMs = 150;
 /** Limit on the pause after a lease couldn't be extended. */
 const retryMaxMs = 1_000;
+/** The shortest timeout for extending a lease. A busy node may need this long. */
+const extendMinMs = 1_000;
+/** A handler gets this many microtasks before the next one starts. A timer would slow quick handlers down. */
+export const startMicrotasks = 12;
 
 export interface LeasesContext {
   readonly client: NodeClient;
@@ -155,7 +159,10 @@ export class Leases {
   async #acknowledge(lease: Lease, offsets: bigint[]): Promise<bigint[]> {
     await lease.acknowledging;
     // Wait for the handlers that are being started, as long as they finish at once.
-    for (let count = 0; count < offsets.length; await microtasks(3)) count = offsets.length;
+    for (let count = 0; count < offsets.length; ) {
+      count = offsets.length;
+      for (let left = 3 * startMicrotasks; left > 0; left--) await undefined;
+    }
     lease.next = undefined;
     const request = { ...lease.name, offsets };
     return (await this.#call((consumers, options) => consumers.acknowledgeRecords(request, options))).lostOffsets;
@@ -163,18 +170,19 @@ export class Leases {
 
   /** Never rejects. */
   async #extend(lease: Lease): Promise<void> {
-    const { client, signal, onLost } = this.#context;
+    const { client, onLost } = this.#context;
+    const signal = AbortSignal.any([this.#context.signal]);
     const { name, leaseMs, open } = lease;
     const [beginMs, offsets] = [Date.now(), [...open.keys()]];
-    // A short timeout leaves time for more tries before the lease expires.
-    const timeoutMs = Math.ceil(leaseMs / 6);
+    // A short timeout leaves time for more tries before the lease expires. For a very short lease, tries overlap instead.
+    const timeoutMs = Math.max(Math.ceil(leaseMs / 6), extendMinMs);
     let lost: bigint[] = [];
     lease.dueAtMs = beginMs + leaseMs / 3;
     try {
       lost = (await client.consumers.extendLease({ ...name, offsets, leaseMs }, { signal, timeoutMs })).lostOffsets;
       lease.renewedAtMs = Math.max(lease.renewedAtMs, beginMs);
     } catch {
-      lease.dueAtMs = Date.now() + Math.min(timeoutMs, retryMaxMs);
+      lease.dueAtMs = Date.now() + Math.min(leaseMs / 6, retryMaxMs);
       // After a stall, a timeout says nothing about the node, which still accepts an expired lease that nobody took over.
       if (Date.now() > lease.renewedAtMs + leaseMs && !this.#hasStalledSince(beginMs)) lost = offsets;
     }
@@ -198,11 +206,4 @@ export class Leases {
     this.check();
     return this.#stallAtMs > atMs;
   }
-}
-
-const microtasksInTurn = 12;
-
-/** Lets other code run for some turns, as far as it needs no I/O. This is much faster than a timer. */
-export async function microtasks(turns: number): Promise<void> {
-  for (let left = turns * microtasksInTurn; left > 0; left--) await undefined;
 }

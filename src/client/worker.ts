@@ -13,7 +13,7 @@ import { ErrorDetailSchema, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { checkWhole } from "./arguments.ts";
 import { hasTooManyOpen, isTokenFailure, RequestError, toRequestError } from "./errors.ts";
 import { findGroup, type GroupName, type GroupSettings, setUpGroup } from "./group-setup.ts";
-import { type HeldRecord, Leases, microtasks } from "./lease.ts";
+import { type HeldRecord, Leases, startMicrotasks } from "./lease.ts";
 import { backoffMs, patientTriesMax, pause, responseMaxMs, stopMaxMs, whenAnswered } from "./retry.ts";
 import type { PendingWork, SharedAbort } from "./sharing.ts";
 import { dateOf, RecordReader, type StoredRecord } from "./stored-record.ts";
@@ -189,8 +189,15 @@ class Worker<Out> {
   }
 
   /** Runs a task that a stop waits for. If it fails, so does the worker. */
-  #spawn(work: Promise<unknown>): void {
-    const task = work.then(undefined, (error) => this.#fail(error)).then(() => void this.#tasks.delete(task));
+  #spawn(work: Promise<unknown>, onEnd?: () => void): void {
+    const end = () => {
+      this.#tasks.delete(task);
+      onEnd?.();
+    };
+    const task: Promise<void> = work.then(end, (error) => {
+      this.#fail(error);
+      end();
+    });
     this.#tasks.add(task);
   }
 
@@ -284,10 +291,11 @@ class Worker<Out> {
     const reader = new RecordReader(this.#name.stream, this.#context.codec);
     const held = this.#leases.add(response, sentAtMs);
     const decoded = await Promise.allSettled(
-      response.records.map(async ({ record, offset, appendTime }) => {
-        if (record === undefined) throw new TypeError("the node sent no record");
-        return await reader.recordOf(record, Number(offset), dateOf(appendTime));
-      }),
+      response.records.map(({ record, offset, appendTime }) =>
+        record
+          ? reader.recordOf(record, Number(offset), dateOf(appendTime))
+          : Promise.reject(new TypeError("the node sent no record")),
+      ),
     );
     const batches: Job<Out>[][] = [];
     for (const [at, record] of held.entries()) {
@@ -313,7 +321,8 @@ class Worker<Out> {
       if (signal.aborted) unstarted.push(...jobs.map(({ record }) => record));
       else if (jobs.length > 0) this.#count(jobs.length, this.#process(jobs));
       // If the handler is about to block, let it do so before the next one starts.
-      await microtasks(1);
+      for (let left = startMicrotasks; left > 0 && jobs[0] && this.#handlers.has(jobs[0].record); left--)
+        await undefined;
     }
     await this.#leases.release(unstarted, { undelivered: true });
     if (response.alone) await this.#until(() => this.#running === 0);
@@ -328,7 +337,7 @@ class Worker<Out> {
       if (longStalls === this.#longStalls) this.#limit = Math.min(this.#limit + records, this.#concurrency);
       this.#wake();
     };
-    this.#spawn(work.finally(end));
+    this.#spawn(work, end);
   }
 
   async #process(jobs: readonly Job<Out>[]): Promise<void> {
@@ -338,8 +347,9 @@ class Worker<Out> {
     const records = jobs.map(({ record }) => record);
     const inputs = jobs.map(({ record, stored }) => ({ ...stored, deliveries: record.deliveries, signal }));
     let timer: ReturnType<typeof setTimeout> | undefined;
-    const [outcome] = await Promise.allSettled([
-      new Promise((resolve, reject) => {
+    let failure: { readonly error: unknown } | undefined;
+    try {
+      await new Promise((resolve, reject) => {
         // A lost lease only aborts the signal. These two also end the wait for the handler.
         const giveUp = (kind: "timedOut" | "stopped") => {
           const error = new WorkError(kind);
@@ -349,18 +359,18 @@ class Worker<Out> {
         for (const record of records) this.#handlers.set(record, { controller, giveUp });
         if (handlerTimeoutMs !== undefined) timer = setTimeout(() => giveUp("timedOut"), handlerTimeoutMs);
         Promise.resolve(this.#handler((batchSize === undefined ? inputs[0] : inputs) as never)).then(resolve, reject);
-      }),
-    ]);
+      });
+    } catch (error) {
+      failure = { error };
+    }
     clearTimeout(timer);
     for (const record of records) this.#handlers.delete(record);
     const ends = records.map((record) =>
-      outcome.status === "fulfilled"
-        ? this.#succeeded(record)
-        : this.#failed(record, outcome.reason, jobs.length === 1),
+      failure ? this.#failed(record, failure.error, jobs.length === 1) : this.#succeeded(record),
     );
     // Another handler may block before any timer fires.
     this.#leases.check();
-    await Promise.all(ends);
+    await (ends.length === 1 ? ends[0] : Promise.all(ends));
   }
 
   async #succeeded(record: HeldRecord): Promise<void> {

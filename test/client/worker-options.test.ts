@@ -195,6 +195,7 @@ for (const isCreatedAgain of [false, true]) {
     };
     await assert.rejects(stream.work(group, work, { ...quiet, concurrency: 1 }), { reason: "GROUP_NOT_FOUND" });
     assert.equal(runs, 1);
+    assert.equal((await tailrace.services.consumers.getGroup(name)).group !== undefined, isCreatedAgain);
   });
 }
 

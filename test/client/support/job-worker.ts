@@ -10,6 +10,11 @@ const [, , url = "", stream = "", mode = ""] = process.argv;
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
 const block = (ms: number) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 if (mode === "crowded") setInterval(() => block(170), 1).unref();
+if (mode === "block") {
+  // Bun sends requests from another thread. Other runtimes need the event loop for it.
+  const send = fetch;
+  globalThis.fetch = ((...call: Parameters<typeof fetch>) => sleep(0).then(() => send(...call))) as typeof fetch;
+}
 const tailrace = connect(url);
 await tailrace.stream(stream, { codec: text }).work(
   "billing",

@@ -1,10 +1,11 @@
 /**
- * Lends producer ids to the outboxes of all clients in this process. A stream remembers a limited number of producers.
- * If a server that creates a client for each request used a new id each time, the stream would soon forget the named
- * producers of `appendOnce`.
+ * Lends producer ids to the outboxes of all clients in this process. A stream remembers a limited number of producers,
+ * so a server that creates a client for each request should not use a new id each time. The ids are marked as
+ * throwaway, so that they don't displace the named producers of `appendOnce`.
  * @module
  */
 import { RecentValues } from "../base/recent-values.ts";
+import { newThrowawayId } from "../model/throwaway-id.ts";
 
 /** A producer, and the batch that it sends next. */
 export interface PooledProducer {
@@ -39,7 +40,7 @@ export function takeProducer(stream: string, last: PooledProducer | undefined): 
   const start = { sequence: 0, idleSinceMs: 0, isTakenOver: false };
   const other = producers.pop();
   if (other === undefined || Date.now() - other.idleSinceMs > idleMaxMs || other.epoch >= takenOverEpochMax) {
-    return { ...start, id: crypto.getRandomValues(new Uint8Array(16)), epoch: 0 };
+    return { ...start, id: newThrowawayId(), epoch: 0 };
   }
   other.isTakenOver = true;
   // Any cluster accepts a new epoch, whatever it knows about the id.

@@ -5,6 +5,10 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "../../test/support/properties.ts";
 import type { ProducerPosition } from "../model/batch.ts";
+import { builtInSettings } from "../model/stream-settings.ts";
+import { newThrowawayId } from "../model/throwaway-id.ts";
+import { emptyState } from "../replica/types.ts";
+import { decodeCheckpoint, encodeCheckpoint } from "../wire/checkpoint.ts";
 import { type ProducedBatch, type ProducerLimits, Producers, RecentBatches, type Verdict } from "./producers.ts";
 import { UndoList } from "./undo-list.ts";
 
@@ -322,4 +326,64 @@ test("a first batch that is sent again is not taken for new if its producer may 
   for (let producer = 1; producer < 6; producer++) add(producer, 10 + producer);
   assert.deepEqual([isInDoubt(0, 10), isInDoubt(3, 10), isInDoubt(9, 5)], [true, false, false]);
   assert.equal(producers.mayHaveForgotten({ id: idOf(9), epoch: 0, sequence: 0 }, 20 * minute), false);
+});
+
+describe("throwaway producers", () => {
+  /** Producer 0 has appended batches 0 and 1, and then ten throwaway producers one batch each. */
+  function flooded() {
+    const undo = new UndoList();
+    const producers = new Producers(undo, limits);
+    let index = 0;
+    const add = (id: Uint8Array, sequence = 0) => {
+      const batch = { index, startOffset: index, recordCount: 1, appendTimeMicros: 0, digest: new Uint8Array(32) };
+      producers.add({ id, epoch: 0, sequence }, { ...batch, sequence });
+      return index++;
+    };
+    for (const sequence of [0, 1]) add(idOf(0), sequence);
+    for (let count = 0; count < 10; count++) add(newThrowawayId());
+    return { undo, producers, add };
+  }
+  const kinds = (producers: Producers) =>
+    [0, 1, 2].map((sequence) => producers.classify({ id: idOf(0), epoch: 0, sequence }).kind);
+  const remembered = ["duplicate", "duplicate", "next"];
+  const forgotten = ["next", "unknown_producer", "unknown_producer"];
+
+  test("don't make a stream forget a named producer, also after a restart", () => {
+    const { producers } = flooded();
+    assert.deepEqual(kinds(producers), remembered);
+    assert.equal(producers.mayHaveForgotten({ id: idOf(0), epoch: 0, sequence: 0, retryAgeMs: 1 }, 0), false);
+    const state = { ...emptyState, name: "a", voters: [], termStarts: [], producers: producers.snapshot(0) };
+    const stored = decodeCheckpoint(
+      encodeCheckpoint({ ...state, settings: { version: 1, ...builtInSettings } }),
+    ).producers;
+    const restarted = new Producers(new UndoList(), limits);
+    restarted.restore(stored);
+    assert.deepEqual(kinds(restarted), remembered);
+    // An older version must see only the most recently used producers.
+    assert.deepEqual(
+      stored.filter(({ isDisplaced }) => !isDisplaced).map(({ index }) => index),
+      [9, 10, 11],
+    );
+  });
+
+  test("don't keep a named producer beyond the limits of age and number", () => {
+    const { undo, producers, add } = flooded();
+    producers.checkpointed(12, limits.forgetAfterMicros + 1);
+    assert.deepEqual(kinds(producers), forgotten);
+    undo.truncate(12);
+    assert.deepEqual(kinds(producers), remembered);
+    for (const producer of [1, 2, 3]) add(idOf(producer));
+    producers.checkpointed(15, 0);
+    assert.deepEqual(kinds(producers), forgotten);
+  });
+
+  test("leave a displaced producer free to continue, or to restart under an older leader", () => {
+    const { undo, producers, add } = flooded();
+    const restart = add(idOf(0), 0);
+    assert.deepEqual(kinds(producers), ["duplicate", "next", "sequence_gap"]);
+    undo.truncate(restart);
+    assert.deepEqual(kinds(producers), remembered);
+    add(idOf(0), 2);
+    assert.deepEqual(kinds(producers), ["duplicate", "duplicate", "duplicate"]);
+  });
 });

@@ -9,10 +9,13 @@
  *   before the checkpoint. The least recently used producers beyond `producersMax` are forgotten too. Between
  *   checkpoints, producers are forgotten only if their number reaches twice `producersMax`. So restoring a checkpoint
  *   gives the same state as replaying the log.
+ * - A producer that is forgotten only because of throwaway producers is kept as "displaced". Older versions don't have
+ *   this second set, and it never affects the first one, so all versions derive the same first set from a log.
  * @module
  */
 import { assert, present } from "../base/assert.ts";
 import type { ProducerPosition } from "../model/batch.ts";
+import { isThrowawayId } from "../model/throwaway-id.ts";
 import type { StoredProducer } from "../wire/checkpoint.ts";
 import type { UndoList } from "./undo-list.ts";
 
@@ -112,6 +115,8 @@ export class Producers {
   readonly #limits: ProducerLimits;
   readonly #node: RecentBatches;
   #known = new Map<string, ProducerState>();
+  /** Each has only its last batch, and none is in `#known`. */
+  #displaced = new Map<string, ProducerState>();
   /** Batches that are kept in addition to the last one of each producer. */
   #recent = 0;
 
@@ -135,13 +140,16 @@ export class Producers {
   /** Replaces the state with that of a checkpoint. The undo list must be empty. */
   restore(producers: Iterable<StoredProducer>): void {
     this.#known = new Map();
+    this.#displaced = new Map();
     this.#recent = 0;
-    for (const { id, epoch, ...last } of producers) this.#known.set(keyOf(id), { id, epoch, batches: [last] });
+    for (const { id, epoch, isDisplaced, ...last } of producers) {
+      (isDisplaced ? this.#displaced : this.#known).set(keyOf(id), { id, epoch, batches: [last] });
+    }
   }
 
   /** Classifies a batch that is to be appended at the end of the log. */
   classify({ id, epoch, sequence }: ProducerPosition): Verdict {
-    const known = this.#known.get(keyOf(id));
+    const known = this.#find(id);
     if (!known)
       return sequence === 0 ? { kind: "next" } : { kind: "unknown_producer", expected: { epoch, sequence: 0 } };
     const next = lastOf(known).sequence + 1;
@@ -156,7 +164,7 @@ export class Producers {
 
   /** For a retry of a producer's first batch: whether the producer may have been forgotten since the first attempt. */
   mayHaveForgotten({ id, retryAgeMs }: ProducerPosition, nowMicros: number): boolean {
-    if (retryAgeMs === undefined || this.#known.has(keyOf(id))) return false;
+    if (retryAgeMs === undefined || this.#find(id) !== undefined) return false;
     const sinceMicros = nowMicros - 1_000 * (retryAgeMs + retryDelayMaxMs);
     if (sinceMicros < this.#forgottenBefore(nowMicros)) return true;
     if (this.#known.size < this.#limits.producersMax) return false;
@@ -172,7 +180,7 @@ export class Producers {
     const known = this.#known.get(key);
     if (known?.epoch === epoch) this.#append(key, known, batch);
     else this.#replace(key, known, { id: id.slice(), epoch, batches: [batch] }, batch.index);
-    if (this.#known.size >= 2 * this.#limits.producersMax) this.#forget(batch.index, this.#outdated(0));
+    if (this.#known.size >= 2 * this.#limits.producersMax) this.#forget(batch.index, 0);
     this.#node.count(this, this.#recent);
   }
 
@@ -197,14 +205,22 @@ export class Producers {
    * @param logTimeMicros Append time of the batch before the checkpoint.
    */
   snapshot(logTimeMicros: number): StoredProducer[] {
-    const forgotten = this.#outdated(this.#forgottenBefore(logTimeMicros));
-    const kept = [...this.#known].filter(([key]) => !forgotten.has(key));
-    return kept.map(([, known]) => ({ id: known.id, epoch: known.epoch, ...lastOf(known) }));
+    const sinceMicros = this.#forgottenBefore(logTimeMicros);
+    const forgotten = this.#outdated(sinceMicros);
+    const stored = (known: ProducerState) => ({ id: known.id, epoch: known.epoch, ...lastOf(known) });
+    const kept = [...this.#known].filter(([key]) => !forgotten.has(key)).map(([, known]) => stored(known));
+    const displaced = [...this.#displacedAfter(forgotten, sinceMicros).values()];
+    return [...kept, ...displaced.map((known) => ({ ...stored(known), isDisplaced: true as const }))];
   }
 
   /** Called for the checkpoint at `index`. Forgets the producers that the checkpoint omits. */
   checkpointed(index: number, logTimeMicros: number): void {
-    this.#forget(index, this.#outdated(this.#forgottenBefore(logTimeMicros)));
+    this.#forget(index, this.#forgottenBefore(logTimeMicros));
+  }
+
+  #find(id: Uint8Array): ProducerState | undefined {
+    const key = keyOf(id);
+    return this.#known.get(key) ?? this.#displaced.get(key);
   }
 
   #forgottenBefore(logTimeMicros: number): number {
@@ -233,7 +249,11 @@ export class Producers {
     const recentBefore = this.#recent;
     if (before) this.#recent -= before.batches.length - 1;
     this.#known.set(key, after);
+    // Any sequence may follow a displaced producer's: an older leader accepts batch 0 again.
+    const displaced = this.#displaced.get(key);
+    this.#displaced.delete(key);
     this.#undo.add(index, () => {
+      if (displaced) this.#displaced.set(key, displaced);
       if (before) this.#known.set(key, before);
       else this.#known.delete(key);
       this.#recent = recentBefore;
@@ -257,15 +277,29 @@ export class Producers {
     return new Map([...outdated, ...kept.slice(0, over)]);
   }
 
-  #forget(index: number, forgotten: ReadonlyMap<string, ProducerState>): void {
-    if (forgotten.size === 0) return;
+  /** The displaced producers once `forgotten` are removed. With the known ones that aren't throwaway, at most `producersMax`. */
+  #displacedAfter(forgotten: ReadonlyMap<string, ProducerState>, sinceMicros: number): Map<string, ProducerState> {
+    let room = this.#limits.producersMax;
+    for (const [key, { id }] of this.#known) if (!forgotten.has(key) && !isThrowawayId(id)) room -= 1;
+    const newest = [...this.#displaced, ...forgotten]
+      .filter(([, known]) => !isThrowawayId(known.id) && lastOf(known).appendTimeMicros >= sinceMicros)
+      .sort(([, a], [, b]) => lastOf(b).index - lastOf(a).index);
+    return new Map(newest.slice(0, room).map(([key, known]) => [key, { ...known, batches: [lastOf(known)] }]));
+  }
+
+  #forget(index: number, sinceMicros: number): void {
+    const forgotten = this.#outdated(sinceMicros);
+    if (forgotten.size === 0 && this.#displaced.size === 0) return;
     const recentBefore = this.#recent;
+    const displacedBefore = this.#displaced;
+    this.#displaced = this.#displacedAfter(forgotten, sinceMicros);
     for (const [key, { batches }] of forgotten) {
       this.#known.delete(key);
       this.#recent -= batches.length - 1;
     }
     this.#undo.add(index, () => {
       for (const [key, known] of forgotten) this.#known.set(key, known);
+      this.#displaced = displacedBefore;
       this.#recent = recentBefore;
     });
   }

@@ -49,6 +49,8 @@ export interface StoredProducer {
   readonly appendTimeMicros: number;
   /** 32 bytes. */
   readonly digest: Uint8Array;
+  /** Throwaway producers have displaced it from the most recently used ones. */
+  readonly isDisplaced?: true;
 }
 
 /** The state that results from all batches before a checkpoint. */
@@ -75,7 +77,8 @@ export function encodeCheckpoint(state: CheckpointState): Uint8Array {
       voters: state.voters.map(toReplica),
       ...toStoredFacts(state),
       termStarts: state.termStarts.map(({ term, index }) => ({ term: fromPosition(term), index: fromPosition(index) })),
-      producers: state.producers.map(producerMessage),
+      producers: state.producers.filter(({ isDisplaced }) => !isDisplaced).map(producerMessage),
+      displacedProducers: state.producers.filter(({ isDisplaced }) => isDisplaced).map(producerMessage),
       closed: state.isClosed === true,
       ...(state.writerSequence && { writerSequence: state.writerSequence }),
       ...(catalogue && (catalogue.needs.length === 0 ? { catalogue } : { extendedCatalogue: catalogue })),
@@ -122,7 +125,10 @@ export function decodeCheckpoint(bytes: Uint8Array): CheckpointState {
       term: toPosition(term, "term_starts.term"),
       index: toPosition(index, "term_starts.index"),
     })),
-    producers: message.producers.map(producerOf),
+    producers: [
+      ...message.producers.map(producerOf),
+      ...message.displacedProducers.map((producer) => ({ ...producerOf(producer), isDisplaced: true as const })),
+    ],
     ...(message.closed ? { isClosed: true } : {}),
     ...(message.writerSequence.length > 0 ? { writerSequence: new Uint8Array(message.writerSequence) } : {}),
     ...(catalogue === undefined ? {} : { catalogue }),

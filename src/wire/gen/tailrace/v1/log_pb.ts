@@ -136,6 +136,8 @@ export const AppendRequestSchema: GenMessage<AppendRequest> = /*@__PURE__*/
  * - A stream remembers at least 10,000 producers, each for 7 days of append time. Beyond that number, the least
  *   recently used ones are forgotten when a segment starts. An unknown producer must start at sequence 0; any other
  *   sequence fails with FAILED_PRECONDITION (`unknown_producer`).
+ * - An id that begins with the bytes "temp" marks a throwaway producer, such as that of a short-lived process. It never
+ *   makes the stream forget a producer without this mark.
  * - A stream remembers the offset of each producer's last batch, and of up to 64 earlier batches that were appended
  *   since the node or the current segment started. An older batch is reported as a duplicate without an offset.
  * - The content of a retried batch is not compared with the original.

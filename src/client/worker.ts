@@ -242,8 +242,9 @@ class Worker<Out> {
       const [receiveId = 0n] = crypto.getRandomValues(new BigUint64Array(1));
       const [isIdle, sentAtMs, mustExist] = [this.#running === 0, Date.now(), streamId !== undefined];
       const request = { ...this.#name, streamId, receiveId, mustExist, leaseMs, waitMs };
-      // The first call doesn't wait, so that the worker knows its group before that can be deleted.
-      if (!mustExist || (isBehind && onCaughtUp)) request.waitMs = isIdle ? 0 : shortWaitMs;
+      // The first call doesn't wait, so that the worker knows its group before that can be deleted. Nor does a
+      // retry, so that the client is online again at once.
+      if (!mustExist || failedTries > 0 || (isBehind && onCaughtUp)) request.waitMs = isIdle ? 0 : shortWaitMs;
       const maxRecords = Math.max(this.#limit - this.#running, 1);
       let response: ReceiveRecordsResponse;
       try {

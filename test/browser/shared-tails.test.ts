@@ -86,10 +86,10 @@ describe("the readers of a page", ifChromium, () => {
     const names = Array.from({ length: 10 }, (_, at) => `many/${at}`);
     const page = await open();
     for (const name of names) await streamOf(name).append("a");
-    const readers = await Promise.all([...names, names[9], names[9]].map((name) => follow(page, name)));
+    const readers = await Promise.all([...names, "many/9", "many/9"].map((name) => follow(page, name)));
     for (const reader of readers) await reader.gets("a");
-    await streamOf(names[0]).close();
-    await streamOf(names[1]).delete();
+    await streamOf("many/0").close();
+    await streamOf("many/1").delete();
     for (const name of names.slice(2)) await streamOf(name).append("b");
     for (const [at, reader] of readers.entries()) await reader.gets(["a.", "a STREAM_NOT_FOUND"][at] ?? "ab");
     await untilTails(1);
@@ -99,7 +99,7 @@ describe("the readers of a page", ifChromium, () => {
         .append("c")
         .then(() => {}),
     );
-    await readers[2].gets("abc");
+    await readers[2]?.gets("abc");
     await page.evaluate(() => client.close());
     await untilTails(0);
     await page.close();

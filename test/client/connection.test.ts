@@ -68,7 +68,7 @@ test("a port without a node is reported at once, and the append succeeds when th
     const aborted = wrongPort.stream("a", { codec: text }).append("x", giveUp);
     const appended = wrongPort.stream("a", { codec: text }).append("a");
     await assert.rejects(aborted, { nothingWritten: true, message: /the signal has aborted, and .* can't be reached/ });
-    const { message, nothingWritten, todo } = wrongPort.connection.error;
+    const { message, nothingWritten, todo } = wrongPort.connection.error ?? {};
     assert.deepEqual(
       [message, nothingWritten, todo],
       [`${node.url} can't be reached`, true, "Start the node, or check its address"],

@@ -2,9 +2,10 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { Code, ConnectError } from "@connectrpc/connect";
-import { connect, json, type Tailrace, text } from "../../src/client/index.ts";
+import { connect, json, type ServiceError, type StoredRecord, type Tailrace, text } from "../../src/client/index.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { until } from "../support/until.ts";
+import { all } from "./support/all.ts";
 
 let node: TestNode;
 let tailrace: Tailrace;
@@ -23,8 +24,8 @@ async function streamOf(name: string, values: string) {
   return stream;
 }
 
-const all = Array.fromAsync;
-const joined = async (records) => (await all(records, ({ value }) => value)).join("");
+const joined = async (records: AsyncIterable<{ value: unknown }>) =>
+  (await all(records)).map(({ value }) => value).join("");
 
 test("a reader waits for a stream that doesn't exist, and gets its first records", async () => {
   for (const options of [{}, { from: "latest" }, { cursor: "c" }] as const) {
@@ -55,7 +56,7 @@ test("a reader is told when it has processed the existing records", async () => 
 
 test("a position continues after its record, also inside a batch", async () => {
   const stream = await streamOf("resumed", "abc");
-  const positions = await all(stream.read(), ({ position }) => position);
+  const positions = (await all(stream.read())).map(({ position }) => position);
   const rests = await Promise.all(positions.map((position) => joined(stream.read({ from: { position } }))));
   assert.deepEqual(rests, ["bc", "c", ""]);
   await assert.rejects(all(stream.read({ from: { position: "2" } })), /"2" is not the position of a record/);
@@ -63,7 +64,7 @@ test("a position continues after its record, also inside a batch", async () => {
 
 test("a position is rejected if its stream was deleted, or created again, or has other records", async () => {
   const stream = await streamOf("replaced", "ab");
-  const [{ position }] = await all(stream.read());
+  const position = (await all(stream.read()))[0]?.position ?? "";
   const resume = (position: string) => all(stream.read({ from: { position }, follow: true, ifMissing: "wait" }));
   await assert.rejects(resume(position.replace(/\..*/, ".0123456789abcdef")), { reason: "HISTORY_CHANGED" });
   await stream.delete();
@@ -74,13 +75,13 @@ test("a position is rejected if its stream was deleted, or created again, or has
 
 test("a cursor moves past an undecodable record that the program has handled", async () => {
   await streamOf("mixed", "1x3x");
-  const later = { encode: json().encode, decode: async (bytes) => json().decode(bytes) };
+  const later = { encode: json().encode, decode: async (bytes: Uint8Array) => json().decode(bytes) };
   for (const [cursor, codec] of Object.entries({ now: json(), later })) {
     const stream = tailrace.stream("mixed", { codec });
-    const rethrow = (error) => Promise.reject(error);
+    const rethrow = (error: Error) => Promise.reject(error);
     await assert.rejects(all(stream.read({ cursor, onUndecodable: rethrow })), /Cannot decode record 1/);
     const skipped: unknown[] = [];
-    const onUndecodable = (_, { offset, value }) => skipped.push([offset, ...value]);
+    const onUndecodable = (_: Error, { offset, value }: StoredRecord<Uint8Array>) => skipped.push([offset, ...value]);
     assert.equal(await joined(stream.read({ cursor, onUndecodable })), "3");
     assert.deepEqual(skipped, [
       [1, 120],
@@ -93,7 +94,8 @@ test("a cursor moves past an undecodable record that the program has handled", a
 test("a follower of a prefix skips undecodable records, too", async () => {
   await streamOf("prefix/a", "x2");
   const skipped: string[] = [];
-  const onUndecodable = (_, { stream, offset }) => skipped.push(`${stream} ${offset}`);
+  const onUndecodable = (_: Error, { stream, offset }: { stream: string; offset: number }) =>
+    skipped.push(`${stream} ${offset}`);
   for await (const { value } of tailrace.follow("prefix/", { codec: json(), onUndecodable })) {
     assert.deepEqual([value, skipped], [2, ["prefix/a 0"]]);
     break;
@@ -132,7 +134,7 @@ test("a pipe from a read that is aborted doesn't close its destination", async (
   const stop = new AbortController();
   const readable = source.readable({ follow: true, signal: stop.signal, onCaughtUp: () => stop.abort() });
   await assert.rejects(readable.pipeTo(copy.writable()), { name: "AbortError" });
-  assert.deepEqual([await joined(copy.read()), (await copy.describe()).closed], ["a", false]);
+  assert.deepEqual([await joined(copy.read()), (await copy.describe())?.closed], ["a", false]);
 });
 
 test("a rejection of onCaughtUp ends the read", async () => {
@@ -149,7 +151,7 @@ test("a handle creates with settings, describes, trims, closes and deletes", asy
   const { streamId } = await stream.appendAll([{ value: "a" }, { value: "b" }]);
   await stream.trim(1);
   await stream.close();
-  const { settings, ...state } = await stream.describe();
+  const { settings, ...state } = (await stream.describe()) ?? assert.fail();
   assert.deepEqual([state.streamId, state.startOffset, state.nextOffset, state.closed], [streamId, 1, 2, true]);
   assert.deepEqual(
     [settings.contentType, settings.retentionAgeMs, settings.recordMaxBytes, settings.idleTtlMs],
@@ -166,7 +168,7 @@ test("errors of the services are ConnectErrors with a reason and a hint", async 
     () => streams.getStream({ name: "none" }),
     () => all(log.tail({ streams: [{ stream: "none" }] })),
   ]) {
-    const error = await call().catch((cause) => cause);
+    const error: ServiceError = await call().catch((cause) => cause);
     assert.ok(error instanceof ConnectError);
     assert.deepEqual([error.code, error.reason], [Code.NotFound, "STREAM_NOT_FOUND"]);
     assert.match(error.todo, /\w/);

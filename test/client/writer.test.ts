@@ -4,6 +4,7 @@ import { after, before, test } from "node:test";
 import { connect, type Tailrace, text } from "../../src/client/index.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { until } from "../support/until.ts";
+import { all } from "./support/all.ts";
 
 let node: TestNode;
 let tailrace: Tailrace;
@@ -17,7 +18,7 @@ after(async () => {
 });
 
 const streamOf = (name: string, settings = {}) => tailrace.stream(name, { codec: text, ...settings });
-const stored = (name: string) => Array.fromAsync(streamOf(name).read(), ({ value }) => value);
+const stored = (name: string) => all(streamOf(name).read()).then((read) => read.map(({ value }) => value));
 const numbers = (count: number) => Array.from({ length: count }, (_, at) => `${at}`);
 const sourceOf = (values: string[]) =>
   new ReadableStream({
@@ -31,7 +32,7 @@ test("piped values are stored in order, in few batches, and the stream is closed
   await sourceOf(numbers(12_000)).pipeTo(streamOf("piped").writable());
   assert.deepEqual(await stored("piped"), numbers(12_000));
   const { stream } = await tailrace.services.streams.getStream({ name: "piped" });
-  assert.ok(stream.closed && stream.nextIndex < 100n, `${stream.nextIndex} batches`);
+  assert.ok(stream?.closed && stream.nextIndex < 100n, `${stream?.nextIndex} batches`);
 });
 
 test("a writer can leave the stream open, and can refuse to write after another", async () => {
@@ -39,14 +40,14 @@ test("a writer can leave the stream open, and can refuse to write after another"
   await write();
   await assert.rejects(write(), { reason: "OFFSET_TAKEN", nothingWritten: true });
   await sourceOf([]).pipeTo(streamOf("open").writable());
-  assert.deepEqual([await stored("open"), (await streamOf("open").describe()).closed], [["a"], true]);
+  assert.deepEqual([await stored("open"), (await streamOf("open").describe())?.closed], [["a"], true]);
 });
 
 test("nothing is stored after a record that the node rejects", async () => {
   const stream = streamOf("rejected", { recordMaxBytes: 100 });
   const values = [...numbers(10), "x".repeat(200), ...numbers(124)];
   await assert.rejects(sourceOf(values).pipeTo(stream.writable()), { reason: "LIMIT", nothingWritten: false });
-  assert.deepEqual([await stored("rejected"), (await stream.describe()).closed], [numbers(10), false]);
+  assert.deepEqual([await stored("rejected"), (await stream.describe())?.closed], [numbers(10), false]);
 });
 
 test("nothing is stored after a batch that has failed, although the node is reachable again", async () => {
@@ -54,19 +55,22 @@ test("nothing is stored after a batch that has failed, although the node is reac
   const writer = streamOf("outage").writable().getWriter();
   await writer.write("first");
   await until(async () => (await streamOf("outage").describe())?.nextOffset === 1);
-  const outage = Promise.withResolvers<Response>();
+  let respond = (_: Response) => {};
+  const outage = new Promise<Response>((resolve) => {
+    respond = resolve;
+  });
   const isSent = new Promise<void>((resolve) => {
     globalThis.fetch = (url, init) => {
       if (!`${url}`.endsWith("/Append")) return original(url, init);
       globalThis.fetch = original;
       resolve();
-      return outage.promise;
+      return outage;
     };
   });
   await writer.write("lost");
   await isSent;
   for (const value of numbers(124)) await writer.write(value);
-  outage.resolve(new Response("", { status: 403 }));
+  respond(new Response("", { status: 403 }));
   await assert.rejects(writer.closed, /stopped after 1 records: .*status 403/);
   await assert.rejects(writer.write("later"));
   await streamOf("outage").close();
@@ -87,7 +91,7 @@ test("if the source fails, its values are stored, and the stream stays open", as
   const writer = streamOf("failed").writable().getWriter();
   await writer.write("a");
   await writer.abort(new Error("the model has failed"));
-  assert.deepEqual([await stored("failed"), (await streamOf("failed").describe()).closed], [["a"], false]);
+  assert.deepEqual([await stored("failed"), (await streamOf("failed").describe())?.closed], [["a"], false]);
 });
 
 test("closing the client waits for the values that a writer has accepted", async () => {

@@ -21,7 +21,7 @@ test("a page follows an answer through a reload, a second tab and a killed leade
   try {
     await example.until("it listened", () => /n3 at .* \d+\n/.exec(example.output())?.[0]);
     const [, url = ""] = /Open (\S+)/.exec(example.output()) ?? [];
-    const nodes = [...example.output().matchAll(/at (\S+): kill -9 (\d+)/g)].map(([, url, pid]) => ({ url, pid }));
+    const nodes = [...example.output().matchAll(/at (\S+): kill -9 (\d+)/g)].map(([, url = "", pid]) => ({ url, pid }));
     await using tailrace = connect(nodes.map((node) => node.url));
     const [first, second] = [await pages.open(), await pages.open()];
 

@@ -264,6 +264,10 @@ export function toRequestError(error: unknown, signal?: AbortSignal): RequestErr
   if (connectError.cause instanceof NotConnectedError || wasNotAccepted(connectError.cause)) {
     return new RequestError("unreachable", code, rawMessage, undefined, error);
   }
+  if ("digest" in connectError) {
+    // Next.js must get its own error back: see `postByFetch`.
+    return Object.assign(new RequestError("refused", code, rawMessage), { digest: connectError.digest });
+  }
   const isBroken = brokenCodes.includes(code) || isWithoutMessage(connectError);
   const message = rawMessage.startsWith("http/2 stream closed") ? `the connection broke (${rawMessage})` : rawMessage;
   return new RequestError(isBroken ? "lost" : "refused", code, message, undefined, error);

@@ -21,6 +21,8 @@ import { varintBytes, writeVarint } from "../base/varint.ts";
 import { ErrorDetailSchema, Fate, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { NotConnectedError } from "./errors.ts";
 import { isPage } from "./resolver.ts";
+import { isWorkerd } from "./sharing.ts";
+import { pastStaleConnections } from "./stale-connections.ts";
 import type { Token } from "./token.ts";
 
 export interface FetchTransportOptions {
@@ -51,6 +53,7 @@ const prefixBytes = 5;
 const lengthDelimited = 2;
 /** Upper bound for a message from a node: a batch of 8 MiB, plus a margin for the other fields. */
 export const messageMaxBytes = 16 << 20;
+const streamType = "application/connect+proto";
 const timedOut = "the response took too long";
 
 interface Call {
@@ -67,21 +70,29 @@ interface Call {
 export function createFetchTransport({ baseUrl, token, post = postByFetch }: FetchTransportOptions): Transport {
   const base = baseUrl.replace(/\/+$/, "");
   const urlOf = (method: DescMethodUnary | DescMethodStreaming) => `${base}/${method.parent.typeName}/${method.name}`;
+  // Browsers and workerd look after their connections while a script is idle.
+  const mayBeStale = post === postByFetch && !isPage() && !isWorkerd;
   return {
     async unary(method, signal, timeoutMs, header, input) {
       const body = joinBytes(serialized(method.input, input));
       const call = { url: urlOf(method), type: "application/proto", body, header, timeoutMs };
       const limit = new CallLimit(signal, timeoutMs);
       return await limit.run(async () => {
-        const send = async () =>
-          await open({ ...call, signal: limit.signal, bearer: await token?.forCall() }, post, token);
-        const response = await send().catch((error) => {
+        const send = async () => {
+          const bearer = await token?.forCall();
+          const exchange = async (signal: AbortSignal) => {
+            const response = await open({ ...call, signal, bearer }, post, token);
+            return { headers: response.headers, bytes: await bytesOf(response) };
+          };
+          const unary = { address: base, method, input, bytes: body.length, signal: limit.signal };
+          return await (mayBeStale ? pastStaleConnections(unary, exchange) : exchange(limit.signal));
+        };
+        const { headers, bytes } = await send().catch((error) => {
           if (isRenewable(error, token)) return send();
           throw error;
         });
-        const message = fromBinary(method.output, await bytesOf(response));
+        const message = fromBinary(method.output, bytes);
         limit.end();
-        const { headers } = response;
         return { stream: false, service: method.parent, method, header: headers, trailer: new Headers(), message };
       });
     },
@@ -89,7 +100,7 @@ export function createFetchTransport({ baseUrl, token, post = postByFetch }: Fet
     async stream(method, signal, timeoutMs, header, input) {
       const requests = enveloped(method.input, input);
       const body = method.methodKind === "server_streaming" ? await joined(requests) : requests;
-      const call = { url: urlOf(method), type: "application/connect+proto", body, header, timeoutMs };
+      const call = { url: urlOf(method), type: streamType, body, header, timeoutMs };
       const trailer = new Headers();
       const limit = new CallLimit(signal, timeoutMs);
       return await limit.run(async () => {
@@ -193,6 +204,12 @@ function tooLarge(url: string, bytes: number): ConnectError {
  */
 const noCache: RequestInit = !isPage() && supportsNoStore() ? { cache: "no-store" } : {};
 
+/**
+ * `next dev` buffers a copy of each response in spite of `no-store`, so a streaming call would never end. This option
+ * bypasses its `fetch`. Unary calls don't use it: their `no-store` keeps Next.js from prerendering the route.
+ */
+const pastNext = { next: { internal: true } };
+
 /** workerd rejects the option at older compatibility dates. */
 function supportsNoStore(): boolean {
   try {
@@ -207,10 +224,14 @@ async function postByFetch(url: string, { headers, body, signal }: PostRequest):
     const why = new NotConnectedError("fetch does not support request streams");
     throw new ConnectError(why.message, Code.Unimplemented, undefined, undefined, why);
   }
+  const options = headers.get("content-type") === streamType ? { ...noCache, ...pastNext } : noCache;
   try {
     // Redirects are never followed. workerd rejects the mode "error".
-    return await fetch(url, { method: "POST", headers, body, signal, redirect: "manual", ...noCache });
+    return await fetch(url, { method: "POST", headers, body, signal, redirect: "manual", ...options });
   } catch (error) {
+    // Next.js stops prerendering a route by throwing from `fetch`, and recognizes that error by its `digest`.
+    const { message, digest } = Object(error);
+    if (digest) throw Object.assign(new ConnectError(message, Code.FailedPrecondition), { digest });
     if (!isWithoutServer(error)) throw error;
     throw new NotConnectedError(`${new URL(url).origin} can't be reached`, { cause: error });
   }

@@ -11,6 +11,7 @@ import { CallLimit, failureOf, isRenewable, messageMaxBytes } from "./fetch-tran
 import { GrpcConnection } from "./grpc-connection.ts";
 import { trackCalls } from "./open-calls.ts";
 import { sendPipelined } from "./pipeline.ts";
+import { renewedAfterFreeze } from "./thaw.ts";
 import type { Token } from "./token.ts";
 
 export type { Certificates };
@@ -24,7 +25,8 @@ export type { Certificates };
 export function grpc(certificates: Certificates | (() => Certificates) = {}): Http {
   const files = renewable(certificates);
   return {
-    transportTo: (address, token) => transportTo(address, new GrpcConnection(address, files), token),
+    transportTo: (address, token) =>
+      renewedAfterFreeze(() => transportTo(address, new GrpcConnection(address, files), token)),
     pipeline: sendPipelined,
   };
 }

@@ -12,6 +12,7 @@ import { createFetchTransport, type Post } from "./fetch-transport.ts";
 import { connectionWindowBytes, postOver } from "./http2-post.ts";
 import { trackCalls } from "./open-calls.ts";
 import { sendPipelined } from "./pipeline.ts";
+import { renewedAfterFreeze } from "./thaw.ts";
 
 export type { Certificates };
 
@@ -24,7 +25,8 @@ export type { Certificates };
 export function http2(certificates: Certificates | (() => Certificates) = {}): Http {
   const tls = { files: renewable(certificates), isRequired: true, checkServer: checkServerIdentity };
   return {
-    transportTo: (baseUrl, token) => createFetchTransport({ baseUrl, token, post: postTo(baseUrl, tls) }),
+    transportTo: (baseUrl, token) =>
+      renewedAfterFreeze(() => createFetchTransport({ baseUrl, token, post: postTo(baseUrl, tls) })),
     pipeline: sendPipelined,
   };
 }

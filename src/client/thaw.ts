@@ -1,0 +1,40 @@
+/**
+ * Notices that the process was frozen, as AWS Lambda freezes it between calls. Its connections may then have been
+ * dropped silently, which pings would take many seconds to show.
+ * @module
+ */
+import type { Transport } from "@connectrpc/connect";
+import { systemClock } from "../host/clock.ts";
+
+const tickMs = 500;
+/** A longer gap between ticks counts as a freeze. The wall clock measures it: a monotonic one may have stopped, too. */
+const gapMaxMs = 2_000;
+
+let freezes = 0;
+let tickAtMs: number | undefined;
+
+/** Returns a transport that makes its calls through a new one after each freeze. Open calls stay on the old one. */
+export function renewedAfterFreeze(create: () => Transport): Transport {
+  let transport = create();
+  let seen: number | undefined;
+  const current = () => {
+    if (tickAtMs === undefined) tick();
+    // A call may come before the overdue tick.
+    else countFreeze();
+    if (seen !== undefined && seen !== freezes) transport = create();
+    seen = freezes;
+    return transport;
+  };
+  return { unary: (...call) => current().unary(...call), stream: (...call) => current().stream(...call) };
+}
+
+function tick(): void {
+  countFreeze();
+  systemClock.after(tickMs, tick);
+}
+
+function countFreeze(): void {
+  const nowMs = Date.now();
+  if (nowMs - (tickAtMs ?? nowMs) > gapMaxMs) freezes += 1;
+  tickAtMs = nowMs;
+}

@@ -29,6 +29,8 @@ export {
 } from "./errors.ts";
 export { type FollowOptions, followParts } from "./follower.ts";
 export type { NewRecord, RecordFields } from "./new-record.ts";
+export { type KeptRecord, type OfflineOutbox, type OfflineOutboxOptions, offlineOutbox } from "./offline.ts";
+export type { Rejection } from "./offline-store.ts";
 export type { Appended } from "./outbox.ts";
 export { nearest, type PickedCall, type Picker, type ReachableNode } from "./picker.ts";
 export type { PrefixReadOptions } from "./prefix-follower.ts";

@@ -59,6 +59,11 @@ export class Stream<In, Out = In> {
     this.#settings = context.settings;
   }
 
+  /** For features that are imported separately, so that other pages don't pay for them. @internal */
+  static contextOf<In, Out>(stream: Stream<In, Out>): StreamContext<In, Out> {
+    return { ...stream.#context, settings: stream.#settings };
+  }
+
   /**
    * Appends a record. Resolves when it is durable. The record is stored once, no matter how often it has to be sent.
    * @throws {RequestError} `nothingWritten` is true if the record was certainly not stored.

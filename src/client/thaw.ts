@@ -4,7 +4,7 @@
  * @module
  */
 import type { Transport } from "@connectrpc/connect";
-import { systemClock } from "../host/clock.ts";
+import { unref } from "./retry.ts";
 
 const tickMs = 500;
 /** A longer gap between ticks counts as a freeze. The wall clock measures it: a monotonic one may have stopped, too. */
@@ -18,9 +18,9 @@ export function renewedAfterFreeze(create: () => Transport): Transport {
   let transport = create();
   let seen: number | undefined;
   const current = () => {
-    if (tickAtMs === undefined) tick();
+    if (tickAtMs === undefined) unref(setInterval(tick, tickMs));
     // A call may come before the overdue tick.
-    else countFreeze();
+    tick();
     if (seen !== undefined && seen !== freezes) transport = create();
     seen = freezes;
     return transport;
@@ -29,11 +29,6 @@ export function renewedAfterFreeze(create: () => Transport): Transport {
 }
 
 function tick(): void {
-  countFreeze();
-  systemClock.after(tickMs, tick);
-}
-
-function countFreeze(): void {
   const nowMs = Date.now();
   if (nowMs - (tickAtMs ?? nowMs) > gapMaxMs) freezes += 1;
   tickAtMs = nowMs;

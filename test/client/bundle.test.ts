@@ -76,7 +76,7 @@ test("the whole client in one script takes less than 47 KB, and no server-only m
 test("a page doesn't load the exports that it doesn't import", { timeout: 60_000 }, () => {
   const bytesOf = (names: string) => gzipSync(bundlePage(folder, `export { ${names} } from "tailrace/client";`)).length;
   const basic = bytesOf("connect, json");
-  for (const [name, bytesMin] of Object.entries({ Appender: 1000, protobuf: 20 })) {
+  for (const [name, bytesMin] of Object.entries({ Appender: 1000, offlineOutbox: 1000, protobuf: 20 })) {
     const added = bytesOf(`connect, json, ${name}`) - basic;
     assert.ok(added > bytesMin, `${name} adds only ${added} bytes, so the page has it anyway`);
   }

@@ -8,7 +8,13 @@ import { dirname, join, posix, resolve } from "node:path";
 import { root, run } from "./run.mjs";
 
 /** The package's entry points, and their modules in src/. */
-const entries = { ".": "client/index", "./http2": "client/http2", "./grpc": "client/grpc", "./proto": "wire/proto" };
+const entries = {
+  ".": "client/index",
+  "./page": "client/page",
+  "./http2": "client/http2",
+  "./grpc": "client/grpc",
+  "./proto": "wire/proto",
+};
 
 /** Node 20 can't `require()` an ES module, so the package has both formats. The keys are conditions of `exports`. */
 const formats = {

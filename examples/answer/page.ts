@@ -1,4 +1,4 @@
-import { connect } from "tailrace/client";
+import { connect } from "tailrace/client/page";
 import { showAnswer } from "./show.ts";
 
 const nodes: string[] = await (await fetch("/nodes")).json();

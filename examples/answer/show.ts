@@ -1,8 +1,8 @@
 // show.ts
-import { type Tailrace, text } from "tailrace/client";
+import { type PageClient, text } from "tailrace/client/page";
 
 /** Shows an answer as it grows. After a reload, it reads only the words that the tab hasn't seen. */
-export async function showAnswer(tailrace: Tailrace, id: string): Promise<void> {
+export async function showAnswer(tailrace: PageClient, id: string): Promise<void> {
   const seen: { words: string; position?: string } = JSON.parse(sessionStorage.getItem(id) ?? '{"words":""}');
   document.body.textContent = seen.words;
   const answer = tailrace.stream(`answers/${id}`, { codec: text });

@@ -1,4 +1,4 @@
-import { json, type KeptRecord, offlineOutbox, type Tailrace } from "tailrace/client";
+import { json, type KeptRecord, offlineOutbox, type PageClient } from "tailrace/client/page";
 
 export interface Message {
   readonly id: string;
@@ -11,7 +11,7 @@ export interface View {
   showUnsent(records: KeptRecord<Message>[]): void;
 }
 
-export function joinChat(tailrace: Tailrace, user: string, view: View) {
+export function joinChat(tailrace: PageClient, user: string, view: View) {
   const room = tailrace.stream("chat/lobby", { codec: json<Message>() });
   const outbox = offlineOutbox(room, { scope: user });
 

@@ -1,4 +1,4 @@
-import { connect } from "tailrace/client";
+import { connect } from "tailrace/client/page";
 import { joinChat } from "./chat.ts";
 
 const find = <Found extends Element>(selector: string) => document.querySelector(selector) as Found;

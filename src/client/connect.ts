@@ -1,70 +1,24 @@
-/// <reference lib="esnext.disposable" preserve="true" />
-
-import type { Transport } from "@connectrpc/connect";
-import { isLoopback } from "../base/loopback.ts";
-import { RecentValues } from "../base/recent-values.ts";
-import { checkWhole } from "./arguments.ts";
-import { createClient, type NodeClient } from "./client.ts";
-import { ClusterTransport } from "./cluster-transport.ts";
+/**
+ * The full client. It adds consumer groups and prefixes to the client for pages, whose bundles then leave that code out.
+ * @module
+ */
 import { bytes, type Codec } from "./codec.ts";
-import { type Connection, observed } from "./connection.ts";
 import { type CommitConditions, Committer } from "./cursor.ts";
 import { checkOpen } from "./errors.ts";
-import { createFetchTransport } from "./fetch-transport.ts";
-import { Outbox, type Pipeline } from "./outbox.ts";
-import { nearest, type Picker } from "./picker.ts";
-import type { PrefixReadOptions } from "./prefix-follower.ts";
-import { clusterNodes, isPage, type Resolver } from "./resolver.ts";
-import { pause, stopMaxMs } from "./retry.ts";
-import { type StreamOptions, settingsOf } from "./settings.ts";
-import { SharedTails } from "./shared-tails.ts";
-import { PendingWork, SharedAbort } from "./sharing.ts";
+import { type Address, type ConnectOptions, PageClient } from "./page-client.ts";
+import { PrefixFollower, type PrefixReadOptions } from "./prefix-follower.ts";
+import type { StreamOptions } from "./settings.ts";
 import { RecordReader, type StoredRecord } from "./stored-record.ts";
-import { Stream } from "./stream.ts";
-import { Token, type TokenSource } from "./token.ts";
-
-type Address = string | URL;
+import { PageStream } from "./stream.ts";
+import { type BatchWorkOptions, type LeasedRecord, runWorker, type WorkOptions } from "./worker.ts";
 
 /**
- * Maximum number of idle outboxes to keep. An outbox queues the appends to one stream, and is never evicted while it
- * has a pending append.
+ * Returns a client. It connects at the first request.
+ * @param address The URL of a node or load balancer, or a list of URLs. Only one of them needs to answer: the client
+ *   discovers the other nodes.
  */
-const outboxesMax = 1_000;
-
-export interface ConnectOptions {
-  /** An access token, a JWT, or a function that returns one. The function is called again before the token expires. */
-  readonly token?: TokenSource | undefined;
-  /**
-   * Replaces `fetch`. Pass `http2()` from `tailrace/client/http2` for more throughput or a client certificate, or
-   * `grpc()` from `tailrace/client/grpc` to speak gRPC.
-   */
-  readonly http?: Http | undefined;
-  /**
-   * A custom transport, such as one from `@connectrpc/connect-node`. `token` and `http` then have no effect. Pass a
-   * function to create one transport for each node's address. If you pass a transport itself, all calls go to its
-   * address.
-   */
-  readonly transport?: Transport | ((address: string) => Transport) | undefined;
-  /** Region of the client. Reads prefer nodes in this region. Default: the region of the fastest node. */
-  readonly region?: string | undefined;
-  /** Discovers the nodes. Default: `clusterNodes`. */
-  readonly resolver?: Resolver | undefined;
-  /**
-   * Chooses the node for each append and read. With "configured", all calls go to the first given address that is up,
-   * and discovered nodes are only a fallback.
-   */
-  readonly picker?: Picker | "configured" | undefined;
-  /** Called when `connection.state` changes, at the first failure already. */
-  readonly onConnection?: ((connection: Connection) => void) | undefined;
-}
-
-/**
- * The result of `http2()` or `grpc()`. Its members are internal. They are passed in instead of imported, so that browser
- * bundles don't include their code.
- */
-export interface Http {
-  readonly transportTo: (address: string, token: Token | undefined) => Transport;
-  readonly pipeline: Pipeline;
+export function connect(address: Address | readonly Address[], options?: ConnectOptions): Tailrace {
+  return new Tailrace(address, options);
 }
 
 /** A record with the name of its stream. */
@@ -73,95 +27,15 @@ export interface RecordOfStream<Out> extends StoredRecord<Out> {
 }
 
 /** A client of a node or cluster. */
-export class Tailrace {
-  /** The services of the node, for RPCs that have no method in this class. */
-  readonly services: NodeClient;
-  readonly #token: Token | undefined;
-  readonly #pipeline: Pipeline | undefined;
-  readonly #tails: SharedTails | undefined;
-  #connection: Connection = { state: "connecting" };
-  readonly #closed = new SharedAbort();
-  readonly #closing = new SharedAbort();
-  readonly #working = new PendingWork();
-  readonly #appending = new PendingWork();
-  readonly #committing = new PendingWork();
-  readonly #outboxes = new RecentValues<Outbox>(outboxesMax, ({ calls }) => !calls.isEmpty);
-
-  /** @throws {TypeError} The connection would expose the token to others on the network. */
-  constructor(address: Address | readonly Address[], options: ConnectOptions = {}) {
-    const { http, region, resolver = clusterNodes, picker = nearest(region) } = options;
-    const token = options.token === undefined ? undefined : new Token(options.token);
-    this.#token = token;
-    this.#pipeline = options.transport === undefined ? http?.pipeline : undefined;
-    const {
-      transport = (baseUrl: string) => http?.transportTo(baseUrl, token) ?? createFetchTransport({ baseUrl, token }),
-    } = options;
-    const addresses = [address].flat().map(String);
-    const wrong = addresses.find((each) => !isHttp(each));
-    if (wrong !== undefined) throw new TypeError(`"${wrong}" is not a URL that starts with http:// or https://`);
-    const exposed = addresses.find((each) => token !== undefined && !isPrivate(each));
-    if (exposed !== undefined) {
-      throw new TypeError(`Cannot send the token to ${exposed}: without TLS, others on the network can read it`);
-    }
-    const protocols = addresses.map((each) => new URL(each).protocol);
-    // On a public web page, skip discovered addresses in the local network: the browser would ask for permission.
-    const isPublicPage = isPage() && !addresses.some(isLocal);
-    const mayCall = (found: string) =>
-      isHttp(found) &&
-      protocols.includes(new URL(found).protocol) &&
-      (token === undefined || isPrivate(found)) &&
-      !(isPublicPage && isLocal(found));
-    const closed = this.#closed;
-    const routed =
-      typeof transport === "function"
-        ? new ClusterTransport({ addresses, transportOf: transport, mayCall, resolver, picker, closed })
-        : transport;
-    const report = (connection: Connection) => {
-      const isChange = connection.state !== this.#connection.state;
-      this.#connection = connection;
-      // An error of the listener must not fail the call that has caused the change.
-      if (isChange) Promise.resolve(connection).then(options.onConnection).catch(console.error);
-    };
-    this.services = createClient(observed(routed, report));
-    this.#tails = isPage() ? new SharedTails(this.services) : undefined;
-  }
-
-  /** Whether calls get through, judging by the latest one. */
-  get connection(): Connection {
-    return this.#connection;
-  }
-
+export class Tailrace extends PageClient {
   /** Returns a handle for a stream. If the stream doesn't exist, the first append or `create()` creates it. */
-  stream<In, Out>(name: string, options: StreamOptions & { readonly codec: Codec<In, Out> }): Stream<In, Out>;
-  stream(name: string, options?: StreamOptions): Stream<Uint8Array>;
-  stream(
+  override stream<In, Out>(name: string, options: StreamOptions & { readonly codec: Codec<In, Out> }): Stream<In, Out>;
+  override stream(name: string, options?: StreamOptions): Stream<Uint8Array>;
+  override stream(
     name: string,
     options: StreamOptions & { readonly codec?: Codec<never, unknown> } = {},
   ): Stream<never, unknown> {
-    const { codec = bytes } = options;
-    if ("~standard" in codec) throw new TypeError("A validator is not a codec: pass json(validator)");
-    const [client, closed, token, tails] = [this.services, this.#closed, this.#token, this.#tails];
-    const [appending, committing, pipeline] = [this.#appending, this.#committing, this.#pipeline];
-    const outbox = () => {
-      const kept = this.#outboxes.get(name) ?? new Outbox({ client, stream: name, closed, token, pipeline });
-      this.#outboxes.set(name, kept);
-      return kept;
-    };
-    const settings = settingsOf(options);
-    return new Stream<never, unknown>({
-      client,
-      name,
-      codec,
-      token,
-      tails,
-      settings,
-      appending,
-      closing: this.#closing,
-      working: this.#working,
-      committing,
-      closed,
-      outbox,
-    });
+    return new Stream(this.contextOf(name, options));
   }
 
   /**
@@ -183,11 +57,9 @@ export class Tailrace {
       ...options
     }: PrefixReadOptions & { readonly codec?: Codec<never, unknown> } = {},
   ): AsyncGenerator<RecordOfStream<unknown>, void> {
-    checkOpen(this.#closed, `follow "${prefix}"`);
-    // Loaded on first use, so that a bundler can leave it out of a page's first script.
-    const { PrefixFollower } = await import("./prefix-follower.ts");
-    const { signal, stop } = this.#closed.listen(options.signal);
-    const context = { committing: this.#committing, signal };
+    checkOpen(this.closed, `follow "${prefix}"`);
+    const { signal, stop } = this.closed.listen(options.signal);
+    const context = { committing: this.committing, signal };
     const follower = new PrefixFollower(this.services, { ...options, prefix, signal });
     /** Has an entry only for the streams that have an offset to commit. */
     const committers = new Map<bigint, Committer>();
@@ -219,58 +91,22 @@ export class Tailrace {
       await Promise.all(ends);
     }
   }
+}
 
+/** The handle of a stream. */
+export class Stream<In, Out = In> extends PageStream<In, Out> {
   /**
-   * Stops the workers, and waits for their handlers, which may still append. Then waits for pending appends, ends all
-   * reads, and commits their cursors. Appends that are still pending at the deadline are rejected.
-   * @param options.timeoutMs A deadline for all of this. Without it, each worker has its `stopTimeoutMs`, and appends
-   *   and commits are given up after 10 s each if the client is offline.
+   * Shares the stream's records with the other workers of the consumer group, until the signal aborts, or the stream is
+   * closed and all its records are acknowledged. Each record is delivered at least once. Records with the same key are
+   * delivered in order, one at a time. A record is acknowledged when `work` resolves. If `work` throws, the record is
+   * delivered again after a growing delay.
+   * @throws {RequestError}
    */
-  async close({ timeoutMs }: { readonly timeoutMs?: number | undefined } = {}): Promise<void> {
-    if (timeoutMs !== undefined) checkWhole(timeoutMs, "timeoutMs", 2 ** 31 - 1);
-    const done = new AbortController();
-    const deadline = timeoutMs === undefined ? undefined : pause(timeoutMs, done.signal);
-    const wait = async (pending: PendingWork) => {
-      const ended = pending.ended();
-      do await Promise.race([ended, deadline ?? pause(stopMaxMs, done.signal)]);
-      while (!pending.isEmpty && !deadline && (pending === this.#working || this.#connection.state === "online"));
-    };
-    this.#closing.abort();
-    if (!this.#working.isEmpty) await wait(this.#working);
-    await wait(this.#appending);
-    this.#closed.abort();
-    for (const outbox of this.#outboxes.values()) outbox.abandon();
-    // A failed commit is reported to its reader, so `close` ignores it.
-    await Promise.all([this.#working.ended(), wait(this.#committing)]);
-    done.abort();
+  work(group: string, work: (records: LeasedRecord<Out>[]) => unknown, options: BatchWorkOptions): Promise<void>;
+  work(group: string, work: (record: LeasedRecord<Out>) => unknown, options?: WorkOptions): Promise<void>;
+  async work(group: string, work: (input: never) => unknown, options: WorkOptions = {}): Promise<void> {
+    const context = PageStream.contextOf(this);
+    checkOpen(context.closing, `work on "${this.name}"`);
+    await context.working.add(runWorker(context, group, work, options));
   }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    await this.close();
-  }
-}
-
-/**
- * Returns a client. It connects at the first request.
- * @param address The URL of a node or load balancer, or a list of URLs. Only one of them needs to answer: the client
- *   discovers the other nodes.
- */
-export function connect(address: Address | readonly Address[], options?: ConnectOptions): Tailrace {
-  return new Tailrace(address, options);
-}
-
-function isHttp(address: string): boolean {
-  return /^https?:\/\//i.test(address) && URL.canParse(address);
-}
-
-/** Whether traffic to this address is safe from eavesdropping, because it uses TLS or loopback. */
-function isPrivate(address: string): boolean {
-  const { protocol, hostname } = new URL(address);
-  return protocol === "https:" || isLoopback(hostname);
-}
-
-/** Whether an address belongs to this machine or a private network. Names are not resolved. */
-function isLocal(address: string): boolean {
-  const { hostname } = new URL(address);
-  return isLoopback(hostname) || /^(10|169\.254|172\.(1[6-9]|2\d|3[01])|192\.168)\.|^\[f[cde]/.test(hostname);
 }

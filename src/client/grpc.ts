@@ -6,10 +6,10 @@
 import { Code, ConnectError, type Transport } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { type Certificates, renewable } from "./certificates.ts";
-import type { Http } from "./connect.ts";
 import { CallLimit, failureOf, isRenewable, messageMaxBytes } from "./fetch-transport.ts";
 import { GrpcConnection } from "./grpc-connection.ts";
 import { trackCalls } from "./open-calls.ts";
+import type { Http } from "./page-client.ts";
 import { sendPipelined } from "./pipeline.ts";
 import { renewedAfterFreeze } from "./thaw.ts";
 import type { Token } from "./token.ts";

@@ -7,10 +7,10 @@ import { checkServerIdentity } from "node:tls";
 import { systemClock } from "../host/clock.ts";
 import { type ClientTls, Http2Client } from "../http/http2-client.ts";
 import { type Certificates, renewable } from "./certificates.ts";
-import type { Http } from "./connect.ts";
 import { createFetchTransport, type Post } from "./fetch-transport.ts";
 import { connectionWindowBytes, postOver } from "./http2-post.ts";
 import { trackCalls } from "./open-calls.ts";
+import type { Http } from "./page-client.ts";
 import { sendPipelined } from "./pipeline.ts";
 import { renewedAfterFreeze } from "./thaw.ts";
 

@@ -15,7 +15,7 @@ export {
 export { type AppendBatch, AppendError, Appender, type AppenderOptions } from "./appender.ts";
 export { createClient, type NodeClient, type TailraceClient } from "./client.ts";
 export { bytes, type Codec, json, protobuf, type StandardSchema, text } from "./codec.ts";
-export { type ConnectOptions, connect, type Http, type RecordOfStream, Tailrace } from "./connect.ts";
+export { connect, type RecordOfStream, type Stream, Tailrace } from "./connect.ts";
 export type { Connection } from "./connection.ts";
 export type { Cursor } from "./cursor.ts";
 export {
@@ -32,6 +32,7 @@ export type { NewRecord, RecordFields } from "./new-record.ts";
 export { type KeptRecord, type OfflineOutbox, type OfflineOutboxOptions, offlineOutbox } from "./offline.ts";
 export type { Rejection } from "./offline-store.ts";
 export type { Appended } from "./outbox.ts";
+export type { ConnectOptions, Http, PageClient } from "./page-client.ts";
 export { nearest, type PickedCall, type Picker, type ReachableNode } from "./picker.ts";
 export type { PrefixReadOptions } from "./prefix-follower.ts";
 export {
@@ -46,7 +47,7 @@ export {
 export { clusterNodes, type FoundNode, type Resolver } from "./resolver.ts";
 export type { StreamDescription, StreamOptions } from "./settings.ts";
 export type { ReadRecord, StoredRecord } from "./stored-record.ts";
-export type { AppendConditions, Stream } from "./stream.ts";
+export type { AppendConditions, PageStream } from "./stream.ts";
 export type { From, StreamReadOptions } from "./stream-read.ts";
 export type { TokenSource } from "./token.ts";
 export { PermanentError, WorkError, type WorkErrorKind } from "./work-errors.ts";

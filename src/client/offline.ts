@@ -15,7 +15,7 @@ import { checkOpen, isAboutRecords, RequestError, toRequestError } from "./error
 import { payloadOf, type RecordFields } from "./new-record.ts";
 import { type Attempt, OfflineStore, type Outcome, type Rejection } from "./offline-store.ts";
 import { backoffMs, pause } from "./retry.ts";
-import { Stream, type StreamContext } from "./stream.ts";
+import { PageStream, type StreamContext } from "./stream.ts";
 
 export interface OfflineOutboxOptions {
   /**
@@ -43,7 +43,10 @@ const defaultKeptMaxBytes = 4 << 20;
 const takeoverMs = 2_000;
 
 /** Opens the stream's outbox, and starts sending what earlier pages have left in it. */
-export function offlineOutbox<In, Out>(stream: Stream<In, Out>, options: OfflineOutboxOptions): OfflineOutbox<In, Out> {
+export function offlineOutbox<In, Out>(
+  stream: PageStream<In, Out>,
+  options: OfflineOutboxOptions,
+): OfflineOutbox<In, Out> {
   return new OfflineOutbox(stream, options);
 }
 
@@ -61,11 +64,11 @@ export class OfflineOutbox<In, Out = In> {
   /** Settles after the latest append. */
   #appended: Promise<unknown> = Promise.resolve();
 
-  constructor(stream: Stream<In, Out>, options: OfflineOutboxOptions) {
+  constructor(stream: PageStream<In, Out>, options: OfflineOutboxOptions) {
     const { scope, keptMaxBytes = defaultKeptMaxBytes } = options;
     if (typeof scope !== "string" || scope === "") throw new TypeError("scope must be a non-empty string");
     checkWhole(keptMaxBytes, "keptMaxBytes");
-    this.#stream = Stream.contextOf(stream);
+    this.#stream = PageStream.contextOf(stream);
     this.#options = options;
     const name = `tailrace-outbox ${stream.name} ${scope}`;
     this.#store = new OfflineStore(name);

@@ -19,7 +19,7 @@ import { descriptionOf, type StreamDescription, type StreamOptions, settingsOf }
 import type { PendingWork } from "./sharing.ts";
 import type { ReadRecord } from "./stored-record.ts";
 import { readRecords, type StreamReadOptions } from "./stream-read.ts";
-import type { BatchWorkOptions, LeasedRecord, WorkContext, WorkOptions } from "./worker.ts";
+import type { WorkContext } from "./worker.ts";
 import { createWriter, type WriteOptions } from "./writer.ts";
 
 export interface AppendConditions {
@@ -45,7 +45,8 @@ export interface StreamContext<In, Out> extends WorkContext<Out> {
   readonly outbox: () => Outbox;
 }
 
-export class Stream<In, Out = In> {
+/** The handle of a stream, without `work`. */
+export class PageStream<In, Out = In> {
   readonly name: string;
   readonly #context: StreamContext<In, Out>;
   /** The stream that this handle last created, or else first appended to. */
@@ -60,7 +61,7 @@ export class Stream<In, Out = In> {
   }
 
   /** For features that are imported separately, so that other pages don't pay for them. @internal */
-  static contextOf<In, Out>(stream: Stream<In, Out>): StreamContext<In, Out> {
+  static contextOf<In, Out>(stream: PageStream<In, Out>): StreamContext<In, Out> {
     return { ...stream.#context, settings: stream.#settings };
   }
 
@@ -233,22 +234,6 @@ export class Stream<In, Out = In> {
   /** A named position in the stream, stored by the cluster. `read` can commit it automatically. */
   cursor(name: string): Cursor {
     return new Cursor(this.#context.client, this.name, name);
-  }
-
-  /**
-   * Shares the stream's records with the other workers of the consumer group, until the signal aborts, or the stream is
-   * closed and all its records are acknowledged. Each record is delivered at least once. Records with the same key are
-   * delivered in order, one at a time. A record is acknowledged when `work` resolves. If `work` throws, the record is
-   * delivered again after a growing delay.
-   * @throws {RequestError}
-   */
-  work(group: string, work: (records: LeasedRecord<Out>[]) => unknown, options: BatchWorkOptions): Promise<void>;
-  work(group: string, work: (record: LeasedRecord<Out>) => unknown, options?: WorkOptions): Promise<void>;
-  async work(group: string, work: (input: never) => unknown, options: WorkOptions = {}): Promise<void> {
-    const context = this.#context;
-    checkOpen(context.closing, `work on "${this.name}"`);
-    // Loaded on first use, so that a bundler can leave it out of a page's first script.
-    await context.working.add(import("./worker.ts").then(({ runWorker }) => runWorker(context, group, work, options)));
   }
 }
 

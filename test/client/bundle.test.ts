@@ -7,8 +7,6 @@ import { gzipSync } from "node:zlib";
 import { create, type DescFile, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { FileDescriptorProtoSchema } from "@bufbuild/protobuf/wkt";
 import { startTestNode } from "../protocols/support/test-node.ts";
-import { install, run } from "../support/commands.ts";
-import { startNode } from "../support/node-process.ts";
 import { bundlePage, createWebApp } from "../support/web-app.ts";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
@@ -16,49 +14,11 @@ const generated = path.join("src", "wire", "gen", "tailrace", "v1");
 
 const folder = createWebApp();
 
-test("a page that appends and follows loads less than 40 KB, if its bundler splits it", {
-  timeout: 240_000,
-}, async () => {
-  const page = `
-    import { connect, json } from "tailrace/client";
-    const tailrace = connect(process.argv[2]);
-    const stream = tailrace.stream("split/a", { codec: json() });
-    await stream.append("a");
-    for await (const { value } of process.argv[3] ? tailrace.follow("split/", { codec: json() }) : stream.read({ follow: true })) {
-      console.log(value);
-      break;
-    }
-    await tailrace.close();`;
-  // With a top-level await, the bundler moves shared code to further scripts.
-  const [imports, ...body] = page.trim().split("\n");
-  fs.writeFileSync(path.join(folder, "split.ts"), `${imports} (async () => { ${body.join("\n")} })();`);
-  // The bundler of Vite.
-  const rolldown = path.join(install(path.join(folder, "bundler"), "rolldown@1.6.0"), "rolldown");
-  run(folder, rolldown, "split.ts", "--platform=browser", "--minify", "--dir=split");
-  fs.writeFileSync(path.join(folder, "split", "package.json"), '{ "type": "module" }');
-  const bytes = gzipSync(fs.readFileSync(path.join(folder, "split", "split.js"))).length;
-  assert.ok(bytes < 40_000, `${bytes} bytes`);
-
-  const node = await startNode({ data: path.join(folder, "data") });
-  try {
-    assert.equal(run(folder, "node", "split/split.js", node.url, "prefix"), "a\n");
-    const chunks = fs.readdirSync(path.join(folder, "split")).filter((name) => name.includes("-"));
-    assert.deepEqual(chunks.map((name) => /^(prefix-follower|worker)-/.exec(name)?.[1]).sort(), [
-      "prefix-follower",
-      "worker",
-    ]);
-    for (const name of chunks) fs.rmSync(path.join(folder, "split", name));
-    assert.equal(run(folder, "node", "split/split.js", node.url), "a\n");
-  } finally {
-    await node.end("SIGTERM");
-  }
-});
-
-test("the whole client in one script takes less than 47 KB, and no server-only modules", {
+test("a page that appends and follows loads less than 40 KB, and no server-only modules", {
   timeout: 60_000,
 }, async () => {
-  const code = bundlePage(folder, 'export { connect, json } from "tailrace/client";\n');
-  assert.ok(gzipSync(code).length < 47_000, `${gzipSync(code).length} bytes`);
+  const code = bundlePage(folder, 'export { connect, json } from "tailrace/client/page";\n');
+  assert.ok(gzipSync(code).length < 40_000, `${gzipSync(code).length} bytes`);
   assert.ok(!/["'](?:node:|@connectrpc\/connect-node)/.test(code));
 
   const { connect, json } = (await import(path.join(folder, "page.js"))) as typeof import("../../src/client/index.ts");
@@ -71,6 +31,11 @@ test("the whole client in one script takes less than 47 KB, and no server-only m
   } finally {
     await node.close();
   }
+});
+
+test("the full client takes less than 47 KB", { timeout: 60_000 }, () => {
+  const bytes = gzipSync(bundlePage(folder, 'export { connect, json } from "tailrace/client";')).length;
+  assert.ok(bytes < 47_000, `${bytes} bytes`);
 });
 
 test("a page doesn't load the exports that it doesn't import", { timeout: 60_000 }, () => {

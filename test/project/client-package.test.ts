@@ -86,12 +86,15 @@ const typedProgram = `
   import { connect, json } from "tailrace-client";
   import { grpc } from "tailrace-client/grpc";
   import { http2 } from "tailrace-client/http2";
+  import * as page from "tailrace-client/page";
   import type { AppendRequest } from "tailrace-client/proto";
   const orders = connect("", { http: http2() ?? grpc() }).stream("orders", { codec: json<number>() });
   orders.append(1);
   // A type that is missing from the package would be any, and these lines would compile.
   // @ts-expect-error The codec takes numbers.
   orders.append("one");
+  // @ts-expect-error The client for pages has no groups.
+  page.connect("").stream("orders", { codec: page.text }).work;
   // @ts-expect-error A name is a string.
   export const name: AppendRequest["stream"] = 1;`;
 

@@ -1,0 +1,15 @@
+/**
+ * `tailrace/client/page`: the client without `work` and `follow(prefix)`, which makes a page's script smaller.
+ * @module
+ */
+import { type Address, type ConnectOptions, PageClient } from "./page-client.ts";
+
+export { bytes, json, protobuf, text } from "./codec.ts";
+export { RequestError } from "./errors.ts";
+export type * from "./index.ts";
+export { offlineOutbox } from "./offline.ts";
+
+/** Like `connect` of `tailrace/client`. */
+export function connect(address: Address | readonly Address[], options?: ConnectOptions): PageClient {
+  return new PageClient(address, options);
+}

@@ -1,5 +1,6 @@
 /** `offlineOutbox` in Chromium, on plain HTTP: the pages have neither Web Locks nor `crypto.subtle`. */
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import * as http from "node:http";
 import type { AddressInfo } from "node:net";
@@ -247,13 +248,14 @@ describe("an offline outbox", ifChromium, () => {
   test("rejects an append when the quota is full, and still sends what it has", { timeout }, async () => {
     const page = await pages.open("other.example");
     const devtools = await page.context().newCDPSession(page);
-    await devtools.send("Storage.overrideQuotaForOrigin", { origin: new URL(page.url()).origin, quotaSize: 200_000 });
+    await devtools.send("Storage.overrideQuotaForOrigin", { origin: new URL(page.url()).origin, quotaSize: 120_000 });
     const tab = await openTab("quota", {}, page);
     treat = () => "reject the token";
     const kept: string[] = [];
     const fill = async () => {
       for (;;) {
-        const value = `${kept.length}`.padEnd(900, "x");
+        // Random, because the browser compresses what it stores.
+        const value = randomBytes(700).toString("base64");
         await append(tab, value);
         kept.push(value);
       }

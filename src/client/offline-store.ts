@@ -56,6 +56,8 @@ const batchMaxRecords = 100;
 const batchMaxBytes = 64 << 10;
 /** Counted for each record, so that the byte limits also limit the number of records. */
 const entryOverheadBytes = 256;
+/** An append must leave this much of the quota free. Sending writes too, so an outbox at the quota couldn't drain. */
+const headroomBytes = 48 << 10;
 
 export class OfflineStore {
   readonly #name: string;
@@ -70,6 +72,9 @@ export class OfflineStore {
     return this.#transact(async ({ pending }, state) => {
       if (state.bytes + sizeOf(entry) > maxBytes) return undefined;
       state.bytes += sizeOf(entry);
+      // The browser counts this against the quota although it is deleted. It is random, so that it isn't compressed.
+      pending.put({ id: 0, headroom: crypto.getRandomValues(new Uint8Array(headroomBytes)) });
+      pending.delete(0);
       return (await resultOf(pending.add(entry))) as number;
     });
   }

@@ -248,7 +248,7 @@ describe("an offline outbox", ifChromium, () => {
   test("rejects an append when the quota is full, and still sends what it has", { timeout }, async () => {
     const page = await pages.open("other.example");
     const devtools = await page.context().newCDPSession(page);
-    await devtools.send("Storage.overrideQuotaForOrigin", { origin: new URL(page.url()).origin, quotaSize: 120_000 });
+    await devtools.send("Storage.overrideQuotaForOrigin", { origin: new URL(page.url()).origin, quotaSize: 300_000 });
     const tab = await openTab("quota", {}, page);
     treat = () => "reject the token";
     const kept: string[] = [];

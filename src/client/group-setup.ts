@@ -5,7 +5,6 @@
  */
 import type { Group } from "../wire/gen/tailrace/v1/consumer_pb.ts";
 import type { NodeClient } from "./client.ts";
-import { toRequestError } from "./errors.ts";
 import { type ReadOptions, readParts } from "./reader.ts";
 import { responseMaxMs, whenAnswered } from "./retry.ts";
 
@@ -25,15 +24,18 @@ export interface GroupName {
 export async function setUpGroup(
   client: NodeClient,
   name: GroupName,
-  { deadLetters, deliveriesMax }: GroupSettings,
+  settings: GroupSettings,
   origin: Omit<ReadOptions, "stream"> | undefined,
   signal: AbortSignal,
 ): Promise<void> {
-  if ((deadLetters ?? deliveriesMax ?? origin) === undefined) return;
+  const { deliveriesMax } = settings;
+  if ((settings.deadLetters ?? deliveriesMax ?? origin) === undefined) return;
   const options = { signal, timeoutMs: responseMaxMs };
   const set = (change: Parameters<typeof client.consumers.setGroup>[0]) =>
     whenAnswered(() => client.consumers.setGroup({ ...change, ...name }, options), signal);
   const known = await findGroup(client, name, signal);
+  // A worker that may not see the group's dead-letter stream can't compare it, and leaves it as it is.
+  const deadLetters = known?.deadLetterStreamHidden ? undefined : settings.deadLetters;
   // The stream may exist with other settings, or be someone else's to create. SetGroup fails if it is missing.
   const create = () => client.streams.createStream({ name: deadLetters ?? "" }, options);
   if (deadLetters) await whenAnswered(create, signal).catch(() => {});
@@ -47,17 +49,9 @@ export async function setUpGroup(
   const deadLetterStream = deadLetters === known?.deadLetterStream ? undefined : deadLetters;
   const max = deliveriesMax === known?.deliveriesMax ? undefined : deliveriesMax;
   if ((deadLetterStream ?? max ?? startOffset) === undefined) return;
-  const { group } = await set({ deadLetterStream, deliveriesMax: max, startOffset });
-  if ((group?.nextOffset ?? 0n) >= (startOffset ?? 0n)) return;
-  // Either another worker has just created the group, or the node is too old for `start_offset`. Only an old node
-  // accepts a value that is past the end.
-  try {
-    await set({ startOffset: BigInt(Number.MAX_SAFE_INTEGER) });
-  } catch (error) {
-    if (toRequestError(error).reason === "PAST_END") return;
-    throw error;
-  }
-  await set({ offset: startOffset });
+  const { group, groupId } = await set({ deadLetterStream, deliveriesMax: max, startOffset });
+  // An older node ignores `start_offset`.
+  if (groupId === 0n && (group?.nextOffset ?? 0n) < (startOffset ?? 0n)) await set({ offset: startOffset });
 }
 
 /** @throws {RequestError} */

@@ -16,6 +16,8 @@ const tickMs = 50;
 const stallMs = 150;
 /** Limit on the pause after a lease couldn't be extended. */
 const retryMaxMs = 1_000;
+/** The shortest lease that a node grants. */
+const leaseMinMs = 1_000;
 /** The shortest timeout for extending a lease. A busy node may need this long. */
 const extendMinMs = 1_000;
 /** A handler gets this many microtasks before the next one starts. A timer would slow quick handlers down. */
@@ -148,6 +150,15 @@ export class Leases {
     await lease.extending;
     const request = { ...lease.name, ...how, offsets: records.map(({ offset }) => offset) };
     await this.#call((consumers, options) => consumers.releaseRecords(request, options)).catch(() => {});
+  }
+
+  /** Ends a record's lease soon. Unlike a release, that doesn't count as a failure of the record. Never rejects. */
+  async expire(record: HeldRecord): Promise<void> {
+    const { lease, offset } = record;
+    this.#forget(record);
+    await lease.extending;
+    const request = { ...lease.name, offsets: [offset], leaseMs: leaseMinMs };
+    await this.#call((consumers, options) => consumers.extendLease(request, options)).catch(() => {});
   }
 
   /** Stops extending the lease for this record. */

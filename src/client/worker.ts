@@ -102,7 +102,7 @@ export async function runWorker<Out>(
   const { batchSize = 1, concurrency = Math.max(10, batchSize) } = options;
   checkCount(batchSize, "batchSize", concurrencyMax);
   checkCount(concurrency, "concurrency", concurrencyMax);
-  checkCount(batchSize, "batchSize", concurrency);
+  checkCount(batchSize, "batchSize, which can't exceed concurrency,", concurrency);
   checkCount(options.deliveriesMax ?? 1, "deliveriesMax", 1_000);
   checkCount(options.handlerTimeoutMs ?? 1, "handlerTimeoutMs", timeMaxMs);
   for (const name of ["leaseMs", "stopTimeoutMs", "retryDelayMs"] as const) {
@@ -388,13 +388,11 @@ class Worker<Out> {
   async #failed(record: HeldRecord, error: unknown, isCause = true): Promise<void> {
     const { retryDelayMs = (deliveries) => Math.min(1_000 * 2 ** (deliveries - 1), retryMaxMs) } = this.#options;
     if (!(error instanceof WorkError && error.kind === "leaseLost")) this.#report(error, record);
+    if (error instanceof WorkError && error.kind === "stopped") return await this.#leases.expire(record);
     const dead = isCause && error instanceof PermanentError;
     if (dead) {
       const group = await findGroup(this.#context.client, this.#name, this.#ended.signal).catch(() => undefined);
       if (group?.deadLetterStream === "" && !group.deadLetterStreamHidden) return await this.#succeeded(record);
-      // An older node or a stopped route delivers the record again, which needs a delay.
-      if (this.#groupId !== 0n && group?.deadLettersStopped === false)
-        return await this.#leases.release([record], { dead });
     }
     const askedMs = typeof retryDelayMs === "number" ? retryDelayMs : retryDelayMs(record.deliveries);
     const delayMs = Math.min(Math.max(Math.ceil(askedMs) || 0, 0), timeMaxMs);

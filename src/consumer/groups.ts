@@ -225,10 +225,16 @@ export class ConsumerGroups {
   }
 
   /** Takes records back for another delivery, or as dead. Resolves with the offsets that the lease no longer held. */
-  release(log: Stream, leased: LeasedRecords, delayMs: number, isDead = false): Promise<readonly number[]> {
-    return this.#change(log, leased, (group) =>
-      releaseRecords(group, leased.leaseId, leased.offsets, { dueMs: group.written.ms + delayMs, isDead }),
-    );
+  release(
+    log: Stream,
+    leased: LeasedRecords,
+    { delayMs, dead }: { readonly delayMs: number; readonly dead: boolean },
+    isRouteStopped: (group: StoredConsumerGroup) => boolean,
+  ): Promise<readonly number[]> {
+    return this.#change(log, leased, (group) => {
+      const release = { dueMs: group.written.ms + delayMs, isDead: dead, keepsDead: isRouteStopped(group) };
+      return releaseRecords(group, leased.leaseId, leased.offsets, release);
+    });
   }
 
   /** Undoes a delivery that reached no worker. Resolves with the offsets that the lease no longer held. */

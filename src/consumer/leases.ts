@@ -50,7 +50,7 @@ export function leaseRecords(stored: StoredConsumerGroup, facts: RecordFacts, re
   const hasNew = newRecord(facts, stored.nextOffset, nowMs) !== undefined;
   const roomy = hasNew ? skipBlocked(stored) : stored;
   const group = rescan(dropTrimmed(request.maySkip ? roomy : stored, facts.logStart), facts);
-  const deliveriesMax = request.keepsDead || group.deadLetterStream === "" ? undefined : group.deliveriesMax;
+  const deliveriesMax = deliveriesMaxOf(group, request.keepsDead);
   const leaseId = group.lastLeaseId + 1;
   const records: OpenRecord[] = [];
   const dead = new Set<number>();
@@ -175,14 +175,27 @@ export function postponeRecords(
   return changeRecords(group, leaseId, offsets, (record) => ({ ...record, dueMs }));
 }
 
-/** Takes records back from a worker that has failed to process them. They may be leased again from `dueMs` on. */
+/**
+ * Takes records back from a worker that has failed to process them. They may be leased again from `dueMs` on. Dead ones
+ * are due at once, because they hold up their key.
+ */
 export function releaseRecords(
   group: StoredConsumerGroup,
   leaseId: number,
   offsets: readonly number[],
-  { dueMs, isDead }: Pick<OpenRecord, "dueMs" | "isDead">,
+  { dueMs, isDead, keepsDead }: Pick<OpenRecord, "dueMs" | "isDead"> & Pick<LeaseRequest, "keepsDead">,
 ): LeaseUpdate {
-  return changeRecords(group, leaseId, offsets, (record) => ({ ...record, unreleased: 0, isDead, dueMs }));
+  return changeRecords(group, leaseId, offsets, (record) => {
+    const released = { ...record, unreleased: 0, isDead, dueMs };
+    return nextStep(released, deliveriesMaxOf(group, keepsDead)) === "dead"
+      ? { ...released, dueMs: group.written.ms }
+      : released;
+  });
+}
+
+/** Undefined if records can't be moved to a dead-letter stream. */
+function deliveriesMaxOf(group: StoredConsumerGroup, keepsDead = false): number | undefined {
+  return keepsDead || group.deadLetterStream === "" ? undefined : group.deliveriesMax;
 }
 
 /** Undoes the delivery of records that reached no worker. They may be leased at once. */

@@ -193,7 +193,9 @@ test("a record that crashes its worker goes to the dead letters alone", { timeou
   assert.deepEqual(values, ["4"]);
 });
 
-test("at the deadline of a stop, a hanging handler is aborted and its record released", { timeout }, async () => {
+test("at the deadline of a stop, a hanging handler is aborted, and its record doesn't count as failed", {
+  timeout,
+}, async () => {
   const stream = await streamOf("deadline", 1);
   const stop = new AbortController();
   const seen: unknown[] = [];
@@ -203,9 +205,19 @@ test("at the deadline of a stop, a hanging handler is aborted and its record rel
     return never();
   };
   const onError = (error: unknown) => seen.push(kindOf(error));
-  await stream.work(group, work, { signal: stop.signal, stopTimeoutMs: 50, retryDelayMs: 0, onError });
+  await stream.work(group, work, {
+    signal: stop.signal,
+    stopTimeoutMs: 50,
+    deadLetters: "deadline/dead",
+    deliveriesMax: 1,
+    onError,
+  });
   assert.deepEqual(seen, ["stopped", "stopped"]);
-  assert.deepEqual(await available("deadline"), [2]);
+  const { records } = await tailrace.services.consumers.receiveRecords({ stream: "deadline", group, waitMs: 10_000 });
+  assert.deepEqual(
+    records.map(({ deliveries }) => deliveries),
+    [2],
+  );
 });
 
 test("with the node down, a stop keeps its deadline, and a success is not called a failure", { timeout }, async (t) => {

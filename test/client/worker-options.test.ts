@@ -47,10 +47,22 @@ async function valuesOf(name: string): Promise<string[]> {
 }
 
 /** A client whose requests pass through `change`. */
-function changing(change: (method: string, request: object) => object | Promise<object>): Tailrace {
+function changing(
+  change: (method: string, request: object) => object | Promise<object>,
+  responseFields = {},
+): Tailrace {
   const real = createFetchTransport({ baseUrl: node.url, token: undefined });
-  const unary: Transport["unary"] = async (method, signal, timeoutMs, header, input) =>
-    await real.unary(method, signal, timeoutMs, header, (await change(method.name, input)) as typeof input);
+  const unary: Transport["unary"] = async (method, signal, timeoutMs, header, input) => {
+    const response = await real.unary(
+      method,
+      signal,
+      timeoutMs,
+      header,
+      (await change(method.name, input)) as typeof input,
+    );
+    Object.assign(response.message, responseFields);
+    return response;
+  };
   return connect(node.url, { transport: { unary, stream: (...call) => real.stream(...call) } });
 }
 
@@ -114,7 +126,7 @@ test("a worker doesn't move the group that another has created at the same time"
 
 test("from works with a node that ignores start_offset", { timeout }, async () => {
   await streamOf("old", "a", "b");
-  const client = changing((_, request) => ({ ...request, startOffset: undefined }));
+  const client = changing((_, request) => ({ ...request, startOffset: undefined }), { groupId: 0n });
   assert.deepEqual(await drain("old", { from: 1 }, client), ["b"]);
 });
 
@@ -214,4 +226,11 @@ test("options that are out of range are rejected", async () => {
     const working = tailrace.stream("none").work(group, () => {}, { [name]: value });
     await assert.rejects(working, new RegExp(`^RangeError: ${name} is ${value}`));
   }
+});
+
+test("after its last delivery, a record doesn't wait for the retry delay", { timeout }, async () => {
+  const stream = await streamOf("last", "bad");
+  const options = { ...quiet, deadLetters: "last/dead", deliveriesMax: 1, retryDelayMs: 3_600_000 };
+  await stream.work(group, () => Promise.reject(new Error("no")), options);
+  assert.deepEqual(await valuesOf("last/dead"), ["bad"]);
 });

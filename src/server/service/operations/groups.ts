@@ -112,7 +112,7 @@ function releasing(api: ApiContext, request: ReleaseRecordsRequest, leased: Leas
   return consumerRequest(method.releaseRecords, request, leased.name.streamId, async (log) => {
     const lost = request.undelivered
       ? await api.groups.undoDelivery(log, leased)
-      : await api.groups.release(log, leased, request.delayMs, request.dead);
+      : await api.groups.release(log, leased, request, (group) => isRouteStopped(api, group));
     return { lostOffsets: lost.map(fromPosition) };
   });
 }
@@ -158,7 +158,8 @@ export async function setGroup(api: ApiContext, request: SetGroupRequest, call: 
     const findLogStart = () => openStreams(api).get(stream.name, stream.id, itself).resolve({ at: "earliest" });
     const setting = consumerRequest(method.setGroup, checked, stream.id, async (log) => {
       const change = { leaseMs, deadLetterStream, deliveriesMax, nextOffset, startOffset, setter, check };
-      return { group: messageOf(api, await api.groups.set(log, name, change, findLogStart), call) };
+      const group = await api.groups.set(log, name, change, findLogStart);
+      return { group: messageOf(api, group, call), groupId: fromPosition(group.id) };
     });
     const response = await atConsumersLeader(api, call, setting);
     api.receivers.of(stream.id, request.group).waker.wake();

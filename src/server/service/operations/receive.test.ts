@@ -87,7 +87,12 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
       assert.ok(typeof leased !== "string");
       const offsets = leased.records.map(({ offset }) => offset);
       await groups.acknowledge(log, { name: group, leaseId: leased.group.lastLeaseId, offsets: done });
-      await groups.release(log, { name: group, leaseId: leased.group.lastLeaseId, offsets }, 0);
+      await groups.release(
+        log,
+        { name: group, leaseId: leased.group.lastLeaseId, offsets },
+        { delayMs: 0, dead: false },
+        () => false,
+      );
     },
     set: (settings: ConsumerGroupChange) => groups.set(log, group, settings, async () => 0),
     group: () => groups.get(log, group),

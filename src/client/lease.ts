@@ -50,6 +50,8 @@ interface Lease {
   /** Offsets for the next acknowledgement, and its lost offsets. */
   next?: { readonly offsets: bigint[]; readonly lost: Promise<bigint[]> } | undefined;
   acknowledging?: Promise<unknown>;
+  /** The releases that are not sent yet, by their options. */
+  readonly releases: Map<string, { readonly offsets: bigint[]; readonly sent: Promise<void> }>;
 }
 
 export interface HeldRecord {
@@ -66,6 +68,7 @@ export class Leases {
   #tickAtMs = Date.now();
   /** The end of the latest stall. */
   #stallAtMs = 0;
+  #stalledMs = 0;
 
   constructor(context: LeasesContext) {
     this.#context = context;
@@ -80,10 +83,24 @@ export class Leases {
     const renewedAtMs = this.#hasStalledSince(sentAtMs) ? sentAtMs : Date.now();
     const name = { stream, streamId, group, leaseId };
     const dueAtMs = renewedAtMs + leaseMs / 3;
-    const lease: Lease = { name, leaseMs, open: new Map(), renewedAtMs, freshAtMs: renewedAtMs, dueAtMs };
+    const lease: Lease = {
+      name,
+      leaseMs,
+      open: new Map(),
+      releases: new Map(),
+      renewedAtMs,
+      freshAtMs: renewedAtMs,
+      dueAtMs,
+    };
     for (const { offset, deliveries } of records) lease.open.set(offset, { lease, offset, deliveries });
     this.#all.add(lease);
     return [...lease.open.values()];
+  }
+
+  /** The total time for which the event loop was blocked. */
+  get stalledMs(): number {
+    this.check();
+    return this.#stalledMs;
   }
 
   /** Extends the leases that are due. */
@@ -91,7 +108,7 @@ export class Leases {
     const nowMs = Date.now();
     const gapMs = nowMs - this.#tickAtMs;
     this.#tickAtMs = nowMs;
-    if (gapMs > stallMs) this.#stallAtMs = nowMs;
+    if (gapMs > stallMs) [this.#stallAtMs, this.#stalledMs] = [nowMs, this.#stalledMs + gapMs - tickMs];
     else if (gapMs === 0) return;
     for (const lease of this.#all) {
       if (gapMs > lease.leaseMs / 3) this.#context.onLongStall();
@@ -138,7 +155,10 @@ export class Leases {
     }
   }
 
-  /** Never rejects: if the request fails, the records are delivered again when their lease expires. */
+  /**
+   * One request covers the records that are released in the same way at about the same time. Never rejects: if the
+   * request fails, the records are delivered again when their lease expires.
+   */
   async release(
     records: readonly HeldRecord[],
     how: { delayMs?: number; undelivered?: boolean; dead?: boolean },
@@ -146,10 +166,23 @@ export class Leases {
     const lease = records[0]?.lease;
     if (lease === undefined) return;
     for (const record of records) this.#forget(record);
-    // An extension that arrived later would replace the delay.
-    await lease.extending;
-    const request = { ...lease.name, ...how, offsets: records.map(({ offset }) => offset) };
-    await this.#call((consumers, options) => consumers.releaseRecords(request, options)).catch(() => {});
+    const key = JSON.stringify(how);
+    let release = lease.releases.get(key);
+    if (release === undefined) {
+      const offsets: bigint[] = [];
+      const send = async () => {
+        // An extension that arrived later would replace the delay.
+        await lease.extending;
+        await gathered(offsets);
+        lease.releases.delete(key);
+        const request = { ...lease.name, ...how, offsets };
+        await this.#call((consumers, options) => consumers.releaseRecords(request, options)).catch(() => {});
+      };
+      release = { offsets, sent: send() };
+      lease.releases.set(key, release);
+    }
+    release.offsets.push(...records.map(({ offset }) => offset));
+    await release.sent;
   }
 
   /** Ends a record's lease soon. Unlike a release, that doesn't count as a failure of the record. Never rejects. */
@@ -169,11 +202,7 @@ export class Leases {
 
   async #acknowledge(lease: Lease, offsets: bigint[]): Promise<bigint[]> {
     await lease.acknowledging;
-    // Wait for the handlers that are being started, as long as they finish at once.
-    for (let count = 0; count < offsets.length; ) {
-      count = offsets.length;
-      for (let left = 3 * startMicrotasks; left > 0; left--) await undefined;
-    }
+    await gathered(offsets);
     lease.next = undefined;
     const request = { ...lease.name, offsets };
     return (await this.#call((consumers, options) => consumers.acknowledgeRecords(request, options))).lostOffsets;
@@ -216,5 +245,13 @@ export class Leases {
   #hasStalledSince(atMs: number): boolean {
     this.check();
     return this.#stallAtMs > atMs;
+  }
+}
+
+/** Waits for the handlers that are being started, as long as they finish at once and add their offsets. */
+async function gathered(offsets: readonly bigint[]): Promise<void> {
+  for (let count = 0; count < offsets.length; ) {
+    count = offsets.length;
+    for (let left = 3 * startMicrotasks; left > 0; left--) await undefined;
   }
 }

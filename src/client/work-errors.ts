@@ -17,7 +17,7 @@ export class PermanentError extends Error {
 export type WorkErrorKind = keyof typeof problems;
 
 const problems = {
-  leaseLost: "its lease was lost. Raise leaseMs if handlers block the event loop",
+  leaseLost: "its lease was lost, because handlers blocked or no node answered for too long. Raise leaseMs",
   notAcknowledged: "its handler succeeded, but the acknowledgement failed",
   timedOut: "its handler exceeded handlerTimeoutMs",
   stopped: "its handler was still running at the deadline of the stop",

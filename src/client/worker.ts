@@ -358,7 +358,15 @@ class Worker<Out> {
           controller.abort(error);
         };
         for (const record of records) this.#handlers.set(record, { controller, giveUp });
-        if (handlerTimeoutMs !== undefined) timer = setTimeout(() => giveUp("timedOut"), handlerTimeoutMs);
+        // Stalls don't count, because other handlers may have caused them.
+        const limit = (leftMs: number) => {
+          const dueMs = this.#awakeMs + leftMs;
+          timer = setTimeout(
+            () => (this.#awakeMs >= dueMs ? giveUp("timedOut") : limit(dueMs - this.#awakeMs)),
+            leftMs,
+          );
+        };
+        if (handlerTimeoutMs !== undefined) limit(handlerTimeoutMs);
         Promise.resolve(this.#handler((batchSize === undefined ? inputs[0] : inputs) as never)).then(resolve, reject);
       });
     } catch (error) {
@@ -372,6 +380,11 @@ class Worker<Out> {
     // Another handler may block before any timer fires.
     this.#leases.check();
     await (ends.length === 1 ? ends[0] : Promise.all(ends));
+  }
+
+  /** A clock that stands still while the event loop is blocked. */
+  get #awakeMs(): number {
+    return Date.now() - this.#leases.stalledMs;
   }
 
   async #succeeded(record: HeldRecord): Promise<void> {

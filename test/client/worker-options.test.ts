@@ -234,3 +234,37 @@ test("after its last delivery, a record doesn't wait for the retry delay", { tim
   await stream.work(group, () => Promise.reject(new Error("no")), options);
   assert.deepEqual(await valuesOf("last/dead"), ["bad"]);
 });
+
+test("records that fail together are released together", { timeout }, async () => {
+  await streamOf("failing", ...Array.from({ length: 200 }, () => "x"));
+  const releases: number[] = [];
+  const client = changing((method, request) => {
+    if (method === "ReleaseRecords") releases.push((request as { offsets?: bigint[] }).offsets?.length ?? 0);
+    return request;
+  });
+  const stop = new AbortController();
+  const options = {
+    ...quiet,
+    concurrency: 200,
+    retryDelayMs: 60_000,
+    signal: stop.signal,
+    onCaughtUp: () => stop.abort(),
+  };
+  await client.stream("failing").work(group, () => Promise.reject(new Error("no")), options);
+  assert.equal(
+    releases.reduce((sum, count) => sum + count),
+    200,
+  );
+  assert.ok(releases.length < 50, `${releases.length} calls`);
+});
+
+test("the time that other handlers block doesn't count toward a handler's limit", { timeout }, async () => {
+  const stream = await streamOf("stalled", "waits", "blocks");
+  const errors: unknown[] = [];
+  const work = async ({ value }: { value: string }) => {
+    if (value === "blocks") Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_500);
+    else for (const _ of [1, 2]) await new Promise((resolve) => setTimeout(resolve, 10));
+  };
+  await stream.work(group, work, { handlerTimeoutMs: 1_000, onError: (error) => errors.push(error) });
+  assert.deepEqual(errors, []);
+});

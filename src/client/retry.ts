@@ -86,8 +86,10 @@ export function either(optional: AbortSignal | undefined, signal: AbortSignal): 
   return optional ? AbortSignal.any([optional, signal]) : signal;
 }
 
-/** Lets the process exit while the timer is pending. In browsers and Deno a timer is a number, so this does nothing. */
+/** Lets the process exit while the timer is pending. In browsers this does nothing. */
 export function unref(timer: unknown): void {
+  // In older versions of Deno, a timer is a number.
+  if (typeof timer === "number") (globalThis as { Deno?: { unrefTimer(id: number): void } }).Deno?.unrefTimer(timer);
   (timer as { unref?: () => void }).unref?.();
 }
 

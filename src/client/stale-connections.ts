@@ -1,16 +1,15 @@
 /**
  * Gets a call past the dead connections in the pool of `fetch`. While a process is frozen, as on AWS Lambda, a NAT or
  * proxy may drop its connections silently, and `fetch` has no option to ask for a new one. So if the first call after a
- * pause gets no response, copies of it are sent. Each takes another connection, until one is alive or new.
+ * freeze gets no response, copies of it are sent. Each takes another connection, until one is alive or new.
  * @module
  */
 import type { DescMethodUnary } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { RecentValues } from "../base/recent-values.ts";
 import { pause } from "./retry.ts";
+import { countFreezes } from "./thaw.ts";
 
-/** After this time without a response from an address, its connections may be dead. */
-const trustedMs = 2_000;
 /** Interval between copies. A millisecond is added for each `uploadBytesPerMs` of the request. */
 const copyAfterMs = 500;
 const uploadBytesPerMs = 1_000;
@@ -18,8 +17,8 @@ const uploadBytesPerMs = 1_000;
 const copiesMax = 8;
 const addressesMax = 100;
 
-/** When each address last responded. All clients of a process share it, as they share the pool. */
-const respondedAtMs = new RecentValues<number>(addressesMax);
+/** For each address, the count of freezes when its last answered call began. All clients of a process share it, as they share the pool. */
+const freezesAtResponse = new RecentValues<number>(addressesMax);
 
 interface UnaryCall {
   readonly address: string;
@@ -31,11 +30,11 @@ interface UnaryCall {
 
 /** Resolves with the first response. @param send Sends the call, and reads the whole response. */
 export async function pastStaleConnections<T>(call: UnaryCall, send: (signal: AbortSignal) => Promise<T>): Promise<T> {
-  const { address, method, signal } = call;
-  const isStale = Date.now() - (respondedAtMs.get(address) ?? Date.now()) > trustedMs;
+  const { address, signal } = call;
+  const freezes = countFreezes();
+  const isStale = (freezesAtResponse.get(address) ?? freezes) < freezes;
   const response = await (isStale && isRepeatable(call) ? sendCopies(call, send) : send(signal));
-  // Discovery runs in the background, so its response may have arrived before the freeze.
-  if (method.name !== "GetServers") respondedAtMs.set(address, Date.now());
+  freezesAtResponse.set(address, Math.max(freezes, freezesAtResponse.get(address) ?? 0));
   return response;
 }
 

@@ -18,14 +18,20 @@ export function renewedAfterFreeze(create: () => Transport): Transport {
   let transport = create();
   let seen: number | undefined;
   const current = () => {
-    if (tickAtMs === undefined) unref(setInterval(tick, tickMs));
-    // A call may come before the overdue tick.
-    tick();
-    if (seen !== undefined && seen !== freezes) transport = create();
-    seen = freezes;
+    const count = countFreezes();
+    if (seen !== undefined && seen !== count) transport = create();
+    seen = count;
     return transport;
   };
   return { unary: (...call) => current().unary(...call), stream: (...call) => current().stream(...call) };
+}
+
+/** The number of freezes since the first call. */
+export function countFreezes(): number {
+  if (tickAtMs === undefined) unref(setInterval(tick, tickMs));
+  // A call may come before the overdue tick.
+  tick();
+  return freezes;
 }
 
 function tick(): void {

@@ -117,14 +117,14 @@ for (const { runtime, program } of programs) {
   });
 }
 
-test("after a pause, the copies of an append to a slow node are stored once", { timeout }, async () => {
+test("after a freeze, the copies of an append to a slow node are stored once", { timeout }, async () => {
   const slow = await startNode({ data: temporaryFolder() });
   try {
     using proxy = await startProxy(slow.url);
     const stream = connect(proxy.url, { resolver: async function* () {} }).stream("slow", { codec: text });
     await stream.append("first");
     slow.pause();
-    await sleep(frozenMs);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, frozenMs);
     const appended = stream.append("second");
     await until(() => proxy.calls().length > 3);
     slow.resume();

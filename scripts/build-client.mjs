@@ -90,7 +90,7 @@ function manifest() {
     license,
     engines,
     sideEffects: false,
-    exports: mapValues(entries, conditionsOf),
+    exports: { ...mapValues(entries, conditionsOf), "./package.json": "./package.json" },
     // TypeScript 5 ignores `exports` with `module: commonjs`, and reads these two instead.
     main: conditionsOf(entries["."]).require,
     typesVersions: { "*": Object.fromEntries(subpaths.map(([path, entry]) => [path.slice(2), [`cjs/${entry}.d.ts`]])) },

@@ -28,7 +28,7 @@ export function joinChat(tailrace: PageClient, user: string, view: View) {
     send: (text: string) => outbox.append({ id: crypto.randomUUID(), user, text }),
     discard: (id: number) => outbox.discard(id),
     async follow() {
-      for await (const { value } of room.read({ follow: true, ifMissing: "wait" })) {
+      for await (const { value } of room.read({ follow: true, ifMissing: "wait", whenHidden: "pause" })) {
         arrived.add(value.id);
         view.add(value);
         showUnsent();

@@ -65,7 +65,7 @@ export class OfflineOutbox<In, Out = In> {
   #appended: Promise<unknown> = Promise.resolve();
 
   constructor(stream: PageStream<In, Out>, options: OfflineOutboxOptions) {
-    const { scope, keptMaxBytes = defaultKeptMaxBytes } = options;
+    const { scope, keptMaxBytes = defaultKeptMaxBytes } = options ?? {};
     if (typeof scope !== "string" || scope === "") throw new TypeError("scope must be a non-empty string");
     checkWhole(keptMaxBytes, "keptMaxBytes");
     this.#stream = PageStream.contextOf(stream);

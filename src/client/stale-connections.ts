@@ -41,7 +41,8 @@ export async function pastStaleConnections<T>(call: UnaryCall, send: (signal: Ab
 /** Whether the call is answered at once, and has the same effect however often it is sent. */
 function isRepeatable({ method, input }: UnaryCall): boolean {
   const { producer, waitMs } = input as { producer?: object; waitMs?: number };
-  return method.name === "Append" ? producer !== undefined : /^(Read|Get|List)/.test(method.name) && !waitMs;
+  if (method.name === "Append") return producer !== undefined;
+  return /^(Read|Get|List|CommitCursor|Acknowledge|(Create|Close|Trim)Stream)/.test(method.name) && !waitMs;
 }
 
 async function sendCopies<T>(call: UnaryCall, send: (signal: AbortSignal) => Promise<T>): Promise<T> {

@@ -135,6 +135,25 @@ test("after a freeze, the copies of an append to a slow node are stored once", {
   }
 });
 
+test("after a freeze, the commit of a cursor is sent again, too", { timeout }, async () => {
+  const slow = await startNode({ data: temporaryFolder() });
+  try {
+    using proxy = await startProxy(slow.url);
+    const stream = connect(proxy.url, { resolver: async function* () {} }).stream("slow", { codec: text });
+    await stream.append("first");
+    slow.pause();
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, frozenMs);
+    const committed = stream.cursor("c").commit(1);
+    // The ordinary retries would take longer than the test may.
+    await until(() => proxy.calls().length > 4);
+    slow.resume();
+    await committed;
+    assert.equal(await stream.cursor("c").get(), 1);
+  } finally {
+    await slow.end("SIGTERM");
+  }
+});
+
 test("from a cold start, an append takes one request, at any node and to a new stream too", { timeout }, async () => {
   const cluster = await startDev({ nodes: 3 });
   try {

@@ -1,6 +1,7 @@
 /**
  * Follows the guide, and compares the output of its commands. test/browser/docs.test.ts runs its web application,
- * test/cluster/page-commands.test.ts its cluster on several hosts, and test/cluster/fly*.test.ts its Fly.io setup.
+ * test/examples/chat.test.ts its offline chat, test/cluster/page-commands.test.ts its cluster on several hosts, and
+ * test/cluster/fly*.test.ts its Fly.io setup.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -16,7 +17,7 @@ const options = { timeout: 180_000 };
 test("these tests know every page of the guide", () => {
   assert.deepEqual(
     fs.readdirSync(path.join(root, "docs", "guide")).sort(),
-    ["client", "cluster", "concepts", "first-steps", "fly", "operations", "security", "web-app"].map(
+    ["client", "cluster", "concepts", "first-steps", "fly", "offline", "operations", "security", "web-app"].map(
       (name) => `${name}.md`,
     ),
   );

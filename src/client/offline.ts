@@ -19,7 +19,7 @@ import { PageStream, type StreamContext } from "./stream.ts";
 
 export interface OfflineOutboxOptions {
   /**
-   * Whose records these are, such as the id of the user. Include the cluster if the origin uses several. Tabs with the
+   * The records' owner, such as the id of the user. Include the cluster if the origin uses several. Tabs with the
    * same scope and stream name share an outbox, and send each other's records with their own token.
    */
   readonly scope: string;

@@ -130,7 +130,7 @@ class Worker<Out> {
   readonly #ended = new AbortController();
   /** The records whose handlers are running. */
   readonly #handlers = new Map<HeldRecord, { controller: AbortController; giveUp: (kind: "stopped") => void }>();
-  /** What a stop waits for. */
+  /** A stop waits for these tasks. */
   readonly #tasks = new Set<Promise<void>>();
   /** Number of records in progress. */
   #running = 0;

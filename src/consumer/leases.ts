@@ -130,7 +130,7 @@ function dropTrimmed(group: StoredConsumerGroup, logStart: number): StoredConsum
 }
 
 /**
- * What happens to a record that is due. A lease may expire because another record crashed the worker, so only the expiry
+ * The next step for a due record. A lease may expire because another record crashed the worker, so only the expiry
  * of a lease that was `alone` makes a record dead. Isolation is slow, and most workers die for other reasons: it begins
  * after the second expiry in a row, or earlier for the last delivery.
  * @param deliveriesMax Undefined if records can't be moved to a dead-letter stream.

@@ -17,7 +17,7 @@ declare const tailrace: typeof import("../../src/client/index.ts");
 declare const outbox: OfflineOutbox<string>;
 declare const seen: { records?: KeptRecord<string>[]; errors: string[] };
 
-/** What the proxy does with an append. */
+/** The proxy's handling of an append. */
 type Treatment = "forward" | "lose the response" | "hold" | "reject the token";
 
 describe("an offline outbox", ifChromium, () => {

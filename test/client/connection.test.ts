@@ -1,4 +1,4 @@
-/** What a client reports when its calls don't get through. */
+/** The errors and connection state of a client whose calls don't get through. */
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { test } from "node:test";

@@ -1,4 +1,4 @@
-/** What a read waits for, where it starts and ends, and what it reports. */
+/** The options of a read: waiting, start and end, and callbacks. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { Code, ConnectError } from "@connectrpc/connect";

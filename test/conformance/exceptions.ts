@@ -51,3 +51,5 @@ export const connectExceptions: readonly Exception[] = [
     isRace: true,
   },
 ];
+
+export const durableStreamsExceptions: readonly Exception[] = [];

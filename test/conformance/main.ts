@@ -1,55 +1,76 @@
 /**
- * `npm run test:conformance [-- WORD…]`: runs the conformance programs of other projects against tailrace, on each
- * runtime. The arguments select programs (`h2spec`, `connect`) and runtimes (`bun`, `node`, `deno`). Prints the cases
- * that fail.
+ * `npm run test:conformance [-- WORD… [--only PATTERN]]`: runs the conformance programs of other projects against
+ * tailrace, on each runtime, and prints the cases that fail. The words select programs (`h2spec`, `connect`,
+ * `durable-streams`), runtimes (`bun`, `node`, `deno`) and the setups of `durable-streams` (`standalone`, `cluster`).
+ * `--only` selects the cases of `durable-streams` whose names match a regular expression, and ignores the exceptions.
  * @module
  */
+import { parseArgs } from "node:util";
 import { compileForNode, hasDeno, programsOf, type RuntimeProgram, removeCompiled } from "../support/runtimes.ts";
 import { runConnectSuite } from "./connect.ts";
-import { connectExceptions, type Exception, h2specExceptions } from "./exceptions.ts";
+import { type RunOptions, runOnCluster, runOnStandaloneNode } from "./durable-streams/run.ts";
+import { connectExceptions, durableStreamsExceptions, type Exception, h2specExceptions } from "./exceptions.ts";
 import { buildPrograms } from "./go-programs.ts";
 import { runH2spec } from "./h2spec.ts";
 import { judge, type Outcomes } from "./outcomes.ts";
 
 interface Suite {
   readonly name: string;
+  /** Distinguishes the runs of a suite that tests several deployments. */
+  readonly setup?: string;
   /** The program under test. */
   readonly source: string;
-  readonly run: (program: RuntimeProgram) => Promise<Outcomes>;
+  readonly run: (options: RuntimeProgram & RunOptions) => Promise<Outcomes>;
   readonly exceptions: readonly Exception[];
 }
 
+const cli = "src/cli/main.ts";
 const suites: readonly Suite[] = [
-  { name: "h2spec", source: "src/cli/main.ts", run: runH2spec, exceptions: h2specExceptions },
+  { name: "h2spec", source: cli, run: runH2spec, exceptions: h2specExceptions },
   { name: "connect", source: "test/conformance/server.ts", run: runConnectSuite, exceptions: connectExceptions },
+  {
+    name: "durable-streams",
+    setup: "standalone",
+    source: cli,
+    run: runOnStandaloneNode,
+    exceptions: durableStreamsExceptions,
+  },
+  { name: "durable-streams", setup: "cluster", source: cli, run: runOnCluster, exceptions: durableStreamsExceptions },
 ];
+const names = [...new Set(suites.map(({ name }) => name))];
+const setups = suites.flatMap(({ setup }) => setup ?? []);
 const runtimes = ["bun", "node", "deno"];
 
 try {
-  process.exitCode = (await main(process.argv.slice(2))) ? 0 : 1;
+  const { positionals, values } = parseArgs({ allowPositionals: true, options: { only: { type: "string" } } });
+  process.exitCode = (await main(positionals, values.only)) ? 0 : 1;
 } catch (error) {
   console.error(error instanceof Error ? error.message : error);
   process.exitCode = 1;
 }
 
-async function main(words: readonly string[]): Promise<boolean> {
-  const names = suites.map(({ name }) => name);
-  const unknown = words.find((word) => !names.includes(word) && !runtimes.includes(word));
-  if (unknown !== undefined) throw new Error(`Unknown word "${unknown}": use ${[...names, ...runtimes].join(", ")}`);
+async function main(words: readonly string[], only: string | undefined): Promise<boolean> {
+  const known = [...names, ...setups, ...runtimes];
+  const unknown = words.find((word) => !known.includes(word));
+  if (unknown !== undefined) throw new Error(`Unknown word "${unknown}": use ${known.join(", ")}`);
   const chosenRuntimes = chosen(runtimes, words);
   if (!hasDeno && chosenRuntimes.includes("deno")) {
     throw new Error("npm did not install Deno, which is an optional package. Name the other runtimes: bun node");
   }
-  buildPrograms();
+  if (chosen(names, words).some((name) => name !== "durable-streams")) {
+    if (only !== undefined) throw new Error("Only durable-streams can select cases: name it, or remove --only");
+    buildPrograms();
+  }
   let isGood = true;
   try {
-    for (const { name, source, run, exceptions } of suites) {
+    for (const { name, setup, source, run, exceptions } of suites) {
       if (!chosen(names, words).includes(name)) continue;
+      if (setup !== undefined && !chosen(setups, words).includes(setup)) continue;
       if (chosenRuntimes.includes("node")) compileForNode(source);
       for (const program of programsOf(source)) {
         if (!chosenRuntimes.includes(program.runtime)) continue;
-        const { summary, faults } = judge(await run(program), exceptions);
-        console.log(`${name} on ${program.runtime}: ${summary}`);
+        const { summary, faults } = judge(await run({ ...program, only }), only === undefined ? exceptions : []);
+        console.log(`${name}${setup === undefined ? "" : ` (${setup})`} on ${program.runtime}: ${summary}`);
         for (const fault of faults) console.log(fault.replace(/^/gm, "  "));
         if (faults.length > 0) isGood = false;
       }

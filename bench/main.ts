@@ -1,8 +1,13 @@
 /**
  * `npm run bench -- [PART...] [--folder FOLDER]`: runs the named benchmarks, or all that `onRequest` doesn't list.
  * Their files go to a new folder in FOLDER, which is removed afterwards. `--cluster` and `--peers` are aliases for
- * `cluster` and `peers`. `peers` and `bulk` accept `--install` and `--json FILE`. `peers`, `bulk`, `client` and
- * `tracing` accept `--rounds N` and `--seconds N`. `lifecycle` accepts `--seconds N`, `--cycles N` and `--streams N`.
+ * `cluster` and `peers`.
+ * - `peers` runs the groups `small`, `three-nodes`, `bulk` and `web`, or only those that are named too. They accept
+ *   `--install` and `--json FILE`.
+ * - These groups, `client`, `released` and `tracing` accept `--rounds N` and `--seconds N`.
+ * - `web` accepts `--loads append,readers,streams,memory` and `--servers rest,durable-streams,electric,ursula`.
+ * - `released` accepts `--commit COMMIT` and `--loads appends,reads,cluster,start`.
+ * - `lifecycle` accepts `--seconds N`, `--cycles N` and `--streams N`.
  * @module
  */
 import os from "node:os";
@@ -13,7 +18,7 @@ import { benchReclamation } from "./freeing.ts";
 import { benchGossip } from "./gossip.ts";
 import { benchLifecycle } from "./lifecycle.ts";
 import { benchLog } from "./log.ts";
-import { benchPeers } from "./peers.ts";
+import { benchPeers, peerGroups } from "./peers.ts";
 import { benchRaft } from "./raft.ts";
 import { benchReleased } from "./released.ts";
 import { benchSecured } from "./secured.ts";
@@ -31,12 +36,22 @@ const { values, positionals } = parseArgs({
     seconds: { type: "string" },
     cycles: { type: "string" },
     streams: { type: "string" },
+    loads: { type: "string" },
+    servers: { type: "string" },
+    commit: { type: "string" },
   },
   allowPositionals: true,
 });
 
 const rounds = { rounds: positive("rounds", values.rounds), seconds: positive("seconds", values.seconds ?? "2") };
-const peersOptions = { ...rounds, install: values.install, json: values.json };
+const loads = values.loads?.split(",");
+const peersOptions = {
+  ...rounds,
+  loads,
+  servers: values.servers?.split(","),
+  install: values.install,
+  json: values.json,
+};
 const lifecycleOptions = {
   seconds: positive("seconds", values.seconds ?? "10"),
   cycles: values.cycles === undefined ? undefined : positive("cycles", values.cycles),
@@ -53,22 +68,26 @@ const parts = new Map<string, (folder: string) => Promise<void> | void>([
   ["gossip", benchGossip],
   ["cluster", benchCluster],
   ["lifecycle", (folder) => benchLifecycle(folder, lifecycleOptions)],
-  ["released", benchReleased],
+  ["released", (folder) => benchReleased(folder, { ...rounds, loads, commit: values.commit })],
   ["client", (folder) => benchClient(folder, rounds)],
-  ["peers", (folder) => benchPeers(folder, { ...peersOptions, isBulkOnly: false })],
-  ["bulk", (folder) => benchPeers(folder, { ...peersOptions, isBulkOnly: true })],
 ]);
+for (const [name, group] of Object.entries(peerGroups)) {
+  parts.set(name, (folder) => benchPeers(folder, name, group, peersOptions));
+}
 
 // A benchmark's servers are stopped when this process exits, but an unhandled signal would skip the exit handlers.
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1));
 
-const named = [...positionals, ...(["cluster", "peers"] as const).filter((name) => values[name])];
+const words = [...positionals, ...(["cluster", "peers"] as const).filter((name) => values[name])];
+const groups = Object.keys(peerGroups);
+const peers = words.some((word) => groups.includes(word)) ? [] : groups;
+const named = words.flatMap((word) => (word === "peers" ? peers : [word]));
 // These benchmarks occupy the whole machine for minutes, so they run only on request.
-const onRequest = ["client", "cluster", "lifecycle", "released", "peers", "bulk"];
+const onRequest = ["client", "cluster", "lifecycle", "released", ...groups];
 const usual = [...parts.keys()].filter((name) => !onRequest.includes(name));
 for (const name of named.length > 0 ? named : usual) {
   const part = parts.get(name);
-  if (!part) throw new Error(`There is no benchmark "${name}". Choose from: ${[...parts.keys()].join(", ")}`);
+  if (!part) throw new Error(`There is no benchmark "${name}". Choose from: peers, ${[...parts.keys()].join(", ")}`);
   await part(values.folder);
 }
 

@@ -9,44 +9,63 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import packageFile from "../package.json" with { type: "json" };
 import { compareCommandLine } from "./peers/command-line.ts";
-import type { Rounds } from "./peers/compare.ts";
 import { etcd } from "./peers/etcd.ts";
 import { jetStream } from "./peers/jetstream.ts";
 import { machineFacts } from "./peers/machine.ts";
-import { type FoundProgram, type FoundPrograms, find, install, installHint, type Program } from "./peers/programs.ts";
+import {
+  type FoundProgram,
+  type FoundPrograms,
+  find,
+  install,
+  installHint,
+  type Program,
+  type ProgramKey,
+} from "./peers/programs.ts";
 import { redis } from "./peers/redis.ts";
-import { jsonOf, type Measurement, type Report, tablesOf } from "./peers/report.ts";
+import { jsonOf, type Measurement, type Report, type Reports, tablesOf } from "./peers/report.ts";
 import { compareLarge, compareSmall } from "./peers/standalone.ts";
 import { compareThreeNodes } from "./peers/three-nodes.ts";
+import { compareWeb, type WebOptions } from "./peers/web.ts";
+import { electric, ursula } from "./peers/web-servers.ts";
 
-export interface PeersOptions extends Rounds {
+export interface PeersOptions extends WebOptions {
   /** Installs peers that are missing. */
   readonly install: boolean;
-  /** Compares only large appends, reads and the command line. */
-  readonly isBulkOnly: boolean;
-  /** File for the figures. */
+  /** File for the figures. It keeps those of groups that don't run. */
   readonly json: string | undefined;
 }
 
-/** Prints tables, and writes JSON if asked to. */
-export async function benchPeers(parent: string, options: PeersOptions): Promise<void> {
-  const programs: FoundPrograms = {
-    etcd: present(etcd, options),
-    redis: present(redis, options),
-    jetStream: present(jetStream, options),
-  };
+interface Group {
+  readonly programs: Readonly<Partial<Record<ProgramKey, Program>>>;
+  readonly parts: readonly ((folder: string, programs: FoundPrograms, options: WebOptions) => Promise<Measurement[]>)[];
+}
+
+/** The groups of work. Each can be run and recorded by itself. */
+export const peerGroups: Readonly<Record<string, Group>> = {
+  small: { programs: { etcd, redis, jetStream }, parts: [compareSmall] },
+  "three-nodes": { programs: { etcd }, parts: [compareThreeNodes] },
+  bulk: { programs: { redis, jetStream }, parts: [compareLarge, compareCommandLine] },
+  web: { programs: { electric, ursula }, parts: [compareWeb] },
+};
+
+/** Prints the tables of a group, and writes JSON if asked to. */
+export async function benchPeers(parent: string, name: string, group: Group, options: PeersOptions): Promise<void> {
+  const found = Object.entries(group.programs).map(([key, program]) => [key, present(program, options)] as const);
+  const programs: FoundPrograms = Object.fromEntries(found);
   const folder = fs.mkdtempSync(path.join(parent, "tailrace-bench-"));
   try {
     const machine = await machineFacts(folder, options.seconds);
     const measurements: Measurement[] = [];
-    const smallParts = options.isBulkOnly ? [] : [compareSmall, compareThreeNodes];
-    for (const part of [...smallParts, compareLarge, compareCommandLine]) {
+    for (const part of group.parts) {
       const own = fs.mkdtempSync(path.join(folder, "part-"));
       measurements.push(...(await part(own, programs, options)));
       fs.rmSync(own, { recursive: true });
     }
+    const choices = (["loads", "servers"] as const)
+      .map((flag) => (options[flag] ? ` --${flag} ${options[flag]}` : ""))
+      .join("");
     const report: Report = {
-      command: `npm run bench -- ${options.isBulkOnly ? "bulk" : "--peers"} --rounds ${options.rounds} --seconds ${options.seconds}`,
+      command: `npm run bench -- --peers ${name} --rounds ${options.rounds} --seconds ${options.seconds}${choices}`,
       machine,
       systems: [
         tailraceItself(),
@@ -56,11 +75,16 @@ export async function benchPeers(parent: string, options: PeersOptions): Promise
       ],
       measurements,
     };
-    console.log(tablesOf(report));
-    if (options.json !== undefined) fs.writeFileSync(options.json, jsonOf(report));
+    console.log(`${tablesOf(report)}\n`);
+    if (options.json !== undefined) record(options.json, name, report);
   } finally {
     fs.rmSync(folder, { recursive: true, maxRetries: 10 });
   }
+}
+
+function record(file: string, group: string, report: Report): void {
+  const earlier: Reports = fs.existsSync(file) ? JSON.parse(fs.readFileSync(file, "utf8")) : {};
+  fs.writeFileSync(file, jsonOf({ ...earlier, [group]: report }));
 }
 
 function present(program: Program, options: PeersOptions): FoundProgram | undefined {
@@ -79,7 +103,8 @@ function present(program: Program, options: PeersOptions): FoundProgram | undefi
 }
 
 function tailraceItself(): Report["systems"][number] {
-  const { stdout } = spawnSync("git", ["describe", "--always", "--dirty"], { encoding: "utf8" });
-  const commit = stdout?.trim() || "unknown";
+  const git = (...args: string[]) => spawnSync("git", args, { encoding: "utf8" }).stdout?.trim();
+  // Only the sources count, because an earlier group of the same run has changed the figures.
+  const commit = (git("describe", "--always") || "unknown") + (git("status", "--porcelain", "src") ? "-dirty" : "");
   return { name: "tailrace", version: `${packageFile.version}, commit ${commit}`, settings: "defaults" };
 }

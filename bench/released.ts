@@ -1,6 +1,7 @@
 /**
- * `npm run bench -- released`: compares this checkout with the released version. It alternates between them on the same
- * machine, and takes the median of several rounds. The ratios show whether this version is slower.
+ * `npm run bench -- released`: compares this checkout with the released version, or with `--commit`. It alternates
+ * between them on the same machine, and takes the median of several rounds. The ratios show whether this version is
+ * slower.
  * @module
  */
 import * as fs from "node:fs";
@@ -9,67 +10,88 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { freePorts } from "../src/cli/serve/free-ports.ts";
 import { AppendRequestSchema, AppendStreamRequestSchema } from "../src/wire/gen/tailrace/v1/log_pb.ts";
 import { releasedCommit, unpackReleased } from "../test/support/released.ts";
+import { chosen } from "./chosen.ts";
 import { grpcMethod, grpcStreams } from "./cluster/grpc-method.ts";
 import { measure } from "./cluster/load.ts";
 import { BenchNode, host, startThree } from "./cluster/node.ts";
 import { leaderOf } from "./cluster.ts";
-import type { Subject } from "./peers/compare.ts";
+import type { Rounds, Subject } from "./peers/compare.ts";
 import { oneAtATime, throughput } from "./peers/subjects.ts";
 import { largeBytes } from "./peers/system.ts";
 import { longReadBytes, tailraceAt } from "./peers/tailrace.ts";
 
-const rounds = 5;
-const duration = { warmMs: 500, measuredMs: 3_000 };
 const manyStreams = 1_000;
 const startStreams = 10_000;
 const unaryInFlight = 64;
 const record = { value: new Uint8Array(100).fill(7) };
 
+export interface ReleasedOptions extends Rounds {
+  /** The commit to compare with. Undefined for the first release. */
+  readonly commit: string | undefined;
+  /** Undefined for all. */
+  readonly loads: readonly string[] | undefined;
+}
+
+interface Run extends Rounds {
+  readonly commit: string;
+  /** The folder with that commit's files. */
+  readonly sources: string;
+}
+
+const loads = { appends: compareAppends, reads: compareReads, cluster: compareClusters, start: compareStarts };
+
 /** Prints a line for each figure. */
-export async function benchReleased(parent: string): Promise<void> {
+export async function benchReleased(parent: string, options: ReleasedOptions): Promise<void> {
   const folder = fs.mkdtempSync(path.join(parent, "tailrace-bench-"));
   try {
-    const sources = path.join(folder, "released-sources");
-    fs.mkdirSync(sources);
-    unpackReleased(sources);
-    const pair = await startPair(path.join(folder, "appends"), sources);
-    for (const streams of [1, manyStreams]) {
-      const to = streams === 1 ? "one stream" : `${streams} streams`;
-      await compare(`unary appends to ${to}`, pair, (node) => unary(node, streams));
-      await compare(`streaming appends to ${to}`, pair, (node) => streaming(node, streams));
-    }
-    await compareReads(pair);
-    for (const node of pair) await node.end("SIGTERM");
-    await compareClusters(folder, sources);
-    await compareStarts(path.join(folder, "starts"), sources);
+    const run = {
+      ...options,
+      commit: options.commit ?? releasedCommit,
+      sources: path.join(folder, "released-sources"),
+    };
+    fs.mkdirSync(run.sources);
+    unpackReleased(run.sources, run.commit);
+    for (const load of chosen("loads", loads, options.loads))
+      await load(fs.mkdtempSync(path.join(folder, "load-")), run);
   } finally {
     fs.rmSync(folder, { recursive: true });
   }
 }
 
+async function compareAppends(folder: string, run: Run): Promise<void> {
+  const pair = await startPair(folder, run.sources);
+  for (const streams of [1, manyStreams]) {
+    const to = streams === 1 ? "one stream" : `${streams} streams`;
+    await compare(`unary appends to ${to}`, pair, run, (node) => unary(node, streams, run));
+    await compare(`streaming appends to ${to}`, pair, run, (node) => streaming(node, streams, run));
+  }
+  for (const node of pair) await node.end("SIGTERM");
+}
+
 /** Reads and tails of stored batches of 100 KB. */
-async function compareReads(pair: Pair): Promise<void> {
+async function compareReads(folder: string, run: Run): Promise<void> {
+  const pair = await startPair(folder, run.sources);
   const batches = 1_000;
   for (const node of pair) {
     const append = await tailraceAt(node).largeAppends();
     for (let count = 0; count < batches; count += 10) await Promise.all(Array.from({ length: 10 }, append));
   }
-  const megabytes = async (subject: Subject) => ({ "MB/s": await subject.run(1) });
-  await compare("reads of 1 MB", pair, async (node) => {
+  const megabytes = async (subject: Subject) => ({ "MB/s": await subject.run(run.seconds) });
+  await compare("reads of 1 MB", pair, run, async (node) => {
     const call = await tailraceAt(node).longReads(batches);
     return await megabytes(throughput({ name: node.name, call }, longReadBytes));
   });
-  await compare("tails", pair, async (node) => {
+  await compare("tails", pair, run, async (node) => {
     const call = await tailraceAt(node).tails(batches);
     return await megabytes(oneAtATime({ name: node.name, call }, batches * largeBytes));
   });
+  for (const node of pair) await node.end("SIGTERM");
 }
 
-/** Uses separate nodes, because the faster node has more data after the appends. */
-async function compareStarts(folder: string, sources: string): Promise<void> {
-  const pair = await startPair(folder, sources);
+async function compareStarts(folder: string, run: Run): Promise<void> {
+  const pair = await startPair(folder, run.sources);
   for (const node of pair) await makeStreams(node);
-  await compare(`start with ${startStreams} streams`, pair, async (node) => {
+  await compare(`start with ${startStreams} streams`, pair, run, async (node) => {
     await node.end("SIGTERM");
     const beginMs = performance.now();
     node.start();
@@ -84,7 +106,6 @@ async function compareStarts(folder: string, sources: string): Promise<void> {
 type Pair = readonly [BenchNode, BenchNode];
 
 async function startPair(folder: string, sources: string): Promise<Pair> {
-  fs.mkdirSync(folder);
   const [one = 0, other = 0] = await freePorts(host, 2);
   const pair: Pair = [
     new BenchNode("new", { port: one, peerPort: 0, folder }, []),
@@ -95,15 +116,15 @@ async function startPair(folder: string, sources: string): Promise<Pair> {
 }
 
 /** Two clusters of three nodes. Requests go to their leaders. */
-async function compareClusters(folder: string, sources: string): Promise<void> {
+async function compareClusters(folder: string, run: Run): Promise<void> {
   const folders = ["new-cluster", "released-cluster"].map((name) => path.join(folder, name));
   for (const name of folders) fs.mkdirSync(name);
   const [now = [], then = []] = await Promise.all(
-    folders.map((name, i) => startThree(name, i === 0 ? undefined : sources)),
+    folders.map((name, i) => startThree(name, i === 0 ? undefined : run.sources)),
   );
   const leaders: Pair = [await leaderOf(now, "s0"), await leaderOf(then, "s0")];
-  await compare("unary appends to three nodes", leaders, (node) => unary(node, 1));
-  await compare("streaming appends to three nodes", leaders, (node) => streaming(node, 1));
+  await compare("unary appends to three nodes", leaders, run, (node) => unary(node, 1, run));
+  await compare("streaming appends to three nodes", leaders, run, (node) => streaming(node, 1, run));
   for (const node of [...now, ...then]) await node.end("SIGTERM");
 }
 
@@ -111,7 +132,12 @@ async function compareClusters(folder: string, sources: string): Promise<void> {
 type Figures = Readonly<Record<string, number>>;
 
 /** Prints a line for each figure. If other processes use the CPUs too, CPU time is more meaningful than a rate. */
-async function compare(what: string, pair: Pair, measured: (node: BenchNode) => Promise<Figures>): Promise<void> {
+async function compare(
+  what: string,
+  pair: Pair,
+  { rounds, commit }: Run,
+  measured: (node: BenchNode) => Promise<Figures>,
+): Promise<void> {
   const [now, then]: readonly [Figures[], Figures[]] = [[], []];
   for (let round = 0; round < rounds; round++) {
     // Alternate the order, because a node may be slowed down by the other node's pending disk writes.
@@ -124,9 +150,7 @@ async function compare(what: string, pair: Pair, measured: (node: BenchNode) => 
     const medians = [now, then].map((all) => median(all.map((figures) => figures[name] ?? Number.NaN)));
     const [ours = Number.NaN, theirs = Number.NaN] = medians;
     const line = `released: ${what}, ${name}`.padEnd(64);
-    console.log(
-      `${line} ${ours.toFixed(0)}, ${theirs.toFixed(0)} with ${releasedCommit}: ${(ours / theirs).toFixed(2)}`,
-    );
+    console.log(`${line} ${ours.toFixed(0)}, ${theirs.toFixed(0)} with ${commit}: ${(ours / theirs).toFixed(2)}`);
   }
 }
 
@@ -134,13 +158,13 @@ function median(values: readonly number[]): number {
   return values.toSorted((a, b) => a - b)[Math.floor(values.length / 2)] ?? Number.NaN;
 }
 
-async function unary(node: BenchNode, streams: number): Promise<Figures> {
+async function unary(node: BenchNode, streams: number, { seconds }: Rounds): Promise<Figures> {
   const messages = Array.from({ length: streams }, (_, i) =>
     toBinary(AppendRequestSchema, create(AppendRequestSchema, { stream: `s${i}`, records: [record] })),
   );
   const method = grpcMethod(node.url, "/tailrace.v1.LogService/Append");
   let next = 0;
-  const figures = await appends(node, unaryInFlight, () =>
+  const figures = await appends(node, { inFlight: unaryInFlight, seconds }, () =>
     method.call(messages[next++ % messages.length] ?? new Uint8Array(0)),
   );
   method.close();
@@ -148,7 +172,7 @@ async function unary(node: BenchNode, streams: number): Promise<Figures> {
 }
 
 /** Opens one call per stream. A single stream has 64 requests in flight; with many streams, each has one. */
-async function streaming(node: BenchNode, streams: number): Promise<Figures> {
+async function streaming(node: BenchNode, streams: number, { seconds }: Rounds): Promise<Figures> {
   const connection = grpcStreams(node.url, "/tailrace.v1.LogService/AppendStream");
   const calls = Array.from({ length: streams }, () => connection.open());
   const messages = calls.map((_, i) =>
@@ -159,7 +183,7 @@ async function streaming(node: BenchNode, streams: number): Promise<Figures> {
     const at = worker % streams;
     await calls[at]?.send(messages[at] ?? new Uint8Array(0));
   };
-  const figures = await appends(node, inFlight, send);
+  const figures = await appends(node, { inFlight, seconds }, send);
   for (const call of calls) call.close();
   connection.close();
   return figures;
@@ -167,7 +191,7 @@ async function streaming(node: BenchNode, streams: number): Promise<Figures> {
 
 async function appends(
   node: BenchNode,
-  inFlight: number,
+  { inFlight, seconds }: { inFlight: number; seconds: number },
   append: (worker: number) => Promise<unknown>,
 ): Promise<Figures> {
   const beginS = node.cpuS();
@@ -176,7 +200,7 @@ async function appends(
     await append(worker);
     count += 1;
   };
-  const { perS } = await measure(inFlight, counted, duration);
+  const { perS } = await measure(inFlight, counted, { warmMs: 250 * seconds, measuredMs: 1_000 * seconds });
   return { "a second": perS, "µs of CPU each": (1e6 * (node.cpuS() - beginS)) / count };
 }
 

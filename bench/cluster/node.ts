@@ -94,8 +94,7 @@ export class BenchNode {
 
   /** CPU time used so far, in seconds. */
   cpuS(): number {
-    const fields = fs.readFileSync(`/proc/${this.#child.pid}/stat`, "utf8").split(") ")[1]?.split(" ") ?? [];
-    return (Number(fields[11]) + Number(fields[12])) / ticksPerS;
+    return cpuS(this.#child.pid);
   }
 
   /** Anonymous memory, in bytes. */
@@ -113,6 +112,12 @@ export class BenchNode {
       0,
     );
   }
+}
+
+/** The CPU time of a process, in seconds. */
+export function cpuS(pid: number | undefined): number {
+  const fields = fs.readFileSync(`/proc/${pid}/stat`, "utf8").split(") ")[1]?.split(" ") ?? [];
+  return (Number(fields[11]) + Number(fields[12])) / ticksPerS;
 }
 
 /** The anonymous memory of a process, which excludes file-backed pages. */

@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import * as fs from "node:fs";
-import { residentBytes } from "../cluster/node.ts";
+import { cpuS, residentBytes } from "../cluster/node.ts";
 import type { ServerProcess } from "./system.ts";
 
 const readyMaxMs = 60_000;
@@ -59,6 +59,10 @@ export class PeerProcess implements ServerProcess {
   async end(signal: "SIGKILL" | "SIGTERM"): Promise<void> {
     this.#child.kill(signal);
     await this.#ended;
+  }
+
+  cpuS(): number {
+    return cpuS(this.#child.pid);
   }
 
   residentBytes(): number {

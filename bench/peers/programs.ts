@@ -11,15 +11,15 @@ import * as path from "node:path";
 export interface Program {
   readonly name: string;
   readonly command: string;
-  /** Extracts the version from the output of `--version`. */
-  readonly versionIn: RegExp;
+  /** Extracts the version from the output of `--version`. If undefined, cargo's list of installed crates has it. */
+  readonly versionIn: RegExp | undefined;
   /** The parts of its configuration that affect the results. */
   readonly settings: string;
   readonly source: Source;
 }
 
 type Source =
-  | { readonly kind: "go"; readonly package: string; readonly version: string }
+  | { readonly kind: "go" | "cargo"; readonly package: string; readonly version: string }
   | { readonly kind: "apt"; readonly package: string; readonly file: string };
 
 /** A program on this machine. */
@@ -30,22 +30,38 @@ export interface FoundProgram {
   readonly settings: string;
 }
 
-/** A missing program is undefined. */
-export type FoundPrograms = Readonly<Record<"etcd" | "redis" | "jetStream", FoundProgram | undefined>>;
+export type ProgramKey = "etcd" | "redis" | "jetStream" | "electric" | "ursula";
 
-/** The program from PATH or from the folder of `go install`; undefined if it is in neither. */
-export function find({ name, command, versionIn, settings }: Program): FoundProgram | undefined {
-  const folders = [...(process.env["PATH"] ?? "").split(path.delimiter), programsFolder()];
+/** A missing program is undefined. */
+export type FoundPrograms = Readonly<Partial<Record<ProgramKey, FoundProgram | undefined>>>;
+
+/** The program from PATH, or from the folder of `go install` or `cargo install`; undefined if it is missing. */
+export function find(program: Program): FoundProgram | undefined {
+  const { name, command, settings } = program;
+  const onPath = (process.env["PATH"] ?? "").split(path.delimiter);
+  const folders = [...onPath, programsFolder(), path.join(cargoFolder(), "bin")];
   const file = folders.map((folder) => path.join(folder, command)).find((candidate) => fs.existsSync(candidate));
   if (file === undefined) return undefined;
-  const { stdout } = spawnSync(file, ["--version"], { encoding: "utf8" });
-  const [, version = "of unknown version"] = versionIn.exec(stdout) ?? [];
-  return { name, path: file, version, settings };
+  return { name, path: file, version: versionOf(program, file) ?? "of unknown version", settings };
+}
+
+function versionOf({ versionIn, source }: Program, file: string): string | undefined {
+  if (versionIn) return versionIn.exec(spawnSync(file, ["--version"], { encoding: "utf8" }).stdout)?.[1];
+  const crates = path.join(fs.realpathSync(file), "../../.crates.toml");
+  if (!fs.existsSync(crates)) return undefined;
+  return new RegExp(`^"${source.package} (\\S+)`, "m").exec(fs.readFileSync(crates, "utf8"))?.[1];
 }
 
 /** How to install the program by hand. */
 export function installHint({ source }: Program): string {
-  return source.kind === "apt" ? `apt-get install ${source.package}` : `Go module ${source.package}@${source.version}`;
+  switch (source.kind) {
+    case "apt":
+      return `apt-get install ${source.package}`;
+    case "go":
+      return `Go module ${source.package}@${source.version}`;
+    case "cargo":
+      return `cargo install ${source.package} --version ${source.version} --locked`;
+  }
 }
 
 /** @throws {Error} with the failed command and its output. */
@@ -59,6 +75,10 @@ export function install(program: Program): void {
     fs.mkdirSync(programsFolder(), { recursive: true });
     fs.rmSync(link, { force: true });
     fs.symlinkSync(source.file, link);
+    return;
+  }
+  if (source.kind === "cargo") {
+    run("cargo", ["install", source.package, "--version", source.version, "--locked", "--root", cargoFolder()]);
     return;
   }
   // `go install` rejects modules with `replace` directives, such as etcd's. So build the program as a dependency of a
@@ -77,6 +97,12 @@ export function install(program: Program): void {
 function programsFolder(): string {
   const { GOBIN, GOPATH } = process.env;
   return GOBIN || path.join(GOPATH || path.join(os.homedir(), "go"), "bin");
+}
+
+/** The root of `cargo install`. */
+function cargoFolder(): string {
+  const { CARGO_INSTALL_ROOT, CARGO_HOME } = process.env;
+  return CARGO_INSTALL_ROOT || CARGO_HOME || path.join(os.homedir(), ".cargo");
 }
 
 function run(command: string, args: readonly string[], cwd?: string): void {

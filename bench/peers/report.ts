@@ -11,7 +11,7 @@ export interface Measurement {
   readonly sides: readonly Side[];
 }
 
-export type Unit = "/s" | "MB/s" | "ms" | "MB";
+export type Unit = "/s" | "MB/s" | "ms" | "µs" | "MB" | "kB";
 
 export interface Side {
   readonly name: string;
@@ -26,6 +26,9 @@ export interface Report {
   readonly systems: readonly { readonly name: string; readonly version: string; readonly settings: string }[];
   readonly measurements: readonly Measurement[];
 }
+
+/** The latest report of each group of work, by the group's name. Groups may come from different runs. */
+export type Reports = Readonly<Record<string, Report>>;
 
 /** The measurements, the systems and the machine, in Markdown. */
 export function tablesOf({ machine, systems, measurements }: Report): string {
@@ -69,8 +72,13 @@ function table(heads: readonly string[], rows: readonly (readonly string[])[]): 
   return [line(heads), line(widths.map((width) => "-".repeat(width))), ...rows.map(line)];
 }
 
-/** The report with medians and ratios. */
-export function jsonOf(report: Report): string {
+/** The reports with medians and ratios. */
+export function jsonOf(reports: Reports): string {
+  const entries = Object.entries(reports).map(([group, report]) => [group, withMedians(report)]);
+  return `${JSON.stringify(Object.fromEntries(entries), undefined, 2)}\n`;
+}
+
+function withMedians(report: Report): Report {
   const measurements = report.measurements.map(({ work, unit, sides }) => ({
     work,
     unit,
@@ -81,7 +89,7 @@ export function jsonOf(report: Report): string {
       ...(i > 0 && { ratio: ratioOf(sides[0], side) }),
     })),
   }));
-  return `${JSON.stringify({ ...report, measurements }, undefined, 2)}\n`;
+  return { ...report, measurements };
 }
 
 export function formatMedian(side: Side | undefined, unit: Unit): string {

@@ -25,6 +25,8 @@ export interface ServerProcess {
   end(signal: "SIGKILL" | "SIGTERM"): Promise<void>;
   /** Excludes file-backed pages. */
   residentBytes(): number;
+  /** CPU time of all threads so far, in seconds. */
+  cpuS(): number;
 }
 
 export const smallValue = new Uint8Array(100).fill(7);

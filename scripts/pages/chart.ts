@@ -2,7 +2,7 @@
  * The headline figures as a bar chart in SVG. Each kind of work has its own scale, which begins at 0.
  * @module
  */
-import { formatMedian, type Measurement, median, type Report } from "../../bench/peers/report.ts";
+import { formatMedian, type Measurement, median, type Reports } from "../../bench/peers/report.ts";
 import { headlinesOf } from "./figures.ts";
 
 const width = 720;
@@ -11,9 +11,9 @@ const rowHeight = 24;
 const barLeft = 150;
 const barMaxWidth = 470;
 
-export function chartOf(report: Report): string {
+export function chartOf(reports: Reports): string {
   let top = margin;
-  const groups = headlinesOf(report).flatMap((measurement) => {
+  const groups = headlinesOf(reports).flatMap((measurement) => {
     const elements = groupOf(measurement, top);
     top += (measurement.sides.length + 1.5) * rowHeight;
     return elements;

@@ -1,8 +1,15 @@
 /**
- * The figures of the last benchmark run, as tables.
+ * The figures of the latest run of each benchmark, as tables.
  * @module
  */
-import { formatMedian, type Measurement, type Report, ratioOf, tablesOf } from "../../bench/peers/report.ts";
+import {
+  compared,
+  formatMedian,
+  type Measurement,
+  type Report,
+  type Reports,
+  ratioOf,
+} from "../../bench/peers/report.ts";
 import { present } from "../../src/base/assert.ts";
 import { type Parts, table } from "./markdown.ts";
 
@@ -14,17 +21,41 @@ const headlineWork = [
   "read 100 KB, 16 in flight",
 ];
 
-export function headlinesOf({ measurements }: Report): Measurement[] {
+export function headlinesOf(reports: Reports): Measurement[] {
+  const measurements = Object.values(reports).flatMap((report) => report.measurements);
   const measured = (work: string) => measurements.find((each) => each.work === work);
   return headlineWork.map((work) => present(measured(work), `the benchmark has measured "${work}"`));
 }
 
-export function figureParts(report: Report): Parts {
-  return { figures: tablesOf(report) };
+export function figureParts(reports: Reports): Parts {
+  const groups = Object.entries(reports).map(([group, report]) => [`figures of ${group}`, groupOf(report)]);
+  return { ...Object.fromEntries(groups), runs: runsOf(reports) };
 }
 
-export function headlineParts(report: Report): Parts {
-  const rows = headlinesOf(report).map(({ work, unit, sides: [ours, ...others] }) => [
+function groupOf({ command, measurements }: Report): string {
+  return `    ${command}\n\n${compared(measurements)}`;
+}
+
+/** A column for each group, with the versions and the machine of its run. Then the settings of each system. */
+function runsOf(reports: Reports): string {
+  const all = Object.values(reports);
+  const settings = new Map(
+    all.flatMap(({ systems }) => systems.map(({ name, settings }) => [name, settings] as const)),
+  );
+  const versions = [...settings.keys()].map((system) => [
+    system,
+    ...all.map(({ systems }) => systems.find(({ name }) => name === system)?.version ?? ""),
+  ]);
+  const facts = Object.keys(all[0]?.machine ?? {}).map((fact) => [
+    fact,
+    ...all.map(({ machine }) => machine[fact]?.toLocaleString("en") ?? ""),
+  ]);
+  const heads = ["run", ...Object.keys(reports).map((group) => `\`${group}\``)];
+  return `${table(heads, [...versions, ...facts])}\n\n${table(["system", "settings"], [...settings])}`;
+}
+
+export function headlineParts(reports: Reports): Parts {
+  const rows = headlinesOf(reports).map(({ work, unit, sides: [ours, ...others] }) => [
     work,
     formatMedian(ours, unit),
     others.map((other) => `${ratioOf(ours, other).toPrecision(2)} × ${other.name}`).join(", "),

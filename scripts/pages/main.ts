@@ -17,16 +17,16 @@ import { settingParts } from "./settings.ts";
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const [output = root] = process.argv.slice(2);
 const read = (file: string) => fs.readFileSync(path.join(root, file), "utf8");
-const report = JSON.parse(read("bench/figures.json"));
+const reports = JSON.parse(read("bench/figures.json"));
 
 write("docs/reference/commands.md", commandsPage());
 write("docs/reference/rpc.md", rpcPage());
-write("docs/reference/performance.svg", chartOf(report));
+write("docs/reference/performance.svg", chartOf(reports));
 for (const [page, parts] of Object.entries({
   "docs/reference/settings.md": settingParts(),
   "docs/reference/metrics.md": metricParts(),
-  "docs/reference/performance.md": figureParts(report),
-  "README.md": headlineParts(report),
+  "docs/reference/performance.md": figureParts(reports),
+  "README.md": headlineParts(reports),
 })) {
   write(page, withParts(page, read(page), parts));
 }

@@ -43,7 +43,7 @@ describe("the report of `npm run bench -- --peers`", () => {
   });
 
   test("the JSON has each round, the medians and the ratios", () => {
-    assert.deepEqual(JSON.parse(jsonOf(report)), {
+    assert.deepEqual(JSON.parse(jsonOf({ small: report })).small, {
       ...report,
       measurements: [
         {

@@ -4,6 +4,7 @@
  */
 import type * as http from "node:http";
 import type * as http2 from "node:http2";
+import type * as net from "node:net";
 import { plainBytes } from "../base/bytes.ts";
 import {
   aheadMaxBytes,
@@ -14,6 +15,7 @@ import {
   type ResponseHeaders,
   resetCodes,
 } from "./exchange.ts";
+import { chunkOf, framedMaxBytes } from "./http1-chunks.ts";
 
 export type Incoming = http.IncomingMessage | http2.Http2ServerRequest;
 export type Outgoing = http.ServerResponse | http2.Http2ServerResponse;
@@ -21,6 +23,11 @@ export type Outgoing = http.ServerResponse | http2.Http2ServerResponse;
 export interface NodeExchangeOptions extends ExchangeOptions {
   /** Overrides the request's path and query. Set when the app is mounted below a path prefix. */
   readonly url?: string;
+  /**
+   * The socket of an HTTP/1.1 connection, if the exchange may write to it. Undefined on a host's server, which may
+   * intercept the writes of its responses.
+   */
+  readonly socket?: net.Socket;
 }
 
 export class NodeExchange extends Exchange {
@@ -30,22 +37,30 @@ export class NodeExchange extends Exchange {
   readonly headers: Incoming["headers"];
   readonly #incoming: Incoming;
   readonly #outgoing: Outgoing;
+  readonly #socket: net.Socket | undefined;
+  /** Whether the runtime sends the body in chunks. */
+  #isChunked = false;
+  /** Set once the head of a chunked response is in the socket, so that chunks can follow it there. */
+  #chunkSocket: net.Socket | undefined;
   #reader: BodyReader | undefined;
   /** Bytes that the reader has received, but not yet reported with `taken`. Always 0 unless the reader `isPaced`. */
   #heldBytes = 0;
   #isSocketPaused = false;
+  /** Whether a "drain" event is awaited. */
+  #isFull = false;
 
   constructor(incoming: Incoming, outgoing: Outgoing, options: NodeExchangeOptions) {
     super(options);
     this.#incoming = incoming;
     this.#outgoing = outgoing;
+    this.#socket = options.socket;
     this.httpVersion = incoming.httpVersion;
     this.method = incoming.method ?? "";
     this.url = options.url ?? incoming.url ?? "/";
     this.headers = incoming.headers;
     // A client may disconnect at any time. Without a listener, the error would end the process.
-    incoming.on("error", () => {});
-    outgoing.on("error", () => {});
+    incoming.on("error", ignore);
+    outgoing.on("error", ignore);
     const onClose = () => {
       // The connection may carry another request.
       this.#resumeSocket();
@@ -131,22 +146,49 @@ export class NodeExchange extends Exchange {
   }
 
   protected sendHead(status: number, headers: ResponseHeaders, extra: ResponseHeaders | undefined): void {
-    if (!this.#outgoing.headersSent) this.#outgoing.writeHead(status, { ...extra, ...headers });
+    if (this.#outgoing.headersSent) return;
+    const hasBody = status !== 204 && status !== 304;
+    this.#isChunked = hasBody && this.httpVersion === "1.1" && headers["content-length"] === undefined;
+    this.#outgoing.writeHead(status, extra === undefined ? headers : { ...extra, ...headers });
+  }
+
+  protected override flushHead(): void {
+    const outgoing = this.#outgoing;
+    if (this.isClosed || isHttp2Response(outgoing)) return;
+    outgoing.flushHeaders();
+    // The response to a pipelined request gets the socket only after the earlier responses. The runtime queues its data.
+    if (this.#isChunked && outgoing.socket === this.#socket) this.#chunkSocket = this.#socket;
   }
 
   protected sendPiece(piece: Uint8Array): boolean {
+    const socket = this.#chunkSocket;
+    if (socket?.writable && piece.length > 0 && piece.length <= framedMaxBytes && !this.#outgoing.writableEnded) {
+      return socket.write(chunkOf(piece)) || this.#awaitDrain(socket);
+    }
     const outgoing = this.#outgoing;
     // The two kinds of `write` have different signatures, so their union can't be called.
     const isWritable = isHttp2Response(outgoing) ? outgoing.write(piece) : outgoing.write(piece);
-    if (!isWritable) outgoing.once("drain", () => this.drained());
-    return isWritable;
+    return isWritable || this.#awaitDrain(outgoing);
+  }
+
+  #awaitDrain(full: net.Socket | Outgoing): false {
+    if (this.#isFull) return false;
+    this.#isFull = true;
+    full.once("drain", () => {
+      this.#isFull = false;
+      this.drained();
+    });
+    return false;
   }
 
   protected sendEnd(last: Uint8Array | undefined, trailers: ResponseHeaders | undefined): void {
     const outgoing = this.#outgoing;
     if (trailers !== undefined) outgoing.addTrailers(trailers);
+    // Bun would send the head and the body in separate packets.
+    this.#socket?.cork();
     if (last === undefined) outgoing.end();
     else outgoing.end(last);
+    this.#socket?.uncork();
   }
 
   protected reset(why: ResetReason): void {
@@ -155,6 +197,8 @@ export class NodeExchange extends Exchange {
     else this.#incoming.socket.destroy();
   }
 }
+
+function ignore(): void {}
 
 function isGone(outgoing: Outgoing): boolean {
   return isHttp2Response(outgoing) ? outgoing.stream?.destroyed !== false : outgoing.destroyed;

@@ -477,8 +477,12 @@ export class Port {
         else if (connection.calls === 0) connection.onIdle?.();
       });
     }
+    const { clock, answerStallMaxMs, proxies } = this.#options;
     const exchange = new NodeExchange(incoming, outgoing, {
-      ...this.#options,
+      clock,
+      answerStallMaxMs,
+      proxies,
+      socket,
       certificate: connection?.certificate,
       proxiedAddress: connection?.proxiedAddress,
       isStopping: () =>

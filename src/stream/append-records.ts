@@ -193,8 +193,10 @@ async function resolveDenial(log: StreamLog, { denial, basis }: NotAdmitted): Pr
     throw explainNoSpace(error, cannotAppend(log), { stream: name });
   }
   if (denial.kind === "rejected") throw denial.error;
-  const { first } = denial;
-  return first === undefined ? { streamId: stored.id, duplicate: true, ...closedIn(log) } : receiptOf(log, first);
+  const { first, lastSequence } = denial;
+  const duplicate: AppendResult =
+    first === undefined ? { streamId: stored.id, duplicate: true, ...closedIn(log) } : receiptOf(log, first);
+  return lastSequence === undefined ? duplicate : { ...duplicate, lastSequence };
 }
 
 /** A committed duplicate gets its receipt even if the log rejects appends. */

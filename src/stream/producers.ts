@@ -85,8 +85,11 @@ export class RecentBatches {
 export type Verdict =
   /** The batch is the producer's next one. */
   | { readonly kind: "next" }
-  /** The log already has the batch. `first` is the original, or undefined if that is too old to be remembered. */
-  | { readonly kind: "duplicate"; readonly first: ProducedBatch | undefined }
+  /**
+   * The log already has the batch. `first` is the original, or undefined if that is too old to be remembered.
+   * `lastSequence` is set if the producer has stored later batches.
+   */
+  | { readonly kind: "duplicate"; readonly first: ProducedBatch | undefined; readonly lastSequence?: number }
   /** The batch's epoch is below the producer's current epoch. `expected` is the next batch of the current epoch. */
   | { readonly kind: "stale_epoch"; readonly expected: ExpectedBatch }
   | { readonly kind: "sequence_gap"; readonly expected: ExpectedBatch }
@@ -159,7 +162,8 @@ export class Producers {
     }
     if (sequence === next) return { kind: "next" };
     if (sequence > next) return { kind: "sequence_gap", expected: { epoch, sequence: next } };
-    return { kind: "duplicate", first: known.batches[known.batches.length - (next - sequence)] };
+    const first = known.batches[known.batches.length - (next - sequence)];
+    return sequence === next - 1 ? { kind: "duplicate", first } : { kind: "duplicate", first, lastSequence: next - 1 };
   }
 
   /** For a retry of a producer's first batch: whether the producer may have been forgotten since the first attempt. */

@@ -3,7 +3,7 @@ import type { TailraceError } from "../model/errors.ts";
 import type { Limits } from "../model/limits.ts";
 import type { WriteTrace } from "../model/trace.ts";
 import type { Proposal } from "../replica/types.ts";
-import type { ProducedBatch } from "./producers.ts";
+import type { Verdict } from "./producers.ts";
 import type { AppendOptions, PipelineState } from "./types.ts";
 
 interface ProposalOptions {
@@ -62,7 +62,7 @@ function flagsOf({ close, writerSequence }: AppendOptions): number | undefined {
 
 /** Why a batch is not appended. */
 export type Denial =
-  | { readonly kind: "duplicate"; readonly first: ProducedBatch | undefined }
+  | Extract<Verdict, { kind: "duplicate" }>
   | { readonly kind: "rejected"; readonly error: TailraceError };
 
 /** The error for records that the log did not accept. */

@@ -29,6 +29,8 @@ export interface Receipt {
   readonly duplicate?: true;
   /** The batch has closed the stream. For a duplicate: the stream is closed. */
   readonly closed?: true;
+  /** Only for a duplicate that is not its producer's last batch: the sequence of that last batch. */
+  readonly lastSequence?: number;
 }
 
 /** The response to a duplicate that is too old for its receipt to be known. */
@@ -36,6 +38,7 @@ export interface ForgottenDuplicate {
   readonly streamId: number;
   readonly duplicate: true;
   readonly closed?: true;
+  readonly lastSequence?: number;
   readonly startOffset?: undefined;
 }
 

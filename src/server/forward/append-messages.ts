@@ -50,9 +50,12 @@ export function readAppendResponse(response: Uint8Array): AppendResult {
 export function appendAnswer(answer: AppendResponse): AppendResult {
   const streamId = toPosition(answer.streamId, "stream_id");
   const { startOffset, nextOffset, index, appendTime, digest, duplicate } = answer;
-  const closed = answer.closed ? { closed: answer.closed } : {};
+  const state = {
+    ...(answer.closed && { closed: answer.closed }),
+    ...(answer.lastSequence !== undefined && { lastSequence: toPosition(answer.lastSequence, "last_sequence") }),
+  };
   if (startOffset === undefined || nextOffset === undefined || index === undefined || appendTime === undefined) {
-    return { streamId, duplicate: true, ...closed };
+    return { streamId, duplicate: true, ...state };
   }
   return {
     streamId,
@@ -62,6 +65,6 @@ export function appendAnswer(answer: AppendResponse): AppendResult {
     appendTimeMicros: toMicros(appendTime, "append_time"),
     digest,
     ...(duplicate ? { duplicate } : {}),
-    ...closed,
+    ...state,
   };
 }

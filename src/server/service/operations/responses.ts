@@ -32,7 +32,10 @@ const uint32Max = 2 ** 32 - 1;
 export function appendResponse(receipt: AppendResult): AppendResponse {
   const streamId = fromPosition(receipt.streamId);
   const closed = receipt.closed ?? false;
-  if (receipt.startOffset === undefined) return create(AppendResponseSchema, { streamId, duplicate: true, closed });
+  const lastSequence = receipt.lastSequence === undefined ? undefined : fromPosition(receipt.lastSequence);
+  if (receipt.startOffset === undefined) {
+    return create(AppendResponseSchema, { streamId, duplicate: true, closed, lastSequence });
+  }
   return create(AppendResponseSchema, {
     streamId,
     startOffset: fromPosition(receipt.startOffset),
@@ -42,6 +45,7 @@ export function appendResponse(receipt: AppendResult): AppendResponse {
     digest: receipt.digest,
     duplicate: receipt.duplicate ?? false,
     closed,
+    lastSequence,
   });
 }
 

@@ -6,6 +6,14 @@ import { findJsonSyntaxError } from "../base/json-syntax.ts";
 import { invalidField } from "./errors.ts";
 import { eachRecord, recordValue } from "./records.ts";
 
+export const anyBytesType = "application/octet-stream";
+
+/** The type without its parameters, in lower case. A stream without a content type holds any bytes. */
+export function mediaTypeOf(contentType: string): string {
+  const end = contentType.indexOf(";");
+  return (end < 0 ? contentType : contentType.slice(0, end)).trim().toLowerCase() || anyBytesType;
+}
+
 export function isJsonType(contentType: string): boolean {
   return contentType !== "" && /^(?:application\/json|[^;]+\+json) *(?:;|$)/i.test(contentType);
 }

@@ -7,7 +7,11 @@
 const prefix = [0x74, 0x65, 0x6d, 0x70];
 
 export function newThrowawayId(): Uint8Array {
-  const id = crypto.getRandomValues(new Uint8Array(16));
+  return asThrowawayId(crypto.getRandomValues(new Uint8Array(16)));
+}
+
+/** Marks `id` in place. */
+export function asThrowawayId(id: Uint8Array): Uint8Array {
   id.set(prefix);
   return id;
 }

@@ -11,6 +11,7 @@ import { present } from "../../base/assert.ts";
 import type { TrustedProxies } from "../../host/trusted-proxies.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import type { FrontContext } from "../front/context.ts";
+import { durableStreamsPattern, serveDurableStreams } from "../front/durable-streams/routes.ts";
 import { createPages, servePage } from "../front/pages/pages.ts";
 import { restError } from "../front/rest/problems.ts";
 import { restPaths, serveRest } from "../front/rest/routes.ts";
@@ -49,6 +50,7 @@ export function createApp(api: FrontContext, options: AppOptions): App {
   for (const path of rpcs.paths) route("ALL", path, serveRpc);
   for (const path of restPaths)
     route("ALL", path, (request) => serveOther(request, () => serveRest(api, request, path)));
+  route("ALL", durableStreamsPattern, (request) => serveOther(request, () => serveDurableStreams(api, request)));
   // A host server keeps the other methods of `/`.
   for (const page of pages.values()) {
     route(page.name === "/" ? "GET" : "ALL", page.name, (request) =>
@@ -80,7 +82,7 @@ export function createApp(api: FrontContext, options: AppOptions): App {
   function enter(c: Context, path: string | undefined, serve: Serve): Response | Promise<Response> {
     if (c.env instanceof WebRequest) return serve(c.env) ?? RESPONSE_ALREADY_SENT;
     return mounting.serve(c, path, (exchange) => {
-      const request = new WebRequest(exchange);
+      const request = new WebRequest(exchange, c.req.url);
       respond(request, () => serve(request));
     });
   }

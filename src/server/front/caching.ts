@@ -18,6 +18,8 @@ const openMaxAgeS = 31_536_000;
  * reach the caches.
  */
 const policyMaxAgeS = 3_600;
+/** How long caches may serve the records of a deleted stream whose name was used again. The protocol suggests it. */
+const byNameMaxAgeS = 60;
 /** Bytes of a digest in an entity tag. */
 const tagDigestBytes = 12;
 
@@ -29,15 +31,33 @@ const tagDigestBytes = 12;
  * the cache must revalidate it.
  */
 export function cacheControl(
-  { callers, permissions, agreedMicros }: ApiContext,
+  api: ApiContext,
   response: ReadOutput,
   { stream, streamId }: { readonly stream: string; readonly streamId: number | undefined },
 ): string {
   if (!response.isImmutable || (streamId === undefined && !response.isAtClose)) return noStore;
-  if (!callers.isOpen && !permissions.allows({ caller: anonymousCaller }, "view", stream)) return noStore;
+  if (!isPublic(api, stream)) return noStore;
   if (streamId === undefined) return "public, no-cache";
-  const maxAgeS = Math.min(callers.isOpen ? openMaxAgeS : policyMaxAgeS, keptForS(response, agreedMicros()));
+  const maxAgeS = Math.min(api.callers.isOpen ? openMaxAgeS : policyMaxAgeS, keptForS(response, api.agreedMicros()));
   return `public, max-age=${maxAgeS}, immutable`;
+}
+
+/**
+ * The `cache-control` header of a read whose URL can't have a stream id, as in Durable Streams.
+ * @param options.isReusable Whether caches may serve the response without revalidating it.
+ */
+export function cacheBriefly(
+  api: ApiContext,
+  response: ReadOutput,
+  { stream, isReusable }: { readonly stream: string; readonly isReusable: boolean },
+): string {
+  if (!isPublic(api, stream)) return noStore;
+  if (!isReusable) return "public, no-cache";
+  return `public, max-age=${Math.min(byNameMaxAgeS, keptForS(response, api.agreedMicros()))}`;
+}
+
+function isPublic({ callers, permissions }: ApiContext, stream: string): boolean {
+  return callers.isOpen || permissions.allows({ caller: anonymousCaller }, "view", stream);
 }
 
 function keptForS({ keeping: { retentionAgeS, expiresAt, idleTtlS } }: ReadOutput, nowMicros: number): number {

@@ -11,6 +11,11 @@ const exposedHeaders = [
   ...["stream-id", "first-offset", "next-offset", "high-watermark", "lag-ms", "digest", "closed", "request-id"].map(
     (name) => `tailrace-${name}`,
   ),
+  ...["next-offset", "cursor", "up-to-date", "closed", "ttl", "expires-at", "sse-data-encoding"].map(
+    (name) => `stream-${name}`,
+  ),
+  ...["epoch", "seq", "expected-seq", "received-seq"].map((name) => `producer-${name}`),
+  "location",
 ].join(",");
 
 /** The allowed headers if a preflight requests none. */

@@ -24,7 +24,11 @@ export class WebRequest implements Pick<Request, "method" | "url" | "headers" | 
   #headers: Headers | undefined;
   #query: URLSearchParams | undefined;
 
-  constructor(exchange: Exchange) {
+  readonly #hostUrl: string | undefined;
+
+  /** @param hostUrl If the app is mounted: the URL that the host server received, with the prefix. */
+  constructor(exchange: Exchange, hostUrl?: string) {
+    this.#hostUrl = hostUrl;
     this.exchange = exchange;
     this.method = exchange.method === "HEAD" ? "GET" : exchange.method;
     this.plainPath = plainPath.test(exchange.url) ? exchange.url : undefined;
@@ -34,6 +38,13 @@ export class WebRequest implements Pick<Request, "method" | "url" | "headers" | 
   get url(): string {
     this.#url ??= this.plainPath === undefined ? parsedUrl(this.exchange) : originOf(this.exchange) + this.plainPath;
     return this.#url;
+  }
+
+  /** The URL that the client used, without its query. */
+  get location(): string {
+    const { protocol, host, pathname } = new URL(this.#hostUrl ?? this.url);
+    const scheme = this.header("x-forwarded-proto") ?? this.header(":scheme");
+    return `${scheme === "https" ? "https:" : protocol}//${host}${pathname}`;
   }
 
   get path(): string {

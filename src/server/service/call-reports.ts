@@ -72,7 +72,9 @@ export class CallReports {
     const peer = call.routing === "forwarded" ? call.channel.header(forwardedHeader) : undefined;
     const why = failure && whyOf(failure);
     span?.set({
-      ...(protocol === "rest" || protocol === "local" ? undefined : rpcSystems[protocol]),
+      ...(protocol === "rest" || protocol === "durable_streams" || protocol === "local"
+        ? undefined
+        : rpcSystems[protocol]),
       "rpc.method": rpc,
       "client.address": address || undefined,
       "tailrace.protocol": protocol,

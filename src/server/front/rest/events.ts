@@ -171,7 +171,7 @@ function continued(asked: TailedStream, position: ReaderPosition | undefined): T
  * A body that pulls the next chunk once the client has read the previous one. `ended` resolves when the body is
  * complete or the client disconnects.
  */
-function bodyOf(
+export function bodyOf(
   chunks: AsyncGenerator<string>,
   call: HttpCall,
 ): { body: ReadableStream<Uint8Array>; ended: Promise<void> } {

@@ -38,7 +38,11 @@ export function rejectedOutcome(method: string, path: string): "nothing_written"
  */
 export function streamOf(web: WebRequest): string {
   const part = partOf(web);
-  const encoded = pathOf(web).slice(restPrefix.length, part === "stream" ? undefined : -part.length - 1);
+  return decodedName(pathOf(web).slice(restPrefix.length, part === "stream" ? undefined : -part.length - 1));
+}
+
+/** The valid name of a stream in a part of a path. */
+export function decodedName(encoded: string): string {
   let name: string;
   try {
     name = decodeURIComponent(encoded);
@@ -51,9 +55,9 @@ export function streamOf(web: WebRequest): string {
 }
 
 /** The raw path, because a URL parser would resolve `..` in it. */
-function pathOf(web: WebRequest): string {
+export function pathOf(web: WebRequest): string {
   const received = web.exchange.url;
-  const url = received.startsWith(restPrefix) ? received : web.url.replace(/^[a-z]+:\/\/[^/]*/, "");
+  const url = received.startsWith("/v1/") ? received : web.url.replace(/^[a-z]+:\/\/[^/]*/, "");
   const [path = ""] = url.split("?", 1);
   return path;
 }

@@ -2,7 +2,9 @@
  * Connects a plain HTTP request to the pipeline: the result is a `Response`, and an error is a problem document.
  * @module
  */
+import type { ConnectError } from "@connectrpc/connect";
 import type { Endpoint } from "../../service/call/endpoint.ts";
+import type { Protocol } from "../../service/metrics/api-metrics.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import type { WebRequest } from "../web-request.ts";
 import type { LiveResponse } from "./events.ts";
@@ -10,22 +12,37 @@ import { eventRejection } from "./events.ts";
 import { restError } from "./problems.ts";
 import { rejectedOutcome } from "./request.ts";
 
+/** The differences between the protocols that plain HTTP carries. */
+export interface WebProtocol {
+  readonly name: Protocol;
+  /** Added to every response. */
+  readonly headers: Readonly<Record<string, string>>;
+  errorResponse(web: WebRequest, failure: ConnectError, api: FrontContext): Response;
+}
+
+const rest: WebProtocol = {
+  name: "rest",
+  headers: {},
+  errorResponse: (web, failure) => eventRejection(web, failure) ?? restError(failure),
+};
+
 /** Resolves when the response begins. Never rejects. */
 export function serveWeb(
   api: FrontContext,
   web: WebRequest,
   endpoint: Endpoint,
   serve: (call: HttpCall) => Promise<Response | LiveResponse>,
+  protocol = rest,
 ): Promise<Response> {
   const { exchange } = web;
   return new Promise((resolve) => {
     const send = (response: Response, ids: Readonly<Record<string, string>>) => {
-      for (const [name, value] of Object.entries(ids)) response.headers.set(name, value);
+      for (const [name, value] of Object.entries({ ...protocol.headers, ...ids })) response.headers.set(name, value);
       api.cors.allow(response, exchange.header("origin"));
       resolve(response);
     };
     api.pipeline.serve(endpoint, exchange, {
-      protocol: "rest",
+      protocol: protocol.name,
       async serve(call) {
         const result = await serve(call);
         const isLive = "response" in result;
@@ -36,7 +53,7 @@ export function serveWeb(
       },
       fail(call, failure) {
         call.finish();
-        send(eventRejection(web, failure) ?? restError(failure), api.reports.headersOf(call));
+        send(protocol.errorResponse(web, failure, api), api.reports.headersOf(call));
       },
     });
   });

@@ -32,8 +32,8 @@ export interface ReadOutput {
   readonly isImmutable: boolean;
   /** The stream is closed, and `nextOffset` is its end. */
   readonly isAtClose: boolean;
-  /** The settings that limit how long records are kept. */
-  readonly keeping: Pick<StreamSettings, "retentionAgeS" | "expiresAt" | "idleTtlS">;
+  /** The settings that describe the records, and limit how long they are kept. */
+  readonly keeping: Pick<StreamSettings, "contentType" | "retentionAgeS" | "expiresAt" | "idleTtlS">;
 }
 
 /** Reads committed records once. Waits up to the query's `waitMs` for the first record. */

@@ -1,0 +1,58 @@
+/**
+ * POST: appends a body as one batch, closes the stream, or does both.
+ * @module
+ */
+import { fromBinary } from "@bufbuild/protobuf";
+import { mediaTypeOf } from "../../../model/content-type.ts";
+import { invalidField } from "../../../model/errors.ts";
+import { appendedRange } from "../../../wire/append-response.ts";
+import { AppendResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
+import { durableStreams } from "../../service/operations/durable-streams.ts";
+import type { FrontContext, HttpCall } from "../context.ts";
+import { bodyOf } from "../rest/request.ts";
+import type { WebRequest } from "../web-request.ts";
+import { appendOptionsIn } from "./headers.ts";
+import { payloadOf } from "./messages.ts";
+import { type HeaderFields, positionHeaders } from "./reply.ts";
+
+export async function appendBody(
+  web: WebRequest,
+  api: FrontContext,
+  call: HttpCall,
+  stream: string,
+): Promise<Response> {
+  const options = appendOptionsIn(web);
+  const body = await bodyOf(web, api, call);
+  const isBareClose = body.length === 0 && options.close === true;
+  const mediaType = isBareClose ? undefined : declaredType(web);
+  const payload = mediaType === undefined ? body : payloadOf(body, mediaType, api.limits);
+  if (payload.length === 0 && !isBareClose) {
+    const hint = "Send at least one message. To only close the stream, send Stream-Closed: true without a body";
+    throw invalidField("body", body.length === 0 ? "it is empty" : "it is an empty array", hint);
+  }
+  const command = { stream, mediaType, payload, options, isRefusedElsewhere: false };
+  const receipt = await api.pipeline.run(durableStreams.append, command, call);
+  const { nextOffset = 0, duplicate } = appendedRange(receipt);
+  const { producer } = options;
+  const headers = duplicate ? duplicateHeaders(receipt) : positionHeaders(nextOffset, options.close === true);
+  if (producer !== undefined) {
+    headers["producer-epoch"] = String(producer.epoch);
+    headers["producer-seq"] ??= String(producer.sequence);
+  }
+  // Only for a producer, the status tells new records from a duplicate.
+  return new Response(null, { status: producer === undefined || duplicate || isBareClose ? 204 : 200, headers });
+}
+
+function declaredType(web: WebRequest): string {
+  const contentType = web.header("content-type");
+  if (contentType) return mediaTypeOf(contentType);
+  throw invalidField("Content-Type", "it is missing", "Send the content type that the stream was created with");
+}
+
+/** A duplicate's own offset may be below one that its client has seen. So it is sent only for the batch that closes. */
+function duplicateHeaders(receipt: Uint8Array): HeaderFields {
+  const { nextOffset, closed, lastSequence } = fromBinary(AppendResponseSchema, receipt);
+  const headers: HeaderFields = closed ? { "stream-closed": "true" } : {};
+  if (lastSequence !== undefined) return { ...headers, "producer-seq": String(lastSequence) };
+  return closed && nextOffset !== undefined ? positionHeaders(Number(nextOffset), true) : headers;
+}

@@ -1,0 +1,99 @@
+/**
+ * PUT: creates a stream or a fork, unless it exists as asked.
+ *
+ * The creation and the first body are two commits. The body is appended only at the stream's first offset, by a
+ * producer that is named after it. So a repeated PUT completes an interrupted one, and stores the body once.
+ * @module
+ */
+import { fromBinary } from "@bufbuild/protobuf";
+import { anyBytesType, mediaTypeOf } from "../../../model/content-type.ts";
+import { TailraceError } from "../../../model/errors.ts";
+import { builtInSettings } from "../../../model/stream-settings.ts";
+import { asThrowawayId } from "../../../model/throwaway-id.ts";
+import { checkedRecords } from "../../../stream/append-records.ts";
+import { AppendResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
+import { type CreatedStream, durableStreams } from "../../service/operations/durable-streams.ts";
+import { logService } from "../../service/operations/log-service.ts";
+import type { FrontContext, HttpCall } from "../context.ts";
+import { bodyOf } from "../rest/request.ts";
+import type { WebRequest } from "../web-request.ts";
+import { isClosing, producerIdOf, settingsIn } from "./headers.ts";
+import { payloadOf } from "./messages.ts";
+import { positionHeaders } from "./reply.ts";
+
+/** A stream after its creation. */
+interface Target extends CreatedStream {
+  readonly name: string;
+  /** The offset of the stream's own first record: above 0 in a fork. */
+  readonly firstOffset: number;
+}
+
+interface End {
+  readonly nextOffset: number;
+  readonly isClosed: boolean;
+}
+
+export async function createStream(
+  web: WebRequest,
+  api: FrontContext,
+  call: HttpCall,
+  name: string,
+): Promise<Response> {
+  const settings = settingsIn(web);
+  const close = isClosing(web);
+  const body = await bodyOf(web, api, call);
+  // A request that can't be completed must not leave an empty stream behind.
+  const declared = settings.contentType && checkedPayload(api, body, settings.contentType);
+  if (body.length > 0 || close) await api.pipeline.hold(logService.append, name, call);
+
+  const target = { name, firstOffset: 0, ...(await api.pipeline.run(durableStreams.create, { name, settings }, call)) };
+  const { created, contentType } = target;
+  const payload = declared || checkedPayload(api, body, contentType);
+  let end = created ? { nextOffset: target.firstOffset, isClosed: false } : undefined;
+  if (payload.length > 0 || (close && created)) end = await appendFirst(api, call, target, { payload, close });
+  if (!created && api.permissions.allows(call, "view", name)) {
+    end = await api.pipeline.run(durableStreams.head, { name }, call);
+  }
+  if (end !== undefined && end.isClosed !== close) throw otherState(name, end.isClosed);
+
+  const headers = {
+    ...(end && positionHeaders(end.nextOffset, end.isClosed)),
+    "content-type": contentType || anyBytesType,
+    ...(created && { location: web.location }),
+  };
+  return new Response(null, { status: created ? 201 : 200, headers });
+}
+
+function checkedPayload({ limits }: FrontContext, body: Uint8Array, contentType: string): Uint8Array {
+  const payload = payloadOf(body, mediaTypeOf(contentType), limits);
+  if (payload.length > 0) checkedRecords(payload, { field: "body" }, limits, { ...builtInSettings, contentType });
+  return payload;
+}
+
+/** Undefined if the stream existed with other content, which a PUT leaves alone. */
+async function appendFirst(
+  api: FrontContext,
+  call: HttpCall,
+  { name, streamId, created, firstOffset }: Target,
+  { payload, close }: { readonly payload: Uint8Array; readonly close: boolean },
+): Promise<End | undefined> {
+  const producer = { id: asThrowawayId(producerIdOf(payload)), epoch: 0, sequence: 0 };
+  const options = { field: "body", producer, expectedOffset: firstOffset, ...(close && { close }) };
+  try {
+    const command = { stream: name, streamId, payload, options, isRefusedElsewhere: false };
+    const receipt = fromBinary(AppendResponseSchema, await api.pipeline.run(logService.append, command, call));
+    return { nextOffset: Number(receipt.nextOffset), isClosed: receipt.closed };
+  } catch (error) {
+    if (!created && error instanceof TailraceError && error.code === "failed_precondition") return undefined;
+    throw error;
+  }
+}
+
+function otherState(name: string, isClosed: boolean): TailraceError {
+  const words = {
+    what: `Cannot create stream "${name}"`,
+    why: `it exists, and is ${isClosed ? "closed" : "open"}`,
+    todo: isClosed ? "Choose another name, or delete it first" : "To close it, POST with Stream-Closed: true",
+  };
+  return new TailraceError("stream_exists", words, { stream: name });
+}

@@ -1,0 +1,41 @@
+/**
+ * The protocol's two tokens for a reader's position: offsets, and the cursors that make the URLs of live reads unique.
+ * @module
+ */
+import { invalidField } from "../../../model/errors.ts";
+
+/** Clients and the protocol's test suite know this shape: two numbers of 16 digits. The second is the record's offset. */
+const offsetPrefix = "0000000000000000_";
+const offsetPattern = /^0{1,16}_(\d{1,16})$/;
+
+export function formatOffset(offset: number): string {
+  return offsetPrefix + String(offset).padStart(16, "0");
+}
+
+/** @throws {TailraceError} `invalid_field` */
+export function parseOffset(text: string, field: string): number {
+  const offset = Number(offsetPattern.exec(text)?.[1]);
+  if (Number.isSafeInteger(offset)) return offset;
+  const why = `${JSON.stringify(text.slice(0, 80))} is not an offset of this server`;
+  throw invalidField(field, why, "Use the Stream-Next-Offset of an earlier response");
+}
+
+/** The protocol counts intervals of 20 seconds from this day. */
+const cursorEpochMicros = Date.UTC(2024, 9, 9) * 1000;
+const cursorIntervalMicros = 20e6;
+/** The last digits of a cursor are those of the stream's id, so that caches keep two streams of one name apart. */
+const idModulus = 10_000;
+
+/**
+ * The cursor for a reader's next request. It is above the cursor that the reader sent, so a reader never gets the same
+ * cached response twice. It has no random part, so readers at the same position keep requesting the same URL.
+ */
+export function nextCursor(sent: number, streamId: number, nowMicros: number): number {
+  const interval = Math.floor((nowMicros - cursorEpochMicros) / cursorIntervalMicros);
+  return Math.max(interval, Math.floor(sent / idModulus) + 1) * idModulus + (streamId % idModulus);
+}
+
+/** 0 if the reader sent none, or one that this server didn't issue. */
+export function parseCursor(text: string | null): number {
+  return text !== null && /^\d{1,15}$/.test(text) ? Number(text) : 0;
+}

@@ -1,0 +1,129 @@
+/**
+ * GET and HEAD: catch-up reads, long polls and a stream's metadata.
+ *
+ * A reader's first request is linearizable, so it sees what its client has written through any node. A long poll with a
+ * cursor continues a live read. It is served from this node's copy, without asking the leader.
+ * @module
+ */
+import { anyBytesType, mediaTypeOf } from "../../../model/content-type.ts";
+import { invalidField } from "../../../model/errors.ts";
+import type { Start } from "../../../stream/types.ts";
+import { durableStreams, type StreamHead } from "../../service/operations/durable-streams.ts";
+import { logService } from "../../service/operations/log-service.ts";
+import type { ReadOutput } from "../../service/operations/read.ts";
+import { maxBytesOf, type ReadQuery } from "../../service/operations/requests.ts";
+import { cacheBriefly, matchesTag, noStore } from "../caching.ts";
+import type { FrontContext, HttpCall } from "../context.ts";
+import type { WebRequest } from "../web-request.ts";
+import { bodyOfSlices } from "./messages.ts";
+import { nextCursor, parseCursor, parseOffset } from "./offsets.ts";
+import { type HeaderFields, positionHeaders } from "./reply.ts";
+
+/** How long a long poll waits. Proxies and serverless platforms commonly end a silent request after 30 seconds. */
+const longPollMaxMs = 15_000;
+
+/** The query of a GET. */
+export interface Reading {
+  readonly live: "long-poll" | "sse" | undefined;
+  readonly start: Extract<Start, { at: "offset" | "earliest" | "latest" }>;
+  /** 0 if the request has none. */
+  readonly cursor: number;
+}
+
+/** Ignores unknown parameters, as the protocol demands. @throws {TailraceError} `invalid_field` */
+export function readingIn({ query }: WebRequest): Reading {
+  const live = query.get("live") ?? undefined;
+  if (live !== undefined && live !== "long-poll" && live !== "sse") {
+    throw invalidField("live", `${JSON.stringify(live.slice(0, 80))} is not a mode`, "Use long-poll or sse");
+  }
+  const offsets = query.getAll("offset");
+  if (offsets.length > 1) throw invalidField("offset", `it is given ${offsets.length} times`, "Give it once");
+  if (offsets.length === 0 && live !== undefined) {
+    throw invalidField("offset", "a live read needs one", "Add offset=-1 for all messages, or offset=now for new ones");
+  }
+  return { live, start: startOf(offsets[0] ?? "-1"), cursor: parseCursor(query.get("cursor")) };
+}
+
+function startOf(offset: string): Reading["start"] {
+  if (offset === "-1") return { at: "earliest" };
+  return offset === "now" ? { at: "latest" } : { at: "offset", offset: parseOffset(offset, "offset") };
+}
+
+export async function readOnce(
+  web: WebRequest,
+  api: FrontContext,
+  call: HttpCall,
+  stream: string,
+  { live, start, cursor }: Reading,
+): Promise<Response> {
+  const isPoll = live === "long-poll";
+  if (start.at === "latest" && !isPoll) return await readNow(api, call, stream);
+  const isContinued = isPoll && cursor > 0 && start.at === "offset";
+  const query: ReadQuery = {
+    stream,
+    start,
+    maxBytes: maxBytesOf(0, api.limits),
+    waitMs: isPoll ? Math.min(longPollMaxMs, api.limits.readMaxWaitMs) : 0,
+    form: "records",
+    sending: "encoded",
+    isLinearizable: !isContinued,
+  };
+  const answer = await api.pipeline.run(logService.read, query, call);
+  const { batches, streamId, nextOffset, isAtClose } = answer;
+  const isEmpty = batches.length === 0;
+  const isUpToDate = isEmpty || nextOffset >= answer.highWatermark;
+  const headers: HeaderFields = { ...positionHeaders(nextOffset, isAtClose), "cache-control": noStore };
+  if (isUpToDate) headers["stream-up-to-date"] = "true";
+  if (isPoll && !isAtClose) headers["stream-cursor"] = String(nextCursor(cursor, streamId, api.clock.nowMicros()));
+  if (isPoll && isEmpty) return new Response(null, { status: 204, headers });
+
+  if (start.at !== "latest") {
+    // A cached end of the stream would hide a client's own writes, unless the reader goes on to poll from there.
+    const isReusable = !isEmpty && (isContinued || !isUpToDate);
+    headers["cache-control"] = cacheBriefly(api, answer, { stream, isReusable });
+    headers["etag"] = entityTag(answer, isUpToDate);
+    if (matchesTag(web.header("if-none-match"), headers["etag"])) return new Response(null, { status: 304, headers });
+  }
+  const contentType = answer.keeping.contentType || anyBytesType;
+  const body = bodyOfSlices(batches, mediaTypeOf(contentType));
+  api.responseMemory.correct(call.channel, body.length);
+  return new Response(body, { headers: { ...headers, "content-type": contentType } });
+}
+
+/** The end of the stream, without messages. */
+async function readNow(api: FrontContext, call: HttpCall, name: string): Promise<Response> {
+  const head = await api.pipeline.run(durableStreams.head, { name }, call);
+  const body = bodyOfSlices([], mediaTypeOf(head.settings.contentType));
+  return new Response(body, { headers: { ...headHeaders(head), "stream-up-to-date": "true" } });
+}
+
+/** The digest tells a restored stream from the original. A 304 can't remove a header, so the tag covers them, too. */
+function entityTag({ streamId, batches, nextOffset, isAtClose }: ReadOutput, isUpToDate: boolean): string {
+  const first = batches[0];
+  const startOffset = first === undefined ? nextOffset : first.batch.baseOffset + first.skip;
+  const digest = Buffer.from(batches.at(-1)?.batch.digest.subarray(0, 8) ?? []).toString("hex");
+  return `"${streamId}:${startOffset}:${nextOffset}:${digest}${isAtClose ? ":c" : isUpToDate ? ":u" : ""}"`;
+}
+
+export async function describeStream(
+  _web: WebRequest,
+  api: FrontContext,
+  call: HttpCall,
+  name: string,
+): Promise<Response> {
+  return new Response(null, { headers: headHeaders(await api.pipeline.run(durableStreams.head, { name }, call)) });
+}
+
+function headHeaders({
+  settings: { contentType, idleTtlS, expiresAt },
+  nextOffset,
+  isClosed,
+}: StreamHead): HeaderFields {
+  return {
+    ...positionHeaders(nextOffset, isClosed),
+    "content-type": contentType || anyBytesType,
+    "cache-control": noStore,
+    ...(idleTtlS > 0 && { "stream-ttl": String(idleTtlS) }),
+    ...(expiresAt > 0 && { "stream-expires-at": new Date(expiresAt / 1000).toISOString() }),
+  };
+}

@@ -1,0 +1,63 @@
+/**
+ * The protocol's responses. An error is a problem document, as in REST, with the protocol's status and headers.
+ * @module
+ */
+import type { ConnectError } from "@connectrpc/connect";
+import { Code } from "@connectrpc/connect";
+import type { ErrorDetail } from "../../../wire/gen/tailrace/v1/error_pb.ts";
+import { detailOf, reasonOf } from "../../protocol/errors.ts";
+import { restError } from "../rest/problems.ts";
+import type { WebRequest } from "../web-request.ts";
+import { formatOffset } from "./offsets.ts";
+
+export type HeaderFields = Record<string, string>;
+
+/** Writers choose the content type of a stream, so a browser must never run a response as a page or a script. */
+export const safetyHeaders = {
+  "x-content-type-options": "nosniff",
+  "cross-origin-resource-policy": "same-origin",
+  "content-security-policy": "sandbox",
+} as const;
+
+/** The headers that tell where a stream ends, or where a reader continues. */
+export function positionHeaders(nextOffset: number, isClosed: boolean): HeaderFields {
+  const offset = formatOffset(nextOffset);
+  return isClosed ? { "stream-next-offset": offset, "stream-closed": "true" } : { "stream-next-offset": offset };
+}
+
+export function errorResponse(web: WebRequest, failure: ConnectError): Response {
+  const detail = detailOf(failure);
+  const response = restError(failure, statusOf(web, failure, detail));
+  for (const [name, value] of Object.entries(detail ? headersOf(web, detail, response.status) : {})) {
+    response.headers.set(name, value);
+  }
+  return response;
+}
+
+/** Undefined if the status is that of REST. */
+function statusOf(_web: WebRequest, failure: ConnectError, detail: ErrorDetail | undefined): number | undefined {
+  switch (detail && reasonOf(detail)) {
+    case "below_log_start":
+      return 410;
+    case "stale_epoch":
+      return 403;
+    case "sequence_gap":
+      // The stream knows the producer, so it expects 0 only in a new epoch.
+      return detail?.producer?.sequence === 0n ? 400 : 409;
+    default:
+      return failure.code === Code.FailedPrecondition ? 409 : undefined;
+  }
+}
+
+function headersOf(web: WebRequest, detail: ErrorDetail, status: number): HeaderFields {
+  const { producer, nextOffset = 0n } = detail;
+  const reason = reasonOf(detail);
+  if (reason === "stale_epoch") return { "producer-epoch": String(producer?.epoch) };
+  const headers = reason === "stream_closed" ? positionHeaders(Number(nextOffset), true) : {};
+  const received = web.method === "POST" ? web.header("producer-seq") : undefined;
+  if (status !== 409 || received === undefined) return headers;
+  // The protocol's client takes every 409 for a gap, and resends the batch for ever unless it was the expected one.
+  const isGap = reason === "sequence_gap" || reason === "unknown_producer";
+  const expected = isGap ? String(producer?.sequence ?? 0) : received;
+  return { ...headers, "producer-expected-seq": expected, "producer-received-seq": received };
+}

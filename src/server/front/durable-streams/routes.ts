@@ -1,0 +1,68 @@
+/**
+ * The front of the Durable Streams protocol. docs/reference/durable-streams.md says how it maps onto streams.
+ * @module
+ */
+import { create } from "@bufbuild/protobuf";
+import { DeleteStreamRequestSchema } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
+import type { Endpoint } from "../../service/call/endpoint.ts";
+import { durableStreams } from "../../service/operations/durable-streams.ts";
+import { logService } from "../../service/operations/log-service.ts";
+import { streamService } from "../../service/operations/streams.ts";
+import type { FrontContext, HttpCall } from "../context.ts";
+import type { LiveResponse } from "../rest/events.ts";
+import { unsupportedMethod } from "../rest/problems.ts";
+import { decodedName, pathOf } from "../rest/request.ts";
+import { serveUnknown, serveWeb, type WebProtocol } from "../rest/web-call.ts";
+import type { WebRequest } from "../web-request.ts";
+import { appendBody } from "./append.ts";
+import { createStream } from "./create.ts";
+import { followStream } from "./events.ts";
+import { describeStream, readingIn, readOnce } from "./read.ts";
+import { errorResponse, safetyHeaders } from "./reply.ts";
+
+export const durableStreamsPrefix = "/v1/stream/";
+export const durableStreamsPattern = `${durableStreamsPrefix}*`;
+
+interface Route {
+  readonly endpoint: Endpoint;
+  readonly serve: (
+    web: WebRequest,
+    api: FrontContext,
+    call: HttpCall,
+    name: string,
+  ) => Promise<Response | LiveResponse>;
+}
+
+/** @param operation A route is admitted and audited like the operation that it runs, but under its own name. */
+function route(name: string, operation: Omit<Endpoint, "name">, serve: Route["serve"]): Route {
+  return { endpoint: { ...operation, name: `durable_streams/${name}`, pattern: durableStreamsPattern }, serve };
+}
+
+/** All routes, by method. `SSE` is a GET with `live=sse`. */
+export const routes = {
+  PUT: route("create", durableStreams.create, createStream),
+  POST: route("append", durableStreams.append, appendBody),
+  GET: route("read", logService.read, (web, api, call, name) => readOnce(web, api, call, name, readingIn(web))),
+  SSE: route("follow", logService.tail, (web, api, call, name) => followStream(api, call, name, readingIn(web))),
+  HEAD: route("head", durableStreams.head, describeStream),
+  DELETE: route("delete", streamService.deleteStream, deleteStream),
+} as const;
+
+const methods = ["PUT", "POST", "GET", "HEAD", "DELETE"] as const;
+
+const protocol: WebProtocol = { name: "durable_streams", headers: safetyHeaders, errorResponse };
+
+export function serveDurableStreams(api: FrontContext, web: WebRequest): Promise<Response> {
+  const method = methods.find((known) => known === web.exchange.method);
+  if (method === undefined) {
+    return serveUnknown(api, web, durableStreamsPattern, (requestId) => unsupportedMethod(web, methods, { requestId }));
+  }
+  const { endpoint, serve } = routes[method === "GET" && web.query.get("live") === "sse" ? "SSE" : method];
+  const name = () => decodedName(pathOf(web).slice(durableStreamsPrefix.length));
+  return serveWeb(api, web, endpoint, (call) => serve(web, api, call, name()), protocol);
+}
+
+async function deleteStream(_web: WebRequest, api: FrontContext, call: HttpCall, name: string): Promise<Response> {
+  await api.pipeline.run(streamService.deleteStream, create(DeleteStreamRequestSchema, { name }), call);
+  return new Response(null, { status: 204 });
+}

@@ -1,0 +1,121 @@
+/**
+ * The operations of the Durable Streams protocol that no RPC has. In that protocol, an append never creates its stream
+ * and must name its content type, and a deleted stream keeps its name while it has forks.
+ * @module
+ */
+import { mediaTypeOf } from "../../../model/content-type.ts";
+import { TailraceError } from "../../../model/errors.ts";
+import { type StreamSettings, settingsInUse } from "../../../model/stream-settings.ts";
+import { withDefaults } from "../../../stream/prefix-defaults.ts";
+import { streamNotFound } from "../../../stream/stream-errors.ts";
+import { featuresOf } from "../../../wire/features.ts";
+import type { ServedStream } from "../../forward/served-stream.ts";
+import type { Call } from "../call/call.ts";
+import { type ApiContext, openStreams } from "../context.ts";
+import { operation } from "../operation.ts";
+import { withStream } from "../stream-by-name.ts";
+import { append } from "./append.ts";
+import { logService } from "./log-service.ts";
+import type { AppendCommand } from "./requests.ts";
+import { streamService } from "./streams.ts";
+
+/** The settings that the protocol knows. None of them can change. */
+export type FixedSettings = Pick<StreamSettings, "contentType" | "idleTtlS" | "expiresAt">;
+
+export interface Creation {
+  readonly name: string;
+  readonly settings: Partial<FixedSettings>;
+}
+
+export interface CreatedStream {
+  readonly streamId: number;
+  readonly created: boolean;
+  readonly contentType: string;
+}
+
+export interface TypedAppend extends AppendCommand {
+  /** Must be the stream's media type. Undefined for a close without records. */
+  readonly mediaType: string | undefined;
+}
+
+/** A stream's state, including everything that any node acknowledged before the call. */
+export interface StreamHead {
+  readonly streamId: number;
+  readonly settings: FixedSettings;
+  readonly logStart: number;
+  readonly nextOffset: number;
+  readonly isClosed: boolean;
+}
+
+export const durableStreams = {
+  create: operation<Creation, CreatedStream>(streamService.createStream.method, {
+    needs: {
+      of: "request",
+      operation: "create",
+      field: "name",
+      features: ({ settings }) => featuresOf(settingsInUse(settings)),
+    },
+    run: createStream,
+  }),
+  append: {
+    ...operation<TypedAppend, Uint8Array>(logService.append.method, {
+      needs: { of: "request", operation: "append", field: "stream" },
+      run: appendTyped,
+    }),
+    isAppend: true,
+  },
+  head: operation<{ readonly name: string }, StreamHead>(streamService.getStream.method, {
+    needs: { of: "request", operation: "view", field: "name" },
+    run: head,
+  }),
+};
+
+/** Unlike CreateStream, it accepts an existing stream whatever its other settings are. */
+async function createStream(api: ApiContext, { name, settings }: Creation, call: Call): Promise<CreatedStream> {
+  const streams = openStreams(api);
+  await call.race(streams.caughtUp(call, name));
+  try {
+    const { stream, created } = await call.race(streams.create(name, settings, call));
+    return { streamId: stream.id, created, contentType: stream.settings.contentType };
+  } catch (error) {
+    if (!(error instanceof TailraceError && error.reason === "stream_exists")) throw error;
+    const stream = await call.race(streams.find(name, undefined, call));
+    if (!hasSettings(stream, withDefaults(streams.defaults, name, settings))) throw error;
+    return { streamId: stream.id, created: false, contentType: stream.settings.contentType };
+  }
+}
+
+function hasSettings({ settings }: ServedStream, asked: Partial<FixedSettings>): boolean {
+  const { contentType = "", idleTtlS = 0, expiresAt = 0 } = asked;
+  const isSameType = mediaTypeOf(contentType) === mediaTypeOf(settings.contentType);
+  return isSameType && idleTtlS === settings.idleTtlS && expiresAt === settings.expiresAt;
+}
+
+/** Resolves with a serialized AppendResponse. */
+function appendTyped(api: ApiContext, command: TypedAppend, call: Call): Promise<Uint8Array> {
+  const { stream: name, mediaType } = command;
+  return withStream(api, { name }, call, async (stream) => {
+    if (mediaType === undefined || mediaType === mediaTypeOf(stream.settings.contentType)) {
+      return await append(api, { ...command, streamId: stream.id }, call);
+    }
+    // The name may belong to another stream by now.
+    await call.race(openStreams(api).caughtUp(call, name));
+    if (stream.deleted) throw streamNotFound(name);
+    const actual = api.permissions.allows(call, "view", name) ? mediaTypeOf(stream.settings.contentType) : "different";
+    const words = {
+      what: `Cannot append ${mediaType.slice(0, 80)} to stream "${name}"`,
+      why: `its content type is ${actual}`,
+      todo: "Send the content type that the stream was created with",
+    };
+    throw new TailraceError("stream_exists", words, { stream: name, fate: "nothing_written" });
+  });
+}
+
+/** Doesn't renew an idle lifetime. */
+function head(api: ApiContext, { name }: { readonly name: string }, call: Call): Promise<StreamHead> {
+  return withStream(api, { name }, call, async (stream) => {
+    await call.race(stream.confirm());
+    const { id: streamId, settings, logStart, highWatermark: nextOffset, closed: isClosed } = stream;
+    return { streamId, settings, logStart, nextOffset, isClosed };
+  });
+}

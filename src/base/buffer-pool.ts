@@ -51,6 +51,11 @@ export function recycle({ buffer }: Uint8Array): void {
   pool.bytes += size;
 }
 
+/** Makes sure that the buffer behind a view is never recycled, because it is about to have several owners. */
+export function withdraw({ buffer }: Uint8Array): void {
+  lent.delete(buffer);
+}
+
 function takeSpare(size: number): ArrayBuffer | undefined {
   const pool = spare?.deref();
   const buffer = pool?.bySize.get(size)?.pop();

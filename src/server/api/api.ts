@@ -37,6 +37,7 @@ import { CallReports } from "../service/call-reports.ts";
 import type { ApiContext, NodeState } from "../service/context.ts";
 import type { DebugContext } from "../service/debug-context.ts";
 import { Drain } from "../service/drain.ts";
+import { Feeds } from "../service/feeds.ts";
 import { History } from "../service/history.ts";
 import { ApiMetrics } from "../service/metrics/api-metrics.ts";
 import { AppendTimes } from "../service/metrics/append-times.ts";
@@ -179,6 +180,7 @@ export function createApi(options: ApiOptions): Api {
     cursors: new Cursors(consumers, clock),
     groups: new ConsumerGroups(consumers, clock),
     receivers: new Receivers(),
+    feeds: new Feeds(clock),
     history: new History(clock),
     allocated: options.allocated,
     callers,

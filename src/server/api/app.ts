@@ -95,7 +95,7 @@ export function createApp(api: FrontContext, options: AppOptions): App {
     return undefined;
   }
 
-  function serveOther(request: WebRequest, serve: () => Promise<Response>): Response | Promise<Response> {
+  function serveOther(request: WebRequest, serve: () => ReturnType<Serve>): ReturnType<Serve> {
     return gate.responseTo(request, "other") ?? serve();
   }
 

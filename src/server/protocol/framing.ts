@@ -57,7 +57,7 @@ export async function sendMessages(
   protocol: HotProtocol,
   messages: AsyncIterable<Serialized>,
 ): Promise<"ok" | "canceled"> {
-  exchange.startStream(200, streamHeaders[protocol]);
+  startMessages(exchange, protocol);
   for await (const message of messages) {
     for (const part of envelopedParts(message)) {
       const drained = exchange.write(part);
@@ -65,9 +65,25 @@ export async function sendMessages(
     }
     if (exchange.isClosed) return "canceled";
   }
+  endMessages(exchange, protocol);
+  return "ok";
+}
+
+/** Begins the response of a streaming call. */
+export function startMessages(exchange: Exchange, protocol: HotProtocol): void {
+  exchange.startStream(200, streamHeaders[protocol]);
+}
+
+/** Ends the response of a streaming call that has succeeded. */
+export function endMessages(exchange: Exchange, protocol: HotProtocol): void {
   if (protocol === "grpc") exchange.end(undefined, grpcOk);
   else exchange.end(endStreamFrame(undefined));
-  return "ok";
+}
+
+/** Returns messages with their prefixes, as chunks to write. Several messages are small, and are joined. */
+export function envelopedChunks(messages: readonly Serialized[]): Uint8Array[] {
+  const parts = messages.flatMap(envelopedParts);
+  return messages.length > 1 ? [joinBytes(parts)] : parts;
 }
 
 /**

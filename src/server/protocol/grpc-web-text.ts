@@ -49,7 +49,12 @@ export async function* decodedText(
 
 /** Encodes each frame of a response with its own padding, so that the client can decode it at once. */
 export async function* encodedText(frames: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  for await (const frame of frames) yield Buffer.from(bufferOf(frame).toString("base64"), "latin1");
+  for await (const frame of frames) yield asText(frame);
+}
+
+/** Encodes whole frames of a response. */
+export function asText(frames: Uint8Array): Uint8Array {
+  return Buffer.from(bufferOf(frames).toString("base64"), "latin1");
 }
 
 function isBase64(part: string): boolean {

@@ -15,6 +15,7 @@ import type { OpenCalls } from "./auth/open-calls.ts";
 import type { Permissions } from "./auth/permissions.ts";
 import type { DebugContext } from "./debug-context.ts";
 import type { Drain } from "./drain.ts";
+import type { Feeds } from "./feeds.ts";
 import type { History } from "./history.ts";
 import type { ApiMetrics } from "./metrics/api-metrics.ts";
 import type { AppendTimes } from "./metrics/append-times.ts";
@@ -59,6 +60,7 @@ export interface ApiContext {
   readonly groups: ConsumerGroups;
   /** The workers of consumer groups that are waiting for records. */
   readonly receivers: Receivers;
+  readonly feeds: Feeds;
   readonly history: History;
   readonly responseMemory: ResponseMemory;
   /** Called with the size of large buffers that will soon be garbage. */

@@ -1,17 +1,18 @@
 /**
- * GET with `live=sse`. Each batch is a `data` event, followed by a `control` event with the reader's new position.
+ * GET with `live=sse`. New batches are a `data` event, followed by a `control` event with the reader's new position.
  * The protocol has no event for errors: the response ends, and the client gets the error when it reconnects.
  * @module
  */
-import type { ConnectError } from "@connectrpc/connect";
+import type { ResponseHeaders } from "../../../http/exchange.ts";
 import { mediaTypeOf } from "../../../model/content-type.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import { durableStreams } from "../../service/operations/durable-streams.ts";
-import { logService } from "../../service/operations/log-service.ts";
 import { maxBytesOf, type TailQuery } from "../../service/operations/requests.ts";
 import type { TailFrame } from "../../service/operations/tail.ts";
+import type { Outcome } from "../../service/pipeline.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
-import { bodyOf, type LiveResponse } from "../rest/events.ts";
+import { type EventEncoder, streamEvents } from "../event-stream.ts";
+import { sharedChunks } from "../frame-writing.ts";
 import { bodyOfSlices, jsonType } from "./messages.ts";
 import { formatOffset, nextCursor } from "./offsets.ts";
 import type { Reading } from "./read.ts";
@@ -28,7 +29,7 @@ export async function followStream(
   call: HttpCall,
   name: string,
   { start, cursor }: Reading,
-): Promise<LiveResponse> {
+): Promise<Outcome> {
   const { streamId, settings, logStart, nextOffset } = await api.pipeline.run(durableStreams.head, { name }, call);
   // With a fixed offset, a trim ends the tail. It would otherwise skip records, which the protocol can't report.
   const offset = start.at === "offset" ? start.offset : start.at === "earliest" ? logStart : nextOffset;
@@ -40,74 +41,72 @@ export async function followStream(
   };
   const mediaType = mediaTypeOf(settings.contentType);
   const events = new Events(mediaType, () => nextCursor(cursor, streamId, api.clock.nowMicros()));
-  const frames = await api.pipeline.run(logService.tail, query, call);
-  const first = (await frames.next()).value;
-  let failure: ConnectError | undefined;
-  async function* chunks(): AsyncGenerator<string> {
-    try {
-      yield events.of(first);
-      for await (const frame of frames) yield events.of(frame);
-    } catch (error) {
-      failure = api.mapError(error, call.context);
-    }
-  }
-  const { body, ended } = bodyOf(chunks(), call);
-  return {
-    response: new Response(body, { headers: isText(mediaType) ? headers : base64Headers }),
-    ended: ended.then(() => frames.return(undefined)).then(() => failure),
-  };
+  return streamEvents(api, call, query, events);
 }
 
 /** Keeps an idle connection open. */
-const comment = ":\n\n";
+const comment = [Buffer.from(":\n\n")];
 
 /** Turns the frames of one reader's tail into events. */
-class Events {
+class Events implements EventEncoder {
+  readonly headers: ResponseHeaders;
   readonly #mediaType: string;
   readonly #cursor: () => number;
-  /** Whether the last control event said that the reader has all records. */
-  #isUpToDate = false;
+  /** What the last control event said about the reader. */
+  #state: ReaderState = "behind";
 
   constructor(mediaType: string, cursor: () => number) {
+    this.headers = isText(mediaType) ? headers : base64Headers;
     this.#mediaType = mediaType;
     this.#cursor = cursor;
   }
 
-  of(frame: TailFrame): string {
+  encode(frame: TailFrame): Iterable<Uint8Array> {
     switch (frame.kind) {
-      case "batch": {
-        const { batch, skip, take } = frame.slice;
-        return dataEvent(frame.slice, this.#mediaType) + this.#control(batch.baseOffset + skip + take, false);
+      case "batches": {
+        const { slices, nextOffset, caughtUp, isAtClose } = frame;
+        const state = isAtClose ? "closed" : caughtUp ? "up_to_date" : "behind";
+        const cursor = this.#cursor();
+        this.#state = state;
+        return sharedChunks(frame, `durable_streams ${state} ${cursor}`, () => [
+          Buffer.from(dataEvent(slices, this.#mediaType) + controlEvent(nextOffset, state, cursor)),
+        ]);
       }
       case "heartbeat": {
         const { caughtUp, nextOffset } = frame.heartbeat;
-        return caughtUp && !this.#isUpToDate ? this.#control(nextOffset, true) : comment;
+        return caughtUp && this.#state === "behind" ? this.#control(nextOffset, "up_to_date") : comment;
       }
       case "end":
-        return frame.reason === "closed" ? closedEvent(frame.nextOffset) : comment;
+        return frame.reason === "closed" && this.#state !== "closed" ? this.#control(frame.nextOffset, "closed") : [];
       case "absent":
       case "gap":
       case "end_all":
-        return comment;
+        return [];
     }
   }
 
-  #control(nextOffset: number, isUpToDate: boolean): string {
-    this.#isUpToDate = isUpToDate;
-    return controlEvent(nextOffset, `"streamCursor":"${this.#cursor()}"${isUpToDate ? ',"upToDate":true' : ""}`);
+  failed(): undefined {
+    return undefined;
+  }
+
+  #control(nextOffset: number, state: ReaderState): Uint8Array[] {
+    this.#state = state;
+    return [Buffer.from(controlEvent(nextOffset, state, this.#cursor()))];
   }
 }
 
-function closedEvent(nextOffset: number): string {
-  return controlEvent(nextOffset, '"upToDate":true,"streamClosed":true');
-}
+type ReaderState = "behind" | "up_to_date" | "closed";
 
-function controlEvent(nextOffset: number, members: string): string {
+function controlEvent(nextOffset: number, state: ReaderState, cursor: number): string {
+  const members =
+    state === "closed"
+      ? '"upToDate":true,"streamClosed":true'
+      : `"streamCursor":"${cursor}"${state === "up_to_date" ? ',"upToDate":true' : ""}`;
   return `event: control\ndata:{"streamNextOffset":"${formatOffset(nextOffset)}",${members}}\n\n`;
 }
 
-function dataEvent(slice: BatchSlice, mediaType: string): string {
-  const { buffer, byteOffset, length } = bodyOfSlices([slice], mediaType);
+function dataEvent(slices: readonly BatchSlice[], mediaType: string): string {
+  const { buffer, byteOffset, length } = bodyOfSlices(slices, mediaType);
   const body = Buffer.from(buffer, byteOffset, length);
   if (!isText(mediaType)) return `event: data\ndata:${body.toString("base64")}\n\n`;
   // Each line gets its own field, so no value can end the event. Parsers drop one space at the start of a field.

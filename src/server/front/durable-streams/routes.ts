@@ -9,10 +9,9 @@ import { durableStreams } from "../../service/operations/durable-streams.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import { streamService } from "../../service/operations/streams.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
-import type { LiveResponse } from "../rest/events.ts";
 import { unsupportedMethod } from "../rest/problems.ts";
 import { decodedName, pathOf } from "../rest/request.ts";
-import { serveUnknown, serveWeb, type WebProtocol } from "../rest/web-call.ts";
+import { serveDirect, serveUnknown, serveWeb, type WebProtocol } from "../rest/web-call.ts";
 import type { WebRequest } from "../web-request.ts";
 import { appendBody } from "./append.ts";
 import { createStream } from "./create.ts";
@@ -25,12 +24,7 @@ export const durableStreamsPattern = `${durableStreamsPrefix}*`;
 
 interface Route {
   readonly endpoint: Endpoint;
-  readonly serve: (
-    web: WebRequest,
-    api: FrontContext,
-    call: HttpCall,
-    name: string,
-  ) => Promise<Response | LiveResponse>;
+  readonly serve: (web: WebRequest, api: FrontContext, call: HttpCall, name: string) => Promise<Response>;
 }
 
 /** @param operation A route is admitted and audited like the operation that it runs, but under its own name. */
@@ -38,27 +32,32 @@ function route(name: string, operation: Omit<Endpoint, "name">, serve: Route["se
   return { endpoint: { ...operation, name: `durable_streams/${name}`, pattern: durableStreamsPattern }, serve };
 }
 
-/** All routes, by method. `SSE` is a GET with `live=sse`. */
+/** All routes, by method. */
 export const routes = {
   PUT: route("create", durableStreams.create, createStream),
   POST: route("append", durableStreams.append, appendBody),
   GET: route("read", logService.read, (web, api, call, name) => readOnce(web, api, call, name, readingIn(web))),
-  SSE: route("follow", logService.tail, (web, api, call, name) => followStream(api, call, name, readingIn(web))),
   HEAD: route("head", durableStreams.head, describeStream),
   DELETE: route("delete", streamService.deleteStream, deleteStream),
 } as const;
+
+/** A GET with `live=sse`. */
+const follow: Endpoint = { ...logService.tail, name: "durable_streams/follow", pattern: durableStreamsPattern };
 
 const methods = ["PUT", "POST", "GET", "HEAD", "DELETE"] as const;
 
 const protocol: WebProtocol = { name: "durable_streams", headers: safetyHeaders, errorResponse };
 
-export function serveDurableStreams(api: FrontContext, web: WebRequest): Promise<Response> {
+export function serveDurableStreams(api: FrontContext, web: WebRequest): Promise<Response> | undefined {
   const method = methods.find((known) => known === web.exchange.method);
   if (method === undefined) {
     return serveUnknown(api, web, durableStreamsPattern, (requestId) => unsupportedMethod(web, methods, { requestId }));
   }
-  const { endpoint, serve } = routes[method === "GET" && web.query.get("live") === "sse" ? "SSE" : method];
   const name = () => decodedName(pathOf(web).slice(durableStreamsPrefix.length));
+  if (method === "GET" && web.query.get("live") === "sse") {
+    return serveDirect(api, web, follow, (call) => followStream(api, call, name(), readingIn(web)), protocol);
+  }
+  const { endpoint, serve } = routes[method];
   return serveWeb(api, web, endpoint, (call) => serve(web, api, call, name()), protocol);
 }
 

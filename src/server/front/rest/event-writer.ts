@@ -6,7 +6,8 @@
 import { present, unreachable } from "../../../base/assert.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import type { ValueForm } from "../../../wire/record-json.ts";
-import type { TailFrame, TailHeartbeat } from "../../service/operations/tail.ts";
+import { encodedOnce } from "../../service/feeds.ts";
+import type { BatchesFrame, TailFrame, TailHeartbeat } from "../../service/operations/tail.ts";
 import { formatPosition, type ReaderPosition, shortDigest } from "./event-ids.ts";
 import { recordMembers } from "./record-json.ts";
 
@@ -32,57 +33,58 @@ export class EventWriter {
   readonly #hasDigests: () => boolean;
   #lastId: string | undefined;
 
-  /**
-   * @param first The first frame of each stream. Every event id has a position for each stream, so all positions must
-   *   be known before the first event.
-   * @param hasDigests Whether ids may have digests now.
-   */
-  constructor(
-    streams: readonly EventStream[],
-    first: readonly TailFrame[],
-    values: ValueForm,
-    hasDigests: () => boolean,
-  ) {
+  /** @param hasDigests Whether ids may have digests now. */
+  constructor(streams: readonly EventStream[], values: ValueForm, hasDigests: () => boolean) {
     this.#all = streams;
     this.#followed = streams.filter(({ position }) => position !== "end");
     this.#values = values;
     this.#hasDigests = hasDigests;
+  }
+
+  /**
+   * The events of the first frame of each stream. Every event id has a position for each stream, so all positions must
+   * be known before the first event.
+   */
+  begin(first: readonly TailFrame[]): string {
     for (const frame of first)
       if (frame.kind === "heartbeat") this.#stream(frame).position = this.#positionOf(frame.heartbeat);
+    return first.map((frame) => (frame.kind === "batches" ? "" : this.#status(frame))).join("");
   }
 
   /** The events of a frame, in chunks. */
-  write(frame: TailFrame): Iterable<string> {
+  write(frame: TailFrame): Iterable<Uint8Array> {
+    if (frame.kind === "batches") return this.#batches(frame);
+    const event = this.#status(frame);
+    return event === "" ? [] : [Buffer.from(event)];
+  }
+
+  #status(frame: Exclude<TailFrame, BatchesFrame>): string {
     if (frame.kind === "end_all")
-      return [this.event("reconnect", { message: "The node is stopping", url: frame.retryUrl })];
+      return this.event("reconnect", { message: "The node is stopping", url: frame.retryUrl });
     const followed = this.#stream(frame);
     const stream = followed.name;
     switch (frame.kind) {
-      case "batch":
-        return frame.slice.batch.appendTimeMicros < followed.notBeforeMicros
-          ? []
-          : this.#records(followed, frame.slice);
       case "heartbeat": {
         const { streamId, logStart, nextOffset, highWatermark, caughtUp } = frame.heartbeat;
         followed.position = this.#positionOf(frame.heartbeat);
         const offsets = asStrings({ streamId, logStart, nextOffset, highWatermark });
-        return [this.event("heartbeat", { stream, exists: true, ...offsets, caughtUp })];
+        return this.event("heartbeat", { stream, exists: true, ...offsets, caughtUp });
       }
       case "absent":
-        return [this.event("heartbeat", { stream, exists: false, caughtUp: true })];
+        return this.event("heartbeat", { stream, exists: false, caughtUp: true });
       case "gap": {
         const { startOffset, nextOffset } = frame;
         followed.position = { nextOffset, streamId: idOf(followed) };
-        return [this.event("gap", { stream, ...asStrings({ startOffset, nextOffset }) })];
+        return this.event("gap", { stream, ...asStrings({ startOffset, nextOffset }) });
       }
       case "end": {
-        if (frame.reason === "reconnect") return [];
+        if (frame.reason === "reconnect") return "";
         followed.position = "end";
         const data = { stream, nextOffset: String(frame.nextOffset) };
-        if (frame.reason === "reached_end") return [this.event("end", data)];
-        if (frame.reason === "closed") return [this.event("end", { ...data, closed: true })];
+        if (frame.reason === "reached_end") return this.event("end", data);
+        if (frame.reason === "closed") return this.event("end", { ...data, closed: true });
         const message = `Stream "${stream}" was deleted. A new stream with this name is not followed`;
-        return [this.event("deleted", { ...data, message })];
+        return this.event("deleted", { ...data, message });
       }
       default:
         return unreachable(frame);
@@ -97,23 +99,31 @@ export class EventWriter {
     return `event: ${type}\n${idLine}data: ${JSON.stringify(data)}\n\n`;
   }
 
-  *#records(followed: EventStream, slice: BatchSlice): Generator<string> {
+  #batches(frame: BatchesFrame): Iterable<Uint8Array> {
+    const followed = this.#stream(frame);
+    const isEarly = ({ batch }: BatchSlice) => batch.appendTimeMicros < followed.notBeforeMicros;
+    const slices = frame.slices.some(isEarly) ? frame.slices.filter((slice) => !isEarly(slice)) : frame.slices;
+    if (slices.length === 0) return [];
     const at = this.#all.indexOf(followed);
     const before = at === 0 ? "" : `${idOfAll(this.#all.slice(0, at))},`;
     const after = at === this.#all.length - 1 ? "" : `,${idOfAll(this.#all.slice(at + 1))}`;
-    const streamId = idOf(followed);
-    const digest = this.#shown(slice.batch.digest);
-    let nextOffset = slice.batch.baseOffset + slice.skip;
-    let chunk = "";
-    for (const members of recordMembers(slice, this.#values)) {
-      followed.position = { nextOffset: ++nextOffset, streamId, digest };
-      this.#lastId = before + formatPosition(followed.position) + after;
-      chunk += `id: ${this.#lastId}\ndata: {"stream":"${followed.name}",${members}}\n\n`;
-      if (chunk.length < chunkLength) continue;
-      yield chunk;
-      chunk = "";
+    const ids = { before, after, streamId: idOf(followed), hasDigests: this.#hasDigests() };
+    const encode = () => recordEvents(followed.name, slices, this.#values, ids);
+    const shared = slices === frame.slices ? frame.shared : undefined;
+    const end = () => endOf(slices, ids);
+    if (shared === undefined) {
+      this.#reach(followed, end());
+      return encode();
     }
-    if (chunk !== "") yield chunk;
+    const form = `events ${this.#values} ${ids.hasDigests} ${before} ${after}`;
+    const encoded = encodedOnce(shared, form, () => ({ chunks: [...encode()], end: end() }));
+    this.#reach(followed, encoded.end);
+    return encoded.chunks;
+  }
+
+  #reach(followed: EventStream, { position, id }: RecordId): void {
+    followed.position = position;
+    this.#lastId = id;
   }
 
   #positionOf({ nextOffset, streamId, digest }: TailHeartbeat): ReaderPosition {
@@ -127,6 +137,48 @@ export class EventWriter {
   #stream(frame: { readonly stream: number }): EventStream {
     return present(this.#followed[frame.stream], "a frame belongs to a stream of the tail");
   }
+}
+
+/** What the ids of a stream's records have in common. `before` and `after` hold the positions in the other streams. */
+interface RecordIds {
+  readonly before: string;
+  readonly after: string;
+  readonly streamId: number | undefined;
+  readonly hasDigests: boolean;
+}
+
+interface RecordId {
+  readonly position: ReaderPosition;
+  readonly id: string;
+}
+
+function* recordEvents(
+  name: string,
+  slices: readonly BatchSlice[],
+  values: ValueForm,
+  { before, after, streamId, hasDigests }: RecordIds,
+): Generator<Uint8Array> {
+  let chunk = "";
+  for (const slice of slices) {
+    const digest = hasDigests ? shortDigest(slice.batch.digest) : undefined;
+    let nextOffset = slice.batch.baseOffset + slice.skip;
+    for (const members of recordMembers(slice, values)) {
+      const position = formatPosition({ nextOffset: ++nextOffset, streamId, digest });
+      chunk += `id: ${before}${position}${after}\ndata: {"stream":"${name}",${members}}\n\n`;
+      if (chunk.length < chunkLength) continue;
+      yield Buffer.from(chunk);
+      chunk = "";
+    }
+  }
+  if (chunk !== "") yield Buffer.from(chunk);
+}
+
+/** The id of the last record. */
+function endOf(slices: readonly BatchSlice[], { before, after, streamId, hasDigests }: RecordIds): RecordId {
+  const { batch, skip, take } = present(slices.at(-1), "a frame has a batch");
+  const digest = hasDigests ? shortDigest(batch.digest) : undefined;
+  const position = { nextOffset: batch.baseOffset + skip + take, streamId, digest };
+  return { position, id: before + formatPosition(position) + after };
 }
 
 function idOf({ position }: EventStream): number | undefined {

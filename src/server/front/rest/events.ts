@@ -13,11 +13,12 @@ import { TailRequestSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { detailOf } from "../../protocol/errors.ts";
 import { openCluster } from "../../service/context.ts";
 import { noDigest } from "../../service/history.ts";
-import { logService } from "../../service/operations/log-service.ts";
 import { type TailedStream, tailQuery } from "../../service/operations/requests.ts";
 import type { TailFrame } from "../../service/operations/tail.ts";
+import type { Outcome } from "../../service/pipeline.ts";
 import { noStore } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
+import { type EventEncoder, streamEvents } from "../event-stream.ts";
 import type { WebRequest } from "../web-request.ts";
 import { parseEventId, type ReaderPosition } from "./event-ids.ts";
 import { type EventStream, EventWriter } from "./event-writer.ts";
@@ -25,13 +26,6 @@ import { acceptedFormat, eventsType } from "./format.ts";
 import { problemOf } from "./problems.ts";
 import { bigintOf, digestOf, isFollowing, numberOf, type Query, queryOf, startOf, valueFormOf } from "./query.ts";
 import { streamOf } from "./request.ts";
-
-/** A response whose body continues to stream. */
-export interface LiveResponse {
-  readonly response: Response;
-  /** Resolves at the end of the response, with its error if it has one. */
-  readonly ended: Promise<ConnectError | undefined>;
-}
 
 /** How long browsers wait before they reconnect. */
 const retryMs = 1_000;
@@ -49,7 +43,7 @@ export function wantsEvents(web: WebRequest): boolean {
 }
 
 /** Follows the stream in the path. */
-export async function followOne(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Response | LiveResponse> {
+export function followOne(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Outcome> {
   const stream = streamOf(web);
   const query = queryOf(web, ["follow", "end", "stream_id", "previous_digest", ...commonNames]);
   // Called only to validate `follow`.
@@ -61,15 +55,11 @@ export async function followOne(web: WebRequest, api: FrontContext, call: HttpCa
     endOffset: bigintOf(query, "end"),
     previousDigest: digestOf(query),
   };
-  return await follow(web, api, call, [start], query);
+  return follow(web, api, call, [start], query);
 }
 
 /** Follows the streams in the query. */
-export async function followSeveral(
-  web: WebRequest,
-  api: FrontContext,
-  call: HttpCall,
-): Promise<Response | LiveResponse> {
+export function followSeveral(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Outcome> {
   const query = queryOf(web, ["stream", ...commonNames], ["stream", "from"]);
   const names = web.query.getAll("stream").flatMap((list) => list.split(","));
   if (names.length === 0) throw invalidField("stream", "it is missing", "Name the streams: ?stream=NAME&stream=NAME");
@@ -82,7 +72,7 @@ export async function followSeveral(
     checkStreamName(stream, "stream");
     return { stream, start: startOf(positions[at] ?? positions[0]) };
   });
-  return await follow(web, api, call, streams, query);
+  return follow(web, api, call, streams, query);
 }
 
 /** The response to a failed EventSource request. Undefined if the error should be sent with its own status. */
@@ -103,9 +93,9 @@ async function follow(
   call: HttpCall,
   starts: NonNullable<MessageInitShape<typeof TailRequestSchema>["streams"]>,
   query: Query,
-): Promise<Response | LiveResponse> {
+): Promise<Outcome> {
   const request = create(TailRequestSchema, { streams: starts, heartbeatMs: numberOf(query, "heartbeat_ms") });
-  if (web.isHead) return noContent();
+  if (web.isHead) return noContent(call);
   const asked = tailQuery(request, api.limits);
   const values = valueFormOf(query);
   // The header takes precedence: a browser that reconnects repeats the original URL, but sends its latest id here.
@@ -113,7 +103,7 @@ async function follow(
   const resumed = lastId ? parseEventId(lastId, asked.streams.length) : [];
   const followed = asked.streams.flatMap((stream, at) => continued(stream, resumed[at]) ?? []);
   // All streams have ended. Status 204 tells a browser not to reconnect.
-  if (followed.length === 0) return noContent();
+  if (followed.length === 0) return noContent(call);
   const eventDigests = openCluster(api).features?.transient.event_digests;
   await eventDigests?.refresh();
   // An older node would reject an id with a digest. While a node is silent, a reader keeps the form that it has.
@@ -122,9 +112,6 @@ async function follow(
     hadDigests = eventDigests === undefined || (eventDigests.isOnAllNodes() ?? hadDigests);
     return hadDigests;
   };
-  const frames = await api.pipeline.run(logService.tail, { ...asked, streams: followed }, call);
-  const first: TailFrame[] = [];
-  while (first.length < followed.length) first.push((await frames.next()).value);
   const streams = asked.streams.map(
     ({ stream, start }, at): EventStream => ({
       name: stream,
@@ -132,24 +119,33 @@ async function follow(
       position: resumed[at] ?? { nextOffset: 0 },
     }),
   );
-  const writer = new EventWriter(streams, first, values, hasDigests);
-  let failure: ConnectError | undefined;
-  async function* events(): AsyncGenerator<string> {
-    try {
-      yield `retry: ${retryMs}\n${first.flatMap((frame) => [...writer.write(frame)]).join("")}`;
-      for await (const frame of frames) yield* writer.write(frame);
-    } catch (error) {
-      failure = api.mapError(error, call.context);
-      yield failureEvent(failure, writer);
-    }
+  const encoder = new RestEvents(new EventWriter(streams, values, hasDigests), followed.length);
+  return streamEvents(api, call, { ...asked, streams: followed }, encoder);
+}
+
+class RestEvents implements EventEncoder {
+  readonly headers = headers;
+  readonly #writer: EventWriter;
+  readonly #streamCount: number;
+  /** The first frame of each stream, until all have arrived. */
+  #first: TailFrame[] | undefined = [];
+
+  constructor(writer: EventWriter, streamCount: number) {
+    this.#writer = writer;
+    this.#streamCount = streamCount;
   }
-  const { body, ended } = bodyOf(events(), call);
-  // Close `frames` here, not in `events()`, because that generator may never start.
-  const closed = ended.then(() => frames.return(undefined));
-  return {
-    response: new Response(body, { headers }),
-    ended: closed.then(() => failure ?? (call.ended && api.mapError(call.ended, call.context))),
-  };
+
+  encode(frame: TailFrame): Iterable<Uint8Array> {
+    const first = this.#first;
+    if (first === undefined) return this.#writer.write(frame);
+    if (first.push(frame) < this.#streamCount) return [];
+    this.#first = undefined;
+    return [Buffer.from(`retry: ${retryMs}\n${this.#writer.begin(first)}`)];
+  }
+
+  failed(failure: ConnectError): Uint8Array {
+    return Buffer.from(failureEvent(failure, this.#writer));
+  }
 }
 
 /** Where to follow a stream from, given its position in the last event, if any. Undefined if the stream has ended. */
@@ -167,36 +163,10 @@ function continued(asked: TailedStream, position: ReaderPosition | undefined): T
   return { ...asked, start, previousDigest, skipsGaps: true, ifMissing: hasSeen ? "fail" : "wait" };
 }
 
-/**
- * A body that pulls the next chunk once the client has read the previous one. `ended` resolves when the body is
- * complete or the client disconnects.
- */
-export function bodyOf(
-  chunks: AsyncGenerator<string>,
-  call: HttpCall,
-): { body: ReadableStream<Uint8Array>; ended: Promise<void> } {
-  const encoder = new TextEncoder();
-  let end = () => {};
-  const ended = new Promise<void>((resolve) => {
-    end = resolve;
-  });
-  const cancel = () => {
-    call.end("canceled");
-    void chunks.return(undefined).then(end);
-  };
-  call.channel.whenClosed((isComplete) => isComplete || cancel());
-  const pull = async (controller: ReadableStreamDefaultController<Uint8Array>) => {
-    const { done, value } = await chunks.next();
-    if (done === true) {
-      end();
-      controller.close();
-    } else controller.enqueue(encoder.encode(value));
-  };
-  return { body: new ReadableStream({ pull, cancel }, { highWaterMark: 0 }), ended };
-}
-
-function noContent(): Response {
-  return new Response(null, { status: 204, headers: { "cache-control": noStore } });
+function noContent({ channel: exchange }: HttpCall): Outcome {
+  exchange.writeHead(204, { "cache-control": noStore });
+  exchange.end();
+  return "ok";
 }
 
 function failureEvent(failure: ConnectError, writer: EventWriter): string {

@@ -12,7 +12,6 @@ import { streamService } from "../../service/operations/streams.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import type { WebRequest } from "../web-request.ts";
 import { appendBody } from "./append.ts";
-import type { LiveResponse } from "./events.ts";
 import { followOne, followSeveral, wantsEvents } from "./events.ts";
 import { messageRoutes, serveMessage } from "./message-route.ts";
 import { unsupportedMethod } from "./problems.ts";
@@ -20,11 +19,16 @@ import { readRecords } from "./read.ts";
 import { partOf, restPrefix } from "./request.ts";
 import { beginSession, endSession } from "./session.ts";
 import { changeDefaults, changeSettings, createOne, describeOne, listAll } from "./streams.ts";
-import { serveUnknown, serveWeb } from "./web-call.ts";
+import { serveDirect, serveUnknown, serveWeb } from "./web-call.ts";
 
 interface Route {
   readonly endpoint: Endpoint;
-  readonly serve: (web: WebRequest, api: FrontContext, call: HttpCall) => Promise<Response | LiveResponse>;
+  readonly serve: (web: WebRequest, api: FrontContext, call: HttpCall) => Promise<Response>;
+}
+
+interface EventsRoute {
+  readonly endpoint: Endpoint;
+  readonly follow: typeof followOne;
 }
 
 /** @param operation A route is admitted and audited like the operation that it runs, but under its own name. */
@@ -34,7 +38,7 @@ function route(name: string, operation: Omit<Endpoint, "name">, serve: Route["se
 
 const append = route("append", logService.append, appendBody);
 const read = route("read", logService.read, readRecords);
-const follow = route("follow", logService.tail, followOne);
+const follow = { endpoint: { ...logService.tail, name: "rest/follow" }, follow: followOne };
 const describe = route("get_stream", streamService.getStream, describeOne);
 const update = route("update_stream", streamService.updateStream, changeSettings);
 const setDefaults = route("set_defaults", streamService.setDefaults, changeDefaults);
@@ -44,14 +48,14 @@ const session = { needs: { of: "admission" } } as const;
 const streamPath = `${restPrefix}{name}`;
 
 /** All routes, by path and method. */
-export const routes: Record<string, Record<string, Route>> = {
+export const routes: Record<string, Record<string, Route | EventsRoute>> = {
   [streamPath]: { GET: describe, PUT: route("create_stream", streamService.createStream, createOne), PATCH: update },
   // `curl -T` sends PUT.
   [`${streamPath}/records`]: { GET: read, POST: append, PUT: append },
   [`${streamPath}/settings`]: { GET: describe, PATCH: update },
   "/v1/streams": { GET: route("list_streams", streamService.listStreams, listAll) },
   "/v1/defaults": { PUT: setDefaults, DELETE: setDefaults },
-  "/v1/events": { GET: route("follow", logService.tail, followSeveral) },
+  "/v1/events": { GET: { ...follow, follow: followSeveral } },
   "/v1/session": {
     POST: route("begin_session", session, beginSession),
     DELETE: route("end_session", session, endSession),
@@ -71,7 +75,7 @@ const streamsPattern = `${restPrefix}*`;
 export const restPaths = [...Object.keys(routes).filter((path) => !path.startsWith(streamPath)), streamsPattern];
 
 /** @param pattern One of `restPaths`. */
-export function serveRest(api: FrontContext, web: WebRequest, pattern: string): Promise<Response> {
+export function serveRest(api: FrontContext, web: WebRequest, pattern: string): Promise<Response> | undefined {
   const part = pattern === streamsPattern ? partOf(web) : undefined;
   const path = part === undefined ? pattern : streamPath + (part === "stream" ? "" : `/${part}`);
   const byMethod = routes[path] ?? {};
@@ -82,6 +86,8 @@ export function serveRest(api: FrontContext, web: WebRequest, pattern: string): 
       unsupportedMethod(web, Object.keys(byMethod), { requestId, todo }),
     );
   }
-  const { endpoint, serve } = found === read && wantsEvents(web) ? follow : found;
-  return serveWeb(api, web, { ...endpoint, pattern }, (call) => serve(web, api, call));
+  const chosen = found === read && wantsEvents(web) ? follow : found;
+  const endpoint = { ...chosen.endpoint, pattern };
+  if ("follow" in chosen) return serveDirect(api, web, endpoint, (call) => chosen.follow(web, api, call));
+  return serveWeb(api, web, endpoint, (call) => chosen.serve(web, api, call));
 }

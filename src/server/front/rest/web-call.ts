@@ -5,9 +5,9 @@
 import type { ConnectError } from "@connectrpc/connect";
 import type { Endpoint } from "../../service/call/endpoint.ts";
 import type { Protocol } from "../../service/metrics/api-metrics.ts";
+import type { Outcome } from "../../service/pipeline.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import type { WebRequest } from "../web-request.ts";
-import type { LiveResponse } from "./events.ts";
 import { eventRejection } from "./events.ts";
 import { restError } from "./problems.ts";
 import { rejectedOutcome } from "./request.ts";
@@ -31,7 +31,7 @@ export function serveWeb(
   api: FrontContext,
   web: WebRequest,
   endpoint: Endpoint,
-  serve: (call: HttpCall) => Promise<Response | LiveResponse>,
+  serve: (call: HttpCall) => Promise<Response>,
   protocol = rest,
 ): Promise<Response> {
   const { exchange } = web;
@@ -44,18 +44,47 @@ export function serveWeb(
     api.pipeline.serve(endpoint, exchange, {
       protocol: protocol.name,
       async serve(call) {
-        const result = await serve(call);
-        const isLive = "response" in result;
-        send(isLive ? result.response : result, endpoint.isQuiet ? {} : api.reports.headersOf(call));
-        const failure = isLive ? await result.ended : undefined;
+        send(await serve(call), endpoint.isQuiet ? {} : api.reports.headersOf(call));
         call.finish();
-        return failure ?? "ok";
+        return "ok";
       },
       fail(call, failure) {
         call.finish();
         send(protocol.errorResponse(web, failure, api), api.reports.headersOf(call));
       },
     });
+  });
+}
+
+/**
+ * Like `serveWeb`, for a front that writes its response to the exchange itself.
+ * @param serve Resolves at the end of the response. If it fails, it must not have sent anything.
+ */
+export function serveDirect(
+  api: FrontContext,
+  web: WebRequest,
+  endpoint: Endpoint,
+  serve: (call: HttpCall) => Promise<Outcome>,
+  protocol = rest,
+): undefined {
+  const { exchange } = web;
+  web.isAnswered = true;
+  const addHeaders = (call: HttpCall) => {
+    const cors = api.cors.headersFor(exchange.header("origin"));
+    exchange.extraHeaders = { ...protocol.headers, ...cors, ...api.reports.headersOf(call) };
+  };
+  api.pipeline.serve(endpoint, exchange, {
+    protocol: protocol.name,
+    async serve(call) {
+      addHeaders(call);
+      return serve(call);
+    },
+    fail(call, failure) {
+      call.finish();
+      addHeaders(call);
+      void exchange.respond(protocol.errorResponse(web, failure, api));
+    },
+    ended: () => exchange.handlerEnded(),
   });
 }
 

@@ -32,7 +32,7 @@ import { completeErrors } from "./complete-errors.ts";
 export type AdapterContext = Pick<FrontContext, "bodyMemory" | "bodyTimeoutMs" | "clock" | "limits" | "mapError">;
 
 /** Context key of the call that a request belongs to. */
-export const callKey = createContextKey<Call | undefined>(undefined, { description: "the call" });
+export const callKey = createContextKey<HttpCall | undefined>(undefined, { description: "the call" });
 
 type Chunks = AsyncIterable<Uint8Array>;
 

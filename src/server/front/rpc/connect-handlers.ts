@@ -26,10 +26,11 @@ import type { AppendCommand } from "../../service/operations/requests.ts";
 import { appendCommand, jsonMaxRecords, readQuery, tailQuery } from "../../service/operations/requests.ts";
 import { decodingCost } from "../../service/operations/response-size.ts";
 import type { Encoding } from "../../service/operations/responses.ts";
-import { appendResponse, readResponse, tailResponse } from "../../service/operations/responses.ts";
+import { appendResponse, readResponse } from "../../service/operations/responses.ts";
 import { cacheControl } from "../caching.ts";
-import type { FrontContext } from "../context.ts";
+import type { FrontContext, HttpCall } from "../context.ts";
 import { callKey } from "./adapter.ts";
+import { tailSender } from "./tail-sender.ts";
 
 export interface ConnectHandlers {
   readonly json: UniversalHandler;
@@ -40,7 +41,7 @@ interface Conversion {
   /** The method as connect-es should decode it. */
   readonly method: DescMethod;
   /** Resolves with the response, or with the responses of a streaming call. */
-  run(request: never, call: Call, context: HandlerContext): unknown;
+  run(request: never, call: HttpCall, context: HandlerContext): unknown;
 }
 
 export function connectHandlers(api: FrontContext, operation: RpcOperation, readMaxBytes: number): ConnectHandlers {
@@ -77,7 +78,7 @@ function handlerOf(api: FrontContext, { method, run }: Conversion, readMaxBytes:
   return present(router.handlers[0], "the router has the RPC");
 }
 
-function callOf(context: HandlerContext): Call {
+function callOf(context: HandlerContext): HttpCall {
   return present(context.values.get(callKey), "each request belongs to a call");
 }
 
@@ -119,11 +120,11 @@ function recordConversion(api: FrontContext, operation: RpcOperation, encoding: 
     case logService.tail:
       return {
         method,
-        async *run(request: TailRequest, call) {
+        // biome-ignore lint/correctness/useYield: the responses bypass connect-es, which only ends the call
+        async *run(request: TailRequest, call, context) {
           const query = tailQuery(request, limits);
-          for await (const frame of await pipeline.run(logService.tail, query, call)) {
-            yield tailResponse(frame, query.form, encoding);
-          }
+          const send = tailSender(call.channel, context.responseHeader, query.form, encoding);
+          await pipeline.run(logService.tail, { ...query, send }, call);
         },
       };
     default:

@@ -16,17 +16,20 @@ import {
   TailRequestSchema,
 } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { malformedRequest, splitRecords } from "../../../wire/split-records.ts";
-import type { Serialized } from "../../protocol/framing.ts";
+import { envelopedChunks, type Serialized } from "../../protocol/framing.ts";
 import type { Endpoint } from "../../service/call/endpoint.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import { type AppendCommand, appendCommand, readQuery, tailQuery } from "../../service/operations/requests.ts";
 import { appendResponseBytes, readResponseParts, tailResponseParts } from "../../service/operations/responses.ts";
+import type { TailFrame } from "../../service/operations/tail.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
+import { sharedChunks, writeChunks } from "../frame-writing.ts";
 
 /** Serves a call on serialized messages. */
 export type HotHandler =
   | { readonly kind: "unary"; serve(request: Uint8Array, call: HttpCall): Serialized | Promise<Serialized> }
-  | { readonly kind: "server_streaming"; serve(request: Uint8Array, call: HttpCall): AsyncIterable<Serialized> }
+  /** Writes its responses to the exchange itself. */
+  | { readonly kind: "server_streaming"; serve(request: Uint8Array, call: HttpCall): void | Promise<void> }
   | {
       readonly kind: "bidi_streaming";
       serve(requests: AsyncIterable<Uint8Array>, call: HttpCall): AsyncIterable<Serialized>;
@@ -58,11 +61,17 @@ export function hotHandlers({ pipeline, limits }: FrontContext): ReadonlyMap<End
   };
   const tail: HotHandler = {
     kind: "server_streaming",
-    async *serve(request, call) {
-      const onSent = call.channel.copiesChunks ? recycleBatches : undefined;
-      const query = { ...tailQuery(parse(TailRequestSchema, request), limits), onSent };
-      for await (const frame of await pipeline.run(logService.tail, query, call))
-        yield tailResponseParts(frame, query.form);
+    serve(request, call) {
+      const { channel: exchange } = call;
+      const query = tailQuery(parse(TailRequestSchema, request), limits);
+      const { form } = query;
+      const send = (frame: TailFrame) => {
+        const encode = () => envelopedChunks(tailResponseParts(frame, form));
+        const isShared = frame.kind === "batches" && frame.shared !== undefined;
+        return writeChunks(exchange, isShared ? sharedChunks(frame, `rpc ${form} ${frame.stream}`, encode) : encode());
+      };
+      const onSent = exchange.copiesChunks ? recycleBatches : undefined;
+      return pipeline.run(logService.tail, { ...query, send, onSent }, call);
     },
   };
   return new Map<Endpoint, HotHandler>([
@@ -107,7 +116,7 @@ async function* commandsOf(requests: AsyncIterable<Uint8Array>): AsyncGenerator<
 
 /**
  * Returns the batches' buffers to the pool. This is safe because each read of a log has its own buffers. The only
- * batches that several calls share come from other nodes, and their buffers are not pooled.
+ * batches that several calls share come from a feed or from other nodes, and their buffers are not pooled.
  */
 function recycleBatches(slices: readonly BatchSlice[]): void {
   for (const { batch } of slices) recycle(batch.payload);

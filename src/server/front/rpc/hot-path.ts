@@ -8,7 +8,7 @@
 import type { Exchange } from "../../../http/exchange.ts";
 import { EnvelopedMessages } from "../../protocol/enveloped-messages.ts";
 import type { HotProtocol } from "../../protocol/framing.ts";
-import { sendMessage, sendMessages } from "../../protocol/framing.ts";
+import { endMessages, sendMessage, sendMessages, startMessages } from "../../protocol/framing.ts";
 import { EnvelopedBody, PlainBody, wholeBody } from "../../protocol/message-body.ts";
 import { RequestBody } from "../../protocol/request-body.ts";
 import { parseTimeout, timeoutFormats } from "../../protocol/timeouts.ts";
@@ -60,7 +60,11 @@ export async function serveHot(
     }
     case "server_streaming": {
       const request = await wholeBody(api, call, new EnvelopedBody(maxBytes));
-      return await sendMessages(exchange, protocol, handler.serve(request, call));
+      startMessages(exchange, protocol);
+      await handler.serve(request, call);
+      if (exchange.isClosed) return "canceled";
+      endMessages(exchange, protocol);
+      return "ok";
     }
     case "bidi_streaming": {
       const body = new RequestBody(exchange, call, { memory: api.bodyMemory, framing: "prefixed", timeout: api });

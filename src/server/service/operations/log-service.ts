@@ -15,9 +15,9 @@ import { append } from "./append.ts";
 import { appendStream } from "./append-stream.ts";
 import type { ReadOutput } from "./read.ts";
 import { read } from "./read.ts";
-import type { AppendCommand, ReadQuery, TailQuery } from "./requests.ts";
+import type { AppendCommand, ReadQuery } from "./requests.ts";
 import { fenceToken } from "./requests.ts";
-import type { TailFrame } from "./tail.ts";
+import type { TailCommand } from "./tail.ts";
 import { tail } from "./tail.ts";
 
 const { method } = LogService;
@@ -38,7 +38,7 @@ export const logService = {
     needs: { of: "request", operation: "view", field: "stream", waits: ({ waitMs }) => waitMs > 0 },
     run: read,
   }),
-  tail: operation<TailQuery, AsyncGenerator<TailFrame>>(method.tail, {
+  tail: operation<TailCommand, void>(method.tail, {
     needs: { of: "request", operation: "view", field: "streams.stream" },
     run: tail,
   }),

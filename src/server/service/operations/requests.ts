@@ -10,7 +10,7 @@ import { type Limits, limitName } from "../../../model/limits.ts";
 import { checkStreamName } from "../../../model/stream-name.ts";
 import type { StreamSettings } from "../../../model/stream-settings.ts";
 import { checkedWriterSequence } from "../../../model/writer-sequence.ts";
-import type { AppendOptions, BatchSlice, Start } from "../../../stream/types.ts";
+import type { AppendOptions, Start } from "../../../stream/types.ts";
 import {
   type AppendRequest,
   type AppendStreamRequest,
@@ -100,11 +100,6 @@ export interface TailQuery {
   readonly heartbeatMs: number;
   /** Whether only sent records renew a stream's idle lifetime. Otherwise the open tail does. */
   readonly isPassive?: boolean;
-  /**
-   * Called with the batches of a read after all their frames were consumed, so that their buffers can be recycled. Set
-   * it only if payloads are sent without being re-encoded.
-   */
-  readonly onSent?: ((slices: readonly BatchSlice[]) => void) | undefined;
 }
 
 const producerIdBytes = 16;

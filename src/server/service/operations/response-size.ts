@@ -22,6 +22,8 @@ const storedHeaderMaxBytes = 136;
  * this many bytes of stored batches.
  */
 const recordBytes = 256;
+/** Limit on the batches that share a frame of a tail, and so a write to the socket. */
+const groupMaxBytes = 16 << 10;
 
 /**
  * Maximum total size of the batches in one response, counting their payloads and their other fields.
@@ -53,6 +55,28 @@ export function fittingBatches(
     return [form === "stored" ? slice : firstPart(slice, maxBytes)];
   }
   return slices;
+}
+
+/** Groups the slices of a tail's read into frames. Small slices share a frame, and a slice that is too large is split. */
+export function* framesOf(
+  slices: readonly BatchSlice[],
+  form: ResponseForm,
+  maxBytes: number,
+): Generator<readonly BatchSlice[]> {
+  let group: BatchSlice[] = [];
+  let groupBytes = 0;
+  for (const slice of slices) {
+    const bytes = messageBytes(slice, form);
+    if (group.length > 0 && groupBytes + bytes > groupMaxBytes) {
+      yield group;
+      [group, groupBytes] = [[], 0];
+    }
+    if (bytes <= groupMaxBytes) {
+      group.push(slice);
+      groupBytes += bytes;
+    } else for (const part of partsOf(slice, form, maxBytes)) yield [part];
+  }
+  if (group.length > 0) yield group;
 }
 
 /** Splits a slice into as many parts as it needs. */

@@ -22,7 +22,7 @@ import { fromPosition } from "../../../wire/position.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";
 import type { ReadOutput } from "./read.ts";
 import type { ResponseForm } from "./requests.ts";
-import type { TailFrame } from "./tail.ts";
+import type { BatchesFrame, TailFrame } from "./tail.ts";
 
 /** How a response is encoded. JSON needs decoded records; protobuf takes the stored bytes. */
 export type Encoding = "json" | "protobuf";
@@ -76,12 +76,17 @@ const endReasons = {
   reconnect: TailEndReason.RECONNECT,
 };
 
-export function tailResponse(frame: TailFrame, form: ResponseForm, encoding: Encoding): TailResponse {
+/** The messages of a frame: one for each batch. */
+export function tailResponses(frame: TailFrame, form: ResponseForm, encoding: Encoding): TailResponse[] {
+  if (frame.kind !== "batches") return [statusResponse(frame)];
+  return frame.slices.map((slice) => {
+    const value = batchMessage(slice, form, encoding);
+    return create(TailResponseSchema, { stream: frame.stream, frame: { case: "batch", value } });
+  });
+}
+
+function statusResponse(frame: Exclude<TailFrame, BatchesFrame>): TailResponse {
   switch (frame.kind) {
-    case "batch": {
-      const value = batchMessage(frame.slice, form, encoding);
-      return create(TailResponseSchema, { stream: frame.stream, frame: { case: "batch", value } });
-    }
     case "heartbeat": {
       const { streamId, nextOffset, highWatermark, caughtUp, logStart, digest } = frame.heartbeat;
       const value = {
@@ -124,8 +129,8 @@ export function readResponseParts(result: ReadOutput, form: ResponseForm): Uint8
   return parts;
 }
 
-/** A serialized TailResponse, in parts. */
-export function tailResponseParts(frame: TailFrame, form: ResponseForm): Uint8Array[] {
-  if (frame.kind === "batch") return encodeTailBatch(frame.stream, frame.slice, form);
-  return [toBinary(TailResponseSchema, tailResponse(frame, form, "protobuf"))];
+/** The serialized messages of a frame, each in parts. */
+export function tailResponseParts(frame: TailFrame, form: ResponseForm): Uint8Array[][] {
+  if (frame.kind === "batches") return frame.slices.map((slice) => encodeTailBatch(frame.stream, slice, form));
+  return [[toBinary(TailResponseSchema, statusResponse(frame))]];
 }

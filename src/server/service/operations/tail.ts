@@ -1,31 +1,44 @@
 /**
- * Follows streams: yields batches as they are committed, heartbeats when there are none, and a last frame for each
+ * Follows streams: sends batches as they are committed, heartbeats when there are none, and a last frame for each
  * stream.
  * - Streams take turns; in its turn, a stream sends at most `max_bytes` of batches. Nothing is read before the client
  *   has received the previous batches, so a slow client costs the memory of one read.
+ * - A tail that has sent everything is idle. It then sends the small batches that its stream's feed offers at once,
+ *   without a read, a promise or a timer. Anything else wakes it, and its streams take turns again.
  * - All tails share the memory for these reads. A tail that waits for memory still sends heartbeats.
  * - Waiting ends when the call ends or the node stops. If the node stops, each stream gets a last frame.
  * @module
  */
 
-import { sleepAtMost } from "../../../base/sleep.ts";
-import { Waker } from "../../../base/waker.ts";
+import type { Timer } from "../../../host/clock.ts";
 import { atField, TailraceError } from "../../../model/errors.ts";
 import type { CatalogueEvent } from "../../../stream/catalogue.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
+import type { FeedReader, SharedRead } from "../feeds.ts";
 import { noDigest } from "../history.ts";
 import type { ResponseMemory } from "../response-memory.ts";
 import { withStream } from "../stream-by-name.ts";
 import { countEncoded, memoryPerByte } from "./encoding-memory.ts";
 import type { TailedStream, TailQuery } from "./requests.ts";
-import { partsOf, responseMaxBytes } from "./response-size.ts";
+import { framesOf, responseMaxBytes } from "./response-size.ts";
+
+/** A tail, and where its frames go. */
+export interface TailCommand extends TailQuery {
+  /** Sends a frame. Under backpressure, returns a promise: no frame follows before it resolves. */
+  readonly send: (frame: TailFrame) => Promise<void> | undefined;
+  /**
+   * Called with the batches of a read after all their frames were sent, so that their buffers can be recycled. Set it
+   * only if payloads are sent without being re-encoded.
+   */
+  readonly onSent?: ((slices: readonly BatchSlice[]) => void) | undefined;
+}
 
 /** A frame of a tail. `stream` is the stream's number in the request. */
 export type TailFrame =
-  | { readonly kind: "batch"; readonly stream: number; readonly slice: BatchSlice }
+  | BatchesFrame
   | { readonly kind: "heartbeat"; readonly stream: number; readonly heartbeat: TailHeartbeat }
   /** The heartbeat of a stream that doesn't exist yet. */
   | { readonly kind: "absent"; readonly stream: number }
@@ -38,6 +51,21 @@ export type TailFrame =
     }
   /** `retryUrl`: URL of another node; empty if none is known. */
   | { readonly kind: "end_all"; readonly retryAfterMs: number; readonly retryUrl: string };
+
+/** Consecutive batches of one stream: at least one. */
+export interface BatchesFrame {
+  readonly kind: "batches";
+  readonly stream: number;
+  readonly slices: readonly BatchSlice[];
+  /** The offset after these batches. */
+  readonly nextOffset: number;
+  /** No later record is committed on this node. */
+  readonly caughtUp: boolean;
+  /** The stream is closed, and `nextOffset` is its end. An `end` frame follows. */
+  readonly isAtClose: boolean;
+  /** Set if other readers send the same slices, and can share their encoding. */
+  readonly shared: SharedRead | undefined;
+}
 
 type EndReason = "reached_end" | "closed" | "deleted" | "reconnect";
 
@@ -64,74 +92,139 @@ const readMaxBytes = 256 << 10;
 /** Large batches that are sent without a copy are in memory only once, so the same memory allows a larger read. */
 const bulkReadMaxBytes = memoryPerByte * readMaxBytes;
 const bulkBatchMinBytes = 16 << 10;
-/**
- * A read larger than this is followed by a heartbeat, to free memory. Each generator between here and the socket keeps
- * a reference to the last frame that it yielded, and the small heartbeat replaces that large frame.
- */
-const keptMaxBytes = 16 << 10;
-
-/** State that the streams of one tail share. */
-interface TailContext {
-  readonly api: ApiContext;
-  readonly query: TailQuery;
-  readonly call: Call;
-  readonly memory: ReadMemory;
-  readonly waker: Waker;
-  /** Called when the tail ends. */
-  readonly stops: (() => void)[];
-}
+/** A read larger than this is followed by a heartbeat, which tells the client how far behind it is. */
+const heartbeatAfterBytes = 16 << 10;
+/** Shared batches that cost no more than this to decode are sent without a reservation: a socket buffers as much. */
+const atOnceMaxCost = 16 << 10;
 
 /**
- * Yields frames until all streams have ended, the node stops, or the call ends.
+ * Sends frames until all streams have ended, the node stops, or the call ends.
  * The tail begins with one frame for each stream, in the order of the request.
  */
-export async function* tail(api: ApiContext, query: TailQuery, call: Call): AsyncGenerator<TailFrame> {
-  const waker = new Waker();
-  const memory = new ReadMemory(api.tailMemory, call, waker);
-  const leave = () => {
-    waker.wake();
-    call.channel.shortenStallLimit(lastFramesStallMaxMs);
-  };
-  const stops = [call.onEnd(waker.wake), api.drain.onDrain(leave)];
-  api.metrics.tailOpened();
-  try {
-    stops.push(api.clients.tailing(call));
-    const context = { api, query, call, memory, waker, stops };
-    const followed: Followed[] = [];
-    for (const [number, stream] of query.streams.entries()) followed.push(await begin(context, number, stream));
-    yield* follow(context, followed);
-  } finally {
-    for (const stop of stops) stop();
-    api.metrics.tailClosed();
-  }
+export function tail(api: ApiContext, query: TailCommand, call: Call): Promise<void> {
+  return new Promise((resolve, reject) => new Tail(api, query, call, { resolve, reject }).start());
 }
 
 type Followed = FollowedStream | MissingStream;
 
-async function* follow(context: TailContext, followed: readonly Followed[]): AsyncGenerator<TailFrame> {
-  const { api, query, call, memory, waker } = context;
-  for (const stream of followed) yield stream.heartbeat();
-  let open = followed;
-  while (open.length > 0) {
-    if (call.ended !== undefined) throw call.ended;
-    if (api.drain.isDraining) {
-      for (const stream of open) yield stream.end("reconnect");
-      yield { kind: "end_all", retryAfterMs, retryUrl: api.elsewhere() };
-      return;
+interface Outcome {
+  resolve(): void;
+  reject(error: unknown): void;
+}
+
+class Tail {
+  readonly api: ApiContext;
+  readonly query: TailCommand;
+  readonly call: Call;
+  readonly memory: ReadMemory;
+  /** Called when the tail ends. */
+  readonly stops: (() => void)[] = [];
+  /** No turn is running, and the client has taken all frames. */
+  isIdle = false;
+  readonly #outcome: Outcome;
+  #open: readonly Followed[] = [];
+  /** Whether anything has happened since the current round of turns began. */
+  #isDue = false;
+  /** Fires no later than the next heartbeat is due. Frames don't move it. */
+  #timer: Timer | undefined;
+
+  constructor(api: ApiContext, query: TailCommand, call: Call, outcome: Outcome) {
+    this.api = api;
+    this.query = query;
+    this.call = call;
+    this.#outcome = outcome;
+    this.memory = new ReadMemory(api.tailMemory, call, this.wake);
+  }
+
+  start(): void {
+    this.api.metrics.tailOpened();
+    void this.#run(this.#begin());
+  }
+
+  /** Gives each stream a turn, because something may have changed. */
+  readonly wake = (): void => {
+    if (this.isIdle) void this.#run(undefined);
+    else this.#isDue = true;
+  };
+
+  /** Sends a frame in a turn. */
+  send(frame: TailFrame): Promise<void> | undefined {
+    this.#isDue = true;
+    return this.query.send(frame);
+  }
+
+  /** Sends a frame of `bytes` while the tail is idle. Under backpressure, the tail is busy until the client reads. */
+  sendAtOnce(frame: TailFrame, bytes: number): void {
+    try {
+      const sent = this.query.send(frame);
+      if (sent === undefined) return;
+      this.memory.hold(memoryPerByte * bytes);
+      void this.#run(sent.then(() => this.memory.release()));
+    } catch (error) {
+      void this.#run(Promise.reject(error));
     }
-    let isIdle = true;
-    for (const stream of open) {
-      for await (const frame of stream.turn()) {
-        isIdle = false;
-        yield frame;
-      }
+  }
+
+  async #begin(): Promise<void> {
+    const { api, query, call, stops } = this;
+    const leave = () => {
+      this.wake();
+      call.channel.shortenStallLimit(lastFramesStallMaxMs);
+    };
+    stops.push(call.onEnd(this.wake), api.drain.onDrain(leave));
+    stops.push(api.clients.tailing(call));
+    const followed: Followed[] = [];
+    for (const [number, request] of query.streams.entries())
+      followed.push((await find(this, number, request)) ?? new MissingStream(this, number, request));
+    this.#open = followed;
+    for (const stream of followed) await this.send(stream.heartbeat());
+  }
+
+  /** Waits for `first`, then gives the streams turns until the tail is idle or has ended. Never rejects. */
+  async #run(first: Promise<void> | undefined): Promise<void> {
+    const { api, call } = this;
+    this.isIdle = false;
+    try {
+      await first;
+      do {
+        this.#isDue = false;
+        if (call.ended !== undefined) throw call.ended;
+        if (api.drain.isDraining) await this.#sendLastFrames();
+        for (const stream of this.#open) await stream.turn();
+        if (this.#open.some((stream) => stream.successor !== stream))
+          this.#open = this.#open.flatMap((stream) => stream.successor ?? []);
+      } while (this.#isDue && this.#open.length > 0);
+    } catch (error) {
+      this.#close();
+      return this.#outcome.reject(error);
     }
-    open = open.flatMap((stream) => stream.successor ?? []);
-    if (!isIdle) continue;
-    memory.release();
-    // Sleep until something may have changed, or the next heartbeat is due.
-    const lastFrameMs = Math.min(...open.map((stream) => stream.lastFrameMs));
-    await sleepAtMost(api.clock, waker, lastFrameMs + query.heartbeatMs - api.clock.monotonicMs());
+    if (this.#open.length > 0) return this.#rest();
+    this.#close();
+    this.#outcome.resolve();
+  }
+
+  async #sendLastFrames(): Promise<void> {
+    for (const stream of this.#open) await this.send(stream.end("reconnect"));
+    this.#open = [];
+    await this.send({ kind: "end_all", retryAfterMs, retryUrl: this.api.elsewhere() });
+  }
+
+  #rest(): void {
+    this.memory.release();
+    this.isIdle = true;
+    if (this.#timer !== undefined) return;
+    const { clock } = this.api;
+    const dueMs = Math.min(...this.#open.map((stream) => stream.lastFrameMs)) + this.query.heartbeatMs;
+    this.#timer = clock.after(Math.max(dueMs - clock.monotonicMs(), 0), () => {
+      this.#timer = undefined;
+      this.wake();
+    });
+  }
+
+  #close(): void {
+    this.#timer?.cancel();
+    for (const stop of this.stops) stop();
+    this.api.metrics.tailClosed();
   }
 }
 
@@ -139,16 +232,21 @@ async function* follow(context: TailContext, followed: readonly Followed[]): Asy
 class ReadMemory {
   readonly #memory: ResponseMemory;
   readonly #call: Call;
-  readonly #waker: Waker;
+  readonly #wake: () => void;
   #state: "none" | "waiting" | "held" = "none";
 
-  constructor(memory: ResponseMemory, call: Call, waker: Waker) {
+  constructor(memory: ResponseMemory, call: Call, wake: () => void) {
     this.#memory = memory;
     this.#call = call;
-    this.#waker = waker;
+    this.#wake = wake;
     const { channel } = call;
     // A client that has stopped reading may stay connected, unless another response is waiting for this tail's memory.
     channel.mayPause = () => !memory.isWanted(channel);
+  }
+
+  /** Whether the tail waits for memory. */
+  get isAwaited(): boolean {
+    return this.#state === "waiting";
   }
 
   /** Returns whether there is memory for `bytes` of batches. If not, wakes the tail once the memory is available. */
@@ -159,7 +257,7 @@ class ReadMemory {
       this.#state = reserved === undefined ? "held" : "waiting";
       const begin = () => {
         this.#state = "held";
-        this.#waker.wake();
+        this.#wake();
       };
       // The reservation fails only if the call ends, which wakes the tail, too.
       reserved?.then(begin, () => {});
@@ -172,6 +270,12 @@ class ReadMemory {
     this.#memory.correct(this.#call.channel, memoryBytes);
   }
 
+  /** Counts memory that is in use already. */
+  hold(memoryBytes: number): void {
+    this.#state = "held";
+    this.correct(memoryBytes);
+  }
+
   release(): void {
     if (this.#state !== "held") return;
     this.#state = "none";
@@ -180,11 +284,11 @@ class ReadMemory {
 }
 
 /** One stream of a tail, with the reader's position. */
-class FollowedStream {
+class FollowedStream implements FeedReader {
+  readonly stream: ServedStream;
   /** When the last frame was sent: the next heartbeat is due an interval later. */
   lastFrameMs = 0;
-  readonly #context: TailContext;
-  readonly #stream: ServedStream;
+  readonly #tail: Tail;
   readonly #number: number;
   readonly #request: TailedStream;
   /** Whether the last read had large batches, which are sent without a copy. */
@@ -201,30 +305,53 @@ class FollowedStream {
   #wasCaughtUp = false;
   /** Whether the last read found nothing, not even control batches. */
   #isDrained = false;
+  /** Shared batches for the next turn. */
+  #offer: SharedRead | undefined;
+  readonly #leaveFeed: () => void;
   /** Stops renewing the stream. */
-  #release = () => {};
+  #release: (() => void) | undefined;
 
-  constructor(context: TailContext, number: number, request: TailedStream, stream: ServedStream, startOffset: number) {
-    this.#context = context;
+  constructor(tail: Tail, number: number, request: TailedStream, stream: ServedStream, startOffset: number) {
+    this.#tail = tail;
     this.#number = number;
     this.#request = request;
-    this.#stream = stream;
+    this.stream = stream;
     this.#nextOffset = startOffset;
-    context.stops.push(stream.watch(context.waker.wake), () => this.#release());
-    if (context.query.isPassive) return;
+    this.#leaveFeed = tail.api.feeds.join(this);
+    tail.stops.push(() => this.#stop());
+    if (tail.query.isPassive) return;
     stream.use();
-    const release = stream.hold();
-    this.#release = () => {
-      this.#release = () => {};
-      release();
-    };
+    this.#release = stream.hold();
+  }
+
+  /** Feeds don't read control batches, so they have nothing for the form `stored`. */
+  get waitsAt(): number | undefined {
+    const { isIdle, memory, query } = this.#tail;
+    return isIdle && this.#wasCaughtUp && !memory.isAwaited && query.form !== "stored" ? this.#nextOffset : undefined;
+  }
+
+  changed(offer: SharedRead | undefined): void {
+    const tail = this.#tail;
+    const { stream } = this;
+    const isUsable = offer !== undefined && this.#canUse(offer);
+    if (!isUsable || offer.cost > atOnceMaxCost || this.#needsCheck(offer.slices) || stream.deleted) {
+      if (isUsable) this.#offer = offer;
+      tail.wake();
+      return;
+    }
+    stream.use();
+    tail.api.metrics.read(tail.call, offer.nextOffset - offer.startOffset, offer.bytes);
+    this.lastFrameMs = offer.atMs;
+    this.#digest &&= offer.digest;
+    tail.sendAtOnce(this.#advance(offer.slices, offer), offer.bytes);
+    if (stream.closed || this.#nextOffset === this.#request.endOffset) tail.wake();
   }
 
   /** Checks that the position belongs to the stream's history. @throws {TailraceError} `history_changed` */
   async checkHistory(): Promise<void> {
-    const { api, call } = this.#context;
+    const { api, call } = this.#tail;
     const expected = this.#digest ?? this.#request.previousDigest;
-    if (expected) this.#digest = await call.race(api.history.check(this.#stream, this.#nextOffset, expected));
+    if (expected) this.#digest = await call.race(api.history.check(this.stream, this.#nextOffset, expected));
   }
 
   /** The object that serves this stream in the next turn. Undefined after the last frame. */
@@ -233,7 +360,7 @@ class FollowedStream {
   }
 
   heartbeat(): TailFrame {
-    const { id, highWatermark, logStart } = this.#stream;
+    const { id, highWatermark, logStart } = this.stream;
     const caughtUp = this.#nextOffset >= highWatermark;
     this.#wasCaughtUp ||= caughtUp;
     const heartbeat = {
@@ -249,62 +376,71 @@ class FollowedStream {
 
   end(reason: EndReason): TailFrame {
     this.#hasEnded = true;
-    this.#release();
+    this.#stop();
     return this.#frame({ kind: "end", stream: this.#number, reason, nextOffset: this.#nextOffset });
   }
 
-  /** The frames that are due now: none if nothing has changed. */
-  async *turn(): AsyncGenerator<TailFrame> {
-    const { api, query } = this.#context;
-    const stream = this.#stream;
-    if (stream.deleted) {
-      yield this.end("deleted");
-      return;
-    }
+  /** Sends the frames that are due now: none if nothing has changed. */
+  async turn(): Promise<void> {
+    const tail = this.#tail;
+    const { stream } = this;
+    const offer = this.#offer;
+    this.#offer = undefined;
+    if (stream.deleted) return await tail.send(this.end("deleted"));
     // The close must be known before the read, or the read could miss the control batch that closes the stream.
     const { closed } = stream;
-    this.#isDrained = query.form !== "stored";
-    const sentBytes = yield* this.#batches();
-    if (this.#hasEnded) return;
+    this.#isDrained = tail.query.form !== "stored";
+    const sentBytes = this.#mayRead() ? await this.#sendBatches(offer) : 0;
+    const last = this.#hasEnded ? undefined : this.#frameAfter(sentBytes, closed);
+    if (last !== undefined) await tail.send(last);
+  }
+
+  #frameAfter(sentBytes: number, wasClosed: boolean): TailFrame | undefined {
+    const { api, query } = this.#tail;
     const { endOffset } = this.#request;
-    if (endOffset !== undefined && this.#nextOffset >= endOffset) yield this.end("reached_end");
-    else if (closed && this.#isDrained && this.#nextOffset >= stream.highWatermark) yield this.end("closed");
-    else if (sentBytes > keptMaxBytes) yield this.heartbeat();
-    else if (!this.#wasCaughtUp && this.#nextOffset >= stream.highWatermark) yield this.heartbeat();
-    else if (api.clock.monotonicMs() - this.lastFrameMs >= query.heartbeatMs) yield this.heartbeat();
+    const caughtUp = this.#nextOffset >= this.stream.highWatermark;
+    if (endOffset !== undefined && this.#nextOffset >= endOffset) return this.end("reached_end");
+    if (wasClosed && this.#isDrained && caughtUp) return this.end("closed");
+    if (sentBytes > heartbeatAfterBytes || (caughtUp && !this.#wasCaughtUp)) return this.heartbeat();
+    return api.clock.monotonicMs() - this.lastFrameMs >= query.heartbeatMs ? this.heartbeat() : undefined;
+  }
+
+  /** Whether there may be batches to send, and there is memory for them. */
+  #mayRead(): boolean {
+    const { query, memory } = this.#tail;
+    const { endOffset } = this.#request;
+    if (endOffset !== undefined && this.#nextOffset >= endOffset) return false;
+    if (query.form !== "stored" && this.#nextOffset >= this.stream.highWatermark) return false;
+    // Reserve `maxBytes`, not `readMaxBytes`, because a single batch may be larger than `readMaxBytes`.
+    return memory.take(query.maxBytes);
   }
 
   /** Returns the number of bytes that were sent. */
-  async *#batches(): AsyncGenerator<TailFrame, number> {
-    const { api, call, query, memory } = this.#context;
+  async #sendBatches(offer: SharedRead | undefined): Promise<number> {
+    const tail = this.#tail;
+    const { api, call, query, memory } = tail;
     const { onSent } = query;
-    const slices = await this.#read();
-    if (!Array.isArray(slices)) {
-      yield slices;
+    const slices = offer?.slices ?? (await this.#read());
+    if ("kind" in slices) {
+      await tail.send(slices);
       return 0;
     }
-    const first = slices[0]?.batch;
-    if (first === undefined) return 0;
-    if (slices.some(({ take }) => take > 0)) this.#stream.use();
-    // A recovery may have happened while the tail was open. It always adds control batches in a new term.
-    if (this.#digest?.length && (first.term !== this.#term || first.index !== this.#nextIndex))
-      await this.checkHistory();
-    const bytes = slices.reduce((sum, { batch }) => sum + batch.payload.length, 0);
+    if (slices.length === 0) return 0;
+    if (slices.some(({ take }) => take > 0)) this.stream.use();
+    if (this.#needsCheck(slices)) await this.checkHistory();
+    const bytes = payloadBytes(slices);
     this.#isBulk = onSent !== undefined && bytes >= slices.length * bulkBatchMinBytes;
     memory.correct(this.#isBulk ? bytes : memoryPerByte * bytes);
-    if (onSent === undefined) countEncoded(api, bytes);
-    for (const slice of slices) {
-      api.metrics.read(call, slice.take, slice.batch.payload.length);
-      for (const part of partsOf(slice, query.form, responseMaxBytes(query.maxBytes))) {
-        const { batch, skip, take } = part;
-        await api.turns.take(batch.payload.length);
-        if (take > 0) this.#nextOffset = batch.baseOffset + skip + take;
-        yield this.#frame({ kind: "batch", stream: this.#number, slice: part });
-        if (call.ended !== undefined) throw call.ended;
-      }
-      this.#nextIndex = slice.batch.index + 1;
-      this.#term = slice.batch.term;
+    if (onSent === undefined && offer === undefined) countEncoded(api, bytes);
+    for (const { batch, take } of slices) api.metrics.read(call, take, batch.payload.length);
+    for (const part of offer ? [slices] : framesOf(slices, query.form, responseMaxBytes(query.maxBytes))) {
+      const turn = api.turns.take(payloadBytes(part));
+      if (turn !== undefined) await turn;
+      if (call.ended !== undefined) throw call.ended;
+      const sent = tail.send(this.#frame(this.#advance(part, offer)));
+      if (sent !== undefined) await sent;
     }
+    if (call.ended !== undefined) throw call.ended;
     const last = this.#digest && slices.findLast(({ take }) => take > 0);
     if (last) this.#digest = new Uint8Array(last.batch.digest);
     onSent?.(slices);
@@ -312,19 +448,41 @@ class FollowedStream {
     return bytes;
   }
 
+  /** Whether a read of this reader would return the same batches. */
+  #canUse({ startOffset, nextOffset, slices, bytes }: SharedRead): boolean {
+    const { endOffset = nextOffset } = this.#request;
+    const fits = slices.length === 1 || bytes <= this.#tail.query.maxBytes;
+    return this.waitsAt === startOffset && nextOffset <= endOffset && fits;
+  }
+
+  /** A recovery may have happened while the tail was open. It always adds control batches in a new term. */
+  #needsCheck(slices: readonly BatchSlice[]): boolean {
+    const first = slices[0]?.batch;
+    return Boolean(this.#digest?.length) && (first?.term !== this.#term || first?.index !== this.#nextIndex);
+  }
+
+  /** Moves the position past these batches, and returns their frame. */
+  #advance(slices: readonly BatchSlice[], shared: SharedRead | undefined): BatchesFrame {
+    for (const { batch, skip, take } of slices) {
+      if (take > 0) this.#nextOffset = batch.baseOffset + skip + take;
+      this.#nextIndex = batch.index + 1;
+      this.#term = batch.term;
+    }
+    const nextOffset = this.#nextOffset;
+    const caughtUp = nextOffset >= this.stream.highWatermark;
+    const isAtClose = caughtUp && this.stream.closed;
+    return { kind: "batches", stream: this.#number, slices, nextOffset, caughtUp, isAtClose, shared };
+  }
+
   /** The next batches, or a frame if the stream has ended or has a gap. */
-  async #read(): Promise<BatchSlice[] | TailFrame> {
-    const { call, query, memory } = this.#context;
+  async #read(): Promise<readonly BatchSlice[] | TailFrame> {
+    const { call, query } = this.#tail;
     const { maxBytes, form } = query;
     const { endOffset } = this.#request;
     const isStored = form === "stored";
     const startOffset = this.#nextOffset;
-    if (endOffset !== undefined && startOffset >= endOffset) return [];
-    if (!isStored && startOffset >= this.#stream.highWatermark) return [];
-    // Reserve `maxBytes`, not `readMaxBytes`, because a single batch may be larger than `readMaxBytes`.
-    if (!memory.take(maxBytes)) return [];
     try {
-      const read = this.#stream.read({
+      const read = this.stream.read({
         startOffset,
         endOffset,
         startIndex: this.#nextIndex,
@@ -333,10 +491,10 @@ class FollowedStream {
       });
       const { batches } = await call.race(read);
       this.#isDrained ||= batches.length === 0;
-      return [...batches];
+      return batches;
     } catch (error) {
-      if (this.#stream.deleted) return this.end("deleted");
-      const logStart = isTrimmed(error) ? Math.max(this.#stream.logStart, error.facts.logStart ?? 0) : 0;
+      if (this.stream.deleted) return this.end("deleted");
+      const logStart = isTrimmed(error) ? Math.max(this.stream.logStart, error.facts.logStart ?? 0) : 0;
       const skipsGaps = this.#request.skipsGaps === true || this.#request.start.at === "earliest";
       if (logStart <= startOffset || !skipsGaps) throw error;
       this.#nextOffset = logStart;
@@ -347,31 +505,41 @@ class FollowedStream {
   }
 
   #frame(frame: TailFrame): TailFrame {
-    this.lastFrameMs = this.#context.api.clock.monotonicMs();
+    this.lastFrameMs = this.#tail.api.clock.monotonicMs();
     return frame;
   }
+
+  #stop(): void {
+    this.#leaveFeed();
+    this.#release?.();
+    this.#release = undefined;
+  }
+}
+
+function payloadBytes(slices: readonly BatchSlice[]): number {
+  return slices.reduce((sum, { batch }) => sum + batch.payload.length, 0);
 }
 
 /** A requested stream that doesn't exist: either it was deleted, or the tail waits for its creation. */
 class MissingStream {
   lastFrameMs = 0;
   successor: Followed | undefined = this;
-  readonly #context: TailContext;
+  readonly #tail: Tail;
   readonly #number: number;
   readonly #request: TailedStream;
 
-  constructor(context: TailContext, number: number, request: TailedStream) {
-    this.#context = context;
+  constructor(tail: Tail, number: number, request: TailedStream) {
+    this.#tail = tail;
     this.#number = number;
     this.#request = request;
-    const { api, waker, stops } = context;
+    const { api, wake, stops } = tail;
     const isCreation = ({ kind, stream }: CatalogueEvent) =>
       kind === "created" && stream.creation.name === request.stream;
-    stops.push(openStreams(api).onChange((events) => events.some(isCreation) && waker.wake()));
+    stops.push(openStreams(api).onChange((events) => events.some(isCreation) && wake()));
   }
 
   heartbeat(): TailFrame {
-    this.lastFrameMs = this.#context.api.clock.monotonicMs();
+    this.lastFrameMs = this.#tail.api.clock.monotonicMs();
     return { kind: "absent", stream: this.#number };
   }
 
@@ -381,37 +549,34 @@ class MissingStream {
     return { kind: "end", stream: this.#number, reason, nextOffset: start.at === "offset" ? start.offset : 0 };
   }
 
-  async *turn(): AsyncGenerator<TailFrame> {
-    const { api, query } = this.#context;
+  async turn(): Promise<void> {
+    const tail = this.#tail;
+    const { api, query } = tail;
     if (this.#request.ifMissing === "end") {
-      yield this.end("deleted");
+      await tail.send(this.end("deleted"));
     } else if (this.#exists()) {
       // Start at offset 0, because all records of the new stream were appended after the tail began.
       const request = { ...this.#request, start: { at: "offset", offset: 0 } } as const;
-      this.successor = (await find(this.#context, this.#number, request)) ?? this;
-      yield this.successor.heartbeat();
+      this.successor = (await find(tail, this.#number, request)) ?? this;
+      await tail.send(this.successor.heartbeat());
     } else if (api.clock.monotonicMs() - this.lastFrameMs >= query.heartbeatMs) {
-      yield this.heartbeat();
+      await tail.send(this.heartbeat());
     }
   }
 
   #exists(): boolean {
-    const state = this.#context.api.state();
+    const state = this.#tail.api.state();
     const { stream: prefix } = this.#request;
     return state.kind === "serving" && state.streams.list({ prefix, limit: 1 }).streams[0]?.name === prefix;
   }
-}
-
-async function begin(context: TailContext, number: number, request: TailedStream): Promise<Followed> {
-  return (await find(context, number, request)) ?? new MissingStream(context, number, request);
 }
 
 /**
  * Finds the stream and its start offset. Errors name the stream by its number in the request.
  * @returns Undefined if the stream is missing, and the request allows that.
  */
-async function find(context: TailContext, number: number, request: TailedStream): Promise<FollowedStream | undefined> {
-  const { api, call } = context;
+async function find(tail: Tail, number: number, request: TailedStream): Promise<FollowedStream | undefined> {
+  const { api, call } = tail;
   const { start, skipsGaps = false, ifMissing = "fail" } = request;
   let field = "stream";
   try {
@@ -422,7 +587,7 @@ async function find(context: TailContext, number: number, request: TailedStream)
         if (skipsGaps && start.at === "offset" && isTrimmed(error)) return start.offset;
         throw error;
       });
-      const followed = new FollowedStream(context, number, request, stream, startOffset);
+      const followed = new FollowedStream(tail, number, request, stream, startOffset);
       await followed.checkHistory();
       return followed;
     });

@@ -1,0 +1,154 @@
+/**
+ * Shares new batches among the readers that wait at the end of a stream: tails and long polls, of any protocol. A
+ * stream that has such readers has one feed on this node. The feed watches the stream, reads each commit once, and
+ * offers the result to every reader.
+ *
+ * Sharing only saves work. A reader that can't use an offer, because it is busy or at another offset, reads by itself.
+ * @module
+ */
+
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { withdraw } from "../../base/buffer-pool.ts";
+import type { Clock } from "../../host/clock.ts";
+import type { BatchSlice } from "../../stream/types.ts";
+import type { ServedStream } from "../forward/served-stream.ts";
+import { decodingCost } from "./operations/response-size.ts";
+
+/** Soft limit on the batches of a shared read. */
+const readMaxBytes = 256 << 10;
+/** Batches that cost more to decode are not shared, because their encoding is too large to be kept in one piece. */
+const sharedMaxCost = 2 << 20;
+/** Limit on the readers that are served in one turn of the event loop. Each takes about 15 µs. */
+const readersPerTurnMax = 1_024;
+/** Limit on the encodings of one shared read. Readers of other forms encode for themselves. */
+const formsMax = 16;
+
+/** A tail's position in one stream, or a long poll. */
+export interface FeedReader {
+  readonly stream: ServedStream;
+  /** The offset whose record the reader is waiting for. Undefined if it can't take an offer now. */
+  readonly waitsAt: number | undefined;
+  /** Called when the stream has changed, with its new batches if they were read for several readers. Never throws. */
+  changed(offer: SharedRead | undefined): void;
+}
+
+/** Whole batches of records that several readers send. Nobody may change or recycle them. */
+export interface SharedRead {
+  readonly slices: readonly BatchSlice[];
+  readonly startOffset: number;
+  readonly nextOffset: number;
+  /** The size of the payloads. */
+  readonly bytes: number;
+  /** See `decodingCost`. */
+  readonly cost: number;
+  /** The digest of `nextOffset`: a copy, which retains no read buffer. */
+  readonly digest: Uint8Array;
+  /** When the batches were read, by the monotonic clock. */
+  readonly atMs: number;
+  readonly encodings: Map<string, unknown>;
+}
+
+export class Feeds {
+  readonly #clock: Clock;
+  readonly #byStreamId = new Map<number, Feed>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Tells `reader` of each change of its stream, until the returned function is called. */
+  join(reader: FeedReader): () => void {
+    const { id } = reader.stream;
+    const known = this.#byStreamId.get(id);
+    // After a recovery, another stream may have the id of a deleted one.
+    const feed = known === undefined || known.stream.deleted ? new Feed(reader.stream, this.#clock) : known;
+    this.#byStreamId.set(id, feed);
+    feed.readers.add(reader);
+    return () => {
+      if (!feed.readers.delete(reader) || feed.readers.size > 0) return;
+      feed.stop();
+      if (this.#byStreamId.get(id) === feed) this.#byStreamId.delete(id);
+    };
+  }
+}
+
+/**
+ * Returns the encoding of shared batches in one form. Only the first reader of that form calls `encode`.
+ * @param form Names the front, and everything besides the batches that the encoding depends on.
+ */
+export function encodedOnce<T>({ encodings }: SharedRead, form: string, encode: () => T): T {
+  const known = encodings.get(form);
+  // A form has one encoder, and so one type.
+  if (known !== undefined) return known as T;
+  const encoded = encode();
+  if (encodings.size < formsMax) encodings.set(form, encoded);
+  return encoded;
+}
+
+class Feed {
+  readonly stream: ServedStream;
+  readonly readers = new Set<FeedReader>();
+  readonly stop: () => void;
+  readonly #clock: Clock;
+  #isRunning = false;
+  #hasChanged = false;
+
+  constructor(stream: ServedStream, clock: Clock) {
+    this.stream = stream;
+    this.#clock = clock;
+    this.stop = stream.watch(() => {
+      this.#hasChanged = true;
+      if (this.#isRunning) return;
+      this.#isRunning = true;
+      // The log is in the middle of a commit.
+      queueMicrotask(() => void this.#run());
+    });
+  }
+
+  async #run(): Promise<void> {
+    while (this.#hasChanged) {
+      this.#hasChanged = false;
+      const reading = this.#read();
+      const offer = reading && (await reading);
+      if (offer !== undefined && offer.nextOffset < this.stream.highWatermark) this.#hasChanged = true;
+      let served = 0;
+      for (const reader of this.readers) {
+        reader.changed(offer);
+        if (++served % readersPerTurnMax === 0) await nextTurn();
+      }
+    }
+    this.#isRunning = false;
+  }
+
+  /** Reads for the waiting readers that are furthest behind. A single reader reads faster by itself. */
+  #read(): Promise<SharedRead | undefined> | undefined {
+    let first: FeedReader | undefined;
+    let startOffset = this.stream.highWatermark;
+    let count = 0;
+    for (const reader of this.readers) {
+      const { waitsAt } = reader;
+      if (waitsAt === undefined || waitsAt > startOffset) continue;
+      if (waitsAt < startOffset) [first, startOffset, count] = [reader, waitsAt, 0];
+      count++;
+    }
+    if (first === undefined || count < 2) return undefined;
+    return first.stream.read({ startOffset, maxBytes: readMaxBytes, controlBatches: false }).then(
+      ({ batches, nextOffset }) => this.#share(batches, startOffset, nextOffset),
+      // Each reader repeats the read, and handles the error in its own way.
+      () => undefined,
+    );
+  }
+
+  #share(slices: readonly BatchSlice[], startOffset: number, nextOffset: number): SharedRead | undefined {
+    const last = slices.at(-1);
+    const cost = decodingCost(slices);
+    if (last === undefined || cost > sharedMaxCost) return undefined;
+    let bytes = 0;
+    for (const { batch } of slices) {
+      withdraw(batch.payload);
+      bytes += batch.payload.length;
+    }
+    const [digest, atMs] = [new Uint8Array(last.batch.digest), this.#clock.monotonicMs()];
+    return { slices, startOffset, nextOffset, bytes, cost, digest, atMs, encodings: new Map() };
+  }
+}

@@ -66,6 +66,8 @@ export interface ExchangeOptions {
   /** A client that reads nothing of its response for this long is disconnected. */
   readonly answerStallMaxMs: number;
   readonly certificate?: ClientCertificate | undefined;
+  /** Needed only for HTTP/1.1, whose requests name no scheme. */
+  readonly isEncrypted?: boolean | undefined;
   /** Default: no proxy is trusted. */
   readonly proxies?: TrustedProxies | undefined;
   /** The client's address from the connection's PROXY header, if it had one. */
@@ -134,6 +136,7 @@ export abstract class Exchange {
   #stallReason: ResetReason = "canceled";
   readonly #proxies: TrustedProxies | undefined;
   readonly #proxiedAddress: string | undefined;
+  readonly #isEncrypted: boolean;
   readonly #isStopping: () => boolean;
   /** Disconnects a client that blocks the response by not reading. */
   #stall: Timer | undefined;
@@ -152,6 +155,7 @@ export abstract class Exchange {
     this.#answerStallMaxMs = answerStallMaxMs;
     this.#proxies = proxies;
     this.#proxiedAddress = options.proxiedAddress;
+    this.#isEncrypted = options.isEncrypted ?? false;
     this.#isStopping = isStopping;
   }
 
@@ -188,6 +192,11 @@ export abstract class Exchange {
   /** The request's `content-type` in lower case, because media types are case-insensitive. Empty if there is none. */
   get contentType(): string {
     return this.header("content-type")?.toLowerCase() ?? "";
+  }
+
+  /** Whether the client's URL begins with `https:`. Clients can forge this, so use it only to build URLs for them. */
+  get isHttps(): boolean {
+    return this.#isEncrypted || (this.header("x-forwarded-proto") ?? this.header(":scheme")) === "https";
   }
 
   get isHttp2(): boolean {

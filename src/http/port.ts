@@ -84,6 +84,7 @@ interface Connection {
   /** When the last call ended. For HTTP/2, the time of the last sweep that found the connection in use. */
   idleSinceMs: number;
   certificate: ClientCertificate | undefined;
+  isEncrypted: boolean;
   /** Closes the connection after its open calls have ended. */
   close(): void;
   /** Called after the idle timeout to close the connection. Called again if it is still open after another timeout. */
@@ -250,6 +251,7 @@ export class Port {
       isLeaving: false,
       idleSinceMs: this.#clock.monotonicMs(),
       certificate: undefined,
+      isEncrypted: false,
       close: () => socket.end(),
       closeIdle: () => socket.destroy(),
       destroy: () => socket.destroy(),
@@ -365,6 +367,7 @@ export class Port {
     const connection = this.#bySocket.get(accepted);
     if (connection === undefined) return;
     connection.certificate = certificate;
+    connection.isEncrypted = true;
     this.#bySocket.set(socket, connection);
     const remote = remoteOf(accepted, connection);
     socket.once("close", () => {
@@ -484,6 +487,7 @@ export class Port {
       proxies,
       socket,
       certificate: connection?.certificate,
+      isEncrypted: connection?.isEncrypted,
       proxiedAddress: connection?.proxiedAddress,
       isStopping: () =>
         connection?.isClosing === true || connection?.isLeaving === true || this.#options.isStopping?.() === true,

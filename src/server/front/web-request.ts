@@ -43,8 +43,7 @@ export class WebRequest implements Pick<Request, "method" | "url" | "headers" | 
   /** The URL that the client used, without its query. */
   get location(): string {
     const { protocol, host, pathname } = new URL(this.#hostUrl ?? this.url);
-    const scheme = this.header("x-forwarded-proto") ?? this.header(":scheme");
-    return `${scheme === "https" ? "https:" : protocol}//${host}${pathname}`;
+    return `${this.exchange.isHttps ? "https:" : protocol}//${host}${pathname}`;
   }
 
   get path(): string {

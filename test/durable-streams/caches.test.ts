@@ -1,0 +1,106 @@
+/** The protocol behind a caching nginx, and in a browser. */
+import assert from "node:assert/strict";
+import * as path from "node:path";
+import { after, before, describe, test } from "node:test";
+import { ifChromium, type Pages, startPages } from "../browser/support/pages.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
+import { hasNginx, type Nginx, runNginx } from "../support/nginx.ts";
+import { startNode } from "../support/node-process.ts";
+import { unless } from "../support/skip.ts";
+import { offsetOf, plain, request } from "./requests.ts";
+
+const options = { timeout: 120_000 };
+const folder = temporaryFolder();
+const node = await startNode({ data: path.join(folder, "data"), args: ["--cors-origins", "*"] });
+after(() => node.end("SIGKILL"));
+
+describe("behind a cache that keeps all it may", unless(hasNginx, "nginx is not installed"), () => {
+  let cache: Nginx;
+  before(async () => {
+    cache = await runNginx(
+      (port) => `proxy_cache_path ${folder}/cache keys_zone=all:1m use_temp_path=off;
+        server {
+          listen 127.0.0.1:${port};
+          location / {
+            proxy_pass ${node.url}; proxy_cache all; proxy_cache_valid any 1h; proxy_cache_lock on; proxy_cache_lock_timeout 60s;
+            proxy_cache_lock_age 60s; add_header x-cache $upstream_cache_status always;
+          }
+        }`,
+    );
+  });
+  after(() => cache.close());
+
+  const send = (method: string, target: string, body?: string) => request(cache.url, method, target, plain, body);
+  const poll = (name: string, offset: number, cursor = "") =>
+    send("GET", `${name}?offset=${offsetOf(offset)}&live=long-poll${cursor && `&cursor=${cursor}`}`);
+
+  test("a client reads what it has written", options, async () => {
+    assert.equal((await send("GET", "own?offset=-1")).status, 404);
+    await send("PUT", "own", "a");
+    for (const expected of ["a", "ab", "abb"]) {
+      assert.equal((await send("GET", "own?offset=-1")).body, expected);
+      assert.equal((await poll("own", 0)).body, expected);
+      await send("POST", "own", "b");
+    }
+  });
+
+  test("the long polls of many readers become one request", options, async () => {
+    await send("PUT", "popular", "a");
+    const cursor = (await poll("popular", 0)).headers["stream-cursor"];
+    const polls = Array.from({ length: 20 }, () => poll("popular", 1, cursor));
+    await send("POST", "popular", "b");
+    const responses = await Promise.all(polls);
+    assert.deepEqual(new Set(responses.map(({ body }) => body)), new Set(["b"]));
+    assert.equal(responses.filter(({ headers }) => headers["x-cache"] === "MISS").length, 1);
+  });
+
+  test("a live reader of a new stream gets nothing of an earlier one with the same name", options, async () => {
+    for (const content of ["old", "new"]) {
+      await send("PUT", "again", "first");
+      const cursor = (await poll("again", 0)).headers["stream-cursor"];
+      await send("POST", "again", content);
+      assert.equal((await poll("again", 1, cursor)).body, content);
+      await send("DELETE", "again");
+    }
+  });
+});
+
+describe("in a browser", ifChromium, () => {
+  let pages: Pages;
+  before(async () => {
+    pages = await startPages({ script: "" });
+  });
+  after(() => pages.close());
+
+  test("a page of another origin sends and reads the protocol's headers", options, async () => {
+    await request(node.url, "PUT", "page", { ...plain, "stream-ttl": "60" }, "a");
+    const page = await pages.open();
+    const seen = await page.evaluate(async (url) => {
+      const producer = { "producer-id": "page", "producer-epoch": "0", "producer-seq": "0" };
+      const appended = await fetch(url, {
+        method: "POST",
+        headers: { "content-type": "text/plain", ...producer },
+        body: "b",
+      });
+      const responses = [
+        appended,
+        await fetch(`${url}?offset=-1&live=long-poll`),
+        await fetch(url, { method: "HEAD" }),
+      ];
+      return responses.map(({ headers }) => [...headers.keys()].filter((name) => /^(stream|producer)-/.test(name)));
+    }, `${node.url}/v1/stream/page`);
+    assert.deepEqual(seen, [
+      ["producer-epoch", "producer-seq", "stream-next-offset"],
+      ["stream-cursor", "stream-next-offset", "stream-up-to-date"],
+      ["stream-next-offset", "stream-ttl"],
+    ]);
+  });
+
+  test("a stream of HTML runs no script at the node's origin", options, async () => {
+    const html = "<title>text</title><script>document.title = 'ran'</script>";
+    await request(node.url, "PUT", "markup", { "content-type": "text/html" }, html);
+    const page = await pages.open();
+    await page.goto(`${node.url}/v1/stream/markup`);
+    assert.equal(await page.title(), "text");
+  });
+});

@@ -40,7 +40,7 @@ type ReadChange = Omit<PositionedChange, "change"> & { readonly change: MetaChan
 /** The effect of a change. */
 export type CatalogueEvent =
   | { readonly kind: "created"; readonly stream: StoredStream }
-  /** The stream's nodes changed, it was renewed, or its deletion began. */
+  /** The stream's nodes changed, it was renewed, its draft was completed, or its deletion began. */
   | { readonly kind: "changed"; readonly stream: StoredStream }
   | { readonly kind: "deleted"; readonly stream: StoredStream };
 
@@ -63,6 +63,8 @@ export class Catalogue {
   readonly loads = new Map<string, { readonly replicas: number; readonly leaders: number }>();
   readonly #byId = new Map<number, StoredStream>();
   readonly #names = new Set<string>();
+  /** The ids of the forks that have a name among their ancestors. */
+  readonly #descendants = new Map<string, Set<number>>();
   /** In log order. */
   readonly #uncommitted: ReadChange[] = [];
 
@@ -85,6 +87,11 @@ export class Catalogue {
 
   stream(id: number): StoredStream | undefined {
     return this.#byId.get(id);
+  }
+
+  /** The ids of the forks that descend from a stream of this name, drafts included. */
+  descendantsOf(name: string): Iterable<number> {
+    return this.#descendants.get(name) ?? [];
   }
 
   /**
@@ -141,7 +148,7 @@ export class Catalogue {
   #apply({ change, index, micros }: PositionedChange): CatalogueEvent[] {
     switch (change.kind) {
       case "created": {
-        const { creation, nodes, lifetime } = change;
+        const { creation, nodes, lifetime, fork } = change;
         if (this.#names.has(creation.name)) return [];
         const stream = {
           id: index,
@@ -150,16 +157,19 @@ export class Catalogue {
           nodes,
           isDeleting: false,
           ...(lifetime && { lifetime }),
+          ...(fork && { fork }),
         };
         this.#add(stream);
         return [{ kind: "created", stream }];
       }
       case "deleting":
-        return this.#change(change.id, { isDeleting: true });
+        return this.#change(change.id, (stream) => ({ ...stream, isDeleting: true }));
       case "renewed":
       case "expired":
+      case "forkCompleted":
+      case "forkAbandoned":
         return withNewLifetimes(change, (id) => this.#byId.get(id)).flatMap((stream) =>
-          this.#change(stream.id, stream),
+          this.#change(stream.id, () => stream),
         );
       case "defaultsSet": {
         const defaults = withPrefix(this.defaults, change);
@@ -180,7 +190,7 @@ export class Catalogue {
           // `soleVoter` is a recovery decision that makes one replica the stream's only voter. Of two concurrent
           // decisions, the first wins: two replicas must not both become the only voter.
           const isNext = soleVoter?.number === (this.#byId.get(id)?.soleVoter?.number ?? 0) + 1;
-          return this.#change(id, isNext ? { nodes, soleVoter } : { nodes });
+          return this.#change(id, (stream) => (isNext ? { ...stream, nodes, soleVoter } : { ...stream, nodes }));
         });
       case "chosen":
         this.chosen = { added: change.added, removed: change.removed, lostDisks: change.lostDisks };
@@ -215,10 +225,10 @@ export class Catalogue {
     this.#names.add(stream.creation.name);
   }
 
-  #change(id: number, change: Partial<StoredStream>): CatalogueEvent[] {
+  #change(id: number, change: (before: StoredStream) => StoredStream): CatalogueEvent[] {
     const before = this.#byId.get(id);
     if (!before) return [];
-    const stream = { ...before, ...change };
+    const stream = change(before);
     this.#byId.set(id, stream);
     this.#count(before, -1);
     this.#count(stream, 1);
@@ -232,6 +242,13 @@ export class Catalogue {
       const { replicas = 0, leaders = 0 } = this.loads.get(node) ?? {};
       if (replicas + sign === 0) this.loads.delete(node);
       else this.loads.set(node, { replicas: replicas + sign, leaders: leaders + (at === 0 ? sign : 0) });
+    }
+    for (const name of stream.fork?.ancestors ?? []) {
+      const ids = this.#descendants.get(name) ?? new Set();
+      if (sign === 1) ids.add(stream.id);
+      else ids.delete(stream.id);
+      if (ids.size === 0) this.#descendants.delete(name);
+      else this.#descendants.set(name, ids);
     }
   }
 }
@@ -274,13 +291,15 @@ const usualNodeIdBytes = 16;
  * replicas, because the streams of a standalone node get more replicas when the node becomes a cluster. The size is
  * estimated without encoding the entry, because a node loads thousands of streams at startup.
  */
-function bytesOf({ creation, nodes, soleVoter, lifetime }: StoredStream): number {
+function bytesOf({ creation, nodes, soleVoter, lifetime, fork }: StoredStream): number {
   const { name, startOffset, checkpoint } = creation;
   // The numeric and boolean fields, plus the tags and lengths of the other fields.
   const fixedBytes = (startOffset === 0 ? 29 : 38) + (lifetime === undefined ? 0 : 20);
   const missingNodesBytes = Math.max(usualNodes - nodes.length, 0) * (usualNodeIdBytes + 2);
   const soleVoterBytes = soleVoter === undefined ? 0 : soleVoter.replica.length + 22;
+  const forkBytes = fork?.ancestors.reduce((bytes, ancestor) => bytes + ancestor.length + 3, 40) ?? 0;
   return (
+    forkBytes +
     nodes.reduce((bytes, node) => bytes + node.length + 2, fixedBytes + missingNodesBytes + soleVoterBytes) +
     name.length +
     checkpoint.length

@@ -4,6 +4,7 @@
  *   are created and removed afterwards: `reconcile`, which also runs at startup, removes logs that are not in the
  *   catalogue, and creates the missing ones. In a cluster, no log is created until the catalogue has caught up.
  * - A stream whose lifetime is over can't be found, and its name is free as soon as its deletion is complete.
+ * - The draft of a fork holds its name, but only `forks` finds it.
  * - Concurrent requests to create or delete the same stream share one record in `_meta`.
  * @module
  */
@@ -12,6 +13,7 @@ import { assert, present } from "../base/assert.ts";
 import type { Clock } from "../host/clock.ts";
 import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import { limitExceeded, TailraceError } from "../model/errors.ts";
+import { draftLifetime } from "../model/fork.ts";
 import { lifetimeOf } from "../model/lifetime.ts";
 import { type Limits, limitName, streamsMaxHint } from "../model/limits.ts";
 import { checkNoSecret, checkStreamName, isSystemName } from "../model/stream-name.ts";
@@ -30,6 +32,7 @@ import { type CatalogueEvent, catalogueMaxBytes } from "./catalogue.ts";
 import { consumerSettings, consumersName } from "./consumer-settings.ts";
 import { CreationRate } from "./creation-rate.ts";
 import { Expiry } from "./expiry.ts";
+import { LocalForks } from "./local-forks.ts";
 import { LocalStream } from "./local-stream.ts";
 import { type FirstStart, type MetaListener, MetaLog, metaGroup } from "./meta-log.ts";
 import { checkRoomFor, withDefaults } from "./prefix-defaults.ts";
@@ -42,6 +45,7 @@ import { SortedNames } from "./sorted-names.ts";
 import {
   expiresInThePast,
   explainNoSpace,
+  nameReserved,
   nodeStopping,
   orDiskFull,
   policyChanged,
@@ -52,7 +56,7 @@ import {
   systemStream,
 } from "./stream-errors.ts";
 import { type StreamContext, StreamLog } from "./stream-log.ts";
-import type { CatalogueListener, Requester, StreamPage, Streams } from "./types.ts";
+import type { CatalogueListener, NewDraft, Requester, StreamPage, Streams } from "./types.ts";
 import { Usage, type UsageOptions } from "./usage.ts";
 
 export interface StreamsOptions extends FirstStart {
@@ -134,6 +138,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   readonly #changeListeners = new Set<CatalogueListener>();
   /** The access tokens of the cluster. `onChange` reports changes. */
   readonly tokens: TokenChanges;
+  readonly forks: LocalForks;
 
   constructor(options: StreamsOptions, meta: MetaLog) {
     const { logs, limits, clock, retentionIntervalMs: intervalMs, cluster } = options;
@@ -164,9 +169,16 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     this.#retention = new RetentionSchedule({ clock, nowMicros, intervalMs, streams: () => this.#byName.values() });
     const remove = async (id: number) => await this.#deleteOnce(this.byId(id));
     this.#expiry = new Expiry({ meta, clock, time, renewals, remove, failed });
+    this.forks = new LocalForks({
+      meta,
+      time,
+      named: (name) => this.#byName.get(name),
+      reserve: (draft, requester) => this.#reserve(draft, requester),
+      remove,
+    });
     this.#byName.set(meta.state.name, metaStream(meta, this.#context));
     for (const stored of meta.catalogue.streams()) this.#add(stored).log.open();
-    this.#names = new SortedNames(this.#byName.keys());
+    this.#names = new SortedNames([...this.#byName.values()].flatMap(({ name, log }) => (log.isDraft ? [] : name)));
     meta.follow(this);
   }
 
@@ -350,14 +362,18 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   }
 
   changed(events: readonly CatalogueEvent[]): void {
+    const visible: CatalogueEvent[] = [];
     for (const event of events) {
+      const wasDraft = this.#byName.get(event.stream.creation.name)?.log.isDraft;
+      // For clients, a fork is created when its draft is completed.
+      if (!event.stream.fork?.isDraft) visible.push(wasDraft ? { ...event, kind: "created" } : event);
       this.#apply(event);
       this.#expiry.changed(event);
     }
     this.#options.logs.known(this.#meta.catalogue.end);
     // Create logs only now: a later event may have deleted the stream, or moved it away.
     for (const { stream } of events) this.#createLogIfPlaced(stream.id);
-    for (const listener of [...this.#changeListeners]) listener(events);
+    for (const listener of [...this.#changeListeners]) listener(visible);
   }
 
   onChange(listener: CatalogueListener): () => void {
@@ -392,11 +408,14 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     if (isSystemName(name)) throw systemStream(name, "stream", "appended to");
     const mayCreate = this.#options.createOnAppend && streamId === undefined;
     if (mayCreate && this.#byName.get(name)?.log.hasExpired) await this.#deleteOnce(this.#byName.get(name));
+    if (mayCreate) checkNoDraft(this.#byName.get(name));
     if (!mayCreate || this.#byName.has(name)) return this.#find(name, streamId, "stream");
     checkStreamName(name, "stream");
     checkNoSecret(name, "stream");
     const creation = this.#creations.get(name) ?? this.#startCreation(name, this.#settingsOf(name, given), requester);
-    return await creation.stream;
+    const stream = await creation.stream;
+    checkNoDraft(stream);
+    return stream;
   }
 
   /** @param current Fetches the settings of an existing stream. In a cluster, the local settings may be outdated. */
@@ -412,6 +431,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     const settings = this.#settingsOf(name, given);
     if (this.#byName.get(name)?.log.hasExpired) await this.#deleteOnce(this.#byName.get(name));
     const existing = this.#byName.get(name);
+    checkNoDraft(existing);
     const pending = this.#creations.get(name);
     const isNew = existing === undefined && pending === undefined;
     if (isNew) checkNoSecret(name, "name");
@@ -424,13 +444,38 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       if (!sameSettings(found, settings)) throw streamExists(name, found, settings);
     } else if (pending !== undefined && !sameSettings(pending.settings, settings)) {
       // The other creation may fail. Its error is then thrown here too.
-      await pending.stream;
+      checkNoDraft(await pending.stream);
       throw streamExists(name, pending.settings, settings);
     }
     const stream = existing ?? (await (pending ?? this.#startCreation(name, settings, requester)).stream);
-    const { log } = stream;
-    if (this.#options.logs.holds(log.stored)) await orDiskFull(log.createLog(), cannotCreate(name), { stream: name });
+    checkNoDraft(stream);
+    await this.#createLog(stream);
     return { stream, created: isNew };
+  }
+
+  /** Creates a draft, unless the name is taken. Returns the stream or draft that has the name. */
+  async #reserve(draft: NewDraft, requester: Requester | undefined): Promise<LocalStream> {
+    const { name, settings } = draft;
+    this.#checkServed();
+    const old = this.#byName.get(name);
+    if (old?.log.hasExpired || old?.log.isDeleting) await this.#deleteOnce(old);
+    const stream =
+      this.#byName.get(name) ??
+      (await (this.#creations.get(name) ?? this.#startCreation(name, settings, requester, draft)).stream);
+    await this.#createLog(stream);
+    return stream;
+  }
+
+  async #createLog({ name, log }: LocalStream): Promise<void> {
+    if (this.#options.logs.holds(log.stored)) await orDiskFull(log.createLog(), cannotCreate(name), { stream: name });
+  }
+
+  hasForks(name: string): boolean {
+    const isLiving = (stream: LocalStream | undefined) =>
+      stream !== undefined && !stream.log.isDraft && !stream.log.isDeleting && !stream.log.hasExpired;
+    if (isLiving(this.#byName.get(name))) return false;
+    for (const id of this.#meta.catalogue.descendantsOf(name)) if (isLiving(this.byId(id))) return true;
+    return false;
   }
 
   async delete(name: string, streamId?: number): Promise<number> {
@@ -438,7 +483,8 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     if (isSystemName(name)) throw systemStream(name, "name", "deleted");
     // The reconciler completes the deletion of an expired stream by its id.
     const known = this.#byName.get(name);
-    const stream = known !== undefined && known.id === streamId ? known : this.#find(name, streamId, "name");
+    const isById = known !== undefined && known.id === streamId && (!known.log.isDraft || known.log.isDeleting);
+    const stream = isById ? known : this.#find(name, streamId, "name");
     await this.#deleteOnce(stream);
     return stream.id;
   }
@@ -498,7 +544,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
 
   #find(name: string, streamId: number | undefined, field: string): LocalStream {
     const stream = this.#byName.get(name);
-    if (stream === undefined) {
+    if (stream === undefined || stream.log.isDraft) {
       checkStreamName(name, field);
       throw streamNotFound(name);
     }
@@ -513,7 +559,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   }
 
   /** Checks the limits, then begins the creation. System streams are exempt, and call `#begin` directly. */
-  #startCreation(name: string, settings: StreamSettings, requester: Requester | undefined): Creation {
+  #startCreation(name: string, settings: StreamSettings, requester: Requester | undefined, draft?: NewDraft): Creation {
     const { streamsMax } = this.#options.limits;
     const what = cannotCreate(name);
     const facts = { stream: name, fate: "nothing_written" } as const;
@@ -530,25 +576,33 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     }
     this.#context.usage.check(0, "create", name);
     if (requester !== undefined) this.#creationRate.take(requester.subject ?? requester.address, name);
-    return this.#begin(name, settings);
+    return this.#begin(name, settings, draft);
   }
 
-  #begin(name: string, settings: StreamSettings): Creation {
-    const stream = this.#create(name, settings).finally(() => this.#creations.delete(name));
+  #begin(name: string, settings: StreamSettings, draft?: NewDraft): Creation {
+    const stream = this.#create(name, settings, draft).finally(() => this.#creations.delete(name));
     const creation = { settings, stream };
     this.#creations.set(name, creation);
     return creation;
   }
 
-  async #create(name: string, settings: StreamSettings): Promise<LocalStream> {
+  async #create(name: string, settings: StreamSettings, draft: NewDraft | undefined): Promise<LocalStream> {
     for (const feature of featuresOf(settingsInUse(settings)))
       await this.#context.useFeature(feature, cannotCreate(name));
-    const state = { name, settings: { version: 1, ...settings }, ...emptyState };
-    const placed = this.#options.logs.describeNew(state, 0, [...this.#placed]);
+    if (draft) await this.#context.useFeature("forks", cannotCreate(name));
+    const logStart = draft?.fork.startOffset ?? 0;
+    const state = { name, settings: { version: 1, ...settings }, ...emptyState, logStart };
+    const placed = this.#options.logs.describeNew(state, logStart, [...this.#placed]);
     this.#placed.add(placed);
     try {
-      const lifetime = lifetimeOf(settings, this.#context.time.now()?.latestMicros);
-      const id = await this.#meta.append({ kind: "created", ...placed, ...(lifetime && { lifetime }) });
+      const nowMicros = this.#context.time.now()?.latestMicros;
+      const lifetime = draft ? draftLifetime(nowMicros) : lifetimeOf(settings, nowMicros);
+      const id = await this.#meta.append({
+        kind: "created",
+        ...placed,
+        ...(lifetime && { lifetime }),
+        ...(draft && { fork: draft.fork }),
+      });
       // Find the stream by name, not by `id`: another leader may have created a stream of that name first.
       const stream = this.#byName.get(name);
       if (stream === undefined) throw streamNotFound(name, `it was deleted (its id was ${id})`);
@@ -597,7 +651,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     switch (kind) {
       case "created": {
         const stream = this.#add(stored);
-        this.#names.add(name);
+        if (!stream.log.isDraft) this.#names.add(name);
         // Open the log if it exists. It may exist if the node restarted before it knew that the creation was committed.
         stream.log.open();
         return;
@@ -605,6 +659,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       case "changed": {
         const stream = this.#byName.get(name);
         if (stream?.id !== stored.id) return;
+        if (stream.log.isDraft && !stored.fork?.isDraft) this.#names.add(name);
         stream.log.changed(stored);
         return;
       }
@@ -612,7 +667,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
         const stream = this.#byName.get(name);
         if (stream?.id !== stored.id) return;
         this.#byName.delete(name);
-        this.#names.delete(name);
+        if (!stream.log.isDraft) this.#names.delete(name);
         // The stream is deleted even if its log can't be removed now: the node removes the log at its next startup.
         const removal = stream.log
           .end()
@@ -663,6 +718,10 @@ function metaStream(meta: MetaLog, context: StreamContext): LocalStream {
   const log = new StreamLog(stored, meta.state, context);
   log.attach(meta.replica);
   return new LocalStream(log);
+}
+
+function checkNoDraft(stream: LocalStream | undefined): void {
+  if (stream?.log.isDraft) throw nameReserved(stream.name);
 }
 
 function cannotCreate(name: string): string {

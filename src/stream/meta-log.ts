@@ -109,7 +109,7 @@ export class MetaLog {
       recordCount: 1,
       // These changes are accepted even on a full disk: deletions free space, and a stolen token must always be
       // revocable.
-      freesSpace: ["deleted", "deleting", "expired", "tokenRevoked"].includes(change.kind),
+      freesSpace: ["deleted", "deleting", "expired", "forkAbandoned", "tokenRevoked"].includes(change.kind),
     });
     await this.reached(index + 1);
     return index;

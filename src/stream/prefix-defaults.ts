@@ -28,7 +28,7 @@ export function withDefaults(
 }
 
 /** A lifetime replaces a lifetime of the other kind, too. Otherwise a default could end a stream before its creator meant. */
-function overlaid(below: Partial<StreamSettings>, above: Partial<StreamSettings>): Partial<StreamSettings> {
+export function overlaid(below: Partial<StreamSettings>, above: Partial<StreamSettings>): Partial<StreamSettings> {
   const given = Object.fromEntries(Object.entries(above).filter(([, value]) => value !== undefined));
   const hasLifetime = above.expiresAt !== undefined || above.idleTtlS !== undefined;
   return { ...below, ...(hasLifetime ? { expiresAt: 0, idleTtlS: 0 } : {}), ...given };

@@ -120,6 +120,16 @@ export function streamExists(name: string, has: StreamSettings, asked: StreamSet
   return new TailraceError("stream_exists", words, { stream: name });
 }
 
+/** The name belongs to the draft of a fork. */
+export function nameReserved(name: string): TailraceError {
+  const words = {
+    what: `Cannot create stream "${name}"`,
+    why: "a fork of this name is being made",
+    todo: "Try again when the fork is complete. If its copy was interrupted, the name is free within half a minute",
+  };
+  return new TailraceError("not_ready", words, { stream: name, fate: "nothing_written", retryAfterMs: 1000 });
+}
+
 function differences(has: StreamSettings, asked: StreamSettings): string {
   return differentSettings(has, asked)
     .map((row) => `${settingName(row.name)} is ${shownSetting(row, has)}, not ${shownSetting(row, asked)}`)

@@ -148,6 +148,11 @@ export class StreamLog implements GroupMachine, CountedLog {
     return isOver(lifetime, lifetime.expiresAtMicros > 0 ? this.context.time.now()?.earliestMicros : undefined);
   }
 
+  /** Whether the stream is a fork whose copy is not complete. Clients don't find it yet. */
+  get isDraft(): boolean {
+    return this.#stored.fork?.isDraft === true;
+  }
+
   get isDeleted(): boolean {
     return this.#phase === "deleted";
   }
@@ -381,5 +386,5 @@ export class StreamLog implements GroupMachine, CountedLog {
 /** The state that a stream was created with. */
 function createdState({ creation }: StoredStream): StreamFacts {
   const { settings } = decodeCheckpoint(createdStateBytes(creation));
-  return { ...emptyState, settings };
+  return { ...emptyState, settings, logStart: creation.startOffset };
 }

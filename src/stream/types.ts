@@ -8,6 +8,7 @@
  */
 
 import type { ProducerPosition, StoredBatch } from "../model/batch.ts";
+import type { Fork } from "../model/fork.ts";
 import type { PrefixDefaults, StreamSettings, VersionedSettings } from "../model/stream-settings.ts";
 import type { Span, WriteTrace } from "../model/trace.ts";
 import type { StateChange } from "../wire/control-kinds.ts";
@@ -302,6 +303,12 @@ export interface Streams<S = Stream> {
     settings: Partial<StreamSettings>,
     requester?: Requester,
   ): Promise<{ stream: S; created: boolean }>;
+  readonly forks: Forks<S>;
+  /**
+   * Whether the name is free, but a deleted or expired stream of this name still has forks: its own, or those of its
+   * forks. As far as this node knows.
+   */
+  hasForks(name: string): boolean;
   /** The stream with the consumers' cursors. It is created if it doesn't exist. */
   cursors(requester?: Requester): Promise<S>;
   /** Whether this node knows that a stream was deleted. */
@@ -312,6 +319,32 @@ export interface Streams<S = Stream> {
   list(request: { prefix: string; after?: string; limit: number }, requester?: Requester): StreamPage<S>;
   /** Calls `listener` after each committed change of the catalogue, until the returned function is called. */
   onChange(listener: CatalogueListener): () => void;
+}
+
+/** The steps that make a fork. `model/fork.ts` describes them. */
+export interface Forks<S = Stream> {
+  /** The origin of a fork or a draft, as far as this node knows. Undefined for other streams. */
+  originOf(id: number): Fork | undefined;
+  /** Id of the stream or draft that has a name, as far as this node knows. Undefined if that one is being deleted. */
+  holderOf(name: string): number | undefined;
+  /** Like `Streams.find`, but also finds a draft. */
+  find(name: string, id: number, requester?: Requester): Promise<S>;
+  /** Creates a draft, unless the name is taken. Resolves with the id of the stream or draft that has the name. */
+  begin(draft: NewDraft, requester?: Requester): Promise<number>;
+  /** Completes a draft, or deletes it. Resolves with false if it had ended before. */
+  end(ending: DraftEnding, requester?: Requester): Promise<boolean>;
+}
+
+export interface NewDraft {
+  readonly name: string;
+  readonly settings: StreamSettings;
+  readonly fork: Fork;
+}
+
+export interface DraftEnding {
+  readonly name: string;
+  readonly id: number;
+  readonly isComplete: boolean;
 }
 
 /** Receives stream changes in order, once `list` reflects them. Other changes of the catalogue have no events. */

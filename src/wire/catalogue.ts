@@ -6,6 +6,7 @@
  */
 
 import { create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
+import type { Fork } from "../model/fork.ts";
 import type { Lifetime } from "../model/lifetime.ts";
 import type { PrefixDefaults, StreamSettings } from "../model/stream-settings.ts";
 import { type GatedFeature, gatedFeature, gatedFeatures, storedFeatures, usedFeatures } from "./features.ts";
@@ -16,10 +17,12 @@ import {
   AccessTokenSchema,
   type Catalogue,
   CatalogueSchema,
+  type ForkSchema,
   type LifetimeSchema,
   MetaChangeSchema,
   type SoleVoterSchema,
   type TokenCreator as StoredCreator,
+  type Fork as StoredFork,
   type Lifetime as StoredLifetime,
   type SoleVoter as StoredSoleVoter,
   type StreamCreated,
@@ -57,6 +60,8 @@ export interface StoredStream {
   readonly soleVoter?: SoleVoter;
   /** Absent if the stream never expires. */
   readonly lifetime?: Lifetime;
+  /** Absent if the stream is not a fork. */
+  readonly fork?: Fork;
 }
 
 /**
@@ -148,7 +153,9 @@ export const noneChosen: ChosenVoters = { added: [], removed: [], lostDisks: [] 
 
 /** One change of the catalogue. */
 export type MetaChange =
-  | ({ readonly kind: "created" } & Pick<StoredStream, "creation" | "nodes" | "lifetime">)
+  | ({ readonly kind: "created" } & Pick<StoredStream, "creation" | "nodes" | "lifetime" | "fork">)
+  | { readonly kind: "forkCompleted"; readonly id: number; readonly lifetime?: Lifetime }
+  | { readonly kind: "forkAbandoned"; readonly id: number }
   /** @see `renewed` in model/lifetime.ts */
   | { readonly kind: "renewed"; readonly ids: readonly number[]; readonly nowMicros: number }
   | { readonly kind: "expired"; readonly streams: readonly ExpiredStream[] }
@@ -193,9 +200,16 @@ export function decodeMetaChange(payload: Uint8Array): MetaChange | undefined {
   const { change } = fromBinary(MetaChangeSchema, only.value);
   switch (change.case) {
     case "streamCreated": {
-      const { nodeIds: nodes, lifetime } = change.value;
-      return { kind: "created", creation: fromCreated(change.value), nodes, ...fromLifetime(lifetime) };
+      const { nodeIds: nodes, lifetime, fork } = change.value;
+      const creation = fromCreated(change.value);
+      return { kind: "created", creation, nodes, ...fromLifetime(lifetime), ...(fork && { fork: fromFork(fork) }) };
     }
+    case "forkCompleted": {
+      const { id, lifetime } = change.value;
+      return { kind: "forkCompleted", id: toPosition(id, "fork_completed.id"), ...fromLifetime(lifetime) };
+    }
+    case "forkAbandoned":
+      return { kind: "forkAbandoned", id: toPosition(change.value, "fork_abandoned") };
     case "streamsRenewed": {
       const ids = change.value.ids.map((id) => toPosition(id, "streams_renewed.ids"));
       return { kind: "renewed", ids, nowMicros: toPosition(change.value.renewedUs, "streams_renewed.renewed_us") };
@@ -239,7 +253,13 @@ export function decodeMetaChange(payload: Uint8Array): MetaChange | undefined {
 function changeMessage(change: MetaChange): NonNullable<MessageInitShape<typeof MetaChangeSchema>["change"]> {
   switch (change.kind) {
     case "created":
-      return { case: "streamCreated", value: toCreated(change.creation, change.nodes, change.lifetime) };
+      return { case: "streamCreated", value: toCreated(change) };
+    case "forkCompleted": {
+      const { id, lifetime } = change;
+      return { case: "forkCompleted", value: { id: fromPosition(id), lifetime: lifetime && toLifetime(lifetime) } };
+    }
+    case "forkAbandoned":
+      return { case: "forkAbandoned", value: fromPosition(change.id) };
     case "renewed": {
       const value = { ids: change.ids.map(fromPosition), renewedUs: fromPosition(change.nowMicros) };
       return { case: "streamsRenewed", value };
@@ -300,11 +320,12 @@ export function encodeCatalogue({
       create(StreamEntrySchema, {
         id: fromPosition(stream.id),
         createdUs: fromPosition(stream.createdMicros),
-        creation: toCreated(stream.creation, []),
+        creation: toCreated({ creation: stream.creation, nodes: [] }),
         nodeIds: [...stream.nodes],
         deleting: stream.isDeleting,
         soleVoter: stream.soleVoter && toSoleVoter(stream.soleVoter),
         lifetime: stream.lifetime && toLifetime(stream.lifetime),
+        fork: stream.fork && toFork(stream.fork),
       }),
     ),
   });
@@ -323,7 +344,7 @@ export function decodeCatalogue(catalogue: Catalogue): StoredCatalogue | undefin
     ...(needs.includes("tokens") ? { tokens: new Map(tokens.map((token) => [token.id, fromToken(token)])) } : {}),
     ...(defaults.size === 0 ? {} : { defaults }),
     chosen: chosen ? fromChosen(chosen) : noneChosen,
-    streams: streams.map(({ id, createdUs, creation, nodeIds, deleting, soleVoter, lifetime }) => ({
+    streams: streams.map(({ id, createdUs, creation, nodeIds, deleting, soleVoter, lifetime, fork }) => ({
       id: toPosition(id, "streams.id"),
       createdMicros: toPosition(createdUs, "streams.created_us"),
       creation: fromCreated(creation ?? create(StreamCreatedSchema)),
@@ -331,17 +352,24 @@ export function decodeCatalogue(catalogue: Catalogue): StoredCatalogue | undefin
       isDeleting: deleting,
       ...fromSoleVoter(soleVoter),
       ...fromLifetime(lifetime),
+      ...(fork && { fork: fromFork(fork) }),
     })),
   };
 }
 
-function toCreated(creation: StoredCreation, nodes: readonly string[], lifetime?: Lifetime): StreamCreated {
+function toCreated({
+  creation,
+  nodes,
+  lifetime,
+  fork,
+}: Omit<Extract<MetaChange, { kind: "created" }>, "kind">): StreamCreated {
   return create(StreamCreatedSchema, {
     name: creation.name,
     startOffset: fromPosition(creation.startOffset),
     checkpoint: creation.checkpoint,
     nodeIds: [...nodes],
     lifetime: lifetime && toLifetime(lifetime),
+    fork: fork && toFork(fork),
   });
 }
 
@@ -369,6 +397,30 @@ function fromLifetime(stored: StoredLifetime | undefined): { lifetime?: Lifetime
     hasExpired: stored.expired,
   };
   return { lifetime };
+}
+
+export function toFork(fork: Fork): MessageInitShape<typeof ForkSchema> {
+  return {
+    ancestors: [...fork.ancestors],
+    sourceId: fromPosition(fork.sourceId),
+    startOffset: fromPosition(fork.startOffset),
+    endOffset: fromPosition(fork.endOffset),
+    partialBytes: fork.partialBytes,
+    atEnd: fork.isAtEnd,
+    draft: fork.isDraft,
+  };
+}
+
+export function fromFork(stored: StoredFork): Fork {
+  return {
+    ancestors: stored.ancestors,
+    sourceId: toPosition(stored.sourceId, "fork.source_id"),
+    startOffset: toPosition(stored.startOffset, "fork.start_offset"),
+    endOffset: toPosition(stored.endOffset, "fork.end_offset"),
+    partialBytes: stored.partialBytes,
+    isAtEnd: stored.atEnd,
+    isDraft: stored.draft,
+  };
 }
 
 function toSoleVoter({ replica, endIndex, number }: SoleVoter): MessageInitShape<typeof SoleVoterSchema> {

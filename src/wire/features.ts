@@ -21,8 +21,9 @@ const catalogueContents = ["policy", "tokens"] as const;
  * - `route_setters`: it would drop the setter of a dead-letter route, and the route would never stop.
  * - `token_signers`: it would drop the signers of an access token, and the token would outlive the trust in them.
  * - `key_backlogs`: it would drop the backlogs of a consumer group, and never deliver their records.
+ * - `forks`: it would serve a fork whose copy is not complete.
  */
-const namedFeatures = ["view", "route_setters", "token_signers", "key_backlogs"] as const;
+const namedFeatures = ["view", "route_setters", "token_signers", "key_backlogs", "forks"] as const;
 
 /**
  * Features that leave nothing in the data folder that an older node can't read. They are used only while all nodes

@@ -3,75 +3,22 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
-import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { http2 } from "../../src/client/http2.ts";
 import { connect, text } from "../../src/client/index.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { EventReader } from "../support/events.ts";
-import { cliCommand, type NodeProcess, startNode } from "../support/node-process.ts";
+import { cliCommand } from "../support/node-process.ts";
 import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
+import { Nodes } from "./support/nodes.ts";
 import { SteadyWriter } from "./support/steady-writer.ts";
 
 const timeout = 400_000;
 const root = temporaryFolder();
 
-/** Three voters, and a place for a fourth node. */
-class Nodes {
-  readonly running: NodeProcess[] = [];
-  readonly #folder = fs.mkdtempSync(path.join(root, "cluster-"));
-  readonly #addresses: readonly string[];
-
-  constructor(ports: readonly number[]) {
-    this.#addresses = ports.map((port) => `127.0.0.1:${port}`);
-  }
-
-  static async run(program: readonly string[], body: (nodes: Nodes) => Promise<void>): Promise<void> {
-    const nodes = new Nodes(await freePorts("127.0.0.1", 8));
-    try {
-      await Promise.all([0, 1, 2].map((at) => nodes.restart(at, program)));
-      await body(nodes);
-    } finally {
-      await Promise.all(nodes.running.map((node) => node.end("SIGKILL")));
-    }
-  }
-
-  url(at: number): string {
-    return `http://${this.#addresses[at]}`;
-  }
-
-  async restart(at: number, program: readonly string[] = cliCommand): Promise<void> {
-    await this.running[at]?.end("SIGTERM");
-    const args = [
-      ...["--node-id", `n${at}`, "--listen", this.#addresses[at] ?? "", "--peer-listen", this.#addresses[4 + at] ?? ""],
-      ...["--seeds", this.#addresses.slice(4, 7).join(), "--retention-interval", "1s"],
-      ...(at < 3 ? ["--bootstrap-expect", "3"] : []),
-    ];
-    this.running[at] = await startNode({ data: path.join(this.#folder, `n${at}`), program, args });
-  }
-
-  /** Repeats a REST call while leaders change. */
-  async rest(at: number, method: string, target: string, body?: string) {
-    let [status, content] = [0, ""];
-    await until(
-      async () => {
-        const response = await fetch(`${this.url(at)}/v1/${target}`, { method, body: body ?? null });
-        [status, content] = [response.status, await response.text()];
-        return status !== 503 && !content.includes("doesn't answer");
-      },
-      () => content,
-    );
-    return { ...JSON.parse(content), status };
-  }
-
-  async isGone(at: number, name: string): Promise<boolean> {
-    return (await this.rest(at, "GET", `streams/${name}`)).status === 404;
-  }
-}
-
 test("every node reports a close and renews a stream, with or without a replica", { timeout }, () =>
-  Nodes.run(cliCommand, async (nodes) => {
+  Nodes.run(root, cliCommand, async (nodes) => {
     const all = [0, 1, 2];
     await nodes.rest(1, "PUT", "defaults?prefix=one/", '{"replicationFactor": 1, "idleTtlS": 3}');
     for (const ending of ["last", undefined]) {
@@ -106,7 +53,7 @@ test("every node reports a close and renews a stream, with or without a replica"
 );
 
 test("closes, sequences and expiry outlast the leader, and a node joins a trimmed catalogue", { timeout }, () =>
-  Nodes.run(cliCommand, async (nodes) => {
+  Nodes.run(root, cliCommand, async (nodes) => {
     await nodes.rest(0, "POST", "streams/closed/records?close=true", "a");
     await nodes.rest(0, "POST", "streams/sequenced/records?writer_sequence=5", "a");
     await nodes.rest(0, "POST", "streams/idle/records?idle_ttl=5", "a");
@@ -147,7 +94,7 @@ test(
     const sources = fs.mkdtempSync(path.join(root, "released-"));
     unpackReleased(sources, secondReleasedCommit);
     const released = [process.execPath, path.join(sources, "src/cli/main.ts")];
-    return Nodes.run(released, async (nodes) => {
+    return Nodes.run(root, released, async (nodes) => {
       const client = connect([0, 1, 2].map((at) => nodes.url(at)));
       const stream = client.stream("load", { codec: text });
       const writer = new SteadyWriter("load", ({ sequence }) => stream.append(String(sequence)));
@@ -161,6 +108,7 @@ test(
         await nodes.rest(at, "POST", "streams/new/records?idle_ttl=1h", "x"),
         await nodes.rest(at, "PUT", "streams/new", '{"contentType": "text/plain"}'),
         await nodes.rest(at, "PUT", "defaults?prefix=a/", '{"retentionAgeS": 60}'),
+        await nodes.rest(at, "POST", "forks?source=load&name=new"),
       ];
       await writer.appendMore();
       await restart(0);

@@ -101,6 +101,7 @@ test("each change is denied by the node that executes it, though the client's no
     ["StreamService/UpdateStream", "s", { name: "s", settings: { retentionAgeS: 9 } }],
     ["StreamService/TrimStream", "s", { name: "s", logStart: 0 }],
     ["StreamService/CreateStream", metaName, { name: "new" }],
+    ["StreamService/ForkStream", metaName, { name: "new", source: "s" }],
     ["StreamService/DeleteStream", metaName, { name: "s" }],
   ];
   for (const [rpc, stream, request] of changes) {

@@ -43,6 +43,7 @@ const restRequests: Readonly<Record<string, (stream: string) => RestRequest>> = 
   "rest/read": (stream) => ({ method: "GET", path: `/v1/streams/${stream}/records` }),
   "rest/follow": (stream) => ({ method: "GET", path: `/v1/streams/${stream}/records?follow=true&end=0` }),
   "rest/create_stream": (stream) => ({ method: "PUT", path: `/v1/streams/${stream}` }),
+  "rest/fork_stream": (stream) => ({ method: "POST", path: `/v1/forks?name=${stream}&source=${stream}` }),
   "rest/delete_stream": (stream) => ({ method: "DELETE", path: `/v1/streams/${stream}?stream_id=999999` }),
   "rest/trim_stream": (stream) => ({ method: "DELETE", path: `/v1/streams/${stream}/records?before=0` }),
   "rest/list_streams": () => ({ method: "GET", path: "/v1/streams" }),
@@ -346,7 +347,9 @@ describe("each RPC needs the operation that docs/reference/access.md names, and 
       caller.close();
       const expected = [...rpcRequirements].filter(
         ([, needs]) =>
-          needs.of === "response" || needs.of === "caller" || includedIn(operation).includes(needs.operation),
+          needs.of === "response" ||
+          needs.of === "caller" ||
+          [needs, ...(needs.also ?? [])].every((each) => includedIn(operation).includes(each.operation)),
       );
       assert.deepEqual(served.sort(), expected.map(([rpc]) => rpc).sort());
     });

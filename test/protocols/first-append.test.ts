@@ -39,6 +39,8 @@ function lagging(streams: Streams): Streams {
     getForAppend: (name, streamId) => streams.getForAppend(name, streamId),
     create: (name, settings) => streams.create(name, settings),
     delete: (name, streamId) => streams.delete(name, streamId),
+    forks: streams.forks,
+    hasForks: (name) => streams.hasForks(name),
     cursors: () => streams.cursors(),
     isDeleted: (id) => streams.isDeleted(id),
     defaults: streams.defaults,

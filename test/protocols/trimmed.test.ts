@@ -63,6 +63,8 @@ function trimmed(streams: Streams): Streams {
     getForAppend: async (name, streamId) => wrap(await streams.getForAppend(name, streamId)),
     create: (name, settings) => streams.create(name, settings),
     delete: (name, streamId) => streams.delete(name, streamId),
+    forks: streams.forks,
+    hasForks: (name) => streams.hasForks(name),
     cursors: () => streams.cursors(),
     isDeleted: (id) => streams.isDeleted(id),
     defaults: streams.defaults,

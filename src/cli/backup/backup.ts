@@ -156,7 +156,7 @@ async function copyLogs(
   const { seen, damage } = await readCatalogue(store, meta);
   for (const { piece, fault } of damage) await noteDamage(store, piece, fault);
   if (damage.length > 0) return undefined;
-  const all = [...seen.catalogue.values()].filter(({ isDeleting }) => !isDeleting);
+  const all = [...seen.catalogue.values()].filter(({ isDeleting, fork }) => !isDeleting && !fork?.isDraft);
   const names = all.map(({ creation }) => creation.name);
   checkMatches(selection, names, "the cluster");
   const streams = all.filter(({ creation: { name } }) => name !== consumersName && isChosen(selection, name));

@@ -100,12 +100,20 @@ export class StreamsSeen {
     const change = decodeMetaChange(batch.payload);
     switch (change?.kind) {
       case "created": {
-        const { creation, nodes, lifetime } = change;
+        const { creation, nodes, lifetime, fork } = change;
         // Around a leader change, a name can be created twice. As in a node, only the first creation counts.
         if (isConnected && this.catalogue.has(this.#lastIdOf.get(creation.name) ?? -1)) return;
         const { index: id, appendTimeMicros: createdMicros } = batch;
         this.#note(
-          { id, createdMicros, creation, nodes, isDeleting: false, ...(lifetime && { lifetime }) },
+          {
+            id,
+            createdMicros,
+            creation,
+            nodes,
+            isDeleting: false,
+            ...(lifetime && { lifetime }),
+            ...(fork && { fork }),
+          },
           isConnected,
         );
         return;
@@ -117,6 +125,8 @@ export class StreamsSeen {
       }
       case "renewed":
       case "expired":
+      case "forkCompleted":
+      case "forkAbandoned":
         for (const stream of withNewLifetimes(change, (id) => this.stream(id))) this.#note(stream, isConnected);
         return;
       case "defaultsSet":

@@ -38,6 +38,8 @@ async function lateStreams(
     defaults: all.defaults,
     setDefaults: all.setDefaults.bind(all),
     renew: all.renew,
+    forks: all.forks,
+    hasForks: all.hasForks.bind(all),
     get: (name: string, id?: number) => {
       if (name === "a" && !isKnown) throw streamNotFound(name);
       return all.get(name, id);

@@ -17,12 +17,13 @@ import { consumersName } from "../../stream/consumer-settings.ts";
 import type { LocalStream } from "../../stream/local-stream.ts";
 import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaName } from "../../stream/meta-log.ts";
-import { streamNotFound } from "../../stream/stream-errors.ts";
-import type { CatalogueListener, Requester, StreamPage, Streams } from "../../stream/types.ts";
+import { nameReserved, streamNotFound } from "../../stream/stream-errors.ts";
+import type { CatalogueListener, Forks, Requester, StreamPage, Streams } from "../../stream/types.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { StreamService } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { settingsMessage } from "../../wire/settings.ts";
+import { ClusterForks } from "./cluster-forks.ts";
 import { ClusterStream } from "./cluster-stream.ts";
 import { describe, settingsIn } from "./describe.ts";
 import { groupOf, LeaderRoute, type LeaderWork, type RouteContext, rejectionOfChange } from "./leader-route.ts";
@@ -48,6 +49,7 @@ export interface ClusterStreamsOptions extends Omit<RouteContext, "waits" | "lea
 }
 
 export class ClusterStreams implements Streams<ServedStream> {
+  readonly forks: Forks<ServedStream>;
   readonly #local: KnownStreams;
   readonly #context: RouteContext;
   readonly #createOnAppend: boolean;
@@ -61,6 +63,13 @@ export class ClusterStreams implements Streams<ServedStream> {
     this.#local = local;
     this.#createOnAppend = createOnAppend;
     this.#context = { ...options, waits: new Waits(options.clock), leaders: new Map() };
+    this.forks = new ClusterForks({
+      context: this.#context,
+      local: local.forks,
+      served: (stream, requester) => this.#served(stream, requester),
+      metaRoute: (requester) => this.#metaRoute(requester),
+      caughtUp: (requester, name) => this.caughtUp(requester, name),
+    });
   }
 
   get(name: string, streamId?: number, requester: Requester = itself): ClusterStream {
@@ -116,6 +125,10 @@ export class ClusterStreams implements Streams<ServedStream> {
   ): Promise<{ stream: ServedStream; created: boolean }> {
     const current = (existing: LocalStream) => this.#currentSettings(existing, requester);
     return await this.#create(name, requester, () => this.#local.create(name, settings, requester, current), settings);
+  }
+
+  hasForks(name: string): boolean {
+    return this.#local.hasForks(name);
   }
 
   async delete(name: string, streamId?: number, requester: Requester = itself): Promise<number> {
@@ -279,7 +292,7 @@ export class ClusterStreams implements Streams<ServedStream> {
     const label = { what: `Cannot create stream "${name}"`, stream: name };
     const rejection = rejectionOfChange(this.#context, label);
     if (rejection && !this.#isKnown(name)) throw rejection;
-    const { id, created } = await this.#metaRoute(requester).lead({
+    const creation = this.#metaRoute(requester).lead({
       label,
       here: async () => {
         const { stream, created: isNew } = await here();
@@ -292,6 +305,11 @@ export class ClusterStreams implements Streams<ServedStream> {
       },
       // A retry finds the stream with the same settings, and succeeds.
       repeats: true,
+    });
+    const { id, created } = await creation.catch((error: unknown) => {
+      // The route retries `not_ready`, and then reports that there is no leader.
+      const holder = hasReason(error, "not_ready") ? this.forks.holderOf(name) : undefined;
+      throw holder !== undefined && this.forks.originOf(holder)?.isDraft ? nameReserved(name) : error;
     });
     if (!(await this.#untilChanged(() => this.#isKnown(name, id)))) throw notKnownYet(label, this.#context.limits);
     // A node that forwarded the request needs only the stream's id. Don't make it wait while this node asks a third

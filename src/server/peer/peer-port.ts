@@ -17,7 +17,7 @@ import { type Address, Port, type PortOptions, type PortSettings } from "../../h
 import type { ThrottledLog } from "../../membership/throttled-log.ts";
 import type { MemberService } from "../../membership/types.ts";
 import type { NodeId } from "../../raft/types.ts";
-import { GossipService, LeaseService, PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { ForkService, GossipService, LeaseService, PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { BodyMemory } from "../protocol/body-memory.ts";
 import { errorMapper } from "../protocol/errors.ts";
 import { forwardedHeader } from "../protocol/forwarded-headers.ts";
@@ -91,7 +91,7 @@ const defaultSettings: PortSettings = {
 };
 
 /** Path prefixes of client RPCs, and of the RPCs that nodes make on behalf of clients. */
-const clientRpcs = ["/tailrace.v1.", `/${LeaseService.typeName}/`];
+const clientRpcs = ["/tailrace.v1.", `/${LeaseService.typeName}/`, `/${ForkService.typeName}/`];
 
 /** A peer that reads no part of a response for this long is disconnected. */
 const answerStallMaxMs = 60_000;

@@ -73,9 +73,20 @@ function runOnStreams(api: ApiContext, operation: Declared, needs: NeedsOf<"requ
     return api.openCalls.follow(call, needs.operation, name).then(() => runGated(api, operation, name, input, call));
   }
   api.permissions.require(call, needs.operation, name, needs.verb);
+  if (needs.also !== undefined) requireOthers(api, needs.also, input, call);
   return operation.isChange
     ? runChange(api, operation, name, input, call)
     : runGated(api, operation, name, input, call);
+}
+
+function requireOthers(api: ApiContext, also: NonNullable<NeedsOf<"request">["also"]>, request: unknown, call: Call) {
+  for (const { operation, field } of also) {
+    const name = (request as Fields)[field] as string;
+    checkStreamName(name, field);
+    // The audit log records a second stream as the call's target.
+    if (name !== call.stream) call.target = name;
+    api.permissions.require(call, operation, name);
+  }
 }
 
 /** The valid name in a field of the request. It becomes the call's stream. */

@@ -58,6 +58,8 @@ export type Needs<I, O> =
       readonly field: TextField<Item<I>>;
       /** The action to name in an error, if it differs from the operation. */
       readonly verb?: string;
+      /** Further permissions of a unary call, each for the stream that a field names. */
+      readonly also?: readonly { readonly operation: StreamOperation; readonly field: TextField<Item<I>> }[];
       /** Whether a unary call may stay open for long. Like a streaming call, it then ends when the permission does. */
       waits?(input: I): boolean;
       /**

@@ -29,8 +29,13 @@ export const rpcRequirements = new Map(
 );
 
 type Requirement =
-  | { readonly of: "cluster"; readonly operation: ClusterOperation }
-  | { readonly of: "request" | "response"; readonly operation: StreamOperation; readonly field: string }
+  | { readonly of: "cluster"; readonly operation: ClusterOperation; readonly also?: undefined }
+  | {
+      readonly of: "request" | "response";
+      readonly operation: StreamOperation;
+      readonly field: string;
+      readonly also?: readonly { readonly operation: StreamOperation }[];
+    }
   | { readonly of: "caller"; readonly operation?: undefined };
 
 /** The RPC that each REST route stands for, by the route's name in metrics. */
@@ -39,6 +44,7 @@ export const restRpcs: ReadonlyMap<string, string> = new Map([
   ["rest/read", "/tailrace.v1.LogService/Read"],
   ["rest/follow", "/tailrace.v1.LogService/Tail"],
   ["rest/create_stream", "/tailrace.v1.StreamService/CreateStream"],
+  ["rest/fork_stream", "/tailrace.v1.StreamService/ForkStream"],
   ["rest/delete_stream", "/tailrace.v1.StreamService/DeleteStream"],
   ["rest/trim_stream", "/tailrace.v1.StreamService/TrimStream"],
   ["rest/list_streams", "/tailrace.v1.StreamService/ListStreams"],
@@ -79,7 +85,7 @@ export function requestOn(rpc: string, stream: string): JsonObject {
   );
   // The condition fails, so the stream stays open for the next calls of a test.
   const condition = rpc.endsWith("/CloseStream") && { expectedOffset: "1000000" };
-  return { ...(request as JsonObject), ...condition };
+  return { ...(request as JsonObject), ...condition, ...(rpc.endsWith("/ForkStream") && { source: stream }) };
 }
 
 function isFile(value: unknown): value is DescFile {

@@ -53,6 +53,8 @@ export function gated(streams: Streams): { streams: Streams; gate: Gate } {
         return { stream: wrap(stream), created };
       },
       delete: (name, streamId) => streams.delete(name, streamId),
+      forks: streams.forks,
+      hasForks: (name) => streams.hasForks(name),
       cursors: () => streams.cursors(),
       isDeleted: (id) => streams.isDeleted(id),
       defaults: streams.defaults,

@@ -43,7 +43,7 @@ export class Call<C extends Channel = Channel> implements Requester {
   fate: "nothing_written" | "unknown" | undefined;
   /** The stream that the call changes, appends to or reads. */
   stream: string | undefined;
-  /** The access token or the policy that the call changes, for the audit. Never contains a secret. */
+  /** The access token or the policy that the call changes, or the source of a fork, for the audit. Never contains a secret. */
   target: string | undefined;
   /** Set by a streaming append that fails. */
   failedRequest: Pick<ErrorContext, "endsCall" | "requestNumber"> | undefined;

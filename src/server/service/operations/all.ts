@@ -3,6 +3,7 @@ import { accessService } from "./access.ts";
 import { clusterService } from "./cluster.ts";
 import { consumerService, leaseService } from "./consumer-service.ts";
 import { debugService } from "./debug.ts";
+import { forkService } from "./fork-steps.ts";
 import { logService } from "./log-service.ts";
 import { streamService } from "./streams.ts";
 
@@ -12,4 +13,4 @@ const services = [logService, streamService, consumerService, clusterService, de
 export const clientOperations: readonly RpcOperation[] = services.flatMap((service) => Object.values(service));
 
 /** The operations that only other nodes can call. */
-export const peerOperations: readonly RpcOperation[] = Object.values(leaseService);
+export const peerOperations: readonly RpcOperation[] = [...Object.values(leaseService), ...Object.values(forkService)];

@@ -56,6 +56,7 @@ import { type ApiContext, openCluster, openStreams } from "../context.ts";
 import { operationsOf } from "../operation.ts";
 import { withStream } from "../stream-by-name.ts";
 import { append } from "./append.ts";
+import { forkStream, withOrigin } from "./fork.ts";
 import { readLog } from "./read-log.ts";
 import { conditionsOf, requestedStreamId } from "./requests.ts";
 
@@ -74,6 +75,33 @@ export const streamService = operationsOf(StreamService, {
   createStream: {
     needs: { of: "request", operation: "create", field: "name", features: settingFeatures },
     run: createStream,
+  },
+  forkStream: {
+    needs: {
+      of: "request",
+      operation: "create",
+      field: "name",
+      // Without `append`, a caller could put any records that it has written elsewhere into a new stream.
+      also: [
+        { operation: "append", field: "name" },
+        { operation: "read", field: "source" },
+      ],
+      features: () => ["forks"],
+    },
+    rest: {
+      method: "POST",
+      path: "/v1/forks",
+      summary: "Create a stream that begins with a copy of another stream's records",
+      result: "The fork is complete and durable",
+      query: {
+        source: { field: "source", description: "The stream to copy", ifMissing: "Add ?source=STREAM&name=NEW_STREAM" },
+        name: { field: "name", description: "Name of the new stream", ifMissing: "Add &name=NEW_STREAM" },
+        end_offset: { field: "endOffset", description: "Copy the records below this offset. Default: all" },
+        partial_bytes: { field: "partialBytes", description: "Also copy this many bytes of the record at end_offset" },
+        source_id: { field: "sourceId", description: "Fail unless the source still has this id" },
+      },
+    },
+    run: forkStream,
   },
   updateStream: {
     needs: { of: "request", operation: "configure", field: "name", features: settingFeatures },
@@ -179,7 +207,7 @@ function givenStream({ name, settings }: CreateStreamRequest | UpdateStreamReque
 
 async function getStream(api: ApiContext, request: GetStreamRequest, call: Call): Promise<GetStreamResponse> {
   const stream = await withStream(api, { name: request.name }, call, (found) => call.race(describe(found)));
-  return create(GetStreamResponseSchema, { stream });
+  return create(GetStreamResponseSchema, { stream: withOrigin(api, stream, call) });
 }
 
 async function listStreams(api: ApiContext, request: ListStreamsRequest, call: Call): Promise<ListStreamsResponse> {
@@ -189,7 +217,7 @@ async function listStreams(api: ApiContext, request: ListStreamsRequest, call: C
   const requester = pageRequester(api, call);
   await call.race(openStreams(api).listable(requester));
   const page = await readablePage(api, { prefix, after: request.pageToken, limit }, requester, call);
-  const streams = await describeAll(page.streams, call);
+  const streams = (await describeAll(page.streams, call)).map((stream) => withOrigin(api, stream, call));
   return create(ListStreamsResponseSchema, { streams, nextPageToken: page.next ?? "" });
 }
 

@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file tailrace/v1/stream.proto.
  */
 export const file_tailrace_v1_stream: GenFile = /*@__PURE__*/
-  fileDesc("Chh0YWlscmFjZS92MS9zdHJlYW0ucHJvdG8SC3RhaWxyYWNlLnYxIoIECg5TdHJlYW1TZXR0aW5ncxIeChFzZWdtZW50X21heF9ieXRlcxgBIAEoBEgAiAEBEh4KEXNlZ21lbnRfbWF4X2FnZV9zGAIgASgESAGIAQESHAoPcmV0ZW50aW9uX2J5dGVzGAMgASgESAKIAQESHAoPcmV0ZW50aW9uX2FnZV9zGAQgASgESAOIAQESHQoQcmVjb3JkX21heF9ieXRlcxgFIAEoBEgEiAEBEhwKD2JhdGNoX21heF9ieXRlcxgGIAEoBEgFiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgHIAEoBEgGiAEBEhkKDGNvbnRlbnRfdHlwZRgQIAEoCUgHiAEBEi4KCmV4cGlyZXNfYXQYESABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhcKCmlkbGVfdHRsX3MYEiABKARICIgBAUIUChJfc2VnbWVudF9tYXhfYnl0ZXNCFAoSX3NlZ21lbnRfbWF4X2FnZV9zQhIKEF9yZXRlbnRpb25fYnl0ZXNCEgoQX3JldGVudGlvbl9hZ2Vfc0ITChFfcmVjb3JkX21heF9ieXRlc0ISChBfYmF0Y2hfbWF4X2J5dGVzQhUKE19yZXBsaWNhdGlvbl9mYWN0b3JCDwoNX2NvbnRlbnRfdHlwZUINCgtfaWRsZV90dGxfcyLiAwoGU3RyZWFtEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSKwoHY3JlYXRlZBgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLQoIc2V0dGluZ3MYBCABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncxIRCglsb2dfc3RhcnQYBSABKAQSFgoOaGlnaF93YXRlcm1hcmsYBiABKAQSNQoRZmlyc3RfYXBwZW5kX3RpbWUYByABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEjQKEGxhc3RfYXBwZW5kX3RpbWUYCCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhQKDHN0b3JlZF9ieXRlcxgJIAEoBBIOCgZkaWdlc3QYCiABKAwSEgoKbmV4dF9pbmRleBgLIAEoBBInCgVzdGF0ZRgMIAEoDjIYLnRhaWxyYWNlLnYxLlN0cmVhbVN0YXRlEhgKEHNldHRpbmdzX3ZlcnNpb24YDSABKAQSDQoFZmVuY2UYDiABKAwSDgoGY2xvc2VkGA8gASgIEi4KCmtlcHRfdW50aWwYECABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wIlIKE0NyZWF0ZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRItCghzZXR0aW5ncxgCIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzIkwKFENyZWF0ZVN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbRIPCgdjcmVhdGVkGAIgASgIIr4BChNVcGRhdGVTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESLQoIc2V0dGluZ3MYAyABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncxImChlleHBlY3RlZF9zZXR0aW5nc192ZXJzaW9uGAQgASgESAGIAQFCDAoKX3N0cmVhbV9pZEIcChpfZXhwZWN0ZWRfc2V0dGluZ3NfdmVyc2lvbiI7ChRVcGRhdGVTdHJlYW1SZXNwb25zZRIjCgZzdHJlYW0YASABKAsyEy50YWlscmFjZS52MS5TdHJlYW0iIAoQR2V0U3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJIjgKEUdldFN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbSJLChJMaXN0U3RyZWFtc1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoDRISCgpwYWdlX3Rva2VuGAMgASgJIlQKE0xpc3RTdHJlYW1zUmVzcG9uc2USJAoHc3RyZWFtcxgBIAMoCzITLnRhaWxyYWNlLnYxLlN0cmVhbRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiNAoMV2F0Y2hSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIUCgxoZWFydGJlYXRfbXMYAiABKA0iTgoNV2F0Y2hSZXNwb25zZRIqCgdjaGFuZ2VzGAEgAygLMhkudGFpbHJhY2UudjEuU3RyZWFtQ2hhbmdlEhEKCWNhdWdodF91cBgCIAEoCCI5CgxTdHJlYW1DaGFuZ2USDAoEbmFtZRgBIAEoCRIKCgJpZBgCIAEoBBIPCgdkZWxldGVkGAMgASgIIkkKE0RlbGV0ZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBAUIMCgpfc3RyZWFtX2lkIikKFERlbGV0ZVN0cmVhbVJlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBCJaChFUcmltU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEhEKCWxvZ19zdGFydBgDIAEoBEIMCgpfc3RyZWFtX2lkIjoKElRyaW1TdHJlYW1SZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSEQoJbG9nX3N0YXJ0GAIgASgEIpgBChJDbG9zZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARIcCg9leHBlY3RlZF9vZmZzZXQYAyABKARIAYgBARISCgVmZW5jZRgEIAEoDEgCiAEBQgwKCl9zdHJlYW1faWRCEgoQX2V4cGVjdGVkX29mZnNldEIICgZfZmVuY2UiUAoTQ2xvc2VTdHJlYW1SZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSEwoLbmV4dF9vZmZzZXQYAiABKAQSEQoJZHVwbGljYXRlGAMgASgIIk8KDlByZWZpeERlZmF1bHRzEg4KBnByZWZpeBgBIAEoCRItCghzZXR0aW5ncxgCIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzIlMKElNldERlZmF1bHRzUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSLQoIc2V0dGluZ3MYAiABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncyJEChNTZXREZWZhdWx0c1Jlc3BvbnNlEi0KCGRlZmF1bHRzGAEgASgLMhsudGFpbHJhY2UudjEuUHJlZml4RGVmYXVsdHMiFQoTTGlzdERlZmF1bHRzUmVxdWVzdCJFChRMaXN0RGVmYXVsdHNSZXNwb25zZRItCghkZWZhdWx0cxgBIAMoCzIbLnRhaWxyYWNlLnYxLlByZWZpeERlZmF1bHRzImwKDlJlYWRMb2dSZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESEwoLc3RhcnRfaW5kZXgYAyABKAQSEQoJZW5kX2luZGV4GAQgASgEQgwKCl9zdHJlYW1faWQibAoPUmVhZExvZ1Jlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBBIPCgdiYXRjaGVzGAIgASgMEhIKCmJhc2VfaW5kZXgYAyABKAQSEQoJZW5kX2luZGV4GAQgASgEEg4KBmRpZ2VzdBgFIAEoDCqAAQoLU3RyZWFtU3RhdGUSHAoYU1RSRUFNX1NUQVRFX1VOU1BFQ0lGSUVEEAASGgoWU1RSRUFNX1NUQVRFX1JFQURfT05MWRABEhkKFVNUUkVBTV9TVEFURV9ERUxFVElORxACEhwKGFNUUkVBTV9TVEFURV9VTkFWQUlMQUJMRRADMpAHCg1TdHJlYW1TZXJ2aWNlElMKDENyZWF0ZVN0cmVhbRIgLnRhaWxyYWNlLnYxLkNyZWF0ZVN0cmVhbVJlcXVlc3QaIS50YWlscmFjZS52MS5DcmVhdGVTdHJlYW1SZXNwb25zZRJTCgxVcGRhdGVTdHJlYW0SIC50YWlscmFjZS52MS5VcGRhdGVTdHJlYW1SZXF1ZXN0GiEudGFpbHJhY2UudjEuVXBkYXRlU3RyZWFtUmVzcG9uc2USTwoJR2V0U3RyZWFtEh0udGFpbHJhY2UudjEuR2V0U3RyZWFtUmVxdWVzdBoeLnRhaWxyYWNlLnYxLkdldFN0cmVhbVJlc3BvbnNlIgOQAgESVQoLTGlzdFN0cmVhbXMSHy50YWlscmFjZS52MS5MaXN0U3RyZWFtc1JlcXVlc3QaIC50YWlscmFjZS52MS5MaXN0U3RyZWFtc1Jlc3BvbnNlIgOQAgESQAoFV2F0Y2gSGS50YWlscmFjZS52MS5XYXRjaFJlcXVlc3QaGi50YWlscmFjZS52MS5XYXRjaFJlc3BvbnNlMAESUwoMRGVsZXRlU3RyZWFtEiAudGFpbHJhY2UudjEuRGVsZXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLkRlbGV0ZVN0cmVhbVJlc3BvbnNlEk0KClRyaW1TdHJlYW0SHi50YWlscmFjZS52MS5UcmltU3RyZWFtUmVxdWVzdBofLnRhaWxyYWNlLnYxLlRyaW1TdHJlYW1SZXNwb25zZRJQCgtDbG9zZVN0cmVhbRIfLnRhaWxyYWNlLnYxLkNsb3NlU3RyZWFtUmVxdWVzdBogLnRhaWxyYWNlLnYxLkNsb3NlU3RyZWFtUmVzcG9uc2USUAoLU2V0RGVmYXVsdHMSHy50YWlscmFjZS52MS5TZXREZWZhdWx0c1JlcXVlc3QaIC50YWlscmFjZS52MS5TZXREZWZhdWx0c1Jlc3BvbnNlElgKDExpc3REZWZhdWx0cxIgLnRhaWxyYWNlLnYxLkxpc3REZWZhdWx0c1JlcXVlc3QaIS50YWlscmFjZS52MS5MaXN0RGVmYXVsdHNSZXNwb25zZSIDkAIBEkkKB1JlYWRMb2cSGy50YWlscmFjZS52MS5SZWFkTG9nUmVxdWVzdBocLnRhaWxyYWNlLnYxLlJlYWRMb2dSZXNwb25zZSIDkAIBQjgKD2NvbS50YWlscmFjZS52MUILU3RyZWFtUHJvdG9QAVoWdGFpbHJhY2UvdjE7dGFpbHJhY2V2MWIGcHJvdG8z", [file_google_protobuf_timestamp]);
+  fileDesc("Chh0YWlscmFjZS92MS9zdHJlYW0ucHJvdG8SC3RhaWxyYWNlLnYxIoIECg5TdHJlYW1TZXR0aW5ncxIeChFzZWdtZW50X21heF9ieXRlcxgBIAEoBEgAiAEBEh4KEXNlZ21lbnRfbWF4X2FnZV9zGAIgASgESAGIAQESHAoPcmV0ZW50aW9uX2J5dGVzGAMgASgESAKIAQESHAoPcmV0ZW50aW9uX2FnZV9zGAQgASgESAOIAQESHQoQcmVjb3JkX21heF9ieXRlcxgFIAEoBEgEiAEBEhwKD2JhdGNoX21heF9ieXRlcxgGIAEoBEgFiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgHIAEoBEgGiAEBEhkKDGNvbnRlbnRfdHlwZRgQIAEoCUgHiAEBEi4KCmV4cGlyZXNfYXQYESABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhcKCmlkbGVfdHRsX3MYEiABKARICIgBAUIUChJfc2VnbWVudF9tYXhfYnl0ZXNCFAoSX3NlZ21lbnRfbWF4X2FnZV9zQhIKEF9yZXRlbnRpb25fYnl0ZXNCEgoQX3JldGVudGlvbl9hZ2Vfc0ITChFfcmVjb3JkX21heF9ieXRlc0ISChBfYmF0Y2hfbWF4X2J5dGVzQhUKE19yZXBsaWNhdGlvbl9mYWN0b3JCDwoNX2NvbnRlbnRfdHlwZUINCgtfaWRsZV90dGxfcyKQBAoGU3RyZWFtEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSKwoHY3JlYXRlZBgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLQoIc2V0dGluZ3MYBCABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncxIRCglsb2dfc3RhcnQYBSABKAQSFgoOaGlnaF93YXRlcm1hcmsYBiABKAQSNQoRZmlyc3RfYXBwZW5kX3RpbWUYByABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEjQKEGxhc3RfYXBwZW5kX3RpbWUYCCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhQKDHN0b3JlZF9ieXRlcxgJIAEoBBIOCgZkaWdlc3QYCiABKAwSEgoKbmV4dF9pbmRleBgLIAEoBBInCgVzdGF0ZRgMIAEoDjIYLnRhaWxyYWNlLnYxLlN0cmVhbVN0YXRlEhgKEHNldHRpbmdzX3ZlcnNpb24YDSABKAQSDQoFZmVuY2UYDiABKAwSDgoGY2xvc2VkGA8gASgIEi4KCmtlcHRfdW50aWwYECABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEiwKC2ZvcmtlZF9mcm9tGBEgASgLMhcudGFpbHJhY2UudjEuRm9ya09yaWdpbiJaCgpGb3JrT3JpZ2luEg4KBnNvdXJjZRgBIAEoCRIRCglzb3VyY2VfaWQYAiABKAQSEgoKZW5kX29mZnNldBgDIAEoBBIVCg1wYXJ0aWFsX2J5dGVzGAQgASgNIlIKE0NyZWF0ZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRItCghzZXR0aW5ncxgCIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzIkwKFENyZWF0ZVN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbRIPCgdjcmVhdGVkGAIgASgIIsUBChFGb3JrU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEg4KBnNvdXJjZRgCIAEoCRIWCglzb3VyY2VfaWQYAyABKARIAIgBARIXCgplbmRfb2Zmc2V0GAQgASgESAGIAQESFQoNcGFydGlhbF9ieXRlcxgFIAEoDRItCghzZXR0aW5ncxgGIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzQgwKCl9zb3VyY2VfaWRCDQoLX2VuZF9vZmZzZXQiXgoSRm9ya1N0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbRIPCgdjcmVhdGVkGAIgASgIEhIKCmVuZF9vZmZzZXQYAyABKAQivgEKE1VwZGF0ZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARItCghzZXR0aW5ncxgDIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzEiYKGWV4cGVjdGVkX3NldHRpbmdzX3ZlcnNpb24YBCABKARIAYgBAUIMCgpfc3RyZWFtX2lkQhwKGl9leHBlY3RlZF9zZXR0aW5nc192ZXJzaW9uIjsKFFVwZGF0ZVN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbSIgChBHZXRTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkiOAoRR2V0U3RyZWFtUmVzcG9uc2USIwoGc3RyZWFtGAEgASgLMhMudGFpbHJhY2UudjEuU3RyZWFtIksKEkxpc3RTdHJlYW1zUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSEQoJcGFnZV9zaXplGAIgASgNEhIKCnBhZ2VfdG9rZW4YAyABKAkiVAoTTGlzdFN0cmVhbXNSZXNwb25zZRIkCgdzdHJlYW1zGAEgAygLMhMudGFpbHJhY2UudjEuU3RyZWFtEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSI0CgxXYXRjaFJlcXVlc3QSDgoGcHJlZml4GAEgASgJEhQKDGhlYXJ0YmVhdF9tcxgCIAEoDSJOCg1XYXRjaFJlc3BvbnNlEioKB2NoYW5nZXMYASADKAsyGS50YWlscmFjZS52MS5TdHJlYW1DaGFuZ2USEQoJY2F1Z2h0X3VwGAIgASgIIjkKDFN0cmVhbUNoYW5nZRIMCgRuYW1lGAEgASgJEgoKAmlkGAIgASgEEg8KB2RlbGV0ZWQYAyABKAgiSQoTRGVsZXRlU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBQgwKCl9zdHJlYW1faWQiKQoURGVsZXRlU3RyZWFtUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEIloKEVRyaW1TdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESEQoJbG9nX3N0YXJ0GAMgASgEQgwKCl9zdHJlYW1faWQiOgoSVHJpbVN0cmVhbVJlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBBIRCglsb2dfc3RhcnQYAiABKAQimAEKEkNsb3NlU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEhwKD2V4cGVjdGVkX29mZnNldBgDIAEoBEgBiAEBEhIKBWZlbmNlGAQgASgMSAKIAQFCDAoKX3N0cmVhbV9pZEISChBfZXhwZWN0ZWRfb2Zmc2V0QggKBl9mZW5jZSJQChNDbG9zZVN0cmVhbVJlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBBITCgtuZXh0X29mZnNldBgCIAEoBBIRCglkdXBsaWNhdGUYAyABKAgiTwoOUHJlZml4RGVmYXVsdHMSDgoGcHJlZml4GAEgASgJEi0KCHNldHRpbmdzGAIgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MiUwoSU2V0RGVmYXVsdHNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRItCghzZXR0aW5ncxgCIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzIkQKE1NldERlZmF1bHRzUmVzcG9uc2USLQoIZGVmYXVsdHMYASABKAsyGy50YWlscmFjZS52MS5QcmVmaXhEZWZhdWx0cyIVChNMaXN0RGVmYXVsdHNSZXF1ZXN0IkUKFExpc3REZWZhdWx0c1Jlc3BvbnNlEi0KCGRlZmF1bHRzGAEgAygLMhsudGFpbHJhY2UudjEuUHJlZml4RGVmYXVsdHMibAoOUmVhZExvZ1JlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARITCgtzdGFydF9pbmRleBgDIAEoBBIRCgllbmRfaW5kZXgYBCABKARCDAoKX3N0cmVhbV9pZCJsCg9SZWFkTG9nUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEg8KB2JhdGNoZXMYAiABKAwSEgoKYmFzZV9pbmRleBgDIAEoBBIRCgllbmRfaW5kZXgYBCABKAQSDgoGZGlnZXN0GAUgASgMKoABCgtTdHJlYW1TdGF0ZRIcChhTVFJFQU1fU1RBVEVfVU5TUEVDSUZJRUQQABIaChZTVFJFQU1fU1RBVEVfUkVBRF9PTkxZEAESGQoVU1RSRUFNX1NUQVRFX0RFTEVUSU5HEAISHAoYU1RSRUFNX1NUQVRFX1VOQVZBSUxBQkxFEAMy3wcKDVN0cmVhbVNlcnZpY2USUwoMQ3JlYXRlU3RyZWFtEiAudGFpbHJhY2UudjEuQ3JlYXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLkNyZWF0ZVN0cmVhbVJlc3BvbnNlEk0KCkZvcmtTdHJlYW0SHi50YWlscmFjZS52MS5Gb3JrU3RyZWFtUmVxdWVzdBofLnRhaWxyYWNlLnYxLkZvcmtTdHJlYW1SZXNwb25zZRJTCgxVcGRhdGVTdHJlYW0SIC50YWlscmFjZS52MS5VcGRhdGVTdHJlYW1SZXF1ZXN0GiEudGFpbHJhY2UudjEuVXBkYXRlU3RyZWFtUmVzcG9uc2USTwoJR2V0U3RyZWFtEh0udGFpbHJhY2UudjEuR2V0U3RyZWFtUmVxdWVzdBoeLnRhaWxyYWNlLnYxLkdldFN0cmVhbVJlc3BvbnNlIgOQAgESVQoLTGlzdFN0cmVhbXMSHy50YWlscmFjZS52MS5MaXN0U3RyZWFtc1JlcXVlc3QaIC50YWlscmFjZS52MS5MaXN0U3RyZWFtc1Jlc3BvbnNlIgOQAgESQAoFV2F0Y2gSGS50YWlscmFjZS52MS5XYXRjaFJlcXVlc3QaGi50YWlscmFjZS52MS5XYXRjaFJlc3BvbnNlMAESUwoMRGVsZXRlU3RyZWFtEiAudGFpbHJhY2UudjEuRGVsZXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLkRlbGV0ZVN0cmVhbVJlc3BvbnNlEk0KClRyaW1TdHJlYW0SHi50YWlscmFjZS52MS5UcmltU3RyZWFtUmVxdWVzdBofLnRhaWxyYWNlLnYxLlRyaW1TdHJlYW1SZXNwb25zZRJQCgtDbG9zZVN0cmVhbRIfLnRhaWxyYWNlLnYxLkNsb3NlU3RyZWFtUmVxdWVzdBogLnRhaWxyYWNlLnYxLkNsb3NlU3RyZWFtUmVzcG9uc2USUAoLU2V0RGVmYXVsdHMSHy50YWlscmFjZS52MS5TZXREZWZhdWx0c1JlcXVlc3QaIC50YWlscmFjZS52MS5TZXREZWZhdWx0c1Jlc3BvbnNlElgKDExpc3REZWZhdWx0cxIgLnRhaWxyYWNlLnYxLkxpc3REZWZhdWx0c1JlcXVlc3QaIS50YWlscmFjZS52MS5MaXN0RGVmYXVsdHNSZXNwb25zZSIDkAIBEkkKB1JlYWRMb2cSGy50YWlscmFjZS52MS5SZWFkTG9nUmVxdWVzdBocLnRhaWxyYWNlLnYxLlJlYWRMb2dSZXNwb25zZSIDkAIBQjgKD2NvbS50YWlscmFjZS52MUILU3RyZWFtUHJvdG9QAVoWdGFpbHJhY2UvdjE7dGFpbHJhY2V2MWIGcHJvdG8z", [file_google_protobuf_timestamp]);
 
 /**
  * Settings of a stream. At creation, an absent field gets the default of the name's prefix (see SetDefaults) or of
@@ -228,6 +228,14 @@ export type Stream = Message<"tailrace.v1.Stream"> & {
    * @generated from field: google.protobuf.Timestamp kept_until = 16;
    */
   keptUntil?: Timestamp | undefined;
+
+  /**
+   * Absent if the stream is not a fork, or if the caller may not `view` its source. Only GetStream, ListStreams and
+   * ForkStream fill it.
+   *
+   * @generated from field: tailrace.v1.ForkOrigin forked_from = 17;
+   */
+  forkedFrom?: ForkOrigin | undefined;
 };
 
 /**
@@ -236,6 +244,48 @@ export type Stream = Message<"tailrace.v1.Stream"> & {
  */
 export const StreamSchema: GenMessage<Stream> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_stream, 1);
+
+/**
+ * Where a stream was forked.
+ *
+ * @generated from message tailrace.v1.ForkOrigin
+ */
+export type ForkOrigin = Message<"tailrace.v1.ForkOrigin"> & {
+  /**
+   * Name of the source. It may have been deleted since.
+   *
+   * @generated from field: string source = 1;
+   */
+  source: string;
+
+  /**
+   * Id of the source.
+   *
+   * @generated from field: uint64 source_id = 2;
+   */
+  sourceId: bigint;
+
+  /**
+   * The fork began with the source's records below this offset.
+   *
+   * @generated from field: uint64 end_offset = 3;
+   */
+  endOffset: bigint;
+
+  /**
+   * If above 0, the fork's record at `end_offset` has this many bytes of the value of the source's record.
+   *
+   * @generated from field: uint32 partial_bytes = 4;
+   */
+  partialBytes: number;
+};
+
+/**
+ * Describes the message tailrace.v1.ForkOrigin.
+ * Use `create(ForkOriginSchema)` to create a new message.
+ */
+export const ForkOriginSchema: GenMessage<ForkOrigin> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 2);
 
 /**
  * Parameters of CreateStream.
@@ -263,7 +313,7 @@ export type CreateStreamRequest = Message<"tailrace.v1.CreateStreamRequest"> & {
  * Use `create(CreateStreamRequestSchema)` to create a new message.
  */
 export const CreateStreamRequestSchema: GenMessage<CreateStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 2);
+  messageDesc(file_tailrace_v1_stream, 3);
 
 /**
  * The new or existing stream.
@@ -291,7 +341,100 @@ export type CreateStreamResponse = Message<"tailrace.v1.CreateStreamResponse"> &
  * Use `create(CreateStreamResponseSchema)` to create a new message.
  */
 export const CreateStreamResponseSchema: GenMessage<CreateStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 3);
+  messageDesc(file_tailrace_v1_stream, 4);
+
+/**
+ * Parameters of ForkStream.
+ *
+ * @generated from message tailrace.v1.ForkStreamRequest
+ */
+export type ForkStreamRequest = Message<"tailrace.v1.ForkStreamRequest"> & {
+  /**
+   * Name of the new stream, as in CreateStreamRequest.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * Name of the stream to copy. It can't be a system stream.
+   *
+   * @generated from field: string source = 2;
+   */
+  source: string;
+
+  /**
+   * Fork only if the source still has this id. Absent: any stream of this name.
+   *
+   * @generated from field: optional uint64 source_id = 3;
+   */
+  sourceId?: bigint | undefined;
+
+  /**
+   * Copy the records from the source's log start up to this offset, exclusive. Absent: all records that were
+   * acknowledged before the call. Outside the source, the call fails with reason PAST_END or BELOW_LOG_START.
+   *
+   * @generated from field: optional uint64 end_offset = 4;
+   */
+  endOffset?: bigint | undefined;
+
+  /**
+   * If above 0, also copy the record at `end_offset`, but only this many bytes of its value.
+   *
+   * @generated from field: uint32 partial_bytes = 5;
+   */
+  partialBytes: number;
+
+  /**
+   * Absent fields get the source's values. `expires_at` and `idle_ttl_s` count as one setting. A content type other
+   * than the source's is rejected with ALREADY_EXISTS.
+   *
+   * @generated from field: tailrace.v1.StreamSettings settings = 6;
+   */
+  settings?: StreamSettings | undefined;
+};
+
+/**
+ * Describes the message tailrace.v1.ForkStreamRequest.
+ * Use `create(ForkStreamRequestSchema)` to create a new message.
+ */
+export const ForkStreamRequestSchema: GenMessage<ForkStreamRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 5);
+
+/**
+ * The new or existing fork.
+ *
+ * @generated from message tailrace.v1.ForkStreamResponse
+ */
+export type ForkStreamResponse = Message<"tailrace.v1.ForkStreamResponse"> & {
+  /**
+   * The fork.
+   *
+   * @generated from field: tailrace.v1.Stream stream = 1;
+   */
+  stream?: Stream | undefined;
+
+  /**
+   * False if it existed before.
+   *
+   * @generated from field: bool created = 2;
+   */
+  created: boolean;
+
+  /**
+   * The offset after the copied records, where the fork's own records begin.
+   *
+   * @generated from field: uint64 end_offset = 3;
+   */
+  endOffset: bigint;
+};
+
+/**
+ * Describes the message tailrace.v1.ForkStreamResponse.
+ * Use `create(ForkStreamResponseSchema)` to create a new message.
+ */
+export const ForkStreamResponseSchema: GenMessage<ForkStreamResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 6);
 
 /**
  * Parameters of UpdateStream.
@@ -333,7 +476,7 @@ export type UpdateStreamRequest = Message<"tailrace.v1.UpdateStreamRequest"> & {
  * Use `create(UpdateStreamRequestSchema)` to create a new message.
  */
 export const UpdateStreamRequestSchema: GenMessage<UpdateStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 4);
+  messageDesc(file_tailrace_v1_stream, 7);
 
 /**
  * The changed stream.
@@ -354,7 +497,7 @@ export type UpdateStreamResponse = Message<"tailrace.v1.UpdateStreamResponse"> &
  * Use `create(UpdateStreamResponseSchema)` to create a new message.
  */
 export const UpdateStreamResponseSchema: GenMessage<UpdateStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 5);
+  messageDesc(file_tailrace_v1_stream, 8);
 
 /**
  * Parameters of GetStream.
@@ -375,7 +518,7 @@ export type GetStreamRequest = Message<"tailrace.v1.GetStreamRequest"> & {
  * Use `create(GetStreamRequestSchema)` to create a new message.
  */
 export const GetStreamRequestSchema: GenMessage<GetStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 6);
+  messageDesc(file_tailrace_v1_stream, 9);
 
 /**
  * A stream.
@@ -396,7 +539,7 @@ export type GetStreamResponse = Message<"tailrace.v1.GetStreamResponse"> & {
  * Use `create(GetStreamResponseSchema)` to create a new message.
  */
 export const GetStreamResponseSchema: GenMessage<GetStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 7);
+  messageDesc(file_tailrace_v1_stream, 10);
 
 /**
  * Parameters of ListStreams.
@@ -432,7 +575,7 @@ export type ListStreamsRequest = Message<"tailrace.v1.ListStreamsRequest"> & {
  * Use `create(ListStreamsRequestSchema)` to create a new message.
  */
 export const ListStreamsRequestSchema: GenMessage<ListStreamsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 8);
+  messageDesc(file_tailrace_v1_stream, 11);
 
 /**
  * A page of streams.
@@ -460,7 +603,7 @@ export type ListStreamsResponse = Message<"tailrace.v1.ListStreamsResponse"> & {
  * Use `create(ListStreamsResponseSchema)` to create a new message.
  */
 export const ListStreamsResponseSchema: GenMessage<ListStreamsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 9);
+  messageDesc(file_tailrace_v1_stream, 12);
 
 /**
  * Parameters of Watch.
@@ -488,7 +631,7 @@ export type WatchRequest = Message<"tailrace.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 10);
+  messageDesc(file_tailrace_v1_stream, 13);
 
 /**
  * One frame of a watch. A frame without changes is a heartbeat.
@@ -518,7 +661,7 @@ export type WatchResponse = Message<"tailrace.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 11);
+  messageDesc(file_tailrace_v1_stream, 14);
 
 /**
  * The creation or deletion of a stream. GetStream returns the details.
@@ -553,7 +696,7 @@ export type StreamChange = Message<"tailrace.v1.StreamChange"> & {
  * Use `create(StreamChangeSchema)` to create a new message.
  */
 export const StreamChangeSchema: GenMessage<StreamChange> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 12);
+  messageDesc(file_tailrace_v1_stream, 15);
 
 /**
  * Parameters of DeleteStream.
@@ -581,7 +724,7 @@ export type DeleteStreamRequest = Message<"tailrace.v1.DeleteStreamRequest"> & {
  * Use `create(DeleteStreamRequestSchema)` to create a new message.
  */
 export const DeleteStreamRequestSchema: GenMessage<DeleteStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 13);
+  messageDesc(file_tailrace_v1_stream, 16);
 
 /**
  * Result of DeleteStream.
@@ -602,7 +745,7 @@ export type DeleteStreamResponse = Message<"tailrace.v1.DeleteStreamResponse"> &
  * Use `create(DeleteStreamResponseSchema)` to create a new message.
  */
 export const DeleteStreamResponseSchema: GenMessage<DeleteStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 14);
+  messageDesc(file_tailrace_v1_stream, 17);
 
 /**
  * Parameters of TrimStream.
@@ -638,7 +781,7 @@ export type TrimStreamRequest = Message<"tailrace.v1.TrimStreamRequest"> & {
  * Use `create(TrimStreamRequestSchema)` to create a new message.
  */
 export const TrimStreamRequestSchema: GenMessage<TrimStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 15);
+  messageDesc(file_tailrace_v1_stream, 18);
 
 /**
  * Result of TrimStream. The trim is durable.
@@ -667,7 +810,7 @@ export type TrimStreamResponse = Message<"tailrace.v1.TrimStreamResponse"> & {
  * Use `create(TrimStreamResponseSchema)` to create a new message.
  */
 export const TrimStreamResponseSchema: GenMessage<TrimStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 16);
+  messageDesc(file_tailrace_v1_stream, 19);
 
 /**
  * Parameters of CloseStream.
@@ -709,7 +852,7 @@ export type CloseStreamRequest = Message<"tailrace.v1.CloseStreamRequest"> & {
  * Use `create(CloseStreamRequestSchema)` to create a new message.
  */
 export const CloseStreamRequestSchema: GenMessage<CloseStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 17);
+  messageDesc(file_tailrace_v1_stream, 20);
 
 /**
  * Result of CloseStream. The close is durable.
@@ -744,7 +887,7 @@ export type CloseStreamResponse = Message<"tailrace.v1.CloseStreamResponse"> & {
  * Use `create(CloseStreamResponseSchema)` to create a new message.
  */
 export const CloseStreamResponseSchema: GenMessage<CloseStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 18);
+  messageDesc(file_tailrace_v1_stream, 21);
 
 /**
  * Settings for new streams whose names begin with a prefix. If several prefixes match a name, each setting comes from
@@ -773,7 +916,7 @@ export type PrefixDefaults = Message<"tailrace.v1.PrefixDefaults"> & {
  * Use `create(PrefixDefaultsSchema)` to create a new message.
  */
 export const PrefixDefaultsSchema: GenMessage<PrefixDefaults> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 19);
+  messageDesc(file_tailrace_v1_stream, 22);
 
 /**
  * Parameters of SetDefaults.
@@ -801,7 +944,7 @@ export type SetDefaultsRequest = Message<"tailrace.v1.SetDefaultsRequest"> & {
  * Use `create(SetDefaultsRequestSchema)` to create a new message.
  */
 export const SetDefaultsRequestSchema: GenMessage<SetDefaultsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 20);
+  messageDesc(file_tailrace_v1_stream, 23);
 
 /**
  * Result of SetDefaults. The defaults apply to every later creation.
@@ -822,7 +965,7 @@ export type SetDefaultsResponse = Message<"tailrace.v1.SetDefaultsResponse"> & {
  * Use `create(SetDefaultsResponseSchema)` to create a new message.
  */
 export const SetDefaultsResponseSchema: GenMessage<SetDefaultsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 21);
+  messageDesc(file_tailrace_v1_stream, 24);
 
 /**
  * Parameters of ListDefaults.
@@ -837,7 +980,7 @@ export type ListDefaultsRequest = Message<"tailrace.v1.ListDefaultsRequest"> & {
  * Use `create(ListDefaultsRequestSchema)` to create a new message.
  */
 export const ListDefaultsRequestSchema: GenMessage<ListDefaultsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 22);
+  messageDesc(file_tailrace_v1_stream, 25);
 
 /**
  * Result of ListDefaults.
@@ -858,7 +1001,7 @@ export type ListDefaultsResponse = Message<"tailrace.v1.ListDefaultsResponse"> &
  * Use `create(ListDefaultsResponseSchema)` to create a new message.
  */
 export const ListDefaultsResponseSchema: GenMessage<ListDefaultsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 23);
+  messageDesc(file_tailrace_v1_stream, 26);
 
 /**
  * Parameters of ReadLog.
@@ -900,7 +1043,7 @@ export type ReadLogRequest = Message<"tailrace.v1.ReadLogRequest"> & {
  * Use `create(ReadLogRequestSchema)` to create a new message.
  */
 export const ReadLogRequestSchema: GenMessage<ReadLogRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 24);
+  messageDesc(file_tailrace_v1_stream, 27);
 
 /**
  * Result of ReadLog.
@@ -950,7 +1093,7 @@ export type ReadLogResponse = Message<"tailrace.v1.ReadLogResponse"> & {
  * Use `create(ReadLogResponseSchema)` to create a new message.
  */
 export const ReadLogResponseSchema: GenMessage<ReadLogResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 25);
+  messageDesc(file_tailrace_v1_stream, 28);
 
 /**
  * Which requests a stream accepts.
@@ -1016,6 +1159,18 @@ export const StreamService: GenService<{
     methodKind: "unary";
     input: typeof CreateStreamRequestSchema;
     output: typeof CreateStreamResponseSchema;
+  },
+  /**
+   * Creates a stream that begins with a copy of another stream's records, at the same offsets. The fork appears at once
+   * with all these records, or not at all. From then on the two streams are independent. Repeating the request returns
+   * the fork, or continues an interrupted copy. If the name belongs to any other stream, fails with ALREADY_EXISTS.
+   *
+   * @generated from rpc tailrace.v1.StreamService.ForkStream
+   */
+  forkStream: {
+    methodKind: "unary";
+    input: typeof ForkStreamRequestSchema;
+    output: typeof ForkStreamResponseSchema;
   },
   /**
    * Changes the given settings of a stream, and no others. When the call returns, the new settings are durable and

@@ -8,15 +8,182 @@
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
+import type { Fork } from "../../storage/v1/storage_pb.ts";
+import { file_tailrace_storage_v1_storage } from "../../storage/v1/storage_pb.ts";
 import type { Exposure, Notice } from "../../v1/cluster_pb.ts";
 import { file_tailrace_v1_cluster } from "../../v1/cluster_pb.ts";
+import type { StreamSettings } from "../../v1/stream_pb.ts";
+import { file_tailrace_v1_stream } from "../../v1/stream_pb.ts";
 import type { Message, UnknownEnum } from "@bufbuild/protobuf";
 
 /**
  * Describes the file tailrace/peer/v1/peer.proto.
  */
 export const file_tailrace_peer_v1_peer: GenFile = /*@__PURE__*/
-  fileDesc("Cht0YWlscmFjZS9wZWVyL3YxL3BlZXIucHJvdG8SEHRhaWxyYWNlLnBlZXIudjEiJAoQRW5kUm91dGVzUmVxdWVzdBIQCgh0b2tlbl9pZBgBIAEoCSITChFFbmRSb3V0ZXNSZXNwb25zZSI5ChNDaGFuZ2VUb2tlbnNSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDgoGY2hhbmdlGAIgASgMIhYKFENoYW5nZVRva2Vuc1Jlc3BvbnNlIjYKE1JlbmV3U3RyZWFtc1JlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRILCgNpZHMYAiADKAQiKAoUUmVuZXdTdHJlYW1zUmVzcG9uc2USEAoIZ29uZV9pZHMYASADKAQiKAoUTGF0ZXN0Q2FsbGVyc1JlcXVlc3QSEAoIc3ViamVjdHMYASADKAkiKAoVTGF0ZXN0Q2FsbGVyc1Jlc3BvbnNlEg8KB2NhbGxlcnMYASADKAkiOQoRTGlzdENvcGllc1JlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRIQCghub2RlX2lkcxgCIAMoCSJKChJMaXN0Q29waWVzUmVzcG9uc2USDAoEZGlzaxgBIAEoCRImCgZjb3BpZXMYAiADKAsyFi50YWlscmFjZS5wZWVyLnYxLkNvcHkiewoEQ29weRINCgVncm91cBgBIAEoBBIPCgdyZXBsaWNhGAIgASgJEg4KBnZvdGVycxgDIAMoCRIMCgR0ZXJtGAQgASgEEhEKCWVuZF9pbmRleBgFIAEoBBISCgplbmRfb2Zmc2V0GAYgASgEEg4KBmlzX2xlZBgHIAEoCCJ+Cg5TZXNzaW9uUmVxdWVzdBImCgVoZWxsbxgBIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuSGVsbG8SMwoIbWVzc2FnZXMYAiADKAsyIS50YWlscmFjZS5wZWVyLnYxLkZvbGxvd2VyTWVzc2FnZRIPCgdyZWNlaXB0GAMgASgEIn0KD1Nlc3Npb25SZXNwb25zZRIxCghtZXNzYWdlcxgBIAMoCzIfLnRhaWxyYWNlLnBlZXIudjEuTGVhZGVyTWVzc2FnZRImCgVwaWVjZRgCIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuUGllY2USDwoHcmVjZWlwdBgDIAEoBCJDCgVQaWVjZRINCgVncm91cBgBIAEoBBIOCgZvZmZzZXQYAiABKA0SDAoEc2l6ZRgDIAEoDRINCgVieXRlcxgEIAEoDCJ4CgVIZWxsbxISCgpjbHVzdGVyX2lkGAEgASgJEg8KB25vZGVfaWQYAiABKAkSDwoHZGlza19pZBgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIOCgZudW1iZXIYBSABKAQSFAoMdGFrZXNfcGllY2VzGAYgASgIIiYKBkJlZm9yZRIMCgR0ZXJtGAEgASgEEg4KBmRpZ2VzdBgCIAEoDCLZAQoPRm9sbG93ZXJNZXNzYWdlEg0KBWdyb3VwGAEgASgEEgwKBHRlcm0YAiABKAQSKAoFZmV0Y2gYAyABKAsyFy50YWlscmFjZS5wZWVyLnYxLkZldGNoSAASJAoDYWNrGAQgASgLMhUudGFpbHJhY2UucGVlci52MS5BY2tIABIsCgd1bmZldGNoGAUgASgLMhkudGFpbHJhY2UucGVlci52MS5VbmZldGNoSAASEwoJYmFkX2JhdGNoGAYgASgESAASDgoEZWNobxgHIAEoBEgAQgYKBGtpbmQipgEKBUZldGNoEgoKAmlkGAEgASgEEg8KB3JlcGxpY2EYAiABKAkSDAoEbmV4dBgDIAEoBBIoCgZiZWZvcmUYBCABKAsyGC50YWlscmFjZS5wZWVyLnYxLkJlZm9yZRIPCgdkdXJhYmxlGAUgASgEEg4KBmNyZWRpdBgGIAEoBBIWCg5jb21taXR0ZWRfb25seRgHIAEoCBIPCgdsZWF2aW5nGAggASgIIiYKA0FjaxIPCgdkdXJhYmxlGAEgASgEEg4KBmNyZWRpdBgCIAEoBCIJCgdVbmZldGNoIskDCg1MZWFkZXJNZXNzYWdlEg0KBWdyb3VwGAEgASgEEgwKBHRlcm0YAiABKAQSCgoCaWQYAyABKAQSEwoJZm9sbG93aW5nGAQgASgESAASLAoHYmF0Y2hlcxgFIAEoCzIZLnRhaWxyYWNlLnBlZXIudjEuQmF0Y2hlc0gAEhAKBmNvbW1pdBgGIAEoBEgAEi4KCGRpdmVyZ2VkGAcgASgLMhoudGFpbHJhY2UucGVlci52MS5EaXZlcmdlZEgAEiwKB3Jlc3RhcnQYCCABKAsyGS50YWlscmFjZS5wZWVyLnYxLlJlc3RhcnRIABIUCgpub3RfbGVhZGVyGAkgASgJSAASKwoHbm90X3lldBgKIAEoCzIYLnRhaWxyYWNlLnBlZXIudjEuTm90WWV0SAASJgoEZ29uZRgLIAEoCzIWLnRhaWxyYWNlLnBlZXIudjEuR29uZUgAEhIKCGRpc2FncmVlGAwgASgESAASJgoEYmVhdBgNIAEoCzIWLnRhaWxyYWNlLnBlZXIudjEuQmVhdEgAEhMKBmxhZ19tcxgOIAEoDUgBiAEBEg0KBWxlYWRzGA8gASgIQgYKBGtpbmRCCQoHX2xhZ19tcyJYCgdCYXRjaGVzEg4KBmNvbW1pdBgBIAEoBBIPCgdiYXRjaGVzGAIgAygMEiwKBnRyYWNlcxgDIAMoCzIcLnRhaWxyYWNlLnBlZXIudjEuQmF0Y2hUcmFjZSIwCgpCYXRjaFRyYWNlEg0KBWluZGV4GAEgASgEEhMKC3RyYWNlcGFyZW50GAIgASgJIigKCERpdmVyZ2VkEg8KB2F0X3Rlcm0YASABKAQSCwoDZW5kGAIgASgEIkEKB1Jlc3RhcnQSDAoEYmFzZRgBIAEoBBIoCgZiZWZvcmUYAiABKAsyGC50YWlscmFjZS5wZWVyLnYxLkJlZm9yZSIICgZOb3RZZXQiBgoER29uZSIhCgRCZWF0EgkKAW4YASABKAQSDgoGZWNob2VkGAIgASgEIlkKC0NhbGxSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDwoHbm9kZV9pZBgCIAEoCRIlCgVjYWxscxgDIAMoCzIWLnRhaWxyYWNlLnBlZXIudjEuQ2FsbCIOCgxDYWxsUmVzcG9uc2UinAIKBENhbGwSDQoFZ3JvdXAYASABKAQSDAoEdGVybRgCIAEoBBIMCgRmcm9tGAMgASgJEgoKAnRvGAQgASgJEiYKBHZvdGUYBSABKAsyFi50YWlscmFjZS5wZWVyLnYxLlZvdGVIABIoCgV2b3RlZBgGIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuVm90ZWRIABImCgRsZWFkGAcgASgLMhYudGFpbHJhY2UucGVlci52MS5MZWFkSAASKwoHc3RlcF91cBgIIAEoCzIYLnRhaWxyYWNlLnBlZXIudjEuU3RlcFVwSAASLgoIb3V0ZGF0ZWQYCSABKAsyGi50YWlscmFjZS5wZWVyLnYxLk91dGRhdGVkSABCBgoEa2luZCI4CgRWb3RlEgsKA3ByZRgBIAEoCBIRCglsYXN0X3Rlcm0YAiABKAQSEAoIbGFzdF9lbmQYAyABKAQiRAoFVm90ZWQSCwoDcHJlGAEgASgIEg0KBWFza2VkGAIgASgEEg8KB2dyYW50ZWQYAyABKAgSDgoGbGVhZGVyGAQgASgJIgYKBExlYWQiCAoGU3RlcFVwIgoKCE91dGRhdGVkIlIKDFJhbmdlUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg0KBWdyb3VwGAIgASgEEgwKBGZyb20YAyABKAQSEQoJbWF4X2J5dGVzGAQgASgEIjQKDVJhbmdlUmVzcG9uc2USDwoHYmF0Y2hlcxgBIAEoDBISCgpiYXNlX2luZGV4GAIgASgEIqUCCghHcmVldGluZxIQCghwcm90b2NvbBgBIAEoDRIPCgdub2RlX2lkGAIgASgJEg8KB2Rpc2tfaWQYAyABKAkSEAoIaW5zdGFuY2UYBCABKAkSDwoHdmVyc2lvbhgFIAEoCRISCgpjbHVzdGVyX2lkGAYgASgJEhQKDHBlZXJfYWRkcmVzcxgHIAEoCRITCgthcGlfYWRkcmVzcxgIIAEoCRIOCgZyZWdpb24YCSABKAkSDAoEcm9sZRgKIAEoCRIUCgxjbG9ja19taWNyb3MYCyABKAQSGAoQYm9vdHN0cmFwX2V4cGVjdBgMIAEoDRI1Cg1hY3F1YWludGFuY2VzGA0gAygLMh4udGFpbHJhY2UucGVlci52MS5BY3F1YWludGFuY2UiNQoMQWNxdWFpbnRhbmNlEg8KB25vZGVfaWQYASABKAkSFAoMcGVlcl9hZGRyZXNzGAIgASgJIn0KDEdyZWV0UmVxdWVzdBIsCghncmVldGluZxgBIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuR3JlZXRpbmcSEwoLaXNfY2FsbGJhY2sYAiABKAgSKgoFY2xhaW0YAyABKAsyGy50YWlscmFjZS5wZWVyLnYxLkRpc2tDbGFpbSIuCglEaXNrQ2xhaW0SDwoHZGlza19pZBgBIAEoCRIQCghpbnN0YW5jZRgCIAEoCSKGAQoNR3JlZXRSZXNwb25zZRIsCghncmVldGluZxgBIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuR3JlZXRpbmcSEwoLdW5yZWFjaGFibGUYAiABKAkSDwoHcmVmdXNlZBgDIAEoCRIQCghvcmlnaW5hbBgEIAEoCRIPCgdpc19sb3N0GAUgASgIIjcKD0NsdXN0ZXJQcm9wb3NhbBISCgpjbHVzdGVyX2lkGAEgASgJEhAKCHJlcGxpY2FzGAIgAygJIrwBCg5Qcm9wb3NlUmVxdWVzdBIMCgRmcm9tGAEgASgJEhQKDHBlZXJfYWRkcmVzcxgCIAEoCRI0Cgdwcm9wb3NlGAMgASgLMiEudGFpbHJhY2UucGVlci52MS5DbHVzdGVyUHJvcG9zYWxIABISCghhY2NlcHRlZBgEIAEoCUgAEjQKB3JlZnVzZWQYBSABKAsyIS50YWlscmFjZS5wZWVyLnYxLlJlZnVzZWRQcm9wb3NhbEgAQgYKBGtpbmQiMgoPUmVmdXNlZFByb3Bvc2FsEhIKCmNsdXN0ZXJfaWQYASABKAkSCwoDd2h5GAIgASgJIhEKD1Byb3Bvc2VSZXNwb25zZSIyCgtKb2luUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg8KB25vZGVfaWQYAiABKAkiZAoMSm9pblJlc3BvbnNlEhIKCmNoZWNrcG9pbnQYASABKAwSFAoMc3RhcnRfb2Zmc2V0GAIgASgEEhoKEmFwcGVuZF90aW1lX21pY3JvcxgDIAEoBBIOCgZ2b3RlcnMYBCADKAkiDwoNSGVhbHRoUmVxdWVzdCKDAgoOSGVhbHRoUmVzcG9uc2USDwoHbm9kZV9pZBgBIAEoCRIMCgRraW5kGAIgASgJEgsKA3doeRgDIAEoCRIoCglleHBvc3VyZXMYBCADKA4yFS50YWlscmFjZS52MS5FeHBvc3VyZRINCgVyZWFkcxgFIAMoCRIkCgdub3RpY2VzGAYgAygLMhMudGFpbHJhY2UudjEuTm90aWNlEhoKEnBlZXJfc2VyaWFsX251bWJlchgHIAEoCRIhChl0YWtlc19jbGllbnRfY2VydGlmaWNhdGVzGAggASgIEhcKD3JlamVjdHNfYXBwZW5kcxgJIAEoCBIOCgZub3dfdXMYCiABKAQipgQKDUdvc3NpcFJlcXVlc3QSDwoHY2x1c3RlchgBIAEoCRInCgZzZW5kZXIYAiABKAsyFy50YWlscmFjZS5wZWVyLnYxLkNsYWltEg8KB2FkZHJlc3MYAyABKAkSJgoEcGluZxgEIAEoCzIWLnRhaWxyYWNlLnBlZXIudjEuUGluZ0gAEjUKDHBpbmdfcmVxdWVzdBgFIAEoCzIdLnRhaWxyYWNlLnBlZXIudjEuUGluZ1JlcXVlc3RIABIqCgNhY2sYBiABKAsyGy50YWlscmFjZS5wZWVyLnYxLkdvc3NpcEFja0gAEg4KBG5hY2sYByABKARIABIqCgZydW1vcnMYCCABKAsyGC50YWlscmFjZS5wZWVyLnYxLlJ1bW9yc0gAEiQKA3dobxgJIAEoCzIVLnRhaWxyYWNlLnBlZXIudjEuV2hvSAASLQoIc3luY19hc2sYCiABKAsyGS50YWlscmFjZS5wZWVyLnYxLlN5bmNBc2tIABITCglzeW5jX3NhbWUYCyABKARIABIvCglzeW5jX3BhZ2UYDCABKAsyGi50YWlscmFjZS5wZWVyLnYxLlN5bmNQYWdlSAASLwoJc3luY19uZXh0GA0gASgLMhoudGFpbHJhY2UucGVlci52MS5TeW5jTmV4dEgAEi8KCXN5bmNfcmVzdBgOIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuU3luY1Jlc3RIAEIGCgRraW5kIhAKDkdvc3NpcFJlc3BvbnNlIjoKBUNsYWltEgoKAmlkGAEgASgJEhAKCGluc3RhbmNlGAIgASgJEhMKC2luY2FybmF0aW9uGAMgASgEIoQBCgpNZW1iZXJJbmZvEgoKAmlkGAEgASgJEhAKCGluc3RhbmNlGAIgASgJEhQKDHBlZXJfYWRkcmVzcxgDIAEoCRITCgthcGlfYWRkcmVzcxgEIAEoCRIOCgZyZWdpb24YBSABKAkSDAoEcm9sZRgGIAEoCRIPCgd2ZXJzaW9uGAcgASgJIsEBCgVSdW1vchIoCgVhbGl2ZRgBIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuQWxpdmVIABIvCgdzdXNwZWN0GAIgASgLMhwudGFpbHJhY2UucGVlci52MS5BY2N1c2F0aW9uSAASLAoEZGVhZBgDIAEoCzIcLnRhaWxyYWNlLnBlZXIudjEuQWNjdXNhdGlvbkgAEicKBGxlZnQYBCABKAsyFy50YWlscmFjZS5wZWVyLnYxLkNsYWltSABCBgoEa2luZCJICgVBbGl2ZRIqCgRpbmZvGAEgASgLMhwudGFpbHJhY2UucGVlci52MS5NZW1iZXJJbmZvEhMKC2luY2FybmF0aW9uGAIgASgEIkAKCkFjY3VzYXRpb24SJgoFY2xhaW0YASABKAsyFy50YWlscmFjZS5wZWVyLnYxLkNsYWltEgoKAmJ5GAIgASgJIjEKBlJ1bW9ycxInCgZydW1vcnMYASADKAsyFy50YWlscmFjZS5wZWVyLnYxLlJ1bW9yIlEKBFBpbmcSEAoIc2VxdWVuY2UYASABKAQSDgoGdGFyZ2V0GAIgASgJEicKBnJ1bW9ycxgDIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuUnVtb3IiaQoLUGluZ1JlcXVlc3QSEAoIc2VxdWVuY2UYASABKAQSDgoGdGFyZ2V0GAIgASgJEg8KB2FkZHJlc3MYAyABKAkSJwoGcnVtb3JzGAQgAygLMhcudGFpbHJhY2UucGVlci52MS5SdW1vciJVCglHb3NzaXBBY2sSEAoIc2VxdWVuY2UYASABKAQSDQoFdXBfbXMYAiABKAQSJwoGcnVtb3JzGAMgAygLMhcudGFpbHJhY2UucGVlci52MS5SdW1vciIFCgNXaG8igAEKBUVudHJ5EioKBGluZm8YASABKAsyHC50YWlscmFjZS5wZWVyLnYxLk1lbWJlckluZm8SEwoLaW5jYXJuYXRpb24YAiABKAQSJgoCaXMYAyABKA4yGi50YWlscmFjZS5wZWVyLnYxLlN0YW5kaW5nEg4KBmFnZV9tcxgEIAEoBCJuCgdTeW5jQXNrEhAKCHNlcXVlbmNlGAEgASgEEhMKC2RpZ2VzdF9oaWdoGAIgASgHEhIKCmRpZ2VzdF9sb3cYAyABKAcSKAoHZW50cmllcxgEIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuRW50cnkicwoIU3luY1BhZ2USEAoIc2VxdWVuY2UYASABKAQSDQoFYWZ0ZXIYAiABKAkSEgoFdXBfdG8YAyABKAlIAIgBARIoCgdlbnRyaWVzGAQgAygLMhcudGFpbHJhY2UucGVlci52MS5FbnRyeUIICgZfdXBfdG8iVQoIU3luY05leHQSEAoIc2VxdWVuY2UYASABKAQSDQoFYWZ0ZXIYAiABKAkSKAoHZW50cmllcxgDIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuRW50cnkiNAoIU3luY1Jlc3QSKAoHZW50cmllcxgBIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuRW50cnkiMQoMQ2xvc2VSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDQoFZ3JvdXAYAiABKAQiDwoNQ2xvc2VSZXNwb25zZSIzCg5Db25maXJtUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg0KBWdyb3VwGAIgASgEIiAKD0NvbmZpcm1SZXNwb25zZRINCgVpbmRleBgBIAEoBCIoChJDcmVhdGVBdWRpdFJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCSIVChNDcmVhdGVBdWRpdFJlc3BvbnNlImAKEkFwcGVuZEF1ZGl0UmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg8KB3JlY29yZHMYAiABKAwSEwoLcHJvZHVjZXJfaWQYAyABKAwSEAoIc2VxdWVuY2UYBCABKAQiFQoTQXBwZW5kQXVkaXRSZXNwb25zZSIqChRDcmVhdGVDdXJzb3JzUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJIhcKFUNyZWF0ZUN1cnNvcnNSZXNwb25zZSLvAQoTTGVhc2VSZWNvcmRzUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSEQoJc3RyZWFtX2lkGAIgASgEEg0KBWdyb3VwGAMgASgJEhMKC21heF9yZWNvcmRzGAQgASgNEhEKCW1heF9ieXRlcxgFIAEoDRIQCghsZWFzZV9tcxgGIAEoDRIRCglsb2dfc3RhcnQYByABKAQSFAoMc3RhcnRfb2Zmc2V0GAggASgEEgwKBGtleXMYCSADKAYSDQoFYnl0ZXMYCiADKA0SEgoKcmVjZWl2ZV9pZBgLIAEoBhISCgptdXN0X2V4aXN0GAwgASgIIsQCChRMZWFzZVJlY29yZHNSZXNwb25zZRIQCghsZWFzZV9pZBgBIAEoBBIPCgdvZmZzZXRzGAIgAygEEhIKCmRlbGl2ZXJpZXMYAyADKA0SEAoIbGVhc2VfbXMYBCABKA0SEwoLbmV4dF9vZmZzZXQYBSABKAQSDAoEb3BlbhgGIAEoDRITCgZkdWVfbXMYByABKA1IAIgBARIUCgxkZWFkX29mZnNldHMYCCADKAQSGgoSZGVhZF9sZXR0ZXJfc3RyZWFtGAkgASgJEhAKCGdyb3VwX2lkGAogASgEEg0KBWFsb25lGAsgASgIEhoKDXJlc2Nhbl9vZmZzZXQYDCABKARIAYgBARIPCgdtaXNzaW5nGA0gASgIEg4KBnVuZG9uZRgOIAEoCEIJCgdfZHVlX21zQhAKDl9yZXNjYW5fb2Zmc2V0KnQKCFN0YW5kaW5nEhgKFFNUQU5ESU5HX1VOU1BFQ0lGSUVEEAASEgoOU1RBTkRJTkdfQUxJVkUQARIUChBTVEFORElOR19TVVNQRUNUEAISEQoNU1RBTkRJTkdfREVBRBADEhEKDVNUQU5ESU5HX0xFRlQQBDLNCgoLUGVlclNlcnZpY2USUgoHU2Vzc2lvbhIgLnRhaWxyYWNlLnBlZXIudjEuU2Vzc2lvblJlcXVlc3QaIS50YWlscmFjZS5wZWVyLnYxLlNlc3Npb25SZXNwb25zZSgBMAESRQoEQ2FsbBIdLnRhaWxyYWNlLnBlZXIudjEuQ2FsbFJlcXVlc3QaHi50YWlscmFjZS5wZWVyLnYxLkNhbGxSZXNwb25zZRJICgVSYW5nZRIeLnRhaWxyYWNlLnBlZXIudjEuUmFuZ2VSZXF1ZXN0Gh8udGFpbHJhY2UucGVlci52MS5SYW5nZVJlc3BvbnNlEk4KB0NvbmZpcm0SIC50YWlscmFjZS5wZWVyLnYxLkNvbmZpcm1SZXF1ZXN0GiEudGFpbHJhY2UucGVlci52MS5Db25maXJtUmVzcG9uc2USSAoFQ2xvc2USHi50YWlscmFjZS5wZWVyLnYxLkNsb3NlUmVxdWVzdBofLnRhaWxyYWNlLnBlZXIudjEuQ2xvc2VSZXNwb25zZRJICgVHcmVldBIeLnRhaWxyYWNlLnBlZXIudjEuR3JlZXRSZXF1ZXN0Gh8udGFpbHJhY2UucGVlci52MS5HcmVldFJlc3BvbnNlEk4KB1Byb3Bvc2USIC50YWlscmFjZS5wZWVyLnYxLlByb3Bvc2VSZXF1ZXN0GiEudGFpbHJhY2UucGVlci52MS5Qcm9wb3NlUmVzcG9uc2USRQoESm9pbhIdLnRhaWxyYWNlLnBlZXIudjEuSm9pblJlcXVlc3QaHi50YWlscmFjZS5wZWVyLnYxLkpvaW5SZXNwb25zZRJLCgZIZWFsdGgSHy50YWlscmFjZS5wZWVyLnYxLkhlYWx0aFJlcXVlc3QaIC50YWlscmFjZS5wZWVyLnYxLkhlYWx0aFJlc3BvbnNlElcKCkxpc3RDb3BpZXMSIy50YWlscmFjZS5wZWVyLnYxLkxpc3RDb3BpZXNSZXF1ZXN0GiQudGFpbHJhY2UucGVlci52MS5MaXN0Q29waWVzUmVzcG9uc2USWgoLQ3JlYXRlQXVkaXQSJC50YWlscmFjZS5wZWVyLnYxLkNyZWF0ZUF1ZGl0UmVxdWVzdBolLnRhaWxyYWNlLnBlZXIudjEuQ3JlYXRlQXVkaXRSZXNwb25zZRJaCgtBcHBlbmRBdWRpdBIkLnRhaWxyYWNlLnBlZXIudjEuQXBwZW5kQXVkaXRSZXF1ZXN0GiUudGFpbHJhY2UucGVlci52MS5BcHBlbmRBdWRpdFJlc3BvbnNlEmAKDUNyZWF0ZUN1cnNvcnMSJi50YWlscmFjZS5wZWVyLnYxLkNyZWF0ZUN1cnNvcnNSZXF1ZXN0GicudGFpbHJhY2UucGVlci52MS5DcmVhdGVDdXJzb3JzUmVzcG9uc2USXQoMUmVuZXdTdHJlYW1zEiUudGFpbHJhY2UucGVlci52MS5SZW5ld1N0cmVhbXNSZXF1ZXN0GiYudGFpbHJhY2UucGVlci52MS5SZW5ld1N0cmVhbXNSZXNwb25zZRJdCgxDaGFuZ2VUb2tlbnMSJS50YWlscmFjZS5wZWVyLnYxLkNoYW5nZVRva2Vuc1JlcXVlc3QaJi50YWlscmFjZS5wZWVyLnYxLkNoYW5nZVRva2Vuc1Jlc3BvbnNlEmAKDUxhdGVzdENhbGxlcnMSJi50YWlscmFjZS5wZWVyLnYxLkxhdGVzdENhbGxlcnNSZXF1ZXN0GicudGFpbHJhY2UucGVlci52MS5MYXRlc3RDYWxsZXJzUmVzcG9uc2UywwEKDExlYXNlU2VydmljZRJdCgxMZWFzZVJlY29yZHMSJS50YWlscmFjZS5wZWVyLnYxLkxlYXNlUmVjb3Jkc1JlcXVlc3QaJi50YWlscmFjZS5wZWVyLnYxLkxlYXNlUmVjb3Jkc1Jlc3BvbnNlElQKCUVuZFJvdXRlcxIiLnRhaWxyYWNlLnBlZXIudjEuRW5kUm91dGVzUmVxdWVzdBojLnRhaWxyYWNlLnBlZXIudjEuRW5kUm91dGVzUmVzcG9uc2UyXAoNR29zc2lwU2VydmljZRJLCgZHb3NzaXASHy50YWlscmFjZS5wZWVyLnYxLkdvc3NpcFJlcXVlc3QaIC50YWlscmFjZS5wZWVyLnYxLkdvc3NpcFJlc3BvbnNlQjwKFGNvbS50YWlscmFjZS5wZWVyLnYxQglQZWVyUHJvdG9QAVoXdGFpbHJhY2UvcGVlci92MTtwZWVydjFiBnByb3RvMw", [file_tailrace_v1_cluster]);
+  fileDesc("Cht0YWlscmFjZS9wZWVyL3YxL3BlZXIucHJvdG8SEHRhaWxyYWNlLnBlZXIudjEieAoQQmVnaW5Gb3JrUmVxdWVzdBIMCgRuYW1lGAEgASgJEi0KCHNldHRpbmdzGAIgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MSJwoEZm9yaxgDIAEoCzIZLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9yayImChFCZWdpbkZvcmtSZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQiVwoTQXBwZW5kVG9Gb3JrUmVxdWVzdBIMCgRuYW1lGAEgASgJEhEKCXN0cmVhbV9pZBgCIAEoBBIOCgZvZmZzZXQYAyABKAQSDwoHcmVjb3JkcxgEIAEoDCIrChRBcHBlbmRUb0ZvcmtSZXNwb25zZRITCgtuZXh0X29mZnNldBgBIAEoBCJDCg5FbmRGb3JrUmVxdWVzdBIMCgRuYW1lGAEgASgJEhEKCXN0cmVhbV9pZBgCIAEoBBIQCghjb21wbGV0ZRgDIAEoCCIgCg9FbmRGb3JrUmVzcG9uc2USDQoFZW5kZWQYASABKAgiJAoQRW5kUm91dGVzUmVxdWVzdBIQCgh0b2tlbl9pZBgBIAEoCSITChFFbmRSb3V0ZXNSZXNwb25zZSI5ChNDaGFuZ2VUb2tlbnNSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDgoGY2hhbmdlGAIgASgMIhYKFENoYW5nZVRva2Vuc1Jlc3BvbnNlIjYKE1JlbmV3U3RyZWFtc1JlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRILCgNpZHMYAiADKAQiKAoUUmVuZXdTdHJlYW1zUmVzcG9uc2USEAoIZ29uZV9pZHMYASADKAQiKAoUTGF0ZXN0Q2FsbGVyc1JlcXVlc3QSEAoIc3ViamVjdHMYASADKAkiKAoVTGF0ZXN0Q2FsbGVyc1Jlc3BvbnNlEg8KB2NhbGxlcnMYASADKAkiOQoRTGlzdENvcGllc1JlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRIQCghub2RlX2lkcxgCIAMoCSJKChJMaXN0Q29waWVzUmVzcG9uc2USDAoEZGlzaxgBIAEoCRImCgZjb3BpZXMYAiADKAsyFi50YWlscmFjZS5wZWVyLnYxLkNvcHkiewoEQ29weRINCgVncm91cBgBIAEoBBIPCgdyZXBsaWNhGAIgASgJEg4KBnZvdGVycxgDIAMoCRIMCgR0ZXJtGAQgASgEEhEKCWVuZF9pbmRleBgFIAEoBBISCgplbmRfb2Zmc2V0GAYgASgEEg4KBmlzX2xlZBgHIAEoCCJ+Cg5TZXNzaW9uUmVxdWVzdBImCgVoZWxsbxgBIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuSGVsbG8SMwoIbWVzc2FnZXMYAiADKAsyIS50YWlscmFjZS5wZWVyLnYxLkZvbGxvd2VyTWVzc2FnZRIPCgdyZWNlaXB0GAMgASgEIn0KD1Nlc3Npb25SZXNwb25zZRIxCghtZXNzYWdlcxgBIAMoCzIfLnRhaWxyYWNlLnBlZXIudjEuTGVhZGVyTWVzc2FnZRImCgVwaWVjZRgCIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuUGllY2USDwoHcmVjZWlwdBgDIAEoBCJDCgVQaWVjZRINCgVncm91cBgBIAEoBBIOCgZvZmZzZXQYAiABKA0SDAoEc2l6ZRgDIAEoDRINCgVieXRlcxgEIAEoDCJ4CgVIZWxsbxISCgpjbHVzdGVyX2lkGAEgASgJEg8KB25vZGVfaWQYAiABKAkSDwoHZGlza19pZBgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIOCgZudW1iZXIYBSABKAQSFAoMdGFrZXNfcGllY2VzGAYgASgIIiYKBkJlZm9yZRIMCgR0ZXJtGAEgASgEEg4KBmRpZ2VzdBgCIAEoDCLZAQoPRm9sbG93ZXJNZXNzYWdlEg0KBWdyb3VwGAEgASgEEgwKBHRlcm0YAiABKAQSKAoFZmV0Y2gYAyABKAsyFy50YWlscmFjZS5wZWVyLnYxLkZldGNoSAASJAoDYWNrGAQgASgLMhUudGFpbHJhY2UucGVlci52MS5BY2tIABIsCgd1bmZldGNoGAUgASgLMhkudGFpbHJhY2UucGVlci52MS5VbmZldGNoSAASEwoJYmFkX2JhdGNoGAYgASgESAASDgoEZWNobxgHIAEoBEgAQgYKBGtpbmQipgEKBUZldGNoEgoKAmlkGAEgASgEEg8KB3JlcGxpY2EYAiABKAkSDAoEbmV4dBgDIAEoBBIoCgZiZWZvcmUYBCABKAsyGC50YWlscmFjZS5wZWVyLnYxLkJlZm9yZRIPCgdkdXJhYmxlGAUgASgEEg4KBmNyZWRpdBgGIAEoBBIWCg5jb21taXR0ZWRfb25seRgHIAEoCBIPCgdsZWF2aW5nGAggASgIIiYKA0FjaxIPCgdkdXJhYmxlGAEgASgEEg4KBmNyZWRpdBgCIAEoBCIJCgdVbmZldGNoIskDCg1MZWFkZXJNZXNzYWdlEg0KBWdyb3VwGAEgASgEEgwKBHRlcm0YAiABKAQSCgoCaWQYAyABKAQSEwoJZm9sbG93aW5nGAQgASgESAASLAoHYmF0Y2hlcxgFIAEoCzIZLnRhaWxyYWNlLnBlZXIudjEuQmF0Y2hlc0gAEhAKBmNvbW1pdBgGIAEoBEgAEi4KCGRpdmVyZ2VkGAcgASgLMhoudGFpbHJhY2UucGVlci52MS5EaXZlcmdlZEgAEiwKB3Jlc3RhcnQYCCABKAsyGS50YWlscmFjZS5wZWVyLnYxLlJlc3RhcnRIABIUCgpub3RfbGVhZGVyGAkgASgJSAASKwoHbm90X3lldBgKIAEoCzIYLnRhaWxyYWNlLnBlZXIudjEuTm90WWV0SAASJgoEZ29uZRgLIAEoCzIWLnRhaWxyYWNlLnBlZXIudjEuR29uZUgAEhIKCGRpc2FncmVlGAwgASgESAASJgoEYmVhdBgNIAEoCzIWLnRhaWxyYWNlLnBlZXIudjEuQmVhdEgAEhMKBmxhZ19tcxgOIAEoDUgBiAEBEg0KBWxlYWRzGA8gASgIQgYKBGtpbmRCCQoHX2xhZ19tcyJYCgdCYXRjaGVzEg4KBmNvbW1pdBgBIAEoBBIPCgdiYXRjaGVzGAIgAygMEiwKBnRyYWNlcxgDIAMoCzIcLnRhaWxyYWNlLnBlZXIudjEuQmF0Y2hUcmFjZSIwCgpCYXRjaFRyYWNlEg0KBWluZGV4GAEgASgEEhMKC3RyYWNlcGFyZW50GAIgASgJIigKCERpdmVyZ2VkEg8KB2F0X3Rlcm0YASABKAQSCwoDZW5kGAIgASgEIkEKB1Jlc3RhcnQSDAoEYmFzZRgBIAEoBBIoCgZiZWZvcmUYAiABKAsyGC50YWlscmFjZS5wZWVyLnYxLkJlZm9yZSIICgZOb3RZZXQiBgoER29uZSIhCgRCZWF0EgkKAW4YASABKAQSDgoGZWNob2VkGAIgASgEIlkKC0NhbGxSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDwoHbm9kZV9pZBgCIAEoCRIlCgVjYWxscxgDIAMoCzIWLnRhaWxyYWNlLnBlZXIudjEuQ2FsbCIOCgxDYWxsUmVzcG9uc2UinAIKBENhbGwSDQoFZ3JvdXAYASABKAQSDAoEdGVybRgCIAEoBBIMCgRmcm9tGAMgASgJEgoKAnRvGAQgASgJEiYKBHZvdGUYBSABKAsyFi50YWlscmFjZS5wZWVyLnYxLlZvdGVIABIoCgV2b3RlZBgGIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuVm90ZWRIABImCgRsZWFkGAcgASgLMhYudGFpbHJhY2UucGVlci52MS5MZWFkSAASKwoHc3RlcF91cBgIIAEoCzIYLnRhaWxyYWNlLnBlZXIudjEuU3RlcFVwSAASLgoIb3V0ZGF0ZWQYCSABKAsyGi50YWlscmFjZS5wZWVyLnYxLk91dGRhdGVkSABCBgoEa2luZCI4CgRWb3RlEgsKA3ByZRgBIAEoCBIRCglsYXN0X3Rlcm0YAiABKAQSEAoIbGFzdF9lbmQYAyABKAQiRAoFVm90ZWQSCwoDcHJlGAEgASgIEg0KBWFza2VkGAIgASgEEg8KB2dyYW50ZWQYAyABKAgSDgoGbGVhZGVyGAQgASgJIgYKBExlYWQiCAoGU3RlcFVwIgoKCE91dGRhdGVkIlIKDFJhbmdlUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg0KBWdyb3VwGAIgASgEEgwKBGZyb20YAyABKAQSEQoJbWF4X2J5dGVzGAQgASgEIjQKDVJhbmdlUmVzcG9uc2USDwoHYmF0Y2hlcxgBIAEoDBISCgpiYXNlX2luZGV4GAIgASgEIqUCCghHcmVldGluZxIQCghwcm90b2NvbBgBIAEoDRIPCgdub2RlX2lkGAIgASgJEg8KB2Rpc2tfaWQYAyABKAkSEAoIaW5zdGFuY2UYBCABKAkSDwoHdmVyc2lvbhgFIAEoCRISCgpjbHVzdGVyX2lkGAYgASgJEhQKDHBlZXJfYWRkcmVzcxgHIAEoCRITCgthcGlfYWRkcmVzcxgIIAEoCRIOCgZyZWdpb24YCSABKAkSDAoEcm9sZRgKIAEoCRIUCgxjbG9ja19taWNyb3MYCyABKAQSGAoQYm9vdHN0cmFwX2V4cGVjdBgMIAEoDRI1Cg1hY3F1YWludGFuY2VzGA0gAygLMh4udGFpbHJhY2UucGVlci52MS5BY3F1YWludGFuY2UiNQoMQWNxdWFpbnRhbmNlEg8KB25vZGVfaWQYASABKAkSFAoMcGVlcl9hZGRyZXNzGAIgASgJIn0KDEdyZWV0UmVxdWVzdBIsCghncmVldGluZxgBIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuR3JlZXRpbmcSEwoLaXNfY2FsbGJhY2sYAiABKAgSKgoFY2xhaW0YAyABKAsyGy50YWlscmFjZS5wZWVyLnYxLkRpc2tDbGFpbSIuCglEaXNrQ2xhaW0SDwoHZGlza19pZBgBIAEoCRIQCghpbnN0YW5jZRgCIAEoCSKGAQoNR3JlZXRSZXNwb25zZRIsCghncmVldGluZxgBIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuR3JlZXRpbmcSEwoLdW5yZWFjaGFibGUYAiABKAkSDwoHcmVmdXNlZBgDIAEoCRIQCghvcmlnaW5hbBgEIAEoCRIPCgdpc19sb3N0GAUgASgIIjcKD0NsdXN0ZXJQcm9wb3NhbBISCgpjbHVzdGVyX2lkGAEgASgJEhAKCHJlcGxpY2FzGAIgAygJIrwBCg5Qcm9wb3NlUmVxdWVzdBIMCgRmcm9tGAEgASgJEhQKDHBlZXJfYWRkcmVzcxgCIAEoCRI0Cgdwcm9wb3NlGAMgASgLMiEudGFpbHJhY2UucGVlci52MS5DbHVzdGVyUHJvcG9zYWxIABISCghhY2NlcHRlZBgEIAEoCUgAEjQKB3JlZnVzZWQYBSABKAsyIS50YWlscmFjZS5wZWVyLnYxLlJlZnVzZWRQcm9wb3NhbEgAQgYKBGtpbmQiMgoPUmVmdXNlZFByb3Bvc2FsEhIKCmNsdXN0ZXJfaWQYASABKAkSCwoDd2h5GAIgASgJIhEKD1Byb3Bvc2VSZXNwb25zZSIyCgtKb2luUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg8KB25vZGVfaWQYAiABKAkiZAoMSm9pblJlc3BvbnNlEhIKCmNoZWNrcG9pbnQYASABKAwSFAoMc3RhcnRfb2Zmc2V0GAIgASgEEhoKEmFwcGVuZF90aW1lX21pY3JvcxgDIAEoBBIOCgZ2b3RlcnMYBCADKAkiDwoNSGVhbHRoUmVxdWVzdCKDAgoOSGVhbHRoUmVzcG9uc2USDwoHbm9kZV9pZBgBIAEoCRIMCgRraW5kGAIgASgJEgsKA3doeRgDIAEoCRIoCglleHBvc3VyZXMYBCADKA4yFS50YWlscmFjZS52MS5FeHBvc3VyZRINCgVyZWFkcxgFIAMoCRIkCgdub3RpY2VzGAYgAygLMhMudGFpbHJhY2UudjEuTm90aWNlEhoKEnBlZXJfc2VyaWFsX251bWJlchgHIAEoCRIhChl0YWtlc19jbGllbnRfY2VydGlmaWNhdGVzGAggASgIEhcKD3JlamVjdHNfYXBwZW5kcxgJIAEoCBIOCgZub3dfdXMYCiABKAQipgQKDUdvc3NpcFJlcXVlc3QSDwoHY2x1c3RlchgBIAEoCRInCgZzZW5kZXIYAiABKAsyFy50YWlscmFjZS5wZWVyLnYxLkNsYWltEg8KB2FkZHJlc3MYAyABKAkSJgoEcGluZxgEIAEoCzIWLnRhaWxyYWNlLnBlZXIudjEuUGluZ0gAEjUKDHBpbmdfcmVxdWVzdBgFIAEoCzIdLnRhaWxyYWNlLnBlZXIudjEuUGluZ1JlcXVlc3RIABIqCgNhY2sYBiABKAsyGy50YWlscmFjZS5wZWVyLnYxLkdvc3NpcEFja0gAEg4KBG5hY2sYByABKARIABIqCgZydW1vcnMYCCABKAsyGC50YWlscmFjZS5wZWVyLnYxLlJ1bW9yc0gAEiQKA3dobxgJIAEoCzIVLnRhaWxyYWNlLnBlZXIudjEuV2hvSAASLQoIc3luY19hc2sYCiABKAsyGS50YWlscmFjZS5wZWVyLnYxLlN5bmNBc2tIABITCglzeW5jX3NhbWUYCyABKARIABIvCglzeW5jX3BhZ2UYDCABKAsyGi50YWlscmFjZS5wZWVyLnYxLlN5bmNQYWdlSAASLwoJc3luY19uZXh0GA0gASgLMhoudGFpbHJhY2UucGVlci52MS5TeW5jTmV4dEgAEi8KCXN5bmNfcmVzdBgOIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuU3luY1Jlc3RIAEIGCgRraW5kIhAKDkdvc3NpcFJlc3BvbnNlIjoKBUNsYWltEgoKAmlkGAEgASgJEhAKCGluc3RhbmNlGAIgASgJEhMKC2luY2FybmF0aW9uGAMgASgEIoQBCgpNZW1iZXJJbmZvEgoKAmlkGAEgASgJEhAKCGluc3RhbmNlGAIgASgJEhQKDHBlZXJfYWRkcmVzcxgDIAEoCRITCgthcGlfYWRkcmVzcxgEIAEoCRIOCgZyZWdpb24YBSABKAkSDAoEcm9sZRgGIAEoCRIPCgd2ZXJzaW9uGAcgASgJIsEBCgVSdW1vchIoCgVhbGl2ZRgBIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuQWxpdmVIABIvCgdzdXNwZWN0GAIgASgLMhwudGFpbHJhY2UucGVlci52MS5BY2N1c2F0aW9uSAASLAoEZGVhZBgDIAEoCzIcLnRhaWxyYWNlLnBlZXIudjEuQWNjdXNhdGlvbkgAEicKBGxlZnQYBCABKAsyFy50YWlscmFjZS5wZWVyLnYxLkNsYWltSABCBgoEa2luZCJICgVBbGl2ZRIqCgRpbmZvGAEgASgLMhwudGFpbHJhY2UucGVlci52MS5NZW1iZXJJbmZvEhMKC2luY2FybmF0aW9uGAIgASgEIkAKCkFjY3VzYXRpb24SJgoFY2xhaW0YASABKAsyFy50YWlscmFjZS5wZWVyLnYxLkNsYWltEgoKAmJ5GAIgASgJIjEKBlJ1bW9ycxInCgZydW1vcnMYASADKAsyFy50YWlscmFjZS5wZWVyLnYxLlJ1bW9yIlEKBFBpbmcSEAoIc2VxdWVuY2UYASABKAQSDgoGdGFyZ2V0GAIgASgJEicKBnJ1bW9ycxgDIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuUnVtb3IiaQoLUGluZ1JlcXVlc3QSEAoIc2VxdWVuY2UYASABKAQSDgoGdGFyZ2V0GAIgASgJEg8KB2FkZHJlc3MYAyABKAkSJwoGcnVtb3JzGAQgAygLMhcudGFpbHJhY2UucGVlci52MS5SdW1vciJVCglHb3NzaXBBY2sSEAoIc2VxdWVuY2UYASABKAQSDQoFdXBfbXMYAiABKAQSJwoGcnVtb3JzGAMgAygLMhcudGFpbHJhY2UucGVlci52MS5SdW1vciIFCgNXaG8igAEKBUVudHJ5EioKBGluZm8YASABKAsyHC50YWlscmFjZS5wZWVyLnYxLk1lbWJlckluZm8SEwoLaW5jYXJuYXRpb24YAiABKAQSJgoCaXMYAyABKA4yGi50YWlscmFjZS5wZWVyLnYxLlN0YW5kaW5nEg4KBmFnZV9tcxgEIAEoBCJuCgdTeW5jQXNrEhAKCHNlcXVlbmNlGAEgASgEEhMKC2RpZ2VzdF9oaWdoGAIgASgHEhIKCmRpZ2VzdF9sb3cYAyABKAcSKAoHZW50cmllcxgEIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuRW50cnkicwoIU3luY1BhZ2USEAoIc2VxdWVuY2UYASABKAQSDQoFYWZ0ZXIYAiABKAkSEgoFdXBfdG8YAyABKAlIAIgBARIoCgdlbnRyaWVzGAQgAygLMhcudGFpbHJhY2UucGVlci52MS5FbnRyeUIICgZfdXBfdG8iVQoIU3luY05leHQSEAoIc2VxdWVuY2UYASABKAQSDQoFYWZ0ZXIYAiABKAkSKAoHZW50cmllcxgDIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuRW50cnkiNAoIU3luY1Jlc3QSKAoHZW50cmllcxgBIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuRW50cnkiMQoMQ2xvc2VSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDQoFZ3JvdXAYAiABKAQiDwoNQ2xvc2VSZXNwb25zZSIzCg5Db25maXJtUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg0KBWdyb3VwGAIgASgEIiAKD0NvbmZpcm1SZXNwb25zZRINCgVpbmRleBgBIAEoBCIoChJDcmVhdGVBdWRpdFJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCSIVChNDcmVhdGVBdWRpdFJlc3BvbnNlImAKEkFwcGVuZEF1ZGl0UmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg8KB3JlY29yZHMYAiABKAwSEwoLcHJvZHVjZXJfaWQYAyABKAwSEAoIc2VxdWVuY2UYBCABKAQiFQoTQXBwZW5kQXVkaXRSZXNwb25zZSIqChRDcmVhdGVDdXJzb3JzUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJIhcKFUNyZWF0ZUN1cnNvcnNSZXNwb25zZSLvAQoTTGVhc2VSZWNvcmRzUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSEQoJc3RyZWFtX2lkGAIgASgEEg0KBWdyb3VwGAMgASgJEhMKC21heF9yZWNvcmRzGAQgASgNEhEKCW1heF9ieXRlcxgFIAEoDRIQCghsZWFzZV9tcxgGIAEoDRIRCglsb2dfc3RhcnQYByABKAQSFAoMc3RhcnRfb2Zmc2V0GAggASgEEgwKBGtleXMYCSADKAYSDQoFYnl0ZXMYCiADKA0SEgoKcmVjZWl2ZV9pZBgLIAEoBhISCgptdXN0X2V4aXN0GAwgASgIIsQCChRMZWFzZVJlY29yZHNSZXNwb25zZRIQCghsZWFzZV9pZBgBIAEoBBIPCgdvZmZzZXRzGAIgAygEEhIKCmRlbGl2ZXJpZXMYAyADKA0SEAoIbGVhc2VfbXMYBCABKA0SEwoLbmV4dF9vZmZzZXQYBSABKAQSDAoEb3BlbhgGIAEoDRITCgZkdWVfbXMYByABKA1IAIgBARIUCgxkZWFkX29mZnNldHMYCCADKAQSGgoSZGVhZF9sZXR0ZXJfc3RyZWFtGAkgASgJEhAKCGdyb3VwX2lkGAogASgEEg0KBWFsb25lGAsgASgIEhoKDXJlc2Nhbl9vZmZzZXQYDCABKARIAYgBARIPCgdtaXNzaW5nGA0gASgIEg4KBnVuZG9uZRgOIAEoCEIJCgdfZHVlX21zQhAKDl9yZXNjYW5fb2Zmc2V0KnQKCFN0YW5kaW5nEhgKFFNUQU5ESU5HX1VOU1BFQ0lGSUVEEAASEgoOU1RBTkRJTkdfQUxJVkUQARIUChBTVEFORElOR19TVVNQRUNUEAISEQoNU1RBTkRJTkdfREVBRBADEhEKDVNUQU5ESU5HX0xFRlQQBDLNCgoLUGVlclNlcnZpY2USUgoHU2Vzc2lvbhIgLnRhaWxyYWNlLnBlZXIudjEuU2Vzc2lvblJlcXVlc3QaIS50YWlscmFjZS5wZWVyLnYxLlNlc3Npb25SZXNwb25zZSgBMAESRQoEQ2FsbBIdLnRhaWxyYWNlLnBlZXIudjEuQ2FsbFJlcXVlc3QaHi50YWlscmFjZS5wZWVyLnYxLkNhbGxSZXNwb25zZRJICgVSYW5nZRIeLnRhaWxyYWNlLnBlZXIudjEuUmFuZ2VSZXF1ZXN0Gh8udGFpbHJhY2UucGVlci52MS5SYW5nZVJlc3BvbnNlEk4KB0NvbmZpcm0SIC50YWlscmFjZS5wZWVyLnYxLkNvbmZpcm1SZXF1ZXN0GiEudGFpbHJhY2UucGVlci52MS5Db25maXJtUmVzcG9uc2USSAoFQ2xvc2USHi50YWlscmFjZS5wZWVyLnYxLkNsb3NlUmVxdWVzdBofLnRhaWxyYWNlLnBlZXIudjEuQ2xvc2VSZXNwb25zZRJICgVHcmVldBIeLnRhaWxyYWNlLnBlZXIudjEuR3JlZXRSZXF1ZXN0Gh8udGFpbHJhY2UucGVlci52MS5HcmVldFJlc3BvbnNlEk4KB1Byb3Bvc2USIC50YWlscmFjZS5wZWVyLnYxLlByb3Bvc2VSZXF1ZXN0GiEudGFpbHJhY2UucGVlci52MS5Qcm9wb3NlUmVzcG9uc2USRQoESm9pbhIdLnRhaWxyYWNlLnBlZXIudjEuSm9pblJlcXVlc3QaHi50YWlscmFjZS5wZWVyLnYxLkpvaW5SZXNwb25zZRJLCgZIZWFsdGgSHy50YWlscmFjZS5wZWVyLnYxLkhlYWx0aFJlcXVlc3QaIC50YWlscmFjZS5wZWVyLnYxLkhlYWx0aFJlc3BvbnNlElcKCkxpc3RDb3BpZXMSIy50YWlscmFjZS5wZWVyLnYxLkxpc3RDb3BpZXNSZXF1ZXN0GiQudGFpbHJhY2UucGVlci52MS5MaXN0Q29waWVzUmVzcG9uc2USWgoLQ3JlYXRlQXVkaXQSJC50YWlscmFjZS5wZWVyLnYxLkNyZWF0ZUF1ZGl0UmVxdWVzdBolLnRhaWxyYWNlLnBlZXIudjEuQ3JlYXRlQXVkaXRSZXNwb25zZRJaCgtBcHBlbmRBdWRpdBIkLnRhaWxyYWNlLnBlZXIudjEuQXBwZW5kQXVkaXRSZXF1ZXN0GiUudGFpbHJhY2UucGVlci52MS5BcHBlbmRBdWRpdFJlc3BvbnNlEmAKDUNyZWF0ZUN1cnNvcnMSJi50YWlscmFjZS5wZWVyLnYxLkNyZWF0ZUN1cnNvcnNSZXF1ZXN0GicudGFpbHJhY2UucGVlci52MS5DcmVhdGVDdXJzb3JzUmVzcG9uc2USXQoMUmVuZXdTdHJlYW1zEiUudGFpbHJhY2UucGVlci52MS5SZW5ld1N0cmVhbXNSZXF1ZXN0GiYudGFpbHJhY2UucGVlci52MS5SZW5ld1N0cmVhbXNSZXNwb25zZRJdCgxDaGFuZ2VUb2tlbnMSJS50YWlscmFjZS5wZWVyLnYxLkNoYW5nZVRva2Vuc1JlcXVlc3QaJi50YWlscmFjZS5wZWVyLnYxLkNoYW5nZVRva2Vuc1Jlc3BvbnNlEmAKDUxhdGVzdENhbGxlcnMSJi50YWlscmFjZS5wZWVyLnYxLkxhdGVzdENhbGxlcnNSZXF1ZXN0GicudGFpbHJhY2UucGVlci52MS5MYXRlc3RDYWxsZXJzUmVzcG9uc2UywwEKDExlYXNlU2VydmljZRJdCgxMZWFzZVJlY29yZHMSJS50YWlscmFjZS5wZWVyLnYxLkxlYXNlUmVjb3Jkc1JlcXVlc3QaJi50YWlscmFjZS5wZWVyLnYxLkxlYXNlUmVjb3Jkc1Jlc3BvbnNlElQKCUVuZFJvdXRlcxIiLnRhaWxyYWNlLnBlZXIudjEuRW5kUm91dGVzUmVxdWVzdBojLnRhaWxyYWNlLnBlZXIudjEuRW5kUm91dGVzUmVzcG9uc2UykgIKC0ZvcmtTZXJ2aWNlElQKCUJlZ2luRm9yaxIiLnRhaWxyYWNlLnBlZXIudjEuQmVnaW5Gb3JrUmVxdWVzdBojLnRhaWxyYWNlLnBlZXIudjEuQmVnaW5Gb3JrUmVzcG9uc2USXQoMQXBwZW5kVG9Gb3JrEiUudGFpbHJhY2UucGVlci52MS5BcHBlbmRUb0ZvcmtSZXF1ZXN0GiYudGFpbHJhY2UucGVlci52MS5BcHBlbmRUb0ZvcmtSZXNwb25zZRJOCgdFbmRGb3JrEiAudGFpbHJhY2UucGVlci52MS5FbmRGb3JrUmVxdWVzdBohLnRhaWxyYWNlLnBlZXIudjEuRW5kRm9ya1Jlc3BvbnNlMlwKDUdvc3NpcFNlcnZpY2USSwoGR29zc2lwEh8udGFpbHJhY2UucGVlci52MS5Hb3NzaXBSZXF1ZXN0GiAudGFpbHJhY2UucGVlci52MS5Hb3NzaXBSZXNwb25zZUI8ChRjb20udGFpbHJhY2UucGVlci52MUIJUGVlclByb3RvUAFaF3RhaWxyYWNlL3BlZXIvdjE7cGVlcnYxYgZwcm90bzM", [file_tailrace_storage_v1_storage, file_tailrace_v1_cluster, file_tailrace_v1_stream]);
+
+/**
+ * @generated from message tailrace.peer.v1.BeginForkRequest
+ */
+export type BeginForkRequest = Message<"tailrace.peer.v1.BeginForkRequest"> & {
+  /**
+   * Name of the fork.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * All its settings.
+   *
+   * @generated from field: tailrace.v1.StreamSettings settings = 2;
+   */
+  settings?: StreamSettings | undefined;
+
+  /**
+   * Its origin.
+   *
+   * @generated from field: tailrace.storage.v1.Fork fork = 3;
+   */
+  fork?: Fork | undefined;
+};
+
+/**
+ * Describes the message tailrace.peer.v1.BeginForkRequest.
+ * Use `create(BeginForkRequestSchema)` to create a new message.
+ */
+export const BeginForkRequestSchema: GenMessage<BeginForkRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_peer_v1_peer, 0);
+
+/**
+ * @generated from message tailrace.peer.v1.BeginForkResponse
+ */
+export type BeginForkResponse = Message<"tailrace.peer.v1.BeginForkResponse"> & {
+  /**
+   * Id of the stream that has the name: the new draft, or any stream that had the name before.
+   *
+   * @generated from field: uint64 stream_id = 1;
+   */
+  streamId: bigint;
+};
+
+/**
+ * Describes the message tailrace.peer.v1.BeginForkResponse.
+ * Use `create(BeginForkResponseSchema)` to create a new message.
+ */
+export const BeginForkResponseSchema: GenMessage<BeginForkResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_peer_v1_peer, 1);
+
+/**
+ * @generated from message tailrace.peer.v1.AppendToForkRequest
+ */
+export type AppendToForkRequest = Message<"tailrace.peer.v1.AppendToForkRequest"> & {
+  /**
+   * Name of the fork.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * Id of the draft.
+   *
+   * @generated from field: uint64 stream_id = 2;
+   */
+  streamId: bigint;
+
+  /**
+   * Offset of the first record.
+   *
+   * @generated from field: uint64 offset = 3;
+   */
+  offset: bigint;
+
+  /**
+   * A serialized `tailrace.v1.Records`.
+   *
+   * @generated from field: bytes records = 4;
+   */
+  records: Uint8Array;
+};
+
+/**
+ * Describes the message tailrace.peer.v1.AppendToForkRequest.
+ * Use `create(AppendToForkRequestSchema)` to create a new message.
+ */
+export const AppendToForkRequestSchema: GenMessage<AppendToForkRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_peer_v1_peer, 2);
+
+/**
+ * @generated from message tailrace.peer.v1.AppendToForkResponse
+ */
+export type AppendToForkResponse = Message<"tailrace.peer.v1.AppendToForkResponse"> & {
+  /**
+   * Where the copy continues.
+   *
+   * @generated from field: uint64 next_offset = 1;
+   */
+  nextOffset: bigint;
+};
+
+/**
+ * Describes the message tailrace.peer.v1.AppendToForkResponse.
+ * Use `create(AppendToForkResponseSchema)` to create a new message.
+ */
+export const AppendToForkResponseSchema: GenMessage<AppendToForkResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_peer_v1_peer, 3);
+
+/**
+ * @generated from message tailrace.peer.v1.EndForkRequest
+ */
+export type EndForkRequest = Message<"tailrace.peer.v1.EndForkRequest"> & {
+  /**
+   * Name of the fork.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * Id of the draft.
+   *
+   * @generated from field: uint64 stream_id = 2;
+   */
+  streamId: bigint;
+
+  /**
+   * False: delete the draft. A complete fork is never deleted.
+   *
+   * @generated from field: bool complete = 3;
+   */
+  complete: boolean;
+};
+
+/**
+ * Describes the message tailrace.peer.v1.EndForkRequest.
+ * Use `create(EndForkRequestSchema)` to create a new message.
+ */
+export const EndForkRequestSchema: GenMessage<EndForkRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_peer_v1_peer, 4);
+
+/**
+ * @generated from message tailrace.peer.v1.EndForkResponse
+ */
+export type EndForkResponse = Message<"tailrace.peer.v1.EndForkResponse"> & {
+  /**
+   * This request has ended the draft. False if it had ended before.
+   *
+   * @generated from field: bool ended = 1;
+   */
+  ended: boolean;
+};
+
+/**
+ * Describes the message tailrace.peer.v1.EndForkResponse.
+ * Use `create(EndForkResponseSchema)` to create a new message.
+ */
+export const EndForkResponseSchema: GenMessage<EndForkResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_peer_v1_peer, 5);
 
 /**
  * @generated from message tailrace.peer.v1.EndRoutesRequest
@@ -35,7 +202,7 @@ export type EndRoutesRequest = Message<"tailrace.peer.v1.EndRoutesRequest"> & {
  * Use `create(EndRoutesRequestSchema)` to create a new message.
  */
 export const EndRoutesRequestSchema: GenMessage<EndRoutesRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 0);
+  messageDesc(file_tailrace_peer_v1_peer, 6);
 
 /**
  * @generated from message tailrace.peer.v1.EndRoutesResponse
@@ -48,7 +215,7 @@ export type EndRoutesResponse = Message<"tailrace.peer.v1.EndRoutesResponse"> & 
  * Use `create(EndRoutesResponseSchema)` to create a new message.
  */
 export const EndRoutesResponseSchema: GenMessage<EndRoutesResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 1);
+  messageDesc(file_tailrace_peer_v1_peer, 7);
 
 /**
  * @generated from message tailrace.peer.v1.ChangeTokensRequest
@@ -74,7 +241,7 @@ export type ChangeTokensRequest = Message<"tailrace.peer.v1.ChangeTokensRequest"
  * Use `create(ChangeTokensRequestSchema)` to create a new message.
  */
 export const ChangeTokensRequestSchema: GenMessage<ChangeTokensRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 2);
+  messageDesc(file_tailrace_peer_v1_peer, 8);
 
 /**
  * @generated from message tailrace.peer.v1.ChangeTokensResponse
@@ -87,7 +254,7 @@ export type ChangeTokensResponse = Message<"tailrace.peer.v1.ChangeTokensRespons
  * Use `create(ChangeTokensResponseSchema)` to create a new message.
  */
 export const ChangeTokensResponseSchema: GenMessage<ChangeTokensResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 3);
+  messageDesc(file_tailrace_peer_v1_peer, 9);
 
 /**
  * @generated from message tailrace.peer.v1.RenewStreamsRequest
@@ -113,7 +280,7 @@ export type RenewStreamsRequest = Message<"tailrace.peer.v1.RenewStreamsRequest"
  * Use `create(RenewStreamsRequestSchema)` to create a new message.
  */
 export const RenewStreamsRequestSchema: GenMessage<RenewStreamsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 4);
+  messageDesc(file_tailrace_peer_v1_peer, 10);
 
 /**
  * @generated from message tailrace.peer.v1.RenewStreamsResponse
@@ -132,7 +299,7 @@ export type RenewStreamsResponse = Message<"tailrace.peer.v1.RenewStreamsRespons
  * Use `create(RenewStreamsResponseSchema)` to create a new message.
  */
 export const RenewStreamsResponseSchema: GenMessage<RenewStreamsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 5);
+  messageDesc(file_tailrace_peer_v1_peer, 11);
 
 /**
  * @generated from message tailrace.peer.v1.LatestCallersRequest
@@ -151,7 +318,7 @@ export type LatestCallersRequest = Message<"tailrace.peer.v1.LatestCallersReques
  * Use `create(LatestCallersRequestSchema)` to create a new message.
  */
 export const LatestCallersRequestSchema: GenMessage<LatestCallersRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 6);
+  messageDesc(file_tailrace_peer_v1_peer, 12);
 
 /**
  * @generated from message tailrace.peer.v1.LatestCallersResponse
@@ -170,7 +337,7 @@ export type LatestCallersResponse = Message<"tailrace.peer.v1.LatestCallersRespo
  * Use `create(LatestCallersResponseSchema)` to create a new message.
  */
 export const LatestCallersResponseSchema: GenMessage<LatestCallersResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 7);
+  messageDesc(file_tailrace_peer_v1_peer, 13);
 
 /**
  * @generated from message tailrace.peer.v1.ListCopiesRequest
@@ -196,7 +363,7 @@ export type ListCopiesRequest = Message<"tailrace.peer.v1.ListCopiesRequest"> & 
  * Use `create(ListCopiesRequestSchema)` to create a new message.
  */
 export const ListCopiesRequestSchema: GenMessage<ListCopiesRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 8);
+  messageDesc(file_tailrace_peer_v1_peer, 14);
 
 /**
  * @generated from message tailrace.peer.v1.ListCopiesResponse
@@ -222,7 +389,7 @@ export type ListCopiesResponse = Message<"tailrace.peer.v1.ListCopiesResponse"> 
  * Use `create(ListCopiesResponseSchema)` to create a new message.
  */
 export const ListCopiesResponseSchema: GenMessage<ListCopiesResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 9);
+  messageDesc(file_tailrace_peer_v1_peer, 15);
 
 /**
  * The state of one replica's log.
@@ -285,7 +452,7 @@ export type Copy = Message<"tailrace.peer.v1.Copy"> & {
  * Use `create(CopySchema)` to create a new message.
  */
 export const CopySchema: GenMessage<Copy> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 10);
+  messageDesc(file_tailrace_peer_v1_peer, 16);
 
 /**
  * @generated from message tailrace.peer.v1.SessionRequest
@@ -316,7 +483,7 @@ export type SessionRequest = Message<"tailrace.peer.v1.SessionRequest"> & {
  * Use `create(SessionRequestSchema)` to create a new message.
  */
 export const SessionRequestSchema: GenMessage<SessionRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 11);
+  messageDesc(file_tailrace_peer_v1_peer, 17);
 
 /**
  * @generated from message tailrace.peer.v1.SessionResponse
@@ -349,7 +516,7 @@ export type SessionResponse = Message<"tailrace.peer.v1.SessionResponse"> & {
  * Use `create(SessionResponseSchema)` to create a new message.
  */
 export const SessionResponseSchema: GenMessage<SessionResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 12);
+  messageDesc(file_tailrace_peer_v1_peer, 18);
 
 /**
  * A part of an encoded LeaderMessage with batches. A group's pieces are in order. Those of other groups may come between.
@@ -387,7 +554,7 @@ export type Piece = Message<"tailrace.peer.v1.Piece"> & {
  * Use `create(PieceSchema)` to create a new message.
  */
 export const PieceSchema: GenMessage<Piece> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 13);
+  messageDesc(file_tailrace_peer_v1_peer, 19);
 
 /**
  * The follower's handshake.
@@ -443,7 +610,7 @@ export type Hello = Message<"tailrace.peer.v1.Hello"> & {
  * Use `create(HelloSchema)` to create a new message.
  */
 export const HelloSchema: GenMessage<Hello> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 14);
+  messageDesc(file_tailrace_peer_v1_peer, 20);
 
 /**
  * Identifies the batch before a position.
@@ -469,7 +636,7 @@ export type Before = Message<"tailrace.peer.v1.Before"> & {
  * Use `create(BeforeSchema)` to create a new message.
  */
 export const BeforeSchema: GenMessage<Before> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 15);
+  messageDesc(file_tailrace_peer_v1_peer, 21);
 
 /**
  * A message from follower to leader. A heartbeat response (`echo`) has no group or term.
@@ -534,7 +701,7 @@ export type FollowerMessage = Message<"tailrace.peer.v1.FollowerMessage"> & {
  * Use `create(FollowerMessageSchema)` to create a new message.
  */
 export const FollowerMessageSchema: GenMessage<FollowerMessage> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 16);
+  messageDesc(file_tailrace_peer_v1_peer, 22);
 
 /**
  * Asks the leader to send all batches from `next` on, including future ones.
@@ -605,7 +772,7 @@ export type Fetch = Message<"tailrace.peer.v1.Fetch"> & {
  * Use `create(FetchSchema)` to create a new message.
  */
 export const FetchSchema: GenMessage<Fetch> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 17);
+  messageDesc(file_tailrace_peer_v1_peer, 23);
 
 /**
  * Acknowledges batches.
@@ -633,7 +800,7 @@ export type Ack = Message<"tailrace.peer.v1.Ack"> & {
  * Use `create(AckSchema)` to create a new message.
  */
 export const AckSchema: GenMessage<Ack> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 18);
+  messageDesc(file_tailrace_peer_v1_peer, 24);
 
 /**
  * Cancels the fetch: the leader no longer tracks this follower.
@@ -648,7 +815,7 @@ export type Unfetch = Message<"tailrace.peer.v1.Unfetch"> & {
  * Use `create(UnfetchSchema)` to create a new message.
  */
 export const UnfetchSchema: GenMessage<Unfetch> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 19);
+  messageDesc(file_tailrace_peer_v1_peer, 25);
 
 /**
  * A message from leader to follower. A heartbeat (`beat`) has no group or term.
@@ -769,7 +936,7 @@ export type LeaderMessage = Message<"tailrace.peer.v1.LeaderMessage"> & {
  * Use `create(LeaderMessageSchema)` to create a new message.
  */
 export const LeaderMessageSchema: GenMessage<LeaderMessage> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 20);
+  messageDesc(file_tailrace_peer_v1_peer, 26);
 
 /**
  * Consecutive batches, as stored.
@@ -804,7 +971,7 @@ export type Batches = Message<"tailrace.peer.v1.Batches"> & {
  * Use `create(BatchesSchema)` to create a new message.
  */
 export const BatchesSchema: GenMessage<Batches> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 21);
+  messageDesc(file_tailrace_peer_v1_peer, 27);
 
 /**
  * Lets a follower add its spans to the trace of an append.
@@ -832,7 +999,7 @@ export type BatchTrace = Message<"tailrace.peer.v1.BatchTrace"> & {
  * Use `create(BatchTraceSchema)` to create a new message.
  */
 export const BatchTraceSchema: GenMessage<BatchTrace> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 22);
+  messageDesc(file_tailrace_peer_v1_peer, 28);
 
 /**
  * The follower's log diverges from the leader's.
@@ -860,7 +1027,7 @@ export type Diverged = Message<"tailrace.peer.v1.Diverged"> & {
  * Use `create(DivergedSchema)` to create a new message.
  */
 export const DivergedSchema: GenMessage<Diverged> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 23);
+  messageDesc(file_tailrace_peer_v1_peer, 29);
 
 /**
  * Tells the follower to discard its log, and to fetch from the start of the leader's.
@@ -888,7 +1055,7 @@ export type Restart = Message<"tailrace.peer.v1.Restart"> & {
  * Use `create(RestartSchema)` to create a new message.
  */
 export const RestartSchema: GenMessage<Restart> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 24);
+  messageDesc(file_tailrace_peer_v1_peer, 30);
 
 /**
  * The sender doesn't have the group yet.
@@ -903,7 +1070,7 @@ export type NotYet = Message<"tailrace.peer.v1.NotYet"> & {
  * Use `create(NotYetSchema)` to create a new message.
  */
 export const NotYetSchema: GenMessage<NotYet> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 25);
+  messageDesc(file_tailrace_peer_v1_peer, 31);
 
 /**
  * The sender no longer has the group.
@@ -918,7 +1085,7 @@ export type Gone = Message<"tailrace.peer.v1.Gone"> & {
  * Use `create(GoneSchema)` to create a new message.
  */
 export const GoneSchema: GenMessage<Gone> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 26);
+  messageDesc(file_tailrace_peer_v1_peer, 32);
 
 /**
  * A heartbeat.
@@ -946,7 +1113,7 @@ export type Beat = Message<"tailrace.peer.v1.Beat"> & {
  * Use `create(BeatSchema)` to create a new message.
  */
 export const BeatSchema: GenMessage<Beat> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 27);
+  messageDesc(file_tailrace_peer_v1_peer, 33);
 
 /**
  * @generated from message tailrace.peer.v1.CallRequest
@@ -977,7 +1144,7 @@ export type CallRequest = Message<"tailrace.peer.v1.CallRequest"> & {
  * Use `create(CallRequestSchema)` to create a new message.
  */
 export const CallRequestSchema: GenMessage<CallRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 28);
+  messageDesc(file_tailrace_peer_v1_peer, 34);
 
 /**
  * @generated from message tailrace.peer.v1.CallResponse
@@ -990,7 +1157,7 @@ export type CallResponse = Message<"tailrace.peer.v1.CallResponse"> & {
  * Use `create(CallResponseSchema)` to create a new message.
  */
 export const CallResponseSchema: GenMessage<CallResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 29);
+  messageDesc(file_tailrace_peer_v1_peer, 35);
 
 /**
  * A message between two replicas, outside a session.
@@ -1065,7 +1232,7 @@ export type Call = Message<"tailrace.peer.v1.Call"> & {
  * Use `create(CallSchema)` to create a new message.
  */
 export const CallSchema: GenMessage<Call> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 30);
+  messageDesc(file_tailrace_peer_v1_peer, 36);
 
 /**
  * A vote request.
@@ -1100,7 +1267,7 @@ export type Vote = Message<"tailrace.peer.v1.Vote"> & {
  * Use `create(VoteSchema)` to create a new message.
  */
 export const VoteSchema: GenMessage<Vote> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 31);
+  messageDesc(file_tailrace_peer_v1_peer, 37);
 
 /**
  * A vote response.
@@ -1140,7 +1307,7 @@ export type Voted = Message<"tailrace.peer.v1.Voted"> & {
  * Use `create(VotedSchema)` to create a new message.
  */
 export const VotedSchema: GenMessage<Voted> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 32);
+  messageDesc(file_tailrace_peer_v1_peer, 38);
 
 /**
  * Announces that the sender is the leader.
@@ -1155,7 +1322,7 @@ export type Lead = Message<"tailrace.peer.v1.Lead"> & {
  * Use `create(LeadSchema)` to create a new message.
  */
 export const LeadSchema: GenMessage<Lead> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 33);
+  messageDesc(file_tailrace_peer_v1_peer, 39);
 
 /**
  * Tells the receiver to campaign now, for a leadership transfer.
@@ -1170,7 +1337,7 @@ export type StepUp = Message<"tailrace.peer.v1.StepUp"> & {
  * Use `create(StepUpSchema)` to create a new message.
  */
 export const StepUpSchema: GenMessage<StepUp> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 34);
+  messageDesc(file_tailrace_peer_v1_peer, 40);
 
 /**
  * Responds to a `Lead` of a lower term, so that its sender learns the higher one.
@@ -1185,7 +1352,7 @@ export type Outdated = Message<"tailrace.peer.v1.Outdated"> & {
  * Use `create(OutdatedSchema)` to create a new message.
  */
 export const OutdatedSchema: GenMessage<Outdated> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 35);
+  messageDesc(file_tailrace_peer_v1_peer, 41);
 
 /**
  * @generated from message tailrace.peer.v1.RangeRequest
@@ -1223,7 +1390,7 @@ export type RangeRequest = Message<"tailrace.peer.v1.RangeRequest"> & {
  * Use `create(RangeRequestSchema)` to create a new message.
  */
 export const RangeRequestSchema: GenMessage<RangeRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 36);
+  messageDesc(file_tailrace_peer_v1_peer, 42);
 
 /**
  * @generated from message tailrace.peer.v1.RangeResponse
@@ -1249,7 +1416,7 @@ export type RangeResponse = Message<"tailrace.peer.v1.RangeResponse"> & {
  * Use `create(RangeResponseSchema)` to create a new message.
  */
 export const RangeResponseSchema: GenMessage<RangeResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 37);
+  messageDesc(file_tailrace_peer_v1_peer, 43);
 
 /**
  * A node's description of itself in a handshake.
@@ -1352,7 +1519,7 @@ export type Greeting = Message<"tailrace.peer.v1.Greeting"> & {
  * Use `create(GreetingSchema)` to create a new message.
  */
 export const GreetingSchema: GenMessage<Greeting> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 38);
+  messageDesc(file_tailrace_peer_v1_peer, 44);
 
 /**
  * A peer that the sender knows.
@@ -1378,7 +1545,7 @@ export type Acquaintance = Message<"tailrace.peer.v1.Acquaintance"> & {
  * Use `create(AcquaintanceSchema)` to create a new message.
  */
 export const AcquaintanceSchema: GenMessage<Acquaintance> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 39);
+  messageDesc(file_tailrace_peer_v1_peer, 45);
 
 /**
  * @generated from message tailrace.peer.v1.GreetRequest
@@ -1409,7 +1576,7 @@ export type GreetRequest = Message<"tailrace.peer.v1.GreetRequest"> & {
  * Use `create(GreetRequestSchema)` to create a new message.
  */
 export const GreetRequestSchema: GenMessage<GreetRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 40);
+  messageDesc(file_tailrace_peer_v1_peer, 46);
 
 /**
  * Reports a process that started on a data folder with this disk id. An active cluster member with the same disk id
@@ -1437,7 +1604,7 @@ export type DiskClaim = Message<"tailrace.peer.v1.DiskClaim"> & {
  * Use `create(DiskClaimSchema)` to create a new message.
  */
 export const DiskClaimSchema: GenMessage<DiskClaim> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 41);
+  messageDesc(file_tailrace_peer_v1_peer, 47);
 
 /**
  * @generated from message tailrace.peer.v1.GreetResponse
@@ -1485,7 +1652,7 @@ export type GreetResponse = Message<"tailrace.peer.v1.GreetResponse"> & {
  * Use `create(GreetResponseSchema)` to create a new message.
  */
 export const GreetResponseSchema: GenMessage<GreetResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 42);
+  messageDesc(file_tailrace_peer_v1_peer, 48);
 
 /**
  * A proposal to bootstrap a cluster.
@@ -1513,7 +1680,7 @@ export type ClusterProposal = Message<"tailrace.peer.v1.ClusterProposal"> & {
  * Use `create(ClusterProposalSchema)` to create a new message.
  */
 export const ClusterProposalSchema: GenMessage<ClusterProposal> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 43);
+  messageDesc(file_tailrace_peer_v1_peer, 49);
 
 /**
  * A message of the bootstrap protocol.
@@ -1566,7 +1733,7 @@ export type ProposeRequest = Message<"tailrace.peer.v1.ProposeRequest"> & {
  * Use `create(ProposeRequestSchema)` to create a new message.
  */
 export const ProposeRequestSchema: GenMessage<ProposeRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 44);
+  messageDesc(file_tailrace_peer_v1_peer, 50);
 
 /**
  * Rejects a proposal.
@@ -1592,7 +1759,7 @@ export type RefusedProposal = Message<"tailrace.peer.v1.RefusedProposal"> & {
  * Use `create(RefusedProposalSchema)` to create a new message.
  */
 export const RefusedProposalSchema: GenMessage<RefusedProposal> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 45);
+  messageDesc(file_tailrace_peer_v1_peer, 51);
 
 /**
  * @generated from message tailrace.peer.v1.ProposeResponse
@@ -1605,7 +1772,7 @@ export type ProposeResponse = Message<"tailrace.peer.v1.ProposeResponse"> & {
  * Use `create(ProposeResponseSchema)` to create a new message.
  */
 export const ProposeResponseSchema: GenMessage<ProposeResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 46);
+  messageDesc(file_tailrace_peer_v1_peer, 52);
 
 /**
  * @generated from message tailrace.peer.v1.JoinRequest
@@ -1627,7 +1794,7 @@ export type JoinRequest = Message<"tailrace.peer.v1.JoinRequest"> & {
  * Use `create(JoinRequestSchema)` to create a new message.
  */
 export const JoinRequestSchema: GenMessage<JoinRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 47);
+  messageDesc(file_tailrace_peer_v1_peer, 53);
 
 /**
  * The initial state of the joining node's replica of group 0 (`_meta`).
@@ -1669,7 +1836,7 @@ export type JoinResponse = Message<"tailrace.peer.v1.JoinResponse"> & {
  * Use `create(JoinResponseSchema)` to create a new message.
  */
 export const JoinResponseSchema: GenMessage<JoinResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 48);
+  messageDesc(file_tailrace_peer_v1_peer, 54);
 
 /**
  * @generated from message tailrace.peer.v1.HealthRequest
@@ -1682,7 +1849,7 @@ export type HealthRequest = Message<"tailrace.peer.v1.HealthRequest"> & {
  * Use `create(HealthRequestSchema)` to create a new message.
  */
 export const HealthRequestSchema: GenMessage<HealthRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 49);
+  messageDesc(file_tailrace_peer_v1_peer, 55);
 
 /**
  * @generated from message tailrace.peer.v1.HealthResponse
@@ -1766,7 +1933,7 @@ export type HealthResponse = Message<"tailrace.peer.v1.HealthResponse"> & {
  * Use `create(HealthResponseSchema)` to create a new message.
  */
 export const HealthResponseSchema: GenMessage<HealthResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 50);
+  messageDesc(file_tailrace_peer_v1_peer, 56);
 
 /**
  * A gossip message.
@@ -1878,7 +2045,7 @@ export type GossipRequest = Message<"tailrace.peer.v1.GossipRequest"> & {
  * Use `create(GossipRequestSchema)` to create a new message.
  */
 export const GossipRequestSchema: GenMessage<GossipRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 51);
+  messageDesc(file_tailrace_peer_v1_peer, 57);
 
 /**
  * @generated from message tailrace.peer.v1.GossipResponse
@@ -1891,7 +2058,7 @@ export type GossipResponse = Message<"tailrace.peer.v1.GossipResponse"> & {
  * Use `create(GossipResponseSchema)` to create a new message.
  */
 export const GossipResponseSchema: GenMessage<GossipResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 52);
+  messageDesc(file_tailrace_peer_v1_peer, 58);
 
 /**
  * Identifies one process of a node, at one incarnation.
@@ -1926,7 +2093,7 @@ export type Claim = Message<"tailrace.peer.v1.Claim"> & {
  * Use `create(ClaimSchema)` to create a new message.
  */
 export const ClaimSchema: GenMessage<Claim> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 53);
+  messageDesc(file_tailrace_peer_v1_peer, 59);
 
 /**
  * A member's description of itself.
@@ -1987,7 +2154,7 @@ export type MemberInfo = Message<"tailrace.peer.v1.MemberInfo"> & {
  * Use `create(MemberInfoSchema)` to create a new message.
  */
 export const MemberInfoSchema: GenMessage<MemberInfo> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 54);
+  messageDesc(file_tailrace_peer_v1_peer, 60);
 
 /**
  * An update of a member's state.
@@ -2036,7 +2203,7 @@ export type Rumor = Message<"tailrace.peer.v1.Rumor"> & {
  * Use `create(RumorSchema)` to create a new message.
  */
 export const RumorSchema: GenMessage<Rumor> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 55);
+  messageDesc(file_tailrace_peer_v1_peer, 61);
 
 /**
  * The member is alive.
@@ -2060,7 +2227,7 @@ export type Alive = Message<"tailrace.peer.v1.Alive"> & {
  * Use `create(AliveSchema)` to create a new message.
  */
 export const AliveSchema: GenMessage<Alive> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 56);
+  messageDesc(file_tailrace_peer_v1_peer, 62);
 
 /**
  * One member's report that another is suspect or dead.
@@ -2088,7 +2255,7 @@ export type Accusation = Message<"tailrace.peer.v1.Accusation"> & {
  * Use `create(AccusationSchema)` to create a new message.
  */
 export const AccusationSchema: GenMessage<Accusation> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 57);
+  messageDesc(file_tailrace_peer_v1_peer, 63);
 
 /**
  * Rumors, newest first.
@@ -2107,7 +2274,7 @@ export type Rumors = Message<"tailrace.peer.v1.Rumors"> & {
  * Use `create(RumorsSchema)` to create a new message.
  */
 export const RumorsSchema: GenMessage<Rumors> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 58);
+  messageDesc(file_tailrace_peer_v1_peer, 64);
 
 /**
  * A direct probe.
@@ -2142,7 +2309,7 @@ export type Ping = Message<"tailrace.peer.v1.Ping"> & {
  * Use `create(PingSchema)` to create a new message.
  */
 export const PingSchema: GenMessage<Ping> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 59);
+  messageDesc(file_tailrace_peer_v1_peer, 65);
 
 /**
  * Asks the receiver to probe another member on the sender's behalf.
@@ -2184,7 +2351,7 @@ export type PingRequest = Message<"tailrace.peer.v1.PingRequest"> & {
  * Use `create(PingRequestSchema)` to create a new message.
  */
 export const PingRequestSchema: GenMessage<PingRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 60);
+  messageDesc(file_tailrace_peer_v1_peer, 66);
 
 /**
  * The reply to a probe.
@@ -2219,7 +2386,7 @@ export type GossipAck = Message<"tailrace.peer.v1.GossipAck"> & {
  * Use `create(GossipAckSchema)` to create a new message.
  */
 export const GossipAckSchema: GenMessage<GossipAck> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 61);
+  messageDesc(file_tailrace_peer_v1_peer, 67);
 
 /**
  * Asks the receiver to send its `MemberInfo`.
@@ -2234,7 +2401,7 @@ export type Who = Message<"tailrace.peer.v1.Who"> & {
  * Use `create(WhoSchema)` to create a new message.
  */
 export const WhoSchema: GenMessage<Who> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 62);
+  messageDesc(file_tailrace_peer_v1_peer, 68);
 
 /**
  * An entry of the member list.
@@ -2272,7 +2439,7 @@ export type Entry = Message<"tailrace.peer.v1.Entry"> & {
  * Use `create(EntrySchema)` to create a new message.
  */
 export const EntrySchema: GenMessage<Entry> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 63);
+  messageDesc(file_tailrace_peer_v1_peer, 69);
 
 /**
  * Starts a comparison of member lists (anti-entropy).
@@ -2314,7 +2481,7 @@ export type SyncAsk = Message<"tailrace.peer.v1.SyncAsk"> & {
  * Use `create(SyncAskSchema)` to create a new message.
  */
 export const SyncAskSchema: GenMessage<SyncAsk> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 64);
+  messageDesc(file_tailrace_peer_v1_peer, 70);
 
 /**
  * A page of the sender's member list.
@@ -2356,7 +2523,7 @@ export type SyncPage = Message<"tailrace.peer.v1.SyncPage"> & {
  * Use `create(SyncPageSchema)` to create a new message.
  */
 export const SyncPageSchema: GenMessage<SyncPage> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 65);
+  messageDesc(file_tailrace_peer_v1_peer, 71);
 
 /**
  * Replies to a page, and requests the next one.
@@ -2391,7 +2558,7 @@ export type SyncNext = Message<"tailrace.peer.v1.SyncNext"> & {
  * Use `create(SyncNextSchema)` to create a new message.
  */
 export const SyncNextSchema: GenMessage<SyncNext> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 66);
+  messageDesc(file_tailrace_peer_v1_peer, 72);
 
 /**
  * Entries that the last page lacked.
@@ -2412,7 +2579,7 @@ export type SyncRest = Message<"tailrace.peer.v1.SyncRest"> & {
  * Use `create(SyncRestSchema)` to create a new message.
  */
 export const SyncRestSchema: GenMessage<SyncRest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 67);
+  messageDesc(file_tailrace_peer_v1_peer, 73);
 
 /**
  * @generated from message tailrace.peer.v1.CloseRequest
@@ -2436,7 +2603,7 @@ export type CloseRequest = Message<"tailrace.peer.v1.CloseRequest"> & {
  * Use `create(CloseRequestSchema)` to create a new message.
  */
 export const CloseRequestSchema: GenMessage<CloseRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 68);
+  messageDesc(file_tailrace_peer_v1_peer, 74);
 
 /**
  * @generated from message tailrace.peer.v1.CloseResponse
@@ -2449,7 +2616,7 @@ export type CloseResponse = Message<"tailrace.peer.v1.CloseResponse"> & {
  * Use `create(CloseResponseSchema)` to create a new message.
  */
 export const CloseResponseSchema: GenMessage<CloseResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 69);
+  messageDesc(file_tailrace_peer_v1_peer, 75);
 
 /**
  * @generated from message tailrace.peer.v1.ConfirmRequest
@@ -2473,7 +2640,7 @@ export type ConfirmRequest = Message<"tailrace.peer.v1.ConfirmRequest"> & {
  * Use `create(ConfirmRequestSchema)` to create a new message.
  */
 export const ConfirmRequestSchema: GenMessage<ConfirmRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 70);
+  messageDesc(file_tailrace_peer_v1_peer, 76);
 
 /**
  * @generated from message tailrace.peer.v1.ConfirmResponse
@@ -2492,7 +2659,7 @@ export type ConfirmResponse = Message<"tailrace.peer.v1.ConfirmResponse"> & {
  * Use `create(ConfirmResponseSchema)` to create a new message.
  */
 export const ConfirmResponseSchema: GenMessage<ConfirmResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 71);
+  messageDesc(file_tailrace_peer_v1_peer, 77);
 
 /**
  * @generated from message tailrace.peer.v1.CreateAuditRequest
@@ -2511,7 +2678,7 @@ export type CreateAuditRequest = Message<"tailrace.peer.v1.CreateAuditRequest"> 
  * Use `create(CreateAuditRequestSchema)` to create a new message.
  */
 export const CreateAuditRequestSchema: GenMessage<CreateAuditRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 72);
+  messageDesc(file_tailrace_peer_v1_peer, 78);
 
 /**
  * @generated from message tailrace.peer.v1.CreateAuditResponse
@@ -2524,7 +2691,7 @@ export type CreateAuditResponse = Message<"tailrace.peer.v1.CreateAuditResponse"
  * Use `create(CreateAuditResponseSchema)` to create a new message.
  */
 export const CreateAuditResponseSchema: GenMessage<CreateAuditResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 73);
+  messageDesc(file_tailrace_peer_v1_peer, 79);
 
 /**
  * @generated from message tailrace.peer.v1.AppendAuditRequest
@@ -2564,7 +2731,7 @@ export type AppendAuditRequest = Message<"tailrace.peer.v1.AppendAuditRequest"> 
  * Use `create(AppendAuditRequestSchema)` to create a new message.
  */
 export const AppendAuditRequestSchema: GenMessage<AppendAuditRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 74);
+  messageDesc(file_tailrace_peer_v1_peer, 80);
 
 /**
  * @generated from message tailrace.peer.v1.AppendAuditResponse
@@ -2577,7 +2744,7 @@ export type AppendAuditResponse = Message<"tailrace.peer.v1.AppendAuditResponse"
  * Use `create(AppendAuditResponseSchema)` to create a new message.
  */
 export const AppendAuditResponseSchema: GenMessage<AppendAuditResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 75);
+  messageDesc(file_tailrace_peer_v1_peer, 81);
 
 /**
  * @generated from message tailrace.peer.v1.CreateCursorsRequest
@@ -2596,7 +2763,7 @@ export type CreateCursorsRequest = Message<"tailrace.peer.v1.CreateCursorsReques
  * Use `create(CreateCursorsRequestSchema)` to create a new message.
  */
 export const CreateCursorsRequestSchema: GenMessage<CreateCursorsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 76);
+  messageDesc(file_tailrace_peer_v1_peer, 82);
 
 /**
  * @generated from message tailrace.peer.v1.CreateCursorsResponse
@@ -2609,7 +2776,7 @@ export type CreateCursorsResponse = Message<"tailrace.peer.v1.CreateCursorsRespo
  * Use `create(CreateCursorsResponseSchema)` to create a new message.
  */
 export const CreateCursorsResponseSchema: GenMessage<CreateCursorsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 77);
+  messageDesc(file_tailrace_peer_v1_peer, 83);
 
 /**
  * @generated from message tailrace.peer.v1.LeaseRecordsRequest
@@ -2706,7 +2873,7 @@ export type LeaseRecordsRequest = Message<"tailrace.peer.v1.LeaseRecordsRequest"
  * Use `create(LeaseRecordsRequestSchema)` to create a new message.
  */
 export const LeaseRecordsRequestSchema: GenMessage<LeaseRecordsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 78);
+  messageDesc(file_tailrace_peer_v1_peer, 84);
 
 /**
  * @generated from message tailrace.peer.v1.LeaseRecordsResponse
@@ -2817,7 +2984,7 @@ export type LeaseRecordsResponse = Message<"tailrace.peer.v1.LeaseRecordsRespons
  * Use `create(LeaseRecordsResponseSchema)` to create a new message.
  */
 export const LeaseRecordsResponseSchema: GenMessage<LeaseRecordsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 79);
+  messageDesc(file_tailrace_peer_v1_peer, 85);
 
 /**
  * The state of a member.
@@ -3066,6 +3233,45 @@ export const LeaseService: GenService<{
   serviceDesc(file_tailrace_peer_v1_peer, 1);
 
 /**
+ * The steps of ForkStream, which the node that the client called takes on the client's behalf.
+ *
+ * @generated from service tailrace.peer.v1.ForkService
+ */
+export const ForkService: GenService<{
+  /**
+   * Sent to the leader of `_meta`. Creates the draft of a fork, unless the name is taken.
+   *
+   * @generated from rpc tailrace.peer.v1.ForkService.BeginFork
+   */
+  beginFork: {
+    methodKind: "unary";
+    input: typeof BeginForkRequestSchema;
+    output: typeof BeginForkResponseSchema;
+  },
+  /**
+   * Sent to the leader of the draft. Appends copied records, unless it has them already.
+   *
+   * @generated from rpc tailrace.peer.v1.ForkService.AppendToFork
+   */
+  appendToFork: {
+    methodKind: "unary";
+    input: typeof AppendToForkRequestSchema;
+    output: typeof AppendToForkResponseSchema;
+  },
+  /**
+   * Sent to the leader of `_meta`. Completes a draft, or deletes it.
+   *
+   * @generated from rpc tailrace.peer.v1.ForkService.EndFork
+   */
+  endFork: {
+    methodKind: "unary";
+    input: typeof EndForkRequestSchema;
+    output: typeof EndForkResponseSchema;
+  },
+}> = /*@__PURE__*/
+  serviceDesc(file_tailrace_peer_v1_peer, 2);
+
+/**
  * Membership and failure detection. Nodes of other clusters may call it, too.
  *
  * @generated from service tailrace.peer.v1.GossipService
@@ -3082,5 +3288,5 @@ export const GossipService: GenService<{
     output: typeof GossipResponseSchema;
   },
 }> = /*@__PURE__*/
-  serviceDesc(file_tailrace_peer_v1_peer, 2);
+  serviceDesc(file_tailrace_peer_v1_peer, 3);
 

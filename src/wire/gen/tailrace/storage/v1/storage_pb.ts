@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file tailrace/storage/v1/storage.proto.
  */
 export const file_tailrace_storage_v1_storage: GenFile = /*@__PURE__*/
-  fileDesc("CiF0YWlscmFjZS9zdG9yYWdlL3YxL3N0b3JhZ2UucHJvdG8SE3RhaWxyYWNlLnN0b3JhZ2UudjEiOQoHUmVwbGljYRIPCgdkaXNrX2lkGAEgASgMEgwKBGxpZmUYAiABKA0SDwoHbm9kZV9pZBgDIAEoCSKsAgoIU2V0dGluZ3MSDwoHdmVyc2lvbhgBIAEoBBIZChFzZWdtZW50X21heF9ieXRlcxgCIAEoBBIZChFzZWdtZW50X21heF9hZ2VfcxgDIAEoBBIXCg9yZXRlbnRpb25fYnl0ZXMYBCABKAQSFwoPcmV0ZW50aW9uX2FnZV9zGAUgASgEEhgKEHJlY29yZF9tYXhfYnl0ZXMYBiABKAQSFwoPYmF0Y2hfbWF4X2J5dGVzGAcgASgEEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgIIAEoBBIUCgxjb250ZW50X3R5cGUYCSABKAkSLgoKZXhwaXJlc19hdBgKIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEgoKaWRsZV90dGxfcxgLIAEoBCLgAwoKQ2hlY2twb2ludBIMCgRuYW1lGAEgASgJEiwKBnZvdGVycxgCIAMoCzIcLnRhaWxyYWNlLnN0b3JhZ2UudjEuUmVwbGljYRIvCghzZXR0aW5ncxgDIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuU2V0dGluZ3MSEQoJbG9nX3N0YXJ0GAQgASgEEjMKC3Rlcm1fc3RhcnRzGAUgAygLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5UZXJtU3RhcnQSNQoJcHJvZHVjZXJzGAYgAygLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5Qcm9kdWNlclN0YXRlEg0KBWZlbmNlGAcgASgMEjEKCWNhdGFsb2d1ZRgIIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ2F0YWxvZ3VlEjoKEmV4dGVuZGVkX2NhdGFsb2d1ZRgJIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ2F0YWxvZ3VlEg4KBmNsb3NlZBgKIAEoCBIXCg93cml0ZXJfc2VxdWVuY2UYCyABKAwSPwoTZGlzcGxhY2VkX3Byb2R1Y2VycxgMIAMoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuUHJvZHVjZXJTdGF0ZSIoCglUZXJtU3RhcnQSDAoEdGVybRgBIAEoBBINCgVpbmRleBgCIAEoBCKfAQoNUHJvZHVjZXJTdGF0ZRIKCgJpZBgBIAEoDBINCgVlcG9jaBgCIAEoDRIQCghzZXF1ZW5jZRgDIAEoBBINCgVpbmRleBgEIAEoBBIUCgxzdGFydF9vZmZzZXQYBSABKAQSFAoMcmVjb3JkX2NvdW50GAYgASgNEhYKDmFwcGVuZF90aW1lX3VzGAcgASgEEg4KBmRpZ2VzdBgIIAEoDCKoAgoJQ2F0YWxvZ3VlEhIKCmNsdXN0ZXJfaWQYASABKAwSMQoHc3RyZWFtcxgCIAMoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtRW50cnkSMQoGY2hvc2VuGAMgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5Wb3RlcnNDaG9zZW4SMQoGcG9saWN5GAQgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5BY2Nlc3NQb2xpY3kSDQoFbmVlZHMYBSADKAkSMAoGdG9rZW5zGAYgAygLMiAudGFpbHJhY2Uuc3RvcmFnZS52MS5BY2Nlc3NUb2tlbhItCghkZWZhdWx0cxgHIAMoCzIbLnRhaWxyYWNlLnYxLlByZWZpeERlZmF1bHRzIq8BCgtBY2Nlc3NUb2tlbhIKCgJpZBgBIAEoCRITCgtzZWNyZXRfaGFzaBgCIAEoDBISCgpvcGVyYXRpb25zGAMgAygJEg8KB3N0cmVhbXMYBCADKAkSMgoHY3JlYXRvchgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEhIKCmNyZWF0ZWRfdXMYBiABKAQSEgoKZXhwaXJlc191cxgHIAEoBCJqCgxUb2tlbkNyZWF0b3ISDAoEbmFtZRgBIAEoCRINCgVyb2xlcxgCIAMoCRIVCg1hZG1pbmlzdHJhdG9yGAMgASgIEhUKDXNlcmlhbF9udW1iZXIYBCABKAkSDwoHc2lnbmVycxgFIAMoCSItCgxBY2Nlc3NQb2xpY3kSDwoHdmVyc2lvbhgBIAEoBBIMCgR0ZXh0GAIgASgJIuwBCgtTdHJlYW1FbnRyeRIKCgJpZBgBIAEoBBISCgpjcmVhdGVkX3VzGAIgASgEEjQKCGNyZWF0aW9uGAMgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1DcmVhdGVkEhAKCG5vZGVfaWRzGAQgAygJEhAKCGRlbGV0aW5nGAUgASgIEjIKCnNvbGVfdm90ZXIYBiABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlNvbGVWb3RlchIvCghsaWZldGltZRgHIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuTGlmZXRpbWUiWgoITGlmZXRpbWUSFQoNZXhwaXJlc19hdF91cxgBIAEoBBISCgppZGxlX3R0bF9zGAIgASgEEhIKCnJlbmV3ZWRfdXMYAyABKAQSDwoHZXhwaXJlZBgEIAEoCCI/CglTb2xlVm90ZXISDwoHcmVwbGljYRgBIAEoCRIRCgllbmRfaW5kZXgYAiABKAQSDgoGbnVtYmVyGAMgASgEIjwKDExlYWRlckNoYW5nZRIsCgZsZWFkZXIYASABKAsyHC50YWlscmFjZS5zdG9yYWdlLnYxLlJlcGxpY2EiNgoGVm90ZXJzEiwKBnZvdGVycxgBIAMoCzIcLnRhaWxyYWNlLnN0b3JhZ2UudjEuUmVwbGljYSItCgRUcmltEhEKCWxvZ19zdGFydBgBIAEoBBISCgpiYXNlX2luZGV4GAIgASgEIhYKBUZlbmNlEg0KBXRva2VuGAEgASgMIqYFCgpNZXRhQ2hhbmdlEjwKDnN0cmVhbV9jcmVhdGVkGAEgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1DcmVhdGVkSAASPAoOc3RyZWFtX2RlbGV0ZWQYAiABKAsyIi50YWlscmFjZS5zdG9yYWdlLnYxLlN0cmVhbURlbGV0ZWRIABI+Cg9zdHJlYW1fZGVsZXRpbmcYAyABKAsyIy50YWlscmFjZS5zdG9yYWdlLnYxLlN0cmVhbURlbGV0aW5nSAASPAoOc3RyZWFtc19wbGFjZWQYBCABKAsyIi50YWlscmFjZS5zdG9yYWdlLnYxLlN0cmVhbXNQbGFjZWRIABI6Cg12b3RlcnNfY2hvc2VuGAUgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5Wb3RlcnNDaG9zZW5IABIWCgxmZWF0dXJlX3VzZWQYECABKAlIABI3Cgpwb2xpY3lfc2V0GAYgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5BY2Nlc3NQb2xpY3lIABI5Cg10b2tlbl9jcmVhdGVkGAcgASgLMiAudGFpbHJhY2Uuc3RvcmFnZS52MS5BY2Nlc3NUb2tlbkgAEhcKDXRva2VuX3Jldm9rZWQYCCABKAlIABI+Cg9zdHJlYW1zX3JlbmV3ZWQYCSABKAsyIy50YWlscmFjZS5zdG9yYWdlLnYxLlN0cmVhbXNSZW5ld2VkSAASPgoPc3RyZWFtc19leHBpcmVkGAogASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1zRXhwaXJlZEgAEjMKDGRlZmF1bHRzX3NldBgLIAEoCzIbLnRhaWxyYWNlLnYxLlByZWZpeERlZmF1bHRzSABCCAoGY2hhbmdlIooBCg1TdHJlYW1DcmVhdGVkEgwKBG5hbWUYASABKAkSFAoMc3RhcnRfb2Zmc2V0GAIgASgEEhIKCmNoZWNrcG9pbnQYAyABKAwSEAoIbm9kZV9pZHMYBCADKAkSLwoIbGlmZXRpbWUYBSABKAsyHS50YWlscmFjZS5zdG9yYWdlLnYxLkxpZmV0aW1lIjEKDlN0cmVhbXNSZW5ld2VkEgsKA2lkcxgBIAMoBBISCgpyZW5ld2VkX3VzGAIgASgEIjEKDlN0cmVhbXNFeHBpcmVkEgsKA2lkcxgBIAMoBBISCgpyZW5ld2VkX3VzGAIgAygEIhsKDVN0cmVhbURlbGV0ZWQSCgoCaWQYASABKAQiHAoOU3RyZWFtRGVsZXRpbmcSCgoCaWQYASABKAQiQwoNU3RyZWFtc1BsYWNlZBIyCgpwbGFjZW1lbnRzGAEgAygLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5QbGFjZW1lbnQiXQoJUGxhY2VtZW50EgoKAmlkGAEgASgEEhAKCG5vZGVfaWRzGAIgAygJEjIKCnNvbGVfdm90ZXIYAyABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlNvbGVWb3RlciJUCgxWb3RlcnNDaG9zZW4SFgoOYWRkZWRfbm9kZV9pZHMYASADKAkSGAoQcmVtb3ZlZF9ub2RlX2lkcxgCIAMoCRISCgpsb3N0X2Rpc2tzGAMgAygJImYKBkN1cnNvchIOCgZzdHJlYW0YASABKAkSDgoGb2Zmc2V0GAIgASgEEg0KBW93bmVyGAggASgGEhQKDGNvbW1pdHRlZF91cxgDIAEoBBIXCg9wcmV2aW91c19kaWdlc3QYBCABKAwi2QMKBUdyb3VwEg4KBnN0cmVhbRgBIAEoCRIQCghsZWFzZV9tcxgCIAEoDRIaChJkZWFkX2xldHRlcl9zdHJlYW0YAyABKAkSFgoOZGVsaXZlcmllc19tYXgYBCABKA0SEwoLbmV4dF9vZmZzZXQYBSABKAQSFQoNbGFzdF9sZWFzZV9pZBgGIAEoBBIPCgdkZWxldGVkGAcgASgEEhAKCGNsb2NrX2lkGAggASgEEhIKCndyaXR0ZW5fbXMYCSABKAQSFAoMb2Zmc2V0X3N0ZXBzGAogAygEEgwKBGtleXMYCyADKAYSDQoFYnl0ZXMYDCADKA0SEgoKZGVsaXZlcmllcxgNIAMoDRITCgtsZWFzZV9zdGVwcxgOIAMoBBIRCglkdWVfc3RlcHMYDyADKBISDQoFb3duZXIYECABKAYSMAoGc2V0dGVyGBEgASgLMiAudGFpbHJhY2Uuc3RvcmFnZS52MS5Sb3V0ZVNldHRlchIKCgJpZBgSIAEoBBISCgp1bnJlbGVhc2VkGBMgAygNEhQKDGRlYWRfb2Zmc2V0cxgUIAMoBBIxCghiYWNrbG9ncxgVIAMoCzIfLnRhaWxyYWNlLnN0b3JhZ2UudjEuS2V5QmFja2xvZyI4CgpLZXlCYWNrbG9nEgsKA2tleRgBIAEoBhIOCgZvZmZzZXQYAiABKAQSDQoFY291bnQYAyABKAQigwEKC1JvdXRlU2V0dGVyEjEKBmhvbGRlchgBIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEhAKCHRva2VuX2lkGAIgASgJEhgKEHRva2VuX2V4cGlyZXNfdXMYAyABKAQSFQoNdG9rZW5fcmV2b2tlZBgEIAEoCEJIChdjb20udGFpbHJhY2Uuc3RvcmFnZS52MUIMU3RvcmFnZVByb3RvUAFaHXRhaWxyYWNlL3N0b3JhZ2UvdjE7c3RvcmFnZXYxYgZwcm90bzM", [file_google_protobuf_timestamp, file_tailrace_v1_stream]);
+  fileDesc("CiF0YWlscmFjZS9zdG9yYWdlL3YxL3N0b3JhZ2UucHJvdG8SE3RhaWxyYWNlLnN0b3JhZ2UudjEiOQoHUmVwbGljYRIPCgdkaXNrX2lkGAEgASgMEgwKBGxpZmUYAiABKA0SDwoHbm9kZV9pZBgDIAEoCSKsAgoIU2V0dGluZ3MSDwoHdmVyc2lvbhgBIAEoBBIZChFzZWdtZW50X21heF9ieXRlcxgCIAEoBBIZChFzZWdtZW50X21heF9hZ2VfcxgDIAEoBBIXCg9yZXRlbnRpb25fYnl0ZXMYBCABKAQSFwoPcmV0ZW50aW9uX2FnZV9zGAUgASgEEhgKEHJlY29yZF9tYXhfYnl0ZXMYBiABKAQSFwoPYmF0Y2hfbWF4X2J5dGVzGAcgASgEEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgIIAEoBBIUCgxjb250ZW50X3R5cGUYCSABKAkSLgoKZXhwaXJlc19hdBgKIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEgoKaWRsZV90dGxfcxgLIAEoBCLgAwoKQ2hlY2twb2ludBIMCgRuYW1lGAEgASgJEiwKBnZvdGVycxgCIAMoCzIcLnRhaWxyYWNlLnN0b3JhZ2UudjEuUmVwbGljYRIvCghzZXR0aW5ncxgDIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuU2V0dGluZ3MSEQoJbG9nX3N0YXJ0GAQgASgEEjMKC3Rlcm1fc3RhcnRzGAUgAygLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5UZXJtU3RhcnQSNQoJcHJvZHVjZXJzGAYgAygLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5Qcm9kdWNlclN0YXRlEg0KBWZlbmNlGAcgASgMEjEKCWNhdGFsb2d1ZRgIIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ2F0YWxvZ3VlEjoKEmV4dGVuZGVkX2NhdGFsb2d1ZRgJIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ2F0YWxvZ3VlEg4KBmNsb3NlZBgKIAEoCBIXCg93cml0ZXJfc2VxdWVuY2UYCyABKAwSPwoTZGlzcGxhY2VkX3Byb2R1Y2VycxgMIAMoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuUHJvZHVjZXJTdGF0ZSIoCglUZXJtU3RhcnQSDAoEdGVybRgBIAEoBBINCgVpbmRleBgCIAEoBCKfAQoNUHJvZHVjZXJTdGF0ZRIKCgJpZBgBIAEoDBINCgVlcG9jaBgCIAEoDRIQCghzZXF1ZW5jZRgDIAEoBBINCgVpbmRleBgEIAEoBBIUCgxzdGFydF9vZmZzZXQYBSABKAQSFAoMcmVjb3JkX2NvdW50GAYgASgNEhYKDmFwcGVuZF90aW1lX3VzGAcgASgEEg4KBmRpZ2VzdBgIIAEoDCKoAgoJQ2F0YWxvZ3VlEhIKCmNsdXN0ZXJfaWQYASABKAwSMQoHc3RyZWFtcxgCIAMoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtRW50cnkSMQoGY2hvc2VuGAMgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5Wb3RlcnNDaG9zZW4SMQoGcG9saWN5GAQgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5BY2Nlc3NQb2xpY3kSDQoFbmVlZHMYBSADKAkSMAoGdG9rZW5zGAYgAygLMiAudGFpbHJhY2Uuc3RvcmFnZS52MS5BY2Nlc3NUb2tlbhItCghkZWZhdWx0cxgHIAMoCzIbLnRhaWxyYWNlLnYxLlByZWZpeERlZmF1bHRzIq8BCgtBY2Nlc3NUb2tlbhIKCgJpZBgBIAEoCRITCgtzZWNyZXRfaGFzaBgCIAEoDBISCgpvcGVyYXRpb25zGAMgAygJEg8KB3N0cmVhbXMYBCADKAkSMgoHY3JlYXRvchgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEhIKCmNyZWF0ZWRfdXMYBiABKAQSEgoKZXhwaXJlc191cxgHIAEoBCJqCgxUb2tlbkNyZWF0b3ISDAoEbmFtZRgBIAEoCRINCgVyb2xlcxgCIAMoCRIVCg1hZG1pbmlzdHJhdG9yGAMgASgIEhUKDXNlcmlhbF9udW1iZXIYBCABKAkSDwoHc2lnbmVycxgFIAMoCSItCgxBY2Nlc3NQb2xpY3kSDwoHdmVyc2lvbhgBIAEoBBIMCgR0ZXh0GAIgASgJIpUCCgtTdHJlYW1FbnRyeRIKCgJpZBgBIAEoBBISCgpjcmVhdGVkX3VzGAIgASgEEjQKCGNyZWF0aW9uGAMgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1DcmVhdGVkEhAKCG5vZGVfaWRzGAQgAygJEhAKCGRlbGV0aW5nGAUgASgIEjIKCnNvbGVfdm90ZXIYBiABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlNvbGVWb3RlchIvCghsaWZldGltZRgHIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuTGlmZXRpbWUSJwoEZm9yaxgIIAEoCzIZLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9yayKMAQoERm9yaxIRCglhbmNlc3RvcnMYASADKAkSEQoJc291cmNlX2lkGAIgASgEEhQKDHN0YXJ0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEEhUKDXBhcnRpYWxfYnl0ZXMYBSABKA0SDgoGYXRfZW5kGAYgASgIEg0KBWRyYWZ0GAcgASgIIloKCExpZmV0aW1lEhUKDWV4cGlyZXNfYXRfdXMYASABKAQSEgoKaWRsZV90dGxfcxgCIAEoBBISCgpyZW5ld2VkX3VzGAMgASgEEg8KB2V4cGlyZWQYBCABKAgiPwoJU29sZVZvdGVyEg8KB3JlcGxpY2EYASABKAkSEQoJZW5kX2luZGV4GAIgASgEEg4KBm51bWJlchgDIAEoBCI8CgxMZWFkZXJDaGFuZ2USLAoGbGVhZGVyGAEgASgLMhwudGFpbHJhY2Uuc3RvcmFnZS52MS5SZXBsaWNhIjYKBlZvdGVycxIsCgZ2b3RlcnMYASADKAsyHC50YWlscmFjZS5zdG9yYWdlLnYxLlJlcGxpY2EiLQoEVHJpbRIRCglsb2dfc3RhcnQYASABKAQSEgoKYmFzZV9pbmRleBgCIAEoBCIWCgVGZW5jZRINCgV0b2tlbhgBIAEoDCL+BQoKTWV0YUNoYW5nZRI8Cg5zdHJlYW1fY3JlYXRlZBgBIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtQ3JlYXRlZEgAEjwKDnN0cmVhbV9kZWxldGVkGAIgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1EZWxldGVkSAASPgoPc3RyZWFtX2RlbGV0aW5nGAMgASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1EZWxldGluZ0gAEjwKDnN0cmVhbXNfcGxhY2VkGAQgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1zUGxhY2VkSAASOgoNdm90ZXJzX2Nob3NlbhgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVm90ZXJzQ2hvc2VuSAASFgoMZmVhdHVyZV91c2VkGBAgASgJSAASNwoKcG9saWN5X3NldBgGIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzUG9saWN5SAASOQoNdG9rZW5fY3JlYXRlZBgHIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzVG9rZW5IABIXCg10b2tlbl9yZXZva2VkGAggASgJSAASPgoPc3RyZWFtc19yZW5ld2VkGAkgASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1zUmVuZXdlZEgAEj4KD3N0cmVhbXNfZXhwaXJlZBgKIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtc0V4cGlyZWRIABIzCgxkZWZhdWx0c19zZXQYCyABKAsyGy50YWlscmFjZS52MS5QcmVmaXhEZWZhdWx0c0gAEjwKDmZvcmtfY29tcGxldGVkGAwgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5Gb3JrQ29tcGxldGVkSAASGAoOZm9ya19hYmFuZG9uZWQYDSABKARIAEIICgZjaGFuZ2UiswEKDVN0cmVhbUNyZWF0ZWQSDAoEbmFtZRgBIAEoCRIUCgxzdGFydF9vZmZzZXQYAiABKAQSEgoKY2hlY2twb2ludBgDIAEoDBIQCghub2RlX2lkcxgEIAMoCRIvCghsaWZldGltZRgFIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuTGlmZXRpbWUSJwoEZm9yaxgGIAEoCzIZLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9yayJMCg1Gb3JrQ29tcGxldGVkEgoKAmlkGAEgASgEEi8KCGxpZmV0aW1lGAIgASgLMh0udGFpbHJhY2Uuc3RvcmFnZS52MS5MaWZldGltZSIxCg5TdHJlYW1zUmVuZXdlZBILCgNpZHMYASADKAQSEgoKcmVuZXdlZF91cxgCIAEoBCIxCg5TdHJlYW1zRXhwaXJlZBILCgNpZHMYASADKAQSEgoKcmVuZXdlZF91cxgCIAMoBCIbCg1TdHJlYW1EZWxldGVkEgoKAmlkGAEgASgEIhwKDlN0cmVhbURlbGV0aW5nEgoKAmlkGAEgASgEIkMKDVN0cmVhbXNQbGFjZWQSMgoKcGxhY2VtZW50cxgBIAMoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuUGxhY2VtZW50Il0KCVBsYWNlbWVudBIKCgJpZBgBIAEoBBIQCghub2RlX2lkcxgCIAMoCRIyCgpzb2xlX3ZvdGVyGAMgASgLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5Tb2xlVm90ZXIiVAoMVm90ZXJzQ2hvc2VuEhYKDmFkZGVkX25vZGVfaWRzGAEgAygJEhgKEHJlbW92ZWRfbm9kZV9pZHMYAiADKAkSEgoKbG9zdF9kaXNrcxgDIAMoCSJmCgZDdXJzb3ISDgoGc3RyZWFtGAEgASgJEg4KBm9mZnNldBgCIAEoBBINCgVvd25lchgIIAEoBhIUCgxjb21taXR0ZWRfdXMYAyABKAQSFwoPcHJldmlvdXNfZGlnZXN0GAQgASgMItkDCgVHcm91cBIOCgZzdHJlYW0YASABKAkSEAoIbGVhc2VfbXMYAiABKA0SGgoSZGVhZF9sZXR0ZXJfc3RyZWFtGAMgASgJEhYKDmRlbGl2ZXJpZXNfbWF4GAQgASgNEhMKC25leHRfb2Zmc2V0GAUgASgEEhUKDWxhc3RfbGVhc2VfaWQYBiABKAQSDwoHZGVsZXRlZBgHIAEoBBIQCghjbG9ja19pZBgIIAEoBBISCgp3cml0dGVuX21zGAkgASgEEhQKDG9mZnNldF9zdGVwcxgKIAMoBBIMCgRrZXlzGAsgAygGEg0KBWJ5dGVzGAwgAygNEhIKCmRlbGl2ZXJpZXMYDSADKA0SEwoLbGVhc2Vfc3RlcHMYDiADKAQSEQoJZHVlX3N0ZXBzGA8gAygSEg0KBW93bmVyGBAgASgGEjAKBnNldHRlchgRIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuUm91dGVTZXR0ZXISCgoCaWQYEiABKAQSEgoKdW5yZWxlYXNlZBgTIAMoDRIUCgxkZWFkX29mZnNldHMYFCADKAQSMQoIYmFja2xvZ3MYFSADKAsyHy50YWlscmFjZS5zdG9yYWdlLnYxLktleUJhY2tsb2ciOAoKS2V5QmFja2xvZxILCgNrZXkYASABKAYSDgoGb2Zmc2V0GAIgASgEEg0KBWNvdW50GAMgASgEIoMBCgtSb3V0ZVNldHRlchIxCgZob2xkZXIYASABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlRva2VuQ3JlYXRvchIQCgh0b2tlbl9pZBgCIAEoCRIYChB0b2tlbl9leHBpcmVzX3VzGAMgASgEEhUKDXRva2VuX3Jldm9rZWQYBCABKAhCSAoXY29tLnRhaWxyYWNlLnN0b3JhZ2UudjFCDFN0b3JhZ2VQcm90b1ABWh10YWlscmFjZS9zdG9yYWdlL3YxO3N0b3JhZ2V2MWIGcHJvdG8z", [file_google_protobuf_timestamp, file_tailrace_v1_stream]);
 
 /**
  * A copy of a stream's log on one disk. A different disk, or a new generation on the same disk, is a different replica.
@@ -604,6 +604,13 @@ export type StreamEntry = Message<"tailrace.storage.v1.StreamEntry"> & {
    * @generated from field: tailrace.storage.v1.Lifetime lifetime = 7;
    */
   lifetime?: Lifetime | undefined;
+
+  /**
+   * Absent if the stream is not a fork.
+   *
+   * @generated from field: tailrace.storage.v1.Fork fork = 8;
+   */
+  fork?: Fork | undefined;
 };
 
 /**
@@ -612,6 +619,69 @@ export type StreamEntry = Message<"tailrace.storage.v1.StreamEntry"> & {
  */
 export const StreamEntrySchema: GenMessage<StreamEntry> = /*@__PURE__*/
   messageDesc(file_tailrace_storage_v1_storage, 9);
+
+/**
+ * The origin of a stream that began as a copy of another. Needs "forks".
+ *
+ * @generated from message tailrace.storage.v1.Fork
+ */
+export type Fork = Message<"tailrace.storage.v1.Fork"> & {
+  /**
+   * The name of the source, then that of the source's source, and so on: at most 16.
+   *
+   * @generated from field: repeated string ancestors = 1;
+   */
+  ancestors: string[];
+
+  /**
+   * Id of the source.
+   *
+   * @generated from field: uint64 source_id = 2;
+   */
+  sourceId: bigint;
+
+  /**
+   * The source's log start when the fork began.
+   *
+   * @generated from field: uint64 start_offset = 3;
+   */
+  startOffset: bigint;
+
+  /**
+   * The source's records from `start_offset` up to this offset are copied.
+   *
+   * @generated from field: uint64 end_offset = 4;
+   */
+  endOffset: bigint;
+
+  /**
+   * If above 0, so is the record at `end_offset`, with this many bytes of its value.
+   *
+   * @generated from field: uint32 partial_bytes = 5;
+   */
+  partialBytes: number;
+
+  /**
+   * The request had no offset, and `end_offset` was the source's end.
+   *
+   * @generated from field: bool at_end = 6;
+   */
+  atEnd: boolean;
+
+  /**
+   * The copy is not complete. The stream holds its name, but clients don't find it. Its `Lifetime` is a short idle one.
+   *
+   * @generated from field: bool draft = 7;
+   */
+  draft: boolean;
+};
+
+/**
+ * Describes the message tailrace.storage.v1.Fork.
+ * Use `create(ForkSchema)` to create a new message.
+ */
+export const ForkSchema: GenMessage<Fork> = /*@__PURE__*/
+  messageDesc(file_tailrace_storage_v1_storage, 10);
 
 /**
  * When a stream expires. Times are microseconds since 1970, by the clock on which the voters agree. Needs "lifecycle".
@@ -653,7 +723,7 @@ export type Lifetime = Message<"tailrace.storage.v1.Lifetime"> & {
  * Use `create(LifetimeSchema)` to create a new message.
  */
 export const LifetimeSchema: GenMessage<Lifetime> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 10);
+  messageDesc(file_tailrace_storage_v1_storage, 11);
 
 /**
  * Recovers a stream that has permanently lost a majority of its replicas. One replica becomes the only voter, and other
@@ -690,7 +760,7 @@ export type SoleVoter = Message<"tailrace.storage.v1.SoleVoter"> & {
  * Use `create(SoleVoterSchema)` to create a new message.
  */
 export const SoleVoterSchema: GenMessage<SoleVoter> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 11);
+  messageDesc(file_tailrace_storage_v1_storage, 12);
 
 /**
  * Payload of a leader change batch: the first of a term.
@@ -711,7 +781,7 @@ export type LeaderChange = Message<"tailrace.storage.v1.LeaderChange"> & {
  * Use `create(LeaderChangeSchema)` to create a new message.
  */
 export const LeaderChangeSchema: GenMessage<LeaderChange> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 12);
+  messageDesc(file_tailrace_storage_v1_storage, 13);
 
 /**
  * Payload of a voters batch.
@@ -732,7 +802,7 @@ export type Voters = Message<"tailrace.storage.v1.Voters"> & {
  * Use `create(VotersSchema)` to create a new message.
  */
 export const VotersSchema: GenMessage<Voters> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 13);
+  messageDesc(file_tailrace_storage_v1_storage, 14);
 
 /**
  * Payload of a trim batch.
@@ -760,7 +830,7 @@ export type Trim = Message<"tailrace.storage.v1.Trim"> & {
  * Use `create(TrimSchema)` to create a new message.
  */
 export const TrimSchema: GenMessage<Trim> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 14);
+  messageDesc(file_tailrace_storage_v1_storage, 15);
 
 /**
  * Payload of a fence batch.
@@ -781,7 +851,7 @@ export type Fence = Message<"tailrace.storage.v1.Fence"> & {
  * Use `create(FenceSchema)` to create a new message.
  */
 export const FenceSchema: GenMessage<Fence> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 15);
+  messageDesc(file_tailrace_storage_v1_storage, 16);
 
 /**
  * Value of a record of `_meta`: one change of the catalogue. A batch holds one.
@@ -890,6 +960,22 @@ export type MetaChange = Message<"tailrace.storage.v1.MetaChange"> & {
      */
     value: PrefixDefaults;
     case: "defaultsSet";
+  } | {
+    /**
+     * The draft of a fork is complete.
+     *
+     * @generated from field: tailrace.storage.v1.ForkCompleted fork_completed = 12;
+     */
+    value: ForkCompleted;
+    case: "forkCompleted";
+  } | {
+    /**
+     * The draft with this id has expired, which starts its deletion. It has no effect on a complete fork.
+     *
+     * @generated from field: uint64 fork_abandoned = 13;
+     */
+    value: bigint;
+    case: "forkAbandoned";
   } | { case: undefined; value?: undefined };
 };
 
@@ -898,7 +984,7 @@ export type MetaChange = Message<"tailrace.storage.v1.MetaChange"> & {
  * Use `create(MetaChangeSchema)` to create a new message.
  */
 export const MetaChangeSchema: GenMessage<MetaChange> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 16);
+  messageDesc(file_tailrace_storage_v1_storage, 17);
 
 /**
  * Everything a replica needs to build batch 0 of a new group, byte for byte. The batch's header is derived from these
@@ -941,6 +1027,13 @@ export type StreamCreated = Message<"tailrace.storage.v1.StreamCreated"> & {
    * @generated from field: tailrace.storage.v1.Lifetime lifetime = 5;
    */
   lifetime?: Lifetime | undefined;
+
+  /**
+   * Absent if the stream is not a fork, and within a `StreamEntry`, which has a field of its own.
+   *
+   * @generated from field: tailrace.storage.v1.Fork fork = 6;
+   */
+  fork?: Fork | undefined;
 };
 
 /**
@@ -948,7 +1041,35 @@ export type StreamCreated = Message<"tailrace.storage.v1.StreamCreated"> & {
  * Use `create(StreamCreatedSchema)` to create a new message.
  */
 export const StreamCreatedSchema: GenMessage<StreamCreated> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 17);
+  messageDesc(file_tailrace_storage_v1_storage, 18);
+
+/**
+ * Makes a draft visible to clients. It has no effect on any other stream, or on a draft that is being deleted.
+ *
+ * @generated from message tailrace.storage.v1.ForkCompleted
+ */
+export type ForkCompleted = Message<"tailrace.storage.v1.ForkCompleted"> & {
+  /**
+   * Index of the draft's creation in `_meta`.
+   *
+   * @generated from field: uint64 id = 1;
+   */
+  id: bigint;
+
+  /**
+   * Replaces the draft's lifetime. Absent if the fork never expires.
+   *
+   * @generated from field: tailrace.storage.v1.Lifetime lifetime = 2;
+   */
+  lifetime?: Lifetime | undefined;
+};
+
+/**
+ * Describes the message tailrace.storage.v1.ForkCompleted.
+ * Use `create(ForkCompletedSchema)` to create a new message.
+ */
+export const ForkCompletedSchema: GenMessage<ForkCompleted> = /*@__PURE__*/
+  messageDesc(file_tailrace_storage_v1_storage, 19);
 
 /**
  * Renews streams. It has no effect on a stream that is being deleted.
@@ -976,7 +1097,7 @@ export type StreamsRenewed = Message<"tailrace.storage.v1.StreamsRenewed"> & {
  * Use `create(StreamsRenewedSchema)` to create a new message.
  */
 export const StreamsRenewedSchema: GenMessage<StreamsRenewed> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 18);
+  messageDesc(file_tailrace_storage_v1_storage, 20);
 
 /**
  * Starts the deletion of streams that have expired.
@@ -1004,7 +1125,7 @@ export type StreamsExpired = Message<"tailrace.storage.v1.StreamsExpired"> & {
  * Use `create(StreamsExpiredSchema)` to create a new message.
  */
 export const StreamsExpiredSchema: GenMessage<StreamsExpired> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 19);
+  messageDesc(file_tailrace_storage_v1_storage, 21);
 
 /**
  * Completes the deletion of a stream.
@@ -1025,7 +1146,7 @@ export type StreamDeleted = Message<"tailrace.storage.v1.StreamDeleted"> & {
  * Use `create(StreamDeletedSchema)` to create a new message.
  */
 export const StreamDeletedSchema: GenMessage<StreamDeleted> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 20);
+  messageDesc(file_tailrace_storage_v1_storage, 22);
 
 /**
  * Starts the deletion of a stream.
@@ -1046,7 +1167,7 @@ export type StreamDeleting = Message<"tailrace.storage.v1.StreamDeleting"> & {
  * Use `create(StreamDeletingSchema)` to create a new message.
  */
 export const StreamDeletingSchema: GenMessage<StreamDeleting> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 21);
+  messageDesc(file_tailrace_storage_v1_storage, 23);
 
 /**
  * New placements of streams.
@@ -1067,7 +1188,7 @@ export type StreamsPlaced = Message<"tailrace.storage.v1.StreamsPlaced"> & {
  * Use `create(StreamsPlacedSchema)` to create a new message.
  */
 export const StreamsPlacedSchema: GenMessage<StreamsPlaced> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 22);
+  messageDesc(file_tailrace_storage_v1_storage, 24);
 
 /**
  * The nodes of one stream.
@@ -1102,7 +1223,7 @@ export type Placement = Message<"tailrace.storage.v1.Placement"> & {
  * Use `create(PlacementSchema)` to create a new message.
  */
 export const PlacementSchema: GenMessage<Placement> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 23);
+  messageDesc(file_tailrace_storage_v1_storage, 25);
 
 /**
  * The nodes that an operator explicitly added to or removed from the voters, regardless of `voters_wanted`. Replaces
@@ -1138,7 +1259,7 @@ export type VotersChosen = Message<"tailrace.storage.v1.VotersChosen"> & {
  * Use `create(VotersChosenSchema)` to create a new message.
  */
 export const VotersChosenSchema: GenMessage<VotersChosen> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 24);
+  messageDesc(file_tailrace_storage_v1_storage, 26);
 
 /**
  * Value of a record in `_consumers` with the key `STREAM_ID/cursor/NAME`.
@@ -1187,7 +1308,7 @@ export type Cursor = Message<"tailrace.storage.v1.Cursor"> & {
  * Use `create(CursorSchema)` to create a new message.
  */
 export const CursorSchema: GenMessage<Cursor> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 25);
+  messageDesc(file_tailrace_storage_v1_storage, 27);
 
 /**
  * Value of a record in `_consumers` with the key `STREAM_ID/group/NAME`.
@@ -1352,7 +1473,7 @@ export type Group = Message<"tailrace.storage.v1.Group"> & {
  * Use `create(GroupSchema)` to create a new message.
  */
 export const GroupSchema: GenMessage<Group> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 26);
+  messageDesc(file_tailrace_storage_v1_storage, 28);
 
 /**
  * All records of one key from `offset` up to the group's `next_offset`. They were never leased.
@@ -1387,7 +1508,7 @@ export type KeyBacklog = Message<"tailrace.storage.v1.KeyBacklog"> & {
  * Use `create(KeyBacklogSchema)` to create a new message.
  */
 export const KeyBacklogSchema: GenMessage<KeyBacklog> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 27);
+  messageDesc(file_tailrace_storage_v1_storage, 29);
 
 /**
  * The caller that set the dead-letter stream of a group.
@@ -1429,5 +1550,5 @@ export type RouteSetter = Message<"tailrace.storage.v1.RouteSetter"> & {
  * Use `create(RouteSetterSchema)` to create a new message.
  */
 export const RouteSetterSchema: GenMessage<RouteSetter> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 28);
+  messageDesc(file_tailrace_storage_v1_storage, 30);
 

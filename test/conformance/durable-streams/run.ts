@@ -16,6 +16,9 @@ import type { Outcomes } from "../outcomes.ts";
 /** The suite's cases without those of subscriptions. Any other count means that cases were lost or skipped. */
 const casesExpected = 332;
 
+/** One case is a page of another origin, and three wait until a long poll times out. */
+const serveFlags = ["--cors-origins", "*", "--read-max-wait-ms", "2000"];
+
 const vitest = fileURLToPath(new URL("../../../node_modules/vitest/vitest.mjs", import.meta.url));
 const config = fileURLToPath(new URL("vitest.config.mjs", import.meta.url));
 
@@ -28,7 +31,7 @@ export interface RunOptions {
 
 export function runOnStandaloneNode({ program, only }: RunOptions): Promise<Outcomes> {
   return withFolder(async (folder) => {
-    const node = await startNode({ data: path.join(folder, "data"), program });
+    const node = await startNode({ data: path.join(folder, "data"), args: serveFlags, program });
     try {
       return await runCases({ url: node.url, folder, only });
     } finally {
@@ -39,7 +42,7 @@ export function runOnStandaloneNode({ program, only }: RunOptions): Promise<Outc
 
 export function runOnCluster({ program, only }: RunOptions): Promise<Outcomes> {
   return withFolder(async (folder) => {
-    const cluster = await startDev({ nodes: 3, data: path.join(folder, "data"), program });
+    const cluster = await startDev({ nodes: 3, data: path.join(folder, "data"), serveFlags, program });
     const proxy = await startRoundRobinProxy(cluster.urls);
     try {
       return await runCases({ url: proxy.url, folder, only });

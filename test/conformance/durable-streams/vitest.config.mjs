@@ -3,7 +3,7 @@ export default {
   test: {
     include: ["cases.ts"],
     cache: false,
-    // The default is 5 s. Two cases wait until a long poll times out, and others create dozens of streams.
+    // Some cases create dozens of streams, which takes more than the default 5 s on a busy machine.
     testTimeout: 30_000,
   },
 };

@@ -51,6 +51,8 @@ export interface ProducerPosition {
    * duplicate. This field is not stored with the batch.
    */
   readonly retryAgeMs?: number;
+  /** Only in a request: asks for the sequence of the producer's last batch, if this one is an older duplicate. */
+  readonly wantLastSequence?: boolean;
 }
 
 /** Bytes of a stored batch before its payload. */

@@ -13,6 +13,11 @@ export interface Limits {
   /** Encoded size of a record: key, value, headers and time. */
   readonly recordMaxBytes: number;
   readonly batchMaxRecords: number;
+  /**
+   * Replaces `batchMaxRecords` in streams of JSON, if it is higher. The clients of Durable Streams fill batches of 1 MiB
+   * with any number of messages, and can't split a batch that is rejected.
+   */
+  readonly jsonBatchMaxRecords: number;
   readonly recordMaxHeaders: number;
   /** Upper bound on a read's `max_bytes`, which is the total size of the stored batches in one response. */
   readonly readMaxBytes: number;
@@ -62,6 +67,7 @@ export const defaultLimits: Limits = {
   batchMaxBytes: (4 << 20) - (64 << 10),
   recordMaxBytes: 1 << 20,
   batchMaxRecords: 10_000,
+  jsonBatchMaxRecords: 250_000,
   recordMaxHeaders: 100,
   readMaxBytes: 4 << 20,
   readMaxWaitMs: 30_000,

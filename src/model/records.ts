@@ -39,10 +39,14 @@ export const timeMaxSeconds = 253402300799;
 /**
  * Checks that a payload is well-formed, has at least one record, and is within the limits.
  * @param field The request's field with the payload, for errors: `batch` or `records`.
+ * @param isJson Whether the stream accepts only JSON, and so has its own limit on the number of records.
  * @returns The number of records.
  * @throws {TailraceError} `invalid_field` or `limit`. No input causes any other error.
  */
-export function checkRecords(payload: Uint8Array, limits: Limits, field: string): number {
+export function checkRecords(payload: Uint8Array, limits: Limits, field: string, isJson = false): number {
+  const countLimit =
+    isJson && limits.jsonBatchMaxRecords > limits.batchMaxRecords ? "jsonBatchMaxRecords" : "batchMaxRecords";
+  const maxCount = limits[countLimit];
   const end = payload.length;
   if (end > limits.batchMaxBytes) throw overLimit("batchMaxBytes", limits, field, end);
   if (end === 0) throw invalidField(field, "it holds no record", "Send 1 record or more");
@@ -53,7 +57,7 @@ export function checkRecords(payload: Uint8Array, limits: Limits, field: string)
     const start = skipLength(payload, at + 1, end);
     const recordEnd = start < 0 ? -1 : start + lengthBefore(payload, at + 1, start);
     if (recordEnd < 0 || recordEnd > end) throw malformed(field, count, at, "the record is truncated");
-    if (count === limits.batchMaxRecords) throw overLimit("batchMaxRecords", limits, field);
+    if (count === maxCount) throw overLimit(countLimit, limits, field);
     if (recordEnd - start > limits.recordMaxBytes) throw overLimit("recordMaxBytes", limits, field, recordEnd - start);
     const fault = recordFault(payload, start, recordEnd, limits.recordMaxHeaders);
     if (fault === tooManyHeaders) throw overLimit("recordMaxHeaders", limits, field);
@@ -337,8 +341,8 @@ function malformed(field: string, record: number, at: number, why: string): Tail
 
 function overLimit(limit: keyof Limits, limits: Limits, field: string, actual?: number): TailraceError {
   const facts = { name: limitName(limit), value: limits[limit], ...(actual === undefined ? {} : { actual }) };
-  const hint = limit.startsWith("batch")
-    ? "Split the records into smaller batches"
-    : "Split the record into smaller ones";
+  const hint = limit.startsWith("record")
+    ? "Split the record into smaller ones"
+    : "Split the records into smaller batches";
   return limitExceeded(`Cannot accept ${field}`, facts, hint, { field, fate: "nothing_written" });
 }

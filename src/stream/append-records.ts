@@ -122,11 +122,12 @@ export function checkedRecords(
   { contentType }: StreamSettings,
 ): CheckedRecords {
   if (given.length === 0 && close) return { payload: given, recordCount: 0 };
-  const recordCount = checkRecords(given, limits, field);
-  if (isJsonType(contentType)) checkJsonValues(given, field);
+  const isJson = isJsonType(contentType);
+  const recordCount = checkRecords(given, limits, field, isJson);
+  if (isJson) checkJsonValues(given, field);
   if (writerSequence === undefined) return { payload: given, recordCount };
   const payload = withWriterSequence(given, writerSequence);
-  return { payload, recordCount: checkRecords(payload, limits, field) };
+  return { payload, recordCount: checkRecords(payload, limits, field, isJson) };
 }
 
 async function send(log: StreamLog, proposal: RecordsProposal): Promise<AppendedBatch> {

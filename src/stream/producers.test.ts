@@ -63,8 +63,7 @@ function verdictOf(state: Map<number, NaiveProducer>, { id, epoch, sequence }: P
   const expected = epoch > known.epoch ? 0 : next;
   if (sequence === expected) return { kind: "next" };
   if (sequence > expected) return { kind: "sequence_gap", expected: { epoch, sequence: expected } };
-  const first = known.batches.find((batch) => batch.sequence === sequence);
-  return { kind: "duplicate", first, ...(sequence < next - 1 && { lastSequence: next - 1 }) };
+  return { kind: "duplicate", first: known.batches.find((batch) => batch.sequence === sequence) };
 }
 
 type Step =

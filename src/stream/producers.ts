@@ -87,7 +87,7 @@ export type Verdict =
   | { readonly kind: "next" }
   /**
    * The log already has the batch. `first` is the original, or undefined if that is too old to be remembered.
-   * `lastSequence` is set if the producer has stored later batches.
+   * `lastSequence` is set if the producer asked for it, and has stored later batches.
    */
   | { readonly kind: "duplicate"; readonly first: ProducedBatch | undefined; readonly lastSequence?: number }
   /** The batch's epoch is below the producer's current epoch. `expected` is the next batch of the current epoch. */
@@ -151,7 +151,7 @@ export class Producers {
   }
 
   /** Classifies a batch that is to be appended at the end of the log. */
-  classify({ id, epoch, sequence }: ProducerPosition): Verdict {
+  classify({ id, epoch, sequence, wantLastSequence }: ProducerPosition): Verdict {
     const known = this.#find(id);
     if (!known)
       return sequence === 0 ? { kind: "next" } : { kind: "unknown_producer", expected: { epoch, sequence: 0 } };
@@ -163,7 +163,8 @@ export class Producers {
     if (sequence === next) return { kind: "next" };
     if (sequence > next) return { kind: "sequence_gap", expected: { epoch, sequence: next } };
     const first = known.batches[known.batches.length - (next - sequence)];
-    return sequence === next - 1 ? { kind: "duplicate", first } : { kind: "duplicate", first, lastSequence: next - 1 };
+    const hasLater = wantLastSequence && sequence < next - 1;
+    return hasLater ? { kind: "duplicate", first, lastSequence: next - 1 } : { kind: "duplicate", first };
   }
 
   /** For a retry of a producer's first batch: whether the producer may have been forgotten since the first attempt. */

@@ -9,6 +9,7 @@
 
 import { sameBytes } from "../base/bytes.ts";
 import { BatchFlag, type BatchHeader, BatchKind, hasFlag, isFinal, type ProducerPosition } from "../model/batch.ts";
+import { isJsonType } from "../model/content-type.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { Limits } from "../model/limits.ts";
 import { checkRecords } from "../model/records.ts";
@@ -141,7 +142,7 @@ export class StreamMachine {
     }
     // The records were checked against `limits` before they were proposed. Check them again if the stream's settings
     // were unknown then, or have changed since.
-    if (limits !== this.#limits && payload.length > 0) return checkLimits(payload, this.#limits, field);
+    if (limits !== this.#limits && payload.length > 0) return checkLimits(payload, this.#limits, field, this.settings);
     return undefined;
   }
 
@@ -216,9 +217,14 @@ export class StreamMachine {
   }
 }
 
-function checkLimits(payload: Uint8Array, limits: Limits, field: string): Denial | undefined {
+function checkLimits(
+  payload: Uint8Array,
+  limits: Limits,
+  field: string,
+  settings: VersionedSettings,
+): Denial | undefined {
   try {
-    checkRecords(payload, limits, field);
+    checkRecords(payload, limits, field, isJsonType(settings.contentType));
     return undefined;
   } catch (error) {
     if (!(error instanceof TailraceError)) throw error;

@@ -21,7 +21,7 @@ before(async () => {
     dataFolder,
     listen: { host: "127.0.0.1", port: 0 },
     logger: pino({ level: "error" }),
-    limits: { batchMaxRecords: 100 },
+    limits: { jsonBatchMaxRecords: 30_000 },
     log: smallLog,
   });
   client = connect(node.url, { http: http2() });
@@ -123,7 +123,7 @@ describe("a PUT", () => {
   });
 
   test("with an invalid body creates nothing", options, async () => {
-    const bodies = { "{": 400, "[1,]": 400, [JSON.stringify(Array(101).fill(0))]: 413 };
+    const bodies = { "{": 400, "[1,]": 400, [JSON.stringify(Array(30_001).fill(0))]: 413 };
     for (const [body, status] of Object.entries(bodies)) {
       assert.equal((await send("PUT", "put/c", json, body)).status, status, body);
     }
@@ -141,6 +141,17 @@ test("a text above the size of a record is one batch, split between characters",
   assert.ok(values.length > 2 && values.join("") === long);
   assert.ok((await send("GET", "long")).body === long);
   assert.equal((await send("POST", "long", plain, new Uint8Array(5 << 20))).status, 413);
+});
+
+test("an array above batch_max_records is one batch, and its readers get it in parts", options, async () => {
+  const numbers = Array.from({ length: 25_000 }, (_, at) => at);
+  await send("PUT", "many", json);
+  const closing = { ...json, ...producing("p", 0, 0), "stream-closed": "true" };
+  assert.equal((await send("POST", "many", closing, JSON.stringify(numbers))).status, 200);
+  assert.deepEqual(await valuesOf("many"), numbers.map(String));
+  const { body } = await send("GET", "many?offset=-1&live=sse");
+  const parts = [...body.matchAll(/^data:(\[.*)$/gm)].map(([, array = ""]) => JSON.parse(array));
+  assert.deepEqual([parts.map(({ length }) => length), parts.flat()], [[10_000, 10_000, 5_000], numbers]);
 });
 
 test("events keep the spaces and empty lines of a text", options, async () => {
@@ -201,5 +212,5 @@ test("it works below the prefix of a host server", options, async () => {
     204,
   );
   assert.equal((await app.request(url, { method: "HEAD" })).headers.get("stream-next-offset"), offsetOf(2));
-  assert.match(await (await app.request(`${url}?offset=-1&live=sse`)).text(), /data:a\n.*data:b\n.*streamClosed/s);
+  assert.match(await (await app.request(`${url}?offset=-1&live=sse`)).text(), /data:ab\n.*streamClosed/s);
 });

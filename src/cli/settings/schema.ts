@@ -290,6 +290,7 @@ const entries = {
     batchMaxBytes: { help: "maximum payload size of a batch" },
     recordMaxBytes: { help: "maximum encoded size of a record, with key, value, headers and time" },
     batchMaxRecords: { help: "maximum records in a batch" },
+    jsonBatchMaxRecords: { help: "maximum records in a batch of a JSON stream, if above batch_max_records" },
     recordMaxHeaders: { help: "maximum headers in a record" },
     readMaxBytes: {
       help: "maximum size of the batches in one response",

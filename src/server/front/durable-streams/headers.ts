@@ -69,7 +69,7 @@ function producerIn(web: WebRequest): ProducerPosition | undefined {
     const hint = "Count epochs from 0. If the epoch is a time, use seconds instead of milliseconds";
     throw invalidField("Producer-Epoch", `${epoch} is above ${epochMax}`, hint);
   }
-  return { id: producerIdOf(Buffer.from(name, "latin1")), epoch, sequence };
+  return { id: producerIdOf(Buffer.from(name, "latin1")), epoch, sequence, wantLastSequence: true };
 }
 
 export function producerIdOf(name: Uint8Array): Uint8Array {

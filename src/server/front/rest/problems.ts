@@ -78,6 +78,7 @@ const requestLimits: Readonly<Partial<Record<keyof Limits, number>>> = {
   requestMaxBytes: 413,
   batchMaxBytes: 413,
   batchMaxRecords: 413,
+  jsonBatchMaxRecords: 413,
   recordMaxBytes: 413,
   recordMaxHeaders: 413,
   readMaxBytes: 400,

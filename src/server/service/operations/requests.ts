@@ -155,12 +155,13 @@ export function conditionsOf(request: AppendRequest | AppendStreamRequest): Appe
   };
 }
 
-function producerOf({ id, epoch, sequence, retryAgeMs }: Producer): ProducerPosition {
+function producerOf({ id, epoch, sequence, retryAgeMs, wantLastSequence }: Producer): ProducerPosition {
   const hint = "Choose 16 random bytes once, and send them with every append";
   if (id.length !== producerIdBytes) throw invalidField("producer.id", `it has ${id.length} bytes, not 16`, hint);
   if (allZero(id)) throw invalidField("producer.id", "it is all zeros", hint);
   const position = { id, epoch, sequence: toPosition(sequence, "producer.sequence") };
-  return retryAgeMs === 0 ? position : { ...position, retryAgeMs };
+  if (retryAgeMs === 0 && !wantLastSequence) return position;
+  return { ...position, ...(retryAgeMs > 0 && { retryAgeMs }), ...(wantLastSequence && { wantLastSequence }) };
 }
 
 /** Validates a fence token. An empty token means no fence. */

@@ -24,6 +24,8 @@ const storedHeaderMaxBytes = 136;
 const recordBytes = 256;
 /** Limit on the batches that share a frame of a tail, and so a write to the socket. */
 const groupMaxBytes = 16 << 10;
+/** A frame is encoded in one step, and as JSON a small record takes thirty times its stored size. */
+const frameMaxRecords = 10_000;
 
 /**
  * Maximum total size of the batches in one response, counting their payloads and their other fields.
@@ -81,14 +83,15 @@ export function* framesOf(
 
 /** Splits a slice into as many parts as it needs. */
 export function* partsOf(slice: BatchSlice, form: ResponseForm, maxBytes: number): Generator<BatchSlice> {
-  if (form === "stored" || messageBytes(slice, form) <= maxBytes) {
+  const maxRecords = form === "records" ? frameMaxRecords : slice.take;
+  if (form === "stored" || (messageBytes(slice, form) <= maxBytes && slice.take <= maxRecords)) {
     yield slice;
     return;
   }
   const { batch } = slice;
   let { skip, take } = slice;
   while (take > 0) {
-    const part = firstPart({ batch, skip, take }, maxBytes);
+    const part = firstPart({ batch, skip, take: Math.min(take, maxRecords) }, maxBytes);
     yield part;
     skip += part.take;
     take -= part.take;

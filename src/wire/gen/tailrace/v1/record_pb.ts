@@ -160,7 +160,7 @@ export type Batch = Message<"tailrace.v1.Batch"> & {
   startOffset: bigint;
 
   /**
-   * Number of records in `records` or `payload`, 1 to 10,000, or 0 for a control batch.
+   * Number of records in `records` or `payload`, or 0 for a control batch.
    *
    * @generated from field: uint32 record_count = 5;
    */

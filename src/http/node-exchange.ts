@@ -111,6 +111,14 @@ export class NodeExchange extends Exchange {
     this.#reader = reader;
     if (this.#heldBytes > 0) this.taken(this.#heldBytes);
     if (!isFirst) return;
+    if (this.#socket !== undefined && this.isReceived && !this.#incoming.destroyed && !reader.isPaced) {
+      // A short body has arrived with its head. The stream's events would deliver it several ticks later.
+      while (this.#incoming.readableLength > 0) this.#reader.data(plainBytes(this.#incoming.read()));
+      // The stream ends only if it is read to its end, even if it is empty.
+      this.#incoming.read();
+      this.#reader.end();
+      return;
+    }
     this.#incoming.on("data", (chunk: Uint8Array) => {
       if (this.#reader?.isPaced) {
         this.#heldBytes += chunk.length;
@@ -154,7 +162,8 @@ export class NodeExchange extends Exchange {
 
   protected override flushHead(): void {
     const outgoing = this.#outgoing;
-    if (this.isClosed || isHttp2Response(outgoing)) return;
+    // The head of a response to HEAD is sent with its end. Otherwise Deno may never close a connection with TLS.
+    if (this.isClosed || isHttp2Response(outgoing) || this.method === "HEAD") return;
     outgoing.flushHeaders();
     // The response to a pipelined request gets the socket only after the earlier responses. The runtime queues its data.
     if (this.#isChunked && outgoing.socket === this.#socket) this.#chunkSocket = this.#socket;
@@ -184,11 +193,15 @@ export class NodeExchange extends Exchange {
   protected sendEnd(last: Uint8Array | undefined, trailers: ResponseHeaders | undefined): void {
     const outgoing = this.#outgoing;
     if (trailers !== undefined) outgoing.addTrailers(trailers);
+    const socket = outgoing.socket === this.#socket ? this.#socket : undefined;
     // Bun would send the head and the body in separate packets.
-    this.#socket?.cork();
+    const corked = last === undefined ? undefined : socket;
+    corked?.cork();
     if (last === undefined) outgoing.end();
     else outgoing.end(last);
-    this.#socket?.uncork();
+    corked?.uncork();
+    // "finish" comes a tick later, and waiting for it would need a timer.
+    if (socket?.writable && socket.writableLength === 0) this.closed(true);
   }
 
   protected reset(why: ResetReason): void {

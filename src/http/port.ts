@@ -493,8 +493,11 @@ export class Port {
         connection?.isClosing === true || connection?.isLeaving === true || this.#options.isStopping?.() === true,
       closeConnection: () => connection?.close(),
     });
-    if (connection?.isExcess) this.#serveExcess(exchange, connection);
-    else this.#options.listener(exchange);
+    // The parser is still at the end of the head. A short body that it has received too is then ready for the listener.
+    queueMicrotask(() => {
+      if (connection?.isExcess) this.#serveExcess(exchange, connection);
+      else this.#options.listener(exchange);
+    });
   }
 
   /**

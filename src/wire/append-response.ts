@@ -1,5 +1,5 @@
 import { varintBytes } from "../base/varint.ts";
-import { writeField, writeTime } from "./write-fields.ts";
+import { nanosTag, secondsTag, writeField, writeTime } from "./write-fields.ts";
 
 /** The fields of an AppendResponse, except `duplicate` and `closed`. */
 export interface AppendReceipt {
@@ -62,19 +62,58 @@ export function appendedRange(response: Uint8Array): AppendedRange {
   let startOffset = 0;
   let nextOffset = 0;
   let duplicate = false;
-  for (let at = 0; at < response.length; ) {
-    const tag = response[at++];
-    // Each field starts with a one-byte tag and a varint: the value, or its length.
-    let number = 0;
-    let byte = 0x80;
-    for (let scale = 1; byte >= 0x80 && at < response.length; scale *= 128) {
-      byte = response[at++] ?? 0;
-      number += (byte & 0x7f) * scale;
-    }
+  for (const field = new FieldCursor(response); field.next(); ) {
+    const { tag, number } = field;
     if (tag === startOffsetTag) startOffset = number;
     else if (tag === nextOffsetTag) nextOffset = number;
     else if (tag === duplicateTag) duplicate = number !== 0;
-    else if (tag === appendTimeTag || tag === digestTag) at += number;
+    else if (tag === appendTimeTag || tag === digestTag) field.at += number;
   }
   return { startOffset, nextOffset, duplicate };
+}
+
+/** The inverse of `encodeAppendResponse`. Undefined if the response has other fields, as that of a duplicate does. */
+export function decodeAppendResponse(response: Uint8Array): AppendReceipt | undefined {
+  const field = new FieldCursor(response);
+  const streamId = field.take(streamIdTag) ?? 0;
+  const startOffset = field.take(startOffsetTag);
+  const nextOffset = field.take(nextOffsetTag);
+  const index = field.take(indexTag);
+  if (startOffset === undefined || nextOffset === undefined || index === undefined) return undefined;
+  if (field.take(appendTimeTag) === undefined) return undefined;
+  const appendTimeMicros = (field.take(secondsTag) ?? 0) * 1e6 + (field.take(nanosTag) ?? 0) / 1000;
+  if (field.take(digestTag) !== response.length - field.at) return undefined;
+  return { streamId, startOffset, nextOffset, index, appendTimeMicros, digest: response.subarray(field.at) };
+}
+
+/** Reads fields that start with a one-byte tag and a varint: the value, or its length. */
+class FieldCursor {
+  at = 0;
+  tag = 0;
+  number = 0;
+  readonly #bytes: Uint8Array;
+
+  constructor(bytes: Uint8Array) {
+    this.#bytes = bytes;
+  }
+
+  /** Returns false at the end. */
+  next(): boolean {
+    const bytes = this.#bytes;
+    if (this.at >= bytes.length) return false;
+    this.tag = bytes[this.at++] ?? 0;
+    let number = 0;
+    let byte = 0x80;
+    for (let scale = 1; byte >= 0x80 && this.at < bytes.length; scale *= 128) {
+      byte = bytes[this.at++] ?? 0;
+      number += (byte & 0x7f) * scale;
+    }
+    this.number = number;
+    return true;
+  }
+
+  /** The number of the next field, if that field has this tag. */
+  take(tag: number): number | undefined {
+    return this.#bytes[this.at] === tag && this.next() ? this.number : undefined;
+  }
 }

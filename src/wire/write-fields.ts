@@ -5,8 +5,8 @@
  */
 import { varintBytes, writeVarint } from "../base/varint.ts";
 
-const secondsTag = 0x08;
-const nanosTag = 0x10;
+export const secondsTag = 0x08;
+export const nanosTag = 0x10;
 
 /** Writes a one-byte tag and a varint, which is either the field's value or the length of the data that follows. */
 export function writeField(tag: number, value: number, into: Uint8Array, at: number): number {

@@ -155,6 +155,25 @@ test("middleware that a program adds to the app sees the calls of every front on
   ]);
 });
 
+test("middleware can read the response of an append, and clients get the same response with or without it", async (t) => {
+  const node = await startTestNode();
+  t.after(() => node.close());
+  const append = async () => {
+    const response = await appendByRest(node, { origin: "http://localhost:3000" });
+    const headers = [...response.headers].filter(([name]) => !/^(date|content-length|tailrace-request-id)$/.test(name));
+    return { status: response.status, headers, fields: Object.keys(await response.json()) };
+  };
+  const without = await append();
+  const seen: unknown[] = [];
+  node.api.app.use(async (c, next) => {
+    await next();
+    seen.push(c.res instanceof Response && (await c.res.clone().json()).nextOffset);
+  });
+
+  assert.deepEqual(await append(), without);
+  assert.deepEqual(seen, ["2"]);
+});
+
 test("middleware can reject calls before they have any effect", async (t) => {
   const node = await startTestNode();
   t.after(() => node.close());

@@ -17,6 +17,7 @@ import { restError } from "../front/rest/problems.ts";
 import { restPaths, serveRest } from "../front/rest/routes.ts";
 import { createRpcFront } from "../front/rpc/rpc.ts";
 import { WebRequest } from "../front/web-request.ts";
+import { type AnyResponse, WebResponse } from "../front/web-response.ts";
 import { traceIdOf } from "../service/call/call.ts";
 import { Gate, type GateOptions } from "./gate.ts";
 import { Mounting } from "./mounting.ts";
@@ -37,7 +38,7 @@ export interface AppOptions extends GateOptions {
 }
 
 /** Returns the response, or undefined if the front writes it to the exchange itself. */
-type Serve = (request: WebRequest) => Response | Promise<Response> | undefined;
+type Serve = (request: WebRequest) => Response | Promise<AnyResponse> | undefined;
 
 export function createApp(api: FrontContext, options: AppOptions): App {
   const rpcs = createRpcFront(api);
@@ -80,7 +81,13 @@ export function createApp(api: FrontContext, options: AppOptions): App {
 
   /** @param path The route, without the prefix at which a host server has mounted the app. */
   function enter(c: Context, path: string | undefined, serve: Serve): Response | Promise<Response> {
-    if (c.env instanceof WebRequest) return serve(c.env) ?? RESPONSE_ALREADY_SENT;
+    if (c.env instanceof WebRequest) {
+      const result = serve(c.env) ?? RESPONSE_ALREADY_SENT;
+      if (!(result instanceof Promise)) return result;
+      // Without middleware, Hono passes the result to `respond` untouched.
+      if (!c.env.hasMiddleware) return result as Promise<Response>;
+      return result.then((response) => (response instanceof WebResponse ? response.toResponse() : response));
+    }
     return mounting.serve(c, path, (exchange) => {
       const request = new WebRequest(exchange, c.req.url);
       respond(request, () => serve(request));
@@ -101,7 +108,6 @@ export function createApp(api: FrontContext, options: AppOptions): App {
 
   /** Sends the response that `serve` returns, unless a front has answered the request itself. */
   function respond(request: WebRequest, serve: () => ReturnType<Serve>): void {
-    const { exchange } = request;
     let result: ReturnType<Serve>;
     try {
       result = serve();
@@ -109,11 +115,17 @@ export function createApp(api: FrontContext, options: AppOptions): App {
       result = gate.invalidUrl(request, error);
     }
     if (request.isAnswered) return;
-    const send = async (response: Response | undefined) => {
-      if (request.isAnswered) return;
-      const taken = (bytes: number) => api.responseMemory.taken(exchange, bytes);
-      await exchange.respond(present(response, "a request is answered"), taken).finally(() => exchange.handlerEnded());
-    };
-    void Promise.resolve(result).then(send);
+    void Promise.resolve(result).then((response) => {
+      if (!request.isAnswered) void send(request.exchange, present(response, "a request is answered"));
+    });
+  }
+
+  async function send(exchange: Exchange, response: AnyResponse): Promise<void> {
+    try {
+      if (response instanceof WebResponse) response.sendTo(exchange);
+      else await exchange.respond(response, (bytes) => api.responseMemory.taken(exchange, bytes));
+    } finally {
+      exchange.handlerEnded();
+    }
   }
 }

@@ -44,7 +44,7 @@ class MiddlewareFirstRouter implements Router<Entry> {
   add(method: string, path: string, [handler, route]: Entry): void {
     // As in Hono's own helpers, a route's handler that takes `next` counts as middleware, too.
     const isMiddleware = this.#isAddingMiddleware || handler.length > 1;
-    if (isMiddleware) this.#middleware.push([method, path, [unlessForwarded(handler), route]]);
+    if (isMiddleware) this.#middleware.push([method, path, [onOwnPort(handler), route]]);
     else this.#routes.push([method, path, [handler, route]]);
     this.#built = undefined;
   }
@@ -58,8 +58,13 @@ class MiddlewareFirstRouter implements Router<Entry> {
   }
 }
 
-/** A call that another node forwards has passed the middleware of that node, and no longer has the client's headers. */
-function unlessForwarded(middleware: H): H {
-  return (c: Context, next: Next) =>
-    c.env instanceof WebRequest && c.env.exchange.isForwarded ? next() : middleware(c, next);
+/** Adapts middleware to the requests of the node's own port. */
+function onOwnPort(middleware: H): H {
+  return (c: Context, next: Next) => {
+    if (!(c.env instanceof WebRequest)) return middleware(c, next);
+    // A call that another node forwards has passed the middleware of that node, and no longer has the client's headers.
+    if (c.env.exchange.isForwarded) return next();
+    c.env.hasMiddleware = true;
+    return middleware(c, next);
+  };
 }

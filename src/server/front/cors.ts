@@ -1,6 +1,7 @@
 import { cors as connectCors } from "@connectrpc/connect";
 import type { Exchange, ResponseHeaders } from "../../http/exchange.ts";
 import type { PageOrigins } from "./page-origins.ts";
+import type { AnyResponse } from "./web-response.ts";
 
 /** How long browsers may cache a preflight response, in seconds. Chrome allows at most 7,200. */
 const preflightMaxAgeS = 7200;
@@ -27,7 +28,7 @@ const varyByOrigin = Object.freeze({ vary: "Origin" });
 export interface Cors {
   preflight(exchange: Exchange): Response;
   /** Adds the headers that let a page of this origin read the response. */
-  allow(response: Response, origin: string | undefined): void;
+  allow(response: AnyResponse, origin: string | undefined): void;
   /** The same headers, for a response that is written to its exchange. Undefined if they need none. */
   headersFor(origin: string | undefined): ResponseHeaders | undefined;
 }

@@ -8,18 +8,24 @@
 import { type Exchange, hostOf, requestHeadersOf } from "../../http/exchange.ts";
 import { invalidField } from "../../model/errors.ts";
 
-/** A path that no URL parser changes: none of its segments begins with a dot. */
-const plainPath = /^(\/[\w~-][\w.~-]*)+\/?$/;
+/** A path and query that no URL parser changes: no segment begins with a dot, and no character needs an escape. */
+const plainTarget = /^(?:\/[\w~-][\w.~-]*)+\/?(?:\?[\w.~%&=+:,-]+)?$/;
+
+/** Most requests name the same host, so the last valid one is not parsed again. */
+let lastHost = { host: "localhost", origin: "http://localhost" };
 
 export class WebRequest implements Pick<Request, "method" | "url" | "headers" | "body"> {
   readonly exchange: Exchange;
   /** HEAD counts as GET. Otherwise Hono would drop the response's body, and the content length would be lost. */
   readonly method: string;
   readonly body = null;
-  /** The path, if the request has no query and needs no parsing. */
+  /** The path, if the request's path and query need no parsing. */
   readonly plainPath: string | undefined;
+  readonly hasQuery: boolean;
   /** Set by a front that writes its response to the exchange itself. */
   isAnswered = false;
+  /** Set when the request passes middleware, which expects a real `Response`. */
+  hasMiddleware = false;
   #url: string | undefined;
   #headers: Headers | undefined;
   #query: URLSearchParams | undefined;
@@ -31,12 +37,16 @@ export class WebRequest implements Pick<Request, "method" | "url" | "headers" | 
     this.#hostUrl = hostUrl;
     this.exchange = exchange;
     this.method = exchange.method === "HEAD" ? "GET" : exchange.method;
-    this.plainPath = plainPath.test(exchange.url) ? exchange.url : undefined;
+    const { url } = exchange;
+    const queryAt = url.indexOf("?");
+    this.hasQuery = queryAt >= 0;
+    this.plainPath = plainTarget.test(url) ? url.slice(0, this.hasQuery ? queryAt : undefined) : undefined;
   }
 
   /** @throws {TailraceError} `invalid_field`: the host or the path is not valid in a URL. */
   get url(): string {
-    this.#url ??= this.plainPath === undefined ? parsedUrl(this.exchange) : originOf(this.exchange) + this.plainPath;
+    const { exchange } = this;
+    this.#url ??= this.plainPath === undefined ? parsedUrl(exchange) : originOf(exchange) + exchange.url;
     return this.#url;
   }
 
@@ -51,7 +61,11 @@ export class WebRequest implements Pick<Request, "method" | "url" | "headers" | 
   }
 
   get query(): URLSearchParams {
-    this.#query ??= this.plainPath === undefined ? new URL(this.url).searchParams : new URLSearchParams();
+    const { plainPath, exchange } = this;
+    this.#query ??=
+      plainPath === undefined
+        ? new URL(this.url).searchParams
+        : new URLSearchParams(exchange.url.slice(plainPath.length));
     return this.#query;
   }
 
@@ -86,9 +100,13 @@ function parsedUrl(exchange: Exchange): string {
  */
 function originOf(exchange: Exchange): string {
   const host = hostOf(exchange) || "localhost";
+  if (host === lastHost.host) return lastHost.origin;
   if (/^[a-z][a-z0-9-]*(:[1-5]?\d{1,4})?$/.test(host)) return `http://${host}`;
   const url = `http://${host}/`;
-  if (URL.canParse(url) && !/[/?#@\\]/.test(host)) return new URL(url).origin;
+  if (URL.canParse(url) && !/[/?#@\\]/.test(host)) {
+    lastHost = { host, origin: new URL(url).origin };
+    return lastHost.origin;
+  }
   if (exchange.isHttp2) return "http://localhost";
   const why = `${JSON.stringify(host.slice(0, 200))} is not a host name or an address`;
   throw invalidField("host", why, "Send the node's host name, with the port unless it is 80 or 443");

@@ -198,7 +198,8 @@ export function encodingName(text: string): string {
  * @throws {TailraceError} `not_built`: an encoding isn't supported.
  */
 export function encodingsIn(header: string | undefined): string[] {
-  const names = (header ?? "").split(",").map(encodingName);
+  if (header === undefined) return [];
+  const names = header.split(",").map(encodingName);
   const compressed = names.filter((name) => name !== "" && name !== "identity");
   if (compressed.length > encodingsMax) {
     const why = `it names ${compressed.length} encodings, more than ${encodingsMax}`;

@@ -11,6 +11,7 @@ import { durableStreams } from "../../service/operations/durable-streams.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import { bodyOf } from "../rest/request.ts";
 import type { WebRequest } from "../web-request.ts";
+import { WebResponse } from "../web-response.ts";
 import { appendOptionsIn } from "./headers.ts";
 import { payloadOf } from "./messages.ts";
 import { type HeaderFields, positionHeaders } from "./reply.ts";
@@ -20,7 +21,7 @@ export async function appendBody(
   api: FrontContext,
   call: HttpCall,
   stream: string,
-): Promise<Response> {
+): Promise<WebResponse> {
   const options = appendOptionsIn(web);
   const body = await bodyOf(web, api, call);
   const isBareClose = body.length === 0 && options.close === true;
@@ -40,7 +41,7 @@ export async function appendBody(
     headers["producer-seq"] ??= String(producer.sequence);
   }
   // Only for a producer, the status tells new records from a duplicate.
-  return new Response(null, { status: producer === undefined || duplicate || isBareClose ? 204 : 200, headers });
+  return new WebResponse(producer === undefined || duplicate || isBareClose ? 204 : 200, headers);
 }
 
 function declaredType(web: WebRequest): string {

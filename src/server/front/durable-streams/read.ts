@@ -5,6 +5,7 @@
  * cursor continues a live read. It is served from this node's copy, without asking the leader.
  * @module
  */
+
 import { anyBytesType, mediaTypeOf } from "../../../model/content-type.ts";
 import { invalidField } from "../../../model/errors.ts";
 import type { Start } from "../../../stream/types.ts";
@@ -15,6 +16,7 @@ import { maxBytesOf, type ReadQuery } from "../../service/operations/requests.ts
 import { cacheBriefly, matchesTag, noStore } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import type { WebRequest } from "../web-request.ts";
+import { type AnyResponse, WebResponse } from "../web-response.ts";
 import { bodyOfSlices } from "./messages.ts";
 import { nextCursor, parseCursor, parseOffset } from "./offsets.ts";
 import { type HeaderFields, positionHeaders } from "./reply.ts";
@@ -55,7 +57,7 @@ export async function readOnce(
   call: HttpCall,
   stream: string,
   { live, start, cursor }: Reading,
-): Promise<Response> {
+): Promise<AnyResponse> {
   const isPoll = live === "long-poll";
   if (start.at === "latest" && !isPoll) return await readNow(api, call, stream);
   const isContinued = isPoll && cursor > 0 && start.at === "offset";
@@ -75,19 +77,20 @@ export async function readOnce(
   const headers: HeaderFields = { ...positionHeaders(nextOffset, isAtClose), "cache-control": noStore };
   if (isUpToDate) headers["stream-up-to-date"] = "true";
   if (isPoll && !isAtClose) headers["stream-cursor"] = String(nextCursor(cursor, streamId, api.clock.nowMicros()));
-  if (isPoll && isEmpty) return new Response(null, { status: 204, headers });
+  if (isPoll && isEmpty) return new WebResponse(204, headers);
 
   if (start.at !== "latest") {
     // A cached end of the stream would hide a client's own writes, unless the reader goes on to poll from there.
     const isReusable = !isEmpty && (isContinued || !isUpToDate);
     headers["cache-control"] = cacheBriefly(api, answer, { stream, isReusable });
     headers["etag"] = entityTag(answer, isUpToDate);
-    if (matchesTag(web.header("if-none-match"), headers["etag"])) return new Response(null, { status: 304, headers });
+    if (matchesTag(web.header("if-none-match"), headers["etag"])) return new WebResponse(304, headers);
   }
   const contentType = answer.keeping.contentType || anyBytesType;
   const body = bodyOfSlices(batches, mediaTypeOf(contentType));
   api.responseMemory.correct(call.channel, body.length);
-  return new Response(body, { headers: { ...headers, "content-type": contentType } });
+  headers["content-type"] = contentType;
+  return new WebResponse(200, headers, body);
 }
 
 /** The end of the stream, without messages. */

@@ -2,6 +2,7 @@
  * The front of the Durable Streams protocol. docs/reference/durable-streams.md says how it maps onto streams.
  * @module
  */
+
 import { create } from "@bufbuild/protobuf";
 import { DeleteStreamRequestSchema } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import type { Endpoint } from "../../service/call/endpoint.ts";
@@ -13,6 +14,7 @@ import { unsupportedMethod } from "../rest/problems.ts";
 import { decodedName, pathOf } from "../rest/request.ts";
 import { serveDirect, serveUnknown, serveWeb, type WebProtocol } from "../rest/web-call.ts";
 import type { WebRequest } from "../web-request.ts";
+import type { AnyResponse } from "../web-response.ts";
 import { appendBody } from "./append.ts";
 import { createStream } from "./create.ts";
 import { followStream } from "./events.ts";
@@ -24,7 +26,7 @@ export const durableStreamsPattern = `${durableStreamsPrefix}*`;
 
 interface Route {
   readonly endpoint: Endpoint;
-  readonly serve: (web: WebRequest, api: FrontContext, call: HttpCall, name: string) => Promise<Response>;
+  readonly serve: (web: WebRequest, api: FrontContext, call: HttpCall, name: string) => Promise<AnyResponse>;
 }
 
 /** @param operation A route is admitted and audited like the operation that it runs, but under its own name. */
@@ -48,7 +50,7 @@ const methods = ["PUT", "POST", "GET", "HEAD", "DELETE"] as const;
 
 const protocol: WebProtocol = { name: "durable_streams", headers: safetyHeaders, errorResponse };
 
-export function serveDurableStreams(api: FrontContext, web: WebRequest): Promise<Response> | undefined {
+export function serveDurableStreams(api: FrontContext, web: WebRequest): Promise<AnyResponse> | undefined {
   const method = methods.find((known) => known === web.exchange.method);
   if (method === undefined) {
     return serveUnknown(api, web, durableStreamsPattern, (requestId) => unsupportedMethod(web, methods, { requestId }));

@@ -17,6 +17,7 @@ import { restError, unsupportedMethod } from "../rest/problems.ts";
 import { json } from "../rest/request.ts";
 import { serveUnknown, serveWeb } from "../rest/web-call.ts";
 import type { WebRequest } from "../web-request.ts";
+import type { AnyResponse } from "../web-response.ts";
 
 const headers = { "cache-control": noStore };
 
@@ -54,7 +55,7 @@ export function createPages(registry: Registry, version: string): ReadonlyMap<st
 }
 
 /** @param page Undefined if no route matched. */
-export function servePage(api: FrontContext, web: WebRequest, page: Page | undefined): Promise<Response> {
+export function servePage(api: FrontContext, web: WebRequest, page: Page | undefined): Promise<AnyResponse> {
   if (page === undefined) {
     const message = `There is no route for ${withoutTokenSecrets(web.path).slice(0, 200)}`;
     const todo = "See /openapi.json for all paths";

@@ -7,16 +7,18 @@
  * @module
  */
 
-import { fromBinary, type JsonObject, toJson } from "@bufbuild/protobuf";
+import { toJsonString } from "@bufbuild/protobuf";
 import { invalidField } from "../../../model/errors.ts";
 import { RecordFields } from "../../../model/record-fields.ts";
 import { RecordsWriter } from "../../../model/records-writer.ts";
-import { type AppendResponse, AppendResponseSchema, Routing } from "../../../wire/gen/tailrace/v1/log_pb.ts";
+import { AppendResponseSchema, Routing } from "../../../wire/gen/tailrace/v1/log_pb.ts";
+import { receiptJson } from "../../../wire/receipt-json.ts";
 import { decompressChunks, encodingHeader, encodingsIn } from "../../protocol/compression.ts";
 import { RequestBody } from "../../protocol/request-body.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import type { WebRequest } from "../web-request.ts";
+import { WebResponse } from "../web-response.ts";
 import { bodyBatches, type Pace, wholePayload } from "./body-batches.ts";
 import type { BodyFormat, SplitFormat } from "./body-splitters.ts";
 import { BodyUpload, type UploadTarget } from "./body-upload.ts";
@@ -31,14 +33,14 @@ import {
   queryOf,
   routingOf,
 } from "./query.ts";
-import { allFields, bodyOf, json, streamOf } from "./request.ts";
+import { allFields, bodyOf, streamOf } from "./request.ts";
 
 const parameters = ["split", "key_field", "time_field", "stream_id", "routing", ...conditionNames, ...creationNames];
 
 /** Content types of newline-delimited JSON. */
 const jsonLinesType = /^application\/(x-)?(ndjson|jsonl|jsonlines|json-lines)$/;
 
-export async function appendBody(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Response> {
+export async function appendBody(web: WebRequest, api: FrontContext, call: HttpCall): Promise<WebResponse> {
   const stream = streamOf(web);
   const query = queryOf(web, parameters);
   const split = splitOf(web, query);
@@ -53,17 +55,15 @@ export async function appendBody(web: WebRequest, api: FrontContext, call: HttpC
     const upload = await appendStreamed(web, api, call, target, { split, fields }, paceOf(web, api, query));
     const { receipt, recordCount, batchCount } = upload;
     if (receipt === undefined) throw invalidField("body", "it holds no record", "Send at least one record");
-    return receiptResponse(receipt, { ...(batchCount > 1 && { recordCount, batchCount }), ...fields?.missing });
+    const counts = { ...(batchCount > 1 && { recordCount, batchCount }), ...fields?.missing };
+    return receiptResponse(toJsonString(AppendResponseSchema, receipt, allFields), counts);
   }
   const body = await bodyOf(web, api, call);
   // An empty body is an empty record, unless it closes the stream.
   const isRecord = split === undefined && !(options.close && body.length === 0);
   const payload = isRecord ? oneRecord(body, fields) : wholePayload(body, { split: split ?? "lines", fields });
-  const receipt = fromBinary(
-    AppendResponseSchema,
-    await api.pipeline.run(logService.append, { ...target, payload }, call),
-  );
-  return receiptResponse(receipt, { ...fields?.missing });
+  const receipt = await api.pipeline.run(logService.append, { ...target, payload }, call);
+  return receiptResponse(receiptJson(receipt), fields && { ...fields.missing });
 }
 
 /** How to split the body. Undefined if the body is one record. @throws {TailraceError} `invalid_field`. */
@@ -129,12 +129,12 @@ async function appendStreamed(
 function oneRecord(value: Uint8Array, fields: RecordFields | undefined): Uint8Array {
   const writer = new RecordsWriter(value.length + 16);
   writer.add(value, 0, value.length, fields?.encode(value));
-  return writer.take();
+  return writer.view;
 }
 
-/** Counts are strings of digits, like the offsets. */
-function receiptResponse(receipt: AppendResponse, counts: Readonly<Record<string, number>>): Response {
-  const body = toJson(AppendResponseSchema, receipt, allFields) as JsonObject;
-  for (const [name, count] of Object.entries(counts)) body[name] = String(count);
-  return json(JSON.stringify(body), {});
+/** Adds the counts to the receipt's JSON object. They are strings of digits, like the offsets. */
+function receiptResponse(receipt: string, counts: Readonly<Record<string, number>> | undefined): WebResponse {
+  const members = counts && Object.entries(counts).map(([name, count]) => `,"${name}":"${count}"`);
+  const body = members === undefined ? receipt : `${receipt.slice(0, -1)}${members.join("")}}`;
+  return new WebResponse(200, { "content-type": "application/json" }, Buffer.from(body));
 }

@@ -26,6 +26,7 @@ export type Query = Map<string, string>;
 /** The query's parameters. Unknown ones are rejected: a read with a misspelled limit would return too much. */
 export function queryOf(web: WebRequest, known: readonly string[], repeatable: readonly string[] = []): Query {
   const query: Query = new Map();
+  if (!web.hasQuery) return query;
   for (const [name, value] of web.query) {
     if (!known.includes(name)) {
       const hint = known.length === 0 ? "Leave it out" : `Use ${known.join(", ")}`;
@@ -88,6 +89,7 @@ export const creationNames = ["content_type", "expires_at", "idle_ttl"] as const
 
 /** Undefined if the query has none of `creationNames`. */
 export function creationSettingsIn(query: Query): Partial<StreamSettings> | undefined {
+  if (query.size === 0) return undefined;
   const [contentType, expiresAt, idleTtl] = creationNames.map((name) => query.get(name));
   if ((contentType ?? expiresAt ?? idleTtl) === undefined) return undefined;
   return {
@@ -111,6 +113,7 @@ function secondsOf(name: string, text: string): number {
 
 /** The conditions of an append: the same fields as in an AppendRequest. */
 export function conditionsIn(query: Query): AppendOptions {
+  if (query.size === 0) return {};
   const [fence, writerSequence] = [query.get("fence"), query.get("writer_sequence")];
   // Decoding has replaced each invalid byte with this character, so different sequences would compare as equal.
   if (writerSequence?.includes("\uFFFD"))

@@ -56,6 +56,7 @@ export function decodedName(encoded: string): string {
 
 /** The raw path, because a URL parser would resolve `..` in it. */
 export function pathOf(web: WebRequest): string {
+  if (web.plainPath !== undefined) return web.plainPath;
   const received = web.exchange.url;
   const url = received.startsWith("/v1/") ? received : web.url.replace(/^[a-z]+:\/\/[^/]*/, "");
   const [path = ""] = url.split("?", 1);
@@ -63,12 +64,13 @@ export function pathOf(web: WebRequest): string {
 }
 
 /** The decompressed body. `request_max_bytes` limits its size before and after decompression. */
-export async function bodyOf(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Uint8Array> {
+export function bodyOf(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Uint8Array> {
   const { requestMaxBytes: maxBytes } = api.limits;
   const encodings = encodingsIn(web.header("content-encoding"));
   const body = new PlainBody(maxBytes, web.header("content-length"));
-  const bytes = await receiveMessage(api, call, body);
-  return await decompress(bytes, encodings, { maxBytes, memory: api.bodyMemory });
+  const received = receiveMessage(api, call, body);
+  if (encodings.length === 0) return received;
+  return received.then((bytes) => decompress(bytes, encodings, { maxBytes, memory: api.bodyMemory }));
 }
 
 /** Makes protobuf's JSON include fields that are 0, false or empty, because scripts expect them. */

@@ -11,6 +11,7 @@ import { logService } from "../../service/operations/log-service.ts";
 import { streamService } from "../../service/operations/streams.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import type { WebRequest } from "../web-request.ts";
+import type { AnyResponse } from "../web-response.ts";
 import { appendBody } from "./append.ts";
 import { followOne, followSeveral, wantsEvents } from "./events.ts";
 import { messageRoutes, serveMessage } from "./message-route.ts";
@@ -23,7 +24,7 @@ import { serveDirect, serveUnknown, serveWeb } from "./web-call.ts";
 
 interface Route {
   readonly endpoint: Endpoint;
-  readonly serve: (web: WebRequest, api: FrontContext, call: HttpCall) => Promise<Response>;
+  readonly serve: (web: WebRequest, api: FrontContext, call: HttpCall) => Promise<AnyResponse>;
 }
 
 interface EventsRoute {
@@ -75,7 +76,7 @@ const streamsPattern = `${restPrefix}*`;
 export const restPaths = [...Object.keys(routes).filter((path) => !path.startsWith(streamPath)), streamsPattern];
 
 /** @param pattern One of `restPaths`. */
-export function serveRest(api: FrontContext, web: WebRequest, pattern: string): Promise<Response> | undefined {
+export function serveRest(api: FrontContext, web: WebRequest, pattern: string): Promise<AnyResponse> | undefined {
   const part = pattern === streamsPattern ? partOf(web) : undefined;
   const path = part === undefined ? pattern : streamPath + (part === "stream" ? "" : `/${part}`);
   const byMethod = routes[path] ?? {};

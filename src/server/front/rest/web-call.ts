@@ -1,13 +1,15 @@
 /**
- * Connects a plain HTTP request to the pipeline: the result is a `Response`, and an error is a problem document.
+ * Connects a plain HTTP request to the pipeline: the result is a response, and an error is a problem document.
  * @module
  */
+
 import type { ConnectError } from "@connectrpc/connect";
 import type { Endpoint } from "../../service/call/endpoint.ts";
 import type { Protocol } from "../../service/metrics/api-metrics.ts";
 import type { Outcome } from "../../service/pipeline.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import type { WebRequest } from "../web-request.ts";
+import type { AnyResponse } from "../web-response.ts";
 import { eventRejection } from "./events.ts";
 import { restError } from "./problems.ts";
 import { rejectedOutcome } from "./request.ts";
@@ -31,13 +33,14 @@ export function serveWeb(
   api: FrontContext,
   web: WebRequest,
   endpoint: Endpoint,
-  serve: (call: HttpCall) => Promise<Response>,
+  serve: (call: HttpCall) => Promise<AnyResponse>,
   protocol = rest,
-): Promise<Response> {
+): Promise<AnyResponse> {
   const { exchange } = web;
   return new Promise((resolve) => {
-    const send = (response: Response, ids: Readonly<Record<string, string>>) => {
-      for (const [name, value] of Object.entries({ ...protocol.headers, ...ids })) response.headers.set(name, value);
+    const send = (response: AnyResponse, ids: Readonly<Record<string, string>>) => {
+      setHeaders(response, protocol.headers);
+      setHeaders(response, ids);
       api.cors.allow(response, exchange.header("origin"));
       resolve(response);
     };
@@ -54,6 +57,10 @@ export function serveWeb(
       },
     });
   });
+}
+
+function setHeaders({ headers }: AnyResponse, added: Readonly<Record<string, string>>): void {
+  for (const name in added) headers.set(name, added[name] as string);
 }
 
 /**
@@ -97,7 +104,7 @@ export function serveUnknown(
   web: WebRequest,
   pattern: string,
   respond: (requestId: string) => Response,
-): Promise<Response> {
+): Promise<AnyResponse> {
   const isAppend = rejectedOutcome(web.method, web.path) !== undefined;
   const endpoint: Endpoint = { name: "unknown", pattern, needs: { of: "admission" }, isQuiet: true, isAppend };
   return serveWeb(api, web, endpoint, async (call) => respond(call.id));

@@ -39,7 +39,7 @@ function send(caller: string, method: string, target: string, body?: string, hea
 }
 
 /** A request for each route, and the callers that get through. */
-const requests: Record<keyof typeof routes, [method: string, query: string, allowed: string[]]> = {
+const requests: Record<keyof typeof routes | "SSE", [method: string, query: string, allowed: string[]]> = {
   PUT: ["PUT", "", ["create"]],
   POST: ["POST", "", ["append"]],
   GET: ["GET", "?offset=-1&live=long-poll", ["view", "read"]],
@@ -71,6 +71,16 @@ test("a PUT with a body or a close needs `append`, and creates nothing without i
   assert.equal((await send("owner", "HEAD", "own/filled")).status, 404);
   const { status, headers } = await send("owner", "PUT", "own/filled", "body");
   assert.deepEqual([status, headers["location"]], [201, `${node.url}/v1/stream/own/filled`]);
+});
+
+test("a fork needs `read` on its source, and `create` and `append` on its name", options, async () => {
+  for (const name of ["own/source", "public/source", "other/source"]) await send("admin", "PUT", name, "secret");
+  const fork = async (caller: string, source: string) =>
+    (await send(caller, "PUT", "own/fork", undefined, { "stream-forked-from": `/v1/stream/${source}` })).status;
+  for (const source of ["other/source", "other/missing", "public/source"])
+    assert.equal(await fork("owner", source), 403);
+  for (const caller of operations) assert.equal(await fork(caller, "own/source"), 403);
+  assert.equal(await fork("owner", "own/source"), 201);
 });
 
 test("a caller who may not view a stream learns neither its end nor its settings", options, async () => {

@@ -133,6 +133,16 @@ describe("a PUT", () => {
   });
 });
 
+test("a deleted source keeps its name only for this protocol", options, async () => {
+  await client.stream("source", { codec: text }).append("abc");
+  const forking = { "stream-forked-from": "/v1/stream/source", "content-type": "application/octet-stream" };
+  assert.equal((await send("PUT", "branch", forking, "d")).status, 201);
+  await send("DELETE", "source");
+  assert.deepEqual([(await send("GET", "source")).status, (await send("PUT", "source")).status], [410, 409]);
+  await client.stream("source", { codec: text }).append("new");
+  assert.deepEqual([(await send("GET", "source")).body, await valuesOf("branch")], ["new", ["abc", "d"]]);
+});
+
 test("a text above the size of a record is one batch, split between characters", options, async () => {
   const long = `a${"€".repeat(700_000)}`;
   await send("PUT", "long", plain);

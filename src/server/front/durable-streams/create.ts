@@ -17,16 +17,10 @@ import { logService } from "../../service/operations/log-service.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import { bodyOf } from "../rest/request.ts";
 import type { WebRequest } from "../web-request.ts";
+import { forkPointIn, forkStream } from "./fork.ts";
 import { isClosing, producerIdOf, settingsIn } from "./headers.ts";
 import { payloadOf } from "./messages.ts";
 import { positionHeaders } from "./reply.ts";
-
-/** A stream after its creation. */
-interface Target extends CreatedStream {
-  readonly name: string;
-  /** The offset of the stream's own first record: above 0 in a fork. */
-  readonly firstOffset: number;
-}
 
 interface End {
   readonly nextOffset: number;
@@ -40,17 +34,21 @@ export async function createStream(
   name: string,
 ): Promise<Response> {
   const settings = settingsIn(web);
+  const forkPoint = forkPointIn(web);
   const close = isClosing(web);
   const body = await bodyOf(web, api, call);
   // A request that can't be completed must not leave an empty stream behind.
   const declared = settings.contentType && checkedPayload(api, body, settings.contentType);
   if (body.length > 0 || close) await api.pipeline.hold(logService.append, name, call);
 
-  const target = { name, firstOffset: 0, ...(await api.pipeline.run(durableStreams.create, { name, settings }, call)) };
+  const creation = { name, settings };
+  const target = await (forkPoint
+    ? forkStream(api, call, creation, forkPoint)
+    : api.pipeline.run(durableStreams.create, creation, call));
   const { created, contentType } = target;
   const payload = declared || checkedPayload(api, body, contentType);
   let end = created ? { nextOffset: target.firstOffset, isClosed: false } : undefined;
-  if (payload.length > 0 || (close && created)) end = await appendFirst(api, call, target, { payload, close });
+  if (payload.length > 0 || (close && created)) end = await appendFirst(api, call, target, { name, payload, close });
   if (!created && api.permissions.allows(call, "view", name)) {
     end = await api.pipeline.run(durableStreams.head, { name }, call);
   }
@@ -74,8 +72,8 @@ function checkedPayload({ limits }: FrontContext, body: Uint8Array, contentType:
 async function appendFirst(
   api: FrontContext,
   call: HttpCall,
-  { name, streamId, created, firstOffset }: Target,
-  { payload, close }: { readonly payload: Uint8Array; readonly close: boolean },
+  { streamId, created, firstOffset }: CreatedStream,
+  { name, payload, close }: { readonly name: string; readonly payload: Uint8Array; readonly close: boolean },
 ): Promise<End | undefined> {
   const producer = { id: asThrowawayId(producerIdOf(payload)), epoch: 0, sequence: 0 };
   const options = { field: "body", producer, expectedOffset: firstOffset, ...(close && { close }) };

@@ -11,6 +11,9 @@ import type { AppendOptions } from "../../../stream/types.ts";
 import type { FixedSettings } from "../../service/operations/durable-streams.ts";
 import type { WebRequest } from "../web-request.ts";
 
+/** The path of a stream is this prefix and its name. */
+export const durableStreamsPrefix = "/v1/stream/";
+
 /** The log stores an epoch in 32 bits. */
 const epochMax = 2 ** 32 - 1;
 

@@ -6,6 +6,7 @@ import type { ConnectError } from "@connectrpc/connect";
 import { Code } from "@connectrpc/connect";
 import type { ErrorDetail } from "../../../wire/gen/tailrace/v1/error_pb.ts";
 import { detailOf, reasonOf } from "../../protocol/errors.ts";
+import type { FrontContext } from "../context.ts";
 import { restError } from "../rest/problems.ts";
 import type { WebRequest } from "../web-request.ts";
 import { formatOffset } from "./offsets.ts";
@@ -25,9 +26,9 @@ export function positionHeaders(nextOffset: number, isClosed: boolean): HeaderFi
   return isClosed ? { "stream-next-offset": offset, "stream-closed": "true" } : { "stream-next-offset": offset };
 }
 
-export function errorResponse(web: WebRequest, failure: ConnectError): Response {
+export function errorResponse(web: WebRequest, failure: ConnectError, api: FrontContext): Response {
   const detail = detailOf(failure);
-  const response = restError(failure, statusOf(web, failure, detail));
+  const response = restError(failure, statusOf(web, failure, api));
   for (const [name, value] of Object.entries(detail ? headersOf(web, detail, response.status) : {})) {
     response.headers.set(name, value);
   }
@@ -35,8 +36,15 @@ export function errorResponse(web: WebRequest, failure: ConnectError): Response 
 }
 
 /** Undefined if the status is that of REST. */
-function statusOf(_web: WebRequest, failure: ConnectError, detail: ErrorDetail | undefined): number | undefined {
+function statusOf(web: WebRequest, failure: ConnectError, api: FrontContext): number | undefined {
+  const detail = detailOf(failure);
   switch (detail && reasonOf(detail)) {
+    case "stream_not_found": {
+      const state = api.state();
+      if (state.kind !== "serving" || !state.streams.hasForks(detail?.stream ?? "")) return undefined;
+      // The stream of a PUT that wasn't found is the source of a fork.
+      return web.method === "PUT" ? 409 : 410;
+    }
     case "below_log_start":
       return 410;
     case "stale_epoch":

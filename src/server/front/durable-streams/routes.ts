@@ -18,10 +18,10 @@ import type { AnyResponse } from "../web-response.ts";
 import { appendBody } from "./append.ts";
 import { createStream } from "./create.ts";
 import { followStream } from "./events.ts";
+import { durableStreamsPrefix } from "./headers.ts";
 import { describeStream, readingIn, readOnce } from "./read.ts";
 import { errorResponse, safetyHeaders } from "./reply.ts";
 
-export const durableStreamsPrefix = "/v1/stream/";
 export const durableStreamsPattern = `${durableStreamsPrefix}*`;
 
 interface Route {

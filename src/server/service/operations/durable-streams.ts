@@ -9,12 +9,14 @@ import { type StreamSettings, settingsInUse } from "../../../model/stream-settin
 import { withDefaults } from "../../../stream/prefix-defaults.ts";
 import { streamNotFound } from "../../../stream/stream-errors.ts";
 import { featuresOf } from "../../../wire/features.ts";
+import type { ForkStreamRequest } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
-import { operation } from "../operation.ts";
+import { type Needs, operation } from "../operation.ts";
 import { withStream } from "../stream-by-name.ts";
 import { append } from "./append.ts";
+import { forkStream } from "./fork.ts";
 import { logService } from "./log-service.ts";
 import type { AppendCommand } from "./requests.ts";
 import { streamService } from "./streams.ts";
@@ -31,6 +33,8 @@ export interface CreatedStream {
   readonly streamId: number;
   readonly created: boolean;
   readonly contentType: string;
+  /** The offset of the stream's own first record: above 0 in a fork. */
+  readonly firstOffset: number;
 }
 
 export interface TypedAppend extends AppendCommand {
@@ -57,6 +61,10 @@ export const durableStreams = {
     },
     run: createStream,
   }),
+  fork: operation<ForkStreamRequest, CreatedStream>(streamService.forkStream.method, {
+    needs: streamService.forkStream.needs as Needs<ForkStreamRequest, CreatedStream>,
+    run: createFork,
+  }),
   append: {
     ...operation<TypedAppend, Uint8Array>(logService.append.method, {
       needs: { of: "request", operation: "append", field: "stream" },
@@ -73,16 +81,35 @@ export const durableStreams = {
 /** Unlike CreateStream, it accepts an existing stream whatever its other settings are. */
 async function createStream(api: ApiContext, { name, settings }: Creation, call: Call): Promise<CreatedStream> {
   const streams = openStreams(api);
-  await call.race(streams.caughtUp(call, name));
+  await checkNotReserved(api, name, call);
   try {
     const { stream, created } = await call.race(streams.create(name, settings, call));
-    return { streamId: stream.id, created, contentType: stream.settings.contentType };
+    return { streamId: stream.id, created, contentType: stream.settings.contentType, firstOffset: 0 };
   } catch (error) {
     if (!(error instanceof TailraceError && error.reason === "stream_exists")) throw error;
     const stream = await call.race(streams.find(name, undefined, call));
     if (!hasSettings(stream, withDefaults(streams.defaults, name, settings))) throw error;
-    return { streamId: stream.id, created: false, contentType: stream.settings.contentType };
+    return { streamId: stream.id, created: false, contentType: stream.settings.contentType, firstOffset: 0 };
   }
+}
+
+async function createFork(api: ApiContext, request: ForkStreamRequest, call: Call): Promise<CreatedStream> {
+  await checkNotReserved(api, request.name, call);
+  const { stream, created, endOffset } = await forkStream(api, request, call);
+  const { id: streamId, settings } = openStreams(api).get(request.name, Number(stream?.id), call);
+  return { streamId, created, contentType: settings.contentType, firstOffset: Number(endOffset) };
+}
+
+async function checkNotReserved(api: ApiContext, name: string, call: Call): Promise<void> {
+  const streams = openStreams(api);
+  await call.race(streams.caughtUp(call, name));
+  if (!streams.hasForks(name)) return;
+  const words = {
+    what: `Cannot create stream "${name}"`,
+    why: "a deleted stream of this name still has forks",
+    todo: "Choose another name, or delete the forks. REST and the RPCs can create it without that",
+  };
+  throw new TailraceError("stream_exists", words, { stream: name });
 }
 
 function hasSettings({ settings }: ServedStream, asked: Partial<FixedSettings>): boolean {

@@ -104,3 +104,22 @@ test("verify accepts closed streams, and a repair that rebuilds the catalogue ke
   const { closed, keptUntil } = await describeOf(url, "the-answer");
   assert.deepEqual([closed, keptUntil], [true, "2100-01-01T00:00:00Z"]);
 });
+
+test("streams fork copies a stream, and a backup keeps the fork and its origin", options, async () => {
+  const node = await start();
+  const { url } = node;
+  await append(url, "a\nb\nc\n", "s");
+  await runOk(url, ["streams", "trim", "s", "1"]);
+  const fork = ["streams", "fork", "s", "f", "--at", "2", "--retention-age", "1d"];
+  assert.match(await runOk(url, fork), /^created f \(id \d+\): fork of s at offset 2\n$/);
+  const { isNew, endOffset, forkedFrom, settings } = JSON.parse(await runOk(url, [...fork, "--json"]));
+  assert.deepEqual([isNew, endOffset, forkedFrom.source, settings.retentionAgeS], [false, 2, "s", 86_400]);
+  assert.match((await run(url, ["streams", "fork", "s", "g", "--at", "4"])).stderr, /the next offset is 3/);
+  await runOk(url, ["streams", "rm", "s"]);
+  const place = newPath();
+  await backUp(node, place);
+  const copy = await restored(place);
+  assert.equal(await runOk(copy.url, ["read", "f"]), "b\n");
+  assert.match(await runOk(copy.url, ["streams", "describe", "f"]), /forked from +s \(id \d+\) at offset 2\n/);
+  await copy.close();
+});

@@ -18,8 +18,8 @@ export class JsonRpcs {
   }
 
   /** The response, or the error. */
-  async once(rpc: string, request: object) {
-    const response = await fetch(`${this.#nextUrl()}/tailrace.v1.${rpc}`, {
+  async once(rpc: string, request: object, url = this.#nextUrl()) {
+    const response = await fetch(`${url}/tailrace.v1.${rpc}`, {
       method: "POST",
       headers: { "content-type": "application/json" },
       body: JSON.stringify(request),

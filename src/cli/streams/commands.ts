@@ -8,8 +8,8 @@ const load = () => import("./streams.ts");
 
 export function addStreams(program: Command): void {
   const streams = subcommand(program, "streams", {
-    summary: "list, create, describe, change, close, trim and delete streams",
-    description: "Lists, creates, describes, changes, fences, closes, trims and deletes streams.",
+    summary: "list, create, fork, describe, change, close, trim and delete streams",
+    description: "Lists, creates, forks, describes, changes, fences, closes, trims and deletes streams.",
     examples: [
       "tailrace streams ls",
       "tailrace streams create orders --segment-max-bytes 256MiB",
@@ -59,6 +59,25 @@ export function addStreams(program: Command): void {
     .argument("<stream>", "name of 1 to 255 characters from a-z A-Z 0-9 . _ / -, not beginning with _")
     .option("--json", "print JSON")
     .action(async (name, options) => (await load()).createStream(name, options));
+
+  const fork = clientCommand(streams, "fork", {
+    summary: "create a stream that begins with a copy of another",
+    description: `
+      Creates a stream that begins with the records of another, at the same offsets. From then on, the two are
+      independent. Omitted settings are copied from the source.
+
+      The fork appears only when the copy is complete. Also succeeds if the same fork exists already.`,
+    examples: [
+      "tailrace streams fork orders orders-test",
+      "tailrace streams fork chats/7 chats/7-retry --at 12 --idle-ttl 1d",
+    ],
+  });
+  addStreamSettings(fork, "create")
+    .argument("<source>", "name of the stream to copy")
+    .argument("<stream>", "name of the new stream")
+    .option("--at <offset>", "copy only the records below this offset (default: all)", parseOffset)
+    .option("--json", "print JSON")
+    .action(async (source, name, options) => (await load()).forkStream({ source, name }, options));
 
   clientCommand(streams, "describe", {
     summary: "show a stream",

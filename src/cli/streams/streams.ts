@@ -1,16 +1,16 @@
 /**
- * `tailrace streams`: list, create, describe, set, fence, close, trim, delete.
+ * `tailrace streams`: list, create, fork, describe, set, fence, close, trim, delete.
  * @module
  */
 
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { present } from "../../base/assert.ts";
 import { clockToleranceMicros } from "../../base/clock-tolerance.ts";
-import { formatBytes, formatCount, hex } from "../../base/units.ts";
+import { counted, formatBytes, formatCount, hex } from "../../base/units.ts";
 import { createChecked } from "../../client/create.ts";
 import { fenceStream as fence } from "../../client/index.ts";
 import { systemClock } from "../../host/clock.ts";
-import { type Stream, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { type ForkOrigin, type Stream, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { settingsMessage } from "../../wire/settings.ts";
 import { withCluster } from "../common/cluster-connection.ts";
@@ -51,6 +51,24 @@ export async function createStream(name: string, options: ClientOptions & Settin
   const { stream, created } = await withCluster(options.server, (client) => createChecked(client, name, settings));
   const line = `${created ? "created" : "already exists:"} ${name} (id ${stream?.id})`;
   await printResult(options, { isNew: created, ...(stream && jsonOf(stream)) }, line);
+}
+
+interface ForkOptions extends ClientOptions, SettingsOptions {
+  readonly at?: number;
+}
+
+export async function forkStream(
+  { source, name }: { source: string; name: string },
+  options: ForkOptions,
+): Promise<void> {
+  const settings = settingsMessage(settingsOfFlags(options));
+  const request = { name, source, settings, endOffset: options.at === undefined ? undefined : BigInt(options.at) };
+  const { stream, created, endOffset } = await withCluster(options.server, ({ streams }) =>
+    streams.forkStream(request),
+  );
+  const facts = { isNew: created, endOffset: toPosition(endOffset, "end_offset"), ...(stream && jsonOf(stream)) };
+  const line = `${created ? "created" : "already exists:"} ${name} (id ${stream?.id}): fork of ${source} at offset ${endOffset}`;
+  await printResult(options, facts, line);
 }
 
 export async function describeStream(name: string, options: ClientOptions): Promise<void> {
@@ -167,6 +185,7 @@ function description(stream: Stream): string {
     ["state", stream.closed && stream.state === StreamState.UNSPECIFIED ? "closed" : stateOf(stream.state)],
     ["created", stream.created ? isoOf(stream.created) : "-"],
     ...(stream.keptUntil ? [["kept until", isoOf(stream.keptUntil)] satisfies [string, string]] : []),
+    ...(stream.forkedFrom ? [["forked from", originText(stream.forkedFrom)] satisfies [string, string]] : []),
     ["records", formatCount(recordsIn(stream))],
     ["log start", String(stream.logStart)],
     ["high watermark", String(stream.highWatermark)],
@@ -198,6 +217,7 @@ export function jsonOf(stream: Stream): object {
     closed: stream.closed,
     created: created && isoOf(created),
     keptUntil: stream.keptUntil && isoOf(stream.keptUntil),
+    forkedFrom: stream.forkedFrom && jsonOfOrigin(stream.forkedFrom),
     records: recordsIn(stream),
     logStart: toPosition(stream.logStart, "log_start"),
     highWatermark: toPosition(stream.highWatermark, "high_watermark"),
@@ -209,6 +229,20 @@ export function jsonOf(stream: Stream): object {
     ...(stream.fence.length > 0 ? textOrBase64("fence", stream.fence) : {}),
     settingsVersion,
     settings,
+  };
+}
+
+function originText({ source, sourceId, endOffset, partialBytes }: ForkOrigin): string {
+  const partial = partialBytes === 0 ? "" : `, with ${counted(partialBytes, "byte")} of that record`;
+  return `${source} (id ${sourceId}) at offset ${endOffset}${partial}`;
+}
+
+function jsonOfOrigin({ source, sourceId, endOffset, partialBytes }: ForkOrigin): object {
+  return {
+    source,
+    sourceId: toPosition(sourceId, "source_id"),
+    endOffset: toPosition(endOffset, "end_offset"),
+    partialBytes,
   };
 }
 

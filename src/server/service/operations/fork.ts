@@ -1,6 +1,7 @@
 /**
  * The operation ForkStream. `model/fork.ts` describes its steps.
- * - The copy holds one read in memory at a time, and counts against the client's limit on appended bytes.
+ * - The copy holds one batch at a time, within the node's memory for responses. It counts against the client's limit on
+ *   appended bytes.
  * - If the call ends early, or fails for a reason that a retry can overcome, the draft remains until it expires. The
  *   same request then continues the copy. After any other failure, the draft is deleted at once.
  * @module
@@ -121,6 +122,7 @@ async function planDraft(api: ApiContext, command: ForkCommand, call: Call): Pro
   if (fork.endOffset < logStart || copyEndOf(fork) > nextOffset)
     throw outsideSource(source, fork, logStart, nextOffset);
   if (partialBytes > 0) {
+    await reserveMemory(api, call);
     const partial = await readPartial(source, fork, call);
     checkedRecords(partial, { field: "partial_bytes" }, limitsOf(settings, api.limits), settings);
   }
@@ -159,14 +161,14 @@ async function complete(api: ApiContext, draft: ServedStream, fork: Fork, call: 
     await copy(api, draft, fork, call);
     call.authorize();
     const created = await call.race(forks.end({ name, id, isComplete: true }, call));
-    if (!isWhole()) throw streamNotFound(name, "it has expired before its copy was complete");
+    if (!isWhole()) throw draftExpired(name);
     return created;
   } catch (error) {
     if (!(error instanceof TailraceError) || error.code === "unavailable") throw error;
     // The caller may have lost its permissions, so the node acts on its own behalf. If that fails, the draft expires.
     await call.race(forks.end({ name, id, isComplete: false }).catch(() => {}));
     if (isWhole()) return false;
-    throw error;
+    throw error.code === "not_found" && error.facts.stream === name ? draftExpired(name) : error;
   } finally {
     release();
   }
@@ -180,9 +182,11 @@ async function copy(api: ApiContext, draft: ServedStream, fork: Fork, call: Call
   const release = source.hold();
   try {
     for (let offset = fork.startOffset; offset < copyEndOf(fork); ) {
+      await reserveMemory(api, call);
       const records = await (offset < fork.endOffset
         ? readBatch(source, { startOffset: offset, endOffset: fork.endOffset }, limits, call)
         : readPartial(source, fork, call));
+      api.responseMemory.correct(call.channel, records.length);
       await withinRate(api, records.length, call);
       call.authorize();
       const request = { name: draft.name, streamId: fromPosition(draft.id), offset: fromPosition(offset), records };
@@ -192,6 +196,12 @@ async function copy(api: ApiContext, draft: ServedStream, fork: Fork, call: Call
   } finally {
     release();
   }
+}
+
+/** Replaces the call's reservation with one for a batch of any size. The end of the call releases it. */
+async function reserveMemory({ responseMemory, limits }: ApiContext, call: Call): Promise<void> {
+  responseMemory.correct(call.channel, 0);
+  await responseMemory.take(call.channel, limits.batchMaxBytes, call);
 }
 
 /** The next records of the source, as the payload of one batch. */
@@ -240,6 +250,15 @@ async function withinRate(api: ApiContext, bytes: number, call: Call): Promise<v
       await call.race(sleep(api.clock, waitMs));
     }
   }
+}
+
+function draftExpired(name: string): TailraceError {
+  const words = {
+    what: `Cannot create stream "${name}"`,
+    why: "the copy was discarded before it was complete",
+    todo: "Try again. If that doesn't help, check that a majority of the cluster's voters is running",
+  };
+  return new TailraceError("not_ready", words, { stream: name, retryAfterMs: 200 });
 }
 
 function otherOrigin(name: string): TailraceError {

@@ -37,12 +37,16 @@ export class WebResponse {
   }
 }
 
-/** The part of `Headers` that adds to a response. Names are in lower case. */
-class HeaderFields implements Pick<Headers, "set" | "append"> {
+/** The part of `Headers` that the fronts use. Names are in lower case. */
+class HeaderFields implements Pick<Headers, "get" | "set" | "append"> {
   readonly values: Record<string, string>;
 
   constructor(values: Record<string, string>) {
     this.values = values;
+  }
+
+  get(name: string): string | null {
+    return this.values[name] ?? null;
   }
 
   set(name: string, value: string): void {

@@ -4,10 +4,12 @@
  * other calls between batches.
  * @module
  */
+
 import { Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { createGzip } from "node:zlib";
 import { type JsonValue, toJson } from "@bufbuild/protobuf";
+import { joinBytes } from "../../../base/bytes.ts";
 import type { EventLoopTurns } from "../../../http/event-loop-turns.ts";
 import { eachRecord, recordValue, sliceRecords } from "../../../model/records.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
@@ -17,6 +19,7 @@ import type { ValueForm } from "../../../wire/record-json.ts";
 import type { ReadOutput } from "../../service/operations/read.ts";
 import { decodingCost } from "../../service/operations/response-size.ts";
 import { readResponse } from "../../service/operations/responses.ts";
+import { type AnyResponse, WebResponse } from "../web-response.ts";
 import type { Format } from "./format.ts";
 import { recordMembers } from "./record-json.ts";
 import { allFields } from "./request.ts";
@@ -58,7 +61,7 @@ export async function recordsResponse(
   answer: ReadOutput,
   { format, values }: Representation,
   options: BodyOptions,
-): Promise<Response> {
+): Promise<AnyResponse> {
   const slices = inTurns(answer, options.turns);
   switch (format) {
     case "json": {
@@ -228,9 +231,12 @@ function* released(parts: Uint8Array[]): Generator<Uint8Array> {
 }
 
 /** The response, compressed if the client accepts gzip and the body is large enough. */
-async function response(body: Body, contentType: string, { headers, acceptsGzip }: BodyOptions): Promise<Response> {
+async function response(body: Body, contentType: string, { headers, acceptsGzip }: BodyOptions): Promise<AnyResponse> {
   const complete = { ...headers, "content-type": contentType };
-  if (!acceptsGzip || body.length < gzipMinBytes) return streamed(body, complete);
+  if (body.length < gzipMinBytes) {
+    return new WebResponse(200, { ...complete, "content-length": String(body.length) }, joinBytes([...body.parts]));
+  }
+  if (!acceptsGzip) return streamed(body, complete);
   const packed = await buffer(Readable.from(body.parts).pipe(createGzip({ level: gzipLevel })));
   return streamed({ parts: [packed], length: packed.length }, { ...complete, "content-encoding": "gzip" });
 }

@@ -12,6 +12,7 @@ import { jsonMaxRecords, readQuery } from "../../service/operations/requests.ts"
 import { cacheControl, entityTag, matchesTag } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import type { WebRequest } from "../web-request.ts";
+import type { AnyResponse } from "../web-response.ts";
 import { acceptedIn, formatOf } from "./format.ts";
 import {
   bigintOf,
@@ -32,7 +33,7 @@ const rangeNames = ["from", "end", "max_records", "max_bytes", "wait_ms", "strea
 /** The query parameters of a read. */
 export const readNames = [...rangeNames, "consistency", "at_least_offset", "format", "values", "follow"] as const;
 
-export async function readRecords(web: WebRequest, api: FrontContext, call: HttpCall): Promise<Response> {
+export async function readRecords(web: WebRequest, api: FrontContext, call: HttpCall): Promise<AnyResponse> {
   const stream = streamOf(web);
   const query = queryOf(web, readNames);
   const representation = representationOf(web, query);

@@ -45,7 +45,7 @@ export function streamOf(web: WebRequest): string {
 export function decodedName(encoded: string): string {
   let name: string;
   try {
-    name = decodeURIComponent(encoded);
+    name = encoded.includes("%") ? decodeURIComponent(encoded) : encoded;
   } catch {
     const hint = "Encode the name as UTF-8, with %XX for non-ASCII bytes";
     throw invalidField("stream", "the name in the path has an invalid % escape", hint);

@@ -234,6 +234,8 @@ export abstract class Exchange {
   /**
    * Writes a chunk. Under backpressure, returns a promise that resolves when more can be written, or when the client is
    * gone.
+   * @param chunk Never modified afterwards, unless `copiesChunks`. Pass the same array to all exchanges that get the same
+   *   bytes: HTTP/1.1 then frames it only once.
    */
   write(chunk: Uint8Array): Promise<void> | undefined {
     if (chunk.length > pieceMaxBytes) return this.#writePieces(chunk);

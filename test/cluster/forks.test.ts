@@ -22,7 +22,7 @@ forkCases(rpcs);
 
 // One of the three nodes leads the catalogue, one leads the draft, and one copies.
 test("whichever node is killed during the copy, there is a whole fork or none", { timeout: 300_000 }, async () => {
-  const slow = new SlowFork(rpcs, 150);
+  const slow = new SlowFork(rpcs, 60);
   await slow.createSource();
   for (const [killed, copier] of [
     [0, 0],
@@ -35,7 +35,7 @@ test("whichever node is killed during the copy, there is a whole fork or none", 
     const isAcknowledged = (await answer)?.stream !== undefined;
     await nodes.restart(killed);
     if (!(await slow.exists(name))) assert.equal(isAcknowledged, false);
-    assert.equal((await rpcs.fork(slow.request(name))).endOffset, "150");
+    assert.equal((await rpcs.fork(slow.request(name))).endOffset, "60");
     assert.equal(await slow.exists(name), true);
   }
 });

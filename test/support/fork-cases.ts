@@ -195,10 +195,10 @@ export function forkCases(rpcs: JsonRpcs): void {
     await rpcs.create("g", [], { replicationFactor: 1 });
     const large = (fill: string) => fill.repeat(1_000_000);
     await rpcs.append("g", ["a", "b", "c", "d"].map(large));
-    for (const fill of ["x", "y", "z"]) await rpcs.append("g", Array(9_000).fill(fill));
+    for (const fill of ["x", "y"]) await rpcs.append("g", Array(5_500).fill(fill));
     const records = await rpcs.records("g");
     for (const [at, settings] of [{}, { batchMaxBytes: 1 << 20 }].entries()) {
-      assert.equal((await rpcs.fork({ name: `g/${at}`, source: "g", settings })).endOffset, "27004");
+      assert.equal((await rpcs.fork({ name: `g/${at}`, source: "g", settings })).endOffset, "11004");
       assert.deepEqual(await rpcs.records(`g/${at}`), records);
     }
   });

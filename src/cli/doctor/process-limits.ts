@@ -10,7 +10,6 @@ import { readSystemFile } from "../../host/mounts.ts";
 import { logSettings } from "../../log/state/settings.ts";
 import { diskAdvice } from "../../model/disk-advice.ts";
 import { fewThreads } from "../../node/start-checks.ts";
-import { defaultApiSettings } from "../../server/api/settings.ts";
 import type { Settings } from "../settings/schema.ts";
 import type { Finding } from "./finding.ts";
 
@@ -20,7 +19,7 @@ export const otherFiles = 2_000;
 const otherMemoryBytes = 256 << 20;
 
 export function checkProcess(options: Settings): Finding[] {
-  return [checkUser(), checkOpenFiles(), checkFileSize(options), checkMemory(options), checkThreads()];
+  return [checkUser(), checkOpenFiles(options), checkFileSize(options), checkMemory(options), checkThreads()];
 }
 
 function checkUser(): Finding {
@@ -35,11 +34,11 @@ function checkUser(): Finding {
   };
 }
 
-function checkOpenFiles(): Finding {
+function checkOpenFiles({ connectionsMax }: Settings): Finding {
   const check = "open-files";
   const limit = softLimit("Max open files");
   const { segmentHandles } = logSettings();
-  const needed = segmentHandles + defaultApiSettings.connectionsMax + otherFiles;
+  const needed = segmentHandles + connectionsMax + otherFiles;
   const hint = `${diskAdvice("EMFILE").todo}. The node needs up to ${formatCount(needed)}`;
   if (limit === undefined) return { check, status: "unknown", message: "/proc doesn't show the limit", hint };
   const message = `The process may open ${formatCount(limit)} files and connections`;

@@ -99,7 +99,7 @@ export function nodeOptions(
     ...(trustedProxies === undefined ? {} : { trustedProxies }),
     proxyProtocolFrom: options.proxyProtocolFrom,
     ...(nodeId === undefined ? {} : { nodeId }),
-    api: { corsOrigins },
+    api: { corsOrigins, connectionsMax: options.connectionsMax },
     tracing: tracingOf(settings),
     ...(cluster === undefined ? {} : { cluster }),
   };

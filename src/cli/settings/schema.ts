@@ -129,6 +129,13 @@ const entries = {
       "_ -`. The first start stores it in the data folder; the default is a random id. " +
       "A later start with a different id is rejected",
   },
+  connectionsMax: {
+    group: "node",
+    kind: "count",
+    default: "10000",
+    min: 1,
+    help: "maximum connections of all clients; over HTTP/1.1, each live reader needs one",
+  },
   corsOrigins: {
     group: "node",
     kind: "origins",

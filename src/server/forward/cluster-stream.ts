@@ -183,6 +183,8 @@ export class ClusterStream implements ServedStream {
         return await this.#local.resolve(start);
       },
       async () => {
+        if (start.at === "offset" && this.#requester.routing !== "forwarded" && this.#view().follows(start.offset))
+          return start.offset;
         // The end offset is not past the start, so no records are returned.
         const endOffset = start.at === "offset" ? start.offset : 0;
         const read = { start, endOffset, maxBytes: 1, controlBatches: false };

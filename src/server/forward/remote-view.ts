@@ -46,6 +46,8 @@ export class RemoteView {
   #isDeleted = false;
   #isClosed = false;
   #isWatching = false;
+  /** Whether the last long poll was answered, and the next one is on its way. */
+  #isPolling = false;
   /** The result of the last long poll. All readers that follow the stream need these records next. */
   #newest: { readonly startOffset: number; readonly answer: PeerReadResponse } | undefined;
 
@@ -87,6 +89,12 @@ export class RemoteView {
   advance({ logStart, highWatermark }: { readonly logStart: number; readonly highWatermark: number }): void {
     this.#logStart = Math.max(this.#logStart, logStart);
     this.#highWatermark = Math.max(this.#highWatermark, highWatermark);
+  }
+
+  /** Whether this view's long poll waits at `offset`, or has just read from there. Such a start needs no check. */
+  follows(offset: number): boolean {
+    const isLive = offset === this.#highWatermark || offset === this.#newest?.startOffset;
+    return this.#isPolling && isLive && offset >= this.#logStart;
   }
 
   /** Reads at a node that has a copy. */
@@ -218,9 +226,11 @@ export class RemoteView {
         isReadable &&= isQuiet;
         if (!isQuiet && !this.#isDeleted) await sleep(clock, pollRetryMs);
       }
+      this.#isPolling = isReadable;
       if (this.#highWatermark > before || this.#isDeleted) for (const listener of [...this.#listeners]) listener();
     }
     this.#isWatching = false;
+    this.#isPolling = false;
     this.#newest = undefined;
   }
 

@@ -22,6 +22,7 @@ export function sharedChunks(
 
 /** Writes chunks in order. Returns a promise only under backpressure. */
 export function writeChunks(exchange: Exchange, chunks: Iterable<Uint8Array>): Promise<void> | undefined {
+  if (Array.isArray(chunks) && chunks.length === 1) return exchange.write(chunks[0]);
   return writeRest(exchange, chunks[Symbol.iterator]());
 }
 

@@ -7,12 +7,12 @@
  * @module
  */
 
-import { setImmediate as nextTurn } from "node:timers/promises";
 import { withdraw } from "../../base/buffer-pool.ts";
+import { sleep } from "../../base/sleep.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { BatchSlice } from "../../stream/types.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
-import { decodingCost } from "./operations/response-size.ts";
+import { decodingCost } from "./decoding-cost.ts";
 
 /** Soft limit on the batches of a shared read. */
 const readMaxBytes = 256 << 10;
@@ -56,20 +56,33 @@ export class Feeds {
     this.#clock = clock;
   }
 
-  /** Tells `reader` of each change of its stream, until the returned function is called. */
-  join(reader: FeedReader): () => void {
-    const { id } = reader.stream;
-    const known = this.#byStreamId.get(id);
+  /** Tells `reader` of each change of its stream, until it leaves the returned feed. */
+  join(reader: FeedReader): Feed {
+    const { stream } = reader;
+    let feed = this.#byStreamId.get(stream.id);
     // After a recovery, another stream may have the id of a deleted one.
-    const feed = known === undefined || known.stream.deleted ? new Feed(reader.stream, this.#clock) : known;
-    this.#byStreamId.set(id, feed);
+    if (feed === undefined || feed.stream.deleted) {
+      feed = new Feed(stream, this.#clock, this.#byStreamId);
+      this.#byStreamId.set(stream.id, feed);
+    }
     feed.readers.add(reader);
-    return () => {
-      if (!feed.readers.delete(reader) || feed.readers.size > 0) return;
-      feed.stop();
-      if (this.#byStreamId.get(id) === feed) this.#byStreamId.delete(id);
-    };
+    return feed;
   }
+}
+
+/** The bounds of a reader's own read. */
+interface Bounds {
+  readonly endOffset?: number | undefined;
+  readonly maxRecords?: number | undefined;
+  readonly maxBytes: number;
+}
+
+/** Whether a read within these bounds could return the shared batches. */
+export function isWithin({ startOffset, nextOffset, slices, bytes }: SharedRead, bounds: Bounds): boolean {
+  const { endOffset = nextOffset, maxRecords = nextOffset, maxBytes } = bounds;
+  return (
+    nextOffset <= endOffset && nextOffset - startOffset <= maxRecords && (slices.length === 1 || bytes <= maxBytes)
+  );
 }
 
 /**
@@ -85,24 +98,33 @@ export function encodedOnce<T>({ encodings }: SharedRead, form: string, encode: 
   return encoded;
 }
 
-class Feed {
+export class Feed {
   readonly stream: ServedStream;
   readonly readers = new Set<FeedReader>();
-  readonly stop: () => void;
+  readonly #stop: () => void;
+  readonly #all: Map<number, Feed>;
   readonly #clock: Clock;
   #isRunning = false;
   #hasChanged = false;
 
-  constructor(stream: ServedStream, clock: Clock) {
+  constructor(stream: ServedStream, clock: Clock, all: Map<number, Feed>) {
     this.stream = stream;
+    this.#all = all;
     this.#clock = clock;
-    this.stop = stream.watch(() => {
+    this.#stop = stream.watch(() => {
       this.#hasChanged = true;
       if (this.#isRunning) return;
       this.#isRunning = true;
       // The log is in the middle of a commit.
-      queueMicrotask(() => void this.#run());
+      void Promise.resolve().then(() => this.#run());
     });
+  }
+
+  /** The feed ends with its last reader. Does nothing if `reader` has left already. */
+  leave(reader: FeedReader): void {
+    if (!this.readers.delete(reader) || this.readers.size > 0) return;
+    this.#stop();
+    if (this.#all.get(this.stream.id) === this) this.#all.delete(this.stream.id);
   }
 
   async #run(): Promise<void> {
@@ -114,7 +136,7 @@ class Feed {
       let served = 0;
       for (const reader of this.readers) {
         reader.changed(offer);
-        if (++served % readersPerTurnMax === 0) await nextTurn();
+        if (++served % readersPerTurnMax === 0) await sleep(this.#clock, 0);
       }
     }
     this.#isRunning = false;

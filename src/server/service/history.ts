@@ -7,6 +7,7 @@
 
 import { RecentValues } from "../../base/recent-values.ts";
 import type { Clock } from "../../host/clock.ts";
+import type { StoredBatch } from "../../model/batch.ts";
 import { invalidField, TailraceError } from "../../model/errors.ts";
 import { nodeLags } from "../forward/rejections.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
@@ -22,9 +23,18 @@ const knownMax = 10_000;
 /** Shorter than any recovery, which can change a stream's history while this node is running. */
 const knownMaxAgeMs = 1_000;
 
-interface KnownDigest {
+/** A position's digest, and the place in the log of the batch that it belongs to. */
+export interface CheckedPosition {
+  readonly digest: Uint8Array;
+  /** Undefined if the record before the position can't be read. */
+  readonly batch?: Pick<StoredBatch, "term" | "index">;
+}
+
+const unknown: CheckedPosition = { digest: noDigest };
+
+interface KnownPosition {
   readonly atMs: number;
-  readonly digest: Promise<Uint8Array>;
+  readonly position: Promise<CheckedPosition>;
 }
 
 /** Validates a request's `previous_digest`. @param isAtOffset Whether the request's position is an offset. */
@@ -39,7 +49,7 @@ export function previousDigestOf(digest: Uint8Array | undefined, isAtOffset: boo
 export class History {
   readonly #clock: Pick<Clock, "monotonicMs">;
   /** By stream id and offset. Saves a read for the next page of a reader, and for readers at the same position. */
-  readonly #known = new RecentValues<KnownDigest>(knownMax);
+  readonly #known = new RecentValues<KnownPosition>(knownMax);
 
   constructor(clock: Pick<Clock, "monotonicMs">) {
     this.#clock = clock;
@@ -51,10 +61,11 @@ export class History {
    * @param expected The reader's digest, or its first bytes. Empty: the reader has none yet.
    * @throws {TailraceError} `history_changed`
    */
-  async check(stream: ServedStream, offset: number, expected: Uint8Array): Promise<Uint8Array> {
-    const digest = await this.#digestAt(stream, offset);
-    if (digest.length === 0) return expected;
-    if (expected.every((byte, at) => byte === digest[at])) return digest;
+  async check(stream: ServedStream, offset: number, expected: Uint8Array): Promise<CheckedPosition> {
+    const position = await this.#positionAt(stream, offset);
+    const { digest } = position;
+    if (digest.length === 0) return { digest: expected };
+    if (expected.every((byte, at) => byte === digest[at])) return position;
     const { name, logStart, highWatermark: nextOffset } = stream;
     const words = {
       what: `Stream "${name}" has lost records`,
@@ -65,35 +76,39 @@ export class History {
   }
 
   /** Notes the digest of a position that a read has just reached. Returns a copy, which retains no read buffer. */
-  reached(stream: ServedStream, offset: number, digest: Uint8Array): Uint8Array {
-    const copy = new Uint8Array(digest);
-    this.#known.set(`${stream.id} ${offset}`, { atMs: this.#clock.monotonicMs(), digest: Promise.resolve(copy) });
-    return copy;
+  reached(stream: ServedStream, offset: number, batch: StoredBatch): Uint8Array {
+    const position = positionAfter(batch);
+    this.#known.set(`${stream.id} ${offset}`, { atMs: this.#clock.monotonicMs(), position: Promise.resolve(position) });
+    return position.digest;
   }
 
-  async #digestAt(stream: ServedStream, offset: number): Promise<Uint8Array> {
-    if (offset <= stream.logStart) return noDigest;
+  async #positionAt(stream: ServedStream, offset: number): Promise<CheckedPosition> {
+    if (offset <= stream.logStart) return unknown;
     const [key, atMs] = [`${stream.id} ${offset}`, this.#clock.monotonicMs()];
     const known = this.#known.get(key);
     // Another caller's read may have failed for reasons of its own, such as its deadline.
-    const shared = known && atMs - known.atMs < knownMaxAgeMs ? await known.digest.catch(() => undefined) : undefined;
+    const shared = known && atMs - known.atMs < knownMaxAgeMs ? await known.position.catch(() => undefined) : undefined;
     if (shared !== undefined) return shared;
-    const digest = readDigest(stream, offset);
-    this.#known.set(key, { atMs, digest });
-    return await digest;
+    const position = readPosition(stream, offset);
+    this.#known.set(key, { atMs, position });
+    return await position;
   }
 }
 
-async function readDigest(stream: ServedStream, offset: number): Promise<Uint8Array> {
+async function readPosition(stream: ServedStream, offset: number): Promise<CheckedPosition> {
   const read = () => stream.read({ startOffset: offset - 1, maxRecords: 1, maxBytes: 1, controlBatches: false });
   try {
     // If this node lags, the first read finds nothing.
     const slice = (await read()).batches[0] ?? (await stream.confirm().then(read)).batches[0];
-    if (slice !== undefined) return new Uint8Array(slice.batch.digest);
+    if (slice !== undefined) return positionAfter(slice.batch);
     throw nodeLags(stream.name, offset, { logStart: stream.logStart, nextOffset: stream.highWatermark });
   } catch (error) {
     // The reader doesn't need that record, so it may continue.
-    if (error instanceof TailraceError && ["below_log_start", "damaged"].includes(error.reason)) return noDigest;
+    if (error instanceof TailraceError && ["below_log_start", "damaged"].includes(error.reason)) return unknown;
     throw error;
   }
+}
+
+function positionAfter({ digest, term, index }: StoredBatch): CheckedPosition {
+  return { digest: new Uint8Array(digest), batch: { term, index } };
 }

@@ -54,6 +54,8 @@ class Events implements EventEncoder {
   readonly #cursor: () => number;
   /** What the last control event said about the reader. */
   #state: ReaderState = "behind";
+  /** The form of the last data event, while the state is the same. Making it anew would cost more than the rest. */
+  #form: { readonly cursor: number; readonly name: string } | undefined;
 
   constructor(mediaType: string, cursor: () => number) {
     this.headers = isText(mediaType) ? headers : base64Headers;
@@ -67,8 +69,10 @@ class Events implements EventEncoder {
         const { slices, nextOffset, caughtUp, isAtClose } = frame;
         const state = isAtClose ? "closed" : caughtUp ? "up_to_date" : "behind";
         const cursor = this.#cursor();
+        if (state !== this.#state || cursor !== this.#form?.cursor)
+          this.#form = { cursor, name: `durable_streams ${state} ${cursor}` };
         this.#state = state;
-        return sharedChunks(frame, `durable_streams ${state} ${cursor}`, () => [
+        return sharedChunks(frame, this.#form.name, () => [
           Buffer.from(dataEvent(slices, this.#mediaType) + controlEvent(nextOffset, state, cursor)),
         ]);
       }
@@ -91,6 +95,7 @@ class Events implements EventEncoder {
 
   #control(nextOffset: number, state: ReaderState): Uint8Array[] {
     this.#state = state;
+    this.#form = undefined;
     return [Buffer.from(controlEvent(nextOffset, state, this.#cursor()))];
   }
 }

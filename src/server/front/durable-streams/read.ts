@@ -9,6 +9,7 @@
 import { anyBytesType, mediaTypeOf } from "../../../model/content-type.ts";
 import { invalidField } from "../../../model/errors.ts";
 import type { Start } from "../../../stream/types.ts";
+import { encodedOnce } from "../../service/feeds.ts";
 import { durableStreams, type StreamHead } from "../../service/operations/durable-streams.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import type { ReadOutput } from "../../service/operations/read.ts";
@@ -87,7 +88,8 @@ export async function readOnce(
     if (matchesTag(web.header("if-none-match"), headers["etag"])) return new WebResponse(304, headers);
   }
   const contentType = answer.keeping.contentType || anyBytesType;
-  const body = bodyOfSlices(batches, mediaTypeOf(contentType));
+  const encode = () => bodyOfSlices(batches, mediaTypeOf(contentType));
+  const body = answer.shared ? encodedOnce(answer.shared, "durable_streams body", encode) : encode();
   api.responseMemory.correct(call.channel, body.length);
   headers["content-type"] = contentType;
   return new WebResponse(200, headers, body);

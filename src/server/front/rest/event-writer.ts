@@ -30,6 +30,7 @@ export class EventWriter {
   /** The streams, by their index in the tail. The tail omits streams that had already ended. */
   readonly #followed: readonly EventStream[];
   readonly #values: ValueForm;
+  readonly #plainForm: string;
   readonly #hasDigests: () => boolean;
   #lastId: string | undefined;
 
@@ -38,6 +39,7 @@ export class EventWriter {
     this.#all = streams;
     this.#followed = streams.filter(({ position }) => position !== "end");
     this.#values = values;
+    this.#plainForm = `events ${values}`;
     this.#hasDigests = hasDigests;
   }
 
@@ -101,29 +103,43 @@ export class EventWriter {
 
   #batches(frame: BatchesFrame): Iterable<Uint8Array> {
     const followed = this.#stream(frame);
-    const isEarly = ({ batch }: BatchSlice) => batch.appendTimeMicros < followed.notBeforeMicros;
-    const slices = frame.slices.some(isEarly) ? frame.slices.filter((slice) => !isEarly(slice)) : frame.slices;
-    if (slices.length === 0) return [];
-    const at = this.#all.indexOf(followed);
-    const before = at === 0 ? "" : `${idOfAll(this.#all.slice(0, at))},`;
-    const after = at === this.#all.length - 1 ? "" : `,${idOfAll(this.#all.slice(at + 1))}`;
-    const ids = { before, after, streamId: idOf(followed), hasDigests: this.#hasDigests() };
-    const encode = () => recordEvents(followed.name, slices, this.#values, ids);
-    const shared = slices === frame.slices ? frame.shared : undefined;
-    const end = () => endOf(slices, ids);
-    if (shared === undefined) {
-      this.#reach(followed, end());
-      return encode();
-    }
-    const form = `events ${this.#values} ${ids.hasDigests} ${before} ${after}`;
-    const encoded = encodedOnce(shared, form, () => ({ chunks: [...encode()], end: end() }));
-    this.#reach(followed, encoded.end);
-    return encoded.chunks;
+    const { shared, slices } = frame;
+    const hasDigests = this.#hasDigests();
+    const { chunks, position, id } =
+      shared === undefined
+        ? this.#records(followed, slices, hasDigests)
+        : encodedOnce(shared, this.#formOf(followed, hasDigests), () => {
+            const records = this.#records(followed, slices, hasDigests);
+            return { ...records, chunks: [...records.chunks] };
+          });
+    followed.position = position ?? followed.position;
+    this.#lastId = id ?? this.#lastId;
+    return chunks;
   }
 
-  #reach(followed: EventStream, { position, id }: RecordId): void {
-    followed.position = position;
-    this.#lastId = id;
+  /** Readers of one form get the same events for the same batches. Most follow one stream, and need no new string. */
+  #formOf(followed: EventStream, hasDigests: boolean): string {
+    if (this.#all.length === 1 && followed.notBeforeMicros === 0 && hasDigests) return this.#plainForm;
+    return `${this.#plainForm} ${hasDigests} ${followed.notBeforeMicros} ${this.#otherIds(followed).join(" ")}`;
+  }
+
+  /** The parts of an id before and after the position in this stream. */
+  #otherIds(followed: EventStream): [before: string, after: string] {
+    const at = this.#all.indexOf(followed);
+    const before = at === 0 ? "" : `${idOfAll(this.#all.slice(0, at))},`;
+    return [before, at === this.#all.length - 1 ? "" : `,${idOfAll(this.#all.slice(at + 1))}`];
+  }
+
+  #records(followed: EventStream, all: readonly BatchSlice[], hasDigests: boolean): RecordEvents {
+    const slices = all.filter(({ batch }) => batch.appendTimeMicros >= followed.notBeforeMicros);
+    const last = slices.at(-1);
+    if (last === undefined) return { chunks: [] };
+    const [before, after] = this.#otherIds(followed);
+    const streamId = idOf(followed);
+    const digest = hasDigests ? shortDigest(last.batch.digest) : undefined;
+    const position = { nextOffset: last.batch.baseOffset + last.skip + last.take, streamId, digest };
+    const chunks = recordChunks(followed.name, slices, this.#values, { before, after, streamId, hasDigests });
+    return { chunks, position, id: before + formatPosition(position) + after };
   }
 
   #positionOf({ nextOffset, streamId, digest }: TailHeartbeat): ReaderPosition {
@@ -147,12 +163,14 @@ interface RecordIds {
   readonly hasDigests: boolean;
 }
 
-interface RecordId {
-  readonly position: ReaderPosition;
-  readonly id: string;
+/** The events of some records, and the position and the id of the last one. */
+interface RecordEvents {
+  readonly chunks: Iterable<Uint8Array>;
+  readonly position?: ReaderPosition;
+  readonly id?: string;
 }
 
-function* recordEvents(
+function* recordChunks(
   name: string,
   slices: readonly BatchSlice[],
   values: ValueForm,
@@ -171,14 +189,6 @@ function* recordEvents(
     }
   }
   if (chunk !== "") yield Buffer.from(chunk);
-}
-
-/** The id of the last record. */
-function endOf(slices: readonly BatchSlice[], { before, after, streamId, hasDigests }: RecordIds): RecordId {
-  const { batch, skip, take } = present(slices.at(-1), "a frame has a batch");
-  const digest = hasDigests ? shortDigest(batch.digest) : undefined;
-  const position = { nextOffset: batch.baseOffset + skip + take, streamId, digest };
-  return { position, id: before + formatPosition(position) + after };
 }
 
 function idOf({ position }: EventStream): number | undefined {

@@ -106,12 +106,8 @@ async function follow(
   if (followed.length === 0) return noContent(call);
   const eventDigests = openCluster(api).features?.transient.event_digests;
   await eventDigests?.refresh();
-  // An older node would reject an id with a digest. While a node is silent, a reader keeps the form that it has.
-  let hadDigests = resumed.some((position) => position !== "end" && position.digest !== undefined);
-  const hasDigests = () => {
-    hadDigests = eventDigests === undefined || (eventDigests.isOnAllNodes() ?? hadDigests);
-    return hadDigests;
-  };
+  const hadDigests = resumed.some((position) => position !== "end" && position.digest !== undefined);
+  const hasDigests = digestChoice(eventDigests, hadDigests);
   const streams = asked.streams.map(
     ({ stream, start }, at): EventStream => ({
       name: stream,
@@ -121,6 +117,15 @@ async function follow(
   );
   const encoder = new RestEvents(new EventWriter(streams, values, hasDigests), followed.length);
   return streamEvents(api, call, { ...asked, streams: followed }, encoder);
+}
+
+/** An older node would reject an id with a digest. While a node is silent, a reader keeps the form that it has. */
+function digestChoice(feature: { isOnAllNodes(): boolean | undefined } | undefined, had: boolean): () => boolean {
+  let hasDigests = had;
+  return () => {
+    hasDigests = feature === undefined || (feature.isOnAllNodes() ?? hasDigests);
+    return hasDigests;
+  };
 }
 
 class RestEvents implements EventEncoder {

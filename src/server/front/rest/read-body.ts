@@ -4,7 +4,6 @@
  * other calls between batches.
  * @module
  */
-
 import { Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { createGzip } from "node:zlib";
@@ -16,8 +15,9 @@ import type { BatchSlice } from "../../../stream/types.ts";
 import { ReadResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { BatchSchema, type Record, RecordSchema } from "../../../wire/gen/tailrace/v1/record_pb.ts";
 import type { ValueForm } from "../../../wire/record-json.ts";
+import { decodingCost } from "../../service/decoding-cost.ts";
+import { encodedOnce } from "../../service/feeds.ts";
 import type { ReadOutput } from "../../service/operations/read.ts";
-import { decodingCost } from "../../service/operations/response-size.ts";
 import { readResponse } from "../../service/operations/responses.ts";
 import { type AnyResponse, WebResponse } from "../web-response.ts";
 import type { Format } from "./format.ts";
@@ -57,27 +57,50 @@ interface Body {
   readonly length: number;
 }
 
+/** A body, and the headers that describe it. */
+interface Content extends Body {
+  readonly headers: HeaderFields;
+}
+
 export async function recordsResponse(
   answer: ReadOutput,
-  { format, values }: Representation,
+  representation: Representation,
   options: BodyOptions,
 ): Promise<AnyResponse> {
-  const slices = inTurns(answer, options.turns);
+  const { format, values } = representation;
+  const { headers, acceptsGzip } = options;
+  if (format === "bytes") {
+    const [value] = await valuesOf(inTurns(answer, options.turns));
+    if (value === undefined) return new WebResponse(204, { ...headers });
+    return new WebResponse(200, { ...headers, "content-type": "application/octet-stream" }, new Uint8Array(value));
+  }
+  const encode = () => contentOf(answer, { format, values }, options);
+  const { shared, logStart, highWatermark, lagMs, isAtClose, digest } = answer;
+  if (shared === undefined) {
+    const content = await encode();
+    return content.length < gzipMinBytes ? inOnePiece(joined(content), headers) : streamed(content, headers);
+  }
+  // JSON also reports the state of the stream, which may differ between long polls.
+  const state = format === "json" ? [logStart, highWatermark, lagMs && Math.ceil(lagMs), isAtClose, !digest] : [];
+  const form = `rest ${format} ${values} ${acceptsGzip} ${state}`;
+  return inOnePiece(await encodedOnce(shared, form, () => encode().then(joined)), headers);
+}
+
+async function contentOf(
+  answer: ReadOutput,
+  { format, values }: Representation & { readonly format: "json" | "ndjson" | "text" },
+  { turns, acceptsGzip }: BodyOptions,
+): Promise<Content> {
+  const slices = inTurns(answer, turns);
   switch (format) {
     case "json": {
       const body = await (values ? recordsJson(answer, slices, values) : batchesJson(answer, slices));
-      return await response(body, "application/json", options);
+      return await packed(body, "application/json", acceptsGzip);
     }
     case "ndjson":
-      return await response(await ndjson(slices, values ?? "text"), "application/x-ndjson", options);
+      return await packed(await ndjson(slices, values ?? "text"), "application/x-ndjson", acceptsGzip);
     case "text":
-      return await response(lines(await valuesOf(slices)), "text/plain; charset=utf-8", options);
-    case "bytes": {
-      const [value] = await valuesOf(slices);
-      if (value === undefined) return new Response(null, { status: 204, headers: options.headers });
-      const headers = { ...options.headers, "content-type": "application/octet-stream" };
-      return new Response(new Uint8Array(value), { headers });
-    }
+      return await packed(lines(await valuesOf(slices)), "text/plain; charset=utf-8", acceptsGzip);
   }
 }
 
@@ -230,19 +253,29 @@ function* released(parts: Uint8Array[]): Generator<Uint8Array> {
   }
 }
 
-/** The response, compressed if the client accepts gzip and the body is large enough. */
-async function response(body: Body, contentType: string, { headers, acceptsGzip }: BodyOptions): Promise<AnyResponse> {
-  const complete = { ...headers, "content-type": contentType };
-  if (body.length < gzipMinBytes) {
-    return new WebResponse(200, { ...complete, "content-length": String(body.length) }, joinBytes([...body.parts]));
-  }
-  if (!acceptsGzip) return streamed(body, complete);
-  const packed = await buffer(Readable.from(body.parts).pipe(createGzip({ level: gzipLevel })));
-  return streamed({ parts: [packed], length: packed.length }, { ...complete, "content-encoding": "gzip" });
+/** Compresses the body if the client accepts gzip and the body is large enough. */
+async function packed(body: Body, contentType: string, acceptsGzip: boolean): Promise<Content> {
+  const headers = { "content-type": contentType };
+  if (!acceptsGzip || body.length < gzipMinBytes) return { ...body, headers };
+  const zipped = await buffer(Readable.from(body.parts).pipe(createGzip({ level: gzipLevel })));
+  return { parts: [zipped], length: zipped.length, headers: { ...headers, "content-encoding": "gzip" } };
+}
+
+interface JoinedContent {
+  readonly body: Uint8Array;
+  readonly headers: HeaderFields;
+}
+
+function joined({ parts, headers }: Content): JoinedContent {
+  return { body: joinBytes([...parts]), headers };
+}
+
+function inOnePiece({ body, headers }: JoinedContent, others: HeaderFields): WebResponse {
+  return new WebResponse(200, { ...others, ...headers, "content-length": String(body.length) }, body);
 }
 
 /** A response whose body is produced while the client reads it. */
-function streamed({ parts, length }: Body, headers: HeaderFields): Response {
+function streamed({ parts, length, headers }: Content, others: HeaderFields): Response {
   const iterator = parts[Symbol.iterator]();
   const body = new ReadableStream<Uint8Array>(
     {
@@ -254,5 +287,5 @@ function streamed({ parts, length }: Body, headers: HeaderFields): Response {
     },
     { highWaterMark: 0 },
   );
-  return new Response(body, { headers: { ...headers, "content-length": String(length) } });
+  return new Response(body, { headers: { ...others, ...headers, "content-length": String(length) } });
 }

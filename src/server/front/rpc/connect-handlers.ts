@@ -20,11 +20,11 @@ import { appendMethod, appendStreamMethod, undecodedRecords } from "../../../wir
 import { compressions } from "../../protocol/compression.ts";
 import { jsonTextDecoder } from "../../protocol/json-text.ts";
 import type { Call } from "../../service/call/call.ts";
+import { decodingCost } from "../../service/decoding-cost.ts";
 import type { RpcOperation } from "../../service/operation.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import type { AppendCommand } from "../../service/operations/requests.ts";
 import { appendCommand, jsonMaxRecords, readQuery, tailQuery } from "../../service/operations/requests.ts";
-import { decodingCost } from "../../service/operations/response-size.ts";
 import type { Encoding } from "../../service/operations/responses.ts";
 import { appendResponse, readResponse } from "../../service/operations/responses.ts";
 import { cacheControl } from "../caching.ts";

@@ -7,6 +7,7 @@ import { nodeLags } from "../../forward/rejections.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
+import { isWithin, type SharedRead } from "../feeds.ts";
 import { findSuccessor } from "../stream-by-name.ts";
 import { countEncoded, memoryPerByte } from "./encoding-memory.ts";
 import type { ReadQuery } from "./requests.ts";
@@ -20,6 +21,8 @@ export interface ReadOutput {
    * queries that set `ReadQuery.message` get such a response.
    */
   readonly response?: Uint8Array | undefined;
+  /** Set if other long polls return the same batches, and can share their encoding. */
+  readonly shared?: SharedRead | undefined;
   readonly streamId: number;
   readonly nextOffset: number;
   /** The digest of `nextOffset` (see `history.ts`), if the query has a `previousDigest`. */
@@ -53,16 +56,20 @@ export async function read(api: ApiContext, query: ReadQuery, call: Call): Promi
     }
   }
   stream.use();
-  await waitUntil(api, stream, () => isReadable(stream, startOffset, query), endMs, call);
+  // Feeds read neither control batches nor by index.
+  const waitsAt = query.form === "stored" || query.startIndex !== undefined ? undefined : startOffset;
+  const offer = await waitUntil(api, stream, () => isReadable(stream, startOffset, query), endMs, call, waitsAt);
+  const shared =
+    offer?.startOffset === startOffset && waitsAt !== undefined && isWithin(offer, query) ? offer : undefined;
   if (query.waitMs > 0 && stream.deleted) throw deleted(stream);
   // The response to a forwarded read is not limited here: the forwarding node shortens it for its client.
   const fits = call.routing === "forwarded" ? Number.POSITIVE_INFINITY : responseMaxBytes(query.maxBytes);
   const copies = sending === "encoded" ? memoryPerByte : 1;
-  await reserveMemory(api, call, copies * Math.min(query.maxBytes, fits));
-  const answer = await call.race(readOnce(api, stream, startOffset, query, fits));
+  await reserveMemory(api, call, copies * (shared?.bytes ?? Math.min(query.maxBytes, fits)));
+  const answer = await call.race(readOnce(api, stream, { startOffset, fitsBytes: fits, shared }, query));
   const bytes = answer.response?.length ?? answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
   api.responseMemory.correct(call.channel, Math.max(bytes, retainedBytes(answer)) + (copies - 1) * bytes);
-  if (sending === "encoded") countEncoded(api, bytes);
+  if (sending === "encoded" && shared === undefined) countEncoded(api, bytes);
   api.metrics.read(call, answer.nextOffset - startOffset, bytes);
   call.span?.set({
     "tailrace.start_offset": startOffset,
@@ -98,34 +105,43 @@ function isReadable(stream: ServedStream, startOffset: number, { endOffset }: Re
   return isOver || stream.highWatermark > startOffset;
 }
 
-/** @param fitsBytes Limit for the batches in the response. */
+interface PlannedRead {
+  readonly startOffset: number;
+  /** Limit for the batches in the response. */
+  readonly fitsBytes: number;
+  /** The batches, if a feed has read them. They always fit. */
+  readonly shared: SharedRead | undefined;
+}
+
 async function readOnce(
   api: ApiContext,
   stream: ServedStream,
-  startOffset: number,
+  { startOffset, fitsBytes, shared }: PlannedRead,
   query: ReadQuery,
-  fitsBytes: number,
 ): Promise<ReadOutput> {
   const { endOffset, startIndex, maxRecords, form, message } = query;
-  const { highWatermark: seenBefore, closed: wasClosed } = stream;
-  const found: ServedReadResult = await stream.read({
-    startOffset,
-    endOffset,
-    startIndex,
-    maxRecords,
-    maxBytes: Math.min(query.maxBytes, fitsBytes),
-    controlBatches: form === "stored",
-    ...(message === undefined ? {} : { forClient: { request: message, responseMaxBytes: fitsBytes } }),
-  });
+  // Shared batches were read earlier, so the stream's state now says nothing about them.
+  const [seenBefore, wasClosed] = shared ? [startOffset, false] : [stream.highWatermark, stream.closed];
+  const found: ServedReadResult = shared
+    ? { batches: shared.slices, nextOffset: shared.nextOffset }
+    : await stream.read({
+        startOffset,
+        endOffset,
+        startIndex,
+        maxRecords,
+        maxBytes: Math.min(query.maxBytes, fitsBytes),
+        controlBatches: form === "stored",
+        ...(message === undefined ? {} : { forClient: { request: message, responseMaxBytes: fitsBytes } }),
+      });
   const batches = fittingBatches(found.batches, form, fitsBytes);
   const nextOffset = batches === found.batches ? found.nextOffset : endOf(batches, startOffset);
   const { previousDigest } = query;
-  const last = batches.findLast(({ take }) => take > 0)?.batch.digest;
+  const last = batches.findLast(({ take }) => take > 0)?.batch;
   let digest: Uint8Array | undefined;
   if (previousDigest !== undefined) {
     // Check after the read, so that the check also covers a recovery during the wait.
     const isDue = found.digest === undefined && (previousDigest.length > 0 || nextOffset === startOffset);
-    digest = isDue ? await api.history.check(stream, startOffset, previousDigest) : found.digest;
+    digest = isDue ? (await api.history.check(stream, startOffset, previousDigest)).digest : found.digest;
     if (last !== undefined) digest = api.history.reached(stream, nextOffset, last);
   }
   const { id, logStart, highWatermark, lagMs } = stream;
@@ -142,7 +158,7 @@ async function readOnce(
     (isWhole || (hasFixedStart && (wasClosed || isAtClose))) && batches.length > 0 && !query.isLinearizable;
   const { response } = found;
   const position = { streamId: id, nextOffset, digest, logStart, highWatermark };
-  return { batches, response, ...position, lagMs, isImmutable, isAtClose, keeping: stream.settings };
+  return { batches, response, shared, ...position, lagMs, isImmutable, isAtClose, keeping: stream.settings };
 }
 
 /** The offset after the last record. */
@@ -166,32 +182,46 @@ async function waitForOffset(
   if (nextOffset < atLeast && !stream.closed) throw nodeLags(name, atLeast, { nextOffset, logStart });
 }
 
-/** Waits until `isDone` returns true, `endMs` has passed, or the node stops. */
+/**
+ * Waits until `isDone` returns true, `endMs` has passed, or the node stops.
+ * @param waitsAt The offset of the records that the caller wants next.
+ * @returns The batches that the stream's feed has offered last, if any.
+ */
 async function waitUntil(
   api: ApiContext,
   stream: ServedStream,
   isDone: () => boolean,
   endMs: number,
   call: Call,
-): Promise<void> {
+  waitsAt?: number,
+): Promise<SharedRead | undefined> {
   const leftMs = endMs - api.clock.monotonicMs();
-  if (leftMs <= 0 || isDone()) return;
+  if (leftMs <= 0 || isDone()) return undefined;
   const waker = new Waker();
   let isOver = false;
   const timer = api.clock.after(leftMs, () => {
     isOver = true;
     waker.wake();
   });
-  const stops = [stream.watch(waker.wake), stream.hold(), api.drain.onDrain(waker.wake), call.onEnd(waker.wake)];
+  let offer: SharedRead | undefined;
+  const changed = (offered: SharedRead | undefined) => {
+    offer = offered;
+    waker.wake();
+  };
+  const reader = { stream, waitsAt, changed };
+  const feed = api.feeds.join(reader);
+  const stops = [stream.hold(), api.drain.onDrain(waker.wake), call.onEnd(waker.wake)];
   try {
     while (!isOver && !isDone()) {
       if (call.ended !== undefined) throw call.ended;
       // A stopping node responds at once without records, so that the client asks another node.
-      if (api.drain.isDraining) return;
+      if (api.drain.isDraining) break;
       await waker.sleep();
     }
+    return offer;
   } finally {
     timer.cancel();
+    feed.leave(reader);
     for (const stop of stops) stop();
   }
 }

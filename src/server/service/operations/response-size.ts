@@ -17,11 +17,6 @@ const responseFieldsMaxBytes = 16 << 10;
 const batchFieldsMaxBytes = 128;
 /** Upper bound for the stored header, which a batch includes only in the form STORED. */
 const storedHeaderMaxBytes = 136;
-/**
- * The cost of decoding one record. Costs are expressed in bytes: decoding a record takes at least as long as encoding
- * this many bytes of stored batches.
- */
-const recordBytes = 256;
 /** Limit on the batches that share a frame of a tail, and so a write to the socket. */
 const groupMaxBytes = 16 << 10;
 /** A frame is encoded in one step, and as JSON a small record takes thirty times its stored size. */
@@ -33,14 +28,6 @@ const frameMaxRecords = 10_000;
  */
 export function responseMaxBytes(maxBytes: number): number {
   return Math.max(maxBytes, clientMaxBytes) - responseFieldsMaxBytes;
-}
-
-/**
- * The cost of decoding these batches, for `EventLoopTurns`, which limits the work per turn of the event loop. Each
- * record, however small, adds a fixed cost.
- */
-export function decodingCost(slices: readonly BatchSlice[]): number {
-  return slices.reduce((sum, { batch, take }) => sum + batch.payload.length + take * recordBytes, 0);
 }
 
 /** Returns as many leading batches as fit into one response. If even the first is too large, returns its first part. */

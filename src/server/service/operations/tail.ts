@@ -17,7 +17,7 @@ import type { BatchSlice } from "../../../stream/types.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
-import type { FeedReader, SharedRead } from "../feeds.ts";
+import { type Feed, type FeedReader, isWithin, type SharedRead } from "../feeds.ts";
 import { noDigest } from "../history.ts";
 import type { ResponseMemory } from "../response-memory.ts";
 import { withStream } from "../stream-by-name.ts";
@@ -117,12 +117,12 @@ class Tail {
   readonly query: TailCommand;
   readonly call: Call;
   readonly memory: ReadMemory;
-  /** Called when the tail ends. */
-  readonly stops: (() => void)[] = [];
   /** No turn is running, and the client has taken all frames. */
   isIdle = false;
   readonly #outcome: Outcome;
-  #open: readonly Followed[] = [];
+  #open: Followed[] = [];
+  #stopDrain: (() => void) | undefined;
+  #stopCounting: (() => void) | undefined;
   /** Whether anything has happened since the current round of turns began. */
   #isDue = false;
   /** Fires no later than the next heartbeat is due. Frames don't move it. */
@@ -166,19 +166,19 @@ class Tail {
   }
 
   async #begin(): Promise<void> {
-    const { api, query, call, stops } = this;
-    const leave = () => {
-      this.wake();
-      call.channel.shortenStallLimit(lastFramesStallMaxMs);
-    };
-    stops.push(call.onEnd(this.wake), api.drain.onDrain(leave));
-    stops.push(api.clients.tailing(call));
-    const followed: Followed[] = [];
+    const { api, query, call } = this;
+    call.onEnd(this.wake);
+    this.#stopDrain = api.drain.onDrain(this.#leave);
+    this.#stopCounting = api.clients.tailing(call);
     for (const [number, request] of query.streams.entries())
-      followed.push((await find(this, number, request)) ?? new MissingStream(this, number, request));
-    this.#open = followed;
-    for (const stream of followed) await this.send(stream.heartbeat());
+      this.#open.push((await find(this, number, request)) ?? new MissingStream(this, number, request));
+    for (const stream of this.#open) await this.send(stream.heartbeat());
   }
+
+  readonly #leave = (): void => {
+    this.wake();
+    this.call.channel.shortenStallLimit(lastFramesStallMaxMs);
+  };
 
   /** Waits for `first`, then gives the streams turns until the tail is idle or has ended. Never rejects. */
   async #run(first: Promise<void> | undefined): Promise<void> {
@@ -212,18 +212,28 @@ class Tail {
   #rest(): void {
     this.memory.release();
     this.isIdle = true;
-    if (this.#timer !== undefined) return;
-    const { clock } = this.api;
-    const dueMs = Math.min(...this.#open.map((stream) => stream.lastFrameMs)) + this.query.heartbeatMs;
-    this.#timer = clock.after(Math.max(dueMs - clock.monotonicMs(), 0), () => {
+    if (this.#timer === undefined) this.#awaitHeartbeat(this.#untilHeartbeatMs());
+  }
+
+  #awaitHeartbeat(delayMs: number): void {
+    this.#timer = this.api.clock.after(Math.max(delayMs, 0), () => {
       this.#timer = undefined;
-      this.wake();
+      const leftMs = this.#untilHeartbeatMs();
+      if (leftMs > 0) this.#awaitHeartbeat(leftMs);
+      else this.wake();
     });
+  }
+
+  #untilHeartbeatMs(): number {
+    const lastFrameMs = Math.min(...this.#open.map((stream) => stream.lastFrameMs));
+    return lastFrameMs + this.query.heartbeatMs - this.api.clock.monotonicMs();
   }
 
   #close(): void {
     this.#timer?.cancel();
-    for (const stop of this.stops) stop();
+    this.#stopDrain?.();
+    this.#stopCounting?.();
+    for (const stream of this.#open) stream.stop();
     this.api.metrics.tailClosed();
   }
 }
@@ -299,15 +309,16 @@ class FollowedStream implements FeedReader {
   #nextIndex: number | undefined;
   /** The digest of `#nextOffset`. Undefined if the client didn't ask for digests. */
   #digest: Uint8Array | undefined;
-  /** The term of the last batch that was sent. */
-  #term: number | undefined;
+  /** The term and the index of the last batch that was sent or checked. */
+  #lastTerm: number | undefined;
+  #lastIndex: number | undefined;
   /** Whether a heartbeat has reported that the client has all records. */
   #wasCaughtUp = false;
   /** Whether the last read found nothing, not even control batches. */
   #isDrained = false;
   /** Shared batches for the next turn. */
   #offer: SharedRead | undefined;
-  readonly #leaveFeed: () => void;
+  readonly #feed: Feed;
   /** Stops renewing the stream. */
   #release: (() => void) | undefined;
 
@@ -317,8 +328,7 @@ class FollowedStream implements FeedReader {
     this.#request = request;
     this.stream = stream;
     this.#nextOffset = startOffset;
-    this.#leaveFeed = tail.api.feeds.join(this);
-    tail.stops.push(() => this.#stop());
+    this.#feed = tail.api.feeds.join(this);
     if (tail.query.isPassive) return;
     stream.use();
     this.#release = stream.hold();
@@ -351,7 +361,11 @@ class FollowedStream implements FeedReader {
   async checkHistory(): Promise<void> {
     const { api, call } = this.#tail;
     const expected = this.#digest ?? this.#request.previousDigest;
-    if (expected) this.#digest = await call.race(api.history.check(this.stream, this.#nextOffset, expected));
+    if (!expected) return;
+    const { digest, batch } = await call.race(api.history.check(this.stream, this.#nextOffset, expected));
+    this.#digest = digest;
+    this.#lastTerm = batch?.term;
+    this.#lastIndex = batch?.index;
   }
 
   /** The object that serves this stream in the next turn. Undefined after the last frame. */
@@ -376,7 +390,7 @@ class FollowedStream implements FeedReader {
 
   end(reason: EndReason): TailFrame {
     this.#hasEnded = true;
-    this.#stop();
+    this.stop();
     return this.#frame({ kind: "end", stream: this.#number, reason, nextOffset: this.#nextOffset });
   }
 
@@ -449,16 +463,16 @@ class FollowedStream implements FeedReader {
   }
 
   /** Whether a read of this reader would return the same batches. */
-  #canUse({ startOffset, nextOffset, slices, bytes }: SharedRead): boolean {
-    const { endOffset = nextOffset } = this.#request;
-    const fits = slices.length === 1 || bytes <= this.#tail.query.maxBytes;
-    return this.waitsAt === startOffset && nextOffset <= endOffset && fits;
+  #canUse(offer: SharedRead): boolean {
+    const bounds = { endOffset: this.#request.endOffset, maxBytes: this.#tail.query.maxBytes };
+    return this.waitsAt === offer.startOffset && isWithin(offer, bounds);
   }
 
   /** A recovery may have happened while the tail was open. It always adds control batches in a new term. */
   #needsCheck(slices: readonly BatchSlice[]): boolean {
     const first = slices[0]?.batch;
-    return Boolean(this.#digest?.length) && (first?.term !== this.#term || first?.index !== this.#nextIndex);
+    if (first === undefined || !this.#digest?.length) return false;
+    return first.term !== this.#lastTerm || first.index - 1 !== this.#lastIndex;
   }
 
   /** Moves the position past these batches, and returns their frame. */
@@ -466,7 +480,8 @@ class FollowedStream implements FeedReader {
     for (const { batch, skip, take } of slices) {
       if (take > 0) this.#nextOffset = batch.baseOffset + skip + take;
       this.#nextIndex = batch.index + 1;
-      this.#term = batch.term;
+      this.#lastTerm = batch.term;
+      this.#lastIndex = batch.index;
     }
     const nextOffset = this.#nextOffset;
     const caughtUp = nextOffset >= this.stream.highWatermark;
@@ -509,8 +524,8 @@ class FollowedStream implements FeedReader {
     return frame;
   }
 
-  #stop(): void {
-    this.#leaveFeed();
+  stop(): void {
+    this.#feed.leave(this);
     this.#release?.();
     this.#release = undefined;
   }
@@ -524,6 +539,7 @@ function payloadBytes(slices: readonly BatchSlice[]): number {
 class MissingStream {
   lastFrameMs = 0;
   successor: Followed | undefined = this;
+  readonly #stopWatching: () => void;
   readonly #tail: Tail;
   readonly #number: number;
   readonly #request: TailedStream;
@@ -532,10 +548,10 @@ class MissingStream {
     this.#tail = tail;
     this.#number = number;
     this.#request = request;
-    const { api, wake, stops } = tail;
+    const { api, wake } = tail;
     const isCreation = ({ kind, stream }: CatalogueEvent) =>
       kind === "created" && stream.creation.name === request.stream;
-    stops.push(openStreams(api).onChange((events) => events.some(isCreation) && wake()));
+    this.#stopWatching = openStreams(api).onChange((events) => events.some(isCreation) && wake());
   }
 
   heartbeat(): TailFrame {
@@ -545,6 +561,7 @@ class MissingStream {
 
   end(reason: "deleted" | "reconnect"): TailFrame {
     const { start } = this.#request;
+    this.stop();
     this.successor = undefined;
     return { kind: "end", stream: this.#number, reason, nextOffset: start.at === "offset" ? start.offset : 0 };
   }
@@ -558,10 +575,16 @@ class MissingStream {
       // Start at offset 0, because all records of the new stream were appended after the tail began.
       const request = { ...this.#request, start: { at: "offset", offset: 0 } } as const;
       this.successor = (await find(tail, this.#number, request)) ?? this;
+      if (this.successor !== this) this.#stopWatching();
       await tail.send(this.successor.heartbeat());
     } else if (api.clock.monotonicMs() - this.lastFrameMs >= query.heartbeatMs) {
       await tail.send(this.heartbeat());
     }
+  }
+
+  stop(): void {
+    this.#stopWatching();
+    if (this.successor !== this) this.successor?.stop();
   }
 
   #exists(): boolean {
@@ -588,8 +611,13 @@ async function find(tail: Tail, number: number, request: TailedStream): Promise<
         throw error;
       });
       const followed = new FollowedStream(tail, number, request, stream, startOffset);
-      await followed.checkHistory();
-      return followed;
+      try {
+        await followed.checkHistory();
+        return followed;
+      } catch (error) {
+        followed.stop();
+        throw error;
+      }
     });
   } catch (error) {
     if (ifMissing !== "fail" && error instanceof TailraceError && error.code === "not_found") return undefined;

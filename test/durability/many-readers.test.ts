@@ -1,0 +1,97 @@
+/** One node serves 10,000 live readers, beside one that reads slowly and one that reads nothing. */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import * as net from "node:net";
+import { test } from "node:test";
+import { temporaryFolder } from "../support/data-folder.ts";
+import { appendLines } from "../support/events.ts";
+import { marked } from "../support/live-readers.ts";
+import { isLong } from "../support/long.ts";
+import { Metrics } from "../support/metrics.ts";
+import { startNode } from "../support/node-process.ts";
+import { unless } from "../support/skip.ts";
+import { until } from "../support/until.ts";
+
+const readerCount = 10_000;
+const stream = "live";
+const warmUpRecords = isLong ? 100 : 10;
+const records = isLong ? 1_000 : 30;
+/** Far more than the buffers of a socket hold. */
+const backlogMegabytes = 40;
+/** The peak depends on when garbage is collected. A node that kept each reader's events would grow by 300 MB. */
+const growthMaxBytes = 150e6;
+const valueBytes = 1_000;
+/** Few enough for the backlog of a listening socket. */
+const connectsInFlight = 200;
+
+const limits = process.platform === "linux" ? fs.readFileSync("/proc/self/limits", "utf8") : "";
+const hasFiles = Number(/^Max open files\s+(\d+)/m.exec(limits)?.[1]) >= readerCount + 1_000;
+const options = { timeout: isLong ? 1_800_000 : 400_000, ...unless(hasFiles, "it needs /proc and 11,000 open files") };
+const data = temporaryFolder();
+
+test("10,000 readers get each record while a slow and a stalled one lag, and memory stays flat", options, async () => {
+  const args = ["--connections-max", "12000", "--client-connections-max", "none", "--client-tails-max", "none"];
+  const node = await startNode({ data, args });
+  const { hostname, port, host } = new URL(node.url);
+  const sockets: net.Socket[] = [];
+  const follow = (path: string) => {
+    const socket = net.connect(Number(port), hostname).setEncoding("latin1");
+    socket.write(`GET ${path} HTTP/1.1\r\nhost: ${host}\r\n\r\n`);
+    sockets.push(socket);
+    return socket;
+  };
+  try {
+    const created = await fetch(`${node.url}/v1/stream/${stream}`, { method: "PUT", body: "old" });
+    assert.equal(created.status, 201);
+    for (let done = 0; done < backlogMegabytes; done++) await appendLines(node.url, stream, "x".repeat(1e6));
+    const events = `/v1/streams/${stream}/records?follow=true`;
+    follow(`${events}&from=0`).pause();
+    let slowBytes = 0;
+    const slow = follow(`${events}&from=0`).on("data", (text) => {
+      slowBytes += text.length;
+      slow.pause();
+    });
+
+    let deliveries = 0;
+    const wrong: string[] = [];
+    const addReader = (at: number) => {
+      const socket = follow(at % 2 === 0 ? `${events}&from=latest` : `/v1/stream/${stream}?live=sse&offset=now`);
+      let [next, rest] = [0, ""];
+      socket.on("data", (text) => {
+        const parts = (rest + text).split("~");
+        for (let mark = 1; mark + 1 < parts.length; mark += 2) {
+          if (parts[mark] !== String(next++)) wrong.push(`reader ${at} got ${parts[mark]} for ${next - 1}`);
+          deliveries++;
+        }
+        rest = parts.length % 2 === 0 ? `~${parts.at(-1)}` : "";
+      });
+      return new Promise((resolve, reject) => socket.once("data", resolve).once("error", reject));
+    };
+    for (let at = 0; at < readerCount; at += connectsInFlight)
+      await Promise.all(Array.from({ length: connectsInFlight }, (_, more) => addReader(at + more)));
+
+    let sent = 0;
+    const deliver = async (count: number) => {
+      for (const end = sent + count; sent < end; ) {
+        await appendLines(node.url, stream, marked(sent++, valueBytes));
+        await until(() => deliveries >= sent * readerCount);
+        if (slowBytes < 1e6 * (backlogMegabytes / 4)) slow.resume();
+      }
+    };
+    const peakBytes = () =>
+      1024 * Number(/^VmHWM:\s+(\d+) kB$/m.exec(fs.readFileSync(`/proc/${node.pid}/status`, "utf8"))?.[1]);
+    await deliver(warmUpRecords);
+    const peakBefore = peakBytes();
+    await deliver(records);
+
+    const summary = `the peak was ${peakBefore >> 20} MiB after the warm-up, and ${peakBytes() >> 20} MiB at the end`;
+    console.log(summary);
+    assert.deepEqual({ wrong, deliveries }, { wrong: [], deliveries: sent * readerCount });
+    assert.ok(peakBytes() - peakBefore < growthMaxBytes, summary);
+    assert.ok(slowBytes > 0 && slowBytes < 1e6 * backlogMegabytes, `${slowBytes} bytes`);
+    assert.equal((await Metrics.of(node.url)).get("tailrace_tails"), readerCount + 2);
+  } finally {
+    for (const socket of sockets) socket.destroy();
+    await node.end("SIGKILL");
+  }
+});

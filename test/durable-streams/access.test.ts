@@ -39,10 +39,11 @@ function send(caller: string, method: string, target: string, body?: string, hea
 }
 
 /** A request for each route, and the callers that get through. */
-const requests: Record<keyof typeof routes | "SSE", [method: string, query: string, allowed: string[]]> = {
+const requests: Record<keyof typeof routes | "SSE" | "catch-up", [method: string, query: string, allowed: string[]]> = {
   PUT: ["PUT", "", ["create"]],
   POST: ["POST", "", ["append"]],
   GET: ["GET", "?offset=-1&live=long-poll", ["view", "read"]],
+  "catch-up": ["GET", "?offset=-1", ["view", "read"]],
   SSE: ["GET", "?offset=-1&live=sse", ["view", "read"]],
   HEAD: ["HEAD", "", ["view", "read"]],
   DELETE: ["DELETE", "", ["delete"]],

@@ -1,5 +1,8 @@
 /** The protocol's streams are tailrace's streams. The protocol's own suite is in conformance.test.ts. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import * as net from "node:net";
+import { text as textOf } from "node:stream/consumers";
 import { after, before, describe, test } from "node:test";
 import { stream as readStream } from "@durable-streams/client";
 import { Hono } from "hono";
@@ -162,6 +165,43 @@ test("an array above batch_max_records is one batch, and its readers get it in p
   const { body } = await send("GET", "many?offset=-1&live=sse");
   const parts = [...body.matchAll(/^data:(\[.*)$/gm)].map(([, array = ""]) => JSON.parse(array));
   assert.deepEqual([parts.map(({ length }) => length), parts.flat()], [[10_000, 10_000, 5_000], numbers]);
+});
+
+describe("a catch-up read of many megabytes", () => {
+  const messages = Array.from({ length: 48 }, (_, at) => JSON.stringify(String(at).repeat(300_000)));
+  const fill = async (name: string, type: Fields) => {
+    await send("PUT", name, type);
+    for (const message of messages) await send("POST", name, type, message);
+  };
+
+  test("is one response, with the end and the close of the stream", options, async () => {
+    await fill("large/json", json);
+    await send("POST", "large/json", { "stream-closed": "true" });
+    const { headers, body } = await send("GET", `large/json?offset=${offsetOf(1)}`);
+    assert.ok(body === `[${messages.slice(1).join()}]`);
+    assert.deepEqual(
+      [headers["stream-next-offset"], headers["stream-up-to-date"], headers["stream-closed"]],
+      [offsetOf(48), "true", "true"],
+    );
+    const again = await send("GET", `large/json?offset=${offsetOf(1)}`, { "if-none-match": headers["etag"] ?? "" });
+    assert.equal(again.status, 304);
+  });
+
+  test("breaks off if the stream is deleted meanwhile, and has a length over HTTP/1.0", options, async () => {
+    await fill("large/text", plain);
+    const open = async (version: string) => {
+      const socket = net.connect(Number(new URL(node.url).port), "127.0.0.1").on("error", () => {});
+      socket.write(`GET /v1/stream/large/text HTTP/${version}\r\nhost: localhost\r\nconnection: close\r\n\r\n`);
+      await once(socket, "readable");
+      return socket;
+    };
+    const old = await textOf(await open("1.0"));
+    assert.deepEqual([/^content-length:/im.test(old), /^stream-up-to-date:/im.test(old)], [true, false]);
+    const paused = await open("1.1");
+    await send("DELETE", "large/text");
+    const received = await textOf(paused);
+    assert.deepEqual([/^stream-up-to-date:/im.test(received), received.endsWith("\r\n0\r\n\r\n")], [true, false]);
+  });
 });
 
 test("events keep the spaces and empty lines of a text", options, async () => {

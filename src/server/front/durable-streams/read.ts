@@ -1,5 +1,5 @@
 /**
- * GET and HEAD: catch-up reads, long polls and a stream's metadata.
+ * Long polls, HEAD, and the parts that all reads share.
  *
  * A reader's first request is linearizable, so it sees what its client has written through any node. A long poll with a
  * cursor continues a live read. It is served from this node's copy, without asking the leader.
@@ -27,7 +27,6 @@ const longPollMaxMs = 15_000;
 
 /** The query of a GET. */
 export interface Reading {
-  readonly live: "long-poll" | "sse" | undefined;
   readonly start: Extract<Start, { at: "offset" | "earliest" | "latest" }>;
   /** 0 if the request has none. */
   readonly cursor: number;
@@ -44,7 +43,7 @@ export function readingIn({ query }: WebRequest): Reading {
   if (offsets.length === 0 && live !== undefined) {
     throw invalidField("offset", "a live read needs one", "Add offset=-1 for all messages, or offset=now for new ones");
   }
-  return { live, start: startOf(offsets[0] ?? "-1"), cursor: parseCursor(query.get("cursor")) };
+  return { start: startOf(offsets[0] ?? "-1"), cursor: parseCursor(query.get("cursor")) };
 }
 
 function startOf(offset: string): Reading["start"] {
@@ -52,39 +51,30 @@ function startOf(offset: string): Reading["start"] {
   return offset === "now" ? { at: "latest" } : { at: "offset", offset: parseOffset(offset, "offset") };
 }
 
-export async function readOnce(
+export async function longPoll(
   web: WebRequest,
   api: FrontContext,
   call: HttpCall,
   stream: string,
-  { live, start, cursor }: Reading,
+  { start, cursor }: Reading,
 ): Promise<AnyResponse> {
-  const isPoll = live === "long-poll";
-  if (start.at === "latest" && !isPoll) return await readNow(api, call, stream);
-  const isContinued = isPoll && cursor > 0 && start.at === "offset";
-  const query: ReadQuery = {
-    stream,
-    start,
-    maxBytes: maxBytesOf(0, api.limits),
-    waitMs: isPoll ? Math.min(longPollMaxMs, api.limits.readMaxWaitMs) : 0,
-    form: "records",
-    sending: "encoded",
-    isLinearizable: !isContinued,
-  };
+  const isContinued = cursor > 0 && start.at === "offset";
+  const waitMs = Math.min(longPollMaxMs, api.limits.readMaxWaitMs);
+  const query = { ...readQueryOf(api, stream, start), waitMs, isLinearizable: !isContinued };
   const answer = await api.pipeline.run(logService.read, query, call);
   const { batches, streamId, nextOffset, isAtClose } = answer;
   const isEmpty = batches.length === 0;
   const isUpToDate = isEmpty || nextOffset >= answer.highWatermark;
   const headers: HeaderFields = { ...positionHeaders(nextOffset, isAtClose), "cache-control": noStore };
   if (isUpToDate) headers["stream-up-to-date"] = "true";
-  if (isPoll && !isAtClose) headers["stream-cursor"] = String(nextCursor(cursor, streamId, api.clock.nowMicros()));
-  if (isPoll && isEmpty) return new WebResponse(204, headers);
+  if (!isAtClose) headers["stream-cursor"] = String(nextCursor(cursor, streamId, api.clock.nowMicros()));
+  if (isEmpty) return new WebResponse(204, headers);
 
   if (start.at !== "latest") {
     // A cached end of the stream would hide a client's own writes, unless the reader goes on to poll from there.
-    const isReusable = !isEmpty && (isContinued || !isUpToDate);
+    const isReusable = isContinued || !isUpToDate;
     headers["cache-control"] = cacheBriefly(api, answer, { stream, isReusable });
-    headers["etag"] = entityTag(answer, isUpToDate);
+    headers["etag"] = entityTag(startOffsetOf(answer), answer, isUpToDate);
     if (matchesTag(web.header("if-none-match"), headers["etag"])) return new WebResponse(304, headers);
   }
   const contentType = answer.keeping.contentType || anyBytesType;
@@ -95,17 +85,19 @@ export async function readOnce(
   return new WebResponse(200, headers, body);
 }
 
-/** The end of the stream, without messages. */
-async function readNow(api: FrontContext, call: HttpCall, name: string): Promise<Response> {
-  const head = await api.pipeline.run(durableStreams.head, { name }, call);
-  const body = bodyOfSlices([], mediaTypeOf(head.settings.contentType));
-  return new Response(body, { headers: { ...headHeaders(head), "stream-up-to-date": "true" } });
+/** A read that neither waits nor asks the leader. */
+export function readQueryOf({ limits }: FrontContext, stream: string, start: Start): ReadQuery {
+  const maxBytes = maxBytesOf(0, limits);
+  return { stream, start, maxBytes, waitMs: 0, form: "records", sending: "encoded", isLinearizable: false };
+}
+
+export function startOffsetOf({ batches: [first], nextOffset }: ReadOutput): number {
+  return first === undefined ? nextOffset : first.batch.baseOffset + first.skip;
 }
 
 /** The digest tells a restored stream from the original. A 304 can't remove a header, so the tag covers them, too. */
-function entityTag({ streamId, batches, nextOffset, isAtClose }: ReadOutput, isUpToDate: boolean): string {
-  const first = batches[0];
-  const startOffset = first === undefined ? nextOffset : first.batch.baseOffset + first.skip;
+export function entityTag(startOffset: number, last: ReadOutput, isUpToDate: boolean): string {
+  const { streamId, batches, nextOffset, isAtClose } = last;
   const digest = Buffer.from(batches.at(-1)?.batch.digest.subarray(0, 8) ?? []).toString("hex");
   return `"${streamId}:${startOffset}:${nextOffset}:${digest}${isAtClose ? ":c" : isUpToDate ? ":u" : ""}"`;
 }
@@ -119,7 +111,7 @@ export async function describeStream(
   return new Response(null, { headers: headHeaders(await api.pipeline.run(durableStreams.head, { name }, call)) });
 }
 
-function headHeaders({
+export function headHeaders({
   settings: { contentType, idleTtlS, expiresAt },
   nextOffset,
   isClosed,

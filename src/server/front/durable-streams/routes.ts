@@ -16,10 +16,11 @@ import { serveDirect, serveUnknown, serveWeb, type WebProtocol } from "../rest/w
 import type { WebRequest } from "../web-request.ts";
 import type { AnyResponse } from "../web-response.ts";
 import { appendBody } from "./append.ts";
+import { catchUp } from "./catch-up.ts";
 import { createStream } from "./create.ts";
 import { followStream } from "./events.ts";
 import { durableStreamsPrefix } from "./headers.ts";
-import { describeStream, readingIn, readOnce } from "./read.ts";
+import { describeStream, longPoll, readingIn } from "./read.ts";
 import { errorResponse, safetyHeaders } from "./reply.ts";
 
 export const durableStreamsPattern = `${durableStreamsPrefix}*`;
@@ -34,16 +35,17 @@ function route(name: string, operation: Omit<Endpoint, "name">, serve: Route["se
   return { endpoint: { ...operation, name: `durable_streams/${name}`, pattern: durableStreamsPattern }, serve };
 }
 
-/** All routes, by method. */
+/** The routes that return their response, by method. A GET is a long poll. */
 export const routes = {
   PUT: route("create", durableStreams.create, createStream),
   POST: route("append", durableStreams.append, appendBody),
-  GET: route("read", logService.read, (web, api, call, name) => readOnce(web, api, call, name, readingIn(web))),
+  GET: route("poll", logService.read, (web, api, call, name) => longPoll(web, api, call, name, readingIn(web))),
   HEAD: route("head", durableStreams.head, describeStream),
   DELETE: route("delete", streamService.deleteStream, deleteStream),
 } as const;
 
-/** A GET with `live=sse`. */
+/** The other two kinds of GET write to the exchange themselves. */
+const read: Endpoint = { ...logService.read, name: "durable_streams/read", pattern: durableStreamsPattern };
 const follow: Endpoint = { ...logService.tail, name: "durable_streams/follow", pattern: durableStreamsPattern };
 
 const methods = ["PUT", "POST", "GET", "HEAD", "DELETE"] as const;
@@ -56,8 +58,9 @@ export function serveDurableStreams(api: FrontContext, web: WebRequest): Promise
     return serveUnknown(api, web, durableStreamsPattern, (requestId) => unsupportedMethod(web, methods, { requestId }));
   }
   const name = () => decodedName(pathOf(web).slice(durableStreamsPrefix.length));
-  if (method === "GET" && web.query.get("live") === "sse") {
-    return serveDirect(api, web, follow, (call) => followStream(api, call, name(), readingIn(web)), protocol);
+  if (method === "GET" && web.query.get("live") !== "long-poll") {
+    const [endpoint, serve] = web.query.get("live") === "sse" ? [follow, followStream] : [read, catchUp];
+    return serveDirect(api, web, endpoint, (call) => serve(api, call, name(), readingIn(web)), protocol);
   }
   const { endpoint, serve } = routes[method];
   return serveWeb(api, web, endpoint, (call) => serve(web, api, call, name()), protocol);

@@ -10,6 +10,7 @@ import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { present } from "../../../base/assert.ts";
 import { joinBytes } from "../../../base/bytes.ts";
 import { sleep } from "../../../base/sleep.ts";
+import { mediaTypeOf } from "../../../model/content-type.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { ancestorsOf, copyEndOf, type Fork } from "../../../model/fork.ts";
 import type { Limits } from "../../../model/limits.ts";
@@ -137,8 +138,8 @@ async function describeLatest(stream: ServedStream, call: Call): Promise<StreamM
 /** A content type that differs only in case or in its parameters counts as the same. */
 function settingsOver(base: StreamSettings, given: Partial<StreamSettings>, limits: Limits): StreamSettings {
   const settings = fillSettings(overlaid({}, given), base, limits);
-  const mediaType = ({ contentType }: StreamSettings) => contentType.replace(/ *;.*/s, "").toLowerCase();
-  return mediaType(settings) === mediaType(base) ? { ...settings, contentType: base.contentType } : settings;
+  const isSameType = mediaTypeOf(settings.contentType) === mediaTypeOf(base.contentType);
+  return isSameType ? { ...settings, contentType: base.contentType } : settings;
 }
 
 /** Undefined if the request describes this fork. The source may be gone, so only the given settings are compared. */

@@ -150,7 +150,9 @@ export class Cluster {
 /** Probes with an append that can't succeed. The leader rejects its expected offset; other nodes reject it earlier. */
 async function isLeading(node: ClusterNode, stream: string): Promise<boolean> {
   const connection = connectTo(node.url);
-  const append = { stream, records: [{}], expectedOffset: beyondAll, routing: Routing.REFUSE };
+  // The value is valid in a stream of JSON, too.
+  const records = [{ value: Buffer.from("0") }];
+  const append = { stream, records, expectedOffset: beyondAll, routing: Routing.REFUSE };
   try {
     await connection.client.log.append(append, { timeoutMs: askMaxMs, signal: AbortSignal.timeout(askMaxMs) });
     return false;

@@ -78,6 +78,7 @@ export const longer = [
   "test/cluster/groups.test.ts",
   ...names("test/client/", ["cluster", "leader-changes", "positions", "restarts"]),
   "test/browser/cluster.test.ts",
+  "test/durable-streams/failover.test.ts",
   "test/protocols/long-tails.test.ts",
   "test/offline/repair.test.ts",
 ];
@@ -89,6 +90,7 @@ export const heavy = [
   "test/cluster/",
   ...names("test/client/", ["cluster", "leader-changes", "restored", "workerd"]),
   "test/protocols/withdrawn-trust.test.ts",
+  ...names("test/durable-streams/", ["failover", "lagging-nodes"]),
   ...names("test/deploy/", ["image-build", "image-runtimes", "release-build"]),
   "test/durability/",
   ...names("test/trace/", ["cluster", "collector", "mixed-cluster"]),
@@ -100,9 +102,9 @@ export const heavy = [
 
 /**
  * Files that never run at the same time as heavy files. Chromium aborts its requests when another test adds or removes
- * a simulated host's network interface.
+ * a simulated host's network interface. The Durable Streams suite renews lifetimes half a second before they end.
  */
-export const apart = ["test/browser/"];
+export const apart = ["test/browser/", "test/durable-streams/conformance.test.ts"];
 
 /** Files whose nodes listen on all interfaces. They run in their own network namespace, out of other machines' reach. */
 export const isolated = [

@@ -8,7 +8,7 @@ import type { Hash } from "../host/hash.ts";
 import { readBatch } from "../log/format/batch-reader.ts";
 import type { VerifiedBatch } from "../log/format/stored-batch.ts";
 import { BatchKind, type StoredBatch } from "../model/batch.ts";
-import { type Batch, type BatchInfo, type ReplicaId, replicaId } from "../raft/types.ts";
+import { type Batch, type ReplicaId, replicaId } from "../raft/types.ts";
 import { decodeVoters, type StoredReplica } from "../wire/checkpoint.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
 import { decodeStoredCheckpoint } from "./checkpoints.ts";
@@ -22,15 +22,23 @@ export function isReceived(batch: Batch): batch is ReceivedBatch {
   return "verified" in batch;
 }
 
-export function infoOf(batch: StoredBatch): BatchInfo {
-  const { index, term, digest, kind } = batch;
-  const voters = votersIn(batch);
-  const before = kind === BatchKind.checkpoint ? { before: beforeOf(batch.payload) } : {};
-  return { index, term, digest: digest.slice(), kind, ...(voters ? { voters } : {}), ...before };
+export function coreBatch(batch: StoredBatch): Batch {
+  return withBytes(batch, wholeOf(batch));
 }
 
-export function coreBatch(batch: StoredBatch): Batch {
-  return { ...infoOf(batch), bytes: wholeOf(batch) };
+export function receivedBatch(verified: VerifiedBatch, bytes: Uint8Array): ReceivedBatch {
+  const { index, term, kind } = verified.batch;
+  // Nearly all batches hold records. A literal is several times as fast as a spread.
+  if (kind === BatchKind.records) return { index, term, digest: verified.end.digest, kind, bytes, verified };
+  return { ...withBytes(verified.batch, bytes), verified };
+}
+
+function withBytes(batch: StoredBatch, bytes: Uint8Array): Batch {
+  const { index, term, kind } = batch;
+  const plain = { index, term, digest: batch.digest.slice(), kind, bytes };
+  const voters = votersIn(batch);
+  if (!voters) return plain;
+  return kind === BatchKind.checkpoint ? { ...plain, voters, before: beforeOf(batch.payload) } : { ...plain, voters };
 }
 
 /** Header and payload as one array. Copies them only if they are not contiguous in memory. */
@@ -51,7 +59,7 @@ export function unverifiedBatch(bytes: Uint8Array, group: number, hash: Hash): B
   try {
     // Check now that a trim can be decoded. It is decoded again in the middle of a step, where nothing may fail.
     if (batch.kind === BatchKind.trim) controlKinds.trim.decode(batch.payload);
-    return { ...infoOf(batch), bytes };
+    return withBytes(batch, bytes);
   } catch {
     return undefined;
   }

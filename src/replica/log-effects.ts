@@ -16,7 +16,7 @@ import type { GroupInput } from "../raft/inputs.ts";
 import type { Batch, LeaderMessage } from "../raft/types.ts";
 import { encodeVoters } from "../wire/checkpoint.ts";
 import { ControlProposal } from "./control-proposal.ts";
-import { coreBatch, infoOf, isReceived, type ReceivedBatch, replicaOf } from "./core-batch.ts";
+import { coreBatch, isReceived, type ReceivedBatch, receivedBatch, replicaOf } from "./core-batch.ts";
 import { repairFromOthers } from "./log-repair.ts";
 import { isCorruption, NotLeaderError } from "./replica-errors.ts";
 import type { ReplicaGroup } from "./replica-group.ts";
@@ -77,7 +77,7 @@ export function receive({ log, state }: ReplicaGroup, message: Batches, hash: Ha
     const run = verifyStored(bytes, { after, group, hash });
     const [verified] = run.batches;
     if (!verified || run.rejected) return { ...message, batches, bad: after.index };
-    batches.push({ ...infoOf(verified.batch), bytes, verified });
+    batches.push(receivedBatch(verified, bytes));
     after = run.end;
   }
   return { ...message, batches };
@@ -101,7 +101,7 @@ function receiveBase(message: Batches, restartAt: number, hash: Hash): Batches {
   if (!isRequested || !before || !digestFollows(batch, before.digest, hash)) {
     return { ...message, batches: [], bad: restartAt };
   }
-  return { ...message, batches: [{ ...infoOf(batch), bytes: first.bytes }] };
+  return { ...message, batches: [{ ...coreBatch(batch), bytes: first.bytes }] };
 }
 
 /** Saves the vote and floor (see `LogFloor`), retrying for as long as it takes. Messages that depend on them wait. */
@@ -199,20 +199,31 @@ async function install(replica: ReplicaGroup, checkpoint: Batch): Promise<void> 
 }
 
 function read(replica: ReplicaGroup, effect: EffectOf<"read">): void {
-  const { driver, log } = replica;
-  const { to, id, generation, from, below, maxBytes } = effect;
+  const { driver } = replica;
+  const { to, id, generation } = effect;
   const report = (batches: readonly Batch[]) => replica.submit({ kind: "read", to, id, generation, batches });
-  log.read({ from: { index: from }, belowIndex: below, maxBytes, unsynced: true }).then(
-    (batches) => report(batches.map(coreBatch)),
-    (error: unknown) => {
-      if (error instanceof NoSpaceError) driver.options.clock.after(retryMs, () => read(replica, effect));
-      // Otherwise report an empty read, for example because the batches were truncated or trimmed. The core knows what
-      // to send instead.
-      else report([]);
-      if (isBug(error)) driver.broken(error);
-      if (isCorruption(error)) replica.submit({ kind: "corruptionFound" });
-    },
-  );
+  sharedRead(replica, effect).then(report, (error: unknown) => {
+    if (error instanceof NoSpaceError) driver.options.clock.after(retryMs, () => read(replica, effect));
+    // Otherwise report an empty read, for example because the batches were truncated or trimmed. The core knows what
+    // to send instead.
+    else report([]);
+    if (isBug(error)) driver.broken(error);
+    if (isCorruption(error)) replica.submit({ kind: "corruptionFound" });
+  });
+}
+
+/** Followers that keep up need the same batches in the same step, so they share one read. */
+function sharedRead(replica: ReplicaGroup, effect: EffectOf<"read">): Promise<readonly Batch[]> {
+  const { generation, from, below, maxBytes } = effect;
+  const key = `${generation} ${from} ${below} ${maxBytes}`;
+  if (replica.latestRead?.key === key) return replica.latestRead.batches;
+  const request = { from: { index: from }, belowIndex: below, maxBytes, unsynced: true };
+  const batches = replica.log.read(request).then((stored) => stored.map(coreBatch));
+  replica.latestRead = { key, batches };
+  queueMicrotask(() => {
+    replica.latestRead = undefined;
+  });
+  return batches;
 }
 
 /** Verifies the log's chain of digests, retrying if the process is out of file handles. */

@@ -18,7 +18,7 @@ import type { Group } from "../raft/group.ts";
 import type { GroupInput, Input } from "../raft/inputs.ts";
 import { takesAppends } from "../raft/leader.ts";
 import type { RaftNode } from "../raft/node.ts";
-import { type BatchInfo, type LeaderMessage, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
+import { type Batch, type BatchInfo, type LeaderMessage, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import { decodeVoters, encodeCheckpoint, encodeVoters } from "../wire/checkpoint.ts";
 import { controlKinds } from "../wire/control-kinds.ts";
 import { ControlProposal } from "./control-proposal.ts";
@@ -69,6 +69,8 @@ export class ReplicaGroup implements StateMachine, Consensus {
   changing = 0;
   /** Batches that arrived during those truncations and replacements, in order. */
   readonly held: HeldBatches[] = [];
+  /** The read for a follower that began in the current microtask, if any. */
+  latestRead: { readonly key: string; readonly batches: Promise<readonly Batch[]> } | undefined;
   /**
    * Called when the other voters couldn't repair the log. The repair is retried unless the callback closes the group.
    */

@@ -15,6 +15,10 @@ import {
 /** Batch kinds, indexed by their numeric value. */
 const kinds: readonly (BatchKind | undefined)[] = Object.values(BatchKind).sort((a, b) => a - b);
 
+/** Memory for `digestFollows`. A batch that fits is copied here, because hashing one buffer needs no hash object. */
+const scratch = new Uint8Array(4 << 10);
+const scratchDigest = new Uint8Array(digestBytes);
+
 /**
  * Reads a header of `group` at the start of `bytes`; `undefined` if there is none with a valid checksum. The header's
  * digest is a view of `bytes`.
@@ -110,7 +114,32 @@ export function withPayload(bytes: Uint8Array, header: BatchHeader, hash: Hash):
   if (bytes.length < at.bytes + header.payloadBytes) return undefined;
   const payload = bytes.subarray(at.bytes, at.bytes + header.payloadBytes);
   if (readU32(bytes, at.payloadCrcAt) !== hash.crc32(payload)) return undefined;
-  return { ...header, header: bytes.subarray(0, at.bytes), payload };
+  return batchIn(bytes, header, payload);
+}
+
+/** A batch whose fields are known, as views of `bytes`, which begin with it. Nothing is verified. */
+export function batchIn(
+  bytes: Uint8Array,
+  fields: BatchHeader,
+  payload = bytes.subarray(at.bytes, batchBytes(fields)),
+): StoredBatch {
+  // Spreading `fields` and then adding properties takes several times as long.
+  return {
+    kind: fields.kind,
+    codec: fields.codec,
+    flags: fields.flags,
+    payloadBytes: fields.payloadBytes,
+    group: fields.group,
+    index: fields.index,
+    baseOffset: fields.baseOffset,
+    recordCount: fields.recordCount,
+    term: fields.term,
+    appendTimeMicros: fields.appendTimeMicros,
+    digest: bytes.subarray(at.digestAt, at.bytes),
+    producer: fields.producer,
+    header: bytes.subarray(0, at.bytes),
+    payload,
+  };
 }
 
 /** Describes why `readHeader` found no header of `group`. */
@@ -167,12 +196,14 @@ function identityIn(
 
 /** Whether the batch's digest continues the chain after `previousDigest`. */
 export function digestFollows(batch: StoredBatch, previousDigest: Uint8Array, hash: Hash): boolean {
-  // Copy the header before changing it. `slice` would not copy a Buffer.
-  const covered = new Uint8Array(batch.header.subarray(at.magicAt));
-  covered.set(previousDigest, at.digestAt - at.magicAt);
-  const computed = new Uint8Array(digestBytes);
-  hash.sha256Into([covered, batch.payload], computed, 0);
-  return sameBytes(computed, batch.digest);
+  const { header, payload } = batch;
+  const isSmall = at.bytes + payload.length <= scratch.length;
+  scratch.set(header);
+  scratch.set(previousDigest, at.digestAt);
+  if (isSmall) scratch.set(payload, at.bytes);
+  const covered = scratch.subarray(at.magicAt, isSmall ? at.bytes + payload.length : at.bytes);
+  hash.sha256Into(isSmall ? [covered] : [covered, payload], scratchDigest, 0);
+  return sameBytes(scratchDigest, batch.digest);
 }
 
 /**

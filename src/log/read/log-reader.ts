@@ -5,12 +5,10 @@
  */
 
 import { assert, present } from "../../base/assert.ts";
-import { joinBytes } from "../../base/bytes.ts";
 import type { Hash } from "../../host/hash.ts";
 import { type BatchHeader, BatchKind, batchHeaderBytes, type StoredBatch } from "../../model/batch.ts";
 import type { TailraceError } from "../../model/errors.ts";
-import { batchBytes, readBatch, readHeader } from "../format/batch-reader.ts";
-import { batchHeader } from "../format/format.ts";
+import { batchBytes, batchIn, readBatch, readHeader } from "../format/batch-reader.ts";
 import type { Journal } from "../journal/journal.ts";
 import { readRing } from "../journal/ring-reader.ts";
 import type { ReadLimit } from "../segments/segment.ts";
@@ -301,10 +299,10 @@ export class LogReader {
       const unsyncedBytes = batchBytes(unsynced);
       if (!mayPass && bytes + unsyncedBytes > limit.maxBytes) break;
       if (batches.length === 0 && !wanted.wanted(unsynced)) continue;
-      batches.push(copyOf(unsynced));
+      batches.push(unsynced);
       bytes += unsyncedBytes;
     }
-    return batches;
+    return copiesOf(batches, bytes);
   }
 
   /** Throws if batches are missing, because a file is gone or belongs to another log. */
@@ -367,12 +365,15 @@ function wantedFrom(from: LogReadRequest["from"]): Wanted {
   };
 }
 
-function copyOf(batch: StoredBatch): StoredBatch {
-  const whole = joinBytes([batch.header, batch.payload]);
-  return {
-    ...batch,
-    digest: whole.subarray(batchHeader.digestAt, batchHeader.bytes),
-    header: whole.subarray(0, batchHeader.bytes),
-    payload: whole.subarray(batchHeader.bytes),
-  };
+/** Copies batches into one buffer of `bytes` bytes, because allocating a buffer costs more than filling a small one. */
+function copiesOf(batches: readonly StoredBatch[], bytes: number): StoredBatch[] {
+  const all = new Uint8Array(bytes);
+  let end = 0;
+  return batches.map((batch) => {
+    const start = end;
+    end += batchBytes(batch);
+    all.set(batch.header, start);
+    all.set(batch.payload, start + batchHeaderBytes);
+    return batchIn(all.subarray(start, end), batch);
+  });
 }

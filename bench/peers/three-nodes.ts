@@ -7,6 +7,9 @@ import type { Measurement } from "./report.ts";
 import { clientsOf, rate } from "./subjects.ts";
 import { smallStream, tailraceAt } from "./tailrace.ts";
 
+/** The warm-up lasts as long as this many runs. */
+const warmUpFactor = 10;
+
 /** Compares three tailrace nodes with three etcd members, all on this machine. */
 export async function compareThreeNodes(
   folder: string,
@@ -20,18 +23,23 @@ export async function compareThreeNodes(
   const atLeader = await clientsOf([tailraceAt(leader)], (system) => system.smallAppends());
   const atFollower = await clientsOf([tailraceAt(follower)], (system) => system.smallAppends());
   const puts = await clientsOf(etcd, (system) => system.smallAppends());
+  const leaders = [...atLeader, ...puts].map(rate);
   const measurements = [
-    await compare(
-      { work: "append 100 B, three nodes, at the leader", unit: "/s" },
-      [...atLeader, ...puts].map(rate),
-      rounds,
-    ),
+    await compare({ work: "append 100 B, three nodes, at the leader", unit: "/s" }, leaders, rounds),
+  ];
+  // So far, the compilers of three new processes have competed with them for the cores.
+  for (const leader of leaders) await leader.run(warmUpFactor * rounds.seconds);
+  measurements.push(
+    await compare({ work: "append 100 B, three nodes, at the leader, warmed up", unit: "/s" }, leaders, rounds),
     await compare(
       { work: "append 100 B, three nodes, through a follower", unit: "/s" },
       [...atFollower, ...atLeader.map(({ call }) => ({ name: "at the leader", call }))].map(rate),
       rounds,
     ),
-  ];
+  );
+  if ((await leaderOf(nodes, smallStream)) !== leader) {
+    throw new Error("The stream's leader changed during the run, so the figures are wrong. Run it again.");
+  }
   const processes = [...nodes, ...etcd.flatMap((cluster) => cluster.processes)];
   for (const process of processes) await process.end("SIGKILL");
   return measurements;

@@ -111,8 +111,11 @@ test("changes and denials are audited", options, async () => {
 
 test("caches may store only public streams", options, async () => {
   for (const name of ["own/cached", "public/cached"]) await send("admin", "PUT", name, "a");
-  const cacheControl = async (name: string) =>
-    (await send("admin", "GET", `${name}?offset=0_0&live=long-poll&cursor=1`)).headers["cache-control"];
+  const cacheControl = async (name: string) => {
+    const poll = `${name}?offset=0_0&live=long-poll`;
+    const cursor = (await send("admin", "GET", poll)).headers["stream-cursor"];
+    return (await send("admin", "GET", `${poll}&cursor=${cursor}`)).headers["cache-control"];
+  };
   assert.deepEqual(
     [await cacheControl("own/cached"), await cacheControl("public/cached")],
     ["no-store", "public, max-age=60"],

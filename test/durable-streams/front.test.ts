@@ -187,20 +187,18 @@ describe("a catch-up read of many megabytes", () => {
     assert.equal(again.status, 304);
   });
 
-  test("breaks off if the stream is deleted meanwhile, and has a length over HTTP/1.0", options, async () => {
+  test("is shorter than its declared length if the stream is deleted meanwhile", options, async () => {
     await fill("large/text", plain);
-    const open = async (version: string) => {
-      const socket = net.connect(Number(new URL(node.url).port), "127.0.0.1").on("error", () => {});
-      socket.write(`GET /v1/stream/large/text HTTP/${version}\r\nhost: localhost\r\nconnection: close\r\n\r\n`);
-      await once(socket, "readable");
-      return socket;
-    };
-    const old = await textOf(await open("1.0"));
-    assert.deepEqual([/^content-length:/im.test(old), /^stream-up-to-date:/im.test(old)], [true, false]);
-    const paused = await open("1.1");
+    const socket = net.connect(Number(new URL(node.url).port), "127.0.0.1");
+    socket.write("GET /v1/stream/large/text HTTP/1.0\r\n\r\n");
+    await once(socket, "readable");
     await send("DELETE", "large/text");
-    const received = await textOf(paused);
-    assert.deepEqual([/^stream-up-to-date:/im.test(received), received.endsWith("\r\n0\r\n\r\n")], [true, false]);
+    const received = await textOf(socket);
+    const { length } = messages.join("");
+    assert.deepEqual(
+      [/^content-length: (\d+)/im.exec(received)?.[1], received.length < length],
+      [String(length), true],
+    );
   });
 });
 

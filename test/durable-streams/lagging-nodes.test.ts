@@ -75,6 +75,14 @@ test("a follower and an observer that lag answer with everything that was acknow
     ({ offset } = await ask(leader, name, { method: "PUT", headers: text, body: "again" }));
     const recreated = { status: 200, offset, body: "again", isClosed: false };
     assert.deepEqual(await atLagging(name), [recreated, recreated]);
+
+    // A live reader of a new stream moves to nodes that may know only the previous one.
+    await ask(leader, name, { method: "DELETE" });
+    ({ offset } = await ask(leader, name, { method: "PUT", headers: text, body: "third" }));
+    const poll = `${name}?offset=0_0&live=long-poll`;
+    const cursor = (await fetch(`${leader.url}/v1/stream/${poll}`)).headers.get("stream-cursor");
+    const third = { status: 200, offset, body: "third", isClosed: false };
+    assert.deepEqual(await atLagging(`${poll}&cursor=${cursor}`), [third, third]);
   });
 });
 

@@ -28,7 +28,11 @@ const forms = {
   "long poll": (at) =>
     polls(at, "tailrace-next-offset", (from) => `streams/${at.stream}/records?wait_ms=30000&values=text&from=${from}`),
   "Durable Streams long poll": (at) =>
-    polls(at, "stream-next-offset", (from) => `stream/${at.stream}?live=long-poll&cursor=1&offset=${token(from)}`),
+    polls(
+      at,
+      "stream-next-offset",
+      (from, cursor) => `stream/${at.stream}?live=long-poll&cursor=${cursor}&offset=${token(from)}`,
+    ),
   "gRPC-Web": (at) => messages(at, "application/grpc-web+proto"),
   Connect: (at) => messages(at, "application/connect+proto"),
   "Connect in JSON": (at) => messages(at, "application/connect+json"),
@@ -77,12 +81,17 @@ async function* events(url: string, { signal }: Place): AsyncGenerator<string> {
   }
 }
 
-async function* polls(place: Place, header: string, path: (from: number) => string): AsyncGenerator<string> {
-  for (let from = place.offset; ; ) {
-    const response = await fetch(`${place.url}/v1/${path(from)}`, { signal: place.signal });
+async function* polls(
+  place: Place,
+  header: string,
+  path: (from: number, cursor: string) => string,
+): AsyncGenerator<string> {
+  for (let from = place.offset, cursor = ""; ; ) {
+    const response = await fetch(`${place.url}/v1/${path(from, cursor)}`, { signal: place.signal });
     const text = await response.text();
     assert.ok(response.ok, text);
     from = Number(response.headers.get(header)?.slice(-16));
+    cursor = response.headers.get("stream-cursor") ?? "";
     yield text;
   }
 }

@@ -2,10 +2,12 @@
  * GET without `live`: the messages from an offset to the stream's end.
  *
  * The protocol allows partial responses, but with `live: false` its clients take the first response for the whole
- * stream. So a response continues over many reads, and holds one of them in memory at a time.
+ * stream. So a response continues over many reads, and holds one of them in memory at a time. Such a range is read
+ * twice, first for its length: without one, a proxy that speaks HTTP/1.0 takes a broken connection for the body's end.
  * @module
  */
 import { anyBytesType, mediaTypeOf } from "../../../model/content-type.ts";
+import { TailraceError } from "../../../model/errors.ts";
 import { nodeLags } from "../../forward/rejections.ts";
 import { durableStreams } from "../../service/operations/durable-streams.ts";
 import { logService } from "../../service/operations/log-service.ts";
@@ -18,8 +20,19 @@ import { bodyOfSlices, jsonType } from "./messages.ts";
 import { entityTag, headHeaders, type Reading, readQueryOf, startOffsetOf } from "./read.ts";
 import { positionHeaders } from "./reply.ts";
 
-/** A response has at most this many times the records of its first read: about 256 MiB, if they are alike. */
-const readsMax = 256;
+/** Soft limit on a response. Clients hold a whole response in memory, and JavaScript's strings end at twice this size. */
+const responseMaxBytes = 256 << 20;
+
+const comma = 0x2c;
+
+/** The records of a response. */
+interface Range {
+  readonly stream: string;
+  readonly streamId: number;
+  readonly mediaType: string;
+  readonly startOffset: number;
+  readonly endOffset: number;
+}
 
 export async function catchUp(api: FrontContext, call: HttpCall, stream: string, { start }: Reading): Promise<Outcome> {
   const { channel: exchange } = call;
@@ -29,22 +42,22 @@ export async function catchUp(api: FrontContext, call: HttpCall, stream: string,
     await exchange.send(200, { ...headHeaders(head), "stream-up-to-date": "true" }, [body]);
     return "ok";
   }
-  const reads = new Reads(api, call, stream);
-  const first = await api.pipeline.run(
-    logService.read,
-    { ...readQueryOf(api, stream, start), isLinearizable: true },
-    call,
-  );
+  const query = { ...readQueryOf(api, stream, start), isLinearizable: true };
+  const first = await api.pipeline.run(logService.read, query, call);
   const contentType = first.keeping.contentType || anyBytesType;
   const mediaType = mediaTypeOf(contentType);
   const startOffset = startOffsetOf(first);
+  const endOffset = first.batches.length === 0 ? startOffset : first.highWatermark;
+  const range = { stream, streamId: first.streamId, mediaType, startOffset, endOffset };
   const body = bodyOfSlices(first.batches, mediaType);
-  // HTTP/1.0 ends a body of unknown length by closing the connection, so only JSON would reveal that it broke off.
-  const mayContinue = exchange.httpVersion !== "1.0" || mediaType === jsonType;
-  const endOffset = Math.min(first.highWatermark, startOffset + (first.nextOffset - startOffset) * readsMax);
-  const last = mayContinue && endOffset > first.nextOffset ? await reads.next(first, endOffset - 1, endOffset) : first;
+  let [last, length] = [first, body.length];
+  while (last.nextOffset < endOffset && length < responseMaxBytes) {
+    last = await readFrom(api, call, range, last.nextOffset);
+    // Two arrays become one: `][` turns into a comma.
+    length += bodyOfSlices(last.batches, mediaType).length - (mediaType === jsonType ? 1 : 0);
+  }
 
-  const isUpToDate = first.batches.length === 0 || last.nextOffset >= first.highWatermark;
+  const isUpToDate = last.nextOffset >= endOffset;
   const headers = {
     ...positionHeaders(last.nextOffset, last.isAtClose),
     ...(isUpToDate && { "stream-up-to-date": "true" }),
@@ -58,64 +71,54 @@ export async function catchUp(api: FrontContext, call: HttpCall, stream: string,
     return "ok";
   }
   api.responseMemory.correct(exchange, body.length);
-  if (last === first) {
-    await exchange.send(200, { ...headers, "content-type": contentType }, [body]);
-    return "ok";
-  }
-  exchange.startStream(200, { ...headers, "content-type": contentType });
-  const { streamId, nextOffset } = first;
-  // Return without awaiting, so that the first read is not kept for as long as the client reads.
-  return reads.send(body, { streamId, nextOffset }, endOffset, mediaType);
+  exchange.writeHead(200, { ...headers, "content-type": contentType, "content-length": String(length) });
+  // Return without awaiting, so that these reads are not kept for as long as the client reads.
+  return sendBody(api, call, { ...range, startOffset: first.nextOffset, endOffset: last.nextOffset, length }, body);
 }
 
-type Position = Pick<ReadOutput, "streamId" | "nextOffset">;
-
-const comma = 0x2c;
-
-/** The reads of a response after its first one. */
-class Reads {
-  readonly #api: FrontContext;
-  readonly #call: HttpCall;
-  readonly #stream: string;
-
-  constructor(api: FrontContext, call: HttpCall, stream: string) {
-    this.#api = api;
-    this.#call = call;
-    this.#stream = stream;
-  }
-
-  /** Sends a body that begins with `firstBody`. If a read fails, breaks the connection: the headers promised more. */
-  async send(firstBody: Uint8Array, after: Position, endOffset: number, mediaType: string): Promise<Outcome> {
-    const { channel: exchange } = this.#call;
-    const isJson = mediaType === jsonType;
-    try {
-      let body = firstBody;
-      for (let { nextOffset } = after; nextOffset < endOffset; ) {
-        // Each read is an array. To join them, drop this one's `]`, and turn the next one's `[` into a comma.
-        await exchange.write(isJson ? body.subarray(0, -1) : body);
-        const read = await this.next(after, nextOffset, endOffset);
-        nextOffset = read.nextOffset;
-        body = bodyOfSlices(read.batches, mediaType);
-        if (isJson) body[0] = comma;
-      }
-      exchange.end(body);
-      return "ok";
-    } catch (error) {
-      exchange.destroy();
-      return this.#api.mapError(error, this.#call.context);
+/** Sends the body of the first read, and then the rest. If a read fails, breaks the connection. */
+async function sendBody(
+  api: FrontContext,
+  call: HttpCall,
+  rest: Range & { readonly length: number },
+  firstBody: Uint8Array,
+): Promise<Outcome> {
+  const { channel: exchange } = call;
+  const isJson = rest.mediaType === jsonType;
+  try {
+    let [body, length] = [firstBody, firstBody.length];
+    for (let offset = rest.startOffset; offset < rest.endOffset; ) {
+      await exchange.write(isJson ? body.subarray(0, -1) : body);
+      const { batches, nextOffset } = await readFrom(api, call, rest, offset);
+      offset = nextOffset;
+      body = bodyOfSlices(batches, rest.mediaType);
+      if (isJson) body[0] = comma;
+      length += body.length - (isJson ? 1 : 0);
+      // A recovery may have replaced records since they were measured.
+      if (length > rest.length || (offset === rest.endOffset && length < rest.length)) throw replaced(rest.stream);
     }
+    exchange.end(body);
+    return "ok";
+  } catch (error) {
+    exchange.destroy();
+    return api.mapError(error, call.context);
   }
+}
 
-  /** Reads at least one record, which is known to be committed. Releases the memory of the previous read. */
-  async next({ streamId }: Position, offset: number, endOffset: number): Promise<ReadOutput> {
-    const [api, call] = [this.#api, this.#call];
-    const query: ReadQuery = { ...readQueryOf(api, this.#stream, { at: "offset", offset }), streamId, endOffset };
+/** Reads at least one record of a range that is known to be committed. Releases the memory of the previous read. */
+async function readFrom(api: FrontContext, call: HttpCall, range: Range, offset: number): Promise<ReadOutput> {
+  const { stream, streamId, endOffset } = range;
+  const query: ReadQuery = { ...readQueryOf(api, stream, { at: "offset", offset }), streamId, endOffset };
+  // A node without a copy may ask a replica that lags, and then needs a second attempt.
+  for (let isLinearizable = false; ; isLinearizable = true) {
     api.responseMemory.correct(call.channel, 0);
-    let read = await api.pipeline.run(logService.read, query, call);
-    // A node without a copy may have asked a replica that lags.
-    if (read.batches.length === 0)
-      read = await api.pipeline.run(logService.read, { ...query, isLinearizable: true }, call);
+    const read = await api.pipeline.run(logService.read, { ...query, isLinearizable }, call);
     if (read.batches.length > 0) return read;
-    throw nodeLags(this.#stream, endOffset, { logStart: read.logStart, nextOffset: read.highWatermark });
+    if (isLinearizable) throw nodeLags(stream, endOffset, { logStart: read.logStart, nextOffset: read.highWatermark });
   }
+}
+
+function replaced(stream: string): TailraceError {
+  const words = { what: `Cannot read stream "${stream}"`, why: "its records have changed", todo: "Read it again" };
+  return new TailraceError("history_changed", words, { stream });
 }

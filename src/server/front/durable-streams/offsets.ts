@@ -23,7 +23,7 @@ export function parseOffset(text: string, field: string): number {
 /** The protocol counts intervals of 20 seconds from this day. */
 const cursorEpochMicros = Date.UTC(2024, 9, 9) * 1000;
 const cursorIntervalMicros = 20e6;
-/** The last digits of a cursor are those of the stream's id, so that caches keep two streams of one name apart. */
+/** The last digits of a cursor are those of the stream's id, to keep two streams of one name apart. */
 const idModulus = 10_000;
 
 /**
@@ -33,6 +33,11 @@ const idModulus = 10_000;
 export function nextCursor(sent: number, streamId: number, nowMicros: number): number {
   const interval = Math.floor((nowMicros - cursorEpochMicros) / cursorIntervalMicros);
   return Math.max(interval, Math.floor(sent / idModulus) + 1) * idModulus + (streamId % idModulus);
+}
+
+/** Whether a cursor may have been issued for this stream. */
+export function isCursorOf(cursor: number, streamId: number): boolean {
+  return cursor > 0 && cursor % idModulus === streamId % idModulus;
 }
 
 /** 0 if the reader sent none, or one that this server didn't issue. */

@@ -11,7 +11,6 @@ import { invalidField } from "../../../model/errors.ts";
 import type { Start } from "../../../stream/types.ts";
 import { encodedOnce } from "../../service/feeds.ts";
 import { durableStreams, type StreamHead } from "../../service/operations/durable-streams.ts";
-import { logService } from "../../service/operations/log-service.ts";
 import type { ReadOutput } from "../../service/operations/read.ts";
 import { maxBytesOf, type ReadQuery } from "../../service/operations/requests.ts";
 import { cacheBriefly, matchesTag, noStore } from "../caching.ts";
@@ -19,7 +18,7 @@ import type { FrontContext, HttpCall } from "../context.ts";
 import type { WebRequest } from "../web-request.ts";
 import { type AnyResponse, WebResponse } from "../web-response.ts";
 import { bodyOfSlices } from "./messages.ts";
-import { nextCursor, parseCursor, parseOffset } from "./offsets.ts";
+import { isCursorOf, nextCursor, parseCursor, parseOffset } from "./offsets.ts";
 import { type HeaderFields, positionHeaders } from "./reply.ts";
 
 /** How long a long poll waits. Proxies and serverless platforms commonly end a silent request after 30 seconds. */
@@ -58,10 +57,10 @@ export async function longPoll(
   stream: string,
   { start, cursor }: Reading,
 ): Promise<AnyResponse> {
-  const isContinued = cursor > 0 && start.at === "offset";
+  const isContinuing = (streamId: number) => start.at === "offset" && isCursorOf(cursor, streamId);
   const waitMs = Math.min(longPollMaxMs, api.limits.readMaxWaitMs);
-  const query = { ...readQueryOf(api, stream, start), waitMs, isLinearizable: !isContinued };
-  const answer = await api.pipeline.run(logService.read, query, call);
+  const query = { ...readQueryOf(api, stream, start), waitMs, isContinuing };
+  const answer = await api.pipeline.run(durableStreams.poll, query, call);
   const { batches, streamId, nextOffset, isAtClose } = answer;
   const isEmpty = batches.length === 0;
   const isUpToDate = isEmpty || nextOffset >= answer.highWatermark;
@@ -72,7 +71,7 @@ export async function longPoll(
 
   if (start.at !== "latest") {
     // A cached end of the stream would hide a client's own writes, unless the reader goes on to poll from there.
-    const isReusable = isContinued || !isUpToDate;
+    const isReusable = isContinuing(streamId) || !isUpToDate;
     headers["cache-control"] = cacheBriefly(api, answer, { stream, isReusable });
     headers["etag"] = entityTag(startOffsetOf(answer), answer, isUpToDate);
     if (matchesTag(web.header("if-none-match"), headers["etag"])) return new WebResponse(304, headers);

@@ -39,7 +39,7 @@ function route(name: string, operation: Omit<Endpoint, "name">, serve: Route["se
 export const routes = {
   PUT: route("create", durableStreams.create, createStream),
   POST: route("append", durableStreams.append, appendBody),
-  GET: route("poll", logService.read, (web, api, call, name) => longPoll(web, api, call, name, readingIn(web))),
+  GET: route("poll", durableStreams.poll, (web, api, call, name) => longPoll(web, api, call, name, readingIn(web))),
   HEAD: route("head", durableStreams.head, describeStream),
   DELETE: route("delete", streamService.deleteStream, deleteStream),
 } as const;

@@ -18,7 +18,8 @@ import { withStream } from "../stream-by-name.ts";
 import { append } from "./append.ts";
 import { forkStream } from "./fork.ts";
 import { logService } from "./log-service.ts";
-import type { AppendCommand } from "./requests.ts";
+import { type ReadOutput, read } from "./read.ts";
+import type { AppendCommand, ReadQuery } from "./requests.ts";
 import { streamService } from "./streams.ts";
 
 /** The settings that the protocol knows. None of them can change. */
@@ -40,6 +41,11 @@ export interface CreatedStream {
 export interface TypedAppend extends AppendCommand {
   /** Must be the stream's media type. Undefined for a close without records. */
   readonly mediaType: string | undefined;
+}
+
+export interface Poll extends ReadQuery {
+  /** Whether the reader has read this very stream before. Otherwise the read is linearizable. */
+  readonly isContinuing: (streamId: number) => boolean;
 }
 
 /** A stream's state, including everything that any node acknowledged before the call. */
@@ -72,6 +78,10 @@ export const durableStreams = {
     }),
     isAppend: true,
   },
+  poll: operation<Poll, ReadOutput>(logService.read.method, {
+    needs: { of: "request", operation: "view", field: "stream", waits: () => true },
+    run: poll,
+  }),
   head: operation<{ readonly name: string }, StreamHead>(streamService.getStream.method, {
     needs: { of: "request", operation: "view", field: "name" },
     run: head,
@@ -136,6 +146,12 @@ function appendTyped(api: ApiContext, command: TypedAppend, call: Call): Promise
     };
     throw new TailraceError("stream_exists", words, { stream: name, fate: "nothing_written" });
   });
+}
+
+/** A node that lags may know only an earlier stream of the name, whose records the reader must not get. */
+async function poll(api: ApiContext, query: Poll, call: Call): Promise<ReadOutput> {
+  const { id } = await call.race(openStreams(api).find(query.stream, undefined, call));
+  return read(api, { ...query, isLinearizable: !query.isContinuing(id) }, call);
 }
 
 /** Doesn't renew an idle lifetime. */

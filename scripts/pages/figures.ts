@@ -13,18 +13,19 @@ import {
 import { present } from "../../src/base/assert.ts";
 import { type Parts, table } from "./markdown.ts";
 
-/** The work that the README and the chart show. For each, higher is better. */
-const headlineWork = [
-  "append 100 B, gRPC, 64 in flight",
-  "append 100 B, three nodes, at the leader",
-  "append 100 KB (tailrace: AppendStream, 1,000 records), 16 in flight",
-  "read 100 KB, 16 in flight",
-];
+/** The work of each group that the README and the chart show. For each, higher is better. */
+const headlineWork: Readonly<Record<string, readonly string[]>> = {
+  small: ["append 100 B, gRPC, 64 in flight"],
+  "three-nodes": ["append 100 B, three nodes, at the leader"],
+  bulk: ["append 100 KB (tailrace: AppendStream, 1,000 records), 16 in flight", "read 100 KB, 16 in flight"],
+  web: ["append 256 B, HTTP/1.1, 64 connections, by Durable Streams"],
+};
 
 export function headlinesOf(reports: Reports): Measurement[] {
-  const measurements = Object.values(reports).flatMap((report) => report.measurements);
-  const measured = (work: string) => measurements.find((each) => each.work === work);
-  return headlineWork.map((work) => present(measured(work), `the benchmark has measured "${work}"`));
+  return Object.entries(reports).flatMap(([group, { measurements }]) => {
+    const measured = (work: string) => measurements.find((each) => each.work === work);
+    return (headlineWork[group] ?? []).map((work) => present(measured(work), `the benchmark has measured "${work}"`));
+  });
 }
 
 export function figureParts(reports: Reports): Parts {

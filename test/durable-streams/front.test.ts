@@ -10,6 +10,7 @@ import { pino } from "pino";
 import { http2 } from "../../src/client/http2.ts";
 import { connect, type Tailrace, text } from "../../src/client/index.ts";
 import { createNode } from "../../src/node.ts";
+import { startRealNode } from "../protocols/support/real-node.ts";
 import { smallLog, temporaryFolder } from "../support/data-folder.ts";
 import { until } from "../support/until.ts";
 import { type Fields, json, offsetOf, plain, producing, request } from "./requests.ts";
@@ -65,6 +66,14 @@ describe("one kind of stream", () => {
     assert.equal((await send("GET", "kind/b")).body, "[1,[2],3]");
     const { body, headers } = await send("GET", `kind/b?offset=${offsetOf(1)}`);
     assert.deepEqual([body, headers["stream-next-offset"], headers["stream-closed"]], ["[[2],3]", offsetOf(3), "true"]);
+  });
+
+  test("an offset to which the protocol's Yjs server has added 1 skips no message", options, async () => {
+    const { headers } = await send("PUT", "kind/yjs", plain, "in the snapshot");
+    const raised = headers["stream-next-offset"]?.replace(/\d+$/, (last) => String(Number(last) + 1).padStart(16, "0"));
+    assert.equal((await send("GET", `kind/yjs?offset=${raised}`)).status, 200);
+    await send("POST", "kind/yjs", plain, "later");
+    assert.equal((await send("GET", `kind/yjs?offset=${raised}`)).body, "later");
   });
 
   test("a stream without a content type holds bytes", options, async () => {
@@ -225,6 +234,16 @@ test("a conflict that is no gap doesn't make a producer wait for earlier batches
   await send("POST", "produced", { "stream-closed": "true" });
   const { status, headers } = await send("POST", "produced", { ...plain, ...producing("p", 0, 1) }, "b");
   assert.deepEqual([status, headers["stream-closed"], headers["producer-expected-seq"]], [409, "true", "1"]);
+});
+
+test("a write beyond stored_max_bytes gets a status that clients don't retry", options, async () => {
+  const full = await startRealNode({ storedMaxBytes: 1 << 20 });
+  try {
+    const { status, body } = await request(full.url, "PUT", "large", plain, new Uint8Array(2 << 20));
+    assert.match(`${status} ${body}`, /^413 .*stored_max_bytes/);
+  } finally {
+    await full.close();
+  }
 });
 
 test("invalid requests say what to send instead", options, async () => {

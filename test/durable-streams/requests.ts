@@ -8,7 +8,7 @@ export type Fields = Readonly<Record<string, string>>;
 export const json = { "content-type": "application/json" };
 export const plain = { "content-type": "text/plain" };
 
-export const offsetOf = (offset: number) => `${"0".repeat(16)}_${String(offset).padStart(16, "0")}`;
+export const offsetOf = (offset: number) => `${String(offset).padStart(16, "0")}_${"0".repeat(16)}`;
 
 /** @param target The stream's name, and the query. */
 export async function request(

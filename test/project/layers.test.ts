@@ -365,7 +365,7 @@ describe("layers", () => {
   test("CONTRIBUTING.md lists every folder, and no other", () => {
     const page = fs.readFileSync(path.join(source, "../CONTRIBUTING.md"), "utf8");
     const cells = [...page.matchAll(/^\| (`src\/.*?) \|/gm)].map(([, cell]) => cell).join();
-    const listed = [...cells.matchAll(/`src\/([\w/]+)\/`/g)].map(([, folder]) => folder);
+    const listed = [...cells.matchAll(/`src\/([\w/-]+)\/`/g)].map(([, folder]) => folder);
     const own = files.filter((file) => file.includes("/") && !isFree(file) && !file.startsWith("wire/gen/"));
     assert.deepEqual(listed.sort(), [...new Set(own.map((file) => path.posix.dirname(file)))].sort());
   });

@@ -66,7 +66,7 @@ export function readLive(form: LiveForm, place: Omit<Place, "signal">): LiveRead
 }
 
 function token(offset: number): string {
-  return `${"0".repeat(16)}_${String(offset).padStart(16, "0")}`;
+  return `${String(offset).padStart(16, "0")}_${"0".repeat(16)}`;
 }
 
 async function* events(url: string, { signal }: Place): AsyncGenerator<string> {
@@ -90,7 +90,7 @@ async function* polls(
     const response = await fetch(`${place.url}/v1/${path(from, cursor)}`, { signal: place.signal });
     const text = await response.text();
     assert.ok(response.ok, text);
-    from = Number(response.headers.get(header)?.slice(-16));
+    from = Number.parseInt(response.headers.get(header) ?? "", 10);
     cursor = response.headers.get("stream-cursor") ?? "";
     yield text;
   }

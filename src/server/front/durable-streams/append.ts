@@ -50,10 +50,12 @@ function declaredType(web: WebRequest): string {
   throw invalidField("Content-Type", "it is missing", "Send the content type that the stream was created with");
 }
 
-/** A duplicate's own offset may be below one that its client has seen. So it is sent only for the batch that closes. */
+/** The offset of an older batch is left out: it is below one that its producer may have seen. */
 function duplicateHeaders(receipt: Uint8Array): HeaderFields {
   const { nextOffset, closed, lastSequence } = fromBinary(AppendResponseSchema, receipt);
-  const headers: HeaderFields = closed ? { "stream-closed": "true" } : {};
-  if (lastSequence !== undefined) return { ...headers, "producer-seq": String(lastSequence) };
-  return closed && nextOffset !== undefined ? positionHeaders(Number(nextOffset), true) : headers;
+  if (lastSequence === undefined && nextOffset !== undefined) return positionHeaders(Number(nextOffset), closed);
+  return {
+    ...(closed && { "stream-closed": "true" }),
+    ...(lastSequence !== undefined && { "producer-seq": String(lastSequence) }),
+  };
 }

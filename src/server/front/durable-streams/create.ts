@@ -6,11 +6,10 @@
  * @module
  */
 import { fromBinary } from "@bufbuild/protobuf";
-import { anyBytesType, mediaTypeOf } from "../../../model/content-type.ts";
+import { anyBytesType, checkJsonValues, isJsonType, mediaTypeOf } from "../../../model/content-type.ts";
 import { TailraceError } from "../../../model/errors.ts";
-import { builtInSettings } from "../../../model/stream-settings.ts";
+import { checkRecords } from "../../../model/records.ts";
 import { asThrowawayId } from "../../../model/throwaway-id.ts";
-import { checkedRecords } from "../../../stream/append-records.ts";
 import { AppendResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import { type CreatedStream, durableStreams } from "../../service/operations/durable-streams.ts";
 import { logService } from "../../service/operations/log-service.ts";
@@ -64,7 +63,9 @@ export async function createStream(
 
 function checkedPayload({ limits }: FrontContext, body: Uint8Array, contentType: string): Uint8Array {
   const payload = payloadOf(body, mediaTypeOf(contentType), limits);
-  if (payload.length > 0) checkedRecords(payload, { field: "body" }, limits, { ...builtInSettings, contentType });
+  const isJson = isJsonType(contentType);
+  if (payload.length > 0) checkRecords(payload, limits, "body", isJson);
+  if (isJson) checkJsonValues(payload, "body");
   return payload;
 }
 

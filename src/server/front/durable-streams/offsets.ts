@@ -4,12 +4,14 @@
  */
 import { invalidField } from "../../../model/errors.ts";
 
-/** Clients and the protocol's test suite know this shape: two numbers of 16 digits. The second is the record's offset. */
-const offsetPrefix = "0000000000000000_";
-const offsetPattern = /^0{1,16}_(\d{1,16})$/;
+/**
+ * An offset is two numbers of 16 digits, because the protocol's test suite expects that shape. The record's offset is
+ * the first number. The protocol's Yjs server adds 1 to the second, and expects to skip no message that way.
+ */
+const offsetPattern = /^(\d{1,16})_0{0,15}[01]$/;
 
 export function formatOffset(offset: number): string {
-  return offsetPrefix + String(offset).padStart(16, "0");
+  return `${String(offset).padStart(16, "0")}_0000000000000000`;
 }
 
 /** @throws {TailraceError} `invalid_field` */

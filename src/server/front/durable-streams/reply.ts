@@ -4,8 +4,9 @@
  */
 import type { ConnectError } from "@connectrpc/connect";
 import { Code } from "@connectrpc/connect";
+import { limitName } from "../../../model/limits.ts";
 import type { ErrorDetail } from "../../../wire/gen/tailrace/v1/error_pb.ts";
-import { detailOf, reasonOf } from "../../protocol/errors.ts";
+import { detailOf, reasonOf, withDetail } from "../../protocol/errors.ts";
 import type { FrontContext } from "../context.ts";
 import { restError } from "../rest/problems.ts";
 import type { WebRequest } from "../web-request.ts";
@@ -28,23 +29,33 @@ export function positionHeaders(nextOffset: number, isClosed: boolean): HeaderFi
 
 export function errorResponse(web: WebRequest, failure: ConnectError, api: FrontContext): Response {
   const detail = detailOf(failure);
-  const response = restError(failure, statusOf(web, failure, api));
+  const response = forkedResponse(web, api, detail) ?? restError(failure, statusOf(web, failure, detail));
   for (const [name, value] of Object.entries(detail ? headersOf(web, detail, response.status) : {})) {
     response.headers.set(name, value);
   }
   return response;
 }
 
-/** Undefined if the status is that of REST. */
-function statusOf(web: WebRequest, failure: ConnectError, api: FrontContext): number | undefined {
-  const detail = detailOf(failure);
+/** The response if the missing stream was deleted, and has forks. The missing stream of a PUT is a fork's source. */
+function forkedResponse(web: WebRequest, api: FrontContext, detail: ErrorDetail | undefined): Response | undefined {
+  const state = api.state();
+  if (detail === undefined || reasonOf(detail) !== "stream_not_found" || state.kind !== "serving") return undefined;
+  if (!state.streams.hasForks(detail.stream)) return undefined;
+  const message = `Cannot find stream "${detail.stream}": it was deleted, and only its forks remain`;
+  const failure = withDetail(Code.NotFound, message, { ...detail, todo: "Use one of its forks, or another name" });
+  return restError(failure, web.method === "PUT" ? 409 : 410);
+}
+
+/** Undefined if the status is that of REST. Clients retry 429 and 503 without end, and take 409 to a PUT for "exists". */
+function statusOf(web: WebRequest, failure: ConnectError, detail: ErrorDetail | undefined): number | undefined {
   switch (detail && reasonOf(detail)) {
-    case "stream_not_found": {
-      const state = api.state();
-      if (state.kind !== "serving" || !state.streams.hasForks(detail?.stream ?? "")) return undefined;
-      // The stream of a PUT that wasn't found is the source of a fork.
-      return web.method === "PUT" ? 409 : 410;
-    }
+    case "invalid_field":
+      return detail?.field === "Content-Type" && web.header("content-type") ? 409 : undefined;
+    case "limit":
+      return detail?.limit?.name === limitName("storedMaxBytes") ? 413 : undefined;
+    case "cluster_refused":
+      // The first use of a feature waits until all nodes are upgraded and running.
+      return 503;
     case "below_log_start":
       return 410;
     case "stale_epoch":

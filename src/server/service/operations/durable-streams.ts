@@ -144,7 +144,7 @@ function appendTyped(api: ApiContext, command: TypedAppend, call: Call): Promise
       why: `its content type is ${actual}`,
       todo: "Send the content type that the stream was created with",
     };
-    throw new TailraceError("stream_exists", words, { stream: name, fate: "nothing_written" });
+    throw new TailraceError("invalid_field", words, { stream: name, field: "Content-Type", fate: "nothing_written" });
   });
 }
 

@@ -8,6 +8,7 @@ import { caughtUp } from "../cluster/support/judge.ts";
 import { isLong } from "../support/long.ts";
 import { startRoundRobinProxy } from "../support/round-robin-proxy.ts";
 import { until } from "../support/until.ts";
+import { json, request } from "./requests.ts";
 
 const kills = isLong ? 20 : 3;
 const name = "orders";
@@ -144,3 +145,19 @@ class Reader {
     }
   }
 }
+
+test("the first typed stream of a cluster that lacks a node gets a status that clients retry", {
+  timeout: 200_000,
+}, async () => {
+  await withCluster({ nodes: 3 }, async (cluster) => {
+    const [called, missing] = [cluster.node("a"), cluster.node("c")];
+    await missing.end("SIGKILL");
+    await until(async () => {
+      const { status, body } = await request(called.url, "PUT", name, json);
+      assert.equal(status, 503, body);
+      return body.includes("CLUSTER_REFUSED");
+    });
+    missing.start();
+    await DurableStream.create({ url: `${called.url}/v1/stream/${name}`, contentType: "application/json" });
+  });
+});

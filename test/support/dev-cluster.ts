@@ -16,16 +16,13 @@ export interface DevClusterOptions {
   /** The first node's port. If absent, free ports are used. */
   readonly port?: number;
   readonly serveFlags?: readonly string[];
-  /** The command and first arguments to run instead of the sources. */
-  readonly program?: readonly string[];
 }
 
 /** Starts a cluster. Resolves when all its nodes are ready, and rejects with its output if it exits first. */
-export async function startDev(options: DevClusterOptions): Promise<DevCluster> {
-  const { nodes, data, port = 0, serveFlags = [], program = cliCommand } = options;
+export async function startDev({ nodes, data, port = 0, serveFlags = [] }: DevClusterOptions): Promise<DevCluster> {
   const folder = data === undefined ? [] : ["--data", data];
   const dev = new ServerProcess(
-    [...program, "dev", "--nodes", `${nodes}`, "--port", `${port}`, ...folder, "--", ...serveFlags],
+    [...cliCommand, "dev", "--nodes", `${nodes}`, "--port", `${port}`, ...folder, "--", ...serveFlags],
     {
       // Its nodes outlive it if it is killed.
       lastSignal: "SIGTERM",

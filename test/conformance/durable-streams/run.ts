@@ -8,16 +8,19 @@ import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
 import { fileURLToPath } from "node:url";
-import { startDev } from "../../support/dev-cluster.ts";
-import { startNode } from "../../support/node-process.ts";
+import { freePorts } from "../../../src/cli/serve/free-ports.ts";
+import { ServerProcess, startNode } from "../../support/node-process.ts";
 import { startRoundRobinProxy } from "../../support/round-robin-proxy.ts";
 import type { Outcomes } from "../outcomes.ts";
 
 /** The suite's cases without those of subscriptions. Any other count means that cases were lost or skipped. */
 const casesExpected = 332;
 
-/** One case is a page of another origin, and three wait until a long poll times out. */
-const serveFlags = ["--cors-origins", "*", "--read-max-wait-ms", "2000"];
+/**
+ * One case is a page of another origin, and three wait until a long poll times out. The suite creates streams as fast
+ * as the node responds, and doesn't retry.
+ */
+const serveFlags = ["--cors-origins", "*", "--read-max-wait-ms", "2000", "--stream-creations-max-per-s", "none"];
 
 const vitest = fileURLToPath(new URL("../../../node_modules/vitest/vitest.mjs", import.meta.url));
 const config = fileURLToPath(new URL("vitest.config.mjs", import.meta.url));
@@ -42,13 +45,21 @@ export function runOnStandaloneNode({ program, only }: RunOptions): Promise<Outc
 
 export function runOnCluster({ program, only }: RunOptions): Promise<Outcomes> {
   return withFolder(async (folder) => {
-    const cluster = await startDev({ nodes: 3, data: path.join(folder, "data"), serveFlags, program });
-    const proxy = await startRoundRobinProxy(cluster.urls);
+    const addresses = (await freePorts("127.0.0.1", 6)).map((port) => `127.0.0.1:${port}`);
+    const peers = addresses.splice(3);
+    const nodes = addresses.map((address, i) => {
+      const own = ["--data", path.join(folder, `n${i}`), "--listen", address, "--node-id", `n${i}`];
+      const cluster = ["--peer-listen", peers[i] ?? "", "--seeds", peers.join(), "--bootstrap-expect", "3"];
+      const node = new ServerProcess([...program, "serve", ...own, ...cluster, ...serveFlags]);
+      return Object.assign(node, { url: `http://${address}` });
+    });
+    const proxy = await startRoundRobinProxy(nodes.map(({ url }) => url));
     try {
+      for (const node of nodes) await node.ready(node.url);
       return await runCases({ url: proxy.url, folder, only });
     } finally {
       await proxy.close();
-      await cluster.end("SIGTERM");
+      await Promise.all(nodes.map((node) => node.end("SIGKILL")));
     }
   });
 }

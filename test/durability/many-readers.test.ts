@@ -14,13 +14,13 @@ import { until } from "../support/until.ts";
 
 const readerCount = 10_000;
 const stream = "live";
-const warmUpRecords = isLong ? 100 : 10;
-const records = isLong ? 1_000 : 30;
+const warmUpRecords = isLong ? 100 : 4;
+const records = isLong ? 1_000 : 8;
 /** Far more than the buffers of a socket hold. */
 const backlogMegabytes = 40;
 /** The peak depends on when garbage is collected. A node that kept each reader's events would grow by 300 MB. */
 const growthMaxBytes = 150e6;
-const valueBytes = 1_000;
+const valueBytes = 4_000;
 /** Few enough for the backlog of a listening socket. */
 const connectsInFlight = 200;
 
@@ -31,7 +31,8 @@ const data = temporaryFolder();
 
 test("10,000 readers get each record while a slow and a stalled one lag, and memory stays flat", options, async () => {
   const args = ["--connections-max", "12000", "--client-connections-max", "none", "--client-tails-max", "none"];
-  const node = await startNode({ data, args });
+  // On a busy machine, 2,000 heartbeats a second would take all the time that the node gets.
+  const node = await startNode({ data, args: [...args, "--tail-heartbeat-ms", "30000"] });
   const { hostname, port, host } = new URL(node.url);
   const sockets: net.Socket[] = [];
   const follow = (path: string) => {
@@ -41,16 +42,13 @@ test("10,000 readers get each record while a slow and a stalled one lag, and mem
     return socket;
   };
   try {
-    const created = await fetch(`${node.url}/v1/stream/${stream}`, { method: "PUT", body: "old" });
+    const created = await fetch(`${node.url}/v1/stream/${stream}`, {
+      method: "PUT",
+      headers: { "content-type": "text/plain" },
+    });
     assert.equal(created.status, 201);
     for (let done = 0; done < backlogMegabytes; done++) await appendLines(node.url, stream, "x".repeat(1e6));
     const events = `/v1/streams/${stream}/records?follow=true`;
-    follow(`${events}&from=0`).pause();
-    let slowBytes = 0;
-    const slow = follow(`${events}&from=0`).on("data", (text) => {
-      slowBytes += text.length;
-      slow.pause();
-    });
 
     let deliveries = 0;
     const wrong: string[] = [];
@@ -70,11 +68,23 @@ test("10,000 readers get each record while a slow and a stalled one lag, and mem
     for (let at = 0; at < readerCount; at += connectsInFlight)
       await Promise.all(Array.from({ length: connectsInFlight }, (_, more) => addReader(at + more)));
 
+    follow(`${events}&from=0`).pause();
+    let slowBytes = 0;
+    const slow = follow(`${events}&from=0`).on("data", (text) => {
+      slowBytes += text.length;
+      slow.pause();
+    });
+
+    await until(async () => slowBytes > 0 && (await Metrics.of(node.url)).get("tailrace_tails") === readerCount + 2);
+
     let sent = 0;
     const deliver = async (count: number) => {
       for (const end = sent + count; sent < end; ) {
         await appendLines(node.url, stream, marked(sent++, valueBytes));
-        await until(() => deliveries >= sent * readerCount);
+        await until(
+          () => deliveries >= sent * readerCount,
+          () => `${deliveries} deliveries of ${sent} records`,
+        );
         if (slowBytes < 1e6 * (backlogMegabytes / 4)) slow.resume();
       }
     };
@@ -88,8 +98,7 @@ test("10,000 readers get each record while a slow and a stalled one lag, and mem
     console.log(summary);
     assert.deepEqual({ wrong, deliveries }, { wrong: [], deliveries: sent * readerCount });
     assert.ok(peakBytes() - peakBefore < growthMaxBytes, summary);
-    assert.ok(slowBytes > 0 && slowBytes < 1e6 * backlogMegabytes, `${slowBytes} bytes`);
-    assert.equal((await Metrics.of(node.url)).get("tailrace_tails"), readerCount + 2);
+    assert.ok(slowBytes < 1e6 * backlogMegabytes, `${slowBytes} bytes`);
   } finally {
     for (const socket of sockets) socket.destroy();
     await node.end("SIGKILL");

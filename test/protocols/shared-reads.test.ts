@@ -34,7 +34,10 @@ describe("readers at the end of a stream", { timeout: 120_000 }, () => {
       const { url } = node;
       const stream = size;
       await appendLines(url, stream, "old");
-      const readers = [1, 2, 3].flatMap(() => liveForms.map((form) => readLive(form, { url, stream, offset: 1 })));
+      // More tails than there is memory for, if each reserved a whole read.
+      const readers = [1, 2, 3, 4, 5].flatMap(() =>
+        liveForms.map((form) => readLive(form, { url, stream, offset: 1 })),
+      );
       for (const number of [1, 2, 3]) {
         await waiting(stream, number, readers.length);
         let reads = 0;

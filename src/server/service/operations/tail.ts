@@ -316,7 +316,7 @@ class FollowedStream implements FeedReader {
   #wasCaughtUp = false;
   /** Whether the last read found nothing, not even control batches. */
   #isDrained = false;
-  /** Shared batches for the next turn. */
+  /** Shared batches to send next. No reservation covers them yet, so they are dropped at the next heartbeat. */
   #offer: SharedRead | undefined;
   readonly #feed: Feed;
   /** Stops renewing the stream. */
@@ -376,6 +376,7 @@ class FollowedStream implements FeedReader {
   heartbeat(): TailFrame {
     const { id, highWatermark, logStart } = this.stream;
     const caughtUp = this.#nextOffset >= highWatermark;
+    this.#offer = undefined;
     this.#wasCaughtUp ||= caughtUp;
     const heartbeat = {
       streamId: id,
@@ -398,13 +399,11 @@ class FollowedStream implements FeedReader {
   async turn(): Promise<void> {
     const tail = this.#tail;
     const { stream } = this;
-    const offer = this.#offer;
-    this.#offer = undefined;
     if (stream.deleted) return await tail.send(this.end("deleted"));
     // The close must be known before the read, or the read could miss the control batch that closes the stream.
     const { closed } = stream;
     this.#isDrained = tail.query.form !== "stored";
-    const sentBytes = this.#mayRead() ? await this.#sendBatches(offer) : 0;
+    const sentBytes = this.#mayRead() ? await this.#sendBatches() : 0;
     const last = this.#hasEnded ? undefined : this.#frameAfter(sentBytes, closed);
     if (last !== undefined) await tail.send(last);
   }
@@ -426,11 +425,13 @@ class FollowedStream implements FeedReader {
     if (endOffset !== undefined && this.#nextOffset >= endOffset) return false;
     if (query.form !== "stored" && this.#nextOffset >= this.stream.highWatermark) return false;
     // Reserve `maxBytes`, not `readMaxBytes`, because a single batch may be larger than `readMaxBytes`.
-    return memory.take(query.maxBytes);
+    return memory.take(this.#offer?.bytes ?? query.maxBytes);
   }
 
   /** Returns the number of bytes that were sent. */
-  async #sendBatches(offer: SharedRead | undefined): Promise<number> {
+  async #sendBatches(): Promise<number> {
+    const offer = this.#offer;
+    this.#offer = undefined;
     const tail = this.#tail;
     const { api, call, query, memory } = tail;
     const { onSent } = query;

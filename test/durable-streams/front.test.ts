@@ -16,18 +16,18 @@ import { until } from "../support/until.ts";
 import { type Fields, json, offsetOf, plain, producing, request } from "./requests.ts";
 
 const options = { timeout: 60_000 };
-const dataFolder = temporaryFolder();
+const [dataFolder, otherFolder] = [temporaryFolder(), temporaryFolder()];
+const nodeOptions = {
+  listen: { host: "127.0.0.1", port: 0 },
+  logger: pino({ level: "error" }),
+  limits: { jsonBatchMaxRecords: 30_000 },
+  log: smallLog,
+};
 let node: Awaited<ReturnType<typeof createNode>>;
 let client: Tailrace;
 
 before(async () => {
-  node = await createNode({
-    dataFolder,
-    listen: { host: "127.0.0.1", port: 0 },
-    logger: pino({ level: "error" }),
-    limits: { jsonBatchMaxRecords: 30_000 },
-    log: smallLog,
-  });
+  node = await createNode({ ...nodeOptions, dataFolder });
   client = connect(node.url, { http: http2() });
 });
 after(async () => {
@@ -178,9 +178,9 @@ test("an array above batch_max_records is one batch, and its readers get it in p
 
 describe("a catch-up read of many megabytes", () => {
   const messages = Array.from({ length: 48 }, (_, at) => JSON.stringify(String(at).repeat(300_000)));
-  const fill = async (name: string, type: Fields) => {
-    await send("PUT", name, type);
-    for (const message of messages) await send("POST", name, type, message);
+  const fill = async (name: string, type: Fields, url = node.url) => {
+    await request(url, "PUT", name, type);
+    for (const message of messages) await request(url, "POST", name, type, message);
   };
 
   test("is one response, with the end and the close of the stream", options, async () => {
@@ -194,6 +194,16 @@ describe("a catch-up read of many megabytes", () => {
     );
     const again = await send("GET", `large/json?offset=${offsetOf(1)}`, { "if-none-match": headers["etag"] ?? "" });
     assert.equal(again.status, 304);
+  });
+
+  test("is completed by a node that stops", options, async () => {
+    const stopping = await createNode({ ...nodeOptions, dataFolder: otherFolder });
+    await fill("large", plain, stopping.url);
+    const socket = net.connect(Number(new URL(stopping.url).port), "127.0.0.1");
+    socket.write("GET /v1/stream/large HTTP/1.0\r\n\r\n");
+    await once(socket, "readable");
+    const [, received] = await Promise.all([stopping.close(), textOf(socket)]);
+    assert.ok(received.endsWith(`\r\n\r\n${messages.join("")}`));
   });
 
   test("is shorter than its declared length if the stream is deleted meanwhile", options, async () => {

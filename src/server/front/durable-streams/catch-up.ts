@@ -29,6 +29,7 @@ const comma = 0x2c;
 interface Range {
   readonly stream: string;
   readonly streamId: number;
+  readonly found: ReadOutput["found"];
   readonly mediaType: string;
   readonly startOffset: number;
   readonly endOffset: number;
@@ -48,7 +49,7 @@ export async function catchUp(api: FrontContext, call: HttpCall, stream: string,
   const mediaType = mediaTypeOf(contentType);
   const startOffset = startOffsetOf(first);
   const endOffset = first.batches.length === 0 ? startOffset : first.highWatermark;
-  const range = { stream, streamId: first.streamId, mediaType, startOffset, endOffset };
+  const range = { stream, streamId: first.streamId, found: first.found, mediaType, startOffset, endOffset };
   const body = bodyOfSlices(first.batches, mediaType);
   let [last, length] = [first, body.length];
   while (last.nextOffset < endOffset && length < responseMaxBytes) {
@@ -107,8 +108,8 @@ async function sendBody(
 
 /** Reads at least one record of a range that is known to be committed. Releases the memory of the previous read. */
 async function readFrom(api: FrontContext, call: HttpCall, range: Range, offset: number): Promise<ReadOutput> {
-  const { stream, streamId, endOffset } = range;
-  const query: ReadQuery = { ...readQueryOf(api, stream, { at: "offset", offset }), streamId, endOffset };
+  const { stream, streamId, found, endOffset } = range;
+  const query: ReadQuery = { ...readQueryOf(api, stream, { at: "offset", offset }), streamId, found, endOffset };
   // A node without a copy may ask a replica that lags, and then needs a second attempt.
   for (let isLinearizable = false; ; isLinearizable = true) {
     api.responseMemory.correct(call.channel, 0);

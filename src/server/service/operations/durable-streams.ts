@@ -150,8 +150,8 @@ function appendTyped(api: ApiContext, command: TypedAppend, call: Call): Promise
 
 /** A node that lags may know only an earlier stream of the name, whose records the reader must not get. */
 async function poll(api: ApiContext, query: Poll, call: Call): Promise<ReadOutput> {
-  const { id } = await call.race(openStreams(api).find(query.stream, undefined, call));
-  return read(api, { ...query, isLinearizable: !query.isContinuing(id) }, call);
+  const found = await call.race(openStreams(api).find(query.stream, undefined, call));
+  return read(api, { ...query, found, isLinearizable: !query.isContinuing(found.id) }, call);
 }
 
 /** Doesn't renew an idle lifetime. */

@@ -35,6 +35,8 @@ export interface ReadOutput {
   readonly isImmutable: boolean;
   /** The stream is closed, and `nextOffset` is its end. */
   readonly isAtClose: boolean;
+  /** For `ReadQuery.found`. */
+  readonly found?: ServedStream;
   /** The settings that describe the records, and limit how long they are kept. */
   readonly keeping: Pick<StreamSettings, "contentType" | "retentionAgeS" | "expiresAt" | "idleTtlS">;
 }
@@ -42,7 +44,7 @@ export interface ReadOutput {
 /** Reads committed records once. Waits up to the query's `waitMs` for the first record. */
 export async function read(api: ApiContext, query: ReadQuery, call: Call): Promise<ReadOutput> {
   const { sending } = query;
-  let stream = await call.race(openStreams(api).find(query.stream, query.streamId, call));
+  let stream = query.found ?? (await call.race(openStreams(api).find(query.stream, query.streamId, call)));
   const endMs = api.clock.monotonicMs() + query.waitMs;
   let startOffset: number | undefined;
   for (let isLast = query.streamId !== undefined; startOffset === undefined; isLast = true) {
@@ -158,7 +160,17 @@ async function readOnce(
     (isWhole || (hasFixedStart && (wasClosed || isAtClose))) && batches.length > 0 && !query.isLinearizable;
   const { response } = found;
   const position = { streamId: id, nextOffset, digest, logStart, highWatermark };
-  return { batches, response, shared, ...position, lagMs, isImmutable, isAtClose, keeping: stream.settings };
+  return {
+    batches,
+    response,
+    shared,
+    ...position,
+    lagMs,
+    isImmutable,
+    isAtClose,
+    keeping: stream.settings,
+    found: stream,
+  };
 }
 
 /** The offset after the last record. */

@@ -26,6 +26,7 @@ import {
 import { optionalPosition, toPosition } from "../../../wire/position.ts";
 import { givenSettings } from "../../../wire/settings.ts";
 import { toMicros } from "../../../wire/timestamp.ts";
+import type { ServedStream } from "../../forward/served-stream.ts";
 import { previousDigestOf } from "../history.ts";
 
 /** A batch to append. */
@@ -52,6 +53,8 @@ export type ResponseForm = "records" | "payload" | "stored";
 export interface ReadQuery {
   readonly stream: string;
   readonly streamId?: number | undefined;
+  /** The stream, from an earlier read of the same call. A stopping node finds no streams, but completes such a call. */
+  readonly found?: ServedStream | undefined;
   readonly start: Start;
   readonly endOffset?: number | undefined;
   readonly maxRecords?: number | undefined;

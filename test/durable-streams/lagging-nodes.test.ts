@@ -76,13 +76,16 @@ test("a follower and an observer that lag answer with everything that was acknow
     const recreated = { status: 200, offset, body: "again", isClosed: false };
     assert.deepEqual(await atLagging(name), [recreated, recreated]);
 
-    // A live reader of a new stream moves to nodes that may know only the previous one.
+    // A live reader of a new stream moves to a node that knows only the previous one. Its creation needs no observer.
+    await cluster.hosts.setNetwork({ delayMs: 0, jitterMs: 0, loss: 0 }, links);
+    const toObserver = links.filter(({ to }) => to === observer.id);
+    await cluster.hosts.setNetwork({ delayMs: 4 * delayMs, jitterMs: 0, loss: 0 }, toObserver);
     await ask(leader, name, { method: "DELETE" });
     ({ offset } = await ask(leader, name, { method: "PUT", headers: text, body: "third" }));
     const poll = `${name}?offset=0_0&live=long-poll`;
     const cursor = (await fetch(`${leader.url}/v1/stream/${poll}`)).headers.get("stream-cursor");
     const third = { status: 200, offset, body: "third", isClosed: false };
-    assert.deepEqual(await atLagging(`${poll}&cursor=${cursor}`), [third, third]);
+    assert.deepEqual(await ask(observer, `${poll}&cursor=${cursor}`), third);
   });
 });
 

@@ -17,7 +17,11 @@ export function checkStreamName(name: string, field: string): void {
   if (fault !== undefined) throw invalidField(field, fault, streamNameHint);
 }
 
+/** Most names: no segment begins with a dot. */
+const plainName = /^[\w-][\w.-]*(?:\/[\w-][\w.-]*)*$/;
+
 function nameFault(name: string): string | undefined {
+  if (name.length <= streamNameMaxBytes && plainName.test(name)) return undefined;
   if (name.length === 0) return "the stream's name is empty";
   const invalid = /[^a-zA-Z0-9._/-]/u.exec(name);
   if (invalid) return `the stream's name contains ${JSON.stringify(invalid[0])}`;

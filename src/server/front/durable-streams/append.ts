@@ -7,7 +7,7 @@ import { mediaTypeOf } from "../../../model/content-type.ts";
 import { invalidField } from "../../../model/errors.ts";
 import { appendedRange } from "../../../wire/append-response.ts";
 import { AppendResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
-import { durableStreams } from "../../service/operations/durable-streams.ts";
+import { logService } from "../../service/operations/log-service.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import { bodyOf } from "../rest/request.ts";
 import type { WebRequest } from "../web-request.ts";
@@ -31,8 +31,8 @@ export async function appendBody(
     const hint = "Send at least one message. To only close the stream, send Stream-Closed: true without a body";
     throw invalidField("body", body.length === 0 ? "it is empty" : "it is an empty array", hint);
   }
-  const command = { stream, mediaType, payload, options, isRefusedElsewhere: false };
-  const receipt = await api.pipeline.run(durableStreams.append, command, call);
+  const command = { stream, mediaType, payload, options, mustExist: true, isRefusedElsewhere: false } as const;
+  const receipt = await api.pipeline.run(logService.append, command, call);
   const { nextOffset = 0, duplicate } = appendedRange(receipt);
   const { producer } = options;
   const headers = duplicate ? duplicateHeaders(receipt) : positionHeaders(nextOffset, options.close === true);

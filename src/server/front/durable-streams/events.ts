@@ -73,7 +73,7 @@ class Events implements EventEncoder {
           this.#form = { cursor, name: `durable_streams ${state} ${cursor}` };
         this.#state = state;
         return sharedChunks(frame, this.#form.name, () => [
-          Buffer.from(dataEvent(slices, this.#mediaType) + controlEvent(nextOffset, state, cursor)),
+          Buffer.from(dataEvent(slices, this.#mediaType) + controlEvent(nextOffset, state, cursor), "latin1"),
         ]);
       }
       case "heartbeat": {
@@ -110,13 +110,14 @@ function controlEvent(nextOffset: number, state: ReaderState, cursor: number): s
   return `event: control\ndata:{"streamNextOffset":"${formatOffset(nextOffset)}",${members}}\n\n`;
 }
 
+/** Each character of the result stands for one byte. */
 function dataEvent(slices: readonly BatchSlice[], mediaType: string): string {
   const { buffer, byteOffset, length } = bodyOfSlices(slices, mediaType);
   const body = Buffer.from(buffer, byteOffset, length);
   if (!isText(mediaType)) return `event: data\ndata:${body.toString("base64")}\n\n`;
   // Each line gets its own field, so no value can end the event. Parsers drop one space at the start of a field.
-  const lines = body.toString().split(/\r\n|\r|\n/);
-  return `event: data\n${lines.map((line) => (line.startsWith(" ") ? `data: ${line}\n` : `data:${line}\n`)).join("")}\n`;
+  const fields = `\n${body.toString("latin1")}`.replace(/(?:\r\n?|\n)( ?)/g, "\ndata:$1$1");
+  return `event: data${fields}\n\n`;
 }
 
 function isText(mediaType: string): boolean {

@@ -47,15 +47,19 @@ function expiryIn(web: WebRequest): number | undefined {
   throw invalidField("Stream-Expires-At", why, "Use RFC 3339, such as 2030-01-31T12:00:00Z");
 }
 
+const unconditional: AppendOptions = { field: "body" };
+
 /** The conditions of a POST. */
 export function appendOptionsIn(web: WebRequest): AppendOptions {
   const producer = producerIn(web);
   const sequence = web.header("stream-seq");
+  const close = isClosing(web);
+  if (producer === undefined && sequence === undefined && !close) return unconditional;
   return {
-    field: "body",
+    ...unconditional,
     ...(producer && { producer }),
     ...(sequence !== undefined && { writerSequence: checkedWriterSequence(Buffer.from(sequence, "latin1")) }),
-    ...(isClosing(web) && { close: true }),
+    ...(close && { close }),
   };
 }
 

@@ -38,7 +38,7 @@ function route(name: string, operation: Omit<Endpoint, "name">, serve: Route["se
 /** The routes that return their response, by method. A GET is a long poll. */
 export const routes = {
   PUT: route("create", durableStreams.create, createStream),
-  POST: route("append", durableStreams.append, appendBody),
+  POST: route("append", logService.append, appendBody),
   GET: route("poll", durableStreams.poll, (web, api, call, name) => longPoll(web, api, call, name, readingIn(web))),
   HEAD: route("head", durableStreams.head, describeStream),
   DELETE: route("delete", streamService.deleteStream, deleteStream),

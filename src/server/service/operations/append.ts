@@ -1,3 +1,4 @@
+import { mediaTypeOf } from "../../../model/content-type.ts";
 import type { AppendResult, Stream } from "../../../stream/types.ts";
 import { appendedRange } from "../../../wire/append-response.ts";
 import { appendMessage, appendPath, withStreamId } from "../../forward/append-messages.ts";
@@ -7,14 +8,14 @@ import type { ApiContext } from "../context.ts";
 import { findSuccessor } from "../stream-by-name.ts";
 import type { AppendCommand } from "./requests.ts";
 import { appendResponseBytes } from "./responses.ts";
-import { knownStream, passGate, streamForAppend } from "./stream-for-append.ts";
+import { knownStream, otherMediaType, passGate, streamForAppend } from "./stream-for-append.ts";
 
 /** The result of an append: from the local stream, or a serialized AppendResponse from another node. */
 type Appended = AppendResult | Uint8Array;
 
 /** Appends one batch, and resolves with a serialized AppendResponse. `call.fate` is the outcome of a failure. */
 export async function append(api: ApiContext, command: AppendCommand, call: Call): Promise<Uint8Array> {
-  const { payload, streamId } = command;
+  const { payload, streamId, mediaType } = command;
   const { span } = call;
   const options = span ? { ...command.options, trace: span } : command.options;
   span?.set({ "tailrace.bytes": payload.length });
@@ -39,6 +40,9 @@ export async function append(api: ApiContext, command: AppendCommand, call: Call
     const startMs = api.clock.monotonicMs();
     const release = holdForAppend(stream);
     try {
+      if (mediaType !== undefined && mediaType !== mediaTypeOf(stream.settings.contentType)) {
+        throw await otherMediaType(api, stream, mediaType, call);
+      }
       const appended = await call.raceDeadline(stream.atLeader(appending));
       const isResponse = appended instanceof Uint8Array;
       const range = isResponse ? appendedRange(appended) : appended;

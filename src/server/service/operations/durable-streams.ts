@@ -1,13 +1,12 @@
 /**
- * The operations of the Durable Streams protocol that no RPC has. In that protocol, an append never creates its stream
- * and must name its content type, and a deleted stream keeps its name while it has forks.
+ * The operations of the Durable Streams protocol that no RPC has. In that protocol, a deleted stream keeps its name while
+ * it has forks.
  * @module
  */
 import { mediaTypeOf } from "../../../model/content-type.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { type StreamSettings, settingsInUse } from "../../../model/stream-settings.ts";
 import { withDefaults } from "../../../stream/prefix-defaults.ts";
-import { streamNotFound } from "../../../stream/stream-errors.ts";
 import { featuresOf } from "../../../wire/features.ts";
 import type { ForkStreamRequest } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import type { ServedStream } from "../../forward/served-stream.ts";
@@ -15,11 +14,10 @@ import type { Call } from "../call/call.ts";
 import { type ApiContext, openStreams } from "../context.ts";
 import { type Needs, operation } from "../operation.ts";
 import { withStream } from "../stream-by-name.ts";
-import { append } from "./append.ts";
 import { forkStream } from "./fork.ts";
 import { logService } from "./log-service.ts";
 import { type ReadOutput, read } from "./read.ts";
-import type { AppendCommand, ReadQuery } from "./requests.ts";
+import type { ReadQuery } from "./requests.ts";
 import { streamService } from "./streams.ts";
 
 /** The settings that the protocol knows. None of them can change. */
@@ -36,11 +34,6 @@ export interface CreatedStream {
   readonly contentType: string;
   /** The offset of the stream's own first record: above 0 in a fork. */
   readonly firstOffset: number;
-}
-
-export interface TypedAppend extends AppendCommand {
-  /** Must be the stream's media type. Undefined for a close without records. */
-  readonly mediaType: string | undefined;
 }
 
 export interface Poll extends ReadQuery {
@@ -71,13 +64,6 @@ export const durableStreams = {
     needs: streamService.forkStream.needs as Needs<ForkStreamRequest, CreatedStream>,
     run: createFork,
   }),
-  append: {
-    ...operation<TypedAppend, Uint8Array>(logService.append.method, {
-      needs: { of: "request", operation: "append", field: "stream" },
-      run: appendTyped,
-    }),
-    isAppend: true,
-  },
   poll: operation<Poll, ReadOutput>(logService.read.method, {
     needs: { of: "request", operation: "view", field: "stream", waits: () => true },
     run: poll,
@@ -126,26 +112,6 @@ function hasSettings({ settings }: ServedStream, asked: Partial<FixedSettings>):
   const { contentType = "", idleTtlS = 0, expiresAt = 0 } = asked;
   const isSameType = mediaTypeOf(contentType) === mediaTypeOf(settings.contentType);
   return isSameType && idleTtlS === settings.idleTtlS && expiresAt === settings.expiresAt;
-}
-
-/** Resolves with a serialized AppendResponse. */
-function appendTyped(api: ApiContext, command: TypedAppend, call: Call): Promise<Uint8Array> {
-  const { stream: name, mediaType } = command;
-  return withStream(api, { name }, call, async (stream) => {
-    if (mediaType === undefined || mediaType === mediaTypeOf(stream.settings.contentType)) {
-      return await append(api, { ...command, streamId: stream.id }, call);
-    }
-    // The name may belong to another stream by now.
-    await call.race(openStreams(api).caughtUp(call, name));
-    if (stream.deleted) throw streamNotFound(name);
-    const actual = api.permissions.allows(call, "view", name) ? mediaTypeOf(stream.settings.contentType) : "different";
-    const words = {
-      what: `Cannot append ${mediaType.slice(0, 80)} to stream "${name}"`,
-      why: `its content type is ${actual}`,
-      todo: "Send the content type that the stream was created with",
-    };
-    throw new TailraceError("invalid_field", words, { stream: name, field: "Content-Type", fate: "nothing_written" });
-  });
 }
 
 /** A node that lags may know only an earlier stream of the name, whose records the reader must not get. */

@@ -44,6 +44,10 @@ export interface AppendCommand {
   readonly options: AppendOptions;
   /** Settings of the stream, if this append creates it. */
   readonly settings?: Partial<StreamSettings> | undefined;
+  /** The append never creates its stream. */
+  readonly mustExist?: true;
+  /** The append fails unless this is the stream's media type. */
+  readonly mediaType?: string | undefined;
 }
 
 /** How a response carries records. The form `stored` includes control batches too. */

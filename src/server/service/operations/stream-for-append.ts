@@ -4,6 +4,7 @@
  * @module
  */
 
+import { mediaTypeOf } from "../../../model/content-type.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import type { Limits } from "../../../model/limits.ts";
 import { isSystemName } from "../../../model/stream-name.ts";
@@ -14,6 +15,7 @@ import { checkedRecords } from "../../../stream/append-records.ts";
 import { withDefaults } from "../../../stream/prefix-defaults.ts";
 import { RecordsProposal } from "../../../stream/records-proposal.ts";
 import { fillSettings } from "../../../stream/settings.ts";
+import { streamNotFound } from "../../../stream/stream-errors.ts";
 import { StreamMachine } from "../../../stream/stream-machine.ts";
 import { featuresOf, lifecycle } from "../../../wire/features.ts";
 import { itself } from "../../forward/peers.ts";
@@ -55,6 +57,7 @@ export function knownStream(
 export async function streamForAppend(api: ApiContext, command: AppendCommand, call: Call): Promise<ServedStream> {
   const { stream: name, streamId, settings = {} } = command;
   const streams = openStreams(api);
+  if (command.mustExist) return await streams.find(name, streamId, call);
   if (api.newStreamSettings === undefined || streamId !== undefined || isSystemName(name)) {
     return await streams.getForAppend(name, streamId, call);
   }
@@ -78,6 +81,25 @@ export async function streamForAppend(api: ApiContext, command: AppendCommand, c
   } catch (error) {
     throw isNotFound(error) ? rejection : error;
   }
+}
+
+/** The error for an append whose media type is not that of its stream. */
+export async function otherMediaType(
+  api: ApiContext,
+  stream: ServedStream,
+  mediaType: string,
+  call: Call,
+): Promise<TailraceError> {
+  const { name, settings } = stream;
+  // The name may belong to another stream by now.
+  await call.race(openStreams(api).caughtUp(call, name));
+  if (stream.deleted) return streamNotFound(name);
+  const words = {
+    what: `Cannot append ${mediaType.slice(0, 80)} to stream "${name}"`,
+    why: `its content type is ${api.permissions.allows(call, "view", name) ? mediaTypeOf(settings.contentType) : "different"}`,
+    todo: "Send the content type that the stream was created with",
+  };
+  return new TailraceError("invalid_field", words, { stream: name, field: "Content-Type", fate: "nothing_written" });
 }
 
 /** Why a stream without records would reject the append; undefined if it would accept it. */

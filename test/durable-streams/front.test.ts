@@ -196,6 +196,22 @@ describe("a catch-up read of many megabytes", () => {
     assert.equal(again.status, 304);
   });
 
+  test("from the beginning is never told that its offset is gone, whatever is trimmed meanwhile", options, async () => {
+    await fill("large/trimmed", plain);
+    const statuses = new Set<number>();
+    for (let logStart = 4n; logStart <= 32n; logStart += 4n) {
+      const reading = fetch(`${node.url}/v1/stream/large/trimmed?offset=-1`);
+      await client.services.streams.trimStream({ name: "large/trimmed", logStart });
+      const { status, body } = await reading;
+      await body?.cancel();
+      statuses.add(status);
+    }
+    assert.deepEqual(
+      [...statuses].filter((status) => status !== 200 && status !== 503),
+      [],
+    );
+  });
+
   test("is completed by a node that stops", options, async () => {
     const stopping = await createNode({ ...nodeOptions, dataFolder: otherFolder });
     await fill("large", plain, stopping.url);
@@ -236,6 +252,19 @@ test("events keep the spaces and empty lines of a text", options, async () => {
   }
   reader.cancel();
   assert.equal(received, parts.join(""));
+});
+
+test("a live reader doesn't continue in a new stream of the same name", options, async () => {
+  await send("PUT", "again", json, "[1]");
+  const cursor = (await send("GET", "again?offset=-1&live=long-poll")).headers["stream-cursor"];
+  await send("DELETE", "again");
+  await send("PUT", "again", { ...json, "stream-closed": "true" }, "[2,3]");
+  for (const live of ["", "&live=long-poll", "&live=sse"]) {
+    const statusOf = async (query: string) => (await send("GET", `again?${query}${live}`)).status;
+    assert.equal(await statusOf(`offset=${offsetOf(1)}&cursor=${cursor}`), 404, live);
+    assert.equal(await statusOf(`offset=-1&cursor=${cursor}`), 200, live);
+    assert.equal(await statusOf(`offset=${offsetOf(1)}&cursor=3500000`), 200, `the cursor of another server${live}`);
+  }
 });
 
 test("a conflict that is no gap doesn't make a producer wait for earlier batches", options, async () => {

@@ -9,7 +9,7 @@
 import { anyBytesType, mediaTypeOf } from "../../../model/content-type.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import { nodeLags } from "../../forward/rejections.ts";
-import { durableStreams } from "../../service/operations/durable-streams.ts";
+import { durableStreams, readerOutdated } from "../../service/operations/durable-streams.ts";
 import { logService } from "../../service/operations/log-service.ts";
 import type { ReadOutput } from "../../service/operations/read.ts";
 import type { ReadQuery } from "../../service/operations/requests.ts";
@@ -35,7 +35,12 @@ interface Range {
   readonly endOffset: number;
 }
 
-export async function catchUp(api: FrontContext, call: HttpCall, stream: string, { start }: Reading): Promise<Outcome> {
+export async function catchUp(
+  api: FrontContext,
+  call: HttpCall,
+  stream: string,
+  { start, continues }: Reading,
+): Promise<Outcome> {
   const { channel: exchange } = call;
   if (start.at === "latest") {
     const head = await api.pipeline.run(durableStreams.head, { name: stream }, call);
@@ -45,6 +50,7 @@ export async function catchUp(api: FrontContext, call: HttpCall, stream: string,
   }
   const query = { ...readQueryOf(api, stream, start), isLinearizable: true };
   const first = await api.pipeline.run(logService.read, query, call);
+  if (continues?.(first.streamId) === false) throw readerOutdated(stream);
   const contentType = first.keeping.contentType || anyBytesType;
   const mediaType = mediaTypeOf(contentType);
   const startOffset = startOffsetOf(first);

@@ -6,7 +6,7 @@
 import type { ResponseHeaders } from "../../../http/exchange.ts";
 import { mediaTypeOf } from "../../../model/content-type.ts";
 import type { BatchSlice } from "../../../stream/types.ts";
-import { durableStreams } from "../../service/operations/durable-streams.ts";
+import { durableStreams, readerOutdated } from "../../service/operations/durable-streams.ts";
 import { maxBytesOf, type TailQuery } from "../../service/operations/requests.ts";
 import type { TailFrame } from "../../service/operations/tail.ts";
 import type { Outcome } from "../../service/pipeline.ts";
@@ -28,9 +28,10 @@ export async function followStream(
   api: FrontContext,
   call: HttpCall,
   name: string,
-  { start, cursor }: Reading,
+  { start, cursor, continues }: Reading,
 ): Promise<Outcome> {
   const { streamId, settings, logStart, nextOffset } = await api.pipeline.run(durableStreams.head, { name }, call);
+  if (continues?.(streamId) === false) throw readerOutdated(name);
   // With a fixed offset, a trim ends the tail. It would otherwise skip records, which the protocol can't report.
   const offset = start.at === "offset" ? start.offset : start.at === "earliest" ? logStart : nextOffset;
   const query: TailQuery = {

@@ -39,10 +39,10 @@ export function nextCursor(sent: number, streamId: number, nowMicros: number): n
 
 /** Whether a cursor may have been issued for this stream. */
 export function isCursorOf(cursor: number, streamId: number): boolean {
-  return cursor > 0 && cursor % idModulus === streamId % idModulus;
+  return cursor % idModulus === streamId % idModulus;
 }
 
-/** 0 if the reader sent none, or one that this server didn't issue. */
+/** 0 if the reader sent none, or one that tailrace didn't issue: those of other servers have at most 8 digits. */
 export function parseCursor(text: string | null): number {
-  return text !== null && /^\d{1,15}$/.test(text) ? Number(text) : 0;
+  return text !== null && /^[1-9]\d{10,14}$/.test(text) ? Number(text) : 0;
 }

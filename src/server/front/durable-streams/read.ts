@@ -29,6 +29,8 @@ export interface Reading {
   readonly start: Extract<Start, { at: "offset" | "earliest" | "latest" }>;
   /** 0 if the request has none. */
   readonly cursor: number;
+  /** Set if the request continues a live read: whether that was a read of this stream, and not of an earlier one. */
+  readonly continues: ((streamId: number) => boolean) | undefined;
 }
 
 /** Ignores unknown parameters, as the protocol demands. @throws {TailraceError} `invalid_field` */
@@ -42,7 +44,11 @@ export function readingIn({ query }: WebRequest): Reading {
   if (offsets.length === 0 && live !== undefined) {
     throw invalidField("offset", "a live read needs one", "Add offset=-1 for all messages, or offset=now for new ones");
   }
-  return { start: startOf(offsets[0] ?? "-1"), cursor: parseCursor(query.get("cursor")) };
+  const start = startOf(offsets[0] ?? "-1");
+  const cursor = parseCursor(query.get("cursor"));
+  const continues =
+    start.at === "offset" && cursor > 0 ? (streamId: number) => isCursorOf(cursor, streamId) : undefined;
+  return { start, cursor, continues };
 }
 
 function startOf(offset: string): Reading["start"] {
@@ -55,11 +61,10 @@ export async function longPoll(
   api: FrontContext,
   call: HttpCall,
   stream: string,
-  { start, cursor }: Reading,
+  { start, cursor, continues }: Reading,
 ): Promise<AnyResponse> {
-  const isContinuing = (streamId: number) => start.at === "offset" && isCursorOf(cursor, streamId);
   const waitMs = Math.min(longPollMaxMs, api.limits.readMaxWaitMs);
-  const query = { ...readQueryOf(api, stream, start), waitMs, isContinuing };
+  const query = { ...readQueryOf(api, stream, start), waitMs, continues };
   const answer = await api.pipeline.run(durableStreams.poll, query, call);
   const { batches, streamId, nextOffset, isAtClose } = answer;
   const isEmpty = batches.length === 0;
@@ -71,7 +76,7 @@ export async function longPoll(
 
   if (start.at !== "latest") {
     // A cached end of the stream would hide a client's own writes, unless the reader goes on to poll from there.
-    const isReusable = isContinuing(streamId) || !isUpToDate;
+    const isReusable = continues !== undefined || !isUpToDate;
     headers["cache-control"] = cacheBriefly(api, answer, { stream, isReusable });
     headers["etag"] = entityTag(startOffsetOf(answer), answer, isUpToDate);
     if (matchesTag(web.header("if-none-match"), headers["etag"])) return new WebResponse(304, headers);

@@ -57,7 +57,8 @@ function statusOf(web: WebRequest, failure: ConnectError, detail: ErrorDetail | 
       // The first use of a feature waits until all nodes are upgraded and running.
       return 503;
     case "below_log_start":
-      return 410;
+      // A trim has overtaken a read from the beginning, which a retry starts at the new beginning.
+      return web.method === "GET" && (web.query.get("offset") ?? "-1") === "-1" ? 503 : 410;
     case "stale_epoch":
       return 403;
     case "sequence_gap":

@@ -37,8 +37,8 @@ export interface CreatedStream {
 }
 
 export interface Poll extends ReadQuery {
-  /** Whether the reader has read this very stream before. Otherwise the read is linearizable. */
-  readonly isContinuing: (streamId: number) => boolean;
+  /** Whether the reader's position belongs to this stream. Undefined for its first request, which is linearizable. */
+  readonly continues: ((streamId: number) => boolean) | undefined;
 }
 
 /** A stream's state, including everything that any node acknowledged before the call. */
@@ -114,10 +114,28 @@ function hasSettings({ settings }: ServedStream, asked: Partial<FixedSettings>):
   return isSameType && idleTtlS === settings.idleTtlS && expiresAt === settings.expiresAt;
 }
 
-/** A node that lags may know only an earlier stream of the name, whose records the reader must not get. */
 async function poll(api: ApiContext, query: Poll, call: Call): Promise<ReadOutput> {
-  const found = await call.race(openStreams(api).find(query.stream, undefined, call));
-  return read(api, { ...query, found, isLinearizable: !query.isContinuing(found.id) }, call);
+  const { stream: name, continues } = query;
+  if (continues === undefined) return read(api, { ...query, isLinearizable: true }, call);
+  const streams = openStreams(api);
+  let found = await call.race(streams.find(name, undefined, call));
+  if (!continues(found.id)) {
+    // Either the reader's stream was deleted, or this node doesn't know it yet.
+    await call.race(streams.caughtUp(call, name));
+    found = await call.race(streams.find(name, undefined, call));
+    if (!continues(found.id)) throw readerOutdated(name);
+  }
+  return read(api, { ...query, found, streamId: found.id }, call);
+}
+
+/** The error for a live reader whose stream was deleted and created again. */
+export function readerOutdated(name: string): TailraceError {
+  const words = {
+    what: `Cannot continue to read stream "${name}"`,
+    why: "the cursor belongs to a deleted stream of this name",
+    todo: "Read the new stream from the offset -1",
+  };
+  return new TailraceError("stream_replaced", words, { stream: name });
 }
 
 /** Doesn't renew an idle lifetime. */

@@ -254,6 +254,17 @@ test("events keep the spaces and empty lines of a text", options, async () => {
   assert.equal(received, parts.join(""));
 });
 
+test("every kind of read renews a TTL, and HEAD doesn't", options, async () => {
+  const reads = ["offset=now", "offset=-1", "offset=-1&live=long-poll", "offset=-1&live=sse"];
+  const create = (name: string) => send("PUT", name, { ...plain, "stream-ttl": "2", "stream-closed": "true" }, "a");
+  for (const at of reads.keys()) await create(`renewed/${at}`);
+  await create("renewed/not");
+  const readAll = () =>
+    Promise.all(reads.map(async (query, at) => (await send("GET", `renewed/${at}?${query}`)).status));
+  await until(async () => (await readAll()) && (await send("HEAD", "renewed/not")).status === 404);
+  assert.deepEqual(await readAll(), [200, 200, 200, 200]);
+});
+
 test("a live reader doesn't continue in a new stream of the same name", options, async () => {
   await send("PUT", "again", json, "[1]");
   const cursor = (await send("GET", "again?offset=-1&live=long-poll")).headers["stream-cursor"];

@@ -59,6 +59,10 @@ function forward(request: http.IncomingMessage, response: http.ServerResponse, s
   upstream.on("error", () => {
     if (!response.headersSent) response.writeHead(502).end();
   });
-  response.on("close", () => socket.destroy());
+  response.on("close", () => {
+    socket.destroy();
+    // A node may answer before it has read the body. The client's next request comes after the rest of that body.
+    request.unpipe(upstream).resume();
+  });
   request.on("error", () => socket.destroy()).pipe(upstream);
 }

@@ -43,7 +43,7 @@ export async function catchUp(
 ): Promise<Outcome> {
   const { channel: exchange } = call;
   if (start.at === "latest") {
-    const head = await api.pipeline.run(durableStreams.head, { name: stream }, call);
+    const head = await api.pipeline.run(durableStreams.head, { name: stream, isUse: true }, call);
     const body = bodyOfSlices([], mediaTypeOf(head.settings.contentType));
     await exchange.send(200, { ...headHeaders(head), "stream-up-to-date": "true" }, [body]);
     return "ok";

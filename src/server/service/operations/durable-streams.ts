@@ -41,6 +41,12 @@ export interface Poll extends ReadQuery {
   readonly continues: ((streamId: number) => boolean) | undefined;
 }
 
+export interface HeadRequest {
+  readonly name: string;
+  /** Whether the request counts as a read, and so renews an idle lifetime. */
+  readonly isUse?: true;
+}
+
 /** A stream's state, including everything that any node acknowledged before the call. */
 export interface StreamHead {
   readonly streamId: number;
@@ -68,7 +74,7 @@ export const durableStreams = {
     needs: { of: "request", operation: "view", field: "stream", waits: () => true },
     run: poll,
   }),
-  head: operation<{ readonly name: string }, StreamHead>(streamService.getStream.method, {
+  head: operation<HeadRequest, StreamHead>(streamService.getStream.method, {
     needs: { of: "request", operation: "view", field: "name" },
     run: head,
   }),
@@ -138,10 +144,10 @@ export function readerOutdated(name: string): TailraceError {
   return new TailraceError("stream_replaced", words, { stream: name });
 }
 
-/** Doesn't renew an idle lifetime. */
-function head(api: ApiContext, { name }: { readonly name: string }, call: Call): Promise<StreamHead> {
+function head(api: ApiContext, { name, isUse }: HeadRequest, call: Call): Promise<StreamHead> {
   return withStream(api, { name }, call, async (stream) => {
     await call.race(stream.confirm());
+    if (isUse) stream.use();
     const { id: streamId, settings, logStart, highWatermark: nextOffset, closed: isClosed } = stream;
     return { streamId, settings, logStart, nextOffset, isClosed };
   });

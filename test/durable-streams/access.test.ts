@@ -20,7 +20,6 @@ const policy = {
   ],
 };
 
-const folder = temporaryFolder();
 let known: Credentials;
 let node: AuditedNode;
 const callers: Record<string, Credential> = {};
@@ -32,6 +31,8 @@ before(async () => {
   node = await startAuditedNode(folder, known, policy, []);
 });
 after(() => node.close());
+// Hooks run in order, so the folder is removed after the node has closed.
+const folder = temporaryFolder();
 
 function send(caller: string, method: string, target: string, body?: string, headers: Fields = {}) {
   const { tls } = callers[caller] as Credential;

@@ -16,7 +16,6 @@ import { until } from "../support/until.ts";
 import { type Fields, json, offsetOf, plain, producing, request } from "./requests.ts";
 
 const options = { timeout: 60_000 };
-const [dataFolder, otherFolder] = [temporaryFolder(), temporaryFolder()];
 const nodeOptions = {
   listen: { host: "127.0.0.1", port: 0 },
   logger: pino({ level: "error" }),
@@ -34,6 +33,8 @@ after(async () => {
   await client.close();
   await node.close();
 });
+// Hooks run in order, so the folders are removed after the node has closed.
+const [dataFolder, otherFolder] = [temporaryFolder(), temporaryFolder()];
 
 const send = (method: string, target: string, headers?: Fields, body?: string | Uint8Array) =>
   request(node.url, method, target, headers, body);

@@ -11,7 +11,7 @@ import type { Unit } from "./report.ts";
 import type { WebServer, WebStream } from "./web-servers.ts";
 
 export interface WebLoad {
-  /** What a run measures, in the order of its results. */
+  /** The figures of a run, in the order of its results. */
   readonly figures: readonly { readonly work: string; readonly unit: Unit }[];
   /** Whether each run needs a new process. Otherwise one process is warmed up, and serves all rounds. */
   readonly needsNewProcess: boolean;

@@ -122,7 +122,7 @@ async function firstControlEvent(node: ClusterNode, target: string): Promise<Ans
   }
 }
 
-/** What the node's own replica has. */
+/** The high watermark of the node's own replica. */
 async function highWatermarkAt(node: ClusterNode): Promise<bigint> {
   const { client, close } = connectTo(node.url);
   try {

@@ -53,9 +53,9 @@ class Events implements EventEncoder {
   readonly headers: ResponseHeaders;
   readonly #mediaType: string;
   readonly #cursor: () => number;
-  /** What the last control event said about the reader. */
+  /** The reader's state in the last control event. */
   #state: ReaderState = "behind";
-  /** The form of the last data event, while the state is the same. Making it anew would cost more than the rest. */
+  /** The form of the last data event, while the state is the same. It is cached, because it is costly to build. */
   #form: { readonly cursor: number; readonly name: string } | undefined;
 
   constructor(mediaType: string, cursor: () => number) {

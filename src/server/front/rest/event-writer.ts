@@ -155,7 +155,7 @@ export class EventWriter {
   }
 }
 
-/** What the ids of a stream's records have in common. `before` and `after` hold the positions in the other streams. */
+/** The common parts of a stream's event ids. `before` and `after` hold the positions in the other streams. */
 interface RecordIds {
   readonly before: string;
   readonly after: string;

@@ -11,6 +11,7 @@ import { BlockedCallers } from "./blocked-callers.ts";
 import { includedIn, isClusterOperation, type Operation } from "./operations.ts";
 import { coversSubject, type Policy, rolePrefix } from "./policy.ts";
 import { RecentDecisions } from "./recent-decisions.ts";
+import { allRights, commonRights, type Rights, rightsFrom } from "./rights.ts";
 import type { Subject, SubjectLimits } from "./subject.ts";
 
 export interface Explanation {
@@ -54,6 +55,15 @@ export class Access {
     if (own.allowed || subject.creator === undefined) return own;
     const creators = this.#rules.explain(subject.creator, operation, stream);
     return { ...creators, why: `${creators.why}. ${quoted(subject.creator.name)} created ${quoted(subject.name)}` };
+  }
+
+  /** All that `decide` allows the subject. */
+  rightsOf(subject: Subject): Rights {
+    if (this.blockOf(subject) !== undefined) return new Map();
+    const { creator, limits } = subject;
+    const holders = creator === undefined ? [subject] : [subject, creator];
+    const granted = rightsFrom((operation) => holders.flatMap((holder) => this.#rules.patternsOf(holder, operation)));
+    return limits === undefined ? granted : commonRights(granted, scopeOf(limits));
   }
 
   /** The policy's `blocked` entry that matches the subject. Undefined if the subject is not blocked. */
@@ -149,12 +159,22 @@ class Rules {
     };
   }
 
+  patternsOf(subject: Subject, operation: Operation): readonly string[] {
+    if (subject.isAdministrator) return allRights.get(operation) ?? [];
+    return this.#grantsOf(subject, operation).map(({ pattern }) => pattern);
+  }
+
   /** The first grant, in rule order, that allows the request. */
   #firstGrant(subject: Subject, operation: Operation, stream: string): Grant | undefined {
+    return this.#grantsOf(subject, operation)
+      .filter(({ pattern }) => coversStream(pattern, stream))
+      .sort((one, other) => one.rule - other.rule)[0];
+  }
+
+  #grantsOf(subject: Subject, operation: Operation): readonly Grant[] {
     return this.#namesOf(subject)
       .flatMap((name) => this.#grants.get(name) ?? [])
-      .filter((grant) => grant.operation === operation && coversStream(grant.pattern, stream))
-      .sort((one, other) => one.rule - other.rule)[0];
+      .filter((grant) => grant.operation === operation);
   }
 
   /** The names that rules use for a subject: the patterns that match its name, and its roles. */
@@ -175,6 +195,13 @@ export function isWithin(limits: SubjectLimits | undefined, operation: Operation
   if (limits === undefined) return true;
   if (!limits.operations.some((own) => own === operation || includedIn(own).includes(operation))) return false;
   return stream === undefined || limits.streams.some((pattern) => coversStream(pattern, stream));
+}
+
+function scopeOf(limits: SubjectLimits): Rights {
+  return rightsFrom((operation) => {
+    if (!isWithin(limits, operation, undefined)) return [];
+    return isClusterOperation(operation) ? [""] : limits.streams;
+  });
 }
 
 function assertStream(operation: Operation, stream: string | undefined): void {

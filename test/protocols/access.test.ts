@@ -248,6 +248,14 @@ for (const { name, gets, make } of kinds) {
             assert.equal(verdicts[rpc], "served");
             verdicts[rpc] = gets;
           }
+          // Every caller whose credential isn't rejected may ask who it is.
+          if (
+            rpcRequirements.get(rpc)?.of === "identity" &&
+            (gets === "permission_denied" || name === "no credential")
+          ) {
+            assert.equal(verdicts[rpc], "served");
+            verdicts[rpc] = gets;
+          }
           // A list call is never denied. It returns an empty list.
           const isList = rpcRequirements.get(rpc)?.of === "response";
           if (isList && gets === "permission_denied") {
@@ -348,7 +356,7 @@ describe("each RPC needs the operation that docs/reference/access.md names, and 
       const expected = [...rpcRequirements].filter(
         ([, needs]) =>
           needs.of === "response" ||
-          needs.of === "caller" ||
+          needs.operation === undefined ||
           [needs, ...(needs.also ?? [])].every((each) => includedIn(operation).includes(each.operation)),
       );
       assert.deepEqual(served.sort(), expected.map(([rpc]) => rpc).sort());

@@ -37,7 +37,8 @@ test("the table in docs/reference/access.md has the permissions that the operati
   const expected = [...rpcRequirements].map(([path, requirement]) => {
     const rpc = path.replace("/tailrace.v1.", "");
     if (requirement.of === "caller") return [rpc, undefined, "the caller's own tokens"];
-    return [rpc, requirement.operation, requirement.of === "cluster" ? "the cluster" : `\`${requirement.field}\``];
+    if (requirement.of === "identity") return [rpc, undefined, "the caller's own identity and permissions"];
+    return [rpc, requirement.operation, "field" in requirement ? `\`${requirement.field}\`` : "the cluster"];
   });
   assert.deepEqual(
     rows.map(([, path, needed, field]) => [path, needed, field?.replace(/,.*/, "")]).sort(),

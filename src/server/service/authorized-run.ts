@@ -50,6 +50,7 @@ function runDeclared(api: ApiContext, operation: Declared, input: unknown, call:
       if (call.caller?.subject.name === anonymous.name) throw noCredential(api.permissions.checkedCredentials);
       return runHere(api, operation, input, call);
     case "admission":
+    case "identity":
     case "address":
     case "nothing":
       return runHere(api, operation, input, call);

@@ -11,7 +11,7 @@ import { assert } from "../../base/assert.ts";
 import type { ErrorMapper } from "../protocol/errors.ts";
 import { forwardedIdHeader } from "../protocol/forwarded-headers.ts";
 import type { CallAudit } from "./audit/audited-calls.ts";
-import type { Arrival } from "./auth/callers.ts";
+import { type Arrival, isPlainlyAnonymous } from "./auth/callers.ts";
 import { runAuthorized } from "./authorized-run.ts";
 import { Call } from "./call/call.ts";
 import type { Channel } from "./call/channel.ts";
@@ -70,7 +70,8 @@ export class Pipeline {
       front.ended?.();
     };
     const { of } = endpoint.needs;
-    if (of === "address") clients.admitAnonymous(channel, admitted, rejected);
+    const isByAddress = of === "address" || (of === "identity" && isPlainlyAnonymous(channel));
+    if (isByAddress) clients.admitAnonymous(channel, admitted, rejected);
     else clients.admit(channel, admitted, of === "nothing" ? admitted : rejected);
   }
 

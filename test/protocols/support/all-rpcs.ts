@@ -36,7 +36,7 @@ type Requirement =
       readonly field: string;
       readonly also?: readonly { readonly operation: StreamOperation }[];
     }
-  | { readonly of: "caller"; readonly operation?: undefined };
+  | { readonly of: "caller" | "identity"; readonly operation?: undefined };
 
 /** The RPC that each REST route stands for, by the route's name in metrics. */
 export const restRpcs: ReadonlyMap<string, string> = new Map([

@@ -194,6 +194,12 @@ export function authorizationOf(credentials: Credentials): string | undefined {
   return token === undefined ? header : `Bearer ${token}`;
 }
 
+/** Whether a request has no credential of any kind, and reached the node in a way that clients may use. */
+export function isPlainlyAnonymous(request: Credentials): boolean {
+  if (request.isForwarded || request.hasBypassedProxies || hasIgnoredSession(request)) return false;
+  return (request.caller ?? request.certificate ?? authorizationOf(request)) === undefined;
+}
+
 /**
  * The password of basic authentication, if it is an access token: some log shippers support only basic authentication.
  */

@@ -7,6 +7,7 @@ import { Access, isWithin } from "../../../access/access.ts";
 import { anonymousCaller, type Caller } from "../../../access/caller.ts";
 import type { Operation } from "../../../access/operations.ts";
 import { noPolicy, operationsOf, type Policy } from "../../../access/policy.ts";
+import { allRights, commonRights, type Rights } from "../../../access/rights.ts";
 import { serialNumberOf, serialPrefix } from "../../../access/serial-number.ts";
 import { anonymous, nodeItself, type Subject } from "../../../access/subject.ts";
 import { TailraceError } from "../../../model/errors.ts";
@@ -135,15 +136,26 @@ export class Permissions {
 
   /** Whether the node knows enough to carry out an operation that its policy allows. */
   #isCertain(subject: Subject, operation: Operation, stream: string | undefined): boolean {
-    switch (this.#knowledge) {
-      case "none":
-        return false;
-      case "stored":
-        if (operation === "observe" || subject.name === nodeItself.name) return true;
-        return operation === "administer" && !this.hasPolicy;
-      case "current":
-        return this.#pending?.decide(subject, operation, stream) ?? true;
+    if (this.#knowledge !== "current") return this.#servesEarly(subject, operation);
+    return this.#pending?.decide(subject, operation, stream) ?? true;
+  }
+
+  /** Whether an operation is served before the node has caught up with a leader. */
+  #servesEarly(subject: Subject, operation: Operation): boolean {
+    if (this.#knowledge === "none") return false;
+    if (operation === "observe" || subject.name === nodeItself.name) return true;
+    return operation === "administer" && !this.hasPolicy;
+  }
+
+  /** All that `allows` is true for. */
+  rightsOf(call: Called): Rights {
+    const caller = this.#callerOf(call);
+    const subject = caller?.subject ?? anonymous;
+    const rights = caller === undefined ? allRights : this.#access.rightsOf(subject);
+    if (this.#knowledge !== "current") {
+      return new Map([...rights].filter(([operation]) => this.#servesEarly(subject, operation)));
     }
+    return this.#pending === undefined ? rights : commonRights(rights, this.#pending.rightsOf(subject));
   }
 
   /**

@@ -21,11 +21,12 @@ export interface Endpoint {
  * Needs that the policy has no say in.
  * - `caller`: a credential. The operation acts only on the caller's own resources.
  * - `admission`: the caller must be admitted, as for any call. The response reveals no data.
+ * - `identity`: like `admission`, but a request without a credential is served too, as for `address`.
  * - `address`: credentials are ignored, and the limits of the client's address apply.
  * - `nothing`: a request is served even if it wasn't admitted, because load balancers have no credentials.
  */
 export interface CallerNeeds {
-  readonly of: "caller" | "admission" | "address" | "nothing";
+  readonly of: "caller" | "admission" | "identity" | "address" | "nothing";
 }
 
 /** The permission's name in the audit log, which has one name for all reading calls. Empty if none is needed. */

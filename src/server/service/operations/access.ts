@@ -40,6 +40,7 @@ import { subjectOfToken, tokenPrefix } from "../auth/access-tokens.ts";
 import type { Call } from "../call/call.ts";
 import { type ApiContext, openCluster } from "../context.ts";
 import { operationsOf } from "../operation.ts";
+import { getCaller } from "./caller.ts";
 import { createToken, listTokens, revokeToken } from "./tokens.ts";
 
 const administering = { of: "cluster", operation: "administer" } as const;
@@ -51,6 +52,7 @@ export const accessService = operationsOf(AccessService, {
   createToken: { needs: { of: "caller" }, run: createToken },
   listTokens: { needs: { of: "caller" }, run: listTokens },
   revokeToken: { needs: { of: "caller" }, run: revokeToken },
+  getCaller: { needs: { of: "identity" }, run: getCaller },
 });
 
 async function getPolicy(api: ApiContext, _: GetPolicyRequest, call: Call): Promise<GetPolicyResponse> {

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file tailrace/v1/access.proto.
  */
 export const file_tailrace_v1_access: GenFile = /*@__PURE__*/
-  fileDesc("Chh0YWlscmFjZS92MS9hY2Nlc3MucHJvdG8SC3RhaWxyYWNlLnYxIi0KDEFjY2Vzc1BvbGljeRIPCgd2ZXJzaW9uGAEgASgEEgwKBGpzb24YAiABKAkiEgoQR2V0UG9saWN5UmVxdWVzdCI+ChFHZXRQb2xpY3lSZXNwb25zZRIpCgZwb2xpY3kYASABKAsyGS50YWlscmFjZS52MS5BY2Nlc3NQb2xpY3kiPAoQU2V0UG9saWN5UmVxdWVzdBIOCgZwb2xpY3kYASABKAkSGAoQZXhwZWN0ZWRfdmVyc2lvbhgCIAEoBCI+ChFTZXRQb2xpY3lSZXNwb25zZRIpCgZwb2xpY3kYASABKAsyGS50YWlscmFjZS52MS5BY2Nlc3NQb2xpY3kibgoSQ2hlY2tBY2Nlc3NSZXF1ZXN0Eg8KB3N1YmplY3QYASABKAkSDQoFcm9sZXMYAiADKAkSEQoJb3BlcmF0aW9uGAMgASgJEg4KBnN0cmVhbRgEIAEoCRIVCg1zZXJpYWxfbnVtYmVyGAUgASgJImcKE0NoZWNrQWNjZXNzUmVzcG9uc2USDwoHYWxsb3dlZBgBIAEoCBILCgN3aHkYAiABKAkSEQoEcnVsZRgDIAEoDUgAiAEBEhYKDnBvbGljeV92ZXJzaW9uGAQgASgEQgcKBV9ydWxlIrUBCgtBY2Nlc3NUb2tlbhIKCgJpZBgBIAEoCRINCgVhbGxvdxgCIAMoCRIPCgdzdHJlYW1zGAMgAygJEg8KB2NyZWF0b3IYBCABKAkSKwoHY3JlYXRlZBgFIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASKwoHZXhwaXJlcxgGIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDwoHYmxvY2tlZBgHIAEoCSJKChJDcmVhdGVUb2tlblJlcXVlc3QSDQoFYWxsb3cYASADKAkSDwoHc3RyZWFtcxgCIAMoCRIUCgxleHBpcmVzX2luX3MYAyABKA0iVAoTQ3JlYXRlVG9rZW5SZXNwb25zZRINCgV0b2tlbhgBIAEoCRIuCgxhY2Nlc3NfdG9rZW4YAiABKAsyGC50YWlscmFjZS52MS5BY2Nlc3NUb2tlbiITChFMaXN0VG9rZW5zUmVxdWVzdCI+ChJMaXN0VG9rZW5zUmVzcG9uc2USKAoGdG9rZW5zGAEgAygLMhgudGFpbHJhY2UudjEuQWNjZXNzVG9rZW4iIAoSUmV2b2tlVG9rZW5SZXF1ZXN0EgoKAmlkGAEgASgJIhUKE1Jldm9rZVRva2VuUmVzcG9uc2Uy+wMKDUFjY2Vzc1NlcnZpY2USTwoJR2V0UG9saWN5Eh0udGFpbHJhY2UudjEuR2V0UG9saWN5UmVxdWVzdBoeLnRhaWxyYWNlLnYxLkdldFBvbGljeVJlc3BvbnNlIgOQAgESSgoJU2V0UG9saWN5Eh0udGFpbHJhY2UudjEuU2V0UG9saWN5UmVxdWVzdBoeLnRhaWxyYWNlLnYxLlNldFBvbGljeVJlc3BvbnNlElUKC0NoZWNrQWNjZXNzEh8udGFpbHJhY2UudjEuQ2hlY2tBY2Nlc3NSZXF1ZXN0GiAudGFpbHJhY2UudjEuQ2hlY2tBY2Nlc3NSZXNwb25zZSIDkAIBElAKC0NyZWF0ZVRva2VuEh8udGFpbHJhY2UudjEuQ3JlYXRlVG9rZW5SZXF1ZXN0GiAudGFpbHJhY2UudjEuQ3JlYXRlVG9rZW5SZXNwb25zZRJSCgpMaXN0VG9rZW5zEh4udGFpbHJhY2UudjEuTGlzdFRva2Vuc1JlcXVlc3QaHy50YWlscmFjZS52MS5MaXN0VG9rZW5zUmVzcG9uc2UiA5ACARJQCgtSZXZva2VUb2tlbhIfLnRhaWxyYWNlLnYxLlJldm9rZVRva2VuUmVxdWVzdBogLnRhaWxyYWNlLnYxLlJldm9rZVRva2VuUmVzcG9uc2VCOAoPY29tLnRhaWxyYWNlLnYxQgtBY2Nlc3NQcm90b1ABWhZ0YWlscmFjZS92MTt0YWlscmFjZXYxYgZwcm90bzM", [file_google_protobuf_timestamp]);
+  fileDesc("Chh0YWlscmFjZS92MS9hY2Nlc3MucHJvdG8SC3RhaWxyYWNlLnYxIi0KDEFjY2Vzc1BvbGljeRIPCgd2ZXJzaW9uGAEgASgEEgwKBGpzb24YAiABKAkiEgoQR2V0UG9saWN5UmVxdWVzdCI+ChFHZXRQb2xpY3lSZXNwb25zZRIpCgZwb2xpY3kYASABKAsyGS50YWlscmFjZS52MS5BY2Nlc3NQb2xpY3kiPAoQU2V0UG9saWN5UmVxdWVzdBIOCgZwb2xpY3kYASABKAkSGAoQZXhwZWN0ZWRfdmVyc2lvbhgCIAEoBCI+ChFTZXRQb2xpY3lSZXNwb25zZRIpCgZwb2xpY3kYASABKAsyGS50YWlscmFjZS52MS5BY2Nlc3NQb2xpY3kibgoSQ2hlY2tBY2Nlc3NSZXF1ZXN0Eg8KB3N1YmplY3QYASABKAkSDQoFcm9sZXMYAiADKAkSEQoJb3BlcmF0aW9uGAMgASgJEg4KBnN0cmVhbRgEIAEoCRIVCg1zZXJpYWxfbnVtYmVyGAUgASgJImcKE0NoZWNrQWNjZXNzUmVzcG9uc2USDwoHYWxsb3dlZBgBIAEoCBILCgN3aHkYAiABKAkSEQoEcnVsZRgDIAEoDUgAiAEBEhYKDnBvbGljeV92ZXJzaW9uGAQgASgEQgcKBV9ydWxlIrUBCgtBY2Nlc3NUb2tlbhIKCgJpZBgBIAEoCRINCgVhbGxvdxgCIAMoCRIPCgdzdHJlYW1zGAMgAygJEg8KB2NyZWF0b3IYBCABKAkSKwoHY3JlYXRlZBgFIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASKwoHZXhwaXJlcxgGIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASDwoHYmxvY2tlZBgHIAEoCSJKChJDcmVhdGVUb2tlblJlcXVlc3QSDQoFYWxsb3cYASADKAkSDwoHc3RyZWFtcxgCIAMoCRIUCgxleHBpcmVzX2luX3MYAyABKA0iVAoTQ3JlYXRlVG9rZW5SZXNwb25zZRINCgV0b2tlbhgBIAEoCRIuCgxhY2Nlc3NfdG9rZW4YAiABKAsyGC50YWlscmFjZS52MS5BY2Nlc3NUb2tlbiITChFMaXN0VG9rZW5zUmVxdWVzdCI+ChJMaXN0VG9rZW5zUmVzcG9uc2USKAoGdG9rZW5zGAEgAygLMhgudGFpbHJhY2UudjEuQWNjZXNzVG9rZW4iIAoSUmV2b2tlVG9rZW5SZXF1ZXN0EgoKAmlkGAEgASgJIhUKE1Jldm9rZVRva2VuUmVzcG9uc2UiEgoQR2V0Q2FsbGVyUmVxdWVzdCL1AQoRR2V0Q2FsbGVyUmVzcG9uc2USDwoHc3ViamVjdBgBIAEoCRINCgVyb2xlcxgCIAMoCRIrCgdleHBpcmVzGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIsCgtwZXJtaXNzaW9ucxgEIAMoCzIXLnRhaWxyYWNlLnYxLlBlcm1pc3Npb24SFAoMdW5yZXN0cmljdGVkGAUgASgIEhkKEW1heV9jcmVhdGVfdG9rZW5zGAYgASgIEhwKFGFjY2VwdHNfY2VydGlmaWNhdGVzGAcgASgIEhYKDmFjY2VwdHNfdG9rZW5zGAggASgIIjAKClBlcm1pc3Npb24SEQoJb3BlcmF0aW9uGAEgASgJEg8KB3N0cmVhbXMYAiADKAkyzAQKDUFjY2Vzc1NlcnZpY2USTwoJR2V0UG9saWN5Eh0udGFpbHJhY2UudjEuR2V0UG9saWN5UmVxdWVzdBoeLnRhaWxyYWNlLnYxLkdldFBvbGljeVJlc3BvbnNlIgOQAgESSgoJU2V0UG9saWN5Eh0udGFpbHJhY2UudjEuU2V0UG9saWN5UmVxdWVzdBoeLnRhaWxyYWNlLnYxLlNldFBvbGljeVJlc3BvbnNlElUKC0NoZWNrQWNjZXNzEh8udGFpbHJhY2UudjEuQ2hlY2tBY2Nlc3NSZXF1ZXN0GiAudGFpbHJhY2UudjEuQ2hlY2tBY2Nlc3NSZXNwb25zZSIDkAIBElAKC0NyZWF0ZVRva2VuEh8udGFpbHJhY2UudjEuQ3JlYXRlVG9rZW5SZXF1ZXN0GiAudGFpbHJhY2UudjEuQ3JlYXRlVG9rZW5SZXNwb25zZRJSCgpMaXN0VG9rZW5zEh4udGFpbHJhY2UudjEuTGlzdFRva2Vuc1JlcXVlc3QaHy50YWlscmFjZS52MS5MaXN0VG9rZW5zUmVzcG9uc2UiA5ACARJQCgtSZXZva2VUb2tlbhIfLnRhaWxyYWNlLnYxLlJldm9rZVRva2VuUmVxdWVzdBogLnRhaWxyYWNlLnYxLlJldm9rZVRva2VuUmVzcG9uc2USTwoJR2V0Q2FsbGVyEh0udGFpbHJhY2UudjEuR2V0Q2FsbGVyUmVxdWVzdBoeLnRhaWxyYWNlLnYxLkdldENhbGxlclJlc3BvbnNlIgOQAgFCOAoPY29tLnRhaWxyYWNlLnYxQgtBY2Nlc3NQcm90b1ABWhZ0YWlscmFjZS92MTt0YWlscmFjZXYxYgZwcm90bzM", [file_google_protobuf_timestamp]);
 
 /**
  * The access policy.
@@ -422,6 +422,122 @@ export const RevokeTokenResponseSchema: GenMessage<RevokeTokenResponse> = /*@__P
   messageDesc(file_tailrace_v1_access, 13);
 
 /**
+ * Parameters of GetCaller.
+ *
+ * @generated from message tailrace.v1.GetCallerRequest
+ */
+export type GetCallerRequest = Message<"tailrace.v1.GetCallerRequest"> & {
+};
+
+/**
+ * Describes the message tailrace.v1.GetCallerRequest.
+ * Use `create(GetCallerRequestSchema)` to create a new message.
+ */
+export const GetCallerRequestSchema: GenMessage<GetCallerRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_access, 14);
+
+/**
+ * The caller, its permissions, and the credentials that the node accepts.
+ *
+ * @generated from message tailrace.v1.GetCallerResponse
+ */
+export type GetCallerResponse = Message<"tailrace.v1.GetCallerResponse"> & {
+  /**
+   * Name of the caller: `cert:NAME`, `jwt:ISSUER:SUBJECT`, `token:ID` or `anonymous`.
+   *
+   * @generated from field: string subject = 1;
+   */
+  subject: string;
+
+  /**
+   * Roles in the caller's credential. The policy may grant more.
+   *
+   * @generated from field: repeated string roles = 2;
+   */
+  roles: string[];
+
+  /**
+   * When the credential expires. Absent without a credential.
+   *
+   * @generated from field: google.protobuf.Timestamp expires = 3;
+   */
+  expires?: Timestamp | undefined;
+
+  /**
+   * One entry for each operation that the caller may perform at all. Rules, roles and the scope of a token are already
+   * applied, and `read` comes with `view`. A node that may have missed a change of the policy lists only the operations
+   * that it serves until it has caught up.
+   *
+   * @generated from field: repeated tailrace.v1.Permission permissions = 4;
+   */
+  permissions: Permission[];
+
+  /**
+   * Whether the node treats all callers alike and denies nothing, because it has no authentication and no policy.
+   *
+   * @generated from field: bool unrestricted = 5;
+   */
+  unrestricted: boolean;
+
+  /**
+   * Whether the caller may create access tokens for its permissions.
+   *
+   * @generated from field: bool may_create_tokens = 6;
+   */
+  mayCreateTokens: boolean;
+
+  /**
+   * Whether the node authenticates callers by client certificates.
+   *
+   * @generated from field: bool accepts_certificates = 7;
+   */
+  acceptsCertificates: boolean;
+
+  /**
+   * Whether the node authenticates callers by JWTs or access tokens.
+   *
+   * @generated from field: bool accepts_tokens = 8;
+   */
+  acceptsTokens: boolean;
+};
+
+/**
+ * Describes the message tailrace.v1.GetCallerResponse.
+ * Use `create(GetCallerResponseSchema)` to create a new message.
+ */
+export const GetCallerResponseSchema: GenMessage<GetCallerResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_access, 15);
+
+/**
+ * An operation that the caller may perform.
+ *
+ * @generated from message tailrace.v1.Permission
+ */
+export type Permission = Message<"tailrace.v1.Permission"> & {
+  /**
+   * An operation of the policy, such as `read`.
+   *
+   * @generated from field: string operation = 1;
+   */
+  operation: string;
+
+  /**
+   * Names and patterns of the streams, such as `orders/*`. `*` doesn't cover system streams; `_*` does. Empty for
+   * `observe` and `administer`.
+   *
+   * @generated from field: repeated string streams = 2;
+   */
+  streams: string[];
+};
+
+/**
+ * Describes the message tailrace.v1.Permission.
+ * Use `create(PermissionSchema)` to create a new message.
+ */
+export const PermissionSchema: GenMessage<Permission> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_access, 16);
+
+/**
  * Reads and changes the cluster's access policy, and issues access tokens. Any node serves these calls.
  *
  * @generated from service tailrace.v1.AccessService
@@ -493,6 +609,17 @@ export const AccessService: GenService<{
     methodKind: "unary";
     input: typeof RevokeTokenRequestSchema;
     output: typeof RevokeTokenResponseSchema;
+  },
+  /**
+   * Returns the caller's identity and what this node allows it right now. Needs no permission. A caller without a
+   * credential is answered as `anonymous`. An invalid credential fails with UNAUTHENTICATED, as in any other call.
+   *
+   * @generated from rpc tailrace.v1.AccessService.GetCaller
+   */
+  getCaller: {
+    methodKind: "unary";
+    input: typeof GetCallerRequestSchema;
+    output: typeof GetCallerResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_tailrace_v1_access, 0);

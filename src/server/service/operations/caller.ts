@@ -1,0 +1,43 @@
+/**
+ * The operation of AccessService that tells callers what they may do.
+ * @module
+ */
+
+import { create } from "@bufbuild/protobuf";
+import { anonymousCaller } from "../../../access/caller.ts";
+import { isClusterOperation } from "../../../access/operations.ts";
+import { anonymous } from "../../../access/subject.ts";
+import {
+  type GetCallerRequest,
+  type GetCallerResponse,
+  GetCallerResponseSchema,
+} from "../../../wire/gen/tailrace/v1/access_pb.ts";
+import { fromMicros } from "../../../wire/timestamp.ts";
+import { policyUnknown } from "../auth/caller-errors.ts";
+import type { Call } from "../call/call.ts";
+import type { ApiContext } from "../context.ts";
+
+export function getCaller({ callers, permissions }: ApiContext, _: GetCallerRequest, call: Call): GetCallerResponse {
+  if (permissions.knowledge === "none") throw policyUnknown(permissions.isOnCopy);
+  call.authorize();
+  const { isOpen } = callers;
+  // A request without a credential was not authenticated, so its call has no caller, like a call on an open node.
+  const caller = call.caller ?? anonymousCaller;
+  const rights = permissions.rightsOf({ caller: isOpen ? undefined : caller });
+  const { subject, expiresAtMicros, statedExpiryMicros = expiresAtMicros } = caller;
+  const hasCredential = subject.name !== anonymous.name;
+  const mayDelegate = hasCredential && subject.creator === undefined && rights.size > 0;
+  return create(GetCallerResponseSchema, {
+    subject: subject.name,
+    roles: [...subject.roles],
+    expires: hasCredential ? fromMicros(statedExpiryMicros) : undefined,
+    permissions: [...rights].map(([operation, patterns]) => ({
+      operation,
+      streams: isClusterOperation(operation) ? [] : [...patterns],
+    })),
+    unrestricted: isOpen,
+    mayCreateTokens: mayDelegate && permissions.knowledge === "current",
+    acceptsCertificates: permissions.checkedCredentials.certificates,
+    acceptsTokens: !isOpen,
+  });
+}

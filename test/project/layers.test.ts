@@ -223,6 +223,13 @@ const layers: readonly Layer[] = [
     packages: ["@connectrpc/connect", "@connectrpc/connect-node"],
   },
   {
+    // It runs in the browser, and knows a node only by its public API.
+    part: "console",
+    imports: ["cluster/diagnosis", "client", "wire", "model", "base"],
+    packages: ["preact", "lucide-preact", "uplot", "jsonc-parser", "@bufbuild/protobuf", "@connectrpc/*"],
+    touchesWorld: true,
+  },
+  {
     part: "archive",
     imports: ["client", "log", "host", "wire", "model", "base"],
     packages: ["aws4fetch", "node:*"],
@@ -348,7 +355,7 @@ const source = fileURLToPath(new URL("../../src/", import.meta.url));
 const files = fs
   .readdirSync(source, { recursive: true, encoding: "utf8" })
   .map((file) => file.split(path.sep).join("/"))
-  .filter((file) => file.endsWith(".ts"))
+  .filter((file) => /\.tsx?$/.test(file))
   .sort();
 const isFree = (file: string) => file.endsWith(".test.ts") || file.split("/").includes("testdata");
 const read = (file: string) => withoutComments(fs.readFileSync(path.join(source, file), "utf8"));

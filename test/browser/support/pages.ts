@@ -5,7 +5,7 @@
 import { spawnSync } from "node:child_process";
 import * as http from "node:http";
 import type { AddressInfo } from "node:net";
-import { chromium, type Page } from "playwright-core";
+import { type Browser, chromium, type Page } from "playwright-core";
 import { unless } from "../../support/skip.ts";
 import { bundlePage, createWebApp } from "../../support/web-app.ts";
 
@@ -38,12 +38,7 @@ export async function startPages(options: { script?: string; token?: () => strin
   });
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const { port } = server.address() as AddressInfo;
-  const browser = await chromium.launch({
-    executablePath,
-    // Chromium has no sandbox for root.
-    chromiumSandbox: process.getuid?.() !== 0,
-    args: [`--host-resolver-rules=${hosts.map((host) => `MAP ${host} 127.0.0.1`).join()}`, "--disable-quic"],
-  });
+  const browser = await launchChromium();
   // The browser doesn't know the authority of the nodes' certificates.
   const context = await browser.newContext({ ignoreHTTPSErrors: true });
   const pages: Pages = {
@@ -60,4 +55,13 @@ export async function startPages(options: { script?: string; token?: () => strin
     },
   };
   return pages;
+}
+
+export function launchChromium(): Promise<Browser> {
+  return chromium.launch({
+    executablePath,
+    // Chromium has no sandbox for root.
+    chromiumSandbox: process.getuid?.() !== 0,
+    args: [`--host-resolver-rules=${hosts.map((host) => `MAP ${host} 127.0.0.1`).join()}`, "--disable-quic"],
+  });
 }

@@ -1,0 +1,94 @@
+import { Code } from "@connectrpc/connect";
+import { Compass, KeyRound, Layers, type LucideIcon, Network, Users } from "lucide-preact";
+import type { ComponentChildren, FunctionComponent, VNode } from "preact";
+import { useErrorBoundary } from "preact/hooks";
+import { AccessView } from "./access/access-view.tsx";
+import { ClusterView } from "./cluster/cluster-view.tsx";
+import { ConsumersView } from "./consumers/consumers-view.tsx";
+import { caller, type Operation, useMay } from "./core/caller.ts";
+import { href, route } from "./core/route.ts";
+import { useStore } from "./core/store.ts";
+import { Frame } from "./shell/frame.tsx";
+import { sessionError } from "./shell/session.ts";
+import { SignIn } from "./shell/sign-in.tsx";
+import { StreamsView } from "./streams/streams-view.tsx";
+import { Card, Page } from "./ui/layout.tsx";
+import { Empty, Loaded, Notice } from "./ui/notice.tsx";
+
+interface View {
+  readonly view: string;
+  readonly title: string;
+  readonly icon: LucideIcon;
+  /** The view is offered only to callers who may perform this operation. */
+  readonly needs?: Operation;
+  readonly component: FunctionComponent;
+}
+
+const views: readonly View[] = [
+  { view: "streams", title: "Streams", icon: Layers, component: StreamsView },
+  { view: "consumers", title: "Consumers", icon: Users, needs: "read", component: ConsumersView },
+  { view: "cluster", title: "Cluster", icon: Network, needs: "observe", component: ClusterView },
+  { view: "access", title: "Access", icon: KeyRound, component: AccessView },
+];
+
+export function App(): VNode {
+  const { view, name } = useStore(route);
+  const signedIn = useStore(caller);
+  const error = useStore(sessionError);
+  const may = useMay();
+  const isRejected = error?.code === Code.Unauthenticated || error?.code === Code.PermissionDenied;
+  const hasNoRights = signedIn?.subject === "anonymous" && signedIn.permissions.length === 0;
+  if (isRejected || hasNoRights) {
+    return (
+      <Frame links={[]}>
+        <SignIn />
+      </Frame>
+    );
+  }
+  if (signedIn === undefined) {
+    return (
+      <Frame links={[]}>
+        <Page title="Connecting">
+          <Loaded query={{ data: undefined, error }}>{() => null}</Loaded>
+        </Page>
+      </Frame>
+    );
+  }
+  const offered = views.filter(({ needs }) => needs === undefined || may(needs));
+  const Content = offered.find((each) => each.view === view)?.component ?? NoView;
+  // The key drops all that an earlier caller has loaded.
+  return (
+    <Frame links={offered}>
+      <Boundary key={`${signedIn.subject} ${view}/${name}`}>
+        <Content />
+      </Boundary>
+    </Frame>
+  );
+}
+
+function NoView(): VNode {
+  const { view } = useStore(route);
+  const { title = "Not found", needs } = views.find((each) => each.view === view) ?? {};
+  return (
+    <Page title={title}>
+      <Card isFlush>
+        <Empty icon={Compass} title={needs ? `This view needs the permission "${needs}"` : "There is no such view"}>
+          {needs ? <a href={href("access")}>See what you may do</a> : <a href={href("streams")}>Go to the streams</a>}
+        </Empty>
+      </Card>
+    </Page>
+  );
+}
+
+/** Keeps the navigation alive if a view throws. */
+function Boundary({ children }: { readonly children: ComponentChildren }): ComponentChildren {
+  const [error] = useErrorBoundary(console.error);
+  if (!error) return children;
+  return (
+    <Page title="Error">
+      <Notice tone="bad" isAlert title={`Cannot show this view because of a bug: ${error}`}>
+        Reload the page. If it happens again, please report it.
+      </Notice>
+    </Page>
+  );
+}

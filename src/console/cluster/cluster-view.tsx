@@ -1,0 +1,6 @@
+import type { VNode } from "preact";
+import { Page } from "../ui/layout.tsx";
+
+export function ClusterView(): VNode {
+  return <Page title="Cluster">{null}</Page>;
+}

@@ -1,0 +1,6 @@
+import type { VNode } from "preact";
+import { Page } from "../ui/layout.tsx";
+
+export function ConsumersView(): VNode {
+  return <Page title="Consumers">{null}</Page>;
+}

@@ -1,0 +1,26 @@
+/**
+ * The signed-in caller and its permissions. They decide only what the console offers: the node checks every call.
+ * @module
+ */
+import { coversStream } from "../../model/stream-pattern.ts";
+import type { GetCallerResponse } from "../../wire/gen/tailrace/v1/access_pb.ts";
+import { Store, useStore } from "./store.ts";
+
+export type Operation = "append" | "view" | "read" | "create" | "configure" | "delete" | "observe" | "administer";
+
+/** Undefined before the first response, and while the node rejects the credential. */
+export const caller = new Store<GetCallerResponse | undefined>(undefined);
+
+/** False while the node doesn't respond. */
+export const isOnline = new Store(true);
+
+/** Without `stream`: whether the caller may perform the operation on the cluster, or on at least one stream. */
+export type May = (operation: Operation, stream?: string) => boolean;
+
+export function useMay(): May {
+  const permissions = useStore(caller)?.permissions ?? [];
+  return (operation, stream) => {
+    const patterns = permissions.find((each) => each.operation === operation)?.streams;
+    return patterns !== undefined && (stream === undefined || patterns.some((each) => coversStream(each, stream)));
+  };
+}

@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "../../test/support/properties.ts";
+import { coversStream } from "../model/stream-pattern.ts";
 import { Access } from "./access.ts";
 import { clusterOperations, isClusterOperation, type Operation, operations, streamOperations } from "./operations.ts";
 import { formatPolicy, type Policy, parsePolicy, type Rule } from "./policy.ts";
+import { commonRights, type Rights } from "./rights.ts";
 import { anonymous, type Subject } from "./subject.ts";
 
 describe("a policy", () => {
@@ -257,6 +259,35 @@ test("decisions match a reference implementation, before and after a policy chan
       }
     }),
     { seed: 16, numRuns: 300 },
+  );
+});
+
+test("the rights of a subject cover exactly the requests that are allowed", () => {
+  const blocks = fc.subarray(["cert:bob", "token:12", "cert:al*"], { maxLength: 1 });
+  const covers = (rights: Rights, operation: Operation, stream = "") =>
+    rights.get(operation)?.some((pattern) => coversStream(pattern, stream)) ?? false;
+  fc.assert(
+    fc.property(policies, blocks, policies, requests, (policy, blocked, next, { subject }) => {
+      const [access, nextAccess] = [new Access({ ...policy, blocked }), new Access(next)];
+      const rights = access.rightsOf(subject);
+      const common = commonRights(rights, nextAccess.rightsOf(subject));
+      for (const operation of operations) {
+        const asked = isClusterOperation(operation)
+          ? [undefined]
+          : [...streams, "a/c", "a/b/d", "abc", "c", "_a", "_b"];
+        const allowed = asked.filter((stream) => access.decide(subject, operation, stream));
+        assert.deepEqual(
+          asked.filter((stream) => covers(rights, operation, stream)),
+          allowed,
+        );
+        assert.equal(rights.has(operation), allowed.length > 0);
+        assert.deepEqual(
+          asked.filter((stream) => covers(common, operation, stream)),
+          allowed.filter((stream) => nextAccess.decide(subject, operation, stream)),
+        );
+      }
+    }),
+    { seed: 17, numRuns: 1_000 },
   );
 });
 

@@ -158,3 +158,9 @@ test("a page can end its session", async () => {
   const { status, headers } = await ask(node.url, { method: "DELETE", path: "/v1/session" }, ana);
   assert.deepEqual([status, /^__Host-tailrace=; Max-Age=0;/.test(String(headers["set-cookie"]))], [204, true]);
 });
+
+test("a page can end a session whose token the node rejects", async () => {
+  const foreign = withCookie("__Host-tailrace=of.another.node", { "sec-fetch-site": "same-origin" });
+  const { status, headers } = await ask(node.url, { method: "DELETE", path: "/v1/session" }, foreign);
+  assert.deepEqual([status, /^__Host-tailrace=; Max-Age=0;/.test(String(headers["set-cookie"]))], [204, true]);
+});

@@ -21,7 +21,7 @@ test("every REST route needs the permission of its RPC", () => {
   assert.deepEqual(Object.fromEntries(endpoints.map(({ name, needs }) => [name, needs])), {
     ...Object.fromEntries([...restRpcs].map(([route, rpc]) => [route, rpcRequirements.get(rpc)])),
     "rest/begin_session": { of: "admission" },
-    "rest/end_session": { of: "admission" },
+    "rest/end_session": { of: "address" },
   });
 });
 

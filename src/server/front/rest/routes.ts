@@ -45,6 +45,8 @@ const update = route("update_stream", streamService.updateStream, changeSettings
 const setDefaults = route("set_defaults", streamService.setDefaults, changeDefaults);
 /** A session concerns only the caller's own credential. */
 const session = { needs: { of: "admission" } } as const;
+/** Scripts can't remove the cookie, so a page must be able to end a session whose token the node rejects. */
+const anySession = { needs: { of: "address" } } as const;
 
 const streamPath = `${restPrefix}{name}`;
 
@@ -59,7 +61,7 @@ export const routes: Record<string, Record<string, Route | EventsRoute>> = {
   "/v1/events": { GET: { ...follow, follow: followSeveral } },
   "/v1/session": {
     POST: route("begin_session", session, beginSession),
-    DELETE: route("end_session", session, endSession),
+    DELETE: route("end_session", anySession, endSession),
   },
 };
 for (const declared of messageRoutes) {

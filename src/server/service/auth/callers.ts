@@ -62,6 +62,10 @@ export class Callers {
     return !acceptsCertificates && tokens === undefined && !hasPolicy;
   }
 
+  get acceptsCertificates(): boolean {
+    return this.#options.acceptsCertificates;
+  }
+
   /** The caller of a request that was admitted. Undefined if the node is open. */
   of(request: Credentials): Caller | undefined {
     return this.isOpen && !request.isForwarded ? undefined : this.#admitted.get(request);

@@ -37,7 +37,7 @@ export function getCaller({ callers, permissions }: ApiContext, _: GetCallerRequ
     })),
     unrestricted: isOpen,
     mayCreateTokens: mayDelegate && permissions.knowledge === "current",
-    acceptsCertificates: permissions.checkedCredentials.certificates,
+    acceptsCertificates: callers.acceptsCertificates,
     acceptsTokens: !isOpen,
   });
 }

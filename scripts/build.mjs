@@ -5,13 +5,14 @@
 import { existsSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
-import { root, run } from "./run.mjs";
+import { buildConsole, root, run } from "./run.mjs";
 
 const hasCompiler = existsSync(join(root, "node_modules", ".bin", "tsc"));
 if (!hasCompiler && process.env.npm_lifecycle_event === "prepare") {
   console.log("Did not build dist/: this install has no development dependencies.");
   process.exit(0);
 }
+await buildConsole();
 await rm(join(root, "dist"), { recursive: true, force: true });
 for (const [command, ...args] of [
   ["tsc", "-p", "tsconfig.build.json"],

@@ -3,13 +3,14 @@
  * says whether uncommitted changes need `npm run test:long`.
  */
 import { staticChecks } from "./checks.mjs";
-import { report, run, testTimeout } from "./run.mjs";
+import { buildConsole, report, run, testTimeout } from "./run.mjs";
 
 /** Folders whose bugs may show only in thousands of random runs. */
 const riskyFolders = ["src/log", "src/raft", "src/gossip"];
 
 const steps = [...staticChecks, { name: "layers and unit tests", findProblems: unitTests }];
 
+await buildConsole();
 for (const { name, findProblems } of steps) {
   const begin = performance.now();
   const problems = await findProblems();

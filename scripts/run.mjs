@@ -67,6 +67,15 @@ export function run(command, args, { timeoutMs = 0, env = {} } = {}) {
   });
 }
 
+/**
+ * Bundles the console. The server imports the result, so this precedes every build, type check and test run.
+ * @throws {Error} with the output of the bundler.
+ */
+export async function buildConsole() {
+  const { status, output } = await run("bun", ["--no-env-file", join("scripts", "build-console.mjs")]);
+  if (status !== 0) throw new Error(`Cannot build the console:\n${output}`);
+}
+
 /** Prints the result of one step in a line. */
 export function report(ok, what, detail, seconds) {
   console.log(`${ok ? "ok    " : "FAILED"}  ${what}${detail === "" ? "" : `: ${detail}`} (${seconds.toFixed(1)} s)`);

@@ -10,7 +10,7 @@ import { tmpdir } from "node:os";
 import { isAbsolute, join, relative, sep } from "node:path";
 import { staticChecks } from "./checks.mjs";
 import { buildExecutable } from "./executable.mjs";
-import { report, root } from "./run.mjs";
+import { buildConsole, report, root } from "./run.mjs";
 import { apart, heavy, inProcess, isolated, long, longer } from "./suite.mjs";
 import { runTestFiles } from "./test-files.mjs";
 import { printSummary } from "./test-summary.mjs";
@@ -21,6 +21,7 @@ const isLong = paths[0] === "--long";
 if (isLong) process.env.TAILRACE_TEST_LONG = "1";
 
 installTools();
+await buildConsole();
 const results = isLong || paths.length > 0 ? [] : await runStaticChecks();
 const files = isLong || paths.length === 0 ? await suiteFiles(isLong) : await filesAt(paths);
 const isRepeatable = (file) => !isIn(inProcess)(file);

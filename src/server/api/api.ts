@@ -206,7 +206,15 @@ export function createApi(options: ApiOptions): Api {
   };
   const { version, proxies } = options;
   const onlyFrom = options.tls === undefined ? proxies : undefined;
-  const app = createApp(fronts, { registry, version, proxies, origins, onlyFrom, logger });
+  const app = createApp(fronts, {
+    registry,
+    version,
+    proxies,
+    origins,
+    onlyFrom,
+    logger,
+    hasConsole: settings.console,
+  });
   const { listener } = app;
   const tlsFailures = new TlsFailures(registry, clock, logger);
   const port: Port = new Port({

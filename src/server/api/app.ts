@@ -5,14 +5,15 @@
  */
 
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
-import type { Context, Hono } from "hono";
+import type { Context, Hono, Next } from "hono";
 import type { Registry } from "prom-client";
 import { present } from "../../base/assert.ts";
 import type { TrustedProxies } from "../../host/trusted-proxies.ts";
 import type { Exchange } from "../../http/exchange.ts";
+import { acceptsHtml, consolePage, consolePaths } from "../front/console/console.ts";
 import type { FrontContext } from "../front/context.ts";
 import { durableStreamsPattern, serveDurableStreams } from "../front/durable-streams/routes.ts";
-import { createPages, servePage } from "../front/pages/pages.ts";
+import { createPages, type Page, servePage } from "../front/pages/pages.ts";
 import { restError } from "../front/rest/problems.ts";
 import { restPaths, serveRest } from "../front/rest/routes.ts";
 import { createRpcFront } from "../front/rpc/rpc.ts";
@@ -35,6 +36,7 @@ export interface AppOptions extends GateOptions {
   readonly registry: Registry;
   readonly version: string;
   readonly proxies: TrustedProxies | undefined;
+  readonly hasConsole: boolean;
 }
 
 /** Returns the response, or undefined if the front writes it to the exchange itself. */
@@ -53,10 +55,13 @@ export function createApp(api: FrontContext, options: AppOptions): App {
     route("ALL", path, (request) => serveOther(request, () => serveRest(api, request, path)));
   route("ALL", durableStreamsPattern, (request) => serveOther(request, () => serveDurableStreams(api, request)));
   // A host server keeps the other methods of `/`.
-  for (const page of pages.values()) {
-    route(page.name === "/" ? "GET" : "ALL", page.name, (request) =>
-      serveOther(request, () => servePage(api, request, page)),
-    );
+  for (const page of pages.values()) route(page.name === "/" ? "GET" : "ALL", page.name, pageServer(page));
+  if (options.hasConsole) {
+    for (const path of consolePaths) route("ALL", path, pageServer(consolePage));
+    // Mounted at `/log`, the route `/` matches only `/log`. An empty path matches `/log/`, but `hono.on` would turn it
+    // into `/`. A host server reads `hono.routes`, and keeps the requests that don't come from a browser.
+    const handler = (c: Context, next: Next) => (acceptsHtml(c.req) ? enter(c, "/", pageServer(consolePage)) : next());
+    hono.routes.push({ basePath: "/", method: "GET", path: "", handler });
   }
   // A host server never gets here, unless this app is its outermost one.
   hono.notFound((c) =>
@@ -92,6 +97,12 @@ export function createApp(api: FrontContext, options: AppOptions): App {
       const request = new WebRequest(exchange, c.req.url);
       respond(request, () => serve(request));
     });
+  }
+
+  function pageServer(page: Page): Serve {
+    const leadsToConsole = options.hasConsole && page.name === "/";
+    return (request) =>
+      serveOther(request, () => servePage(api, request, leadsToConsole && acceptsHtml(request) ? consolePage : page));
   }
 
   function serveRpc(request: WebRequest): Response | undefined {

@@ -10,6 +10,8 @@ export interface ApiSettings extends PortSettings {
    * allows only loopback origins, and any other node allows all.
    */
   readonly corsOrigins?: readonly string[] | undefined;
+  /** Whether the port serves the console at `/console/`. */
+  readonly console: boolean;
   /** Time limit for receiving the body of a unary request, or one message of a streaming call. */
   readonly bodyTimeoutMs: number;
   /** Limit for the bytes of all requests that are being received. */
@@ -19,6 +21,7 @@ export interface ApiSettings extends PortSettings {
 }
 
 export const defaultApiSettings: ApiSettings = {
+  console: true,
   connectionsMax: 10_000,
   callsPerConnectionMax: 1_000,
   headersMaxBytes: 64 << 10,

@@ -44,7 +44,7 @@ export function createPages(registry: Registry, version: string): ReadonlyMap<st
   const observing = { of: "cluster", operation: "observe" } as const;
   const open = { of: "nothing" } as const;
   const pages: readonly Page[] = [
-    { name: "/", needs: observing, run: (_, web) => text(hello.replaceAll("HOST", new URL(web.url).host)) },
+    { name: "/", needs: observing, run: helloPage },
     { name: "/healthz", needs: open, run: () => text("ok\n") },
     { name: "/readyz", needs: open, run: readinessPage },
     { name: "/version", needs: observing, run: () => json(JSON.stringify({ name: "tailrace", version }), headers) },
@@ -67,6 +67,13 @@ export function servePage(api: FrontContext, web: WebRequest, page: Page | undef
     return serveUnknown(api, web, page.name, (requestId) => unsupportedMethod(web, ["GET"], { requestId }));
   }
   return serveWeb(api, web, page, async (call) => await api.pipeline.run(page, web, call));
+}
+
+function helloPage(_: ApiContext, web: WebRequest): Response {
+  const response = text(hello.replaceAll("HOST", new URL(web.url).host));
+  // A browser is sent to the console instead.
+  response.headers.set("vary", "Accept");
+  return response;
 }
 
 function readinessPage(api: ApiContext, web: WebRequest, call: Call): Response {

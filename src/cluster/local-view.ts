@@ -35,6 +35,7 @@ export interface LocalViewOptions extends ClusterAdminOptions {
   readonly streamOf: (id: number) => Pick<Stream, "settings" | "ready"> | undefined;
   readonly watch: ReplicationWatch;
   readonly votersWanted: number;
+  readonly peers?: ClusterView["peers"];
   /** The health of other nodes. */
   readonly healths: Pick<PeerHealthCache, "of">;
   /** Asks another node for the id of its disk, in the form `NODE/DISK`. Undefined if the node doesn't respond. */
@@ -53,6 +54,7 @@ const internalClient: Requester = { address: "" };
 
 export class LocalView extends ClusterAdmin implements ClusterView {
   readonly tokens: ClusterTokens;
+  readonly peers: ClusterView["peers"];
   readonly #options: LocalViewOptions;
   /** The last known state of each node, and the time at which this node saw it change to that state. */
   readonly #states = new Map<NodeId, { state: Member["state"]; sinceMicros: number | undefined }>();
@@ -62,6 +64,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     super(options);
     const { streams, caughtUp } = options;
     this.#options = options;
+    this.peers = options.peers;
     this.tokens = {
       get all() {
         return streams.tokens.all;

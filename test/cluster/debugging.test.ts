@@ -108,6 +108,16 @@ after(async () => {
   await Promise.all(nodes.map((node) => node.end("SIGKILL")));
 });
 
+test("GetNodeReports asks the other nodes as its caller, who needs `observe`", { timeout }, async () => {
+  const path = "/tailrace.v1.DebugService/GetNodeReports";
+  const request = { method: "POST", path, type: "application/json", body: "{}" } as const;
+  await until(async () => {
+    const { reports } = JSON.parse((await ask(urlOf(1), request, await known.token("watcher"))).body);
+    return reports?.filter((report: object) => "status" in report && "activity" in report).length === 3;
+  });
+  assert.equal((await ask(urlOf(1), request, await known.token("stranger"))).status, 403);
+});
+
 /** Returns the second Base64 line of a PEM file, which contains the private part of an EC key. */
 function keyLine(file: string): string {
   return fs.readFileSync(file, "utf8").split("\n")[2] ?? "";

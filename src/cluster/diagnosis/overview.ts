@@ -15,6 +15,7 @@ import {
   type Server,
   ServerHealth,
 } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import type { NodeReport } from "../../wire/gen/tailrace/v1/debug_pb.ts";
 
 /** The answer of one node. */
 export type StatusResponse = Pick<GetServersResponse, "cluster" | "servers">;
@@ -56,6 +57,22 @@ export function assemble(responses: readonly StatusResponse[], unreached: readon
     return first === undefined ? [] : [serverOf(first, own.get(id), rows, cluster)];
   });
   return { cluster, servers, answered: new Set(own.keys()), unreached };
+}
+
+/** Combines the result of GetNodeReports, for which the first node has asked the others at their peer ports. */
+export function assembleReports(reports: readonly NodeReport[]): Overview {
+  const [first] = reports;
+  const hint = `Check again in a few seconds. If this persists, check that node ${first?.nodeId} can reach that peer port`;
+  const unreached = reports
+    .filter(({ status }) => status === undefined)
+    .map(({ nodeId: id, failure: why, isRefused }) => {
+      const url = first?.status?.servers.find((server) => server.id === id)?.peerAddress ?? "";
+      return { id, url, why, isRefused, hint };
+    });
+  return assemble(
+    reports.flatMap(({ status }) => status ?? []),
+    unreached,
+  );
 }
 
 /**

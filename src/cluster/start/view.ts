@@ -78,6 +78,7 @@ function openView(routing: Routing): ClusterView {
     health,
     askHealthOf,
     clock: systemClock,
+    peers: forward,
     at: (node) => clusterAt(forward, node),
     leadersChosen: () => reconciler.leadersChosen(),
     askWhetherReads: (node, need) => others.ask(node, (transport) => askWhetherReads(transport, node, need)),

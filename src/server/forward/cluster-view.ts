@@ -11,6 +11,7 @@ import type { Requester } from "../../stream/types.ts";
 import type { StoredPolicy, StoredToken, StoredTokens } from "../../wire/catalogue.ts";
 import type { Downgrade } from "../../wire/downgrade.ts";
 import type { GatedFeature, StoredFeature, TransientFeature } from "../../wire/features.ts";
+import type { Peers } from "./peers.ts";
 
 /** The cluster, as one of its nodes knows it. */
 export interface ClusterStatus {
@@ -195,6 +196,8 @@ export interface ClusterView extends ClusterChanges {
   readonly tokens: ClusterTokens;
   /** Absent on a standalone node, which supports all its own features. */
   readonly features?: ClusterFeatures;
+  /** Absent on a standalone node. */
+  readonly peers?: Pick<Peers, "call"> | undefined;
 }
 
 /** Which features the other nodes support. */

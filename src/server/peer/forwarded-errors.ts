@@ -22,7 +22,7 @@ export function forwardedError(error: unknown): unknown {
   if (detail === undefined) {
     if (failure.code === Code.Unimplemented) return olderNode();
     return wasNotProcessed(failure.cause ?? error)
-      ? new UnreachableError(failure.rawMessage)
+      ? new UnreachableError(failure.rawMessage, { cause: error })
       : new NoResponseError(failure.rawMessage);
   }
   const reason = reasonOf(detail);

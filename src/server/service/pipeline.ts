@@ -16,7 +16,7 @@ import { runAuthorized } from "./authorized-run.ts";
 import { Call } from "./call/call.ts";
 import type { Channel } from "./call/channel.ts";
 import { LocalChannel } from "./call/channel.ts";
-import type { Endpoint } from "./call/endpoint.ts";
+import { type Endpoint, permissionOf } from "./call/endpoint.ts";
 import type { CallReports } from "./call-reports.ts";
 import type { ApiContext } from "./context.ts";
 import type { Protocol } from "./metrics/api-metrics.ts";
@@ -175,7 +175,9 @@ export class Pipeline {
     const failure = typeof outcome === "string" ? undefined : outcome;
     const code = typeof outcome === "string" ? outcome : codeToString(outcome.code);
     const isTimed = durationMs !== undefined && !endpoint.isStream && !endpoint.isQuiet;
-    this.#api.metrics.called(call.rpc, protocol, code, isTimed ? durationMs / 1000 : undefined);
+    // A node forwards observing calls only to collect reports. They would show an idle cluster as busy.
+    const isCounted = call.routing !== "forwarded" || permissionOf(endpoint.needs) !== "observe";
+    if (isCounted) this.#api.metrics.called(call.rpc, protocol, code, isTimed ? durationMs / 1000 : undefined);
     this.#reports.ended(call, { protocol, code, failure, durationMs: durationMs ?? 0 });
     if (endpoint.isChange || failure !== undefined) this.#audit.ended(endpoint, call, code, failure);
   }

@@ -66,7 +66,11 @@ export const clusterService = operationsOf(ClusterService, {
   recoverStreams: { needs: administering, run: recoverStreams },
 });
 
-async function getServers(api: ApiContext, request: GetServersRequest, call: Call): Promise<GetServersResponse> {
+export async function getServers(
+  api: ApiContext,
+  request: Pick<GetServersRequest, "namesMax">,
+  call: Call,
+): Promise<GetServersResponse> {
   return create(GetServersResponseSchema, await statusOf(api, namesMaxOf(request.namesMax), call));
 }
 

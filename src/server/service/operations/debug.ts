@@ -1,11 +1,12 @@
 /**
- * The operations of DebugService. They don't need the streams or the cluster, so they work on a node that is stuck during
- * startup.
+ * The operations of DebugService. Except for GetNodeReports, they don't need the streams or the cluster, so they work on
+ * a node that is stuck during startup.
  * @module
  */
 
 import { create } from "@bufbuild/protobuf";
 import type { Registry } from "prom-client";
+import { present } from "../../../base/assert.ts";
 import { sleepAtMost } from "../../../base/sleep.ts";
 import { Waker } from "../../../base/waker.ts";
 import type { LogLevel } from "../../../host/log-level.ts";
@@ -24,6 +25,9 @@ import {
   type GetLogLevelRequest,
   type GetLogLevelResponse,
   GetLogLevelResponseSchema,
+  type GetNodeReportsRequest,
+  type GetNodeReportsResponse,
+  GetNodeReportsResponseSchema,
   type GetRecentLogRequest,
   type GetRecentLogResponse,
   GetRecentLogResponseSchema,
@@ -39,10 +43,12 @@ import {
   SetLogLevelResponseSchema,
 } from "../../../wire/gen/tailrace/v1/debug_pb.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";
+import { askForReport, reportOf } from "../../forward/node-reports.ts";
 import type { Call } from "../call/call.ts";
-import type { ApiContext, NodeState } from "../context.ts";
+import { type ApiContext, type NodeState, openCluster } from "../context.ts";
 import type { DebugContext } from "../debug-context.ts";
 import { operationsOf } from "../operation.ts";
+import { getServers } from "./cluster.ts";
 
 const laggingConsumersMax = 20;
 
@@ -51,6 +57,7 @@ const administering = { of: "cluster", operation: "administer" } as const;
 
 export const debugService = operationsOf(DebugService, {
   getActivity: { needs: observing, run: getActivity },
+  getNodeReports: { needs: observing, run: getNodeReports },
   getDiagnostics: { needs: observing, run: getDiagnostics },
   getLogLevel: { needs: observing, run: getLogLevel },
   setLogLevel: { needs: administering, run: setLogLevel },
@@ -59,7 +66,7 @@ export const debugService = operationsOf(DebugService, {
   profile: { needs: administering, run: profile },
 });
 
-async function getActivity(api: ApiContext, request: GetActivityRequest): Promise<GetActivityResponse> {
+async function getActivity(api: ApiContext, request: Pick<GetActivityRequest, "nodeId">): Promise<GetActivityResponse> {
   const { started, registry, inspection } = debugContext(api, request);
   // Reading the lags may wait for other nodes. Do it first, so that no wait separates the counters below from the
   // uptime.
@@ -67,7 +74,8 @@ async function getActivity(api: ApiContext, request: GetActivityRequest): Promis
   const samples = (name: string) => samplesOf(registry, name);
   const sum = (some: readonly { value: number }[]) => some.reduce((total, { value }) => total + value, 0);
   const calls = await samples("calls_total");
-  const [disk] = await samples("disk_available_bytes");
+  const diskAvailableBytes = await gaugeOf(registry, "disk_available_bytes");
+  const diskSizeBytes = await gaugeOf(registry, "disk_size_bytes");
   const { cpuMicros, residentBytes } = inspection.usage();
   const { appendTimes } = api;
   return create(GetActivityResponseSchema, {
@@ -83,7 +91,8 @@ async function getActivity(api: ApiContext, request: GetActivityRequest): Promis
     appendMicros: toUint64(appendTimes.sumMs * 1000),
     cpuMicros: toUint64(cpuMicros),
     residentBytes: toUint64(residentBytes),
-    ...(disk && Number.isFinite(disk.value) ? { diskAvailableBytes: toUint64(disk.value) } : {}),
+    diskAvailableBytes,
+    diskSizeBytes,
     connections: sum(await samples("connections")),
     tails: sum(await samples("tails")),
     slowStreams: appendTimes
@@ -110,6 +119,33 @@ async function laggingConsumersIn(registry: Registry): Promise<LaggingConsumer[]
 /** The samples of a metric. Empty during startup, until the metric is registered. */
 async function samplesOf(registry: Registry, name: string) {
   return (await registry.getSingleMetric(`tailrace_${name}`)?.get())?.values ?? [];
+}
+
+/** Undefined while the value is unknown. */
+async function gaugeOf(registry: Registry, name: string): Promise<bigint | undefined> {
+  const [sample] = await samplesOf(registry, name);
+  return sample && Number.isFinite(sample.value) ? toUint64(sample.value) : undefined;
+}
+
+async function getNodeReports(
+  api: ApiContext,
+  request: GetNodeReportsRequest,
+  call: Call,
+): Promise<GetNodeReportsResponse> {
+  const { peers } = openCluster(api);
+  const status = await getServers(api, request, call);
+  const self = present(
+    status.servers.find(({ isSelf }) => isSelf),
+    "a node lists itself",
+  );
+  const own = reportOf(self.id, status, getActivity(api, { nodeId: "" }));
+  const others = status.servers
+    .filter((server) => server !== self)
+    .map((server) =>
+      askForReport(present(peers, "a node that knows others has peers"), server, request.namesMax, call),
+    );
+  const reports = await call.race(Promise.all([own, ...others]));
+  return create(GetNodeReportsResponseSchema, { reports, now: fromMicros(api.clock.nowMicros()) });
 }
 
 async function getDiagnostics(

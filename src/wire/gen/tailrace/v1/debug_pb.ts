@@ -8,13 +8,15 @@ import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegen
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_timestamp } from "@bufbuild/protobuf/wkt";
+import type { GetServersResponse } from "./cluster_pb.ts";
+import { file_tailrace_v1_cluster } from "./cluster_pb.ts";
 import type { Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file tailrace/v1/debug.proto.
  */
 export const file_tailrace_v1_debug: GenFile = /*@__PURE__*/
-  fileDesc("Chd0YWlscmFjZS92MS9kZWJ1Zy5wcm90bxILdGFpbHJhY2UudjEiJQoSR2V0QWN0aXZpdHlSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAki+AMKE0dldEFjdGl2aXR5UmVzcG9uc2USKwoHc3RhcnRlZBgBIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEQoJdXB0aW1lX21zGAIgASgEEg0KBWNhbGxzGAMgASgEEhQKDGZhaWxlZF9jYWxscxgEIAEoBBIYChBhcHBlbmRlZF9yZWNvcmRzGAUgASgEEhYKDmFwcGVuZGVkX2J5dGVzGAYgASgEEhQKDHJlYWRfcmVjb3JkcxgHIAEoBBISCgpyZWFkX2J5dGVzGAggASgEEhUKDXRpbWVkX2FwcGVuZHMYCSABKAQSFQoNYXBwZW5kX21pY3JvcxgKIAEoBBISCgpjcHVfbWljcm9zGAsgASgEEhYKDnJlc2lkZW50X2J5dGVzGAwgASgEEiEKFGRpc2tfYXZhaWxhYmxlX2J5dGVzGA0gASgESACIAQESEwoLY29ubmVjdGlvbnMYDiABKA0SDQoFdGFpbHMYDyABKA0SLQoMc2xvd19zdHJlYW1zGBAgAygLMhcudGFpbHJhY2UudjEuU2xvd1N0cmVhbRI3ChFsYWdnaW5nX2NvbnN1bWVycxgRIAMoCzIcLnRhaWxyYWNlLnYxLkxhZ2dpbmdDb25zdW1lckIXChVfZGlza19hdmFpbGFibGVfYnl0ZXMiUgoPTGFnZ2luZ0NvbnN1bWVyEg4KBnN0cmVhbRgBIAEoCRIMCgRuYW1lGAIgASgJEhAKCGlzX2dyb3VwGAMgASgIEg8KB3JlY29yZHMYBCABKAQiOwoKU2xvd1N0cmVhbRIOCgZzdHJlYW0YASABKAkSHQoVbG9uZ2VzdF9hcHBlbmRfbWljcm9zGAIgASgEIigKFUdldERpYWdub3N0aWNzUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJIs4CChZHZXREaWFnbm9zdGljc1Jlc3BvbnNlEg8KB25vZGVfaWQYASABKAkSDwoHdmVyc2lvbhgCIAEoCRINCgVzdGF0ZRgDIAEoCRIrCgdzdGFydGVkGAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBInCgNub3cYBSABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEigKCWxvZ19sZXZlbBgGIAEoCzIVLnRhaWxyYWNlLnYxLkxvZ0xldmVsEiUKB3Byb2Nlc3MYByABKAsyFC50YWlscmFjZS52MS5Qcm9jZXNzEiMKBnZvbHVtZRgIIAEoCzITLnRhaWxyYWNlLnYxLlZvbHVtZRImCghzZXR0aW5ncxgJIAMoCzIULnRhaWxyYWNlLnYxLlNldHRpbmcSDwoHbWV0cmljcxgKIAEoCSLTAQoHUHJvY2VzcxIPCgdydW50aW1lGAEgASgJEg4KBnN5c3RlbRgCIAEoCRIMCgRjcHVzGAMgASgNEhUKDWxvYWRfYXZlcmFnZXMYBCADKAESGAoQbWVtb3J5X21heF9ieXRlcxgFIAEoBBIeChZtZW1vcnlfYXZhaWxhYmxlX2J5dGVzGAYgASgEEhYKDnJlc2lkZW50X2J5dGVzGAcgASgEEhcKD2hlYXBfdXNlZF9ieXRlcxgIIAEoBBIXCg9yZXNvdXJjZV9saW1pdHMYCSADKAkiXwoGVm9sdW1lEhgKEGZpbGVfc3lzdGVtX3R5cGUYASABKAkSEgoKc2l6ZV9ieXRlcxgCIAEoBBISCgpmcmVlX2J5dGVzGAMgASgEEhMKC2ZyZWVfaW5vZGVzGAQgASgEIjYKB1NldHRpbmcSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCRIOCgZzb3VyY2UYAyABKAkiWAoITG9nTGV2ZWwSDQoFbGV2ZWwYASABKAkSKQoFdW50aWwYAiABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhIKCnJldHVybnNfdG8YAyABKAkiJQoSR2V0TG9nTGV2ZWxSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAkiPwoTR2V0TG9nTGV2ZWxSZXNwb25zZRIoCglsb2dfbGV2ZWwYASABKAsyFS50YWlscmFjZS52MS5Mb2dMZXZlbCJIChJTZXRMb2dMZXZlbFJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoCRINCgVsZXZlbBgCIAEoCRISCgpkdXJhdGlvbl9zGAMgASgNIj8KE1NldExvZ0xldmVsUmVzcG9uc2USKAoJbG9nX2xldmVsGAEgASgLMhUudGFpbHJhY2UudjEuTG9nTGV2ZWwiJgoTR2V0UmVjZW50TG9nUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJIjYKFEdldFJlY2VudExvZ1Jlc3BvbnNlEg0KBWxpbmVzGAEgAygJEg8KB29taXR0ZWQYAiABKAQiSwoOUHJvZmlsZVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoCRIQCgZjcHVfbXMYAiABKA1IABIOCgRoZWFwGAMgASgISABCBgoEa2luZCJRCg9Qcm9maWxlUmVzcG9uc2USEwoLY3B1X3Byb2ZpbGUYASABKAkSKQoKaGVhcF90eXBlcxgCIAMoCzIVLnRhaWxyYWNlLnYxLkhlYXBUeXBlIjYKCEhlYXBUeXBlEgwKBG5hbWUYASABKAkSDQoFY291bnQYAiABKAQSDQoFYnl0ZXMYAyABKAQyjgQKDERlYnVnU2VydmljZRJVCgtHZXRBY3Rpdml0eRIfLnRhaWxyYWNlLnYxLkdldEFjdGl2aXR5UmVxdWVzdBogLnRhaWxyYWNlLnYxLkdldEFjdGl2aXR5UmVzcG9uc2UiA5ACARJeCg5HZXREaWFnbm9zdGljcxIiLnRhaWxyYWNlLnYxLkdldERpYWdub3N0aWNzUmVxdWVzdBojLnRhaWxyYWNlLnYxLkdldERpYWdub3N0aWNzUmVzcG9uc2UiA5ACARJVCgtHZXRMb2dMZXZlbBIfLnRhaWxyYWNlLnYxLkdldExvZ0xldmVsUmVxdWVzdBogLnRhaWxyYWNlLnYxLkdldExvZ0xldmVsUmVzcG9uc2UiA5ACARJQCgtTZXRMb2dMZXZlbBIfLnRhaWxyYWNlLnYxLlNldExvZ0xldmVsUmVxdWVzdBogLnRhaWxyYWNlLnYxLlNldExvZ0xldmVsUmVzcG9uc2USWAoMR2V0UmVjZW50TG9nEiAudGFpbHJhY2UudjEuR2V0UmVjZW50TG9nUmVxdWVzdBohLnRhaWxyYWNlLnYxLkdldFJlY2VudExvZ1Jlc3BvbnNlIgOQAgESRAoHUHJvZmlsZRIbLnRhaWxyYWNlLnYxLlByb2ZpbGVSZXF1ZXN0GhwudGFpbHJhY2UudjEuUHJvZmlsZVJlc3BvbnNlQjcKD2NvbS50YWlscmFjZS52MUIKRGVidWdQcm90b1ABWhZ0YWlscmFjZS92MTt0YWlscmFjZXYxYgZwcm90bzM", [file_google_protobuf_timestamp]);
+  fileDesc("Chd0YWlscmFjZS92MS9kZWJ1Zy5wcm90bxILdGFpbHJhY2UudjEiJQoSR2V0QWN0aXZpdHlSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAkiqgQKE0dldEFjdGl2aXR5UmVzcG9uc2USKwoHc3RhcnRlZBgBIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEQoJdXB0aW1lX21zGAIgASgEEg0KBWNhbGxzGAMgASgEEhQKDGZhaWxlZF9jYWxscxgEIAEoBBIYChBhcHBlbmRlZF9yZWNvcmRzGAUgASgEEhYKDmFwcGVuZGVkX2J5dGVzGAYgASgEEhQKDHJlYWRfcmVjb3JkcxgHIAEoBBISCgpyZWFkX2J5dGVzGAggASgEEhUKDXRpbWVkX2FwcGVuZHMYCSABKAQSFQoNYXBwZW5kX21pY3JvcxgKIAEoBBISCgpjcHVfbWljcm9zGAsgASgEEhYKDnJlc2lkZW50X2J5dGVzGAwgASgEEiEKFGRpc2tfYXZhaWxhYmxlX2J5dGVzGA0gASgESACIAQESEwoLY29ubmVjdGlvbnMYDiABKA0SDQoFdGFpbHMYDyABKA0SLQoMc2xvd19zdHJlYW1zGBAgAygLMhcudGFpbHJhY2UudjEuU2xvd1N0cmVhbRI3ChFsYWdnaW5nX2NvbnN1bWVycxgRIAMoCzIcLnRhaWxyYWNlLnYxLkxhZ2dpbmdDb25zdW1lchIcCg9kaXNrX3NpemVfYnl0ZXMYEiABKARIAYgBAUIXChVfZGlza19hdmFpbGFibGVfYnl0ZXNCEgoQX2Rpc2tfc2l6ZV9ieXRlcyJSCg9MYWdnaW5nQ29uc3VtZXISDgoGc3RyZWFtGAEgASgJEgwKBG5hbWUYAiABKAkSEAoIaXNfZ3JvdXAYAyABKAgSDwoHcmVjb3JkcxgEIAEoBCI7CgpTbG93U3RyZWFtEg4KBnN0cmVhbRgBIAEoCRIdChVsb25nZXN0X2FwcGVuZF9taWNyb3MYAiABKAQiKgoVR2V0Tm9kZVJlcG9ydHNSZXF1ZXN0EhEKCW5hbWVzX21heBgBIAEoDSJrChZHZXROb2RlUmVwb3J0c1Jlc3BvbnNlEigKB3JlcG9ydHMYASADKAsyFy50YWlscmFjZS52MS5Ob2RlUmVwb3J0EicKA25vdxgCIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAipwEKCk5vZGVSZXBvcnQSDwoHbm9kZV9pZBgBIAEoCRIvCgZzdGF0dXMYAiABKAsyHy50YWlscmFjZS52MS5HZXRTZXJ2ZXJzUmVzcG9uc2USMgoIYWN0aXZpdHkYAyABKAsyIC50YWlscmFjZS52MS5HZXRBY3Rpdml0eVJlc3BvbnNlEg8KB2ZhaWx1cmUYBCABKAkSEgoKaXNfcmVmdXNlZBgFIAEoCCIoChVHZXREaWFnbm9zdGljc1JlcXVlc3QSDwoHbm9kZV9pZBgBIAEoCSLOAgoWR2V0RGlhZ25vc3RpY3NSZXNwb25zZRIPCgdub2RlX2lkGAEgASgJEg8KB3ZlcnNpb24YAiABKAkSDQoFc3RhdGUYAyABKAkSKwoHc3RhcnRlZBgEIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASJwoDbm93GAUgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIoCglsb2dfbGV2ZWwYBiABKAsyFS50YWlscmFjZS52MS5Mb2dMZXZlbBIlCgdwcm9jZXNzGAcgASgLMhQudGFpbHJhY2UudjEuUHJvY2VzcxIjCgZ2b2x1bWUYCCABKAsyEy50YWlscmFjZS52MS5Wb2x1bWUSJgoIc2V0dGluZ3MYCSADKAsyFC50YWlscmFjZS52MS5TZXR0aW5nEg8KB21ldHJpY3MYCiABKAki0wEKB1Byb2Nlc3MSDwoHcnVudGltZRgBIAEoCRIOCgZzeXN0ZW0YAiABKAkSDAoEY3B1cxgDIAEoDRIVCg1sb2FkX2F2ZXJhZ2VzGAQgAygBEhgKEG1lbW9yeV9tYXhfYnl0ZXMYBSABKAQSHgoWbWVtb3J5X2F2YWlsYWJsZV9ieXRlcxgGIAEoBBIWCg5yZXNpZGVudF9ieXRlcxgHIAEoBBIXCg9oZWFwX3VzZWRfYnl0ZXMYCCABKAQSFwoPcmVzb3VyY2VfbGltaXRzGAkgAygJIl8KBlZvbHVtZRIYChBmaWxlX3N5c3RlbV90eXBlGAEgASgJEhIKCnNpemVfYnl0ZXMYAiABKAQSEgoKZnJlZV9ieXRlcxgDIAEoBBITCgtmcmVlX2lub2RlcxgEIAEoBCI2CgdTZXR0aW5nEgwKBG5hbWUYASABKAkSDQoFdmFsdWUYAiABKAkSDgoGc291cmNlGAMgASgJIlgKCExvZ0xldmVsEg0KBWxldmVsGAEgASgJEikKBXVudGlsGAIgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBISCgpyZXR1cm5zX3RvGAMgASgJIiUKEkdldExvZ0xldmVsUmVxdWVzdBIPCgdub2RlX2lkGAEgASgJIj8KE0dldExvZ0xldmVsUmVzcG9uc2USKAoJbG9nX2xldmVsGAEgASgLMhUudGFpbHJhY2UudjEuTG9nTGV2ZWwiSAoSU2V0TG9nTGV2ZWxSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAkSDQoFbGV2ZWwYAiABKAkSEgoKZHVyYXRpb25fcxgDIAEoDSI/ChNTZXRMb2dMZXZlbFJlc3BvbnNlEigKCWxvZ19sZXZlbBgBIAEoCzIVLnRhaWxyYWNlLnYxLkxvZ0xldmVsIiYKE0dldFJlY2VudExvZ1JlcXVlc3QSDwoHbm9kZV9pZBgBIAEoCSI2ChRHZXRSZWNlbnRMb2dSZXNwb25zZRINCgVsaW5lcxgBIAMoCRIPCgdvbWl0dGVkGAIgASgEIksKDlByb2ZpbGVSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAkSEAoGY3B1X21zGAIgASgNSAASDgoEaGVhcBgDIAEoCEgAQgYKBGtpbmQiUQoPUHJvZmlsZVJlc3BvbnNlEhMKC2NwdV9wcm9maWxlGAEgASgJEikKCmhlYXBfdHlwZXMYAiADKAsyFS50YWlscmFjZS52MS5IZWFwVHlwZSI2CghIZWFwVHlwZRIMCgRuYW1lGAEgASgJEg0KBWNvdW50GAIgASgEEg0KBWJ5dGVzGAMgASgEMu4ECgxEZWJ1Z1NlcnZpY2USVQoLR2V0QWN0aXZpdHkSHy50YWlscmFjZS52MS5HZXRBY3Rpdml0eVJlcXVlc3QaIC50YWlscmFjZS52MS5HZXRBY3Rpdml0eVJlc3BvbnNlIgOQAgESXgoOR2V0Tm9kZVJlcG9ydHMSIi50YWlscmFjZS52MS5HZXROb2RlUmVwb3J0c1JlcXVlc3QaIy50YWlscmFjZS52MS5HZXROb2RlUmVwb3J0c1Jlc3BvbnNlIgOQAgESXgoOR2V0RGlhZ25vc3RpY3MSIi50YWlscmFjZS52MS5HZXREaWFnbm9zdGljc1JlcXVlc3QaIy50YWlscmFjZS52MS5HZXREaWFnbm9zdGljc1Jlc3BvbnNlIgOQAgESVQoLR2V0TG9nTGV2ZWwSHy50YWlscmFjZS52MS5HZXRMb2dMZXZlbFJlcXVlc3QaIC50YWlscmFjZS52MS5HZXRMb2dMZXZlbFJlc3BvbnNlIgOQAgESUAoLU2V0TG9nTGV2ZWwSHy50YWlscmFjZS52MS5TZXRMb2dMZXZlbFJlcXVlc3QaIC50YWlscmFjZS52MS5TZXRMb2dMZXZlbFJlc3BvbnNlElgKDEdldFJlY2VudExvZxIgLnRhaWxyYWNlLnYxLkdldFJlY2VudExvZ1JlcXVlc3QaIS50YWlscmFjZS52MS5HZXRSZWNlbnRMb2dSZXNwb25zZSIDkAIBEkQKB1Byb2ZpbGUSGy50YWlscmFjZS52MS5Qcm9maWxlUmVxdWVzdBocLnRhaWxyYWNlLnYxLlByb2ZpbGVSZXNwb25zZUI3Cg9jb20udGFpbHJhY2UudjFCCkRlYnVnUHJvdG9QAVoWdGFpbHJhY2UvdjE7dGFpbHJhY2V2MWIGcHJvdG8z", [file_google_protobuf_timestamp, file_tailrace_v1_cluster]);
 
 /**
  * Parameters of GetActivity.
@@ -161,6 +163,13 @@ export type GetActivityResponse = Message<"tailrace.v1.GetActivityResponse"> & {
    * @generated from field: repeated tailrace.v1.LaggingConsumer lagging_consumers = 17;
    */
   laggingConsumers: LaggingConsumer[];
+
+  /**
+   * Size of the volume of the data folder. Absent: not known.
+   *
+   * @generated from field: optional uint64 disk_size_bytes = 18;
+   */
+  diskSizeBytes?: bigint | undefined;
 };
 
 /**
@@ -241,6 +250,104 @@ export const SlowStreamSchema: GenMessage<SlowStream> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_debug, 3);
 
 /**
+ * Parameters of GetNodeReports.
+ *
+ * @generated from message tailrace.v1.GetNodeReportsRequest
+ */
+export type GetNodeReportsRequest = Message<"tailrace.v1.GetNodeReportsRequest"> & {
+  /**
+   * As in GetServersRequest.
+   *
+   * @generated from field: uint32 names_max = 1;
+   */
+  namesMax: number;
+};
+
+/**
+ * Describes the message tailrace.v1.GetNodeReportsRequest.
+ * Use `create(GetNodeReportsRequestSchema)` to create a new message.
+ */
+export const GetNodeReportsRequestSchema: GenMessage<GetNodeReportsRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_debug, 4);
+
+/**
+ * Result of GetNodeReports.
+ *
+ * @generated from message tailrace.v1.GetNodeReportsResponse
+ */
+export type GetNodeReportsResponse = Message<"tailrace.v1.GetNodeReportsResponse"> & {
+  /**
+   * One report for each node that the called node knows. The called node's own report is the first.
+   *
+   * @generated from field: repeated tailrace.v1.NodeReport reports = 1;
+   */
+  reports: NodeReport[];
+
+  /**
+   * The current time by the called node's clock.
+   *
+   * @generated from field: google.protobuf.Timestamp now = 2;
+   */
+  now?: Timestamp | undefined;
+};
+
+/**
+ * Describes the message tailrace.v1.GetNodeReportsResponse.
+ * Use `create(GetNodeReportsResponseSchema)` to create a new message.
+ */
+export const GetNodeReportsResponseSchema: GenMessage<GetNodeReportsResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_debug, 5);
+
+/**
+ * The responses of one node.
+ *
+ * @generated from message tailrace.v1.NodeReport
+ */
+export type NodeReport = Message<"tailrace.v1.NodeReport"> & {
+  /**
+   * Id of the node.
+   *
+   * @generated from field: string node_id = 1;
+   */
+  nodeId: string;
+
+  /**
+   * Its response to GetServers. Absent: see `failure`.
+   *
+   * @generated from field: tailrace.v1.GetServersResponse status = 2;
+   */
+  status?: GetServersResponse | undefined;
+
+  /**
+   * Its response to GetActivity. Absent: see `failure`.
+   *
+   * @generated from field: tailrace.v1.GetActivityResponse activity = 3;
+   */
+  activity?: GetActivityResponse | undefined;
+
+  /**
+   * Why `status` is absent, or else why `activity` is. Empty if both are present.
+   *
+   * @generated from field: string failure = 4;
+   */
+  failure: string;
+
+  /**
+   * Whether the node's host refused the connection, which means that no process listens on its peer port.
+   *
+   * @generated from field: bool is_refused = 5;
+   */
+  isRefused: boolean;
+};
+
+/**
+ * Describes the message tailrace.v1.NodeReport.
+ * Use `create(NodeReportSchema)` to create a new message.
+ */
+export const NodeReportSchema: GenMessage<NodeReport> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_debug, 6);
+
+/**
  * Parameters of GetDiagnostics.
  *
  * @generated from message tailrace.v1.GetDiagnosticsRequest
@@ -259,7 +366,7 @@ export type GetDiagnosticsRequest = Message<"tailrace.v1.GetDiagnosticsRequest">
  * Use `create(GetDiagnosticsRequestSchema)` to create a new message.
  */
 export const GetDiagnosticsRequestSchema: GenMessage<GetDiagnosticsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_debug, 4);
+  messageDesc(file_tailrace_v1_debug, 7);
 
 /**
  * Result of GetDiagnostics.
@@ -343,7 +450,7 @@ export type GetDiagnosticsResponse = Message<"tailrace.v1.GetDiagnosticsResponse
  * Use `create(GetDiagnosticsResponseSchema)` to create a new message.
  */
 export const GetDiagnosticsResponseSchema: GenMessage<GetDiagnosticsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_debug, 5);
+  messageDesc(file_tailrace_v1_debug, 8);
 
 /**
  * The process of a node, and its machine.
@@ -420,7 +527,7 @@ export type Process = Message<"tailrace.v1.Process"> & {
  * Use `create(ProcessSchema)` to create a new message.
  */
 export const ProcessSchema: GenMessage<Process> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_debug, 6);
+  messageDesc(file_tailrace_v1_debug, 9);
 
 /**
  * A volume.
@@ -462,7 +569,7 @@ export type Volume = Message<"tailrace.v1.Volume"> & {
  * Use `create(VolumeSchema)` to create a new message.
  */
 export const VolumeSchema: GenMessage<Volume> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_debug, 7);
+  messageDesc(file_tailrace_v1_debug, 10);
 
 /**
  * A setting of a node, as `tailrace config show` prints it.
@@ -497,7 +604,7 @@ export type Setting = Message<"tailrace.v1.Setting"> & {
  * Use `create(SettingSchema)` to create a new message.
  */
 export const SettingSchema: GenMessage<Setting> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_debug, 8);
+  messageDesc(file_tailrace_v1_debug, 11);
 
 /**
  * The level of a node's log.
@@ -532,7 +639,7 @@ export type LogLevel = Message<"tailrace.v1.LogLevel"> & {
  * Use `create(LogLevelSchema)` to create a new message.
  */
 export const LogLevelSchema: GenMessage<LogLevel> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_debug, 9);
+  messageDesc(file_tailrace_v1_debug, 12);
 
 /**
  * Parameters of GetLogLevel.
@@ -553,7 +660,7 @@ export type GetLogLevelRequest = Message<"tailrace.v1.GetLogLevelRequest"> & {
  * Use `create(GetLogLevelRequestSchema)` to create a new message.
  */
 export const GetLogLevelRequestSchema: GenMessage<GetLogLevelRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_debug, 10);
+  messageDesc(file_tailrace_v1_debug, 13);
 
 /**
  * Result of GetLogLevel.
@@ -574,7 +681,7 @@ export type GetLogLevelResponse = Message<"tailrace.v1.GetLogLevelResponse"> & {
  * Use `create(GetLogLevelResponseSchema)` to create a new message.
  */
 export const GetLogLevelResponseSchema: GenMessage<GetLogLevelResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_debug, 11);
+  messageDesc(file_tailrace_v1_debug, 14);
 
 /**
  * Parameters of SetLogLevel.
@@ -610,7 +717,7 @@ export type SetLogLevelRequest = Message<"tailrace.v1.SetLogLevelRequest"> & {
  * Use `create(SetLogLevelRequestSchema)` to create a new message.
  */
 export const SetLogLevelRequestSchema: GenMessage<SetLogLevelRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_debug, 12);
+  messageDesc(file_tailrace_v1_debug, 15);
 
 /**
  * Result of SetLogLevel.
@@ -631,7 +738,7 @@ export type SetLogLevelResponse = Message<"tailrace.v1.SetLogLevelResponse"> & {
  * Use `create(SetLogLevelResponseSchema)` to create a new message.
  */
 export const SetLogLevelResponseSchema: GenMessage<SetLogLevelResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_debug, 13);
+  messageDesc(file_tailrace_v1_debug, 16);
 
 /**
  * Parameters of GetRecentLog.
@@ -652,7 +759,7 @@ export type GetRecentLogRequest = Message<"tailrace.v1.GetRecentLogRequest"> & {
  * Use `create(GetRecentLogRequestSchema)` to create a new message.
  */
 export const GetRecentLogRequestSchema: GenMessage<GetRecentLogRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_debug, 14);
+  messageDesc(file_tailrace_v1_debug, 17);
 
 /**
  * Result of GetRecentLog.
@@ -680,7 +787,7 @@ export type GetRecentLogResponse = Message<"tailrace.v1.GetRecentLogResponse"> &
  * Use `create(GetRecentLogResponseSchema)` to create a new message.
  */
 export const GetRecentLogResponseSchema: GenMessage<GetRecentLogResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_debug, 15);
+  messageDesc(file_tailrace_v1_debug, 18);
 
 /**
  * Parameters of Profile.
@@ -724,7 +831,7 @@ export type ProfileRequest = Message<"tailrace.v1.ProfileRequest"> & {
  * Use `create(ProfileRequestSchema)` to create a new message.
  */
 export const ProfileRequestSchema: GenMessage<ProfileRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_debug, 16);
+  messageDesc(file_tailrace_v1_debug, 19);
 
 /**
  * Result of Profile.
@@ -752,7 +859,7 @@ export type ProfileResponse = Message<"tailrace.v1.ProfileResponse"> & {
  * Use `create(ProfileResponseSchema)` to create a new message.
  */
 export const ProfileResponseSchema: GenMessage<ProfileResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_debug, 17);
+  messageDesc(file_tailrace_v1_debug, 20);
 
 /**
  * The objects of one type on the heap.
@@ -787,10 +894,11 @@ export type HeapType = Message<"tailrace.v1.HeapType"> & {
  * Use `create(HeapTypeSchema)` to create a new message.
  */
 export const HeapTypeSchema: GenMessage<HeapType> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_debug, 18);
+  messageDesc(file_tailrace_v1_debug, 21);
 
 /**
- * Inspects the called node. These calls are never forwarded, need no leader, and work even while the node is starting.
+ * Inspects the called node. These calls need no leader. Except for GetNodeReports, they involve no other node, and work
+ * even while the node is starting.
  *
  * A request may name its target node. If a load balancer sends it to another node, the request fails with
  * FAILED_PRECONDITION and reason CLUSTER_REFUSED.
@@ -807,6 +915,18 @@ export const DebugService: GenService<{
     methodKind: "unary";
     input: typeof GetActivityRequestSchema;
     output: typeof GetActivityResponseSchema;
+  },
+  /**
+   * Returns the responses of all nodes to GetServers and GetActivity, for a client that can reach only one node. The
+   * called node asks the others over the peer port, as the caller. It waits at most 1.5 seconds for them, and doesn't
+   * ask nodes that are dead or have left.
+   *
+   * @generated from rpc tailrace.v1.DebugService.GetNodeReports
+   */
+  getNodeReports: {
+    methodKind: "unary";
+    input: typeof GetNodeReportsRequestSchema;
+    output: typeof GetNodeReportsResponseSchema;
   },
   /**
    * Returns the node's details for a bug report, without secrets.

@@ -3,7 +3,6 @@
  * for each platform.
  */
 import { buildExecutable, platforms } from "./executable.mjs";
-import { buildConsole } from "./run.mjs";
 
 const requested = process.argv.slice(2).flatMap((name) => (name === "all" ? platforms : name));
 const unknown = requested.find((name) => !platforms.includes(name));
@@ -11,7 +10,6 @@ if (unknown !== undefined) {
   console.error(`Cannot build for ${unknown}: choose from ${platforms.join(", ")}, or all.`);
   process.exit(2);
 }
-await buildConsole();
 for (const platform of requested.length > 0 ? requested : [undefined]) {
   const file = platform === undefined ? "build/tailrace" : `build/tailrace-${platform}`;
   await buildExecutable(file, platform);

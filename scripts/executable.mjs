@@ -4,7 +4,7 @@
  */
 import { rm } from "node:fs/promises";
 import { resolve } from "node:path";
-import { root, run } from "./run.mjs";
+import { buildConsole, root, run } from "./run.mjs";
 
 /** The platforms of a release. A node doesn't run on Windows, and macOS is for development (docs/internals/disk.md). */
 export const platforms = [
@@ -21,6 +21,7 @@ export const platforms = [
  * @throws {Error} with the output of the build.
  */
 export async function buildExecutable(file, platform) {
+  await buildConsole();
   const { status, output } = await run("bun", [
     ...["build", "src/cli/executable.ts", "--compile", "--outfile", file],
     // Parsing the sources would take two thirds of the CPU time of a start.

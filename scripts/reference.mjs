@@ -5,7 +5,7 @@
 import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { root, run } from "./run.mjs";
+import { buildConsole, root, run } from "./run.mjs";
 
 /** The order of modules on the page. Unlisted modules come last. */
 const order = [
@@ -26,6 +26,7 @@ const order = [
 const [output = root] = process.argv.slice(2);
 const folder = await mkdtemp(join(tmpdir(), "tailrace-declarations-"));
 try {
+  await buildConsole();
   const { status, output: errors } = await run("tsc", [
     ...["-p", "tsconfig.build.json", "--emitDeclarationOnly", "--outDir", folder],
   ]);

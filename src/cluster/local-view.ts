@@ -14,6 +14,7 @@ import type {
   ClusterView,
   LeaderlessStream,
   ServerStatus,
+  StreamNodes,
 } from "../server/forward/cluster-view.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
@@ -30,7 +31,7 @@ import { type HeldStream, underReplicated } from "./under-replicated.ts";
 
 export interface LocalViewOptions extends ClusterAdminOptions {
   readonly clusterId: string;
-  readonly streams: ClusterAdminOptions["streams"] & Pick<LocalStreams, "onChange">;
+  readonly streams: ClusterAdminOptions["streams"] & Pick<LocalStreams, "nodesOf" | "onChange">;
   /** The stream with this id. Undefined if it is deleted. */
   readonly streamOf: (id: number) => Pick<Stream, "settings" | "ready"> | undefined;
   readonly watch: ReplicationWatch;
@@ -79,6 +80,13 @@ export class LocalView extends ClusterAdmin implements ClusterView {
   /** Stops watching the members. */
   stop(): void {
     this.#stop();
+  }
+
+  replicasOf(streamId: number): StreamNodes {
+    const { driver, streams } = this.#options;
+    const g = driver.core.group(streamId);
+    const voters = nodesOf(g?.log.voters ?? []);
+    return { voters: voters.length > 0 ? voters : streams.nodesOf(streamId).toSorted(), leader: g && leaderOf(g) };
   }
 
   async describe(namesMax: number): Promise<ClusterStatus> {

@@ -36,7 +36,9 @@ test("a restored node has the records, ids, settings, fences, producers, cursors
   await log.fence({ stream: "fenced", token: Uint8Array.of(7) });
   await streams.updateStream({ name: "orders", settings: { retentionBytes: 1n << 30n } });
   const described = async ({ services }: Tailrace) =>
-    (await services.streams.listStreams({})).streams.map(({ storedBytes, digest, nextIndex, ...same }) => same);
+    (await services.streams.listStreams({})).streams.map(
+      ({ storedBytes, digest, nextIndex, replicas, ...same }) => same,
+    );
   const before = { streams: await described(client), trimmed: await valuesOf(client, "trimmed") };
 
   const location = newPath();

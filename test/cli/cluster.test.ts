@@ -33,6 +33,10 @@ class FakeCluster implements ClusterView {
     this.servers = servers.map((server) => ({ ...server, isSelf: server.id === self }));
   }
 
+  replicasOf() {
+    return { voters: [], leader: undefined };
+  }
+
   async describe(): Promise<ClusterStatus> {
     return {
       id: "0123456789abcdef",

@@ -68,6 +68,10 @@ class FakeCluster implements ClusterView {
   readonly asked: unknown[] = [];
   readonly listeners = new Set<() => void>();
 
+  replicasOf() {
+    return { voters: [], leader: undefined };
+  }
+
   async describe(namesMax: number): Promise<ClusterStatus> {
     this.asked.push(namesMax);
     return this.status;

@@ -128,13 +128,14 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
       assert.equal(answer["created"], true);
       assert.equal((await one("StreamService/CreateStream", { name: created, settings }))["created"], undefined);
       const described = await one("StreamService/GetStream", { name: created });
-      assert.deepEqual(described["stream"], answer["stream"]);
+      const { replicas, ...rest } = objectOf(described["stream"]);
+      assert.deepEqual(rest, answer["stream"]);
       const { streams } = await one("StreamService/ListStreams", { prefix: created });
-      assert.deepEqual(streams, [answer["stream"]]);
+      assert.deepEqual(streams, [described["stream"]]);
       const made = objectOf(answer["stream"]);
       const update = { name: created, settings: { retentionAgeS: "60" }, expectedSettingsVersion: "1" };
       const updated = objectOf((await one("StreamService/UpdateStream", update))["stream"]);
-      assert.deepEqual(updated, (await one("StreamService/GetStream", { name: created }))["stream"]);
+      assert.deepEqual({ ...updated, replicas }, (await one("StreamService/GetStream", { name: created }))["stream"]);
       assert.deepEqual(
         { ...made, ...updated, nextIndex: "", storedBytes: "", digest: "" },
         {

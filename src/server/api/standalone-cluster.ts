@@ -4,7 +4,14 @@ import type { Streams } from "../../stream/types.ts";
 import { grantsView, type StoredPolicy, type StoredToken } from "../../wire/catalogue.ts";
 import { downgradeOf } from "../../wire/downgrade.ts";
 import type { GatedFeature } from "../../wire/features.ts";
-import type { ClusterStatus, ClusterTokens, ClusterView, ServerHealth, ServerStatus } from "../forward/cluster-view.ts";
+import type {
+  ClusterStatus,
+  ClusterTokens,
+  ClusterView,
+  ServerHealth,
+  ServerStatus,
+  StreamNodes,
+} from "../forward/cluster-view.ts";
 
 export interface StandaloneNode {
   readonly id: string;
@@ -67,6 +74,10 @@ export class StandaloneCluster implements ClusterView {
       downgrade: downgradeOf(streams),
       servers: [self],
     };
+  }
+
+  replicasOf(): StreamNodes {
+    return { voters: [this.#node.id], leader: this.#node.id };
   }
 
   onChange(): () => void {

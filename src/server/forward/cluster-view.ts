@@ -185,10 +185,20 @@ export interface ClusterChanges {
   useFeature(feature: GatedFeature, action: string, requester: Requester): Promise<void>;
 }
 
+/** The nodes that replicate a stream. */
+export interface StreamNodes {
+  /** Sorted by id. */
+  readonly voters: readonly string[];
+  /** Undefined if none is known. */
+  readonly leader: string | undefined;
+}
+
 /** The cluster, as a node sees and changes it. */
 export interface ClusterView extends ClusterChanges {
   /** @param namesMax Limit on the number of streams in each list of the status. */
   describe(namesMax: number): Promise<ClusterStatus>;
+  /** The voters and the leader of a stream, as the local replica knows them. Without one, the stream's placement. */
+  replicasOf(streamId: number): StreamNodes;
   /** Calls `listener` when nodes, voters or leaders change, until the returned function is called. */
   onChange(listener: () => void): () => void;
   /** Returns the access policy, including all changes made before the call. Undefined until a policy is set. */

@@ -4,14 +4,13 @@
  */
 
 import { create, fromBinary } from "@bufbuild/protobuf";
-import { sleep } from "../../../base/sleep.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
 import { isSystemName } from "../../../model/stream-name.ts";
 import { builtInSettings, settingsInUse } from "../../../model/stream-settings.ts";
 import { checkedPrefix } from "../../../stream/prefix-defaults.ts";
 import { fillSettings } from "../../../stream/settings.ts";
 import { systemStream } from "../../../stream/stream-errors.ts";
-import type { Requester, StreamPage } from "../../../stream/types.ts";
+import type { Requester } from "../../../stream/types.ts";
 import { featuresOf, type GatedFeature, lifecycle } from "../../../wire/features.ts";
 import { AppendRequestSchema, AppendResponseSchema } from "../../../wire/gen/tailrace/v1/log_pb.ts";
 import type {
@@ -39,6 +38,7 @@ import {
   ListStreamsResponseSchema,
   SetDefaultsResponseSchema,
   type Stream as StreamMessage,
+  StreamReplicasSchema,
   StreamSchema,
   StreamService,
   StreamState,
@@ -59,7 +59,7 @@ import { append } from "./append.ts";
 import { forkStream, withOrigin } from "./fork.ts";
 import { readLog } from "./read-log.ts";
 import { conditionsOf, requestedStreamId } from "./requests.ts";
-
+import { viewablePage } from "./stream-page.ts";
 import { watch } from "./watch.ts";
 
 const pageSizeMax = 1000;
@@ -207,18 +207,32 @@ function givenStream({ name, settings }: CreateStreamRequest | UpdateStreamReque
 
 async function getStream(api: ApiContext, request: GetStreamRequest, call: Call): Promise<GetStreamResponse> {
   const stream = await withStream(api, { name: request.name }, call, (found) => call.race(describe(found)));
-  return create(GetStreamResponseSchema, { stream: withOrigin(api, stream, call) });
+  return create(GetStreamResponseSchema, { stream: withDetails(api, stream, call) });
 }
 
 async function listStreams(api: ApiContext, request: ListStreamsRequest, call: Call): Promise<ListStreamsResponse> {
-  // Accepts a trailing `*`, as in policy patterns. Stream names can't contain `*`.
-  const prefix = request.prefix.replace(/\*$/, "");
   const limit = pageSizeOf(request);
   const requester = pageRequester(api, call);
   await call.race(openStreams(api).listable(requester));
-  const page = await readablePage(api, { prefix, after: request.pageToken, limit }, requester, call);
-  const streams = (await describeAll(page.streams, call)).map((stream) => withOrigin(api, stream, call));
-  return create(ListStreamsResponseSchema, { streams, nextPageToken: page.next ?? "" });
+  const policyChanges = api.permissions.changes;
+  const { streams: listed, prefixes, nextPageToken } = await viewablePage(api, request, { limit, requester }, call);
+  const streams = (await describeAll(listed, call)).map((stream) => withDetails(api, stream, call));
+  // The pipeline filters the streams again after all waits, but it can't correct the counts.
+  if (prefixes.length > 0 && api.permissions.changes !== policyChanges) {
+    const why = "the access policy changed while they were counted";
+    throw new TailraceError("not_ready", { what: "Cannot list the streams", why, todo: "Try again" });
+  }
+  return create(ListStreamsResponseSchema, { streams, prefixes, nextPageToken });
+}
+
+/** Sets the fields that need more than the permission to view the stream. */
+function withDetails(api: ApiContext, described: StreamMessage, call: Call): StreamMessage {
+  const stream = withOrigin(api, described, call);
+  if (!api.permissions.allows(call, "observe")) return { ...stream, replicas: undefined };
+  // Another node has described the stream, and knows its leader.
+  if (stream.replicas !== undefined) return stream;
+  const { voters, leader = "" } = openCluster(api).replicasOf(Number(stream.id));
+  return { ...stream, replicas: create(StreamReplicasSchema, { voters: [...voters], leader }) };
 }
 
 /** How many items a page may have. @throws {TailraceError} `invalid_field` */
@@ -242,35 +256,6 @@ export async function describeAll(page: readonly ServedStream[], call: Call): Pr
     streams.push(...described.filter((description) => description !== undefined));
   }
   return streams;
-}
-
-/**
- * A page of the streams that the caller may read. Hidden streams must not affect the page's length or token, or callers
- * could infer their names.
- */
-async function readablePage(
-  api: ApiContext,
-  { prefix, after, limit }: { prefix: string; after: string; limit: number },
-  requester: Requester,
-  call: Call,
-): Promise<StreamPage<ServedStream>> {
-  const streams: ServedStream[] = [];
-  // One extra stream shows whether another page follows.
-  const checkedAtOnce = Math.max(limit + 1, pageSizeDefault);
-  for (let last = after; ; ) {
-    const begin = last === "" ? {} : { after: last };
-    const some = openStreams(api).list({ prefix, ...begin, limit: checkedAtOnce }, requester);
-    for (const stream of some.streams) {
-      if (!api.permissions.allows(call, "view", stream.name)) continue;
-      const previous = streams.at(-1);
-      if (streams.length === limit && previous !== undefined) return { streams, next: previous.name };
-      streams.push(stream);
-    }
-    if (some.next === undefined) return { streams };
-    last = some.next;
-    // A policy decision can take 0.1 ms, so yield to other calls.
-    await call.race(sleep(api.clock, 0));
-  }
 }
 
 async function deleteStream(api: ApiContext, request: DeleteStreamRequest, call: Call): Promise<DeleteStreamResponse> {

@@ -1,0 +1,165 @@
+/** ListStreams as a tree of prefixes and as a search, and the replicas of streams. */
+import assert from "node:assert/strict";
+import { after, before, describe, test } from "node:test";
+import type { JsonObject } from "@bufbuild/protobuf";
+import type { Policy } from "../../src/access/policy.ts";
+import { present } from "../../src/base/assert.ts";
+import { SortedNames } from "../../src/stream/sorted-names.ts";
+import type { Streams } from "../../src/stream/types.ts";
+import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
+import { Nodes } from "../cluster/support/nodes.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
+import { cliCommand } from "../support/node-process.ts";
+import { until } from "../support/until.ts";
+import { Credentials, RpcCaller, type SecuredNode, startSecuredNode } from "./support/secured-node.ts";
+
+const options = { timeout: 120_000 };
+const folder = temporaryFolder();
+const policy: Policy = {
+  roles: new Map(),
+  rules: [
+    { subject: "cert:all", allow: ["view"], streams: ["*"] },
+    { subject: "cert:all", allow: ["observe"], streams: [] },
+    { subject: "cert:few", allow: ["view"], streams: ["orders/eu/*", "orders/us/1"] },
+  ],
+};
+
+interface Page {
+  readonly streams?: { name: string; replicas?: JsonObject }[];
+  readonly prefixes?: { prefix: string; streams: string }[];
+  readonly nextPageToken?: string;
+}
+
+describe("a standalone node", () => {
+  const callers = new Map<string, RpcCaller>();
+  let node: SecuredNode;
+  before(async () => {
+    const known = await Credentials.create(folder);
+    node = await startSecuredNode(known, policy);
+    const orders = ["eu", "eu-west", "eu/1", "eu/de/Berlin", "eu0", "us/1", "us/2"].map((name) => `orders/${name}`);
+    for (const name of ["a/berlin", "orders", ...orders, "z"]) await node.streams.create(name, {});
+    await node.streams.cursors();
+    for (const name of ["all", "few"]) {
+      callers.set(name, new RpcCaller(node.url, "gRPC-Web", await known.certificate(name)));
+    }
+  });
+  after(async () => {
+    for (const caller of callers.values()) caller.close();
+    await node.close();
+  });
+
+  const list = (caller: string, request: JsonObject) =>
+    present(callers.get(caller), "it is known").call(StreamService.method.listStreams, request);
+
+  /** The pages, each as its prefixes with their counts, and then its streams. */
+  async function pagesOf(caller: string, request: JsonObject): Promise<string[][]> {
+    const { answers, error } = await list(caller, request);
+    assert.equal(error, undefined);
+    const { streams = [], prefixes = [], nextPageToken: pageToken }: Page = answers[0] ?? {};
+    const page = [...prefixes.map((each) => `${each.prefix} ${each.streams}`), ...streams.map(({ name }) => name)];
+    return [page, ...(pageToken === undefined ? [] : await pagesOf(caller, { ...request, pageToken }))];
+  }
+
+  test("folds the names that have another slash after the prefix", async () => {
+    assert.deepEqual(await pagesOf("all", { fold: true }), [["a/ 1", "orders/ 7", "orders", "z"]]);
+    assert.deepEqual(await pagesOf("all", { fold: true, prefix: "ord" }), [["orders/ 7", "orders"]]);
+    assert.deepEqual(await pagesOf("all", { fold: true, prefix: "orders/eu/*" }), [["orders/eu/de/ 1", "orders/eu/1"]]);
+  });
+
+  test("puts streams and prefixes on the same pages, in byte order and with complete counts", async () => {
+    const pages = await pagesOf("all", { fold: true, prefix: "orders/", pageSize: 1 });
+    assert.deepEqual(pages, [["orders/eu"], ["orders/eu-west"], ["orders/eu/ 2"], ["orders/eu0"], ["orders/us/ 2"]]);
+  });
+
+  test("finds names by a part, in any case", async () => {
+    assert.deepEqual(await pagesOf("all", { nameContains: "BERL", pageSize: 1 }), [
+      ["a/berlin"],
+      ["orders/eu/de/Berlin"],
+    ]);
+    assert.deepEqual(await pagesOf("all", { nameContains: "/1", fold: true }), [["orders/ 2"]]);
+    assert.deepEqual(await pagesOf("all", { nameContains: ".*" }), [[]]);
+  });
+
+  test("shows no sign of the streams that the caller may not view", async () => {
+    assert.deepEqual(await pagesOf("few", { fold: true, pageSize: 1 }), [["orders/ 3"]]);
+    assert.deepEqual(await pagesOf("few", { fold: true, prefix: "orders/" }), [["orders/eu/ 2", "orders/us/ 1"]]);
+    assert.deepEqual(await pagesOf("few", { nameContains: "berlin", pageSize: 1 }), [["orders/eu/de/Berlin"]]);
+    assert.deepEqual(await pagesOf("all", { fold: true, prefix: "_" }), [[]]);
+  });
+
+  test("names the replicas only to a caller who may observe", async () => {
+    for (const [name, caller] of callers) {
+      const expected = name === "all" ? { voters: ["n1"], leader: "n1" } : undefined;
+      const { streams = [] }: Page = (await list(name, { prefix: "orders/us/1" })).answers[0] ?? {};
+      const { answers } = await caller.call(StreamService.method.getStream, { name: "orders/us/1" });
+      assert.deepEqual(streams[0]?.replicas, expected);
+      assert.deepEqual(answers, [{ stream: streams[0] }]);
+    }
+  });
+
+  /** Makes the node list 100,000 names, more than a catalogue holds. @param onList Called for each part of the scan. */
+  function listMany(t: { after(undo: () => void): void }, onList: () => void): void {
+    const names = new SortedNames(Array.from({ length: 100_000 }, (_, at) => `orders/eu/${at % 2}/${at}`));
+    const { streams } = node;
+    const original = streams.list;
+    const stream = streams.get("z");
+    const many: Streams["list"] = (request) => {
+      onList();
+      const page = names.page(request);
+      const next = page.hasMore ? page.names.at(-1) : undefined;
+      const listed = page.names.map((name) => Object.create(stream, { name: { value: name } }));
+      return next === undefined ? { streams: listed } : { streams: listed, next };
+    };
+    streams.list = many;
+    t.after(() => {
+      streams.list = original;
+    });
+  }
+
+  test("lets other work run while it counts 100,000 names", options, async (t) => {
+    let [parts, partsInTurnMax, partsInTurn] = [0, 0, 0];
+    listMany(t, () => {
+      parts++;
+      if (partsInTurn++ === 0) setImmediate(() => (partsInTurn = 0));
+      partsInTurnMax = Math.max(partsInTurnMax, partsInTurn);
+    });
+    const pages = await pagesOf("few", { fold: true, prefix: "orders/eu/" });
+    assert.deepEqual(pages, [["orders/eu/0/ 50000", "orders/eu/1/ 50000"]]);
+    assert.ok(partsInTurnMax < parts / 2, `${partsInTurnMax} of ${parts} parts in one turn`);
+  });
+
+  test("rejects counts that began under an earlier policy", options, async (t) => {
+    let parts = 0;
+    listMany(t, () => ++parts === 2 && node.permissions.use({ roles: new Map(), rules: [] }));
+    t.after(() => node.permissions.use(policy));
+    const { answers, error } = await list("few", { fold: true });
+    assert.deepEqual([answers, error?.code], [[], "unavailable"]);
+  });
+});
+
+test("a node without a replica names a stream's voters and leader, and the voters of an unavailable one", options, () =>
+  Nodes.run(folder, cliCommand, async (nodes) => {
+    await nodes.rest(0, "PUT", "streams/a/one", '{"replicationFactor": 1}');
+    await nodes.rest(0, "PUT", "streams/three");
+    await nodes.rest(0, "POST", "streams/a/one/records", "x");
+    const replicasAt = async (at: number, name: string) => (await nodes.rest(at, "GET", `streams/${name}`)).replicas;
+    await until(async () => (await replicasAt(0, "three")).leader !== "");
+    assert.deepEqual((await replicasAt(0, "three")).voters, ["n0", "n1", "n2"]);
+    const { leader } = await replicasAt(0, "a/one");
+    const holder = Number(leader.slice(1));
+    const other = (holder + 1) % 3;
+    assert.deepEqual(await replicasAt(other, "a/one"), { voters: [leader], leader });
+
+    const list = async (request: JsonObject) => {
+      const headers = { "content-type": "application/json" };
+      const url = `${nodes.url(other)}/tailrace.v1.StreamService/ListStreams`;
+      return JSON.parse(await (await fetch(url, { method: "POST", headers, body: JSON.stringify(request) })).text());
+    };
+    assert.deepEqual((await list({ fold: true })).prefixes, [{ prefix: "a/", streams: "1" }]);
+    assert.deepEqual((await list({ nameContains: "ONE" })).streams[0].replicas, { voters: [leader], leader });
+
+    await nodes.running[holder]?.end("SIGKILL");
+    const [{ state, replicas }] = (await list({ prefix: "a/" })).streams;
+    assert.deepEqual([state, replicas], ["STREAM_STATE_UNAVAILABLE", { voters: [leader] }]);
+  }),
+);

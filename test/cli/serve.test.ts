@@ -20,6 +20,7 @@ interface LogLine {
   readonly level: number;
   readonly msg: string;
   readonly url?: string;
+  readonly console?: string;
   readonly dataFolder?: string;
   readonly try?: string[];
 }
@@ -38,6 +39,7 @@ describe("a node that starts and stops", () => {
     const ready = logLines(node.output()).find(({ msg }) => msg.startsWith("Ready"));
     assert.ok(ready);
     assert.deepEqual([ready.msg, ready.url, ready.dataFolder], [`Ready at ${node.url}`, node.url, data]);
+    assert.equal(ready.console, `${node.url}/console/`);
     const [append = "", read = "", curl] = ready.try ?? [];
     assert.match(append, new RegExp(`^echo hello \\| .* append greetings --server ${node.url}$`));
     assert.match(read, new RegExp(` read greetings --follow --server ${node.url}$`));
@@ -140,6 +142,7 @@ describe("a node that starts and stops", () => {
       output,
       /^Try, in another terminal:\r\n {2}echo hello \| .*\r\n {2}.* read greetings --follow.*\r\n {2}curl /m,
     );
+    assert.match(output, /^Open the console: http:\/\/127\.0\.0\.1:\d+\/console\/\r$/m);
     assert.doesNotMatch(output, /^\{/m);
     child.stdin.write("\u0003");
     await new Promise((resolve) => child.once("exit", resolve));

@@ -10,24 +10,32 @@ export interface ReadyNode {
   readonly dataFolder: string;
 }
 
+export interface BannerOptions {
+  readonly files: ClientFiles | undefined;
+  readonly hasConsole: boolean;
+}
+
 const noFiles: ClientFiles = { variables: [], curlFlags: [] };
 
 const defaultUrl = "http://127.0.0.1:8400";
 
 /** Announces that the node is ready and suggests commands: as a banner on a terminal, otherwise as one log line. */
-export function announceReady(node: ReadyNode, logger: Logger, output: LineOutput, files = noFiles): void {
+export function announceReady(node: ReadyNode, logger: Logger, output: LineOutput, options: BannerOptions): void {
+  const { files = noFiles, hasConsole } = options;
   const { url, addresses = [], dataFolder } = node;
   const commands = suggestedCommands(url, files);
   // Show the addresses of a host name: it may resolve to several, or to an unexpected one.
   const isName = addresses.some((address) => !url.includes(address));
   const place = isName ? `${url} (${addresses.join(" and ")})` : url;
+  const consoleUrl = hasConsole ? `${url}/console/` : undefined;
   if (!process.stdout.isTTY) {
-    logger.info({ url, dataFolder, try: commands }, `Ready at ${place}`);
+    logger.info({ url, console: consoleUrl, dataFolder, try: commands }, `Ready at ${place}`);
     return;
   }
   const lines = [
     `tailrace is ready at ${place}, with its data in ${dataFolder}`,
     "",
+    ...(consoleUrl === undefined ? [] : [`Open the console: ${consoleUrl}`, ""]),
     "Try, in another terminal:",
     ...commands.map((command) => `  ${command}`),
     "",

@@ -95,17 +95,20 @@ function exitOf(child: ChildProcess): Promise<number | string> {
 /** Resolves with false if the process ends first. */
 async function becomesReady(child: ChildProcess, { url, stop }: DevNodeOptions): Promise<boolean> {
   while (child.exitCode === null && child.signalCode === null && !stop.aborted) {
-    if (await isServing(url)) return true;
+    if (await isServing(`${url}/readyz`)) return true;
     await pause(readyPollMs, stop);
   }
   return false;
 }
 
-/** The certificate is not verified: the node is this command's own child, and the request has no credential. */
-function isServing(url: string): Promise<boolean> {
+/**
+ * Whether a page answers with status 200. The certificate is not verified: the node is this command's own child, and
+ * the request has no credential.
+ */
+export function isServing(url: string): Promise<boolean> {
   const { get } = url.startsWith("https:") ? https : http;
   return new Promise((resolve) => {
-    const request = get(`${url}/readyz`, { rejectUnauthorized: false, agent: false }, (response) => {
+    const request = get(url, { rejectUnauthorized: false, agent: false }, (response) => {
       response.resume();
       resolve(response.statusCode === 200);
     });

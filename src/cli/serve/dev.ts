@@ -9,7 +9,7 @@ import { LineOutput } from "../../host/line-output.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { stopSignal } from "../common/stop-signal.ts";
 import { tailraceCommandLine } from "./banner.ts";
-import { runDevNode } from "./dev-node.ts";
+import { isServing, runDevNode } from "./dev-node.ts";
 import { freePorts, usedPort } from "./free-ports.ts";
 import { createLinePrinter } from "./logger.ts";
 
@@ -71,7 +71,7 @@ async function runNodes(options: DevOptions, folder: string, stopRequested: Abor
       log: (line) => output.write(`${address.name} | ${print(line)}\n`),
       onReady: () => {
         ready++;
-        if (ready === addresses.length) output.write(banner(addresses, folder));
+        if (ready === addresses.length) void banner(addresses, folder).then((text) => output.write(text));
       },
       stop: AbortSignal.any([stopRequested, aborted.signal]),
     });
@@ -102,14 +102,18 @@ async function addressesOf({ nodes, port, serveFlags }: DevOptions): Promise<Nod
   });
 }
 
-function banner(addresses: readonly NodeAddress[], folder: string): string {
+async function banner(addresses: readonly NodeAddress[], folder: string): Promise<string> {
   const tailrace = tailraceCommandLine();
   const [first, second = first, third = second] = addresses.map(({ url }) => url);
+  // The last node, because the banner suggests killing the first. Only the node knows all sources of its settings.
+  const consoleUrl = `${addresses.at(-1)?.url}/console/`;
+  const hasConsole = await isServing(consoleUrl);
   const lines = [
     "",
     `A cluster of ${addresses.length} nodes is ready. Its data is in ${folder}`,
     ...addresses.map(({ name, url }) => `  ${name}  ${url}`),
     "",
+    ...(hasConsole ? [`Open the console: ${consoleUrl}`, ""] : []),
     ...(first?.startsWith("https:")
       ? ["The nodes use TLS. Set TAILRACE_CA, TAILRACE_CERT and TAILRACE_KEY first."]
       : []),

@@ -55,7 +55,7 @@ export async function serve(settings: ResolvedSettings, read: () => Promise<Reso
   void stopAnnounced.then(() => node.prepareToStop());
   const ended = Promise.race([node.failed, stop.requested]);
   const isReady = await Promise.race([node.ready.then(() => true), ended.then(() => false)]);
-  if (isReady) announceReady(node, logger, output, clientFiles(options));
+  if (isReady) announceReady(node, logger, output, { files: clientFiles(options), hasConsole: options.console });
   const failure = await ended;
   // The node has already logged the failure. Log nothing more, so that the failure remains the last line.
   if (failure !== undefined) return exitCodes.failed;
@@ -99,7 +99,7 @@ export function nodeOptions(
     ...(trustedProxies === undefined ? {} : { trustedProxies }),
     proxyProtocolFrom: options.proxyProtocolFrom,
     ...(nodeId === undefined ? {} : { nodeId }),
-    api: { corsOrigins, connectionsMax: options.connectionsMax },
+    api: { console: options.console, corsOrigins, connectionsMax: options.connectionsMax },
     tracing: tracingOf(settings),
     ...(cluster === undefined ? {} : { cluster }),
   };

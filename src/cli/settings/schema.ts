@@ -136,6 +136,7 @@ const entries = {
     min: 1,
     help: "maximum connections of all clients; over HTTP/1.1, each live reader needs one",
   },
+  console: { group: "node", kind: "switch", default: "on", help: "whether the node serves the console at /console/" },
   corsOrigins: {
     group: "node",
     kind: "origins",

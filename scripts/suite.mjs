@@ -104,7 +104,7 @@ export const heavy = [
  * Files that never run at the same time as heavy files. Chromium aborts its requests when another test adds or removes
  * a simulated host's network interface. The Durable Streams suite renews lifetimes half a second before they end.
  */
-export const apart = ["test/browser/", "test/durable-streams/conformance.test.ts"];
+export const apart = ["test/browser/", "test/console/", "test/durable-streams/conformance.test.ts"];
 
 /** Files whose nodes listen on all interfaces. They run in their own network namespace, out of other machines' reach. */
 export const isolated = [

@@ -4,6 +4,7 @@ import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
+import { assertServesConsole } from "../console/support/served.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
@@ -38,6 +39,12 @@ test("the executable ignores .env and bunfig.toml of the current folder", { time
   fs.writeFileSync(path.join(folder, "preload.ts"), "process.exit(9);\n");
   const program = ["sh", "-c", 'cd "$0" && exec "$@"', folder, executable];
   const node = await startNode({ data: path.join(folder, "data"), program });
+  assert.equal(await node.end("SIGTERM"), 0, node.output());
+});
+
+test("the executable includes the console", { timeout }, async () => {
+  const node = await startNode({ data: path.join(folder, "console"), program: [executable] });
+  await assertServesConsole(node.url);
   assert.equal(await node.end("SIGTERM"), 0, node.output());
 });
 

@@ -6,6 +6,7 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { after, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { assertServesConsole } from "../console/support/served.ts";
 import { runCli } from "../support/cli.ts";
 import { startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
@@ -38,7 +39,7 @@ describe("the published package", () => {
       assert.ok(files.includes(name), `${name} is missing`);
     }
     assert.deepEqual(
-      files.filter((file) => /\.test\.|testdata|^src|^test|^node_modules/.test(file)),
+      files.filter((file) => /\.test\.|testdata|^src|^test|^dist\/console|^node_modules/.test(file)),
       [],
     );
   });
@@ -126,13 +127,14 @@ describe("the published package", () => {
     assert.equal(run("node", [path.join(folder, "library.js")], cwd), "one teapot\n\n[]\n");
   });
 
-  test("serves, appends and reads", { timeout: 60_000 }, async () => {
+  test("serves the console, appends and reads", { timeout: 60_000 }, async () => {
     const node = await startNode({ data: path.join(folder, "data"), program: [program] });
     const input = Buffer.from("one\ntwo\n");
     const appended = await runCli(node.url, ["append", "greetings"], input, [program]);
     assert.equal(appended.code, 0, appended.stderr);
     const read = await runCli(node.url, ["read", "greetings"], undefined, [program]);
     assert.deepEqual(read.stdout, input);
+    await assertServesConsole(node.url);
     assert.equal(await node.end("SIGTERM"), 0, node.output());
   });
 

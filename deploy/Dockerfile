@@ -7,8 +7,9 @@
 FROM --platform=$BUILDPLATFORM oven/bun:1.4.5-slim AS build
 WORKDIR /app
 COPY package.json package-lock.json ./
-RUN bun install --production --frozen-lockfile --ignore-scripts
-COPY scripts/build-executable.mjs scripts/executable.mjs scripts/run.mjs ./scripts/
+COPY scripts/keep-console-libraries.mjs ./scripts/
+RUN bun scripts/keep-console-libraries.mjs && bun install --production --frozen-lockfile --ignore-scripts
+COPY scripts/build-console.mjs scripts/build-executable.mjs scripts/executable.mjs scripts/run.mjs ./scripts/
 COPY src ./src
 ARG TARGETARCH
 RUN bun scripts/build-executable.mjs "linux-$(echo "$TARGETARCH" | sed s/amd64/x64/)" && mv build/tailrace-linux-* tailrace

@@ -1,17 +1,22 @@
 /**
  * `node scripts/describe-executable.mjs`: prints the executable's contents as a CycloneDX SBOM. It
- * lists the packages that the bundler reads, and Bun. `npm sbom` would miss Bun, and list packages that are never
- * imported.
+ * lists the packages that the bundler reads for the program and for its console, and Bun. `npm sbom` would miss Bun,
+ * and list packages that are never imported.
  */
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { root, run } from "./run.mjs";
+import { buildConsole, root, run } from "./run.mjs";
 
 const readJson = (file) => JSON.parse(readFileSync(file, "utf8"));
 const { packages } = readJson(join(root, "package-lock.json"));
 const { name, version, license } = readJson(join(root, "package.json"));
-const components = [...(await bundledFolders()), "node_modules/bun"].map((folder) =>
+await buildConsole();
+const folders = [
+  ...(await bundledFolders("src/cli/executable.ts", "bun")),
+  ...(await bundledFolders("src/console/main.tsx", "browser")),
+];
+const components = [...folders.sort(), "node_modules/bun"].map((folder) =>
   componentOf(folder.split("node_modules/").at(-1), packages[folder]),
 );
 const sbom = {
@@ -26,19 +31,19 @@ const sbom = {
 console.log(JSON.stringify(sbom, undefined, 2));
 
 /** The folders of the packages, as package-lock.json names them. */
-async function bundledFolders() {
+async function bundledFolders(entry, target) {
   const folder = mkdtempSync(join(tmpdir(), "tailrace-sbom-"));
   try {
     const metafile = join(folder, "meta.json");
-    const flags = ["--target=bun", "--production", `--outdir=${folder}`, `--metafile=${metafile}`];
-    const { status, output } = await run("bun", ["build", "src/cli/executable.ts", ...flags]);
-    if (status !== 0) throw new Error(`Cannot bundle the command line:\n${output}`);
+    const flags = [`--target=${target}`, "--production", `--outdir=${folder}`, `--metafile=${metafile}`];
+    const { status, output } = await run("bun", ["build", entry, ...flags]);
+    if (status !== 0) throw new Error(`Cannot bundle ${entry}:\n${output}`);
     const inputs = Object.keys(readJson(metafile).inputs);
     return [
       ...new Set(
         inputs.flatMap((file) => /(?:node_modules\/(?:@[^/]+\/)?[^/]+\/)+/.exec(file)?.[0].slice(0, -1) ?? []),
       ),
-    ].sort();
+    ];
   } finally {
     rmSync(folder, { recursive: true });
   }

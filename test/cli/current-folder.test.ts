@@ -14,7 +14,7 @@ const root = fileURLToPath(new URL("../../", import.meta.url));
 /** npm runs scripts in the folder of their package.json, so the two files go into a copy of the checkout. */
 const folder = temporaryFolder();
 fs.copyFileSync(path.join(root, "package.json"), path.join(folder, "package.json"));
-for (const name of ["src", "node_modules"]) fs.symlinkSync(path.join(root, name), path.join(folder, name));
+for (const name of ["scripts", "src", "node_modules"]) fs.symlinkSync(path.join(root, name), path.join(folder, name));
 
 /** This invalid value would prevent the start. */
 fs.writeFileSync(path.join(folder, ".env"), "TAILRACE_SHUTDOWN_GRACE=read-from-env-file\n");

@@ -4,6 +4,7 @@ import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
+import { assertServesConsole } from "../console/support/served.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
@@ -48,5 +49,6 @@ test("the first stage builds the executable that the last one copies", {
       ?.text.split(" ")[1] ?? "";
   for (const name of ["node_modules", "src"]) fs.rmSync(path.join(app, name), { recursive: true });
   const node = await startNode({ data: path.join(folder, "data"), program: [path.join(folder, copied)] });
+  await assertServesConsole(node.url);
   assert.equal(await node.end("SIGTERM"), 0, node.output());
 });

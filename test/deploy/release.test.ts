@@ -82,7 +82,7 @@ test("the packed chart has the version and the image of the release", {
   }
 });
 
-test("the SBOM has Bun and each dependency, and no development tool", { timeout }, () => {
+test("the SBOM has Bun, each dependency and the console's libraries, and no development tool", { timeout }, () => {
   const sbom = JSON.parse(execFileSync("node", ["scripts/describe-executable.mjs"], { cwd: root, encoding: "utf8" }));
   const listed: string[] = sbom.components.map(({ purl }: { purl: string }) => decodeURIComponent(purl));
   const { dependencies, devDependencies } = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf8"));
@@ -90,5 +90,11 @@ test("the SBOM has Bun and each dependency, and no development tool", { timeout 
     Object.entries(packages).flatMap(([name, version]) => (listed.includes(`pkg:npm/${name}@${version}`) ? name : []));
   // Only users of the library need connect-node, to create transports. The executable doesn't contain it.
   const bundled = Object.keys(dependencies).filter((name) => name !== "@connectrpc/connect-node");
-  assert.deepEqual([inSbom(dependencies), inSbom(devDependencies)], [bundled, ["bun"]]);
+  assert.deepEqual(inSbom(dependencies), bundled);
+  const ofConsole = ["@connectrpc/connect-web", "jsonc-parser", "lucide-preact", "preact", "uplot"];
+  assert.deepEqual(
+    inSbom(devDependencies).filter((name) => !ofConsole.includes(name)),
+    ["bun"],
+  );
+  assert.ok(inSbom(devDependencies).includes("preact"));
 });

@@ -7,6 +7,7 @@ import { present } from "../../base/assert.ts";
 import { formatDuration } from "../../base/units.ts";
 import type { NodeClient } from "../../client/client.ts";
 import { readParts } from "../../client/index.ts";
+import { parseStartPosition } from "../../client/start-position.ts";
 import type { Cursor, Group } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { withCluster } from "../common/cluster-connection.ts";
@@ -17,7 +18,7 @@ import { isoOf } from "../common/iso-of.ts";
 import { notice } from "../common/notice.ts";
 import { printResult, printResults } from "../common/output.ts";
 import { columns } from "../common/table.ts";
-import { parseStartPosition, startPositionWords } from "../read/start-position.ts";
+import { startPositionWords } from "../read/start-position.ts";
 
 type Consumers = NodeClient["consumers"];
 

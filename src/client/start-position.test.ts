@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
-import { toMicros } from "../../wire/timestamp.ts";
+import { toMicros } from "../wire/timestamp.ts";
 import { parseStartPosition } from "./start-position.ts";
 
 const nowMs = Date.UTC(2026, 4, 1, 12);

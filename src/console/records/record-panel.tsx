@@ -1,0 +1,72 @@
+import { Repeat2, X } from "lucide-preact";
+import type { VNode } from "preact";
+import { useLayoutEffect, useRef } from "preact/hooks";
+import { atOffset } from "../../client/reader.ts";
+import { useQuery } from "../core/query.ts";
+import { hrefWith, navigate } from "../core/route.ts";
+import { Button } from "../ui/button.tsx";
+import { Card } from "../ui/layout.tsx";
+import { Loaded, Notice } from "../ui/notice.tsx";
+import { readPage, type StreamName } from "./read-page.ts";
+import type { StreamRecord } from "./record.ts";
+import { RecordDetail } from "./record-detail.tsx";
+import { isOffset } from "./view-params.ts";
+
+export interface RecordPanelProps {
+  readonly stream: StreamName;
+  /** As in the URL. */
+  readonly offset: string;
+  /** The record, if the table has it. */
+  readonly known: StreamRecord | undefined;
+  /** Undefined if the caller can't append. */
+  readonly onSendAgain: ((record: StreamRecord) => void) | undefined;
+}
+
+/** The open record, beside the table. */
+export function RecordPanel({ stream, offset, known, onSendAgain }: RecordPanelProps): VNode {
+  const element = useRef<HTMLDivElement>(null);
+  const query = useQuery(
+    async (call, previous: readonly StreamRecord[] | undefined) => {
+      if (previous?.length) return previous;
+      if (known !== undefined) return [known];
+      if (!isOffset(offset)) return [];
+      return (await readPage(stream, { start: atOffset(Number(offset)), maxRecords: 1 }, call)).records;
+    },
+    [offset],
+  );
+  const record = query.data?.[0];
+  const closed = hrefWith({ record: "", as: "" });
+  useLayoutEffect(() => {
+    element.current?.focus();
+    const closeOnEscape = (event: KeyboardEvent) => {
+      if (event.key === "Escape" && !document.querySelector("dialog[open]")) navigate(hrefWith({ record: "", as: "" }));
+    };
+    addEventListener("keydown", closeOnEscape);
+    return () => removeEventListener("keydown", closeOnEscape);
+  }, [offset]);
+  const actions = (
+    <>
+      {record && onSendAgain && (
+        <Button isSmall icon={Repeat2} onClick={() => onSendAgain(record)}>
+          Send again
+        </Button>
+      )}
+      <Button kind="quiet" isSmall icon={X} label="Close the record" href={closed} />
+    </>
+  );
+  return (
+    <div ref={element} class="records-panel" tabIndex={-1}>
+      <Card title={`Record ${offset}`} actions={actions}>
+        <Loaded query={query}>
+          {() =>
+            record ? (
+              <RecordDetail stream={stream.name} record={record} />
+            ) : (
+              <Notice tone="info" title="The stream has no record with this offset" />
+            )
+          }
+        </Loaded>
+      </Card>
+    </div>
+  );
+}

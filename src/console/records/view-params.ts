@@ -1,0 +1,34 @@
+/**
+ * The parameters of the records' URL.
+ * - `offset` or `time`: the page starts there. `before`: the page ends before this offset. None of them: the live end.
+ * - `order`: `newest` or `oldest` first. By default the record next to the position comes first.
+ * - `text`, `key`, `header`: the filter.
+ * - `record`: the offset of the open record. `as`: the form of its value.
+ * @module
+ */
+import { hrefWith, type Params } from "../core/route.ts";
+import type { Filter } from "./filter.ts";
+import { parsePosition } from "./position.ts";
+import type { Anchor } from "./record-window.ts";
+
+/** @throws {Error} A parameter is invalid. */
+export function anchorOf(params: URLSearchParams): Anchor {
+  const from = params.get("offset") || params.get("time");
+  if (from) return { kind: "from", start: parsePosition(from) };
+  const before = params.get("before");
+  if (before && !isOffset(before)) throw new Error(`"${before}" is not an offset. Give a whole number from 0.`);
+  return { kind: "before", offset: before ? Number(before) : Number.POSITIVE_INFINITY };
+}
+
+export function isOffset(text: string): boolean {
+  return /^\d+$/.test(text) && Number.isSafeInteger(Number(text));
+}
+
+export function filterOf(params: URLSearchParams): Filter {
+  return { text: params.get("text") ?? "", key: params.get("key") ?? "", header: params.get("header") ?? "" };
+}
+
+/** The URL of another position, with the same filter. Without a position: the live end. */
+export function hrefAt(position: Params = {}): string {
+  return hrefWith({ offset: "", time: "", before: "", order: "", record: "", as: "", ...position });
+}

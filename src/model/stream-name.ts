@@ -20,7 +20,8 @@ export function checkStreamName(name: string, field: string): void {
 /** Most names: no segment begins with a dot. */
 const plainName = /^[\w-][\w.-]*(?:\/[\w-][\w.-]*)*$/;
 
-function nameFault(name: string): string | undefined {
+/** Why no stream can have this name. Undefined for a valid name. */
+export function nameFault(name: string): string | undefined {
   if (name.length <= streamNameMaxBytes && plainName.test(name)) return undefined;
   if (name.length === 0) return "the stream's name is empty";
   const invalid = /[^a-zA-Z0-9._/-]/u.exec(name);

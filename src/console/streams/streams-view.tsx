@@ -1,10 +1,169 @@
+/**
+ * The tree of streams. Parameters of its URL:
+ * - `prefix`: the root of the tree.
+ * - `q`: a part of the names to find.
+ * - `open`: the open prefixes, separated by commas.
+ * - `page`: the token of the page.
+ * @module
+ */
+import { ChevronLeft, ChevronRight, EyeOff, Layers, SearchX } from "lucide-preact";
 import type { VNode } from "preact";
-import { route } from "../core/route.ts";
+import { useEffect, useRef } from "preact/hooks";
+import { isSystemName } from "../../model/stream-name.ts";
+import { caller, useMay } from "../core/caller.ts";
+import { liveMs, useQuery } from "../core/query.ts";
+import { href, hrefWith, navigate, route } from "../core/route.ts";
 import { useStore } from "../core/store.ts";
-import { Page } from "../ui/layout.tsx";
+import { Button } from "../ui/button.tsx";
+import { Choice, SearchField } from "../ui/field.tsx";
+import { Card, Page } from "../ui/layout.tsx";
+import { Empty, Loaded } from "../ui/notice.tsx";
+import { CreateButton } from "./create-dialog.tsx";
+import { FirstRecord, firstStreamName } from "./first-record.tsx";
+import { useKeptFocus } from "./kept-focus.ts";
 import { StreamPage } from "./stream-page.tsx";
+import { trailTo } from "./stream-values.tsx";
+import { loadTree, openMax, type Place, type Tree } from "./tree.ts";
+import { TreeTable } from "./tree-table.tsx";
+import "./streams.css";
 
 export function StreamsView(): VNode {
   const { name } = useStore(route);
-  return name === "" ? <Page title="Streams">{null}</Page> : <StreamPage name={name} />;
+  return name === "" ? <TreePage /> : <StreamPage name={name} />;
+}
+
+function TreePage(): VNode {
+  const { params } = useStore(route);
+  const place = placeOf(params);
+  const { prefix, search, pageToken, open } = place;
+  const may = useMay();
+  const permissions = useStore(caller)?.permissions ?? [];
+  useKeptFocus();
+
+  // The last rows stay until the next ones arrive, so that the table doesn't flash and keeps the focus.
+  const last = useRef<{ readonly place: Place; readonly tree: Tree } | undefined>(undefined);
+  const { data, error } = useQuery(
+    async (call) => ({ place, tree: await loadTree(place, last.current?.tree, call) }),
+    [prefix, search, pageToken, open.join()],
+    { everyMs: liveMs },
+  );
+  if (data !== undefined || error !== undefined) last.current = data;
+
+  // The guide outlasts the node's emptiness, to show the record that ends it.
+  const isRoot = prefix + search + pageToken === "";
+  const wasEmpty = useRef(false);
+  wasEmpty.current = isRoot && (wasEmpty.current || data?.tree.rows.length === 0);
+  const guidedName = wasEmpty.current ? firstStreamName(permissions, may) : undefined;
+  const hasOnlyGuide = guidedName !== undefined && last.current?.tree.rows.length === 0;
+
+  const seesSystem = permissions.some(({ operation, streams }) => operation === "view" && streams.some(isSystemName));
+  return (
+    <Page
+      title={prefix === "_" ? "System streams" : prefix || "Streams"}
+      {...(prefix !== "" && { trail: trailTo(prefix) })}
+      actions={!isSystemName(prefix) && may("create") && <CreateButton name={prefix} />}
+    >
+      <div class="row">
+        {!hasOnlyGuide && may("view") && (
+          <SearchField
+            label={prefix === "" ? "Find streams by name" : "Find streams below this prefix"}
+            value={params.get("q") ?? ""}
+            onChange={(q) => navigate(hrefWith({ q, page: undefined }), { replace: true })}
+          />
+        )}
+        {seesSystem && (
+          <Choice
+            label="Kind of streams"
+            options={{ "": "Your streams", _: "System" }}
+            value={isSystemName(prefix) ? "_" : ""}
+            onChange={(root) => navigate(href("streams", "", { prefix: root }))}
+          />
+        )}
+      </div>
+      {!hasOnlyGuide && (
+        <Loaded query={{ data: last.current, error }}>{(shown) => <Listing {...shown} asked={place} />}</Loaded>
+      )}
+      {guidedName !== undefined && <FirstRecord name={guidedName} />}
+    </Page>
+  );
+}
+
+function placeOf(params: URLSearchParams): Place {
+  // People paste the patterns of policies, such as `orders/*`.
+  const withoutStar = (name: string) => (params.get(name) ?? "").trim().replace(/^\*|\*$/g, "");
+  const open = params.get("open")?.split(",") ?? [];
+  return { prefix: withoutStar("prefix"), search: withoutStar("q"), pageToken: params.get("page") ?? "", open };
+}
+
+/** How many pages remember the page before them. */
+const backLinksMax = 1_000;
+
+/** @param props.asked The place in the URL. It differs from `place` while its rows are loaded. */
+function Listing({ tree, place, asked }: { readonly tree: Tree; readonly place: Place; readonly asked: Place }): VNode {
+  const { pageToken } = place;
+  const { nextPageToken } = tree;
+  // Tokens lead only forward.
+  const earlierPages = useRef(new Map<string, string>()).current;
+  useEffect(() => {
+    if (earlierPages.size >= backLinksMax) earlierPages.clear();
+    earlierPages.set(`${tree.prefix} ${nextPageToken}`, pageToken);
+  }, [tree.prefix, pageToken, nextPageToken]);
+  const previous = earlierPages.get(`${tree.prefix} ${pageToken}`);
+  useEffect(() => scrollTo(0, 0), [place.prefix, pageToken]);
+
+  function setOpen(prefix: string, isOpen: boolean): void {
+    const others = asked.open.filter((each) => !each.startsWith(prefix));
+    if (isOpen && asked.open.includes(prefix)) return;
+    // The prefix that was opened first makes room, unless the new one is below it.
+    const isAbove = (each: string) => Number(prefix.startsWith(each));
+    const open = isOpen ? [...others.sort((a, b) => isAbove(a) - isAbove(b)), prefix] : others;
+    if (isOpen && open.filter(isAbove).length > openMax) navigate(href("streams", "", { prefix }));
+    else navigate(hrefWith({ open: open.slice(-openMax).join() }), { replace: true });
+  }
+  return (
+    <>
+      <Card isFlush>
+        {tree.rows.length > 0 ? <TreeTable tree={tree} onOpen={setOpen} /> : <NoRows place={place} />}
+      </Card>
+      {pageToken + nextPageToken !== "" && (
+        <nav class="row end" aria-label="Pages">
+          {pageToken !== "" && (
+            <Button icon={ChevronLeft} href={hrefWith({ page: previous })}>
+              {previous === undefined ? "First page" : "Previous page"}
+            </Button>
+          )}
+          {nextPageToken !== "" && (
+            <Button href={hrefWith({ prefix: tree.prefix, page: nextPageToken })}>
+              Next page
+              <ChevronRight size={16} />
+            </Button>
+          )}
+        </nav>
+      )}
+    </>
+  );
+}
+
+function NoRows({ place: { prefix, search, pageToken } }: { readonly place: Place }): VNode {
+  const may = useMay();
+  if (!may("view")) {
+    return (
+      <Empty icon={EyeOff} title="You may not view any stream">
+        <a href={href("access")}>See what you may do</a>
+      </Empty>
+    );
+  }
+  if (pageToken !== "") return <Empty icon={Layers} title="There are no more streams" />;
+  if (search !== "") {
+    return (
+      <Empty icon={SearchX} title={`No name contains "${search}"`}>
+        {prefix !== "" && <a href={href("streams", "", { q: search })}>Search all streams</a>}
+      </Empty>
+    );
+  }
+  return (
+    <Empty icon={Layers} title={prefix === "" ? "No streams yet" : `No name begins with "${prefix}"`}>
+      <p>A stream is an ordered log of records. Each stream that you may view appears here when it is created.</p>
+    </Empty>
+  );
 }

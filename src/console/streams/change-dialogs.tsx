@@ -1,0 +1,135 @@
+/**
+ * The confirmations for fencing, closing, trimming and deleting a stream. Each request carries the id of the stream
+ * that the user saw, so it can't reach a later stream of the same name.
+ * @module
+ */
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import { counted, formatCount } from "../../base/units.ts";
+import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { api } from "../core/api.ts";
+import type { Call } from "../core/query.ts";
+import { href, navigate } from "../core/route.ts";
+import { FormDialog } from "../ui/dialog.tsx";
+import { Field } from "../ui/field.tsx";
+import { Notice } from "../ui/notice.tsx";
+import { toast } from "../ui/toast.tsx";
+import { AffectedConsumers, recordsBelow, useConsumers } from "./losses.tsx";
+import { FenceToken, recordCount } from "./stream-values.tsx";
+
+export interface ChangeProps {
+  /** Its figures are live, and its id never changes. */
+  readonly stream: Stream;
+  readonly onClose: () => void;
+}
+
+export function FenceDialog({ stream: { name, id, fence }, onClose }: ChangeProps): VNode {
+  const [token, setToken] = useState("");
+  async function send(call: Call): Promise<void> {
+    await api.log.fence({ stream: name, streamId: id, token: new TextEncoder().encode(token) }, call);
+    toast(`Fenced ${name}.`);
+  }
+  return (
+    <FormDialog title={`Fence ${name}?`} submit="Set fence" isDangerous onSubmit={send} onClose={onClose}>
+      <Field label="Fence token" hint="Any text of up to 64 bytes." required value={token} onChange={setToken} />
+      <Notice tone="warning" title="Every writer without this token is rejected from now on">
+        {fence.length > 0 ? <CurrentWriters fence={fence} /> : "That includes all current writers: they send none."} No
+        record is deleted.
+      </Notice>
+    </FormDialog>
+  );
+}
+
+export function UnfenceDialog({ stream: { name, id, fence }, onClose }: ChangeProps): VNode {
+  async function send(call: Call): Promise<void> {
+    await api.log.fence({ stream: name, streamId: id }, call);
+    toast(`Removed the fence of ${name}.`);
+  }
+  return (
+    <FormDialog
+      title={`Remove the fence of ${name}?`}
+      submit="Remove fence"
+      isDangerous
+      onSubmit={send}
+      onClose={onClose}
+    >
+      <Notice tone="warning" title="Every writer that sends a token is rejected from now on">
+        <CurrentWriters fence={fence} /> Writers without a token can append again.
+      </Notice>
+    </FormDialog>
+  );
+}
+
+function CurrentWriters({ fence }: Pick<Stream, "fence">): VNode {
+  return (
+    <>
+      That includes the writers with the current token, <FenceToken fence={fence} />.
+    </>
+  );
+}
+
+export function CloseDialog({ stream, onClose }: ChangeProps): VNode {
+  const { name, id: streamId } = stream;
+  // If another writer takes the stream over meanwhile, the node rejects the close.
+  const [fence] = useState(stream.fence);
+  async function send(call: Call): Promise<void> {
+    await api.streams.closeStream({ name, streamId, ...(fence.length > 0 && { fence }) }, call);
+    toast(`Closed ${name}.`);
+  }
+  return (
+    <FormDialog title={`Close ${name}?`} submit="Close stream" isDangerous onSubmit={send} onClose={onClose}>
+      <Notice tone="warning" title="Every writer is rejected from now on, and the stream can't be reopened">
+        It keeps its {counted(recordCount(stream), "record")}. Tails and workers stop when they reach its end.
+      </Notice>
+    </FormDialog>
+  );
+}
+
+export function TrimDialog({ stream, onClose }: ChangeProps): VNode {
+  const { name, id: streamId, logStart, highWatermark } = stream;
+  const consumers = useConsumers(stream);
+  const [text, setText] = useState("");
+  const typed = /^(\d+|\d{1,3}(,\d{3})+)$/.test(text.trim()) ? BigInt(text.replaceAll(",", "")) : -1n;
+  const isValid = typed > logStart && typed <= highWatermark;
+  const range = `an offset from ${formatCount(logStart + 1n)} to ${formatCount(highWatermark)}`;
+  async function send(call: Call): Promise<void> {
+    if (!isValid) throw new Error(`Cannot trim to "${text}". Give ${range}.`);
+    await api.streams.trimStream({ name, streamId, logStart: typed }, call);
+    toast(`Trimmed ${name} to offset ${formatCount(typed)}.`);
+  }
+  return (
+    <FormDialog title={`Trim ${name}?`} submit="Trim stream" isDangerous onSubmit={send} onClose={onClose}>
+      <Field
+        label="First offset to keep"
+        hint={`Give ${range}. The last one deletes all records.`}
+        required
+        value={text}
+        onChange={setText}
+      />
+      {isValid && (
+        <Notice tone="bad" title={`This deletes ${recordsBelow(stream, typed)} for good`}>
+          <AffectedConsumers query={consumers} below={typed} />
+        </Notice>
+      )}
+    </FormDialog>
+  );
+}
+
+export function DeleteDialog({ stream, onClose }: ChangeProps): VNode {
+  const { name, id: streamId, highWatermark } = stream;
+  const consumers = useConsumers(stream);
+  async function send(call: Call): Promise<void> {
+    await api.streams.deleteStream({ name, streamId }, call);
+    toast(`Deleted ${name}.`);
+    navigate(href("streams"));
+  }
+  const loss = `This deletes the stream with ${recordsBelow(stream, highWatermark)} for good`;
+  return (
+    <FormDialog title={`Delete ${name}?`} submit="Delete stream" isDangerous onSubmit={send} onClose={onClose}>
+      <Notice tone="bad" title={loss}>
+        <AffectedConsumers query={consumers} />
+        <p>Its writers and readers get an error. A later append may create a new stream of this name.</p>
+      </Notice>
+    </FormDialog>
+  );
+}

@@ -1,0 +1,110 @@
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import { builtInSettings, type StreamSettings } from "../../model/stream-settings.ts";
+import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { givenSettings, settingsMessage } from "../../wire/settings.ts";
+import { fromMicros } from "../../wire/timestamp.ts";
+import { api } from "../core/api.ts";
+import { type Call, useQuery } from "../core/query.ts";
+import { FormDialog } from "../ui/dialog.tsx";
+import { Checkbox } from "../ui/field.tsx";
+import { Notice } from "../ui/notice.tsx";
+import { toast } from "../ui/toast.tsx";
+import type { ChangeProps } from "./change-dialogs.tsx";
+import { AffectedConsumers, recordsBelow, useConsumers } from "./losses.tsx";
+import { SettingFields, shownRows } from "./setting-fields.tsx";
+import { formatSetting, parseSettings, type SettingTexts } from "./setting-text.ts";
+import { recordCount } from "./stream-values.tsx";
+
+const rows = shownRows.filter(({ setting }) => setting.canChange);
+
+export function settingsOf(stream: Stream): StreamSettings {
+  return { ...builtInSettings, ...givenSettings(stream.settings) };
+}
+
+export function ConfigureDialog({ stream, onClose }: ChangeProps): VNode {
+  // The user edits these settings, even if a poll brings newer ones.
+  const [seen] = useState(stream);
+  const before = settingsOf(seen);
+  const [texts, setTexts] = useState<SettingTexts>(() =>
+    Object.fromEntries(rows.map(({ name, setting }) => [name, formatSetting(setting, before[name])])),
+  );
+  const [accepted, setAccepted] = useState<SettingTexts>();
+  const lower = lowerRetention(before, texts);
+  const isLower = lower.retentionAgeS + lower.retentionBytes > 0;
+
+  async function save(call: Call): Promise<void> {
+    const typed = parseSettings(Object.fromEntries(rows.map(({ name }) => [name, texts[name]?.trim() || "none"])));
+    const changed = rows.filter(({ name }) => typed[name] !== before[name]).map(({ name }) => [name, typed[name]]);
+    if (changed.length === 0) return;
+    if (isLower && accepted !== texts) throw new Error("A lower retention deletes records. Confirm that first.");
+    const { name, id: streamId, settingsVersion: expectedSettingsVersion } = seen;
+    const settings = settingsMessage(Object.fromEntries(changed));
+    await api.streams.updateStream({ name, streamId, expectedSettingsVersion, settings }, call);
+    toast(`Changed the settings of ${name}.`);
+  }
+  return (
+    <FormDialog
+      title={`Configure ${seen.name}`}
+      submit="Save settings"
+      isWide
+      isDangerous={isLower}
+      onSubmit={save}
+      onClose={onClose}
+    >
+      <SettingFields rows={rows} texts={texts} placeholder="none" onChange={setTexts} />
+      {isLower && (
+        <>
+          <RetentionLoss stream={stream} {...lower} />
+          <Checkbox checked={accepted === texts} onChange={(isOn) => setAccepted(isOn ? texts : undefined)}>
+            Delete the records beyond the new retention
+          </Checkbox>
+        </>
+      )}
+    </FormDialog>
+  );
+}
+
+type Retention = Pick<StreamSettings, "retentionAgeS" | "retentionBytes">;
+
+/** The typed limits that are lower than before. The others, and invalid ones, are 0. */
+function lowerRetention(before: Retention, texts: SettingTexts): Retention {
+  function lower(name: keyof Retention): number {
+    try {
+      const value = parseSettings({ [name]: texts[name] })[name] ?? 0;
+      return before[name] === 0 || value < before[name] ? value : 0;
+    } catch {
+      return 0;
+    }
+  }
+  return { retentionAgeS: lower("retentionAgeS"), retentionBytes: lower("retentionBytes") };
+}
+
+function RetentionLoss({ stream, retentionAgeS, retentionBytes }: Retention & { readonly stream: Stream }): VNode {
+  const consumers = useConsumers(stream);
+  const { data: endByAge, error } = useQuery(
+    async (call) => {
+      if (retentionAgeS === 0) return 0n;
+      const at = { case: "appendTime", value: fromMicros((Date.now() - retentionAgeS * 1_000) * 1_000) } as const;
+      // A read that ends before its start returns only the offset of the start.
+      const request = { stream: stream.name, streamId: stream.id, start: { at }, endOffset: 0n };
+      return (await api.log.read(request, call)).nextOffset;
+    },
+    [retentionAgeS],
+  );
+  const excessBytes = retentionBytes === 0 ? 0n : stream.storedBytes - BigInt(retentionBytes);
+  const endBySize =
+    stream.logStart + (excessBytes > 0n ? (recordCount(stream) * excessBytes) / stream.storedBytes : 0n);
+  const end = endByAge !== undefined && endByAge > endBySize ? endByAge : endBySize;
+  const isLoss = end > stream.logStart;
+  function now(): string {
+    if (endByAge === undefined) return error ? "The records that it deletes can't be counted now." : "Counting…";
+    return isLoss ? `Up to ${recordsBelow(stream, end)} are beyond it now.` : "No record is beyond it yet.";
+  }
+  return (
+    <Notice tone="warning" title="A lower retention deletes records for good">
+      <p>{now()} Retention deletes whole segments.</p>
+      {isLoss && <AffectedConsumers query={consumers} below={end} />}
+    </Notice>
+  );
+}

@@ -163,6 +163,7 @@ class ViewedNode {
     this.cluster = new LocalView({
       driver,
       streams,
+        nodesOf: () => [],
       nodes,
       clock: systemClock,
       leadersChosen: () => {},

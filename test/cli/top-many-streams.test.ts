@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { test } from "node:test";
-import type { View } from "../../src/cli/top/view.ts";
+import type { View } from "../../src/cluster/diagnosis/view.ts";
 import { unpackBundle } from "../support/bundle.ts";
 import { runCli } from "../support/cli.ts";
 import { restartingNode, temporaryFolder } from "./support.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { test } from "node:test";
-import type { View } from "../../src/cli/top/view.ts";
+import type { View } from "../../src/cluster/diagnosis/view.ts";
 import { runCli } from "../support/cli.ts";
 import { cliCommand, ServerProcess } from "../support/node-process.ts";
 import { Tmux, withTmux } from "../support/tmux.ts";

@@ -7,7 +7,7 @@ import * as path from "node:path";
 import { after, before, test } from "node:test";
 import { present } from "../../src/base/assert.ts";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
-import type { View } from "../../src/cli/top/view.ts";
+import type { View } from "../../src/cluster/diagnosis/view.ts";
 import { ClusterService } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { ConsumerService } from "../../src/wire/gen/tailrace/v1/consumer_pb.ts";
 import { DebugService } from "../../src/wire/gen/tailrace/v1/debug_pb.ts";

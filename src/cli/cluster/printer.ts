@@ -3,17 +3,12 @@
  * @module
  */
 
-import { counted, formatCount, formatDuration } from "../../base/units.ts";
+import { counted, formatCount } from "../../base/units.ts";
 import { findingsOf, gossipState, observedState, stateName } from "../../cluster/diagnosis/findings.ts";
 import type { Overview } from "../../cluster/diagnosis/overview.ts";
+import { lagReasonName, lagWords, roleName, roleWords } from "../../cluster/diagnosis/words.ts";
 import { toExposures } from "../../wire/exposure.ts";
-import {
-  type Downgrade,
-  LagReason,
-  type Server,
-  ServerHealth,
-  ServerRole,
-} from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import { type Downgrade, type Server, ServerHealth } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toNotices } from "../../wire/notice.ts";
 import { toPosition } from "../../wire/position.ts";
 import { sentences } from "../common/failure.ts";
@@ -149,11 +144,6 @@ export function serverJson(server: Server): object {
   };
 }
 
-const roleNames = new Map<ServerRole, string>([
-  [ServerRole.VOTER, "voter"],
-  [ServerRole.OBSERVER, "observer"],
-]);
-
 const healthNames = new Map<ServerHealth, string>([
   [ServerHealth.SERVING, "serving"],
   [ServerHealth.STARTING, "starting"],
@@ -161,35 +151,7 @@ const healthNames = new Map<ServerHealth, string>([
   [ServerHealth.STOPPING, "stopping"],
 ]);
 
-function roleName({ role }: Server): string {
-  return roleNames.get(role) ?? "unknown";
-}
-
 /**
  * A node's actual role, which may differ from its `--role` flag. A node started as a voter may have no vote yet, and a
  * voter keeps its vote when it is restarted as an observer.
  */
-export function roleWords(server: Server): string {
-  if (server.isLeader) return "leader";
-  if (server.isVoter) return "voter";
-  return server.role === ServerRole.VOTER ? "not a voter" : roleName(server);
-}
-
-export function lagReasonName(reason: LagReason): string {
-  if (reason === LagReason.NOT_FOLLOWING) return "not following";
-  return reason === LagReason.SLOW ? "slow" : "catching up";
-}
-
-function lagWords({ answered }: Overview, { id, lag, role, health }: Server): string {
-  if (lag === undefined) {
-    // A node that is starting may not fetch yet, and only an observer itself knows which streams it doesn't fetch.
-    const isUnknown = health === ServerHealth.STARTING || (role === ServerRole.OBSERVER && !answered.has(id));
-    return isUnknown ? "unknown" : "-";
-  }
-  const { stream, batches, ms, reason } = lag;
-  const amount = [
-    ...(batches === undefined ? [] : [counted(batches, "batch", "batches")]),
-    ...(ms === undefined || ms === 0n ? [] : [formatDuration(Number(ms))]),
-  ].join(", ");
-  return `${stream}:${amount === "" ? "" : ` ${amount}`} (${lagReasonName(reason)})`;
-}

@@ -4,8 +4,8 @@
  */
 
 import { counted, formatBytes, formatCount, formatDuration, formatRate } from "../../base/units.ts";
+import type { LaggingConsumer, LaggingFollower, NodeView, SlowStream, View } from "../../cluster/diagnosis/view.ts";
 import { onOneLine } from "../common/one-line.ts";
-import type { LaggingConsumer, LaggingFollower, NodeView, SlowStream, View } from "./view.ts";
 
 export interface Window {
   /** `Infinity` if the output is not a terminal. */

@@ -3,18 +3,10 @@
  * @module
  */
 import { type NodeClient, toRequestError } from "../../client/index.ts";
-import { namesMax, type Overview, type StatusResponse } from "../../cluster/diagnosis/overview.ts";
-import type { GetActivityResponse } from "../../wire/gen/tailrace/v1/debug_pb.ts";
+import { namesMax, type StatusResponse } from "../../cluster/diagnosis/overview.ts";
+import type { Sample } from "../../cluster/diagnosis/view.ts";
 import { overview } from "../cluster/ask-nodes.ts";
-import { callMaxMs, callNode, type Outcome, outcomeOf, targetsOf } from "../debug/nodes.ts";
-
-export interface Sample {
-  /** Milliseconds since 1970. */
-  readonly atMs: number;
-  readonly overview: Overview;
-  /** Keyed by node id. */
-  readonly activities: ReadonlyMap<string, Outcome<GetActivityResponse>>;
-}
+import { callMaxMs, callNode, outcomeOf, targetsOf } from "../debug/nodes.ts";
 
 /** Timeout of a request to one node. A node that hangs delays an update by this long. */
 const askMaxMs = 3000;

@@ -6,6 +6,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Code } from "@connectrpc/connect";
 import { type NodeClient, RequestError } from "../../client/index.ts";
+import { type Sample, type View, viewOf } from "../../cluster/diagnosis/view.ts";
 import { reachableFirst, withCluster } from "../common/cluster-connection.ts";
 import type { ClientOptions } from "../common/declare.ts";
 import { notice } from "../common/notice.ts";
@@ -14,9 +15,8 @@ import { exitOnSignals } from "../common/stop-signal.ts";
 import { isTerminal, usesColor } from "../common/terminal.ts";
 import { whyOf } from "../debug/nodes.ts";
 import { layout } from "./layout.ts";
-import { type Sample, Sampler } from "./sampler.ts";
+import { Sampler } from "./sampler.ts";
 import { Screen } from "./screen.ts";
-import { type View, viewOf } from "./view.ts";
 
 interface TopOptions extends ClientOptions {
   /** Milliseconds. */

@@ -72,7 +72,7 @@ export function findingsOf(overview: Overview, nowMs: number): readonly Finding[
  * node refuses this command's connection but has just reported its health to its peers, it is up, and only its URL is
  * wrong.
  */
-function isUp({ answered, unreached }: Overview, { id, state, health: known }: Server): boolean {
+export function isUp({ answered, unreached }: Overview, { id, state, health: known }: Server): boolean {
   if (answered.has(id)) return true;
   const failure = unreached.find((node) => node.id === id);
   if (state === ServerState.SUSPECT) return failure === undefined;

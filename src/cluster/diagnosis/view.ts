@@ -1,13 +1,25 @@
 /**
- * The data that `tailrace top` shows, computed from two samples. `--json` prints it unchanged.
+ * The data that `tailrace top` and the console show, computed from two samples. `top --json` prints it unchanged.
  * @module
  */
 
-import { type Finding, findingsOf, observedState } from "../../cluster/diagnosis/findings.ts";
 import { type Server, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import type { GetActivityResponse as Activity } from "../../wire/gen/tailrace/v1/debug_pb.ts";
-import { lagReasonName, roleWords } from "../cluster/printer.ts";
-import type { Sample } from "./sampler.ts";
+import { type Finding, findingsOf, observedState } from "./findings.ts";
+import type { Overview } from "./overview.ts";
+import { lagReasonName, roleWords } from "./words.ts";
+
+export interface Sample {
+  /** Milliseconds since 1970. */
+  readonly atMs: number;
+  readonly overview: Overview;
+  /** Keyed by node id. */
+  readonly activities: ReadonlyMap<string, AskedActivity>;
+}
+
+export type AskedActivity =
+  | { readonly ok: true; readonly value: Activity }
+  | { readonly ok: false; readonly why: string };
 
 export interface View {
   readonly time: string;
@@ -40,6 +52,7 @@ export interface Usage {
   readonly uptimeMs: number;
   readonly residentBytes: number;
   readonly diskAvailableBytes: number | undefined;
+  readonly diskSizeBytes: number | undefined;
   readonly connections: number;
   readonly tails: number;
 }
@@ -51,6 +64,7 @@ export interface Rates {
   readonly appendedBytesPerS: number;
   readonly readRecordsPerS: number;
   readonly readBytesPerS: number;
+  readonly appendsPerS: number;
   /** Undefined if there were no appends. */
   readonly meanAppendMs: number | undefined;
   /** 100 means one fully used core. */
@@ -84,7 +98,7 @@ export interface LaggingConsumer {
 /** Maximum number of rows in each list. */
 const listedMax = 20;
 
-export function viewOf(sample: Sample, previous: Sample | undefined): View {
+export function viewOf(sample: Sample, previous: Pick<Sample, "activities"> | undefined): View {
   const { atMs, overview } = sample;
   const { id, leader, streams } = overview.cluster;
   const activities = [...sample.activities].flatMap(([node, asked]) => (asked.ok ? [{ node, ...asked.value }] : []));
@@ -120,7 +134,7 @@ function largest<Row>(rows: readonly Row[], rank: (row: Row) => [key: string, si
   return [...byKey.values()].slice(0, listedMax);
 }
 
-function nodeView(server: Server, sample: Sample, previous: Sample | undefined): NodeView {
+function nodeView(server: Server, sample: Sample, previous: Pick<Sample, "activities"> | undefined): NodeView {
   const { id, version } = server;
   const known = {
     id,
@@ -138,11 +152,12 @@ function nodeView(server: Server, sample: Sample, previous: Sample | undefined):
   return { ...known, usage: usageOf(asked.value), rates: before?.ok ? ratesOf(asked.value, before.value) : undefined };
 }
 
-function usageOf({ uptimeMs, residentBytes, diskAvailableBytes, connections, tails }: Activity): Usage {
+function usageOf({ uptimeMs, residentBytes, diskAvailableBytes, diskSizeBytes, connections, tails }: Activity): Usage {
   return {
     uptimeMs: Number(uptimeMs),
     residentBytes: Number(residentBytes),
     diskAvailableBytes: numberOf(diskAvailableBytes),
+    diskSizeBytes: numberOf(diskSizeBytes),
     connections,
     tails,
   };
@@ -167,6 +182,7 @@ function ratesOf(now: Activity, before: Activity): Rates | undefined {
     appendedBytesPerS: perS("appendedBytes"),
     readRecordsPerS: perS("readRecords"),
     readBytesPerS: perS("readBytes"),
+    appendsPerS: perS("timedAppends"),
     meanAppendMs: appends === 0 ? undefined : rounded(grown("appendMicros") / appends / 1000),
     cpuPercent: rounded(perS("cpuMicros") / 10_000),
   };

@@ -1,0 +1,44 @@
+/**
+ * The words for a node's role and lag, shared by the command line and the console.
+ * @module
+ */
+
+import { counted, formatDuration } from "../../base/units.ts";
+import { LagReason, type Server, ServerHealth, ServerRole } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import type { Overview } from "./overview.ts";
+
+export function roleWords(server: Server): string {
+  if (server.isLeader) return "leader";
+  if (server.isVoter) return "voter";
+  return server.role === ServerRole.VOTER ? "not a voter" : roleName(server);
+}
+
+const roleNames = new Map<ServerRole, string>([
+  [ServerRole.VOTER, "voter"],
+  [ServerRole.OBSERVER, "observer"],
+]);
+
+export function roleName({ role }: Server): string {
+  return roleNames.get(role) ?? "unknown";
+}
+
+export function lagReasonName(reason: LagReason): string {
+  if (reason === LagReason.NOT_FOLLOWING) return "not following";
+  return reason === LagReason.SLOW ? "slow" : "catching up";
+}
+
+export function lagWords(overview: Overview, server: Server): string {
+  const { lag } = server;
+  if (lag === undefined) return isLagUnknown(overview, server) ? "unknown" : "-";
+  const { stream, batches, ms, reason } = lag;
+  const amount = [
+    ...(batches === undefined ? [] : [counted(batches, "batch", "batches")]),
+    ...(ms === undefined || ms === 0n ? [] : [formatDuration(Number(ms))]),
+  ].join(", ");
+  return `${stream}:${amount === "" ? "" : ` ${amount}`} (${lagReasonName(reason)})`;
+}
+
+/** A node that is starting may not fetch yet, and only an observer itself knows which streams it doesn't fetch. */
+export function isLagUnknown({ answered }: Overview, { id, lag, role, health }: Server): boolean {
+  return lag === undefined && (health === ServerHealth.STARTING || (role === ServerRole.OBSERVER && !answered.has(id)));
+}

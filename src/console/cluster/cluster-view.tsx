@@ -1,6 +1,158 @@
+import "./cluster.css";
+import { CircleAlert, CircleCheck, Timer, TriangleAlert, Users } from "lucide-preact";
 import type { VNode } from "preact";
-import { Page } from "../ui/layout.tsx";
+import { counted, formatCount, formatRate } from "../../base/units.ts";
+import { type Finding, isUp } from "../../cluster/diagnosis/findings.ts";
+import type { LaggingConsumer, SlowStream } from "../../cluster/diagnosis/view.ts";
+import { href, route } from "../core/route.ts";
+import { useStore } from "../core/store.ts";
+import { Card, Figures, Page } from "../ui/layout.tsx";
+import { Empty, Loaded, Notice } from "../ui/notice.tsx";
+import { Table } from "../ui/table.tsx";
+import { None } from "../ui/values.tsx";
+import { type Measure, measured } from "./history.ts";
+import { NodePage } from "./node-page.tsx";
+import { StreamLink } from "./node-parts.tsx";
+import { Picture } from "./picture.tsx";
+import { formatMs, RateCharts } from "./rate-charts.tsx";
+import { type Snapshot, useSnapshot } from "./snapshot.ts";
+
+/** Limit for the rows of the slowest streams, and of the lagging consumers. */
+const rowsMax = 8;
 
 export function ClusterView(): VNode {
-  return <Page title="Cluster">{null}</Page>;
+  const { name } = useStore(route);
+  return name === "" ? <ClusterPage /> : <NodePage id={name} />;
+}
+
+function ClusterPage(): VNode {
+  const query = useSnapshot();
+  return (
+    <Page title="Cluster" actions={<code class="muted">{query.data?.view.cluster.id}</code>}>
+      <Loaded query={query}>
+        {(snapshot) => (
+          <>
+            <KeyFigures {...snapshot} />
+            <Picture {...snapshot} />
+            {snapshot.view.findings.length > 0 && <Findings findings={snapshot.view.findings} />}
+            <RateCharts points={snapshot.points} />
+            <div class="cluster-pairs">
+              <SlowStreams streams={snapshot.view.slowStreams.slice(0, rowsMax)} />
+              <LaggingConsumers consumers={snapshot.view.laggingConsumers.slice(0, rowsMax)} />
+            </div>
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}
+
+function KeyFigures({ overview, view, points }: Snapshot): VNode {
+  const latest = (measure: Measure, format: (value: number) => string) => {
+    const value = measured(points.at(-1), measure);
+    return value === undefined ? <None /> : format(value);
+  };
+  const { servers } = overview;
+  return (
+    <Figures
+      facts={{
+        Health: <Health findings={view.findings} />,
+        "Nodes up": (
+          <>
+            {servers.filter((server) => isUp(overview, server)).length} <small>of {servers.length}</small>
+          </>
+        ),
+        Streams: formatCount(view.cluster.streams),
+        "Records/s in": latest("appendedRecordsPerS", formatRate),
+        "Records/s out": latest("readRecordsPerS", formatRate),
+        "Append latency": latest("meanAppendMs", formatMs),
+      }}
+    />
+  );
+}
+
+function Health({ findings }: { readonly findings: readonly Finding[] }): VNode {
+  const problems = findings.filter(({ severity }) => severity === "problem").length;
+  const [tone, Icon, text] =
+    problems > 0
+      ? ["bad", CircleAlert, counted(problems, "problem")]
+      : findings.length > 0
+        ? ["warning", TriangleAlert, counted(findings.length, "warning")]
+        : ["good", CircleCheck, "Healthy"];
+  return (
+    <span class={`cluster-health ${tone}`} role="status">
+      <Icon size={18} />
+      {text}
+    </span>
+  );
+}
+
+function Findings({ findings }: { readonly findings: readonly Finding[] }): VNode {
+  return (
+    <Card title="Findings" actions={<code class="muted">tailrace cluster status</code>}>
+      <ul class="cluster-findings">
+        {findings.map(({ severity, what, todo }, at) => (
+          // The text contains durations, so it would be another key at each poll.
+          <li key={at}>
+            <Notice
+              tone={severity === "problem" ? "bad" : "warning"}
+              title={`${severity === "problem" ? "Problem" : "Warning"}: ${what}`}
+            >
+              {todo}
+            </Notice>
+          </li>
+        ))}
+      </ul>
+    </Card>
+  );
+}
+
+function SlowStreams({ streams }: { readonly streams: readonly SlowStream[] }): VNode {
+  return (
+    <Card title="Slowest streams" description="The longest append in the last 10 to 20 seconds" isFlush>
+      {streams.length === 0 ? (
+        <Empty icon={Timer} title="No recent appends" />
+      ) : (
+        <Table
+          label="Slowest streams"
+          rows={streams}
+          keyOf={({ stream }) => stream}
+          columns={[
+            { title: "Stream", kind: "main", cell: ({ stream }) => <StreamLink stream={stream} /> },
+            { title: "At node", isOptional: true, cell: ({ node }) => <a href={href("cluster", node)}>{node}</a> },
+            { title: "Longest", kind: "number", cell: ({ longestAppendMs }) => formatMs(longestAppendMs) },
+          ]}
+        />
+      )}
+    </Card>
+  );
+}
+
+function LaggingConsumers({ consumers }: { readonly consumers: readonly LaggingConsumer[] }): VNode {
+  return (
+    <Card title="Lagging consumers" description="The cursors and groups with the largest lag, in records" isFlush>
+      {consumers.length === 0 ? (
+        <Empty icon={Users} title="No consumer lags" />
+      ) : (
+        <Table
+          label="Lagging consumers"
+          rows={consumers}
+          keyOf={({ stream, kind, name }) => `${stream} ${kind} ${name}`}
+          columns={[
+            {
+              title: "Consumer",
+              kind: "main",
+              cell: ({ stream, name }) => (
+                <>
+                  <StreamLink stream={stream} tab="consumers" text={name} /> <span class="muted">on {stream}</span>
+                </>
+              ),
+            },
+            { title: "Kind", isOptional: true, cell: ({ kind }) => kind },
+            { title: "Lag", kind: "number", cell: ({ records }) => formatCount(records) },
+          ]}
+        />
+      )}
+    </Card>
+  );
 }

@@ -1,0 +1,82 @@
+/**
+ * Displays that the picture and a node's page share.
+ * @module
+ */
+import { CircleCheck, CircleHelp, CircleX, Crown, Eye, type LucideIcon, Server, TriangleAlert } from "lucide-preact";
+import type { VNode } from "preact";
+import { isUp } from "../../cluster/diagnosis/findings.ts";
+import type { Overview } from "../../cluster/diagnosis/overview.ts";
+import type { Usage } from "../../cluster/diagnosis/view.ts";
+import { ServerHealth, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import { useMay } from "../core/caller.ts";
+import { href } from "../core/route.ts";
+import type { Tone } from "../ui/notice.tsx";
+import { Badge } from "../ui/values.tsx";
+import type { ClusterNode } from "./snapshot.ts";
+
+export interface Condition {
+  readonly tone: Tone;
+  readonly icon: LucideIcon;
+  readonly text: string;
+}
+
+const healthWords: Partial<Record<ServerHealth, string>> = {
+  [ServerHealth.DEGRADED]: "degraded",
+  [ServerHealth.STARTING]: "starting",
+  [ServerHealth.STOPPING]: "stopping",
+};
+
+/** Combines a node's gossip state, its health, and whether it answered. */
+export function conditionOf(overview: Overview, { server, state }: ClusterNode): Condition {
+  // A node that can't be reached is "no answer" to `cluster status` until it is dead. The picture shows each step.
+  if (server.state === ServerState.SUSPECT) return { tone: "warning", icon: CircleHelp, text: "suspect" };
+  if (!isUp(overview, server)) return { tone: "bad", icon: CircleX, text: state };
+  const trouble = healthWords[server.health] ?? (overview.answered.has(server.id) ? undefined : "no answer");
+  if (trouble === undefined && server.state === ServerState.ALIVE)
+    return { tone: "good", icon: CircleCheck, text: state };
+  return { tone: "warning", icon: TriangleAlert, text: trouble ?? state };
+}
+
+export function ConditionBadge({ tone, icon: Icon, text }: Condition): VNode {
+  return (
+    <Badge tone={tone}>
+      <Icon size={12} />
+      {text}
+    </Badge>
+  );
+}
+
+export function RoleIcon({ role }: { readonly role: string }): VNode {
+  const Icon = role === "leader" ? Crown : role === "observer" ? Eye : Server;
+  return <Icon size={16} />;
+}
+
+export interface DiskUse {
+  /** The part of the volume that appends can't use, from 0 to 1. */
+  readonly share: number;
+  readonly tone: Tone | undefined;
+}
+
+const diskWarningShare = 0.8;
+const diskProblemShare = 0.95;
+
+/** Undefined if the node didn't answer, or is too old to report the size of its volume. */
+export function diskUseOf(usage: Usage | undefined): DiskUse | undefined {
+  if (usage?.diskAvailableBytes === undefined || !usage.diskSizeBytes) return undefined;
+  const share = 1 - usage.diskAvailableBytes / usage.diskSizeBytes;
+  return { share, tone: share >= diskProblemShare ? "bad" : share >= diskWarningShare ? "warning" : undefined };
+}
+
+export interface StreamLinkProps {
+  readonly stream: string;
+  readonly tab?: "consumers";
+  /** Default: the stream's name. */
+  readonly text?: string;
+}
+
+/** Plain text for a caller who may observe the cluster, but not open that page. */
+export function StreamLink({ stream, tab, text = stream }: StreamLinkProps): VNode {
+  const may = useMay();
+  const isOffered = !stream.startsWith("_") && may(tab === undefined ? "view" : "read", stream);
+  return isOffered ? <a href={href("streams", stream, { tab })}>{text}</a> : <span>{text}</span>;
+}

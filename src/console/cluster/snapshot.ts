@@ -1,0 +1,66 @@
+/**
+ * Polls the reports of all nodes. The history belongs to the page, so it outlasts the view.
+ * @module
+ */
+import { assembleReports, namesMax, type Overview } from "../../cluster/diagnosis/overview.ts";
+import type { AskedActivity, NodeView, View } from "../../cluster/diagnosis/view.ts";
+import type { Server } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import type { GetNodeReportsResponse, NodeReport } from "../../wire/gen/tailrace/v1/debug_pb.ts";
+import { toMicros } from "../../wire/timestamp.ts";
+import { api } from "../core/api.ts";
+import { type Call, liveMs, type Query, useQuery } from "../core/query.ts";
+import { History, type Point } from "./history.ts";
+
+export interface Snapshot {
+  readonly overview: Overview;
+  readonly view: View;
+  /** Ordered by id. */
+  readonly nodes: readonly ClusterNode[];
+  readonly points: readonly Point[];
+}
+
+export interface ClusterNode extends NodeView {
+  readonly server: Server;
+}
+
+/** Limit for the listed streams that a node leads. */
+export const shownNamesMax = 50;
+/** A view that appears reuses a younger snapshot, because a rate over a shorter time is mostly noise. */
+const sampleMinMs = 1_000;
+
+const history = new History();
+let latest: { readonly atMs: number; readonly snapshot: Snapshot } | undefined;
+let wantsAllNames = false;
+
+export function useSnapshot(): Query<Snapshot> {
+  return useQuery(loadSnapshot, [], { everyMs: liveMs });
+}
+
+async function loadSnapshot(call: Call): Promise<Snapshot> {
+  if (latest !== undefined && performance.now() - latest.atMs < sampleMinMs) return latest.snapshot;
+  const { reports, now } = await loadReports(call);
+  const overview = assembleReports(reports);
+  // The times of the nodes' states are by the called node's clock.
+  const atMs = now === undefined ? Date.now() : toMicros(now, "now") / 1000;
+  const activities = new Map(reports.map((report) => [report.nodeId, activityIn(report)]));
+  const view = history.add({ atMs, overview, activities }, Date.now());
+  const nodes = view.nodes.flatMap((node) =>
+    overview.servers.filter(({ id }) => id === node.id).map((server) => ({ ...node, server })),
+  );
+  latest = { atMs: performance.now(), snapshot: { overview, view, nodes, points: history.points } };
+  return latest.snapshot;
+}
+
+/** Long lists of names make large responses. The findings need them only while streams lack a leader or replicas. */
+async function loadReports(call: Call): Promise<GetNodeReportsResponse> {
+  const hasAllNames = wantsAllNames;
+  const response = await api.debug.getNodeReports({ namesMax: hasAllNames ? namesMax : shownNamesMax }, call);
+  wantsAllNames = response.reports.some(
+    ({ status }) => status?.cluster?.leaderless || status?.cluster?.underReplicated,
+  );
+  return wantsAllNames && !hasAllNames ? await loadReports(call) : response;
+}
+
+function activityIn({ activity, failure }: NodeReport): AskedActivity {
+  return activity === undefined ? { ok: false, why: failure } : { ok: true, value: activity };
+}

@@ -159,11 +159,11 @@ class ViewedNode {
         if (!leads()) throw new NotLeaderError(0, null);
         catalogue.policy = policy;
       },
+      nodesOf: () => [],
     };
     this.cluster = new LocalView({
       driver,
       streams,
-        nodesOf: () => [],
       nodes,
       clock: systemClock,
       leadersChosen: () => {},

@@ -2,6 +2,7 @@
  * Light or dark: as the system says, until the user chooses the other one.
  * @module
  */
+import { withStorage } from "./storage.ts";
 import { Store } from "./store.ts";
 
 export type Theme = "light" | "dark";
@@ -31,13 +32,4 @@ function apply(value: Theme): void {
 function chosenTheme(): Theme | undefined {
   const stored = withStorage((storage) => storage.getItem(storageKey));
   return stored === "light" || stored === "dark" ? stored : undefined;
-}
-
-/** Browsers that block cookies throw on any use of the storage. */
-function withStorage<T>(use: (storage: Storage) => T): T | undefined {
-  try {
-    return use(localStorage);
-  } catch {
-    return undefined;
-  }
 }

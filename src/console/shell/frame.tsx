@@ -7,6 +7,7 @@ import { useStore } from "../core/store.ts";
 import { theme, toggleTheme } from "../core/theme.ts";
 import { Button } from "../ui/button.tsx";
 import { Toasts } from "../ui/toast.tsx";
+import { keepFocus } from "./keep-focus.ts";
 import "./frame.css";
 
 export interface FrameProps {
@@ -32,6 +33,7 @@ export function Frame({ links, children }: FrameProps): VNode {
     addEventListener("keydown", focusSearch);
     return () => removeEventListener("keydown", focusSearch);
   }, []);
+  useEffect(() => (main.current ? keepFocus(main.current) : undefined), []);
   return (
     <div class="frame">
       <header class="sidebar">

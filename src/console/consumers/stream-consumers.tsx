@@ -1,7 +1,7 @@
 import type { VNode } from "preact";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
-import { Card } from "../ui/layout.tsx";
+import { ConsumerLists } from "./consumer-lists.tsx";
 
 export function StreamConsumers({ stream }: { readonly stream: Stream }): VNode {
-  return <Card>{stream.name}</Card>;
+  return <ConsumerLists stream={stream.name} />;
 }

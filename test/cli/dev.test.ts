@@ -16,6 +16,7 @@ test("a node that is killed restarts, and SIGTERM stops all nodes", { timeout },
   const data = path.join(folder, "killed");
   const cluster = await startDev({ data, nodes: 3 });
   assert.equal(cluster.urls.length, 3);
+  assert.ok(cluster.output().includes(`\nOpen the console: ${cluster.urls[2]}/console/\n`));
   const pids = ["n1", "n2", "n3"].map((name) => pidOf(data, name));
   process.kill(pids[1] ?? 0, "SIGKILL");
   await until(() => cluster.output().includes("n2 | The process ended by SIGKILL. Restarting it in 1 s"));

@@ -113,10 +113,12 @@ describe("the console's streams", ifChromium, () => {
   test("markup in URLs, searches, content types and fence tokens stays text", options, async () => {
     const name = `long/${"x".repeat(250)}`;
     const contentType = `text/plain; a=${markup}`;
-    await client.services.streams.createStream({ name, settings: { contentType } });
+    await client.services.streams.createStream({ name: "origin", settings: { contentType } });
+    await client.services.streams.forkStream({ name, source: "origin" });
     await client.services.log.fence({ stream: name, token: utf8(markup.slice(0, 64)) });
     await open(`/${name}?tab=settings`, async (page) => {
       await page.getByText(contentType).waitFor();
+      await link(page, "origin").waitFor();
       await page.getByText(markup.slice(0, 64), { exact: true }).waitFor();
       await checkLooks(page, "stream-long-name");
       await (await openDialog(page, "Unfence")).getByText(markup.slice(0, 64)).waitFor();
@@ -145,7 +147,7 @@ describe("the console's streams", ifChromium, () => {
         await page.keyboard.type(text);
       }
       await page.keyboard.press("Enter");
-      await dialog.getByText('Retention by age: "7" is not valid. Give a duration from 1 second').waitFor();
+      await dialog.getByText('Retention by age: "7" is not valid. Give a duration with its unit').waitFor();
       await checkLooks(page, "streams-create");
       await dialog.getByLabel("Retention by age").fill("7 days");
       await page.keyboard.press("Enter");
@@ -181,7 +183,7 @@ describe("the console's streams", ifChromium, () => {
       const appendedMs = Number((await get(name)).lastAppendTime?.seconds) * 1_000;
       await until(() => Date.now() > appendedMs + 2_000);
       await dialog.getByLabel("Retention by age").fill("1s");
-      await dialog.getByText("Up to 40 records (offsets 0 to 39;").waitFor();
+      await dialog.getByText("up to 40 records (offsets 0 to 39;").waitFor();
       await dialog.getByText("Not yet processed by: 1 cursor (billing).").waitFor();
       await checkLooks(page, "stream-configure");
       await button(dialog, "Save settings").click();
@@ -361,10 +363,11 @@ describe("the console's streams", ifChromium, () => {
       const holder = Number(leader.slice(1));
       await withConsole(browser, `${nodes.url((holder + 1) % 3)}/console/`, async (page) => {
         const shown = async () => (await rowsOf(page, "Streams"))[0]?.filter((_, at) => [1, 2, 7].includes(at));
-        await expectSoon(shown, ["Open", "1", `1 led by ${leader}`]);
+        await expectSoon(shown, ["Open", "1", "1"]);
         await page.getByText(/^3 led by n\d$/).waitFor();
+        await checkLooks(page, "streams-cluster");
         await nodes.running[holder]?.end("SIGKILL");
-        await expectSoon(shown, ["Unavailable", "–", "1 no leader"]);
+        await expectSoon(shown, ["Unavailable", "–", "1"]);
         await link(page, "single").click();
         await page.getByText(`Its replicas are on ${leader}.`).waitFor();
         await checkLooks(page, "stream-unavailable");

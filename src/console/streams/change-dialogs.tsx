@@ -123,7 +123,7 @@ export function DeleteDialog({ stream, onClose }: ChangeProps): VNode {
     toast(`Deleted ${name}.`);
     navigate(href("streams"));
   }
-  const loss = `This deletes the stream with ${recordsBelow(stream, highWatermark)} for good`;
+  const loss = `This deletes the stream for good, with ${recordsBelow(stream, highWatermark)}`;
   return (
     <FormDialog title={`Delete ${name}?`} submit="Delete stream" isDangerous onSubmit={send} onClose={onClose}>
       <Notice tone="bad" title={loss}>

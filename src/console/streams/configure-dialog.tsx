@@ -13,7 +13,7 @@ import { toast } from "../ui/toast.tsx";
 import type { ChangeProps } from "./change-dialogs.tsx";
 import { AffectedConsumers, recordsBelow, useConsumers } from "./losses.tsx";
 import { SettingFields, shownRows } from "./setting-fields.tsx";
-import { formatSetting, parseSettings, type SettingTexts } from "./setting-text.ts";
+import { formatSetting, parseSettings, type SettingTexts, unsetText } from "./setting-text.ts";
 import { recordCount } from "./stream-values.tsx";
 
 const rows = shownRows.filter(({ setting }) => setting.canChange);
@@ -52,7 +52,7 @@ export function ConfigureDialog({ stream, onClose }: ChangeProps): VNode {
       onSubmit={save}
       onClose={onClose}
     >
-      <SettingFields rows={rows} texts={texts} placeholder="none" onChange={setTexts} />
+      <SettingFields rows={rows} texts={texts} placeholderOf={unsetText} onChange={setTexts} />
       {isLower && (
         <>
           <RetentionLoss stream={stream} {...lower} />
@@ -99,7 +99,7 @@ function RetentionLoss({ stream, retentionAgeS, retentionBytes }: Retention & { 
   const isLoss = end > stream.logStart;
   function now(): string {
     if (endByAge === undefined) return error ? "The records that it deletes can't be counted now." : "Counting…";
-    return isLoss ? `Up to ${recordsBelow(stream, end)} are beyond it now.` : "No record is beyond it yet.";
+    return isLoss ? `Beyond it now: up to ${recordsBelow(stream, end)}.` : "No record is beyond it yet.";
   }
   return (
     <Notice tone="warning" title="A lower retention deletes records for good">

@@ -47,7 +47,7 @@ function CreateDialog({ proposed, onClose }: { readonly proposed: string; readon
     toast(`Created ${name}.`);
     if (may("view", name)) navigate(href("streams", name));
   }
-  const fields = { texts, placeholder: "default", onChange: setTexts };
+  const fields = { texts, placeholderOf: () => "default", onChange: setTexts };
   return (
     <FormDialog title="Create a stream" submit="Create stream" isWide onSubmit={create} onClose={onClose}>
       <Field

@@ -29,10 +29,11 @@ export function grpcurlCommand({ url, stream, credential, hasOwnAuthority }: Tar
   const isSecure = protocol === "https:";
   const request = JSON.stringify({ stream, records: [{ value: btoa("Hello from grpcurl") }] });
   return shellLines([
-    `grpcurl ${isSecure ? "" : "-plaintext "}-d ${shellWord(request)}`,
+    isSecure ? "grpcurl" : "grpcurl -plaintext",
     hasOwnAuthority && "-cacert ca.crt",
     credential === "certificate" && "-cert client.crt -key client.key",
     credential === "token" && tokenHeader,
+    `-d ${shellWord(request)}`,
     `${shellWord(`${hostname}:${port || (isSecure ? 443 : 80)}`)} tailrace.v1.LogService/Append`,
   ]);
 }

@@ -2,7 +2,7 @@
  * The guide of an empty node: how to append a record, and that record as it arrives.
  * @module
  */
-import { ArrowRight, Radio } from "lucide-preact";
+import { Radio } from "lucide-preact";
 import type { ComponentChildren, VNode } from "preact";
 import { useState } from "preact/hooks";
 import { isSystemName } from "../../model/stream-name.ts";
@@ -15,7 +15,6 @@ import { type Call, useQuery } from "../core/query.ts";
 import { href } from "../core/route.ts";
 import { useStore } from "../core/store.ts";
 import { Preview } from "../records/preview.tsx";
-import { Button } from "../ui/button.tsx";
 import { Checkbox } from "../ui/field.tsx";
 import { Card } from "../ui/layout.tsx";
 import { Empty, Loaded } from "../ui/notice.tsx";
@@ -100,15 +99,9 @@ function Arrivals(): VNode {
   return (
     <div aria-live="polite">
       <Card
-        {...(name && { title: "Your record has arrived", description: name })}
+        {...(name && { title: "Your record has arrived" })}
+        description={<a href={href("streams", name)}>Open the stream {name}</a>}
         isFlush
-        actions={
-          name && (
-            <Button isSmall icon={ArrowRight} href={href("streams", name)}>
-              Open the stream
-            </Button>
-          )
-        }
       >
         <Loaded query={query}>
           {(arrived) =>

@@ -1,5 +1,5 @@
 import type { VNode } from "preact";
-import { type SettingRow, settingRows } from "../../model/stream-settings.ts";
+import { type Setting, type SettingRow, settingRows } from "../../model/stream-settings.ts";
 import { Field } from "../ui/field.tsx";
 import { type SettingTexts, settingWords } from "./setting-text.ts";
 
@@ -13,18 +13,18 @@ export interface SettingFieldsProps {
   readonly rows: readonly SettingRow[];
   readonly texts: SettingTexts;
   /** The meaning of an empty field. */
-  readonly placeholder: string;
+  readonly placeholderOf: (setting: Setting) => string;
   readonly onChange: (texts: SettingTexts) => void;
 }
 
-export function SettingFields({ rows, texts, placeholder, onChange }: SettingFieldsProps): VNode {
+export function SettingFields({ rows, texts, placeholderOf, onChange }: SettingFieldsProps): VNode {
   return (
     <div class="streams-fields">
-      {rows.map(({ name }) => (
+      {rows.map(({ name, setting }) => (
         <Field
           key={name}
           {...settingWords[name]}
-          placeholder={placeholder}
+          placeholder={placeholderOf(setting)}
           value={texts[name] ?? ""}
           onChange={(text) => onChange({ ...texts, [name]: text })}
         />

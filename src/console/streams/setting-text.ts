@@ -19,15 +19,15 @@ export type SettingTexts = Partial<Readonly<Record<SettingName, string>>>;
 /** In the order in which the console shows the settings. */
 export const settingWords: Readonly<Record<SettingName, { readonly label: string; readonly hint: string }>> = {
   contentType: { label: "Content type", hint: "With application/json, values must be JSON." },
-  replicationFactor: { label: "Replication factor", hint: "1 to 7 replicas." },
-  retentionAgeS: { label: "Retention by age", hint: "Older records are deleted. 12h, 7 days, none." },
-  retentionBytes: { label: "Retention by size", hint: "At least this much is kept. 1.5 GB, none." },
-  expiresAt: { label: "Expiry time", hint: "Deletes the stream. 2030-01-31 12:00, or +2h." },
-  idleTtlS: { label: "Idle lifetime", hint: "Deletes the stream if unused this long. 30m." },
-  recordMaxBytes: { label: "Largest record", hint: "Up to the node's limit. 64 KiB, none." },
-  batchMaxBytes: { label: "Largest batch", hint: "Up to the node's limit. 1 MiB, none." },
-  segmentMaxBytes: { label: "Segment size", hint: "Retention deletes whole segments. 64 MiB." },
-  segmentMaxAgeS: { label: "Segment age", hint: "A new segment begins after this time. 1 day." },
+  replicationFactor: { label: "Replication factor", hint: "1 to 7 replicas. The default is usually 3." },
+  retentionAgeS: { label: "Retention by age", hint: "Older records are deleted (12h, 7 days, none)." },
+  retentionBytes: { label: "Retention by size", hint: "At least this much is kept (1.5 GB, 500 MiB, none)." },
+  expiresAt: { label: "Expiry time", hint: "Deletes the stream then (2030-01-31 12:00, +2h)." },
+  idleTtlS: { label: "Idle lifetime", hint: "Deletes the stream if unused this long (30 min)." },
+  recordMaxBytes: { label: "Largest record", hint: "Up to the node's limit (64 KiB)." },
+  batchMaxBytes: { label: "Largest batch", hint: "Up to the node's limit (1 MiB)." },
+  segmentMaxBytes: { label: "Segment size", hint: "Retention deletes whole segments (64 MiB)." },
+  segmentMaxAgeS: { label: "Segment age", hint: "A new segment begins after this time (1 day)." },
 };
 
 /** The settings that have a text. @throws {Error} A text is invalid. The message names its field. */
@@ -42,14 +42,21 @@ export function parseSettings(texts: SettingTexts): Partial<StreamSettings> {
   return Object.fromEntries(given);
 }
 
-/** The exact value, in a form that `parseSettings` accepts. */
+/** The exact value, in a form that `parseSettings` accepts. Empty if the setting is not set. */
 export function formatSetting({ type }: Setting, value: SettingValue): string {
-  if (value === 0 || value === "") return "none";
+  if (value === 0 || value === "") return "";
   if (typeof value === "string" || type === "count") return String(value);
   if (type === "instant") return localTime(new Date(value / 1_000));
   const units = type === "size" ? sizeUnits : timeUnits;
   const [unit = "", scale = 1] = Object.entries(units).find(([, each]) => value % each === 0) ?? [];
   return type === "size" ? `${formatCount(value / scale)} ${unit}` : counted(value / scale, unit);
+}
+
+/** The meaning of a setting that is not set. */
+export function unsetText(setting: Setting): string {
+  const zero = "zero" in setting ? setting.zero : undefined;
+  // "Retention: none" could mean that nothing is kept.
+  return (zero?.shown === "none" ? zero.means : zero?.shown) ?? "none";
 }
 
 const sizeUnits = { TiB: 2 ** 40, TB: 1e12, GiB: 2 ** 30, GB: 1e9, MiB: 2 ** 20, MB: 1e6, KiB: 1024, kB: 1e3, B: 1 };
@@ -86,7 +93,7 @@ function parseNumber(type: NumberSetting["type"], text: string): number | undefi
 function expectedOf(setting: Setting): string {
   if (setting.type === "text" || setting.type === "instant") return "a time such as 2030-01-31 12:00, or +2h from now";
   const { type, min, max, zero } = setting;
-  const kind = { size: "a size", time: "a duration", count: "a number" }[type];
+  const kind = { size: "a size", time: "a duration with its unit,", count: "a number" }[type];
   const upTo = typeof max === "number" ? formatSetting(setting, max) : "the node's limit";
   return `${kind} from ${formatSetting(setting, min)} to ${upTo}${zero ? ', or "none"' : ""}`;
 }

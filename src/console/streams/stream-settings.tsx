@@ -21,7 +21,7 @@ import {
 import { ConfigureDialog, settingsOf } from "./configure-dialog.tsx";
 import { useKeptFocus } from "./kept-focus.ts";
 import { shownRows } from "./setting-fields.tsx";
-import { formatSetting, settingWords } from "./setting-text.ts";
+import { formatSetting, settingWords, unsetText } from "./setting-text.ts";
 import { FenceToken, recordCount } from "./stream-values.tsx";
 
 type ChangeDialog = FunctionComponent<ChangeProps>;
@@ -38,7 +38,11 @@ export function StreamSettings({ stream }: { readonly stream: Stream }): VNode {
   const canWrite = isSound && isOwn && !stream.closed && may("append", name);
   const canDelete = isOwn && may("delete", name);
   const changes = [
-    canWrite && { verb: "Fence", Dialog: FenceDialog, text: "Reject all writers but those with a token." },
+    canWrite && {
+      verb: "Fence",
+      Dialog: FenceDialog,
+      text: "Accept only the writers that send a token of your choice.",
+    },
     canWrite &&
       stream.fence.length > 0 && { verb: "Unfence", Dialog: UnfenceDialog, text: "Accept writers without a token." },
     canWrite && { verb: "Close", Dialog: CloseDialog, text: "Keep the records, and accept no more." },
@@ -115,8 +119,8 @@ function Details({ stream }: { readonly stream: Stream }): VNode {
 function Settings({ stream }: { readonly stream: Stream }): VNode {
   const settings = settingsOf(stream);
   const facts = shownRows.map(({ name, setting }) => {
-    const unset = <span class="muted">{("zero" in setting && setting.zero?.shown) || "none"}</span>;
-    return [settingWords[name].label, settings[name] ? formatSetting(setting, settings[name]) : unset];
+    const unset = <span class="muted">{unsetText(setting)}</span>;
+    return [settingWords[name].label, formatSetting(setting, settings[name]) || unset];
   });
   return <Facts facts={Object.fromEntries(facts)} />;
 }

@@ -31,7 +31,7 @@ export function StateBadge({ stream }: { readonly stream: Pick<Stream, "state" |
 
 export function Rate({ sample }: { readonly sample: Sample | undefined }): VNode {
   if (sample?.perS === undefined) return <None />;
-  return <span class={sample.perS === 0 ? "streams-rate muted" : "streams-rate"}>{formatRate(sample.perS)}/s</span>;
+  return <span class={sample.perS === 0 ? "muted" : undefined}>{formatRate(sample.perS)}/s</span>;
 }
 
 export function Expiry({ stream: { keptUntil, settings } }: { readonly stream: Stream }): VNode {
@@ -48,13 +48,14 @@ export function FenceToken({ fence }: Pick<Stream, "fence">): VNode {
   return <code>{visible(textOf(fence))}</code>;
 }
 
-/** The number of voters, and the leader. */
+/** The number of voters, and which of several leads. */
 export function Replicas({ stream: { replicas } }: { readonly stream: Stream }): VNode {
   if (replicas === undefined || replicas.voters.length === 0) return <None />;
+  const { voters, leader } = replicas;
   return (
-    <span class="streams-replicas" title={`Voters: ${replicas.voters.join(", ")}`}>
-      {replicas.voters.length}{" "}
-      <small class="muted">{replicas.leader ? `led by ${replicas.leader}` : "no leader"}</small>
+    <span class="streams-replicas" title={`Voters: ${voters.join(", ")}`}>
+      {voters.length}
+      {voters.length > 1 && <small class="muted"> {leader ? `led by ${leader}` : "no leader"}</small>}
     </span>
   );
 }

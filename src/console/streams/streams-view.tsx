@@ -109,7 +109,9 @@ function Listing({ tree, place, asked }: { readonly tree: Tree; readonly place: 
     earlierPages.set(`${tree.prefix} ${nextPageToken}`, pageToken);
   }, [tree.prefix, pageToken, nextPageToken]);
   const previous = earlierPages.get(`${tree.prefix} ${pageToken}`);
-  useEffect(() => scrollTo(0, 0), [place.prefix, pageToken]);
+  useEffect(() => {
+    scrollTo(0, 0);
+  }, [place.prefix, pageToken]);
 
   function setOpen(prefix: string, isOpen: boolean): void {
     const others = asked.open.filter((each) => !each.startsWith(prefix));

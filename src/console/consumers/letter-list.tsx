@@ -2,11 +2,13 @@
  * The table of a group's dead letters, the newest first.
  * @module
  */
+import { Code } from "@connectrpc/connect";
 import { ChevronRight, ChevronsLeft, MailCheck, Undo2 } from "lucide-preact";
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { present } from "../../base/assert.ts";
 import { formatCount } from "../../base/units.ts";
+import { RequestError } from "../../client/errors.ts";
 import type { Group } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { api } from "../core/api.ts";
@@ -136,7 +138,10 @@ export function LetterList({ group }: { readonly group: Group }): VNode {
 }
 
 async function load(group: Group, before: string, previous: Listing | undefined, call: Call): Promise<Listing> {
-  if (!/^\d*$/.test(before)) throw new Error(`Cannot list the dead letters before "${before}": that is not an offset.`);
+  if (!/^\d*$/.test(before)) {
+    const message = `Cannot list the dead letters before "${before}": that is not an offset.`;
+    throw new RequestError("refused", Code.InvalidArgument, message);
+  }
   const get = async (name: string) => present((await api.streams.getStream({ name }, call)).stream, "a stream");
   const [stream, deadLetters] = await Promise.all([get(group.stream), get(group.deadLetterStream)]);
   const route = { group: group.name, stream, deadLetters };

@@ -1,4 +1,3 @@
-import { Code } from "@connectrpc/connect";
 import { Compass, KeyRound, Layers, type LucideIcon, Network, Users } from "lucide-preact";
 import type { ComponentChildren, FunctionComponent, VNode } from "preact";
 import { useErrorBoundary } from "preact/hooks";
@@ -10,7 +9,7 @@ import { href, route } from "./core/route.ts";
 import { useStore } from "./core/store.ts";
 import { Frame } from "./shell/frame.tsx";
 import { sessionError } from "./shell/session.ts";
-import { SignIn } from "./shell/sign-in.tsx";
+import { SignIn, useNeedsSignIn } from "./shell/sign-in.tsx";
 import { StreamsView } from "./streams/streams-view.tsx";
 import { Card, Page } from "./ui/layout.tsx";
 import { Empty, Loaded, Notice } from "./ui/notice.tsx";
@@ -36,9 +35,7 @@ export function App(): VNode {
   const signedIn = useStore(caller);
   const error = useStore(sessionError);
   const may = useMay();
-  const isRejected = error?.code === Code.Unauthenticated || error?.code === Code.PermissionDenied;
-  const hasNoRights = signedIn?.subject === "anonymous" && signedIn.permissions.length === 0;
-  if (isRejected || hasNoRights) {
+  if (useNeedsSignIn()) {
     return (
       <Frame links={[]}>
         <SignIn />

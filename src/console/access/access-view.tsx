@@ -1,6 +1,81 @@
+import { Compass, LogIn, LogOut } from "lucide-preact";
 import type { VNode } from "preact";
-import { Page } from "../ui/layout.tsx";
+import { useState } from "preact/hooks";
+import type { GetCallerResponse } from "../../wire/gen/tailrace/v1/access_pb.ts";
+import { useAction } from "../core/action.ts";
+import { caller, useMay } from "../core/caller.ts";
+import { href, route } from "../core/route.ts";
+import { useStore } from "../core/store.ts";
+import { hasToken, signIn, signOut } from "../shell/session.ts";
+import { TokenField } from "../shell/sign-in.tsx";
+import { Button } from "../ui/button.tsx";
+import { FormDialog } from "../ui/dialog.tsx";
+import { Card, Page, Tabs } from "../ui/layout.tsx";
+import { Empty } from "../ui/notice.tsx";
+import { toast } from "../ui/toast.tsx";
+import { CheckAccess } from "./check-access.tsx";
+import { Identity } from "./identity.tsx";
+import { Policy } from "./policy.tsx";
+import { Tokens } from "./tokens.tsx";
+import "./access.css";
 
-export function AccessView(): VNode {
-  return <Page title="Access">{null}</Page>;
+export function AccessView(): VNode | null {
+  const { name } = useStore(route);
+  const current = useStore(caller);
+  const mayAdminister = useMay()("administer");
+  if (current === undefined) return null;
+  const hasTokens = current.subject !== "anonymous" && (mayAdminister || !current.subject.startsWith("token:"));
+  const tabs = [
+    { tab: "", text: "You", isOffered: true, content: <Identity caller={current} /> },
+    { tab: "tokens", text: "Tokens", isOffered: hasTokens, content: <Tokens caller={current} /> },
+    { tab: "policy", text: "Policy", isOffered: mayAdminister, content: <Policy /> },
+    { tab: "check", text: "Check access", isOffered: mayAdminister, content: <CheckAccess /> },
+  ].filter(({ isOffered }) => isOffered);
+  return (
+    <Page title="Access" actions={<SessionButton caller={current} />}>
+      <Tabs
+        label="Access"
+        tabs={tabs.map(({ tab, text }) => ({ text, href: href("access", tab), isCurrent: tab === name }))}
+      />
+      {tabs.find(({ tab }) => tab === name)?.content ?? (
+        <Card isFlush>
+          <Empty icon={Compass} title="This page doesn't exist, or needs a permission that you lack">
+            <a href={href("access")}>See what you may do</a>
+          </Empty>
+        </Card>
+      )}
+    </Page>
+  );
+}
+
+function SessionButton({ caller: current }: { readonly caller: GetCallerResponse }): VNode | null {
+  const [token, setToken] = useState<string>();
+  const action = useAction();
+  if (hasToken(current)) {
+    const leave = () => action.run((call) => signOut(call).catch((error: Error) => toast(error.message)));
+    return (
+      <Button icon={LogOut} onClick={leave}>
+        Sign out
+      </Button>
+    );
+  }
+  if (!current.acceptsTokens) return null;
+  return (
+    <>
+      <Button icon={LogIn} onClick={() => setToken("")}>
+        Sign in with a token
+      </Button>
+      {token !== undefined && (
+        <FormDialog
+          title="Sign in with a token"
+          submit="Sign in"
+          onSubmit={(call) => signIn(token, call)}
+          onClose={() => setToken(undefined)}
+        >
+          <p>Until you sign out, the console has only the permissions of the token.</p>
+          <TokenField value={token} onChange={setToken} />
+        </FormDialog>
+      )}
+    </>
+  );
 }

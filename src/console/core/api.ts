@@ -19,7 +19,8 @@ export const nodeUrl: string = new URL("..", location.href).href.replace(/\/$/, 
 export const bearerToken = new Store<string | undefined>(undefined);
 
 const sendToken: Interceptor = (next) => (request) => {
-  if (bearerToken.value !== undefined) request.header.set("authorization", `Bearer ${bearerToken.value}`);
+  const token = request.header.has("authorization") ? undefined : bearerToken.value;
+  if (token !== undefined) request.header.set("authorization", `Bearer ${token}`);
   return next(request);
 };
 

@@ -1,32 +1,137 @@
 import type { VNode } from "preact";
-import { useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { useAction } from "../core/action.ts";
+import { caller } from "../core/caller.ts";
 import { useStore } from "../core/store.ts";
 import { Button } from "../ui/button.tsx";
 import { Field } from "../ui/field.tsx";
 import { Card, Page } from "../ui/layout.tsx";
-import { ErrorNotice } from "../ui/notice.tsx";
-import { sessionError, signIn } from "./session.ts";
+import { ErrorNotice, Notice } from "../ui/notice.tsx";
+import { CodeBlock } from "../ui/values.tsx";
+import { isRejection, sessionEnd, sessionError, signIn, signOut } from "./session.ts";
+import "./sign-in.css";
+
+/** Whether the sign-in page takes the place of the view that the URL names. */
+export function useNeedsSignIn(): boolean {
+  const current = useStore(caller);
+  const isRejected = isRejection(useStore(sessionError));
+  const hasEnded = useStore(sessionEnd) !== undefined;
+  return isRejected || hasEnded || (current?.subject === "anonymous" && current.permissions.length === 0);
+}
 
 export function SignIn(): VNode {
+  // A node doesn't tell a rejected caller which credentials it accepts.
+  const acceptsCertificates = useStore(caller)?.acceptsCertificates ?? location.protocol === "https:";
+  return (
+    <div class="sign-in">
+      <Page title="Sign in">
+        <Reason />
+        <Card title="With a token" description="An access token of this cluster, or a JWT of your identity provider.">
+          <TokenForm />
+        </Card>
+        {acceptsCertificates && <CertificateSteps />}
+      </Page>
+    </div>
+  );
+}
+
+function Reason(): VNode | null {
+  const current = useStore(caller);
+  const error = useStore(sessionError);
+  const end = useStore(sessionEnd);
+  const action = useAction();
+  const goOn = (text: string) => (
+    <div class="row">
+      <Button onClick={() => action.run(signOut)}>{text}</Button>
+    </div>
+  );
+  if (isRejection(error)) {
+    return (
+      <>
+        <ErrorNotice error={action.error ?? error} />
+        <p class="muted">
+          Sign in with another token below. All nodes on {location.hostname} share one session cookie, so the browser
+          may also have sent the token of another cluster.
+        </p>
+        {goOn("Forget the token and try again")}
+      </>
+    );
+  }
+  if (end === undefined) return null;
+  return (
+    <>
+      <Notice tone="warning" isAlert title={end === "expired" ? "Your token has expired" : "Your session has ended"}>
+        {end === "removed" && "You signed out in another tab, or the browser removed its cookies. "}
+        Sign in to go on where you were.
+      </Notice>
+      <ErrorNotice error={action.error} />
+      {current !== undefined && current.permissions.length > 0 && goOn("Go on without a token")}
+    </>
+  );
+}
+
+function TokenForm(): VNode {
   const [token, setToken] = useState("");
   const action = useAction();
-  const rejection = useStore(sessionError);
+  const form = useRef<HTMLFormElement>(null);
+  useEffect(() => form.current?.querySelector("input")?.focus(), []);
   function submit(event: Event): void {
     event.preventDefault();
-    void action.run((call) => signIn(token.trim(), call));
+    void action.run((call) => signIn(token, call));
   }
   return (
-    <Page title="Sign in">
-      <Card>
-        <form class="stack" onSubmit={submit}>
-          <Field label="Token" isSecret required value={token} onChange={setToken} />
-          <ErrorNotice error={action.error ?? rejection} />
-          <Button type="submit" kind="primary">
-            Sign in
-          </Button>
-        </form>
-      </Card>
-    </Page>
+    <form ref={form} class="stack" onSubmit={submit} aria-busy={action.isRunning}>
+      <TokenField value={token} onChange={setToken} />
+      <ErrorNotice error={action.error} />
+      <div class="row">
+        <Button type="submit" kind="primary">
+          Sign in
+        </Button>
+      </div>
+      <details>
+        <summary>How to get a token</summary>
+        <div class="stack">
+          <p>Anyone with a certificate or a JWT can create a token with some of their permissions:</p>
+          <CodeBlock
+            label="the command"
+            text="tailrace tokens create --allow read,observe --streams '*' --expires 8h"
+          />
+        </div>
+      </details>
+    </form>
+  );
+}
+
+export function TokenField(input: { readonly value: string; readonly onChange: (value: string) => void }): VNode {
+  const hint = isSecureContext
+    ? "The browser keeps it in a cookie that scripts can't read, until it expires or you sign out."
+    : "This page doesn't use HTTPS. The token is sent unencrypted, and is forgotten when you reload the page.";
+  return <Field label="Token" isSecret required placeholder="tailrace_… or eyJ…" hint={hint} {...input} />;
+}
+
+function CertificateSteps(): VNode {
+  return (
+    <Card
+      title="With a certificate"
+      description="The browser presents it when it connects, so there is nothing to type."
+    >
+      {location.protocol !== "https:" && (
+        <Notice tone="info">A browser presents certificates only over HTTPS. Open the node by https://.</Notice>
+      )}
+      <ol class="stack">
+        <li>
+          Put your certificate and its key into one file:
+          <CodeBlock
+            label="the openssl command"
+            text="openssl pkcs12 -export -in certs/client-admin.crt -inkey certs/client-admin.key -out admin.p12"
+          />
+        </li>
+        <li>
+          Import <code>admin.p12</code> in the browser's settings, under "Certificates". On macOS and Windows, open the
+          file instead.
+        </li>
+        <li>Restart the browser, open this page, and choose the certificate when the browser asks.</li>
+      </ol>
+    </Card>
   );
 }

@@ -1,0 +1,110 @@
+/**
+ * Asks the node why a call would be allowed or denied. The question is in the URL.
+ * @module
+ */
+import type { VNode } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import { withoutTokenSecrets } from "../../model/token-secrets.ts";
+import { api } from "../core/api.ts";
+import { refresh, useQuery } from "../core/query.ts";
+import { href, navigate, route } from "../core/route.ts";
+import { useStore } from "../core/store.ts";
+import { Button } from "../ui/button.tsx";
+import { Field } from "../ui/field.tsx";
+import { Card } from "../ui/layout.tsx";
+import { Loaded, Notice } from "../ui/notice.tsx";
+import { isOnCluster, itemsIn, operations } from "./operations.tsx";
+import { type LoadedPolicy, RuleTable, WithPolicy } from "./policy.tsx";
+
+type Question = Readonly<Record<"subject" | "operation" | "stream" | "roles" | "serial", string>>;
+
+export function CheckAccess(): VNode {
+  return <WithPolicy>{(policy) => <Check policy={policy} />}</WithPolicy>;
+}
+
+function Check({ policy }: { readonly policy: LoadedPolicy }): VNode {
+  const { params } = useStore(route);
+  const asked = questionIn(params);
+  const { subject, operation, stream, roles, serial } = asked;
+  const query = useQuery(
+    async (call) => {
+      if (subject === "") return undefined;
+      return api.access.checkAccess({ subject, operation, stream, roles: itemsIn(roles), serialNumber: serial }, call);
+    },
+    [String(params), policy.version],
+  );
+  // The index of a rule means nothing in another version of the policy.
+  const isSameVersion = query.data?.policyVersion === policy.version;
+  return (
+    <>
+      <Card title="Check access" description="Ask whether the policy allows a call, and why. The call is not made.">
+        <QuestionForm asked={asked} />
+        <div class="access-answer" role="status">
+          {subject !== "" && (
+            <Loaded query={query}>
+              {(answer) => (
+                <Notice tone={answer?.allowed ? "good" : "bad"} title={answer?.allowed ? "Allowed" : "Denied"}>
+                  {answer?.why}.
+                </Notice>
+              )}
+            </Loaded>
+          )}
+        </div>
+      </Card>
+      {policy.rules.length > 0 && (
+        <Card title="Rules" isFlush>
+          <RuleTable rules={policy.rules} marked={isSameVersion ? query.data?.rule : undefined} />
+        </Card>
+      )}
+    </>
+  );
+}
+
+function questionIn(params: URLSearchParams): Question {
+  const text = (name: keyof Question) => params.get(name) ?? "";
+  return {
+    subject: text("subject"),
+    operation: text("operation") || "view",
+    stream: text("stream"),
+    roles: text("roles"),
+    serial: text("serial"),
+  };
+}
+
+function QuestionForm({ asked }: { readonly asked: Question }): VNode {
+  const [typed, setTyped] = useState(asked);
+  useEffect(() => setTyped(asked), Object.values(asked));
+  const input = (name: keyof Question) => ({
+    value: typed[name],
+    onChange: (value: string) => setTyped((before) => ({ ...before, [name]: value })),
+  });
+  const hasStream = !isOnCluster(typed.operation);
+  function submit(event: Event): void {
+    event.preventDefault();
+    // A pasted access token stands for its subject. No secret may reach the browser's history.
+    const subject = typed.subject.trim().replace(/^(?:token:)?tailrace_([0-9a-f]+)_.*/, "token:$1");
+    const fields = Object.entries({ ...typed, subject, stream: hasStream ? typed.stream : "" });
+    const params = Object.fromEntries(fields.map(([name, text]) => [name, withoutTokenSecrets(text.trim())]));
+    const to = href("access", "check", params);
+    if (to === location.hash) refresh();
+    else navigate(to);
+  }
+  const options = Object.fromEntries(operations.map((operation) => [operation, operation]));
+  return (
+    <form class="access-question" onSubmit={submit}>
+      <Field
+        label="Subject"
+        required
+        hint="cert:NAME, jwt:ISSUER:SUBJECT, token:ID or anonymous"
+        {...input("subject")}
+      />
+      <Field label="Operation" options={options} {...input("operation")} />
+      {hasStream && <Field label="Stream" required placeholder="orders/eu" {...input("stream")} />}
+      <Field label="Roles in the credential" hint="Optional. Separate them with commas." {...input("roles")} />
+      <Field label="Serial number" hint="Optional. The policy can block one certificate." {...input("serial")} />
+      <Button type="submit" kind="primary">
+        Check
+      </Button>
+    </form>
+  );
+}

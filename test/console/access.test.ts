@@ -119,7 +119,7 @@ describe("access in the console", ifChromium, () => {
       await secured.admin(AccessService).revokeToken({ id: revoked.id });
       await page.getByRole("alert").getByText("the access token was revoked").waitFor();
       await checkLooks(page, "sign-in-revoked");
-      await signIn(page, (await accessToken(4)).token);
+      await signIn(page, (await accessToken(8)).token);
       await page.getByRole("alert").getByText("Your token has expired").waitFor();
       await checkLooks(page, "sign-in-expired");
       await signIn(page, await secured.jwt("ana"));

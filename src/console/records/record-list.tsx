@@ -49,6 +49,12 @@ export function RecordList({ stream, window }: RecordListProps): VNode {
     (rows.find((link) => link.textContent === closed) ?? table.current)?.focus({ preventScroll: true });
   }, [open]);
 
+  useLayoutEffect(() => {
+    setRowFocused(false);
+    // A new page is read from its first row.
+    if ((table.current?.getBoundingClientRect().top ?? 0) < 0) table.current?.scrollIntoView();
+  }, [window]);
+
   function togglePause(): void {
     setPaused(!isPaused);
     if (open !== undefined) navigate(hrefWith({ record: "", as: "" }));
@@ -68,7 +74,7 @@ export function RecordList({ stream, window }: RecordListProps): VNode {
               (view.isReconnecting ? <Badge tone="warning">Reconnecting</Badge> : <Badge tone="good">Live</Badge>)}
           </>
         )}
-        {contents && <Range stream={stream} window={window} view={view} contents={contents} />}
+        <Range stream={stream} window={window} view={view} />
         {contents && <Pager stream={stream} contents={contents} order={order} isAtEnd={window.isAtEnd} />}
       </div>
       {error?.reason === "HISTORY_CHANGED" ? (
@@ -110,13 +116,12 @@ export function RecordList({ stream, window }: RecordListProps): VNode {
 
 interface RangeProps extends RecordListProps {
   readonly view: WindowView;
-  readonly contents: Contents;
 }
 
 /** The offsets that are shown or were searched, and the controls of a search. */
-function Range({ stream, window, view: { search }, contents }: RangeProps): VNode {
-  const { records, end } = contents;
-  const start = Math.max(contents.start, Number(stream.logStart));
+function Range({ stream, window, view: { search, contents } }: RangeProps): VNode {
+  const { records = [], end = 0 } = contents ?? {};
+  const start = Math.max(contents?.start ?? 0, Number(stream.logStart));
   const offsets = end > start ? `${start} to ${end - 1}` : undefined;
   if (!window.isFiltered) return <span class="muted">{offsets && `Offsets ${offsets}`}</span>;
   const total = Math.max(Number(stream.highWatermark), end) - Number(stream.logStart);
@@ -129,8 +134,8 @@ function Range({ stream, window, view: { search }, contents }: RangeProps): VNod
         {search === "limited" &&
           `. A search stops after ${formatRecords(searchMaxRecords)} or ${formatBytes(searchMaxBytes)}.`}
       </span>
-      {isRunning && <Meter share={(end - start) / total} />}
-      {search !== "done" && (
+      {isRunning && <Meter share={(end - start) / Math.max(total, 1)} />}
+      {contents && search !== "done" && (
         <Button isSmall onClick={() => (isRunning ? window.stopSearch() : window.continueSearch())}>
           {isRunning ? "Stop" : "Continue"}
         </Button>

@@ -2,18 +2,19 @@ import { Repeat2, X } from "lucide-preact";
 import type { VNode } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { atOffset } from "../../client/reader.ts";
+import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { useQuery } from "../core/query.ts";
 import { hrefWith, navigate } from "../core/route.ts";
 import { Button } from "../ui/button.tsx";
 import { Card } from "../ui/layout.tsx";
 import { Loaded, Notice } from "../ui/notice.tsx";
-import { readPage, type StreamName } from "./read-page.ts";
+import { readBounds, readPage } from "./read-page.ts";
 import type { StreamRecord } from "./record.ts";
 import { RecordDetail } from "./record-detail.tsx";
 import { isOffset } from "./view-params.ts";
 
 export interface RecordPanelProps {
-  readonly stream: StreamName;
+  readonly stream: Stream;
   /** As in the URL. */
   readonly offset: string;
   /** The record, if the table has it. */
@@ -25,11 +26,13 @@ export interface RecordPanelProps {
 /** The open record, beside the table. */
 export function RecordPanel({ stream, offset, known, onSendAgain }: RecordPanelProps): VNode {
   const element = useRef<HTMLDivElement>(null);
+  const isTrimmed = isOffset(offset) && Number(offset) < stream.logStart;
   const query = useQuery(
     async (call, previous: readonly StreamRecord[] | undefined) => {
       if (previous?.length) return previous;
       if (known !== undefined) return [known];
-      if (!isOffset(offset)) return [];
+      if (!isOffset(offset) || isTrimmed) return [];
+      if (Number(offset) >= (await readBounds(stream, call)).highWatermark) return [];
       return (await readPage(stream, { start: atOffset(Number(offset)), maxRecords: 1 }, call)).records;
     },
     [offset],
@@ -62,7 +65,10 @@ export function RecordPanel({ stream, offset, known, onSendAgain }: RecordPanelP
             record ? (
               <RecordDetail stream={stream.name} record={record} />
             ) : (
-              <Notice tone="info" title="The stream has no record with this offset" />
+              <Notice
+                tone="info"
+                title={isTrimmed ? `Record ${offset} was trimmed` : "The stream has no record with this offset"}
+              />
             )
           }
         </Loaded>

@@ -13,6 +13,7 @@ import { Store } from "../core/store.ts";
 import type { Matcher } from "./filter.ts";
 import { offsetOf, pageMaxRecords, readBounds, readMaxBytes, readPage, type StreamName } from "./read-page.ts";
 import { recordsIn, type StreamRecord } from "./record.ts";
+import { throttled } from "./throttle.ts";
 
 /** A window is full at this size, or at `pageMaxRecords`. */
 const windowMaxBytes = 8_000_000;
@@ -23,9 +24,6 @@ export const searchMaxBytes = 100_000_000;
 
 /** The page doesn't respond while it checks the records of one read. */
 const stepMaxRecords = 10_000;
-
-/** The minimum time between two renderings of a tail. */
-const renderEveryMs = 250;
 
 export type Anchor =
   | { readonly kind: "from"; readonly start: StartPosition }
@@ -114,7 +112,8 @@ export class RecordWindow {
   }
 
   stopSearch(): void {
-    this.#endSearch("stopped");
+    // A tail needs a range to continue from.
+    if (this.#contents !== undefined) this.#endSearch("stopped");
   }
 
   continueSearch(): void {
@@ -125,13 +124,9 @@ export class RecordWindow {
   /** Adds new records until the signal aborts or the stream is closed. Survives the loss of a node. */
   async follow(signal: AbortSignal): Promise<void> {
     if (this.#contents === undefined) return;
-    let isRenderDue = false;
-    let renderedAtMs = Number.NEGATIVE_INFINITY;
-    const render = () => {
-      isRenderDue = false;
-      renderedAtMs = performance.now();
+    const render = throttled(() => {
       if (!signal.aborted) this.#publish({ isReconnecting: false });
-    };
+    });
     const parts = followParts(api, {
       stream: this.#stream.name,
       streamId: this.#stream.id,
@@ -148,8 +143,7 @@ export class RecordWindow {
         if (signal.aborted || this.#contents === undefined) return;
         this.#contents = this.#slide(this.#contents, recordsIn(batches), nextOffset);
         this.#digest = digest;
-        if (!isRenderDue) setTimeout(render, renderedAtMs + renderEveryMs - performance.now());
-        isRenderDue = true;
+        render();
       }
     } catch (error) {
       if (toRequestError(error).reason !== "BELOW_LOG_START") throw error;

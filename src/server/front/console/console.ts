@@ -79,7 +79,6 @@ async function loadDocument(): Promise<ConsoleDocument> {
     "x-frame-options": "DENY",
     "x-content-type-options": "nosniff",
     "referrer-policy": "no-referrer",
-    "cross-origin-opener-policy": "same-origin",
   };
   return { plain: gunzipSync(gzipped), gzipped, headers };
 }

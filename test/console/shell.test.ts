@@ -1,0 +1,106 @@
+/** The parts of the console that all views share: gRPC-Web, the keyboard, themes, URLs and the offline state. */
+import assert from "node:assert/strict";
+import { after, before, describe, test } from "node:test";
+import type { Browser } from "playwright-core";
+import { connect } from "../../src/client/index.ts";
+import { ifChromium, launchChromium } from "../browser/support/pages.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
+import { type NodeProcess, startNode } from "../support/node-process.ts";
+import { checkLooks, markup, withConsole } from "./support/console.ts";
+
+const options = { timeout: 120_000 };
+
+describe("the console", ifChromium, () => {
+  const data = temporaryFolder();
+  let browser: Browser;
+  let node: NodeProcess;
+  before(async () => {
+    [browser, node] = await Promise.all([launchChromium(), startNode({ data })]);
+    await create("orders");
+  });
+  after(() => Promise.all([browser.close(), node.end("SIGKILL")]));
+
+  async function create(name: string): Promise<void> {
+    await using client = connect(node.url);
+    await client.stream(name).create();
+  }
+
+  test("opens at the node's address, and calls it only by gRPC-Web", options, () =>
+    withConsole(browser, node.url, async (page) => {
+      assert.equal(page.url(), `${node.url}/console/`);
+      const contentTypes = new Set<string | undefined>();
+      page.on("request", (request) => contentTypes.add(request.headers()["content-type"]));
+      await page.getByRole("link", { name: "orders", exact: true }).click();
+      await page.getByRole("link", { name: "Settings" }).waitFor();
+      assert.deepEqual([...contentTypes], ["application/grpc-web+proto"]);
+    }),
+  );
+
+  test("is navigated by keyboard, and by the browser's history", options, () =>
+    withConsole(browser, node.url, async (page) => {
+      const hasFocus = (selector: string) => page.locator(`${selector}:focus`).waitFor();
+      await page.getByRole("link", { name: "orders", exact: true }).waitFor();
+      await page.keyboard.press("Tab");
+      await page.keyboard.press("Enter");
+      await hasFocus("main");
+      await page.keyboard.press("/");
+      await hasFocus("input[type=search]");
+      await page.reload();
+      await page.getByRole("link", { name: "Cluster", exact: true }).waitFor();
+      // The skip link, the logo, Streams, Consumers and Cluster.
+      for (let tabs = 0; tabs < 5; tabs++) await page.keyboard.press("Tab");
+      await page.keyboard.press("Enter");
+      await page.getByRole("heading", { name: "Cluster", level: 1 }).waitFor();
+      await hasFocus("main");
+      await page.goBack();
+      await page.getByRole("heading", { name: "Streams", level: 1 }).waitFor();
+    }),
+  );
+
+  test("follows the system's theme, and remembers another choice", options, () =>
+    withConsole(
+      browser,
+      node.url,
+      async (page) => {
+        const ground = () => page.evaluate(() => getComputedStyle(document.body).backgroundColor);
+        assert.equal(await ground(), "rgb(13, 17, 23)");
+        await page.getByRole("button", { name: "Use the light theme" }).click();
+        await page.reload();
+        assert.equal(await ground(), "rgb(246, 247, 249)");
+      },
+      { colorScheme: "dark" },
+    ),
+  );
+
+  test("says when a URL leads nowhere", options, () =>
+    withConsole(browser, `${node.url}/console/#/${markup}/%E0%A4%A?=&%`, async (page) => {
+      await page.getByText("There is no such view").waitFor();
+      await checkLooks(page, "shell-not-found");
+    }),
+  );
+
+  test("says when the node is down, keeps what it shows, and goes on by itself", options, () =>
+    withConsole(browser, node.url, async (page) => {
+      const offline = page.getByRole("alert").filter({ hasText: "Offline" });
+      await page.getByRole("link", { name: "orders", exact: true }).waitFor();
+      await node.end("SIGKILL");
+      await offline.waitFor();
+      assert.ok(await page.getByRole("link", { name: "orders", exact: true }).isVisible());
+      await checkLooks(page, "shell-offline");
+      node = await startNode({ data, args: ["--listen", new URL(node.url).host] });
+      await create("returns");
+      await page.getByRole("link", { name: "returns", exact: true }).waitFor();
+      await offline.waitFor({ state: "detached" });
+    }),
+  );
+
+  test("says when the node hangs", options, () =>
+    withConsole(browser, node.url, async (page) => {
+      const offline = page.getByRole("alert").filter({ hasText: "Offline" });
+      await page.getByRole("link", { name: "orders", exact: true }).waitFor();
+      node.pause();
+      await offline.waitFor().finally(() => node.resume());
+      await offline.waitFor({ state: "detached" });
+    }),
+  );
+});

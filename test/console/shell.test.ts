@@ -15,7 +15,7 @@ describe("the console", ifChromium, () => {
   let browser: Browser;
   let node: NodeProcess;
   before(async () => {
-    [browser, node] = await Promise.all([launchChromium(), startNode({ data })]);
+    [browser, node] = await Promise.all([launchChromium(), startNode({ data, args: ["--cors-origins", "*"] })]);
     await create("orders");
   });
   after(() => Promise.all([browser.close(), node.end("SIGKILL")]));
@@ -70,6 +70,16 @@ describe("the console", ifChromium, () => {
       },
       { colorScheme: "dark" },
     ),
+  );
+
+  test("copies text over plain HTTP, where browsers have no clipboard API", options, () =>
+    withConsole(browser, `${node.url.replace("127.0.0.1", "log.example.com")}/console/#/access`, async (page) => {
+      assert.equal(await page.evaluate("isSecureContext"), false);
+      await page.getByRole("button", { name: "Copy the commands" }).click();
+      await page.getByRole("link", { name: "Streams", exact: true }).click();
+      await page.getByRole("searchbox").press("Control+v");
+      assert.match(await page.getByRole("searchbox").inputValue(), /^tailrace certs init/);
+    }),
   );
 
   test("says when a URL leads nowhere", options, () =>

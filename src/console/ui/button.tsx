@@ -46,11 +46,24 @@ export function CopyButton({ text, label }: { readonly text: string | (() => str
   }, [isCopied]);
   async function copy(): Promise<void> {
     try {
-      await navigator.clipboard.writeText(typeof text === "string" ? text : text());
+      await copyText(typeof text === "string" ? text : text());
       setCopied(true);
     } catch {
-      toast("Cannot copy: the browser allows that only over HTTPS. Select the text instead.");
+      toast("Cannot copy: the browser doesn't allow it. Select the text instead.");
     }
   }
   return <Button kind="quiet" isSmall icon={isCopied ? Check : Copy} label={label} onClick={copy} />;
+}
+
+async function copyText(text: string): Promise<void> {
+  if (isSecureContext) return await navigator.clipboard.writeText(text);
+  // Over plain HTTP, a page has only the older interface.
+  function write(event: ClipboardEvent): void {
+    event.preventDefault();
+    event.clipboardData?.setData("text/plain", text);
+  }
+  document.addEventListener("copy", write);
+  const isCopied = document.execCommand("copy");
+  document.removeEventListener("copy", write);
+  if (!isCopied) throw new Error("The browser has rejected the command");
 }

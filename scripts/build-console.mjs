@@ -11,9 +11,8 @@ import { root } from "./run.mjs";
 const output = "src/server/front/console/document.gen.ts";
 
 const icon = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 32 32">
-<rect width="32" height="32" rx="7" fill="#0d9488"/>
-<path d="M6 10q2.5-3 5 0t5 0 5 0 5 0M6 16q2.5-3 5 0t5 0 5 0 5 0M6 22q2.5-3 5 0t5 0 5 0 5 0"
- fill="none" stroke="#fff" stroke-width="2.4" stroke-linecap="round"/></svg>`;
+<rect width="32" height="32" rx="8" fill="#0d9488"/>
+<path d="M8 10h16M8 16h11M8 22h6" stroke="#fff" stroke-width="3" stroke-linecap="round"/></svg>`;
 
 const { outputs, metafile } = await Bun.build({
   entrypoints: [join(root, "src/console/main.tsx")],

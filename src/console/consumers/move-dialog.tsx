@@ -3,10 +3,9 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { formatCount } from "../../base/units.ts";
 import { Consistency, type PositionSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { positionLimit } from "../../wire/position.ts";
 import { api } from "../core/api.ts";
 import { type Call, liveMs, useQuery } from "../core/query.ts";
-import { parsePosition } from "../records/position.ts";
+import { parseOffset, parsePosition } from "../records/position.ts";
 import { FormDialog } from "../ui/dialog.tsx";
 import { Choice, Field } from "../ui/field.tsx";
 import { Facts } from "../ui/layout.tsx";
@@ -120,11 +119,9 @@ function positionOf(destination: Destination, texts: { offset: string; time: str
     case "latest":
       return { at: { case: destination, value: true } };
     case "offset": {
-      // The console shows offsets with separators, and users copy them.
-      const digits = texts.offset.trim().replace(/,(?=\d{3}\b)/g, "");
-      const isOffset = /^\d+$/.test(digits) && Number(digits) < positionLimit;
-      if (!isOffset) return "Type the offset of the next record to process: a whole number below 2^53.";
-      return { at: { case: "offset", value: BigInt(digits) } };
+      const offset = parseOffset(texts.offset);
+      if (offset === undefined) return "Type the offset of the next record to process: a whole number below 2^53.";
+      return { at: { case: "offset", value: BigInt(offset) } };
     }
     case "time": {
       const hint = "Type a local time such as 14:05 or 2026-05-01 14:05, or an age such as 15m.";

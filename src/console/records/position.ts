@@ -17,12 +17,19 @@ export function parsePosition(typed: string, nowMs = Date.now()): Position["at"]
   throw new Error(`"${typed}" ${parseIsoTime(text)?.fault ?? "is not a position"}. Give ${positionHint}.`);
 }
 
+/** Accepts thousands separators, because the console shows offsets with them. Undefined if it is not an offset. */
+export function parseOffset(typed: string): number | undefined {
+  const offset = /^\s*(\d+|\d{1,3}(,\d{3})+)\s*$/.test(typed) ? Number(typed.replaceAll(",", "")) : undefined;
+  return Number.isSafeInteger(offset) ? offset : undefined;
+}
+
 const age = /^(\d+) *(sec|second|min|minute|hr|hour|day|week)s?( ago)?$/;
 const dateAndTime =
   /^(?:(\d{4})[-/.](\d\d?)[-/.](\d\d?))?(?:(?:^|T|,? +)(\d\d?)(:\d\d(?::\d\d(?:[.,]\d+)?)?) *([ap]m)?)? *(Z|UTC|[+-][\d:]+)?$/i;
 
 function normalize(text: string, nowMs: number): string {
-  if (/^\d{1,3}(,\d{3})+$/.test(text)) return text.replaceAll(",", "");
+  const offset = parseOffset(text);
+  if (offset !== undefined) return String(offset);
   const [, count, unit] = age.exec(text.toLowerCase()) ?? [];
   if (unit !== undefined) return `${count}${unit[0]}`;
   const [, year, month = "", day = "", hours, rest, half, zone = ""] = dateAndTime.exec(text) ?? [];

@@ -8,10 +8,10 @@ import { hrefWith, navigate } from "../core/route.ts";
 import { Button } from "../ui/button.tsx";
 import { Card } from "../ui/layout.tsx";
 import { Loaded, Notice } from "../ui/notice.tsx";
+import { parseOffset } from "./position.ts";
 import { readBounds, readPage } from "./read-page.ts";
 import type { StreamRecord } from "./record.ts";
 import { RecordDetail } from "./record-detail.tsx";
-import { isOffset } from "./view-params.ts";
 
 export interface RecordPanelProps {
   readonly stream: Stream;
@@ -26,14 +26,15 @@ export interface RecordPanelProps {
 /** The open record, beside the table. */
 export function RecordPanel({ stream, offset, known, onSendAgain }: RecordPanelProps): VNode {
   const element = useRef<HTMLDivElement>(null);
-  const isTrimmed = isOffset(offset) && Number(offset) < stream.logStart;
+  const at = parseOffset(offset);
+  const isTrimmed = at !== undefined && at < stream.logStart;
   const query = useQuery(
     async (call, previous: readonly StreamRecord[] | undefined) => {
       if (previous?.length) return previous;
       if (known !== undefined) return [known];
-      if (!isOffset(offset) || isTrimmed) return [];
-      if (Number(offset) >= (await readBounds(stream, call)).highWatermark) return [];
-      return (await readPage(stream, { start: atOffset(Number(offset)), maxRecords: 1 }, call)).records;
+      if (at === undefined || isTrimmed) return [];
+      if (at >= (await readBounds(stream, call)).highWatermark) return [];
+      return (await readPage(stream, { start: atOffset(at), maxRecords: 1 }, call)).records;
     },
     [offset],
   );

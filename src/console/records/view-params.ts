@@ -8,7 +8,7 @@
  */
 import { hrefWith, type Params } from "../core/route.ts";
 import type { Filter } from "./filter.ts";
-import { parsePosition } from "./position.ts";
+import { parseOffset, parsePosition } from "./position.ts";
 import type { Anchor } from "./record-window.ts";
 
 /** @throws {Error} A parameter is invalid. */
@@ -16,12 +16,9 @@ export function anchorOf(params: URLSearchParams): Anchor {
   const from = params.get("offset") || params.get("time");
   if (from) return { kind: "from", start: parsePosition(from) };
   const before = params.get("before");
-  if (before && !isOffset(before)) throw new Error(`"${before}" is not an offset. Give a whole number from 0.`);
-  return { kind: "before", offset: before ? Number(before) : Number.POSITIVE_INFINITY };
-}
-
-export function isOffset(text: string): boolean {
-  return /^\d+$/.test(text) && Number.isSafeInteger(Number(text));
+  const offset = before ? parseOffset(before) : Number.POSITIVE_INFINITY;
+  if (offset === undefined) throw new Error(`"${before}" is not an offset. Give a whole number from 0.`);
+  return { kind: "before", offset };
 }
 
 export function filterOf(params: URLSearchParams): Filter {

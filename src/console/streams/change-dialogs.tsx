@@ -10,6 +10,7 @@ import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { api } from "../core/api.ts";
 import type { Call } from "../core/query.ts";
 import { href, navigate } from "../core/route.ts";
+import { parseOffset } from "../records/position.ts";
 import { FormDialog } from "../ui/dialog.tsx";
 import { Field } from "../ui/field.tsx";
 import { Notice } from "../ui/notice.tsx";
@@ -89,7 +90,7 @@ export function TrimDialog({ stream, onClose }: ChangeProps): VNode {
   const { name, id: streamId, logStart, highWatermark } = stream;
   const consumers = useConsumers(stream);
   const [text, setText] = useState("");
-  const typed = /^(\d+|\d{1,3}(,\d{3})+)$/.test(text.trim()) ? BigInt(text.replaceAll(",", "")) : -1n;
+  const typed = BigInt(parseOffset(text) ?? -1);
   const isValid = typed > logStart && typed <= highWatermark;
   const range = `an offset from ${formatCount(logStart + 1n)} to ${formatCount(highWatermark)}`;
   async function send(call: Call): Promise<void> {

@@ -15,7 +15,6 @@ import { Card, Figures, Page, Tabs } from "../ui/layout.tsx";
 import { Empty, Loaded, Notice } from "../ui/notice.tsx";
 import { Time } from "../ui/values.tsx";
 import { CreateButton } from "./create-dialog.tsx";
-import { useKeptFocus } from "./kept-focus.ts";
 import { type Samples, sample } from "./rate.ts";
 import { StreamSettings } from "./stream-settings.tsx";
 import { Expiry, Rate, Replicas, recordCount, StateBadge, trailTo } from "./stream-values.tsx";
@@ -50,7 +49,6 @@ function ViewedStream({ name }: { readonly name: string }): VNode {
   const { data, error } = query;
   const firstId = useRef<bigint | undefined>(undefined);
   firstId.current ??= data?.stream.id;
-  useKeptFocus();
 
   if (error?.reason === "STREAM_NOT_FOUND") {
     const wasSeen = firstId.current !== undefined;

@@ -1,12 +1,11 @@
 import { Pencil } from "lucide-preact";
 import type { FunctionComponent, VNode } from "preact";
 import { useState } from "preact/hooks";
-import { formatCount } from "../../base/units.ts";
+import { formatCount, hex } from "../../base/units.ts";
 import { isSystemName } from "../../model/stream-name.ts";
 import { type Stream, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { useMay } from "../core/caller.ts";
 import { href } from "../core/route.ts";
-import { hexOf } from "../records/bytes.ts";
 import { Button } from "../ui/button.tsx";
 import { Card, Facts } from "../ui/layout.tsx";
 import { Badge, Time } from "../ui/values.tsx";
@@ -19,7 +18,6 @@ import {
   UnfenceDialog,
 } from "./change-dialogs.tsx";
 import { ConfigureDialog, settingsOf } from "./configure-dialog.tsx";
-import { useKeptFocus } from "./kept-focus.ts";
 import { shownRows } from "./setting-fields.tsx";
 import { formatSetting, settingWords, unsetText } from "./setting-text.ts";
 import { FenceToken, recordCount } from "./stream-values.tsx";
@@ -29,7 +27,6 @@ type ChangeDialog = FunctionComponent<ChangeProps>;
 export function StreamSettings({ stream }: { readonly stream: Stream }): VNode {
   const may = useMay();
   const [{ Dialog }, setShown] = useState<{ readonly Dialog?: ChangeDialog }>({});
-  useKeptFocus();
   const { name, state } = stream;
   const isSound = state === StreamState.UNSPECIFIED;
   const isOwn = !isSystemName(name);
@@ -111,7 +108,7 @@ function Details({ stream }: { readonly stream: Stream }): VNode {
         ))}
       </span>
     ),
-    Digest: <code>{hexOf(stream.digest).replaceAll(" ", "")}</code>,
+    Digest: <code>{hex(stream.digest)}</code>,
   };
   return <Facts facts={facts} />;
 }

@@ -20,7 +20,6 @@ import { Card, Page } from "../ui/layout.tsx";
 import { Empty, Loaded } from "../ui/notice.tsx";
 import { CreateButton } from "./create-dialog.tsx";
 import { FirstRecord, firstStreamName } from "./first-record.tsx";
-import { useKeptFocus } from "./kept-focus.ts";
 import { StreamPage } from "./stream-page.tsx";
 import { trailTo } from "./stream-values.tsx";
 import { loadTree, openMax, type Place, type Tree } from "./tree.ts";
@@ -38,7 +37,6 @@ function TreePage(): VNode {
   const { prefix, search, pageToken, open } = place;
   const may = useMay();
   const permissions = useStore(caller)?.permissions ?? [];
-  useKeptFocus();
 
   // The last rows stay until the next ones arrive, so that the table doesn't flash and keeps the focus.
   const last = useRef<{ readonly place: Place; readonly tree: Tree } | undefined>(undefined);

@@ -1,11 +1,12 @@
 import { Pencil } from "lucide-preact";
 import type { FunctionComponent, VNode } from "preact";
 import { useState } from "preact/hooks";
-import { formatCount, hex } from "../../base/units.ts";
+import { formatCount } from "../../base/units.ts";
 import { isSystemName } from "../../model/stream-name.ts";
 import { type Stream, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { useMay } from "../core/caller.ts";
 import { href } from "../core/route.ts";
+import { hexOf } from "../records/bytes.ts";
 import { Button } from "../ui/button.tsx";
 import { Card, Facts } from "../ui/layout.tsx";
 import { Badge, Time } from "../ui/values.tsx";
@@ -108,7 +109,7 @@ function Details({ stream }: { readonly stream: Stream }): VNode {
         ))}
       </span>
     ),
-    Digest: <code>{hex(stream.digest)}</code>,
+    Digest: <code>{hexOf(stream.digest).replaceAll(" ", "")}</code>,
   };
   return <Facts facts={facts} />;
 }

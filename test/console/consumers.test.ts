@@ -233,10 +233,12 @@ describe("the console's consumers", ifChromium, () => {
       await button(page, "Move group mail of jobs").click();
       await page.getByRole("radio", { name: "End" }).check();
       await page.getByText(/10 unprocessed records are skipped for good.*All leases are dropped/).waitFor();
+      await api.log.append({ stream: "jobs", records: [{}] });
+      await page.getByText("offset 11, the end").waitFor();
       await button(page, "Move group").click();
-      await page.getByText("Moved group mail to offset 10").waitFor();
+      await page.getByText("Moved group mail to offset 11").waitFor();
       const { group } = await api.consumers.getGroup(name);
-      assert.deepEqual([group?.nextOffset, group?.open], [10n, 0]);
+      assert.deepEqual([group?.nextOffset, group?.open], [11n, 0]);
 
       await button(page, "Delete group mail of jobs").click();
       await button(page, "Delete group").click();

@@ -389,6 +389,15 @@ describe("the console's records", ifChromium, () => {
     });
   });
 
+  test("a value of a million lines is not opened for editing", { timeout }, async () => {
+    await append("shop/lines", [{ value: bytes("\n".repeat(1_000_000)) }]);
+    await open("shop/lines?record=0&as=hex", async (page) => {
+      await button(page, "Send again").click();
+      await page.getByText("More than 10,000 lines can't be edited here").waitFor();
+      assert.equal(await button(page, "Edit: Value").count(), 0);
+    });
+  });
+
   test("doesn't offer to append without the permission", { timeout }, async () => {
     await connection.client.streams.createStream({ name: "news" });
     await open("news", async (page) => {

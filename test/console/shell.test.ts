@@ -4,8 +4,10 @@ import { after, before, describe, test } from "node:test";
 import type { Browser } from "playwright-core";
 import { connect } from "../../src/client/index.ts";
 import { ifChromium, launchChromium } from "../browser/support/pages.ts";
+import { withCluster } from "../cluster/support/cluster.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
+import { until } from "../support/until.ts";
 import { checkLooks, markup, withConsole } from "./support/console.ts";
 
 const options = { timeout: 120_000 };
@@ -82,6 +84,14 @@ describe("the console", ifChromium, () => {
     }),
   );
 
+  test("names the remedy when a proxy hides the page's origin from the node", options, () =>
+    withConsole(browser, node.url, async (page) => {
+      await page.route("**/GetCaller", (route) => route.fulfill({ status: 403 }));
+      await page.reload();
+      await page.getByRole("alert").getByText(`--cors-origins ${node.url}`).waitFor();
+    }),
+  );
+
   test("says when a URL leads nowhere", options, () =>
     withConsole(browser, `${node.url}/console/#/${markup}/%E0%A4%A?=&%`, async (page) => {
       await page.getByText("There is no such view").waitFor();
@@ -101,6 +111,26 @@ describe("the console", ifChromium, () => {
       await create("returns");
       await page.getByRole("link", { name: "returns", exact: true }).waitFor();
       await offline.waitFor({ state: "detached" });
+    }),
+  );
+
+  test("doesn't claim that there are no streams on a node that starts without a majority", options, () =>
+    withCluster({ nodes: 3 }, async ({ nodes }) => {
+      const [first = assert.fail()] = nodes;
+      await using client = connect(first.url);
+      await client.stream("orders").create();
+      await Promise.all(nodes.map((each) => each.end("SIGKILL")));
+      first.start();
+      await until(() =>
+        fetch(`${first.url}/console/`).then(
+          ({ ok }) => ok,
+          () => false,
+        ),
+      );
+      await withConsole(browser, `${first.url}/console/#/cluster`, async (page) => {
+        const figure = page.locator(".figures > div").filter({ hasText: "Streams" });
+        assert.match((await figure.locator("dd").textContent()) ?? "", /^(unknown|1)$/);
+      });
     }),
   );
 

@@ -204,6 +204,8 @@ describe("the console's streams", ifChromium, () => {
       await consumers.setCursor({ stream: name, cursor, offset });
     }
     await consumers.setGroup({ stream: name, group: "mailers" });
+    await append("shop/refunds", 1);
+    await consumers.setGroup({ stream: "shop/refunds", group: "payers", deadLetterStream: name });
     await open(`/${name}?tab=settings`, async (page) => {
       const dialog = await openDialog(page, "Trim");
       await dialog.getByLabel("First offset to keep").fill("2001");
@@ -236,6 +238,7 @@ describe("the console's streams", ifChromium, () => {
 
       await (await openDialog(page, "Delete")).getByText("with 1,000 records (offsets 1,000 to 1,999;").waitFor();
       await dialog.getByText("Deleted with it: 2 cursors (billing, search) and 1 group (mailers).").waitFor();
+      await dialog.getByText("It takes the dead letters of 1 group (payers of shop/refunds).").waitFor();
       await checkLooks(page, "stream-delete");
       await confirm(dialog, "Delete stream");
       await assert.rejects(get(name), /not_found/);

@@ -12,7 +12,7 @@ import { Table } from "../ui/table.tsx";
 import { None } from "../ui/values.tsx";
 import { type Measure, measured } from "./history.ts";
 import { NodePage } from "./node-page.tsx";
-import { StreamLink } from "./node-parts.tsx";
+import { StreamLink, streamCount } from "./node-parts.tsx";
 import { Picture } from "./picture.tsx";
 import { formatMs, RateCharts } from "./rate-charts.tsx";
 import { type Snapshot, useSnapshot } from "./snapshot.ts";
@@ -62,7 +62,7 @@ function KeyFigures({ overview, view, points }: Snapshot): VNode {
             {servers.filter((server) => isUp(overview, server)).length} <small>of {servers.length}</small>
           </>
         ),
-        Streams: formatCount(view.cluster.streams),
+        Streams: streamCount(overview, view.cluster.streams),
         "Records/s in": latest("appendedRecordsPerS", formatRate),
         "Records/s out": latest("readRecordsPerS", formatRate),
         "Append latency": latest("meanAppendMs", formatMs),

@@ -7,7 +7,7 @@ import { href } from "../core/route.ts";
 import { Card, Facts, Figures, Page } from "../ui/layout.tsx";
 import { Empty, Loaded, Notice } from "../ui/notice.tsx";
 import { Badge, Meter, None } from "../ui/values.tsx";
-import { ConditionBadge, conditionOf, diskUseOf, StreamLink } from "./node-parts.tsx";
+import { ConditionBadge, conditionOf, diskUseOf, StreamLink, streamCount } from "./node-parts.tsx";
 import { RateCharts } from "./rate-charts.tsx";
 import { type ClusterNode, type Snapshot, shownNamesMax, useSnapshot } from "./snapshot.ts";
 
@@ -53,7 +53,7 @@ function Details({ snapshot, node }: { readonly snapshot: Snapshot; readonly nod
               Version: node.version || <None />,
               "API address": server.apiUrl ? <code>{server.apiUrl}</code> : <None />,
               "Peer address": server.peerAddress ? <code>{server.peerAddress}</code> : <None />,
-              Streams: `leads ${formatCount(node.leads)}, holds ${formatCount(node.holds)}`,
+              Streams: `leads ${formatCount(node.leads)}, holds ${streamCount(overview, node.holds)}`,
               Lag: server.lag ? lagWords(overview, server) : isCaughtUp ? "none" : <None />,
               Disk: <Disk usage={usage} />,
             }}

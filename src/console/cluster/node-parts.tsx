@@ -2,8 +2,10 @@
  * Displays that the picture and a node's page share.
  * @module
  */
+
 import { CircleCheck, CircleHelp, CircleX, Crown, Eye, type LucideIcon, Server, TriangleAlert } from "lucide-preact";
 import type { VNode } from "preact";
+import { formatCount } from "../../base/units.ts";
 import { isUp } from "../../cluster/diagnosis/findings.ts";
 import type { Overview } from "../../cluster/diagnosis/overview.ts";
 import type { Usage } from "../../cluster/diagnosis/view.ts";
@@ -49,6 +51,11 @@ export function ConditionBadge({ tone, icon: Icon, text }: Condition): VNode {
 export function RoleIcon({ role }: { readonly role: string }): VNode {
   const Icon = role === "leader" ? Crown : role === "observer" ? Eye : Server;
   return <Icon size={16} />;
+}
+
+/** A node that has started without a majority reports no streams, although it may have some. */
+export function streamCount({ cluster }: Overview, count: number): string {
+  return cluster.leader === "" && Number(cluster.streams) === 0 ? "unknown" : formatCount(count);
 }
 
 export interface DiskUse {

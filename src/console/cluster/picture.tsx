@@ -11,7 +11,7 @@ import { isLagUnknown, lagReasonName } from "../../cluster/diagnosis/words.ts";
 import { href } from "../core/route.ts";
 import { Card } from "../ui/layout.tsx";
 import { Meter, None } from "../ui/values.tsx";
-import { ConditionBadge, conditionOf, diskUseOf, RoleIcon } from "./node-parts.tsx";
+import { ConditionBadge, conditionOf, diskUseOf, RoleIcon, streamCount } from "./node-parts.tsx";
 import type { ClusterNode, Snapshot } from "./snapshot.ts";
 
 /** With more nodes, the cards are narrow. */
@@ -96,7 +96,7 @@ function NodeCard({ overview, node }: { readonly overview: Overview; readonly no
         </div>
         <div>
           <dt>Holds</dt>
-          <dd>{formatCount(node.holds)}</dd>
+          <dd>{streamCount(overview, node.holds)}</dd>
         </div>
         <div>
           <dt>Lag</dt>

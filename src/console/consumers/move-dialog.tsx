@@ -34,11 +34,12 @@ export function MoveDialog<Item extends Consumer>({ kind, item, onClose }: Chang
   const [destination, setDestination] = useState<Destination>("offset");
   const [texts, setTexts] = useState({ offset: "", time: "" });
   const position = positionOf(destination, texts);
-  // The target is resolved once, so that the user confirms an offset that stands still. The consumer may go on.
+  // Only the end of the stream is resolved again, so that any other target stands still. The consumer may go on.
   const plan = useQuery<Plan<Item> | undefined>(
     async (call, previous) => {
       if (typeof position === "string") return undefined;
-      return { target: previous?.target ?? (await resolve(item, position, call)), current: await kind.get(item, call) };
+      const known = destination === "latest" ? undefined : previous?.target;
+      return { target: known ?? (await resolve(item, position, call)), current: await kind.get(item, call) };
     },
     [destination, texts],
     { everyMs: liveMs },

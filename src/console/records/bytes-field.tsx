@@ -12,6 +12,8 @@ import { hexOf, isBinary, parseHex, utf8Of } from "./bytes.ts";
 
 /** Browsers take seconds to lay out a megabyte in an input, so larger fields are opened only on request. */
 const openMaxBytes = 64_000;
+/** Each line slows an input down: a million of them block the page for half a minute. */
+const editMaxLines = 10_000;
 
 export type Draft =
   /** Inputs turn CRLF into LF. With `hasCrlf`, each LF stands for CRLF. */
@@ -21,7 +23,8 @@ export type Draft =
 
 /** @param options.hasLines The input has several lines. */
 export function draftOf(bytes: Uint8Array, options: { readonly hasLines?: boolean } = {}): Draft {
-  return bytes.length > openMaxBytes ? { form: "folded", bytes } : openDraft(bytes, options.hasLines === true);
+  const isLarge = bytes.length > openMaxBytes || hasTooManyLines(bytes);
+  return isLarge ? { form: "folded", bytes } : openDraft(bytes, options.hasLines === true);
 }
 
 /** @throws {Error} The hex is invalid. */
@@ -45,9 +48,16 @@ export function BytesField({ label, draft, onChange, ...size }: BytesFieldProps)
     return (
       <div class="row record-input">
         {label}: {counted(draft.bytes.length, "byte")}, unchanged
-        <Button isSmall label={`Edit: ${label}`} onClick={() => onChange(openDraft(draft.bytes, hasLines))}>
-          Edit
-        </Button>
+        {hasTooManyLines(draft.bytes) ? (
+          <span class="muted">
+            More than {counted(editMaxLines, "line")} can't be edited here. Download the value, and use{" "}
+            <code>tailrace append</code>.
+          </span>
+        ) : (
+          <Button isSmall label={`Edit: ${label}`} onClick={() => onChange(openDraft(draft.bytes, hasLines))}>
+            Edit
+          </Button>
+        )}
       </div>
     );
   }
@@ -72,6 +82,12 @@ export function BytesField({ label, draft, onChange, ...size }: BytesFieldProps)
       <Choice label={`Form: ${label}`} value={draft.form} options={{ text: "Text", hex: "Hex" }} onChange={convert} />
     </div>
   );
+}
+
+function hasTooManyLines(bytes: Uint8Array): boolean {
+  let lines = 0;
+  for (let at = bytes.indexOf(0x0a); at !== -1 && lines <= editMaxLines; at = bytes.indexOf(0x0a, at + 1)) lines++;
+  return lines > editMaxLines;
 }
 
 function openDraft(bytes: Uint8Array, hasLines: boolean): Draft {

@@ -1,3 +1,4 @@
+import { Code } from "@connectrpc/connect";
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { useAction } from "../core/action.ts";
@@ -45,6 +46,15 @@ function Reason(): VNode | null {
       <Button onClick={() => action.run(signOut)}>{text}</Button>
     </div>
   );
+  // The node explains why it rejects a caller. A bare 403 is about the page's origin, or comes from a proxy.
+  if (error?.code === Code.PermissionDenied && error.detail === undefined) {
+    return (
+      <Notice tone="bad" isAlert title={`The node or a proxy rejects all calls from ${location.origin}`}>
+        A token won't help. Make the proxy forward the <code>Host</code> header, or start the node with{" "}
+        <code>--cors-origins {location.origin}</code>. Then reload this page.
+      </Notice>
+    );
+  }
   if (isRejection(error)) {
     return (
       <>

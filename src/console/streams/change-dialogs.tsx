@@ -15,7 +15,7 @@ import { FormDialog } from "../ui/dialog.tsx";
 import { Field } from "../ui/field.tsx";
 import { Notice } from "../ui/notice.tsx";
 import { toast } from "../ui/toast.tsx";
-import { AffectedConsumers, recordsBelow, useConsumers } from "./losses.tsx";
+import { AffectedConsumers, RoutedGroups, recordsBelow, useConsumers } from "./losses.tsx";
 import { FenceToken, recordCount } from "./stream-values.tsx";
 
 export interface ChangeProps {
@@ -36,6 +36,7 @@ export function FenceDialog({ stream: { name, id, fence }, onClose }: ChangeProp
       <Notice tone="warning" title="Every writer without this token is rejected from now on">
         {fence.length > 0 ? <CurrentWriters fence={fence} /> : "That includes all current writers: they send none."} No
         record is deleted.
+        <RoutedGroups stream={name} />
       </Notice>
     </FormDialog>
   );
@@ -81,6 +82,7 @@ export function CloseDialog({ stream, onClose }: ChangeProps): VNode {
     <FormDialog title={`Close ${name}?`} submit="Close stream" isDangerous onSubmit={send} onClose={onClose}>
       <Notice tone="warning" title="Every writer is rejected from now on, and the stream can't be reopened">
         It keeps its {counted(recordCount(stream), "record")}. Tails and workers stop when they reach its end.
+        <RoutedGroups stream={name} />
       </Notice>
     </FormDialog>
   );
@@ -129,6 +131,7 @@ export function DeleteDialog({ stream, onClose }: ChangeProps): VNode {
     <FormDialog title={`Delete ${name}?`} submit="Delete stream" isDangerous onSubmit={send} onClose={onClose}>
       <Notice tone="bad" title={loss}>
         <AffectedConsumers query={consumers} />
+        <RoutedGroups stream={name} />
         <p>Its writers and readers get an error. A later append may create a new stream of this name.</p>
       </Notice>
     </FormDialog>

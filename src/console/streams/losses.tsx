@@ -65,8 +65,7 @@ export function AffectedConsumers({ query: { data, error }, below }: AffectedCon
   const affected = data.all.filter(({ offset }) => below === undefined || offset < below);
   const parts = (["cursor", "group"] as const).flatMap((kind) => {
     const names = affected.filter((each) => each.kind === kind).map(({ name }) => name);
-    const shown = names.length > namedMax ? [...names.slice(0, namedMax), "…"] : names;
-    return names.length === 0 ? [] : [`${counted(names.length, kind)} (${shown.join(", ")})`];
+    return names.length === 0 ? [] : [named(names, kind)];
   });
   const none = below === undefined ? "It has no cursors or groups." : "No cursor or group still needs them.";
   return (
@@ -75,4 +74,23 @@ export function AffectedConsumers({ query: { data, error }, below }: AffectedCon
       {!data.isComplete && ` Only the first ${formatCount(listedMax)} of each kind were checked.`}
     </p>
   );
+}
+
+/** Names the groups that send their dead letters to a stream that will accept none. */
+export function RoutedGroups({ stream }: { readonly stream: string }): VNode | null {
+  const mayRead = useMay()("read");
+  const { data } = useQuery(
+    async (call) => (mayRead ? await api.consumers.listGroups({ pageSize: listedMax }, call) : undefined),
+    [mayRead],
+  );
+  const routed = data?.groups.filter(({ deadLetterStream }) => deadLetterStream === stream) ?? [];
+  if (routed.length === 0) return null;
+  const names = routed.map((group) => `${group.name} of ${group.stream}`);
+  return <p>It takes the dead letters of {named(names, "group")}. Their failed records will stay in their groups.</p>;
+}
+
+/** `2 cursors (billing, search)` */
+function named(names: readonly string[], noun: string): string {
+  const shown = names.length > namedMax ? [...names.slice(0, namedMax), "…"] : names;
+  return `${counted(names.length, noun)} (${shown.join(", ")})`;
 }

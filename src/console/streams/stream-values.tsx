@@ -48,14 +48,14 @@ export function FenceToken({ fence }: Pick<Stream, "fence">): VNode {
   return <code>{visible(textOf(fence))}</code>;
 }
 
-/** The number of voters, and which of several leads. */
+/** The number of voters, and which of several leads. A node without a replica may not know the leader. */
 export function Replicas({ stream: { replicas } }: { readonly stream: Stream }): VNode {
   if (replicas === undefined || replicas.voters.length === 0) return <None />;
   const { voters, leader } = replicas;
   return (
     <span class="streams-replicas" title={`Voters: ${voters.join(", ")}`}>
       {voters.length}
-      {voters.length > 1 && <small class="muted"> {leader ? `led by ${leader}` : "no leader"}</small>}
+      {voters.length > 1 && <small class="muted"> {leader ? `led by ${leader}` : "leader unknown"}</small>}
     </span>
   );
 }

@@ -149,6 +149,7 @@ function NoRows({ place: { prefix, search, pageToken } }: { readonly place: Plac
   if (!may("view")) {
     return (
       <Empty icon={EyeOff} title="You may not view any stream">
+        {may("observe") && <a href={href("cluster")}>Go to the cluster</a>}
         <a href={href("access")}>See what you may do</a>
       </Empty>
     );

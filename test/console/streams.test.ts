@@ -93,7 +93,7 @@ describe("the console's streams", ifChromium, () => {
       await page.keyboard.press("Enter");
       await expectSoon(() => namesOf(page), ["de", "fr"]);
       assert.equal(new URL(page.url()).hash, "#/streams?prefix=orders/eu/");
-      assert.equal(await page.evaluate("document.activeElement.tagName"), "MAIN");
+      assert.equal(await page.evaluate("document.activeElement.className"), "card");
       await page.goBack();
       await page.reload();
       await expectSoon(below, ["orders/ 3 streams", "eu/ 2 streams", "de", "fr", "us"]);

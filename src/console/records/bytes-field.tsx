@@ -50,8 +50,8 @@ export function BytesField({ label, draft, onChange, ...size }: BytesFieldProps)
         {label}: {counted(draft.bytes.length, "byte")}, unchanged
         {hasTooManyLines(draft.bytes) ? (
           <span class="muted">
-            More than {counted(editMaxLines, "line")} can't be edited here. Download the value, and use{" "}
-            <code>tailrace append</code>.
+            More than {counted(editMaxLines, "line")} can't be edited here. Download the value, edit it, and append it
+            with the API.
           </span>
         ) : (
           <Button isSmall label={`Edit: ${label}`} onClick={() => onChange(openDraft(draft.bytes, hasLines))}>

@@ -6,13 +6,10 @@ import { createHash } from "node:crypto";
 import { readdir, readFile, rename, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { gzipSync } from "node:zlib";
+import { logoUrl } from "../src/console/shell/logo.ts";
 import { root } from "./run.mjs";
 
 const output = "src/server/front/console/document.gen.ts";
-
-const icon = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 32 32">
-<rect width="32" height="32" rx="8" fill="#0d9488"/>
-<path d="M8 10h16M8 16h11M8 22h6" stroke="#fff" stroke-width="3" stroke-linecap="round"/></svg>`;
 
 const { outputs, metafile } = await Bun.build({
   entrypoints: [join(root, "src/console/main.tsx")],
@@ -33,7 +30,7 @@ const html = `<!doctype html>
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <meta name="color-scheme" content="light dark">
 <title>tailrace</title>
-<link rel="icon" href="data:image/svg+xml,${encodeURIComponent(icon)}">
+<link rel="icon" href="${logoUrl}">
 <style>${style}</style>
 </head>
 <body>

@@ -8,6 +8,7 @@ import { theme, toggleTheme } from "../core/theme.ts";
 import { Button } from "../ui/button.tsx";
 import { Toasts } from "../ui/toast.tsx";
 import { keepFocus } from "./keep-focus.ts";
+import { logoUrl } from "./logo.ts";
 import "./frame.css";
 
 export interface FrameProps {
@@ -41,7 +42,7 @@ export function Frame({ links, children }: FrameProps): VNode {
           Skip to the content
         </button>
         <a class="brand" href={href("streams")}>
-          <Logo />
+          <img src={logoUrl} width="26" height="26" alt="" />
           tailrace
         </a>
         <nav aria-label="Main">
@@ -89,15 +90,6 @@ function Offline(): VNode | null {
         by itself when the node is back.
       </span>
     </p>
-  );
-}
-
-function Logo(): VNode {
-  return (
-    <svg viewBox="0 0 32 32" width="26" height="26" aria-hidden="true">
-      <rect width="32" height="32" rx="8" fill="#0d9488" />
-      <path d="M8 10h16M8 16h11M8 22h6" stroke="#fff" stroke-width="3" stroke-linecap="round" />
-    </svg>
   );
 }
 

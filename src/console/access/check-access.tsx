@@ -4,6 +4,7 @@
  */
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
+import { administratorRole } from "../../certs/identity.ts";
 import { withoutTokenSecrets } from "../../model/token-secrets.ts";
 import { api } from "../core/api.ts";
 import { refresh, useQuery } from "../core/query.ts";
@@ -29,7 +30,15 @@ function Check({ policy }: { readonly policy: LoadedPolicy }): VNode {
   const query = useQuery(
     async (call) => {
       if (subject === "") return undefined;
-      return api.access.checkAccess({ subject, operation, stream, roles: itemsIn(roles), serialNumber: serial }, call);
+      const check = (roles: string[]) =>
+        api.access.checkAccess({ subject, operation, stream, roles, serialNumber: serial }, call);
+      const answer = await check(itemsIn(roles));
+      // The node doesn't have the certificate, so it knows only the roles in the question.
+      const isInDoubt = !answer.allowed && subject.startsWith("cert:");
+      return {
+        ...answer,
+        allowsAdministrator: isInDoubt && (await check([...itemsIn(roles), administratorRole])).allowed,
+      };
     },
     [String(params), policy.version],
   );
@@ -42,11 +51,17 @@ function Check({ policy }: { readonly policy: LoadedPolicy }): VNode {
         <div class="access-answer" role="status">
           {subject !== "" && (
             <Loaded query={query}>
-              {(answer) => (
-                <Notice tone={answer?.allowed ? "good" : "bad"} title={answer?.allowed ? "Allowed" : "Denied"}>
-                  {answer?.why}.
-                </Notice>
-              )}
+              {(answer) =>
+                answer?.allowsAdministrator ? (
+                  <Notice tone="bad" title={`Denied, unless the certificate has the role ${administratorRole}`}>
+                    {answer.why}. An administrator's certificate needs no rule: to check one, enter that role above.
+                  </Notice>
+                ) : (
+                  <Notice tone={answer?.allowed ? "good" : "bad"} title={answer?.allowed ? "Allowed" : "Denied"}>
+                    {answer?.why}.
+                  </Notice>
+                )
+              }
             </Loaded>
           )}
         </div>

@@ -19,9 +19,13 @@ const lifetimeMaxS = 2 ** 32 - 1;
 /** Limit on the caller's own patterns that a hint names. */
 const examplesMax = 5;
 
+export interface Created extends CreateTokenResponse {
+  readonly isShortened: boolean;
+}
+
 export interface CreateTokenProps {
   readonly caller: GetCallerResponse;
-  readonly onCreated: (created: CreateTokenResponse) => void;
+  readonly onCreated: (created: Created) => void;
   readonly onClose: () => void;
 }
 
@@ -36,7 +40,10 @@ export function CreateToken({ caller, onCreated, onClose }: CreateTokenProps): V
   async function create(call: Call): Promise<void> {
     const streams = needsStreams ? itemsIn(patterns.replace(/\s/g, ",")) : [];
     checkScope(may, allow, streams);
-    onCreated(await api.access.createToken({ allow, streams, expiresInS: secondsIn(lifetime) }, call));
+    const askedS = secondsIn(lifetime);
+    const response = await api.access.createToken({ allow, streams, expiresInS: Math.min(askedS, lifetimeMaxS) }, call);
+    const { created, expires } = response.accessToken ?? {};
+    onCreated({ ...response, isShortened: Number(expires?.seconds) - Number(created?.seconds) < askedS });
   }
   const choose = (operation: Operation, isChosen: boolean) =>
     setChosen((before) => (isChosen ? [...before, operation] : before.filter((each) => each !== operation)));
@@ -88,11 +95,11 @@ function secondsIn(lifetime: string): number {
   const seconds = Math.ceil((parseDurationMs(lifetime.trim()) ?? 0) / 1_000);
   if (seconds === 0)
     throw new Error("The lifetime must be a whole number above 0 with a unit, such as 15m, 8h or 30d.");
-  return Math.min(seconds, lifetimeMaxS);
+  return seconds;
 }
 
 export interface NewTokenProps {
-  readonly created: CreateTokenResponse;
+  readonly created: Created;
   readonly onClose: () => void;
 }
 
@@ -105,6 +112,11 @@ export function NewToken({ created, onClose }: NewTokenProps): VNode {
           It is shown only this once: the cluster stores only its hash.
         </Notice>
         <CodeBlock label="the token" text={created.token} />
+        {created.isShortened && (
+          <Notice tone="warning" title="It expires earlier than you asked">
+            A token can't outlast the credential that creates it.
+          </Notice>
+        )}
         <Facts
           facts={{
             Subject: <code>token:{id}</code>,

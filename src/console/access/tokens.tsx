@@ -5,7 +5,7 @@
 import { KeyRound, Plus } from "lucide-preact";
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import type { AccessToken, CreateTokenResponse, GetCallerResponse } from "../../wire/gen/tailrace/v1/access_pb.ts";
+import type { AccessToken, GetCallerResponse } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { api } from "../core/api.ts";
 import { useMay } from "../core/caller.ts";
 import { type Call, useQuery } from "../core/query.ts";
@@ -19,7 +19,7 @@ import { Empty, Loaded, Notice } from "../ui/notice.tsx";
 import { Table } from "../ui/table.tsx";
 import { toast } from "../ui/toast.tsx";
 import { Badge, Time } from "../ui/values.tsx";
-import { CreateToken, NewToken } from "./create-token.tsx";
+import { type Created, CreateToken, NewToken } from "./create-token.tsx";
 import { OperationList, StreamList } from "./operations.tsx";
 
 /** Each load asks the cluster's leader. */
@@ -30,7 +30,7 @@ export function Tokens({ caller }: { readonly caller: GetCallerResponse }): VNod
   const search = useStore(route).params.get("q") ?? "";
   const query = useQuery((call) => api.access.listTokens({}, call), [], { everyMs: tokensEveryMs });
   const [isCreating, setCreating] = useState(false);
-  const [created, setCreated] = useState<CreateTokenResponse>();
+  const [created, setCreated] = useState<Created>();
   const [revoked, setRevoked] = useState<AccessToken>();
   // A whole token finds its row, and its secret stays out of the URL.
   const find = (text: string) =>

@@ -134,6 +134,19 @@ describe("the console", ifChromium, () => {
     }),
   );
 
+  test("still knows the previous page of the tree after a visit to a stream", options, () =>
+    withConsole(browser, `${node.url}/console/#/streams?prefix=paged/`, async (page) => {
+      await using client = connect(node.url);
+      await Promise.all(Array.from({ length: 101 }, (_, at) => client.stream(`paged/${100 + at}`).create()));
+      await page.getByRole("link", { name: "Next page" }).click();
+      await page.getByRole("link", { name: "200", exact: true }).click();
+      await page.getByRole("link", { name: "Settings" }).waitFor();
+      await page.goBack();
+      await page.getByRole("link", { name: "Previous page" }).click();
+      await page.getByRole("link", { name: "100", exact: true }).waitFor();
+    }),
+  );
+
   test("says when the node hangs", options, () =>
     withConsole(browser, node.url, async (page) => {
       const offline = page.getByRole("alert").filter({ hasText: "Offline" });

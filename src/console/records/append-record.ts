@@ -19,7 +19,9 @@ export function appendRecord(stream: StreamName, record: Record, options: Append
   const { signal, fence, producerId = newThrowawayId() } = options;
   const payload = toBinary(RecordsSchema, create(RecordsSchema, { records: [record] }));
   const producer = { id: producerId, sequence: 0 };
-  return appendBatch(api, { stream: stream.name, streamId: stream.id, payload, producer, fence, signal });
+  // The id is 0 if the caller may not view the stream.
+  const streamId = stream.id || undefined;
+  return appendBatch(api, { stream: stream.name, streamId, payload, producer, fence, signal });
 }
 
 /** The record to append in order to send a stored one again. */

@@ -18,6 +18,7 @@ import { CreateButton } from "./create-dialog.tsx";
 import { type Samples, sample } from "./rate.ts";
 import { StreamSettings } from "./stream-settings.tsx";
 import { Expiry, Rate, Replicas, recordCount, StateBadge, trailTo } from "./stream-values.tsx";
+import { UnseenChanges } from "./unseen-stream.tsx";
 
 interface Live {
   readonly stream: Stream;
@@ -39,6 +40,7 @@ export function StreamPage({ name }: { readonly name: string }): VNode {
   return (
     <Absent name={name} icon={EyeOff} title="You may not view a stream of this name">
       <a href={href("access")}>See what you may do</a>
+      <UnseenChanges name={name} />
     </Absent>
   );
 }

@@ -24,6 +24,7 @@ import { StreamPage } from "./stream-page.tsx";
 import { trailTo } from "./stream-values.tsx";
 import { loadTree, openMax, type Place, type Tree } from "./tree.ts";
 import { TreeTable } from "./tree-table.tsx";
+import { OpenByName } from "./unseen-stream.tsx";
 import "./streams.css";
 
 export function StreamsView(): VNode {
@@ -82,6 +83,7 @@ function TreePage(): VNode {
         <Loaded query={{ data: last.current, error }}>{(shown) => <Listing {...shown} asked={place} />}</Loaded>
       )}
       {guidedName !== undefined && <FirstRecord name={guidedName} />}
+      <OpenByName />
     </Page>
   );
 }
@@ -95,18 +97,19 @@ function placeOf(params: URLSearchParams): Place {
 
 /** How many pages remember the page before them. */
 const backLinksMax = 1_000;
+/** Tokens lead only forward. The map outlasts the listing, for the way back from a stream. */
+const earlierPages = new Map<string, string>();
 
 /** @param props.asked The place in the URL. It differs from `place` while its rows are loaded. */
 function Listing({ tree, place, asked }: { readonly tree: Tree; readonly place: Place; readonly asked: Place }): VNode {
   const { pageToken } = place;
   const { nextPageToken } = tree;
-  // Tokens lead only forward.
-  const earlierPages = useRef(new Map<string, string>()).current;
+  const listing = JSON.stringify([useStore(caller)?.subject, tree.prefix, place.search]);
   useEffect(() => {
     if (earlierPages.size >= backLinksMax) earlierPages.clear();
-    earlierPages.set(`${tree.prefix} ${nextPageToken}`, pageToken);
-  }, [tree.prefix, pageToken, nextPageToken]);
-  const previous = earlierPages.get(`${tree.prefix} ${pageToken}`);
+    earlierPages.set(listing + nextPageToken, pageToken);
+  }, [listing, pageToken, nextPageToken]);
+  const previous = earlierPages.get(listing + pageToken);
   useEffect(() => {
     scrollTo(0, 0);
   }, [place.prefix, pageToken]);

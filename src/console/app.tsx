@@ -4,12 +4,12 @@ import { useErrorBoundary } from "preact/hooks";
 import { AccessView } from "./access/access-view.tsx";
 import { ClusterView } from "./cluster/cluster-view.tsx";
 import { ConsumersView } from "./consumers/consumers-view.tsx";
-import { caller, type Operation, useMay } from "./core/caller.ts";
+import { caller, isSuspended, type Operation, useMay } from "./core/caller.ts";
 import { href, route } from "./core/route.ts";
 import { useStore } from "./core/store.ts";
 import { Frame } from "./shell/frame.tsx";
 import { sessionError } from "./shell/session.ts";
-import { SignIn, useNeedsSignIn } from "./shell/sign-in.tsx";
+import { SignIn, SignInOffer, useNeedsSignIn } from "./shell/sign-in.tsx";
 import { StreamsView } from "./streams/streams-view.tsx";
 import { Card, Page } from "./ui/layout.tsx";
 import { Empty, Loaded, Notice } from "./ui/notice.tsx";
@@ -35,14 +35,9 @@ export function App(): VNode {
   const signedIn = useStore(caller);
   const error = useStore(sessionError);
   const may = useMay();
-  if (useNeedsSignIn()) {
-    return (
-      <Frame links={[]}>
-        <SignIn />
-      </Frame>
-    );
-  }
-  if (signedIn === undefined) {
+  const needsSignIn = useNeedsSignIn();
+  const isHidden = useStore(isSuspended);
+  if (signedIn === undefined && !needsSignIn) {
     return (
       <Frame links={[]}>
         <Page title="Connecting">
@@ -53,12 +48,18 @@ export function App(): VNode {
   }
   const offered = views.filter(({ needs }) => needs === undefined || may(needs));
   const Content = offered.find((each) => each.view === view)?.component ?? NoView;
-  // The key drops all that an earlier caller has loaded.
+  // The key drops all that an earlier caller has loaded or typed.
   return (
-    <Frame links={offered}>
-      <Boundary key={`${signedIn.subject} ${view}/${name}`}>
-        <Content />
-      </Boundary>
+    <Frame links={needsSignIn ? [] : offered}>
+      {needsSignIn && <SignIn />}
+      {signedIn && (!needsSignIn || isHidden) && (
+        <div key={`${signedIn.subject} ${view}/${name}`} hidden={isHidden}>
+          {signedIn.subject === "anonymous" && signedIn.acceptsTokens && view !== "access" && <SignInOffer />}
+          <Boundary>
+            <Content />
+          </Boundary>
+        </div>
+      )}
     </Frame>
   );
 }

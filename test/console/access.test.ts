@@ -5,6 +5,8 @@ import { after, before, describe, test } from "node:test";
 import type { Browser, Page } from "playwright-core";
 import { createAccessToken } from "../../src/access/access-token.ts";
 import { AccessService } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
+import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { ifChromium, launchChromium } from "../browser/support/pages.ts";
 import { ask, bearer, issuer } from "../protocols/support/secured-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
@@ -105,11 +107,58 @@ describe("access in the console", ifChromium, () => {
     });
   });
 
-  test("a JWT that is too large for a cookie signs in for as long as the page lasts", async () => {
+  test("a JWT that is too large for a cookie signs in, and signs out even while offline", async () => {
     await open("#/access", { token: await secured.jwt("ana", { groups: "g".repeat(4_000) }) }, async (page) => {
       await signedInAs(page, `jwt:${issuer}:ana`);
+      await page.context().setOffline(true);
       await button(page, "Sign out").click();
+      await page.getByRole("heading", { name: "Connecting" }).waitFor();
+      await page.context().setOffline(false);
       await signInPage(page);
+    });
+  });
+
+  test("a draft outlasts an expired token, but only for the same subject", async () => {
+    await secured.admin(StreamService).createStream({ name: "prices" });
+    await open("#/streams/prices", { token: await secured.jwt("ana") }, async (page) => {
+      const draft = page.getByRole("textbox", { name: "Value", exact: true });
+      const expire = async () => {
+        // The node rejects an expired token that the browser still sends.
+        const value = await secured.jwt("ana", { exp: 1 });
+        await page.context().addCookies([{ name: "__Host-tailrace", value, secure: true, url: secured.node.url }]);
+        await signInPage(page);
+        assert.doesNotMatch(await page.locator("body").ariaSnapshot(), /prices|Append/);
+      };
+      await button(page, "Append").click();
+      await draft.fill("my draft");
+      await expire();
+      await signIn(page, await secured.jwt("ana", { exp: Math.ceil(Date.now() / 1_000) + 7 }));
+      await page.getByText("Your token has expired").waitFor();
+      await signIn(page, await secured.jwt("ana"));
+      await button(page, "Append the record").click();
+      await page.getByRole("cell", { name: "my draft" }).waitFor();
+      assert.equal(await page.title(), "prices · tailrace");
+
+      await button(page, "Append").click();
+      await draft.fill("private");
+      await expire();
+      await signIn(page, await secured.jwt("bob", { roles: ["billing"] }));
+      await button(page, "Append").waitFor();
+      assert.equal(await page.locator("dialog").count(), 0);
+    });
+  });
+
+  test("another tab follows a sign-in and a sign-out", async () => {
+    await open("#/access", {}, async (page) => {
+      const value = createAccessToken().text;
+      await page.context().addCookies([{ name: "__Host-tailrace", value, secure: true, url: secured.node.url }]);
+      const other = await page.context().newPage();
+      await other.goto(secured.urlOf("#/access"));
+      await other.getByText("belongs to another cluster").waitFor();
+      await signIn(page, await secured.jwt("ana"));
+      await signedInAs(other, `jwt:${issuer}:ana`);
+      await button(page, "Sign out").click();
+      await other.getByText("Your session has ended").waitFor();
     });
   });
 
@@ -207,6 +256,9 @@ describe("access in the console", ifChromium, () => {
       const { token, id } = await accessToken();
       await check(token, "orders/eu", `created "token:${id}"`);
       assert.ok(!page.url().includes(token.slice(-20)), page.url());
+      await check("cert:root", "orders/eu", "Denied, unless the certificate has the role admin");
+      await check("cert:old-laptop", "orders/eu", "The policy blocks");
+      await page.getByText("Denied", { exact: true }).waitFor();
       await check("nobody", "orders/eu", "Invalid subject");
       await page.goto(secured.urlOf("#/access/check?subject=cert:a&operation=fly"));
       await page.getByText("Invalid operation").waitFor();
@@ -222,7 +274,10 @@ describe("access in the console", ifChromium, () => {
       await button(page, "Create token").click();
       const dialog = page.getByRole("dialog");
       assert.deepEqual(await dialog.locator("label strong").allTextContents(), ["view", "read", "append"]);
+      await button(page, "Create token").last().click();
+      await dialog.getByText("Choose at least one operation").waitFor();
       await dialog.getByRole("checkbox", { name: /^view/ }).check();
+      await dialog.getByRole("alert").waitFor({ state: "detached" });
       const submit = async (streams: string, lifetime: string) => {
         await dialog.getByLabel("Streams", { exact: true }).fill(streams);
         await dialog.getByLabel("Lifetime").fill(lifetime);
@@ -237,6 +292,7 @@ describe("access in the console", ifChromium, () => {
       await button(page, "Copy the token").click();
       const token = await page.evaluate(() => navigator.clipboard.readText());
       await checkLooks(page, "access-new-token");
+      assert.equal(await dialog.getByText("expires earlier").count(), 0);
       await button(page, "Done").click();
 
       const { tokens } = await secured.admin(AccessService).listTokens({});
@@ -259,6 +315,16 @@ describe("access in the console", ifChromium, () => {
       await page.getByText("No access tokens").waitFor();
       assert.equal((await use()).status, 401);
       await until(() => page.evaluate(() => document.activeElement !== document.body));
+    });
+  });
+
+  test("a new token says when its lifetime was shortened", async () => {
+    await open("#/access/tokens", { token: await secured.jwt("olga") }, async (page) => {
+      await button(page, "Create token").click();
+      await page.getByRole("checkbox", { name: /^observe/ }).check();
+      await page.getByLabel("Lifetime").fill("99999d");
+      await page.keyboard.press("Enter");
+      await page.getByText("It expires earlier than you asked").waitFor();
     });
   });
 
@@ -293,6 +359,37 @@ describe("access in the console", ifChromium, () => {
       await checkLooks(page, "access-policy-markup");
       await page.goto(secured.urlOf(`#/access/check?operation=observe&subject=cert:${encodeURIComponent(markup)}`));
       await page.getByText("The policy blocks").getByText("onerror").waitFor();
+    });
+  });
+
+  test("a caller who may change a stream but not view it opens it by name, and appends", async () => {
+    await secured.setPolicy({
+      rules: [{ subject: `jwt:${issuer}:ana`, allow: ["append", "delete"], streams: ["drop/*"] }],
+    });
+    await secured.admin(StreamService).createStream({ name: "drop/box" });
+    await open("#/streams", { token: await secured.jwt("ana") }, async (page) => {
+      await page.getByLabel("Name of the stream").fill("drop/box");
+      await checkLooks(page, "streams-by-name");
+      await page.keyboard.press("Enter");
+      await page.getByText("tailrace streams rm drop/box").waitFor();
+      await checkLooks(page, "stream-unseen");
+      await button(page, "Append").click();
+      await page.getByRole("textbox", { name: "Value", exact: true }).fill("unseen");
+      await button(page, "Append the record").click();
+      await page.getByText("Appended the record").waitFor();
+      assert.equal((await secured.admin(LogService).read({ stream: "drop/box" })).highWatermark, 1n);
+    });
+  });
+
+  test("an anonymous caller signs in on the page of a shared link, and stays there", async () => {
+    const anonymous = { subject: "anonymous", allow: ["view"], streams: ["news"] };
+    await secured.setPolicy({ ...policy, rules: [...policy.rules, anonymous] });
+    await open("#/streams/prices?tab=settings", {}, async (page) => {
+      await page.getByText("You may not view").waitFor();
+      await checkLooks(page, "anonymous");
+      await button(page, "Sign in with a token").click();
+      await signIn(page, await secured.jwt("ana"));
+      await page.getByText("Next offset").waitFor();
     });
   });
 

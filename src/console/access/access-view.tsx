@@ -1,15 +1,13 @@
-import { Compass, LogIn, LogOut } from "lucide-preact";
+import { Compass, LogOut } from "lucide-preact";
 import type { VNode } from "preact";
-import { useState } from "preact/hooks";
 import type { GetCallerResponse } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { useAction } from "../core/action.ts";
 import { caller, useMay } from "../core/caller.ts";
 import { href, route } from "../core/route.ts";
 import { useStore } from "../core/store.ts";
-import { hasToken, signIn, signOut } from "../shell/session.ts";
-import { TokenField } from "../shell/sign-in.tsx";
+import { hasToken, signOut } from "../shell/session.ts";
+import { SignInButton } from "../shell/sign-in.tsx";
 import { Button } from "../ui/button.tsx";
-import { FormDialog } from "../ui/dialog.tsx";
 import { Card, Page, Tabs } from "../ui/layout.tsx";
 import { Empty } from "../ui/notice.tsx";
 import { toast } from "../ui/toast.tsx";
@@ -49,7 +47,6 @@ export function AccessView(): VNode | null {
 }
 
 function SessionButton({ caller: current }: { readonly caller: GetCallerResponse }): VNode | null {
-  const [token, setToken] = useState<string>();
   const action = useAction();
   if (hasToken(current)) {
     const leave = () => action.run((call) => signOut(call).catch((error: Error) => toast(error.message)));
@@ -59,23 +56,5 @@ function SessionButton({ caller: current }: { readonly caller: GetCallerResponse
       </Button>
     );
   }
-  if (!current.acceptsTokens) return null;
-  return (
-    <>
-      <Button icon={LogIn} onClick={() => setToken("")}>
-        Sign in with a token
-      </Button>
-      {token !== undefined && (
-        <FormDialog
-          title="Sign in with a token"
-          submit="Sign in"
-          onSubmit={(call) => signIn(token, call)}
-          onClose={() => setToken(undefined)}
-        >
-          <p>Until you sign out, the console has only the permissions of the token.</p>
-          <TokenField value={token} onChange={setToken} />
-        </FormDialog>
-      )}
-    </>
-  );
+  return current.acceptsTokens ? <SignInButton /> : null;
 }

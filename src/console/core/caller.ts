@@ -8,8 +8,14 @@ import { Store, useStore } from "./store.ts";
 
 export type Operation = "append" | "view" | "read" | "create" | "configure" | "delete" | "observe" | "administer";
 
-/** Undefined before the first response, and while the node rejects the credential. */
+/** The caller that the views belong to. Undefined before the first response, and after a rejection ends the view. */
 export const caller = new Store<GetCallerResponse | undefined>(undefined);
+
+/**
+ * True from the end of a token until the next sign-in, if a dialog may hold a draft. Meanwhile `caller` stays, and its
+ * view is hidden and makes no calls.
+ */
+export const isSuspended = new Store(false);
 
 /** False while the node doesn't respond. */
 export const isOnline = new Store(true);

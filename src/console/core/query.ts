@@ -3,9 +3,11 @@
  * six HTTP/1.1 connections to a node for all its tabs.
  * @module
  */
+import { Code } from "@connectrpc/connect";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { type RequestError, toRequestError } from "../../client/errors.ts";
 import { pause, responseMaxMs } from "../../client/retry.ts";
+import { isSuspended } from "./caller.ts";
 import { Store } from "./store.ts";
 
 /** The interval at which live figures are polled. */
@@ -21,7 +23,7 @@ export interface Call {
 }
 
 export interface Query<T> {
-  /** The latest result. It outlasts transient failures. Undefined before the first result, and after a rejection. */
+  /** The latest result. Undefined before the first one. It outlasts transient failures and a rejected caller. */
   readonly data: T | undefined;
   /** The failure of the latest try. */
   readonly error: RequestError | undefined;
@@ -37,8 +39,16 @@ export interface QueryOptions {
 /** The latest failure of any query or action. It may mean that the connection or the credential is gone. */
 export const lastFailure = new Store<RequestError | undefined>(undefined);
 
+/** Whether the node doesn't accept the credential, or denies the call to its subject. */
+export function isRejection(error: RequestError | undefined): boolean {
+  return error?.code === Code.Unauthenticated || error?.code === Code.PermissionDenied;
+}
+
+/** Whether the user can see the view. */
 export const isVisible = new Store(!document.hidden);
-document.addEventListener("visibilitychange", () => isVisible.set(!document.hidden));
+const updateVisible = () => isVisible.set(!document.hidden && !isSuspended.value);
+document.addEventListener("visibilitychange", updateVisible);
+isSuspended.subscribe(updateVisible);
 
 const refreshes = new Store(0);
 
@@ -66,7 +76,7 @@ export function useQuery<T>(
   return state?.key === key ? state : { data: undefined, error: undefined };
 }
 
-/** Loads until the signal aborts, and retries transient failures. It rests while the tab is hidden. */
+/** Loads until the signal aborts, and retries transient failures. It rests while the view is hidden. */
 export async function poll<T>(
   load: (call: Call, previous: T | undefined) => Promise<T>,
   report: (query: Query<T>) => void,
@@ -83,7 +93,8 @@ export async function poll<T>(
     }
     if (signal.aborted) return;
     const isTransient = error !== undefined && (error.isPassing || error.isThrottled);
-    if (error !== undefined && !isTransient) data = undefined;
+    // The session decides whether a rejection ends the view, whose dialog may hold a draft.
+    if (error !== undefined && !isTransient && !isRejection(error)) data = undefined;
     report({ data, error });
     if (error !== undefined) lastFailure.set(error);
     const waitMs = isTransient ? Math.max(retryMs, error?.retryAfterMs ?? 0) : everyMs;

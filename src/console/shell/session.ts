@@ -3,18 +3,20 @@
  * @module
  */
 import { timestampMs } from "@bufbuild/protobuf/wkt";
-import { Code } from "@connectrpc/connect";
 import type { RequestError } from "../../client/errors.ts";
 import type { GetCallerResponse } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { api, bearerToken, nodeUrl } from "../core/api.ts";
-import { caller, isOnline } from "../core/caller.ts";
-import { type Call, isVisible, lastFailure, poll, type Query, refresh } from "../core/query.ts";
+import { caller, isOnline, isSuspended } from "../core/caller.ts";
+import { type Call, isRejection, lastFailure, poll, type Query, refresh } from "../core/query.ts";
 import { Store } from "../core/store.ts";
 
 const checkEveryMs = 5_000;
 const checkMaxMs = 8_000;
 /** A cookie's expiry is rounded down to a second, and the browser's clock may be behind the node's. */
 const expiryToleranceMs = 5_000;
+
+/** The result of the latest check. It differs from `caller` only while the view is suspended. */
+export const checkedCaller = new Store<GetCallerResponse | undefined>(undefined);
 
 /** The failure of the latest check. */
 export const sessionError = new Store<RequestError | undefined>(undefined);
@@ -24,6 +26,9 @@ export const sessionError = new Store<RequestError | undefined>(undefined);
  * caller, or the browser's certificate.
  */
 export const sessionEnd = new Store<"expired" | "removed" | undefined>(undefined);
+
+/** Tells the other tabs that the cookie has changed. */
+const tabs = new BroadcastChannel("tailrace-session");
 
 let checks = new AbortController();
 let checkedSinceMs = 0;
@@ -35,15 +40,17 @@ export function watchSession(): void {
     const isSign = failure?.kind === "lost" || isRejection(failure);
     if (isSign && sessionError.value === undefined && Date.now() - checkedSinceMs > checkEveryMs) startChecks();
   });
-  // The user may have signed in on another tab.
-  isVisible.subscribe((visible) => visible && isRejection(sessionError.value) && startChecks());
+  tabs.addEventListener("message", () => {
+    // A rejected token would hide the new cookie.
+    if (isRejection(sessionError.value)) bearerToken.set(undefined);
+    startChecks();
+  });
+  // The console of another port shares the cookie, but not the channel.
+  document.addEventListener("visibilitychange", () => {
+    if (!document.hidden && (isSuspended.value || isRejection(sessionError.value))) startChecks();
+  });
   addEventListener("offline", refresh);
   addEventListener("online", refresh);
-}
-
-/** Whether the node doesn't accept the credential, or blocks its subject. */
-export function isRejection(error: RequestError | undefined): boolean {
-  return error?.code === Code.Unauthenticated || error?.code === Code.PermissionDenied;
 }
 
 export function hasToken({ subject }: GetCallerResponse): boolean {
@@ -54,22 +61,30 @@ export function hasToken({ subject }: GetCallerResponse): boolean {
 export async function signIn(pasted: string, call: Call): Promise<void> {
   const token = tokenIn(pasted);
   const headers = { authorization: `Bearer ${token}` };
-  const { subject } = await api.access.getCaller({}, { ...call, headers });
+  const data = await api.access.getCaller({}, { ...call, headers });
   const isStored = await changeCookie({ method: "POST", headers, signal: call.signal });
   checks.abort();
   bearerToken.set(undefined);
   const byCookie = isStored ? await api.access.getCaller({}, call).catch(() => undefined) : undefined;
-  if (byCookie?.subject !== subject) bearerToken.set(token);
-  startOver();
+  if (byCookie?.subject !== data.subject) {
+    bearerToken.set(token);
+    // An earlier cookie must not take over when this token is forgotten.
+    await changeCookie({ method: "DELETE", signal: call.signal });
+  }
+  report({ data, error: undefined });
+  startChecks();
 }
 
 /** Forgets the token. The caller is then anonymous, or the subject of the browser's certificate. */
 export async function signOut({ signal }: Call): Promise<void> {
-  if (!(await changeCookie({ method: "DELETE", signal }))) {
+  const hasCookie = bearerToken.value === undefined;
+  bearerToken.set(undefined);
+  if (hasCookie && !(await changeCookie({ method: "DELETE", signal }))) {
     throw new Error("Cannot sign out: the node did not remove the session cookie. Try again.");
   }
-  bearerToken.set(undefined);
-  startOver();
+  for (const store of [caller, checkedCaller, sessionError, sessionEnd]) store.set(undefined);
+  isSuspended.set(false);
+  startChecks();
 }
 
 /** Accepts a token as it is copied from a terminal, a header or a JSON file. */
@@ -84,14 +99,8 @@ function tokenIn(pasted: string): string {
 
 async function changeCookie(request: RequestInit): Promise<boolean> {
   const response = await fetch(`${nodeUrl}/v1/session`, request).catch(() => undefined);
+  if (response?.ok) tabs.postMessage(request.method);
   return response?.ok === true;
-}
-
-function startOver(): void {
-  caller.set(undefined);
-  sessionError.set(undefined);
-  sessionEnd.set(undefined);
-  startChecks();
 }
 
 function startChecks(): void {
@@ -102,20 +111,31 @@ function startChecks(): void {
   void poll((call) => api.access.getCaller({}, call), report, options);
 }
 
-function report({ data = caller.value, error }: Query<GetCallerResponse>): void {
-  const [before, wasOnline] = [caller.value, isOnline.value];
+function report({ data, error }: Query<GetCallerResponse>): void {
+  const wasOnline = isOnline.value;
   isOnline.set(error?.kind !== "lost");
   sessionError.set(error);
   if (isRejection(error)) {
     // Each further check would be a failed login. The cookie stays: it may belong to another node on this host.
     checks.abort();
-    caller.set(undefined);
-    return;
-  }
-  if (data === undefined || hasToken(data)) sessionEnd.set(undefined);
-  else if (before !== undefined && hasToken(before)) sessionEnd.set(hasExpired(before) ? "expired" : "removed");
-  caller.set(data);
+    changeCaller(undefined);
+  } else if (error === undefined) changeCaller(data);
   if (isOnline.value && !wasOnline) refresh();
+}
+
+/** @param next Undefined if the node rejects the credential. */
+function changeCaller(next: GetCallerResponse | undefined): void {
+  const [before, wasSuspended] = [caller.value, isSuspended.value];
+  const hadToken = before !== undefined && hasToken(before);
+  if (next !== undefined && hasToken(next)) sessionEnd.set(undefined);
+  else if (next !== undefined && hadToken) sessionEnd.set(hasExpired(before) ? "expired" : "removed");
+  checkedCaller.set(next);
+  // A sign-out in another tab keeps nothing.
+  const hasLapsed = hadToken && (next === undefined || sessionEnd.value === "expired");
+  isSuspended.set(hasLapsed && (wasSuspended || document.querySelector("dialog[open]") !== null));
+  if (isSuspended.value) return;
+  caller.set(next);
+  if (wasSuspended) refresh();
 }
 
 function hasExpired({ expires }: GetCallerResponse): boolean {

@@ -1,28 +1,39 @@
 import { Code } from "@connectrpc/connect";
+import { LogIn } from "lucide-preact";
 import type { VNode } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { useAction } from "../core/action.ts";
-import { caller } from "../core/caller.ts";
+import { isSuspended } from "../core/caller.ts";
+import { isRejection } from "../core/query.ts";
 import { useStore } from "../core/store.ts";
 import { Button } from "../ui/button.tsx";
+import { FormDialog } from "../ui/dialog.tsx";
 import { Field } from "../ui/field.tsx";
 import { Card, Page } from "../ui/layout.tsx";
 import { ErrorNotice, Notice } from "../ui/notice.tsx";
 import { CodeBlock } from "../ui/values.tsx";
-import { isRejection, sessionEnd, sessionError, signIn, signOut } from "./session.ts";
+import { checkedCaller, sessionEnd, sessionError, signIn, signOut } from "./session.ts";
 import "./sign-in.css";
 
 /** Whether the sign-in page takes the place of the view that the URL names. */
 export function useNeedsSignIn(): boolean {
-  const current = useStore(caller);
+  const current = useStore(checkedCaller);
   const isRejected = isRejection(useStore(sessionError));
   const hasEnded = useStore(sessionEnd) !== undefined;
-  return isRejected || hasEnded || (current?.subject === "anonymous" && current.permissions.length === 0);
+  const mayDoNothing = current?.subject === "anonymous" && current.permissions.length === 0;
+  return useStore(isSuspended) || isRejected || hasEnded || mayDoNothing;
 }
 
 export function SignIn(): VNode {
   // A node doesn't tell a rejected caller which credentials it accepts.
-  const acceptsCertificates = useStore(caller)?.acceptsCertificates ?? location.protocol === "https:";
+  const acceptsCertificates = useStore(checkedCaller)?.acceptsCertificates ?? location.protocol === "https:";
+  useLayoutEffect(() => {
+    // A suspended view doesn't set its title again.
+    const { title } = document;
+    return () => {
+      document.title = title;
+    };
+  }, []);
   return (
     <div class="sign-in">
       <Page title="Sign in">
@@ -37,7 +48,7 @@ export function SignIn(): VNode {
 }
 
 function Reason(): VNode | null {
-  const current = useStore(caller);
+  const current = useStore(checkedCaller);
   const error = useStore(sessionError);
   const end = useStore(sessionEnd);
   const action = useAction();
@@ -112,7 +123,39 @@ function TokenForm(): VNode {
   );
 }
 
-export function TokenField(input: { readonly value: string; readonly onChange: (value: string) => void }): VNode {
+/** Offers the sign-in above a view, whose URL stays. */
+export function SignInOffer(): VNode {
+  return (
+    <div class="sign-in-offer row">
+      <p class="grow muted">You are not signed in, so you may not see everything.</p>
+      <SignInButton />
+    </div>
+  );
+}
+
+export function SignInButton(): VNode {
+  const [token, setToken] = useState<string>();
+  return (
+    <>
+      <Button icon={LogIn} onClick={() => setToken("")}>
+        Sign in with a token
+      </Button>
+      {token !== undefined && (
+        <FormDialog
+          title="Sign in with a token"
+          submit="Sign in"
+          onSubmit={(call) => signIn(token, call)}
+          onClose={() => setToken(undefined)}
+        >
+          <p>Until you sign out, the console has only the permissions of the token.</p>
+          <TokenField value={token} onChange={setToken} />
+        </FormDialog>
+      )}
+    </>
+  );
+}
+
+function TokenField(input: { readonly value: string; readonly onChange: (value: string) => void }): VNode {
   const hint = isSecureContext
     ? "The browser keeps it in a cookie that scripts can't read, until it expires or you sign out."
     : "This page doesn't use HTTPS. The token is sent unencrypted, and is forgotten when you reload the page.";

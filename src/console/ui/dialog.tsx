@@ -1,8 +1,11 @@
 import { X } from "lucide-preact";
 import type { ComponentChildren, VNode } from "preact";
-import { useId, useLayoutEffect, useRef } from "preact/hooks";
+import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { RequestError } from "../../client/errors.ts";
 import { useAction } from "../core/action.ts";
+import { isSuspended } from "../core/caller.ts";
 import type { Call } from "../core/query.ts";
+import { useStore } from "../core/store.ts";
 import { Button } from "./button.tsx";
 import { ErrorNotice } from "./notice.tsx";
 
@@ -17,13 +20,21 @@ export interface DialogProps {
 export function Dialog({ title, isWide, onClose, children }: DialogProps): VNode {
   const element = useRef<HTMLDialogElement>(null);
   const titleId = useId();
+  // A modal dialog would block the sign-in page.
+  const isHidden = useStore(isSuspended);
   useLayoutEffect(() => {
+    if (isHidden) return;
     const dialog = element.current;
     dialog?.showModal();
     return () => dialog?.close();
-  }, []);
+  }, [isHidden]);
   return (
-    <dialog ref={element} class={isWide ? "wide" : undefined} aria-labelledby={titleId} onClose={onClose}>
+    <dialog
+      ref={element}
+      class={isWide ? "wide" : undefined}
+      aria-labelledby={titleId}
+      onClose={() => isHidden || onClose()}
+    >
       <h2 id={titleId}>{title}</h2>
       {children}
       <Button kind="quiet" isSmall icon={X} label="Close the dialog" onClick={onClose} />
@@ -43,15 +54,18 @@ export interface FormDialogProps extends DialogProps {
 
 export function FormDialog({ submit, isDangerous, disabled, onSubmit, children, ...dialog }: FormDialogProps): VNode {
   const action = useAction();
+  const [editedAfter, setEditedAfter] = useState<Error>();
+  // An edit may have corrected invalid input. The node's errors stay, because they can be about the outcome.
+  const isStale = action.error === editedAfter && !(action.error instanceof RequestError);
   async function send(event: Event): Promise<void> {
     event.preventDefault();
     if (!disabled && (await action.run(onSubmit))) dialog.onClose();
   }
   return (
     <Dialog {...dialog}>
-      <form class="stack" onSubmit={send} aria-busy={action.isRunning}>
+      <form class="stack" onSubmit={send} onInput={() => setEditedAfter(action.error)} aria-busy={action.isRunning}>
         {children}
-        <ErrorNotice error={action.error} />
+        <ErrorNotice error={isStale ? undefined : action.error} />
         <div class="row end">
           <Button onClick={dialog.onClose}>Cancel</Button>
           <Button type="submit" kind={isDangerous ? "danger" : "primary"} disabled={disabled === true}>

@@ -15,8 +15,8 @@ export interface FollowerStatus {
   readonly isFollowing: boolean;
   /** The end of the follower's durable log. Undefined if the follower hasn't reported it to this leader. */
   readonly durableEnd: number | undefined;
-  /** Whether the follower's flow-control window is used up. */
-  readonly isFull: boolean;
+  /** The follower's open fetch request. */
+  readonly fetch: PendingFetch | undefined;
 }
 
 /** The leader of a group, as far as the local replica knows. Undefined if the replica knows of no leader. */
@@ -24,7 +24,8 @@ export function leaderOf(g: Group): NodeId | undefined {
   if (g.role.kind === "leader" || isSoleVoter(g)) return nodeOf(g.self);
   const upstream = upstreamOf(g);
   if (!upstream?.isAccepted) return undefined;
-  if (upstream.requiresLeader) return upstream.node;
+  // A non-voter gets no announcement from a new leader. It tries the voters until one says that it leads.
+  if (upstream.requiresLeader || upstream.leads) return upstream.node;
   return g.leaderHint === null ? undefined : nodeOf(g.leaderHint);
 }
 
@@ -54,7 +55,7 @@ export function followersOf(g: Group): readonly FollowerStatus[] {
       node: nodeOf(replica),
       isFollowing: fetch !== undefined,
       durableEnd: role.progress.has(replica) ? durableEndOf(g, role, replica) : undefined,
-      isFull: fetch !== undefined && isFull(fetch),
+      fetch,
     };
   });
 }
@@ -63,12 +64,8 @@ export function followersOf(g: Group): readonly FollowerStatus[] {
 export function observersOf({ pendingFetches }: Group): readonly FollowerStatus[] {
   return [...pendingFetches.values()].map((fetch) => {
     const { replica, node, durable: durableEnd } = fetch;
-    return { replica, node, isFollowing: true, durableEnd, isFull: isFull(fetch) };
+    return { replica, node, isFollowing: true, durableEnd, fetch };
   });
-}
-
-function isFull({ inFlight, inFlightBytes, credit }: PendingFetch): boolean {
-  return inFlight.length > 0 && inFlightBytes >= credit;
 }
 
 /** The number of batches below `end` that a follower lacks. Undefined if it hasn't reported its position. */

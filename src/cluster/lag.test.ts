@@ -2,21 +2,39 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type LedGroup, lagsOf, unstartedLag } from "./lag.ts";
 
+const clock = { nowMicros: () => 0, monotonicMs: () => 60_000 };
+
 /** A stream that is placed on a and b, and led by a. No follower fetches. */
 function led(name: string, voters: readonly string[]): LedGroup {
   const log = { voters: voters.map((node) => `${node}/01/0`), commit: 5 };
   const group = { self: "a/01/0", role: { kind: "leader", progress: new Map() }, log, pendingFetches: new Map() };
-  return { name, group: group as never, log: {} as never, placement: ["a", "b"] };
+  return { name, group: group as never, log: { base: { index: 0 } } as never, placement: ["a", "b"] };
 }
 
 test("a node that hasn't started to copy a stream is reported as catching up", async () => {
-  const lags = await lagsOf([led("restored", ["a"])], 0);
+  const lags = await lagsOf([led("restored", ["a"])], clock);
   assert.deepEqual(lags.get("b"), { stream: "restored", reason: "catching_up", streams: 1 });
 });
 
 test("a voter that does not follow is reported in preference to a copy that hasn't started", async () => {
-  const lags = await lagsOf([led("restored", ["a"]), led("orders", ["a", "b"])], 0);
+  const lags = await lagsOf([led("restored", ["a"]), led("orders", ["a", "b"])], clock);
   assert.deepEqual(lags.get("b"), { stream: "orders", reason: "not_following", streams: 2 });
+});
+
+test("a follower with a full window is slow only if its lag has grown over some seconds", async () => {
+  const reasonAfter = async (fetchedMs: number, initialLag: number) => {
+    const stream = led("orders", ["a", "b"]);
+    const window = { inFlight: [{}], inFlightBytes: 1, credit: 1 };
+    const fetch = { ...window, acceptedAtMs: clock.monotonicMs() - fetchedMs, initialLag };
+    stream.group.pendingFetches.set("b/01/0", fetch as never);
+    assert.ok(stream.group.role.kind === "leader");
+    stream.group.role.progress.set("b/01/0", { durable: 1, ackedHeartbeat: 0, hasLostData: false, hasLeft: false });
+    return (await lagsOf([stream], clock)).get("b")?.reason;
+  };
+  // The follower lacks 4 batches.
+  assert.equal(await reasonAfter(30_000, 4), "catching_up");
+  assert.equal(await reasonAfter(100, 3), "catching_up");
+  assert.equal(await reasonAfter(30_000, 3), "slow");
 });
 
 test("an observer reports the streams that it hasn't begun to copy", () => {

@@ -2,6 +2,7 @@
  * Computes how far other nodes lag in the groups that this node leads, or that they fetch from this node.
  * @module
  */
+import type { Clock } from "../host/clock.ts";
 import type { GroupLog } from "../log/state/types.ts";
 import type { Group } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
@@ -26,11 +27,16 @@ interface Worst {
   streams: number;
 }
 
-/** Returns the lag of each node that is behind. @param nowMicros Microseconds since 1970. */
-export async function lagsOf(groups: Iterable<LedGroup>, nowMicros: number): Promise<ReadonlyMap<NodeId, ServerLag>> {
+type Now = Pick<Clock, "nowMicros" | "monotonicMs">;
+
+/** A younger fetch has had no time to show whether the follower gains on the appends. */
+const slowAfterMs = 5_000;
+
+/** Returns the lag of each node that is behind. */
+export async function lagsOf(groups: Iterable<LedGroup>, clock: Now): Promise<ReadonlyMap<NodeId, ServerLag>> {
   const worst = new Map<NodeId, Worst>();
   for (const led of groups) recordLags(led, worst);
-  const lags = [...worst].map(async ([node, found]) => [node, await lagOf(found, nowMicros)] as const);
+  const lags = [...worst].map(async ([node, found]) => [node, await lagOf(found, clock)] as const);
   return new Map(await Promise.all(lags));
 }
 
@@ -62,17 +68,22 @@ function rankOf(follower: FollowerStatus | undefined, batches: number | undefine
   return follower === undefined ? -1 : (batches ?? 0);
 }
 
-function reasonOf(follower: FollowerStatus | undefined): ServerLag["reason"] {
+function reasonOf({ follower, batches = 0 }: Worst, nowMs: number): ServerLag["reason"] {
   if (follower === undefined) return "catching_up";
-  if (!follower.isFollowing) return "not_following";
-  return follower.isFull ? "slow" : "catching_up";
+  if (follower.fetch === undefined) return "not_following";
+  const { inFlight, inFlightBytes, credit, acceptedAtMs, initialLag } = follower.fetch;
+  // A full window alone proves nothing: any follower that copies a backlog fills it, however fast that follower is.
+  const isFull = inFlight.length > 0 && inFlightBytes >= credit;
+  return isFull && batches > initialLag && nowMs >= acceptedAtMs + slowAfterMs ? "slow" : "catching_up";
 }
 
-async function lagOf({ led, follower, batches, streams }: Worst, nowMicros: number): Promise<ServerLag> {
+async function lagOf(worst: Worst, clock: Now): Promise<ServerLag> {
+  const { led, follower, batches, streams } = worst;
+  const nowMicros = clock.nowMicros();
   const { group, log } = led;
   const durableEnd = follower?.durableEnd;
   const end = group.log.commit;
-  const reason = reasonOf(follower);
+  const reason = reasonOf(worst, clock.monotonicMs());
   const appendedMicros = durableEnd === undefined ? undefined : await appendTimeAt(log, durableEnd, end);
   const bytes = durableEnd === undefined ? undefined : await bytesBetween(log, durableEnd, end);
   return {

@@ -94,6 +94,9 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     const { blockedSerialNumberOf } = this.#options;
     const meta = driver.core.group(metaGroup);
     const stored = [...streams.stored()].filter(({ isDeleting }) => !isDeleting);
+    const systemStreams = stored.filter(({ creation }) => isSystemName(creation.name)).length;
+    // The commit index is stored lazily, so a restart can take the catalogue back to an earlier state.
+    const streamsUnknown = meta?.commitIsCurrent !== true;
     const members = nodes.members();
     const up = new Set(members.filter(mayBeUp).map(({ id }) => id));
     const tally = new Tally(namesMax, (node) => up.has(node));
@@ -103,7 +106,7 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     const others = members.filter(({ isSelf, state }) => !isSelf && state === "alive").map(({ id }) => id);
     const voters = nodesOf(meta?.log.voters ?? []);
     const [lags, peerHealths, lacking] = await Promise.all([
-      lagsOf(this.#led(stored), clock.nowMicros()),
+      lagsOf(this.#led(stored), clock),
       healths.of(others),
       this.underReplicated(),
     ]);
@@ -125,7 +128,9 @@ export class LocalView extends ClusterAdmin implements ClusterView {
       term: meta?.term ?? 0,
       votersWanted,
       voters,
-      streams: stored.filter(({ creation }) => !isSystemName(creation.name)).length,
+      streams: stored.length - systemStreams,
+      systemStreams,
+      streamsUnknown,
       servers: members.map(server),
       leaderless: {
         count: tally.withoutLeader.count,

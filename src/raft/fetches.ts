@@ -153,6 +153,8 @@ function acceptFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: StepCo
     node,
     id,
     isLeaving,
+    acceptedAtMs: context.nowMs,
+    initialLag: Math.max(log.commit - next, 0),
     next,
     durable: Math.min(fetch.durable, next),
     credit,

@@ -73,6 +73,9 @@ export interface PendingFetch {
   readonly id: number;
   /** The fetching node wants to delete its replica, so that replica must not become a voter. */
   readonly isLeaving: boolean;
+  readonly acceptedAtMs: number;
+  /** Number of committed batches that the fetching replica lacked at `acceptedAtMs`. */
+  readonly initialLag: number;
   /** Index of the next batch to send. */
   next: number;
   /** The durable end that the fetching replica last reported. */

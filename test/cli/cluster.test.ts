@@ -199,6 +199,8 @@ describe("a cluster", () => {
       voters: ["a", "b", "c"],
       votersWanted: 3,
       streams: 2,
+      systemStreams: 0,
+      streamsUnknown: false,
       leaderless: 0,
       leaderlessStreams: [],
       unreached: [],

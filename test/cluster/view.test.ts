@@ -338,6 +338,7 @@ describe("a cluster of three", () => {
       assert.ok(term > 0 && leader !== undefined);
       assert.deepEqual(rest, {
         ...{ id: "c1", voters: founders, votersWanted: 3, streams: 3, leaderless: { count: 0, first: [] } },
+        ...{ systemStreams: 0, streamsUnknown: false },
         underReplicated: { count: 0, first: [] },
         downgrade: { version: "0.1.0", blockedBy: [] },
       });

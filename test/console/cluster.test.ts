@@ -1,4 +1,4 @@
-/** The cluster view. The tests run in order: the last one kills nodes. */
+/** The cluster view. The tests run in order: the last ones kill nodes. */
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -92,7 +92,8 @@ describe("the cluster view", options, () => {
           const area = page.getByRole("region", { name: `Region ${region}` });
           await shows(area.getByRole("listitem", { name: `Node ${id}` }), /alive.*Holds\d+.*Disk \d+%/);
         }
-        await shows(card(page, "watcher"), /observer.*this node/);
+        await shows(card(page, "watcher"), /observer.*this node.*Holds7/);
+        await shows(fact(page, "Streams"), "6 + 1 system");
         await shows(card(page, await leader()), "leader");
 
         const id = (await selves()).find(({ leadsStreams }) => leadsStreams.includes("clicks"))?.id ?? "";
@@ -166,6 +167,72 @@ describe("the cluster view", options, () => {
         await shows(fact(page, "Health"), "Healthy");
       });
     });
+
+    test("an observer names the leader of each stream after an outage", options, async () => {
+      let [named, actual]: Record<string, string | undefined>[] = [];
+      await until(
+        async () => {
+          const listed = await withClient(cluster.url("watcher"), (client) => client.streams.listStreams({}));
+          named = Object.fromEntries(listed.streams.map(({ name, replicas }) => [name, replicas?.leader]));
+          const nodes = await selves();
+          const leaderOf = (name: string) => nodes.find(({ leadsStreams }) => leadsStreams.includes(name))?.id;
+          actual = Object.fromEntries(streams.map((name) => [name, leaderOf(name)]));
+          return isDeepStrictEqual(named, actual);
+        },
+        () => JSON.stringify({ named, actual }),
+      );
+    });
+
+    test("doesn't pass the last state for current while the page's own node is dead", options, async () => {
+      await open(async (page) => {
+        await shows(fact(page, "Health"), "Healthy");
+        await cluster.process("watcher").end("SIGKILL");
+        await shows(fact(page, "Health"), "Unknown");
+        await shows(fact(page, "Nodes up"), "–");
+        await shows(card(page, "a"), "was: alive");
+        assert.equal(await page.locator("main .good").count(), 0);
+        await page.getByText(/^Last known state, from /).waitFor();
+        await checkLooks(page, "cluster-stale");
+
+        await cluster.start("watcher");
+        await shows(fact(page, "Health"), "Healthy");
+        await page.getByText(/^Last known state/).waitFor({ state: "detached" });
+      });
+    });
+
+    test(
+      "a node that restarted without a majority takes the streams from others, or says unknown",
+      options,
+      async () => {
+        await Promise.all(
+          Object.keys(regions)
+            .filter((id) => id !== "watcher")
+            .map((id) => cluster.process(id).end("SIGKILL")),
+        );
+        // The node never becomes ready.
+        cluster.start("a").catch(() => {});
+        const prints = async (text: RegExp) => {
+          let printed = "";
+          await until(
+            async () => {
+              printed = (await runCli(cluster.url("a"), ["cluster", "status"])).stdout.toString();
+              return text.test(printed);
+            },
+            () => printed,
+          );
+        };
+        await prints(/, 6 streams \+ 1 system\n.*\na +eu-west +voter +alive +0 +7 /s);
+        await withConsole(browser, `${cluster.url("a")}/console/#/cluster`, async (page) => {
+          await shows(fact(page, "Streams"), "6 + 1 system");
+          await shows(fact(card(page, "a"), "Holds"), "7");
+
+          await cluster.process("watcher").end("SIGKILL");
+          await shows(fact(page, "Streams"), "unknown");
+          await shows(fact(card(page, "a"), "Holds"), "unknown");
+        });
+        await prints(/, streams unknown\n.*\na +eu-west +voter +alive +0 +unknown /s);
+      },
+    );
 
     /** Each node that answers, as it sees itself. */
     async function selves(): Promise<Server[]> {

@@ -6,7 +6,14 @@
 import { counted, formatCount } from "../../base/units.ts";
 import { findingsOf, gossipState, observedState, stateName } from "../../cluster/diagnosis/findings.ts";
 import type { Overview } from "../../cluster/diagnosis/overview.ts";
-import { lagReasonName, lagWords, roleName, roleWords } from "../../cluster/diagnosis/words.ts";
+import {
+  holdsWords,
+  lagReasonName,
+  lagWords,
+  roleName,
+  roleWords,
+  streamsWords,
+} from "../../cluster/diagnosis/words.ts";
 import { toExposures } from "../../wire/exposure.ts";
 import { type Downgrade, type Server, ServerHealth } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toNotices } from "../../wire/notice.ts";
@@ -25,7 +32,7 @@ export function statusText(overview: Overview, nowMs: number): string {
     counted(servers.length, "node"),
     counted(cluster.voters.length, "voter"),
     `leader ${cluster.leader || "none"}`,
-    counted(cluster.streams, "stream"),
+    streamsWords(cluster),
   ].join(", ");
   const findingLines = findings.map((finding) => `${finding.severity}: ${sentences(finding.what, finding.todo)}`);
   const rows = servers.map((server) => [
@@ -34,7 +41,7 @@ export function statusText(overview: Overview, nowMs: number): string {
     roleWords(server),
     observedState(overview, server, nowMs),
     formatCount(server.leads),
-    formatCount(server.holds),
+    holdsWords(overview, server),
     lagWords(overview, server),
   ]);
   const table = columns([["ID", "REGION", "ROLE", "STATE", "LEADS", "HOLDS", "BEHIND"], ...rows]);
@@ -94,6 +101,8 @@ export function statusJson(overview: Overview, nowMs: number): object {
     voters: cluster.voters,
     votersWanted: cluster.votersWanted,
     streams: toPosition(cluster.streams, "streams"),
+    systemStreams: toPosition(cluster.systemStreams, "system_streams"),
+    streamsUnknown: cluster.streamsUnknown,
     leaderless: toPosition(cluster.leaderless, "leaderless"),
     leaderlessStreams: cluster.leaderlessStreams.map(({ name, voters }) => ({ name, voters })),
     underReplicated: toPosition(cluster.underReplicated, "under_replicated"),

@@ -5,6 +5,7 @@
 
 import { counted, formatBytes, formatCount, formatDuration, formatRate } from "../../base/units.ts";
 import type { LaggingConsumer, LaggingFollower, NodeView, SlowStream, View } from "../../cluster/diagnosis/view.ts";
+import { streamsWords } from "../../cluster/diagnosis/words.ts";
 import { onOneLine } from "../common/one-line.ts";
 
 export interface Window {
@@ -37,7 +38,7 @@ const gap = "  ";
 /** @param alarm If the view is out of date, a message that says why. */
 export function layout(view: View, window: Window, alarm?: string): string {
   const { cluster, findings, nodes } = view;
-  const counts = `${counted(nodes.length, "node")}, ${counted(cluster.streams, "stream")}`;
+  const counts = `${counted(nodes.length, "node")}, ${streamsWords(cluster)}`;
   const summary = `${counts}, leader ${cluster.leader ?? "none"}`;
   const head: Line[] = [{ text: `${new Date(view.time).toTimeString().slice(0, 8)}  ${summary}` }];
   if (alarm !== undefined) head.push({ text: alarm, style: "problem" });

@@ -359,7 +359,7 @@ function votingObservers(overview: Overview): Finding[] {
 function idle(overview: Overview, server: Server): Finding[] {
   const isIdle = server.isVoter && isUp(overview, server) && server.holds === 0n;
   const enough = BigInt(overview.cluster.voters.length);
-  if (!isIdle || overview.cluster.streams < enough || enough === 1n) return [];
+  if (!isIdle || overview.cluster.streamsUnknown || overview.cluster.streams < enough || enough === 1n) return [];
   const what = `Node ${server.id} holds none of the cluster's ${overview.cluster.streams} streams`;
   return [warning(what, "Check again in a few seconds: streams are moved there automatically")];
 }

@@ -10,6 +10,7 @@ import {
   ServerState,
 } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { assemble, type StatusResponse } from "./overview.ts";
+import { holdsWords, streamsWords } from "./words.ts";
 
 type Init = MessageInitShape<typeof GetServersResponseSchema>;
 const answer = (cluster: Init["cluster"], ...servers: NonNullable<Init["servers"]>): StatusResponse =>
@@ -30,6 +31,21 @@ describe("assemble()", () => {
     );
     assert.deepEqual(cluster.downgrade?.blockedBy, ["policy", "tokens"]);
     assert.equal(assemble([released], []).cluster.downgrade, undefined);
+  });
+
+  test("the numbers of streams come from a node that knows them, or else are unknown", () => {
+    const restarted = answer({ term: 9n, streams: 1n, streamsUnknown: true }, { id: "a", isSelf: true }, { id: "b" });
+    const running = answer(
+      { term: 8n, streams: 5n, systemStreams: 1n },
+      { id: "a", holds: 6n },
+      { id: "b", holds: 4n },
+    );
+    const wordsOf = (...responses: StatusResponse[]) => {
+      const overview = assemble(responses, []);
+      return [streamsWords(overview.cluster), ...overview.servers.map((server) => holdsWords(overview, server))];
+    };
+    assert.deepEqual(wordsOf(restarted, running), ["5 streams + 1 system", "6", "4"]);
+    assert.deepEqual(wordsOf(restarted), ["streams unknown", "unknown", "unknown"]);
   });
 
   test("a node's load and health come from its own response, and its state from the first response", () => {

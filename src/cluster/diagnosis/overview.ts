@@ -51,10 +51,14 @@ export function assemble(responses: readonly StatusResponse[], unreached: readon
   );
   const ids = [...new Set(responses.flatMap(({ servers }) => servers.map(({ id }) => id)))].sort();
   const cluster = clusterOf(responses, own);
+  const informed = responses.filter((response) => !response.cluster?.streamsUnknown).flatMap(({ servers }) => servers);
   const servers = ids.flatMap((id) => {
     const rows = responses.flatMap((response) => response.servers.filter((row) => row.id === id));
     const [first] = rows;
-    return first === undefined ? [] : [serverOf(first, own.get(id), rows, cluster)];
+    if (first === undefined) return [];
+    const counts = informed.filter((row) => row.id === id);
+    const { holds } = counts.find(({ isSelf }) => isSelf) ?? counts[0] ?? first;
+    return { ...serverOf(first, own.get(id), rows, cluster), holds };
   });
   return { cluster, servers, answered: new Set(own.keys()), unreached };
 }
@@ -76,12 +80,15 @@ export function assembleReports(reports: readonly NodeReport[]): Overview {
 }
 
 /**
- * Takes the voters from the node that knows the newest leader, since that node's list is the most recent. A stream
- * counts as having a leader if any node claims to lead it.
+ * Takes the voters from the node that knows the newest leader, since that node's list is the most recent. The
+ * numbers of streams come from the newest answer that knows them. A stream counts as having a leader if any node claims
+ * to lead it.
  */
 function clusterOf(responses: readonly StatusResponse[], own: ReadonlyMap<string, Server>): Cluster {
   const clusters = responses.flatMap(({ cluster }) => cluster ?? []);
-  const [newest = create(ClusterSchema)] = clusters.toSorted((a, b) => rank(b) - rank(a));
+  const ranked = clusters.toSorted((a, b) => rank(b) - rank(a));
+  const [newest = create(ClusterSchema)] = ranked;
+  const { streams, systemStreams, streamsUnknown } = ranked.find((cluster) => !cluster.streamsUnknown) ?? newest;
   const led = new Set([...own.values()].flatMap(({ leadsStreams }) => leadsStreams));
   const leaderless = new Map<string, LeaderlessStream>();
   for (const stream of clusters.flatMap(({ leaderlessStreams }) => leaderlessStreams)) {
@@ -96,6 +103,9 @@ function clusterOf(responses: readonly StatusResponse[], own: ReadonlyMap<string
   const downgrade = combinedDowngrade(clusters.flatMap((cluster) => cluster.downgrade ?? []));
   return {
     ...newest,
+    streams,
+    systemStreams,
+    streamsUnknown,
     ...(downgrade && { downgrade }),
     // Add up the nodes' counts, because each node reports only the streams that it leads.
     underReplicated: clusters.reduce((sum, { underReplicated }) => sum + underReplicated, 0n),
@@ -126,7 +136,7 @@ function serverOf(first: Server, own: Server | undefined, rows: readonly Server[
   const isVoter = cluster.voters.includes(first.id);
   const { lag: _, ...rest } = first;
   const lag = worstLag(rows.flatMap((row) => row.lag ?? []));
-  const itself = own && { leads: own.leads, leadsStreams: own.leadsStreams, holds: own.holds, version: own.version };
+  const itself = own && { leads: own.leads, leadsStreams: own.leadsStreams, version: own.version };
   // If the node didn't answer (it isn't serving clients, or can't be reached from here), use the health that it has
   // reported to its peers.
   const { health, healthReason, exposures, notices } =

@@ -23,7 +23,13 @@ export type AskedActivity =
 
 export interface View {
   readonly time: string;
-  readonly cluster: { readonly id: string; readonly leader: string | null; readonly streams: number };
+  readonly cluster: {
+    readonly id: string;
+    readonly leader: string | null;
+    readonly streams: number;
+    readonly systemStreams: number;
+    readonly streamsUnknown: boolean;
+  };
   readonly findings: readonly Finding[];
   readonly nodes: readonly NodeView[];
   /** The slowest first. */
@@ -100,7 +106,7 @@ const listedMax = 20;
 
 export function viewOf(sample: Sample, previous: Pick<Sample, "activities"> | undefined): View {
   const { atMs, overview } = sample;
-  const { id, leader, streams } = overview.cluster;
+  const { id, leader, streams, systemStreams, streamsUnknown } = overview.cluster;
   const activities = [...sample.activities].flatMap(([node, asked]) => (asked.ok ? [{ node, ...asked.value }] : []));
   const slow = activities.flatMap(({ node, slowStreams }) =>
     slowStreams.map(({ stream, longestAppendMicros }) => {
@@ -115,7 +121,13 @@ export function viewOf(sample: Sample, previous: Pick<Sample, "activities"> | un
   );
   return {
     time: new Date(atMs).toISOString(),
-    cluster: { id, leader: leader === "" ? null : leader, streams: Number(streams) },
+    cluster: {
+      id,
+      leader: leader === "" ? null : leader,
+      streams: Number(streams),
+      systemStreams: Number(systemStreams),
+      streamsUnknown,
+    },
     findings: findingsOf(overview, atMs),
     nodes: overview.servers.map((server) => nodeView(server, sample, previous)),
     slowStreams: largest(slow, (row) => [row.stream, row.longestAppendMs]),

@@ -1,9 +1,9 @@
 /**
- * The words for a node's role and lag, shared by the command line and the console.
+ * The words for a node's role and lag and for the numbers of streams, shared by the command line and the console.
  * @module
  */
 
-import { counted, formatDuration } from "../../base/units.ts";
+import { counted, formatCount, formatDuration } from "../../base/units.ts";
 import { LagReason, type Server, ServerHealth, ServerRole } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import type { Overview } from "./overview.ts";
 
@@ -20,6 +20,22 @@ const roleNames = new Map<ServerRole, string>([
 
 export function roleName({ role }: Server): string {
   return roleNames.get(role) ?? "unknown";
+}
+
+export interface StreamCounts {
+  readonly streams: number | bigint;
+  readonly systemStreams: number | bigint;
+  readonly streamsUnknown: boolean;
+}
+
+/** System streams are mentioned because the nodes lead and hold them too: `5 streams + 1 system`. */
+export function streamsWords({ streams, systemStreams, streamsUnknown }: StreamCounts): string {
+  if (streamsUnknown) return "streams unknown";
+  return counted(streams, "stream") + (systemStreams > 0 ? ` + ${formatCount(systemStreams)} system` : "");
+}
+
+export function holdsWords({ cluster }: Overview, { holds }: Server): string {
+  return cluster.streamsUnknown ? "unknown" : formatCount(holds);
 }
 
 export function lagReasonName(reason: LagReason): string {

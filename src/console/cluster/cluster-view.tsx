@@ -1,5 +1,5 @@
 import "./cluster.css";
-import { CircleAlert, CircleCheck, Timer, TriangleAlert, Users } from "lucide-preact";
+import { CircleAlert, CircleCheck, CircleHelp, Timer, TriangleAlert, Users } from "lucide-preact";
 import type { VNode } from "preact";
 import { counted, formatCount, formatRate } from "../../base/units.ts";
 import { type Finding, isUp } from "../../cluster/diagnosis/findings.ts";
@@ -12,7 +12,7 @@ import { Table } from "../ui/table.tsx";
 import { None } from "../ui/values.tsx";
 import { type Measure, measured } from "./history.ts";
 import { NodePage } from "./node-page.tsx";
-import { StreamLink, streamCount } from "./node-parts.tsx";
+import { type Condition, Dated, StreamLink } from "./node-parts.tsx";
 import { Picture } from "./picture.tsx";
 import { formatMs, RateCharts } from "./rate-charts.tsx";
 import { type Snapshot, useSnapshot } from "./snapshot.ts";
@@ -31,7 +31,7 @@ function ClusterPage(): VNode {
     <Page title="Cluster" actions={<code class="muted">{query.data?.view.cluster.id}</code>}>
       <Loaded query={query}>
         {(snapshot) => (
-          <>
+          <Dated snapshot={snapshot}>
             <KeyFigures {...snapshot} />
             <Picture {...snapshot} />
             {snapshot.view.findings.length > 0 && <Findings findings={snapshot.view.findings} />}
@@ -40,29 +40,38 @@ function ClusterPage(): VNode {
               <SlowStreams streams={snapshot.view.slowStreams.slice(0, rowsMax)} />
               <LaggingConsumers consumers={snapshot.view.laggingConsumers.slice(0, rowsMax)} />
             </div>
-          </>
+          </Dated>
         )}
       </Loaded>
     </Page>
   );
 }
 
-function KeyFigures({ overview, view, points }: Snapshot): VNode {
+function KeyFigures({ overview, view, points, isStale }: Snapshot): VNode {
   const latest = (measure: Measure, format: (value: number) => string) => {
     const value = measured(points.at(-1), measure);
-    return value === undefined ? <None /> : format(value);
+    return isStale || value === undefined ? <None /> : format(value);
   };
   const { servers } = overview;
+  const { streams, systemStreams, streamsUnknown } = view.cluster;
   return (
     <Figures
       facts={{
-        Health: <Health findings={view.findings} />,
-        "Nodes up": (
+        Health: <Health findings={isStale ? undefined : view.findings} />,
+        "Nodes up": isStale ? (
+          <None />
+        ) : (
           <>
             {servers.filter((server) => isUp(overview, server)).length} <small>of {servers.length}</small>
           </>
         ),
-        Streams: streamCount(overview, view.cluster.streams),
+        Streams: streamsUnknown ? (
+          "unknown"
+        ) : (
+          <>
+            {formatCount(streams)} {systemStreams > 0 && <small>+ {formatCount(systemStreams)} system</small>}
+          </>
+        ),
         "Records/s in": latest("appendedRecordsPerS", formatRate),
         "Records/s out": latest("readRecordsPerS", formatRate),
         "Append latency": latest("meanAppendMs", formatMs),
@@ -71,20 +80,22 @@ function KeyFigures({ overview, view, points }: Snapshot): VNode {
   );
 }
 
-function Health({ findings }: { readonly findings: readonly Finding[] }): VNode {
-  const problems = findings.filter(({ severity }) => severity === "problem").length;
-  const [tone, Icon, text] =
-    problems > 0
-      ? ["bad", CircleAlert, counted(problems, "problem")]
-      : findings.length > 0
-        ? ["warning", TriangleAlert, counted(findings.length, "warning")]
-        : ["good", CircleCheck, "Healthy"];
+function Health({ findings }: { readonly findings: readonly Finding[] | undefined }): VNode {
+  const { tone = "", icon: Icon, text } = healthOf(findings);
   return (
     <span class={`cluster-health ${tone}`} role="status">
       <Icon size={18} />
       {text}
     </span>
   );
+}
+
+function healthOf(findings: readonly Finding[] | undefined): Condition {
+  if (findings === undefined) return { tone: undefined, icon: CircleHelp, text: "Unknown" };
+  const problems = findings.filter(({ severity }) => severity === "problem").length;
+  if (problems > 0) return { tone: "bad", icon: CircleAlert, text: counted(problems, "problem") };
+  if (findings.length > 0) return { tone: "warning", icon: TriangleAlert, text: counted(findings.length, "warning") };
+  return { tone: "good", icon: CircleCheck, text: "Healthy" };
 }
 
 function Findings({ findings }: { readonly findings: readonly Finding[] }): VNode {

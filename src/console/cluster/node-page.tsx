@@ -2,12 +2,12 @@ import { Layers, ServerOff } from "lucide-preact";
 import type { VNode } from "preact";
 import { formatBytes, formatCount, formatDuration } from "../../base/units.ts";
 import { isUp } from "../../cluster/diagnosis/findings.ts";
-import { isLagUnknown, lagWords } from "../../cluster/diagnosis/words.ts";
+import { holdsWords, isLagUnknown, lagWords } from "../../cluster/diagnosis/words.ts";
 import { href } from "../core/route.ts";
 import { Card, Facts, Figures, Page } from "../ui/layout.tsx";
 import { Empty, Loaded, Notice } from "../ui/notice.tsx";
 import { Badge, Meter, None } from "../ui/values.tsx";
-import { ConditionBadge, conditionOf, diskUseOf, StreamLink, streamCount } from "./node-parts.tsx";
+import { ConditionBadge, conditionOf, Dated, diskUseOf, StreamLink } from "./node-parts.tsx";
 import { RateCharts } from "./rate-charts.tsx";
 import { type ClusterNode, type Snapshot, shownNamesMax, useSnapshot } from "./snapshot.ts";
 
@@ -16,7 +16,7 @@ export function NodePage({ id }: { readonly id: string }): VNode {
   const node = query.data?.nodes.find((each) => each.id === id);
   const badges = query.data && node && (
     <>
-      <ConditionBadge {...conditionOf(query.data.overview, node)} />
+      <ConditionBadge {...conditionOf(query.data, node)} />
       <Badge>{node.role}</Badge>
       {node.server.isSelf && <Badge tone="info">this node</Badge>}
     </>
@@ -33,7 +33,7 @@ function Details({ snapshot, node }: { readonly snapshot: Snapshot; readonly nod
   const { server, usage, rates, error } = node;
   const isCaughtUp = isUp(overview, server) && !isLagUnknown(overview, server);
   return (
-    <>
+    <Dated snapshot={snapshot}>
       {error !== undefined && <Notice tone="warning" title={`Node ${node.id} reports no figures: ${error}`} />}
       {server.healthReason !== "" && <Notice tone="warning" title={server.healthReason} />}
       <Figures
@@ -53,7 +53,7 @@ function Details({ snapshot, node }: { readonly snapshot: Snapshot; readonly nod
               Version: node.version || <None />,
               "API address": server.apiUrl ? <code>{server.apiUrl}</code> : <None />,
               "Peer address": server.peerAddress ? <code>{server.peerAddress}</code> : <None />,
-              Streams: `leads ${formatCount(node.leads)}, holds ${streamCount(overview, node.holds)}`,
+              Streams: `leads ${formatCount(node.leads)}, holds ${holdsWords(overview, server)}`,
               Lag: server.lag ? lagWords(overview, server) : isCaughtUp ? "none" : <None />,
               Disk: <Disk usage={usage} />,
             }}
@@ -62,7 +62,7 @@ function Details({ snapshot, node }: { readonly snapshot: Snapshot; readonly nod
         <LedStreams node={node} />
       </div>
       <RateCharts points={points} node={node.id} />
-    </>
+    </Dated>
   );
 }
 

@@ -4,20 +4,19 @@
  */
 
 import { CircleCheck, CircleHelp, CircleX, Crown, Eye, type LucideIcon, Server, TriangleAlert } from "lucide-preact";
-import type { VNode } from "preact";
-import { formatCount } from "../../base/units.ts";
+import type { ComponentChildren, VNode } from "preact";
 import { isUp } from "../../cluster/diagnosis/findings.ts";
 import type { Overview } from "../../cluster/diagnosis/overview.ts";
 import type { Usage } from "../../cluster/diagnosis/view.ts";
 import { ServerHealth, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { useMay } from "../core/caller.ts";
 import { href } from "../core/route.ts";
-import type { Tone } from "../ui/notice.tsx";
-import { Badge } from "../ui/values.tsx";
-import type { ClusterNode } from "./snapshot.ts";
+import { Notice, type Tone } from "../ui/notice.tsx";
+import { Badge, localTime } from "../ui/values.tsx";
+import type { ClusterNode, Snapshot } from "./snapshot.ts";
 
 export interface Condition {
-  readonly tone: Tone;
+  readonly tone: Tone | undefined;
   readonly icon: LucideIcon;
   readonly text: string;
 }
@@ -28,8 +27,13 @@ const healthWords: Partial<Record<ServerHealth, string>> = {
   [ServerHealth.STOPPING]: "stopping",
 };
 
+export function conditionOf({ overview, isStale }: Snapshot, node: ClusterNode): Condition {
+  const reported = reportedCondition(overview, node);
+  return isStale ? { tone: undefined, icon: CircleHelp, text: `was: ${reported.text}` } : reported;
+}
+
 /** Combines a node's gossip state, its health, and whether it answered. */
-export function conditionOf(overview: Overview, { server, state }: ClusterNode): Condition {
+function reportedCondition(overview: Overview, { server, state }: ClusterNode): Condition {
   // A node that can't be reached is "no answer" to `cluster status` until it is dead. The picture shows each step.
   if (server.state === ServerState.SUSPECT) return { tone: "warning", icon: CircleHelp, text: "suspect" };
   if (!isUp(overview, server)) return { tone: "bad", icon: CircleX, text: state };
@@ -53,9 +57,23 @@ export function RoleIcon({ role }: { readonly role: string }): VNode {
   return <Icon size={16} />;
 }
 
-/** A node that has started without a majority reports no streams, although it may have some. */
-export function streamCount({ cluster }: Overview, count: number): string {
-  return cluster.leader === "" && Number(cluster.streams) === 0 ? "unknown" : formatCount(count);
+/** Shows a stale snapshot in grey, below its time. It stays in view because it has the other nodes' addresses. */
+export function Dated({
+  snapshot,
+  children,
+}: {
+  readonly snapshot: Snapshot;
+  readonly children: ComponentChildren;
+}): VNode {
+  const atMs = snapshot.points.at(-1)?.atMs;
+  return (
+    <div class={`stack ${snapshot.isStale ? "cluster-stale" : ""}`}>
+      {snapshot.isStale && atMs !== undefined && (
+        <Notice tone="info" title={`Last known state, from ${localTime(new Date(atMs)).slice(0, 19)}`} />
+      )}
+      {children}
+    </div>
+  );
 }
 
 export interface DiskUse {

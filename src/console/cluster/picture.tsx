@@ -7,17 +7,18 @@ import type { VNode } from "preact";
 import { counted, formatBytes, formatCount } from "../../base/units.ts";
 import { isUp } from "../../cluster/diagnosis/findings.ts";
 import type { Overview } from "../../cluster/diagnosis/overview.ts";
-import { isLagUnknown, lagReasonName } from "../../cluster/diagnosis/words.ts";
+import { holdsWords, isLagUnknown, lagReasonName } from "../../cluster/diagnosis/words.ts";
 import { href } from "../core/route.ts";
 import { Card } from "../ui/layout.tsx";
 import { Meter, None } from "../ui/values.tsx";
-import { ConditionBadge, conditionOf, diskUseOf, RoleIcon, streamCount } from "./node-parts.tsx";
+import { ConditionBadge, conditionOf, diskUseOf, RoleIcon } from "./node-parts.tsx";
 import type { ClusterNode, Snapshot } from "./snapshot.ts";
 
 /** With more nodes, the cards are narrow. */
 const wideCardsMax = 8;
 
-export function Picture({ overview, nodes }: Snapshot): VNode {
+export function Picture(snapshot: Snapshot): VNode {
+  const { overview, nodes } = snapshot;
   const regions = [...new Set(nodes.map(({ server }) => server.region))].sort();
   const isStandalone = nodes.length === 1 && nodes[0]?.server.peerAddress === "";
   const description = isStandalone
@@ -30,7 +31,7 @@ export function Picture({ overview, nodes }: Snapshot): VNode {
           <Region
             key={region}
             name={region || (isStandalone ? "standalone" : "unknown region")}
-            overview={overview}
+            snapshot={snapshot}
             nodes={nodes.filter(({ server }) => server.region === region)}
           />
         ))}
@@ -48,28 +49,35 @@ function votersText(overview: Overview): string {
   return `${up.length} of ${counted(voters.length, "voter")} up, ${needed} needed. ${leads}`;
 }
 
-function Region({ name, overview, nodes }: Pick<Snapshot, "overview" | "nodes"> & { readonly name: string }): VNode {
+interface RegionProps {
+  readonly name: string;
+  readonly snapshot: Snapshot;
+  readonly nodes: readonly ClusterNode[];
+}
+
+function Region({ name, snapshot, nodes }: RegionProps): VNode {
   return (
     <section class="cluster-region" aria-label={`Region ${name}`} style={{ "--nodes": nodes.length }}>
       <header>
         <MapPin size={13} />
         <h3>{name}</h3>
         <span class="push">
-          {nodes.filter(({ server }) => isUp(overview, server)).length} of {nodes.length} up
+          {nodes.filter(({ server }) => isUp(snapshot.overview, server)).length} of {nodes.length} up
         </span>
       </header>
       <ul>
         {nodes.map((node) => (
-          <NodeCard key={node.id} overview={overview} node={node} />
+          <NodeCard key={node.id} snapshot={snapshot} node={node} />
         ))}
       </ul>
     </section>
   );
 }
 
-function NodeCard({ overview, node }: { readonly overview: Overview; readonly node: ClusterNode }): VNode {
+function NodeCard({ snapshot, node }: { readonly snapshot: Snapshot; readonly node: ClusterNode }): VNode {
+  const { overview } = snapshot;
   const { id, role, server, usage } = node;
-  const condition = conditionOf(overview, node);
+  const condition = conditionOf(snapshot, node);
   const disk = diskUseOf(usage);
   return (
     <li class="cluster-node" aria-label={`Node ${id}`} data-role={role} data-tone={condition.tone}>
@@ -96,7 +104,7 @@ function NodeCard({ overview, node }: { readonly overview: Overview; readonly no
         </div>
         <div>
           <dt>Holds</dt>
-          <dd>{streamCount(overview, node.holds)}</dd>
+          <dd>{holdsWords(overview, server)}</dd>
         </div>
         <div>
           <dt>Lag</dt>

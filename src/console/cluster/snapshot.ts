@@ -8,7 +8,9 @@ import type { Server } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import type { GetNodeReportsResponse, NodeReport } from "../../wire/gen/tailrace/v1/debug_pb.ts";
 import { toMicros } from "../../wire/timestamp.ts";
 import { api } from "../core/api.ts";
+import { isOnline } from "../core/caller.ts";
 import { type Call, liveMs, type Query, useQuery } from "../core/query.ts";
+import { useStore } from "../core/store.ts";
 import { History, type Point } from "./history.ts";
 
 export interface Snapshot {
@@ -17,6 +19,8 @@ export interface Snapshot {
   /** Ordered by id. */
   readonly nodes: readonly ClusterNode[];
   readonly points: readonly Point[];
+  /** The page's node has failed to answer since this snapshot, so the cluster may have changed in any way. */
+  readonly isStale: boolean;
 }
 
 export interface ClusterNode extends NodeView {
@@ -33,7 +37,9 @@ let latest: { readonly atMs: number; readonly snapshot: Snapshot } | undefined;
 let wantsAllNames = false;
 
 export function useSnapshot(): Query<Snapshot> {
-  return useQuery(loadSnapshot, [], { everyMs: liveMs });
+  const { data, error } = useQuery(loadSnapshot, [], { everyMs: liveMs });
+  const isStale = !useStore(isOnline) || error !== undefined;
+  return { data: data && { ...data, isStale }, error };
 }
 
 async function loadSnapshot(call: Call): Promise<Snapshot> {
@@ -47,7 +53,7 @@ async function loadSnapshot(call: Call): Promise<Snapshot> {
   const nodes = view.nodes.flatMap((node) =>
     overview.servers.filter(({ id }) => id === node.id).map((server) => ({ ...node, server })),
   );
-  latest = { atMs: performance.now(), snapshot: { overview, view, nodes, points: history.points } };
+  latest = { atMs: performance.now(), snapshot: { overview, view, nodes, points: history.points, isStale: false } };
   return latest.snapshot;
 }
 

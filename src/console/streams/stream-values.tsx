@@ -48,7 +48,7 @@ export function FenceToken({ fence }: Pick<Stream, "fence">): VNode {
   return <code>{visible(textOf(fence))}</code>;
 }
 
-/** The number of voters, and which of several leads. A node without a replica may not know the leader. */
+/** The number of voters, and which of several leads. An observer needs some seconds to find a new leader. */
 export function Replicas({ stream: { replicas } }: { readonly stream: Stream }): VNode {
   if (replicas === undefined || replicas.voters.length === 0) return <None />;
   const { voters, leader } = replicas;

@@ -8,7 +8,13 @@ import { formatDuration } from "../../base/units.ts";
 import { CopyButton } from "./button.tsx";
 import type { Tone } from "./notice.tsx";
 
-export function Badge({ tone, children }: { readonly tone?: Tone; readonly children: ComponentChildren }): VNode {
+export function Badge({
+  tone,
+  children,
+}: {
+  readonly tone?: Tone | undefined;
+  readonly children: ComponentChildren;
+}): VNode {
   return <span class={`badge ${tone ?? ""}`}>{children}</span>;
 }
 

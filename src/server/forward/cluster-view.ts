@@ -26,6 +26,10 @@ export interface ClusterStatus {
   readonly votersWanted: number;
   /** The number of streams, excluding system streams. */
   readonly streams: number;
+  /** The number of system streams that the servers' `leads` and `holds` include. Absent for a standalone node. */
+  readonly systemStreams?: number;
+  /** The catalogue hasn't caught up since this node started, so the numbers of streams may be wrong. */
+  readonly streamsUnknown?: boolean;
   /**
    * Streams without a known leader. This node can detect a missing leader only for `_meta`, for streams with a replica
    * on this node, and for streams whose nodes are all down.
@@ -112,7 +116,7 @@ export interface ServerLag {
 
 /**
  * `catching_up`: the node is receiving missing batches. `not_following`: it doesn't replicate from the leader. `slow`:
- * its flow-control window is used up.
+ * its flow-control window is used up, and its lag has grown since it began to fetch.
  */
 export type LagReason = "catching_up" | "not_following" | "slow";
 

@@ -37,6 +37,8 @@ export function clusterMessage(status: ClusterStatus, streamsMax: number): Clust
     voters: [...status.voters],
     votersWanted: status.votersWanted,
     streams: fromPosition(status.streams),
+    systemStreams: fromPosition(status.systemStreams ?? 0),
+    streamsUnknown: status.streamsUnknown ?? false,
     streamsMax: fromPosition(streamsMax),
     leaderless: fromPosition(status.leaderless.count),
     leaderlessStreams: status.leaderless.first.map(({ name, voters, replaced }) => {

@@ -192,7 +192,7 @@ describe("the console's consumers", ifChromium, () => {
       await button(page, "Move cursor audit of replaced").click();
       for (const [text, message] of [
         ["1e3", /a whole number/],
-        ["11", /offset 11/],
+        ["11", /The stream ends at offset 10/],
       ] as const) {
         await page.getByLabel("New offset").fill(text);
         await page.getByRole("dialog").getByText(message).first().waitFor();

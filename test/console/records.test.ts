@@ -1,5 +1,6 @@
 /** The console's view of a stream's records: browsing, filtering, values, appending and downloading. */
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -136,6 +137,36 @@ describe("the console's records", ifChromium, () => {
     });
   });
 
+  test("Enter pages on and on", { timeout }, async () => {
+    await open("shop/orders?offset=0", async (page) => {
+      await link(page, "Newer").focus();
+      for (const offsets of [range(50, 99), range(100, 119)]) {
+        await page.keyboard.press("Enter");
+        await showsOffsets(page, offsets);
+      }
+    });
+  });
+
+  test("shows the first rows of a large page while the others load, and reads none twice", { timeout }, async () => {
+    for (let count = 0; count < 60; count++) await append("shop/slow", [{ value: randomBytes(48_000) }]);
+    await open("shop/orders", async (page) => {
+      await showsOffsets(page, range(119, 70));
+      const { promise: released, resolve: release } = Promise.withResolvers<void>();
+      let receivedBytes = 0;
+      await page.route("**/Read", async (route) => {
+        if (receivedBytes > 48_000) await released;
+        const response = await route.fetch();
+        receivedBytes += (await response.body()).length;
+        await route.fulfill({ response });
+      });
+      await page.goto(urlOf("shop/slow"));
+      await showsOffsets(page, range(59, 57));
+      release();
+      await showsOffsets(page, range(59, 10));
+      assert.equal(Math.floor(receivedBytes / 48_000), 50);
+    });
+  });
+
   test("starts at a local time, an ISO time or an age", { timeout }, async () => {
     const first = await append("shop/timed", orders(0, 1));
     await until(() => Date.now() > timestampDate(first.appendTime ?? assert.fail()).getTime() + 2);
@@ -201,6 +232,8 @@ describe("the console's records", ifChromium, () => {
       for (const [query, offsets] of [
         ["key=customer-1", [121, 81, 41, 1]],
         ["key=0x00ff80", [120]],
+        ['text="order": 9007', [7]],
+        ["key=00 ff 80", [120]],
         ["header=source", [150, 90, 60, 30, 0]],
         ["header=source%3Dapp%3D2&offset=0", [30, 90, 150]],
         ["header=twice%3D0xc328", [120]],
@@ -361,6 +394,7 @@ describe("the console's records", ifChromium, () => {
       await page.route("**/Append", (route) => route.fetch().then(() => route.abort()), { times: 1 });
       await submit(page);
       await showsOffsets(page, [0]);
+      await page.getByRole("status").getByText("Appended the record at offset 0.").waitFor();
       const records = await stored("shop/typed", 0);
       assert.deepEqual(
         records.map(({ key, value, headers }) => [key, value, ...headers.map(({ value }) => value)].map(hexOf)),
@@ -389,12 +423,36 @@ describe("the console's records", ifChromium, () => {
     });
   });
 
-  test("a value of a million lines is not opened for editing", { timeout }, async () => {
-    await append("shop/lines", [{ value: bytes("\n".repeat(1_000_000)) }]);
-    await open("shop/lines?record=0&as=hex", async (page) => {
-      await button(page, "Send again").click();
-      await page.getByText("More than 10,000 lines can't be edited here").waitFor();
-      assert.equal(await button(page, "Edit: Value").count(), 0);
+  test("a value that would block an input is edited as a file", { timeout }, async () => {
+    const values = [bytes("\n".repeat(1_000_000)), new Uint8Array(1_000_000)];
+    for (const value of values) await append("shop/lines", [{ key: bytes("k"), value }]);
+    await open("shop/lines", async (page) => {
+      for (const offset of [0, 1]) {
+        await show(page, "shop/lines", offset, "&as=hex");
+        await button(page, "Send again").click();
+        await page.getByText("More than 10,000 lines, or 128.0 kB as hex, can't be edited here").waitFor();
+        assert.equal(await button(page, "Edit: Value").count(), 0);
+        const buffer = randomBytes(offset === 0 ? 10 : 900_000);
+        const load = button(page, "Load the value from a file");
+        const [chooser] = await Promise.all([page.waitForEvent("filechooser"), load.click()]);
+        await chooser.setFiles({ name: "edited.bin", mimeType: "", buffer });
+        await page.getByText("1,000,000 bytes, unchanged").waitFor({ state: "detached" });
+        await submit(page);
+        const [{ key, value } = assert.fail()] = await stored("shop/lines", 2 + offset);
+        assert.ok(buffer.equals(value));
+        assert.equal(hexOf(key), "6b");
+      }
+    });
+  });
+
+  test("says that a change is waiting, and that Cancel may not stop it", { timeout }, async () => {
+    await open("shop/orders", async (page) => {
+      await page.route("**/Append", () => {});
+      await button(page, "Append").click();
+      await button(page, "Append the record").click();
+      await page.getByRole("alert").getByText("The node has not confirmed this yet").waitFor();
+      await page.keyboard.press("Escape");
+      await page.getByRole("status").getByText("The change may be made all the same").waitFor();
     });
   });
 

@@ -173,9 +173,11 @@ describe("the console's streams", ifChromium, () => {
       await page.getByText("90 seconds").waitFor();
       await dialog.getByLabel("Largest batch").fill("1MiB");
       await button(dialog, "Save settings").click();
-      await dialog.getByRole("alert").waitFor();
+      await dialog.getByText(/Another client has changed the settings\. .* is now 90 seconds\./).waitFor();
       assert.equal((await get(name)).settings?.batchMaxBytes, 0n);
-      await confirm(dialog, "Cancel");
+      await confirm(dialog, "Save settings");
+      assert.equal((await get(name)).settings?.batchMaxBytes, 1_048_576n);
+      await page.getByText(/^1(\.0)? ?MiB$/).waitFor();
 
       await openDialog(page, "Configure");
       await dialog.getByLabel("Retention by age").fill("1h");
@@ -188,7 +190,7 @@ describe("the console's streams", ifChromium, () => {
       await checkLooks(page, "stream-configure");
       await button(dialog, "Save settings").click();
       await dialog.getByText("Confirm that first").waitFor();
-      assert.equal((await get(name)).settingsVersion, 2n);
+      assert.equal((await get(name)).settingsVersion, 3n);
       await dialog.getByRole("checkbox").check();
       await confirm(dialog, "Save settings");
       const { retentionAgeS, segmentMaxAgeS, recordMaxBytes } = (await get(name)).settings ?? {};
@@ -206,6 +208,7 @@ describe("the console's streams", ifChromium, () => {
     await consumers.setGroup({ stream: name, group: "mailers" });
     await append("shop/refunds", 1);
     await consumers.setGroup({ stream: "shop/refunds", group: "payers", deadLetterStream: name });
+    const routed = "It takes the dead letters of 1 group (payers of shop/refunds).";
     await open(`/${name}?tab=settings`, async (page) => {
       const dialog = await openDialog(page, "Trim");
       await dialog.getByLabel("First offset to keep").fill("2001");
@@ -225,6 +228,7 @@ describe("the console's streams", ifChromium, () => {
         await openDialog(page, token === "" ? "Unfence" : "Fence");
         await dialog.getByText(/Every writer .* is rejected/).waitFor();
         if (token !== "") await dialog.getByLabel("Fence token").fill(token);
+        if (token !== "") await dialog.getByText(routed).waitFor();
         if (token === "first") await checkLooks(page, "stream-fence");
         await confirm(dialog, token === "" ? "Remove fence" : "Set fence");
         assert.equal(new TextDecoder().decode((await get(name)).fence), token);
@@ -232,13 +236,19 @@ describe("the console's streams", ifChromium, () => {
       }
 
       await (await openDialog(page, "Close")).getByText("It keeps its 1,000 records.").waitFor();
+      await dialog.getByText(routed).waitFor();
       await confirm(dialog, "Close stream");
       assert.equal((await get(name)).closed, true);
       await button(page, "Close").waitFor({ state: "detached" });
 
+      await page.route("**/ListGroups", (route) => route.abort());
+      await (await openDialog(page, "Delete")).getByText("Groups may send their dead letters to it.").waitFor();
+      await confirm(dialog, "Cancel");
+      await page.unroute("**/ListGroups");
+
       await (await openDialog(page, "Delete")).getByText("with 1,000 records (offsets 1,000 to 1,999;").waitFor();
       await dialog.getByText("Deleted with it: 2 cursors (billing, search) and 1 group (mailers).").waitFor();
-      await dialog.getByText("It takes the dead letters of 1 group (payers of shop/refunds).").waitFor();
+      await dialog.getByText(routed).waitFor();
       await checkLooks(page, "stream-delete");
       await confirm(dialog, "Delete stream");
       await assert.rejects(get(name), /not_found/);
@@ -273,7 +283,7 @@ describe("the console's streams", ifChromium, () => {
         const dialog = await openDialog(page, verb);
         if (field !== undefined) await dialog.getByLabel(field).fill("2");
         await button(dialog, submit).click();
-        await dialog.getByRole("alert").waitFor();
+        await dialog.getByRole("alert").getByText("Open it again.").waitFor();
         await confirm(dialog, "Cancel");
       }
       assert.deepEqual(await get(name), untouched);

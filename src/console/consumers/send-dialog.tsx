@@ -59,6 +59,7 @@ export function SendDialog({ route, letters, obstacle, onClose }: SendDialogProp
       title="Send dead letters back"
       submit={total === undefined ? "Send" : `Send ${counted(total - handled, "record")}`}
       disabled={!total || obstacle !== undefined}
+      reportsProgress
       onSubmit={send}
       onClose={onClose}
     >

@@ -14,7 +14,7 @@ import { Notice } from "../ui/notice.tsx";
 import { toast } from "../ui/toast.tsx";
 import { appendRecord, isReserved, withoutReservedHeaders } from "./append-record.ts";
 import { textOf, utf8Of } from "./bytes.ts";
-import { BytesField, bytesOf, type Draft, draftOf } from "./bytes-field.tsx";
+import { BytesField, bytesOf, type Draft, draftOf, LoadFile } from "./bytes-field.tsx";
 import { visible } from "./preview.tsx";
 import { exactTime, type StreamRecord } from "./record.ts";
 import { jsonFault } from "./value-view.tsx";
@@ -77,6 +77,7 @@ export function AppendDialog({ stream, original, onClose }: AppendDialogProps): 
       onClose={onClose}
     >
       <BytesField label={isJson ? "Value (JSON)" : "Value"} rows={9} draft={value} onChange={setValue} />
+      <LoadFile label="Load the value from a file" onChange={setValue} />
       <BytesField label="Key" draft={key} onChange={setKey} />
       {key.form !== "folded" && key.text === "" && (
         <Checkbox checked={hasEmptyKey} onChange={setEmptyKey}>

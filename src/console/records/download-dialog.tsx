@@ -52,7 +52,13 @@ export function DownloadDialog({ stream, matches, onClose, ...proposed }: Downlo
   }
 
   return (
-    <FormDialog title="Download records" submit="Download the records" onSubmit={save} onClose={onClose}>
+    <FormDialog
+      title="Download records"
+      submit="Download the records"
+      reportsProgress
+      onSubmit={save}
+      onClose={onClose}
+    >
       <div class="columns">
         <Field label="From" placeholder="The oldest record" value={from} onChange={setFrom} />
         <Field label="Until, not including" placeholder="The end of the stream" value={until} onChange={setUntil} />

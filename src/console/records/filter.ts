@@ -1,6 +1,6 @@
 import { sameBytes } from "../../base/bytes.ts";
 import type { Record } from "../../wire/gen/tailrace/v1/record_pb.ts";
-import { parseHex } from "./bytes.ts";
+import { isBinary, parseHex } from "./bytes.ts";
 
 /** A record must meet all conditions. An empty text is no condition. */
 export interface Filter {
@@ -37,15 +37,18 @@ function hasHeader(typed: string): Matcher {
 }
 
 function hasText(typed: string): Matcher {
-  const pattern = new RegExp(typed.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&"), "iu");
+  const literal = typed.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
+  // The JSON view has a space after each name, whatever the stored value has.
+  const pattern = new RegExp(literal.replaceAll('": ', String.raw`"\s*:\s*`), "iu");
   const isIn = (bytes: Uint8Array | undefined) => bytes !== undefined && pattern.test(decoder.decode(bytes));
   return ({ key, value, headers }) =>
     isIn(value) || isIn(key) || headers.some((header) => pattern.test(header.name) || isIn(header.value));
 }
 
-/** Text such as `0x00ff` also stands for these bytes, so that binary keys can be found. */
+/** `0x00ff` also stands for these bytes. So does `00 ff`, if the table shows them as hex. */
 function equalTo(typed: string): (bytes: Uint8Array) => boolean {
   const asText = encoder.encode(typed);
-  const asHex = typed.startsWith("0x") ? parseHex(typed) : undefined;
+  const decoded = parseHex(typed);
+  const asHex = decoded && (typed.startsWith("0x") || isBinary(decoded)) ? decoded : undefined;
   return (bytes) => sameBytes(bytes, asText) || (asHex !== undefined && sameBytes(bytes, asHex));
 }

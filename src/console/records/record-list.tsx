@@ -13,6 +13,7 @@ import { Button } from "../ui/button.tsx";
 import { Card } from "../ui/layout.tsx";
 import { Empty, Loaded, Notice } from "../ui/notice.tsx";
 import { Badge, Meter } from "../ui/values.tsx";
+import { pageMaxRecords } from "./read-page.ts";
 import { RecordTable } from "./record-table.tsx";
 import { type Contents, type RecordWindow, searchMaxBytes, searchMaxRecords } from "./record-window.ts";
 import { useWindow, type WindowView } from "./use-window.ts";
@@ -123,9 +124,16 @@ function Range({ stream, window, view: { search, contents } }: RangeProps): VNod
   const { records = [], end = 0 } = contents ?? {};
   const start = Math.max(contents?.start ?? 0, Number(stream.logStart));
   const offsets = end > start ? `${start} to ${end - 1}` : undefined;
-  if (!window.isFiltered) return <span class="muted">{offsets && `Offsets ${offsets}`}</span>;
-  const total = Math.max(Number(stream.highWatermark), end) - Number(stream.logStart);
   const isRunning = search === "running";
+  if (!window.isFiltered) {
+    return (
+      <>
+        <span class="muted">{offsets && `Offsets ${offsets}`}</span>
+        {isRunning && offsets && <Meter share={records.length / pageMaxRecords} />}
+      </>
+    );
+  }
+  const total = Math.max(Number(stream.highWatermark), end) - Number(stream.logStart);
   return (
     <>
       <span class="muted">

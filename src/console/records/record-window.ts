@@ -7,6 +7,7 @@
 import { toRequestError } from "../../client/errors.ts";
 import { followParts } from "../../client/follower.ts";
 import { atOffset, type StartPosition } from "../../client/reader.ts";
+import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { api } from "../core/api.ts";
 import { type Call, lastFailure } from "../core/query.ts";
 import { Store } from "../core/store.ts";
@@ -24,6 +25,12 @@ export const searchMaxBytes = 100_000_000;
 
 /** The page doesn't respond while it checks the records of one read. */
 const stepMaxRecords = 10_000;
+
+/** The first read of a search aims at this size, so that rows appear soon on a slow link. */
+const firstStepBytes = 128_000;
+
+/** Reads grow only while they take less than this. */
+const quickStepMs = 2_000;
 
 export type Anchor =
   | { readonly kind: "from"; readonly start: StartPosition }
@@ -52,6 +59,7 @@ export class RecordWindow {
   readonly anchor: Anchor;
   readonly #stream: StreamName;
   readonly #matches: Matcher | undefined;
+  readonly #firstStepRecords: number;
   /** May be ahead of `state`, which changes only as often as the table is rendered. */
   #contents: Contents | undefined;
   /** Identifies the stream's history up to the end of the range. */
@@ -60,10 +68,12 @@ export class RecordWindow {
   /** The end of the range before the tail last skipped ahead. */
   #skippedFrom: number | undefined;
 
-  constructor(stream: StreamName, anchor: Anchor, matches: Matcher | undefined) {
+  constructor(stream: Stream, anchor: Anchor, matches: Matcher | undefined) {
     this.#stream = stream;
     this.anchor = anchor;
     this.#matches = matches;
+    const meanBytes = Number(stream.storedBytes) / Math.max(Number(stream.highWatermark - stream.logStart), 1);
+    this.#firstStepRecords = Math.min(Math.ceil(firstStepBytes / meanBytes), pageMaxRecords);
   }
 
   /** Only a window at the end of the stream has a tail. */
@@ -79,7 +89,7 @@ export class RecordWindow {
   async search(call: Call): Promise<void> {
     const isForward = this.anchor.kind === "from";
     let { contents, logStart, highWatermark } = await this.#begin(call);
-    let stepRecords = pageMaxRecords;
+    let stepRecords = this.#firstStepRecords;
     for (;;) {
       call.signal.throwIfAborted();
       if (isForward && contents.end < logStart) contents = { records: [], start: logStart, end: logStart };
@@ -88,12 +98,15 @@ export class RecordWindow {
       if (left <= 0 || isFull(contents.records)) return this.#endSearch("done");
       const { records, bytes } = this.#searched;
       if (records >= searchMaxRecords || bytes >= searchMaxBytes) return this.#endSearch("limited");
-      if (this.#matches !== undefined) this.#publish();
-      const maxRecords = Math.min(left, stepRecords, searchMaxRecords - records);
+      if (this.isFiltered || contents.records.length > 0) this.#publish();
+      const wanted = this.isFiltered ? searchMaxRecords - records : pageMaxRecords - contents.records.length;
+      const maxRecords = Math.min(left, stepRecords, wanted);
       const start = isForward ? contents.end : contents.start - maxRecords;
       try {
         const request = { start: atOffset(start), maxRecords, endOffset: start + maxRecords };
+        const sentAtMs = performance.now();
         const page = await readPage(this.#stream, request, call);
+        const mayGrow = performance.now() - sentAtMs < quickStepMs && sizeOf(page.records) < readMaxBytes / 4;
         const isComplete = page.records.length === maxRecords;
         this.#searched.bytes += page.bytes;
         // Reads go only forward. So a step backward whose records didn't fit is repeated with fewer records.
@@ -102,7 +115,7 @@ export class RecordWindow {
           contents = this.#widen(contents, page.records, isForward);
         }
         if (!isComplete) stepRecords = Math.max(page.records.length, 1);
-        else if (sizeOf(page.records) < readMaxBytes / 4) stepRecords = Math.min(4 * maxRecords, stepMaxRecords);
+        else if (mayGrow) stepRecords = Math.min(4 * maxRecords, stepMaxRecords);
       } catch (error) {
         const { reason, detail } = toRequestError(error);
         if (reason !== "BELOW_LOG_START") throw error;

@@ -1,5 +1,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
+import { present } from "../../base/assert.ts";
+import { toRequestError } from "../../client/errors.ts";
 import { builtInSettings, type StreamSettings } from "../../model/stream-settings.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { givenSettings, settingsMessage } from "../../wire/settings.ts";
@@ -13,7 +15,7 @@ import { toast } from "../ui/toast.tsx";
 import type { ChangeProps } from "./change-dialogs.tsx";
 import { AffectedConsumers, recordsBelow, useConsumers } from "./losses.tsx";
 import { SettingFields, shownRows } from "./setting-fields.tsx";
-import { formatSetting, parseSettings, type SettingTexts, unsetText } from "./setting-text.ts";
+import { formatSetting, parseSettings, type SettingTexts, settingWords, unsetText } from "./setting-text.ts";
 import { recordCount } from "./stream-values.tsx";
 
 const rows = shownRows.filter(({ setting }) => setting.canChange);
@@ -24,11 +26,9 @@ export function settingsOf(stream: Stream): StreamSettings {
 
 export function ConfigureDialog({ stream, onClose }: ChangeProps): VNode {
   // The user edits these settings, even if a poll brings newer ones.
-  const [seen] = useState(stream);
+  const [seen, setSeen] = useState(stream);
   const before = settingsOf(seen);
-  const [texts, setTexts] = useState<SettingTexts>(() =>
-    Object.fromEntries(rows.map(({ name, setting }) => [name, formatSetting(setting, before[name])])),
-  );
+  const [texts, setTexts] = useState(() => textsOf(seen));
   const [accepted, setAccepted] = useState<SettingTexts>();
   const lower = lowerRetention(before, texts);
   const isLower = lower.retentionAgeS + lower.retentionBytes > 0;
@@ -40,9 +40,28 @@ export function ConfigureDialog({ stream, onClose }: ChangeProps): VNode {
     if (isLower && accepted !== texts) throw new Error("A lower retention deletes records. Confirm that first.");
     const { name, id: streamId, settingsVersion: expectedSettingsVersion } = seen;
     const settings = settingsMessage(Object.fromEntries(changed));
-    await api.streams.updateStream({ name, streamId, expectedSettingsVersion, settings }, call);
+    await api.streams.updateStream({ name, streamId, expectedSettingsVersion, settings }, call).catch((error) => {
+      if (toRequestError(error).reason !== "SETTINGS_CHANGED") throw error;
+      return takeNewerSettings(call);
+    });
     toast(`Changed the settings of ${name}.`);
   }
+
+  /** Keeps the user's edits, and fails so that the user sees the other change before saving over it. */
+  async function takeNewerSettings(call: Call): Promise<never> {
+    const newer = present((await api.streams.getStream({ name: seen.name }, call)).stream, "a stream");
+    if (newer.id !== seen.id) throw new Error("The stream was deleted and created again. Open it again.");
+    const [old, now] = [textsOf(seen), textsOf(newer)];
+    setSeen(newer);
+    setTexts((typed) =>
+      Object.fromEntries(rows.map(({ name }) => [name, (typed[name] === old[name] ? now : typed)[name]])),
+    );
+    const changes = rows
+      .filter(({ name }) => now[name] !== old[name])
+      .map(({ name, setting }) => ` ${settingWords[name].label} is now ${now[name] || unsetText(setting)}.`);
+    throw new Error(`Another client has changed the settings.${changes.join("")} Check the form, then save again.`);
+  }
+
   return (
     <FormDialog
       title={`Configure ${seen.name}`}
@@ -63,6 +82,11 @@ export function ConfigureDialog({ stream, onClose }: ChangeProps): VNode {
       )}
     </FormDialog>
   );
+}
+
+function textsOf(stream: Stream): SettingTexts {
+  const settings = settingsOf(stream);
+  return Object.fromEntries(rows.map(({ name, setting }) => [name, formatSetting(setting, settings[name])]));
 }
 
 type Retention = Pick<StreamSettings, "retentionAgeS" | "retentionBytes">;

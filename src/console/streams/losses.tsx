@@ -7,7 +7,7 @@ import { counted, formatBytes, formatCount } from "../../base/units.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { api } from "../core/api.ts";
 import { useMay } from "../core/caller.ts";
-import { liveMs, type Query, useQuery } from "../core/query.ts";
+import { type Call, liveMs, type Query, useQuery } from "../core/query.ts";
 import { recordCount } from "./stream-values.tsx";
 
 export interface Consumers {
@@ -17,6 +17,7 @@ export interface Consumers {
 }
 
 const listedMax = 1_000;
+const routePagesMax = 20;
 const namedMax = 8;
 
 /** The stream's cursors and groups. The data is null if the caller may not list them. */
@@ -79,14 +80,28 @@ export function AffectedConsumers({ query: { data, error }, below }: AffectedCon
 /** Names the groups that send their dead letters to a stream that will accept none. */
 export function RoutedGroups({ stream }: { readonly stream: string }): VNode | null {
   const mayRead = useMay()("read");
-  const { data } = useQuery(
-    async (call) => (mayRead ? await api.consumers.listGroups({ pageSize: listedMax }, call) : undefined),
-    [mayRead],
+  const { data, error } = useQuery(async (call) => (mayRead ? await routedTo(stream, call) : undefined), [mayRead]);
+  if (error !== undefined) return <p>Groups may send their dead letters to it. They can't be listed now.</p>;
+  if (data === undefined || (data.names.length === 0 && data.isComplete)) return null;
+  return (
+    <p>
+      {data.names.length > 0 &&
+        `It takes the dead letters of ${named(data.names, "group")}. Their failed records will stay in their groups.`}
+      {!data.isComplete && ` Only ${formatCount(routePagesMax * listedMax)} groups were checked for dead letters.`}
+    </p>
   );
-  const routed = data?.groups.filter(({ deadLetterStream }) => deadLetterStream === stream) ?? [];
-  if (routed.length === 0) return null;
-  const names = routed.map((group) => `${group.name} of ${group.stream}`);
-  return <p>It takes the dead letters of {named(names, "group")}. Their failed records will stay in their groups.</p>;
+}
+
+async function routedTo(stream: string, call: Call): Promise<{ names: string[]; isComplete: boolean }> {
+  const names: string[] = [];
+  let pageToken = "";
+  for (let pages = 0; pages < routePagesMax; pages++) {
+    const { groups, nextPageToken } = await api.consumers.listGroups({ pageSize: listedMax, pageToken }, call);
+    for (const group of groups) if (group.deadLetterStream === stream) names.push(`${group.name} of ${group.stream}`);
+    pageToken = nextPageToken;
+    if (pageToken === "") break;
+  }
+  return { names, isComplete: pageToken === "" };
 }
 
 /** `2 cursors (billing, search)` */

@@ -4,7 +4,9 @@
  */
 import { CircleAlert, CircleCheck, Info, type LucideIcon, TriangleAlert } from "lucide-preact";
 import type { ComponentChildren, VNode } from "preact";
+import { formatCount } from "../../base/units.ts";
 import { RequestError } from "../../client/errors.ts";
+import { Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { isOnline } from "../core/caller.ts";
 import type { Query } from "../core/query.ts";
 import { useStore } from "../core/store.ts";
@@ -37,19 +39,26 @@ export function Notice({ tone, title, isAlert, children }: NoticeProps): VNode {
 /** An error with its hint. */
 export function ErrorNotice({ error }: { readonly error: Error | undefined }): VNode | null {
   if (error === undefined) return null;
-  const failure = error instanceof RequestError ? error : undefined;
-  if (failure?.kind === "lost") {
-    return (
-      <Notice tone="bad" isAlert title={`The node did not respond: ${error.message}`}>
-        A change may have been made all the same. Check before you try again.
-      </Notice>
-    );
-  }
+  const [title, hint] = error instanceof RequestError ? wordsOf(error) : [error.message];
   return (
-    <Notice tone="bad" isAlert title={error.message}>
-      {failure?.todo}
+    <Notice tone="bad" isAlert title={title}>
+      {hint}
     </Notice>
   );
+}
+
+/** The node writes its hints for programs. These replace the ones that a person at a form can't follow. */
+function wordsOf({ kind, reason, detail, message, todo }: RequestError): [title: string, hint: string] {
+  const check = "A change may have been made all the same. Check before you try again.";
+  if (kind === "lost") return [`The node did not respond: ${message}`, check];
+  if (detail?.fate === Fate.UNKNOWN) return [message, check];
+  if (reason === "STREAM_REPLACED") return ["The stream was deleted and created again", "Open it again."];
+  if (reason === "FENCED") return ["A writer has changed the stream's fence meanwhile", "Check it, then start again."];
+  if (reason === "BELOW_LOG_START")
+    return ["These records were trimmed", `The stream now starts at offset ${formatCount(detail?.logStart ?? 0)}.`];
+  if (reason === "PAST_END")
+    return ["This offset is past the end", `The stream ends at offset ${formatCount(detail?.nextOffset ?? 0)}.`];
+  return [message, todo];
 }
 
 export interface LoadedProps<T> {

@@ -47,7 +47,9 @@ export function App(): VNode {
     );
   }
   const offered = views.filter(({ needs }) => needs === undefined || may(needs));
-  const Content = offered.find((each) => each.view === view)?.component ?? NoView;
+  const chosen = offered.find((each) => each.view === view);
+  const isWaiting = signedIn?.permissionsIncomplete && chosen?.needs !== "observe";
+  const Content = isWaiting ? Waiting : (chosen?.component ?? NoView);
   // The key drops all that an earlier caller has loaded or typed.
   return (
     <Frame links={needsSignIn ? [] : offered}>
@@ -61,6 +63,17 @@ export function App(): VNode {
         </div>
       )}
     </Frame>
+  );
+}
+
+function Waiting(): VNode {
+  return (
+    <Page title="Waiting for the cluster">
+      <Notice tone="warning" title="This node has not caught up with a leader since it started">
+        It can't tell yet what you may do. If this lasts, the cluster may lack a majority. The console goes on by
+        itself. {useMay()("observe") && <a href={href("cluster")}>See the state of the cluster</a>}
+      </Notice>
+    </Page>
   );
 }
 

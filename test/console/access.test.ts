@@ -8,6 +8,7 @@ import { AccessService } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
 import { LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { ifChromium, launchChromium } from "../browser/support/pages.ts";
+import { RestartableCluster } from "../cluster/support/restartable-cluster.ts";
 import { ask, bearer, issuer } from "../protocols/support/secured-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { startNode } from "../support/node-process.ts";
@@ -408,5 +409,36 @@ describe("access in the console", ifChromium, () => {
       await button(page, "Go on without a token").click();
       await signedInAs(page, "anonymous");
     });
+  });
+
+  test("a node that restarted without a majority doesn't claim that permissions are lacking", {
+    timeout: 180_000,
+  }, async () => {
+    const cluster = await RestartableCluster.start(temporaryFolder(), () => ({}));
+    try {
+      await cluster.rpc(0, "StreamService/CreateStream", { name: "kept" });
+      await cluster.kill(0, 1, 2);
+      await cluster.start(0);
+      await cluster.logs(0, "Serving at");
+      const { certificate, key } = await cluster.known.authority.make({
+        kind: "client",
+        name: "ada",
+        roles: ["admin"],
+      });
+      const clientCertificates = [{ origin: cluster.url(0), cert: Buffer.from(certificate), key: Buffer.from(key) }];
+      const body = async (page: Page) => {
+        await page.getByText("This node has not caught up with a leader").waitFor();
+        await checkLooks(page, "waiting");
+        await page.getByRole("link", { name: "See the state of the cluster" }).click();
+        await page.getByText("Nodes up").waitFor();
+        await page.goBack();
+        await cluster.start(1);
+        await cluster.ready(0);
+        await page.getByText("No records", { exact: true }).waitFor();
+      };
+      await withConsole(browser, `${cluster.url(0)}/console/#/streams/kept`, body, { clientCertificates });
+    } finally {
+      await cluster.kill(0, 1, 2);
+    }
   });
 });

@@ -229,6 +229,8 @@ describe("the cluster view", options, () => {
           await cluster.process("watcher").end("SIGKILL");
           await shows(fact(page, "Streams"), "unknown");
           await shows(fact(card(page, "a"), "Holds"), "unknown");
+          await shows(fact(page, "Nodes up"), "1 of 4");
+          await page.getByText("Unknown without a leader").waitFor();
         });
         await prints(/, streams unknown\n.*\na +eu-west +voter +alive +0 +unknown /s);
       },

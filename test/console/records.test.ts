@@ -151,7 +151,10 @@ describe("the console's records", ifChromium, () => {
     for (let count = 0; count < 60; count++) await append("shop/slow", [{ value: randomBytes(48_000) }]);
     await open("shop/orders", async (page) => {
       await showsOffsets(page, range(119, 70));
-      const { promise: released, resolve: release } = Promise.withResolvers<void>();
+      let release = () => {};
+      const released = new Promise<void>((resolve) => {
+        release = resolve;
+      });
       let receivedBytes = 0;
       await page.route("**/Read", async (route) => {
         if (receivedBytes > 48_000) await released;

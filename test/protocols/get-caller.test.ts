@@ -78,8 +78,11 @@ test("a node that may have missed a change of the policy reports only what it se
     ]);
     node.permissions.expect(undefined);
     node.permissions.know("stored");
-    const { permissions, mayCreateTokens } = await callerOf(ana);
-    assert.deepEqual([permissions, mayCreateTokens], [[{ operation: "observe" }], undefined]);
+    const { permissions, permissionsIncomplete, mayCreateTokens } = await callerOf(ana);
+    assert.deepEqual(
+      [permissions, permissionsIncomplete, mayCreateTokens],
+      [[{ operation: "observe" }], true, undefined],
+    );
     node.permissions.know("none");
     assert.deepEqual([await callerOf(ana), await callerOf(known.none)], Array(2).fill({ code: "unavailable" }));
   } finally {

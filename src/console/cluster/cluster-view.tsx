@@ -38,7 +38,10 @@ function ClusterPage(): VNode {
             <RateCharts points={snapshot.points} />
             <div class="cluster-pairs">
               <SlowStreams streams={snapshot.view.slowStreams.slice(0, rowsMax)} />
-              <LaggingConsumers consumers={snapshot.view.laggingConsumers.slice(0, rowsMax)} />
+              <LaggingConsumers
+                consumers={snapshot.view.laggingConsumers.slice(0, rowsMax)}
+                isLed={snapshot.view.cluster.leader !== null}
+              />
             </div>
           </Dated>
         )}
@@ -53,6 +56,8 @@ function KeyFigures({ overview, view, points, isStale }: Snapshot): VNode {
     return isStale || value === undefined ? <None /> : format(value);
   };
   const { servers } = overview;
+  // After a restart, gossip has not yet met the voters that are down.
+  const known = new Set([...servers.map(({ id }) => id), ...overview.cluster.voters]);
   const { streams, systemStreams, streamsUnknown } = view.cluster;
   return (
     <Figures
@@ -62,7 +67,7 @@ function KeyFigures({ overview, view, points, isStale }: Snapshot): VNode {
           <None />
         ) : (
           <>
-            {servers.filter((server) => isUp(overview, server)).length} <small>of {servers.length}</small>
+            {servers.filter((server) => isUp(overview, server)).length} <small>of {known.size}</small>
           </>
         ),
         Streams: streamsUnknown ? (
@@ -139,11 +144,16 @@ function SlowStreams({ streams }: { readonly streams: readonly SlowStream[] }): 
   );
 }
 
-function LaggingConsumers({ consumers }: { readonly consumers: readonly LaggingConsumer[] }): VNode {
+interface LaggingProps {
+  readonly consumers: readonly LaggingConsumer[];
+  readonly isLed: boolean;
+}
+
+function LaggingConsumers({ consumers, isLed }: LaggingProps): VNode {
   return (
     <Card title="Lagging consumers" description="The cursors and groups with the largest lag, in records" isFlush>
       {consumers.length === 0 ? (
-        <Empty icon={Users} title="No consumer lags" />
+        <Empty icon={Users} title={isLed ? "No consumer lags" : "Unknown without a leader"} />
       ) : (
         <Table
           label="Lagging consumers"

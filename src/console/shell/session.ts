@@ -134,7 +134,8 @@ function changeCaller(next: GetCallerResponse | undefined): void {
   const hasLapsed = hadToken && (next === undefined || sessionEnd.value === "expired");
   isSuspended.set(hasLapsed && (wasSuspended || document.querySelector("dialog[open]") !== null));
   if (isSuspended.value) return;
-  caller.set(next);
+  // An open view and its drafts outlast a restart of the node, which checks every call anyway.
+  caller.set(next?.permissionsIncomplete && next.subject === before?.subject ? before : next);
   if (wasSuspended) refresh();
 }
 

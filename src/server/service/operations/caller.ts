@@ -27,6 +27,7 @@ export function getCaller({ callers, permissions }: ApiContext, _: GetCallerRequ
   const { subject, expiresAtMicros, statedExpiryMicros = expiresAtMicros } = caller;
   const hasCredential = subject.name !== anonymous.name;
   const mayDelegate = hasCredential && subject.creator === undefined && rights.size > 0;
+  const isCurrent = permissions.knowledge === "current";
   return create(GetCallerResponseSchema, {
     subject: subject.name,
     roles: [...subject.roles],
@@ -36,7 +37,8 @@ export function getCaller({ callers, permissions }: ApiContext, _: GetCallerRequ
       streams: isClusterOperation(operation) ? [] : [...patterns],
     })),
     unrestricted: isOpen,
-    mayCreateTokens: mayDelegate && permissions.knowledge === "current",
+    permissionsIncomplete: !isCurrent,
+    mayCreateTokens: mayDelegate && isCurrent,
     acceptsCertificates: callers.acceptsCertificates,
     acceptsTokens: !isOpen,
   });

@@ -426,8 +426,10 @@ describe("access in the console", ifChromium, () => {
         roles: ["admin"],
       });
       const clientCertificates = [{ origin: cluster.url(0), cert: Buffer.from(certificate), key: Buffer.from(key) }];
+      const isWaiting = (page: Page) => page.getByText("This node has not caught up with a leader").waitFor();
+      await withConsole(browser, `${cluster.url(0)}/console/`, isWaiting);
       const body = async (page: Page) => {
-        await page.getByText("This node has not caught up with a leader").waitFor();
+        await isWaiting(page);
         await checkLooks(page, "waiting");
         await page.getByRole("link", { name: "See the state of the cluster" }).click();
         await page.getByText("Nodes up").waitFor();

@@ -20,7 +20,8 @@ export function useNeedsSignIn(): boolean {
   const current = useStore(checkedCaller);
   const isRejected = isRejection(useStore(sessionError));
   const hasEnded = useStore(sessionEnd) !== undefined;
-  const mayDoNothing = current?.subject === "anonymous" && current.permissions.length === 0;
+  const mayDoNothing =
+    current?.subject === "anonymous" && current.permissions.length === 0 && !current.permissionsIncomplete;
   return useStore(isSuspended) || isRejected || hasEnded || mayDoNothing;
 }
 

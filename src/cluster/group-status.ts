@@ -24,9 +24,17 @@ export function leaderOf(g: Group): NodeId | undefined {
   if (g.role.kind === "leader" || isSoleVoter(g)) return nodeOf(g.self);
   const upstream = upstreamOf(g);
   if (!upstream?.isAccepted) return undefined;
-  // A non-voter gets no announcement from a new leader. It tries the voters until one says that it leads.
-  if (upstream.requiresLeader || upstream.leads) return upstream.node;
+  if (upstream.requiresLeader) return upstream.node;
   return g.leaderHint === null ? undefined : nodeOf(g.leaderHint);
+}
+
+/**
+ * Like `leaderOf`, but also believes an upstream that led when it accepted the fetch: a non-voter gets no announcement
+ * from a new leader. This is enough for a description of a stream, but not for readiness.
+ */
+export function likelyLeaderOf(g: Group): NodeId | undefined {
+  const upstream = upstreamOf(g);
+  return upstream?.isAccepted && upstream.leads ? upstream.node : leaderOf(g);
 }
 
 /**

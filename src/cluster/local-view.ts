@@ -22,7 +22,7 @@ import type { Requester, Stream } from "../stream/types.ts";
 import type { StoredPolicy, StoredStream } from "../wire/catalogue.ts";
 import { downgradeOf } from "../wire/downgrade.ts";
 import { ClusterAdmin, type ClusterAdminOptions } from "./cluster-admin.ts";
-import { isLed, leaderOf, nodesOf } from "./group-status.ts";
+import { isLed, leaderOf, likelyLeaderOf, nodesOf } from "./group-status.ts";
 import { type LedGroup, lagsOf, unstartedLag } from "./lag.ts";
 import { replicaSomewhere } from "./lost-copies.ts";
 import type { PeerHealthCache } from "./peer-health.ts";
@@ -86,7 +86,10 @@ export class LocalView extends ClusterAdmin implements ClusterView {
     const { driver, streams } = this.#options;
     const g = driver.core.group(streamId);
     const voters = nodesOf(g?.log.voters ?? []);
-    return { voters: voters.length > 0 ? voters : streams.nodesOf(streamId).toSorted(), leader: g && leaderOf(g) };
+    return {
+      voters: voters.length > 0 ? voters : streams.nodesOf(streamId).toSorted(),
+      leader: g && likelyLeaderOf(g),
+    };
   }
 
   async describe(namesMax: number): Promise<ClusterStatus> {

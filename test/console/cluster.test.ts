@@ -50,6 +50,20 @@ describe("the cluster view", options, () => {
       });
     });
 
+    test("warns while the page's own node stalls", options, async () => {
+      await withConsole(browser, `${node.url}/console/#/cluster`, async (page) => {
+        await shows(fact(page, "Health"), "Healthy");
+        await page.clock.install();
+        await page.route("**/GetNodeReports", async (route) => {
+          await page.clock.fastForward(3_500);
+          await route.continue();
+        });
+        await page.getByText("This node is slow to answer").waitFor();
+        await page.unrouteAll({ behavior: "wait" });
+        await page.getByText("This node is slow to answer").waitFor({ state: "detached" });
+      });
+    });
+
     test("has room for twenty nodes in six regions, and treats their texts as text", options, async () => {
       await withConsole(browser, `${node.url}/console/#/access`, async (page) => {
         const reply = { contentType: "application/grpc-web+proto", body: reportsOfTwenty() };

@@ -164,6 +164,7 @@ describe("the console's records", ifChromium, () => {
       });
       await page.goto(urlOf("shop/slow"));
       await showsOffsets(page, range(59, 57));
+      await page.getByText("Offsets 57 to 59, loading more…").waitFor();
       release();
       await showsOffsets(page, range(59, 10));
       assert.equal(Math.floor(receivedBytes / 48_000), 50);
@@ -427,24 +428,34 @@ describe("the console's records", ifChromium, () => {
   });
 
   test("a value that would block an input is edited as a file", { timeout }, async () => {
-    const values = [bytes("\n".repeat(1_000_000)), new Uint8Array(1_000_000)];
+    const values = [bytes("\n".repeat(1_000_000)), new Uint8Array(1_000_000), bytes("é漢 ".repeat(170_000))];
     for (const value of values) await append("shop/lines", [{ key: bytes("k"), value }]);
     await open("shop/lines", async (page) => {
-      for (const offset of [0, 1]) {
+      for (const offset of values.keys()) {
         await show(page, "shop/lines", offset, "&as=hex");
         await button(page, "Send again").click();
-        await page.getByText("More than 10,000 lines, or 128.0 kB as hex, can't be edited here").waitFor();
+        await page.getByText("More than 10,000 lines, or 128.0 kB in one line, can't be edited here").waitFor();
         assert.equal(await button(page, "Edit: Value").count(), 0);
         const buffer = randomBytes(offset === 0 ? 10 : 900_000);
         const load = button(page, "Load the value from a file");
         const [chooser] = await Promise.all([page.waitForEvent("filechooser"), load.click()]);
         await chooser.setFiles({ name: "edited.bin", mimeType: "", buffer });
-        await page.getByText("1,000,000 bytes, unchanged").waitFor({ state: "detached" });
+        await page.getByText("bytes, unchanged").waitFor({ state: "detached" });
         await submit(page);
-        const [{ key, value } = assert.fail()] = await stored("shop/lines", 2 + offset);
+        const [{ key, value } = assert.fail()] = await stored("shop/lines", values.length + offset);
         assert.ok(buffer.equals(value));
         assert.equal(hexOf(key), "6b");
       }
+    });
+  });
+
+  test("a proxy's rejection of a large append is explained, and not retried", { timeout }, async () => {
+    await open("shop/orders", async (page) => {
+      await page.route("**/Append", (route) => route.fulfill({ status: 413 }), { times: 1 });
+      await button(page, "Append").click();
+      await button(page, "Append the record").click();
+      await page.getByRole("alert").getByText("A proxy has rejected the request as too large").waitFor();
+      assert.deepEqual(await stored("shop/orders", 120), []);
     });
   });
 

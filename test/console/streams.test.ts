@@ -1,9 +1,12 @@
 /** The tree of streams and the page of one stream, in Chromium. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { Code, ConnectError } from "@connectrpc/connect";
+import { setTrailerStatus } from "@connectrpc/connect/protocol-grpc-web";
 import type { Browser, Locator, Page } from "playwright-core";
 import { present } from "../../src/base/assert.ts";
 import { connect } from "../../src/client/index.ts";
+import { ErrorDetailSchema, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { ifChromium, launchChromium } from "../browser/support/pages.ts";
 import { Nodes } from "../cluster/support/nodes.ts";
 import { startAuditedNode } from "../protocols/support/audited-node.ts";
@@ -221,6 +224,12 @@ describe("the console's streams", ifChromium, () => {
       await dialog.getByText(/This deletes 1,000 records \(offsets 0 to 999; about 10\d\.\d kB\)/).waitFor();
       await dialog.getByText("Not yet processed by: 1 cursor (billing) and 1 group (mailers).").waitFor();
       await checkLooks(page, "stream-trim");
+      const detail = { desc: ErrorDetailSchema, value: { reason: Reason.FATE_UNKNOWN, todo: "Use a producer" } };
+      const trailer = setTrailerStatus(new Headers(), new ConnectError("Unknown", Code.Unavailable, {}, [detail]));
+      const unknown = { contentType: "application/grpc-web+proto", headers: Object.fromEntries(trailer) };
+      await page.route("**/TrimStream", (route) => route.fulfill(unknown), { times: 1 });
+      await button(dialog, "Trim stream").click();
+      await dialog.getByText("UnknownA change may have been made all the same").waitFor();
       await confirm(dialog, "Trim stream");
       assert.equal((await get(name)).logStart, 1_000n);
 

@@ -103,7 +103,7 @@ describe("the console's live tail", ifChromium, () => {
     });
   });
 
-  test("reports a restore that has replaced records", { timeout }, async () => {
+  test("reports a restore that has replaced records, and one that has only lost some", { timeout }, async () => {
     const args = ["--listen", new URL(node.url).host];
     const restart = async (whileDown: () => void) => {
       connection.close();
@@ -118,15 +118,17 @@ describe("the console's live tail", ifChromium, () => {
     await append("restored", 2, bytes("lost"));
     await tail(node.url, "restored", async (page) => {
       await showsOffsets(page, range(3, 0));
-      await restart(() => {
-        fs.rmSync(data, { recursive: true });
-        fs.renameSync(copy, data);
-      });
-      await append("restored", 3, bytes("other"));
-      await page.getByRole("alert").getByText("The stream was restored").waitFor();
-      await button(page, "Show the current records").click();
-      await showsOffsets(page, range(4, 0));
-      assert.equal(await page.getByRole("cell", { name: "lost" }).count(), 0);
+      for (const appended of [3, 0]) {
+        await restart(() => {
+          fs.rmSync(data, { recursive: true });
+          fs.cpSync(copy, data, { recursive: true });
+        });
+        if (appended > 0) await append("restored", appended, bytes("other"));
+        await page.getByRole("alert").getByText("The stream was restored").waitFor();
+        await button(page, "Show the current records").click();
+        await showsOffsets(page, range(1 + appended, 0));
+        assert.equal(await page.getByRole("cell", { name: "lost" }).count(), 0);
+      }
     });
   });
 

@@ -71,6 +71,11 @@ export function Dated({
       {snapshot.isStale && atMs !== undefined && (
         <Notice tone="info" title={`Last known state, from ${localTime(new Date(atMs)).slice(0, 19)}`} />
       )}
+      {snapshot.isLate && !snapshot.isStale && (
+        <Notice tone="warning" title="This node is slow to answer">
+          If the node is overloaded, it may misjudge itself and the others. Compare with the console of another node.
+        </Notice>
+      )}
       {children}
     </div>
   );

@@ -21,6 +21,8 @@ export interface Snapshot {
   readonly points: readonly Point[];
   /** The page's node has failed to answer since this snapshot, so the cluster may have changed in any way. */
   readonly isStale: boolean;
+  /** The reports took long. A node that stalls takes its own silence for that of its peers. */
+  readonly isLate: boolean;
 }
 
 export interface ClusterNode extends NodeView {
@@ -31,6 +33,8 @@ export interface ClusterNode extends NodeView {
 export const shownNamesMax = 50;
 /** A view that appears reuses a younger snapshot, because a rate over a shorter time is mostly noise. */
 const sampleMinMs = 1_000;
+/** Twice the time for which a node waits for its peers. */
+const lateMs = 3_000;
 
 const history = new History();
 let latest: { readonly atMs: number; readonly snapshot: Snapshot } | undefined;
@@ -44,7 +48,9 @@ export function useSnapshot(): Query<Snapshot> {
 
 async function loadSnapshot(call: Call): Promise<Snapshot> {
   if (latest !== undefined && performance.now() - latest.atMs < sampleMinMs) return latest.snapshot;
+  const askedAtMs = performance.now();
   const { reports, now } = await loadReports(call);
+  const isLate = performance.now() - askedAtMs > lateMs;
   const overview = assembleReports(reports);
   // The times of the nodes' states are by the called node's clock.
   const atMs = now === undefined ? Date.now() : toMicros(now, "now") / 1000;
@@ -53,8 +59,9 @@ async function loadSnapshot(call: Call): Promise<Snapshot> {
   const nodes = view.nodes.flatMap((node) =>
     overview.servers.filter(({ id }) => id === node.id).map((server) => ({ ...node, server })),
   );
-  latest = { atMs: performance.now(), snapshot: { overview, view, nodes, points: history.points, isStale: false } };
-  return latest.snapshot;
+  const snapshot = { overview, view, nodes, points: history.points, isStale: false, isLate };
+  latest = { atMs: performance.now(), snapshot };
+  return snapshot;
 }
 
 /** Long lists of names make large responses. The findings need them only while streams lack a leader or replicas. */

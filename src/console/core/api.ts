@@ -2,7 +2,7 @@
  * The clients of the node's public API, over gRPC-Web. The browser adds the session cookie or the client certificate.
  * @module
  */
-import { createClient, type Interceptor } from "@connectrpc/connect";
+import { Code, ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
 import { createGrpcWebTransport } from "@connectrpc/connect-web";
 import { AccessService } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { ClusterService } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
@@ -24,7 +24,20 @@ const sendToken: Interceptor = (next) => (request) => {
   return next(request);
 };
 
-const transport = createGrpcWebTransport({ baseUrl: nodeUrl, interceptors: [sendToken] });
+/** Connect gives status 413 an unknown code, which would count as a lost response and be retried. */
+async function fetchChecked(...request: Parameters<typeof fetch>): Promise<Response> {
+  const response = await fetch(...request);
+  if (response.status !== 413) return response;
+  const message =
+    "A proxy has rejected the request as too large. Raise its limit, such as client_max_body_size of nginx.";
+  throw new ConnectError(message, Code.ResourceExhausted);
+}
+
+const transport = createGrpcWebTransport({
+  baseUrl: nodeUrl,
+  interceptors: [sendToken],
+  fetch: fetchChecked,
+});
 
 export const api = {
   log: createClient(LogService, transport),

@@ -17,8 +17,8 @@ import { hexOf, isBinary, parseHex, utf8Of } from "./bytes.ts";
 const openMaxBytes = 64_000;
 /** Each line slows an input down: a million of them block the page for half a minute. */
 const editMaxLines = 10_000;
-/** Hex has a word for each byte, and an input takes seconds to wrap a million words. */
-const hexMaxBytes = 128_000;
+/** An input takes seconds to wrap a megabyte in one line. Hex is always one line. */
+const lineMaxBytes = 128_000;
 const fileMaxBytes = 64_000_000;
 
 export type Draft =
@@ -63,7 +63,7 @@ export function BytesField({ label, draft, onChange, ...size }: BytesFieldProps)
         {label}: {counted(draft.bytes.length, "byte")}, {draft.origin}
         {opened === undefined ? (
           <span class="muted">
-            More than {counted(editMaxLines, "line")}, or {formatBytes(hexMaxBytes)} as hex, can't be edited here.
+            More than {counted(editMaxLines, "line")}, or {formatBytes(lineMaxBytes)} in one line, can't be edited here.
             {hasLines && " Download the value, edit it, and load the file."}
           </span>
         ) : (
@@ -128,16 +128,25 @@ function openDraft(bytes: Uint8Array, hasLines: boolean): Draft | undefined {
 }
 
 function hexDraft(bytes: Uint8Array): Draft | undefined {
-  return bytes.length > hexMaxBytes ? undefined : { form: "hex", text: hexOf(bytes) };
+  return bytes.length > lineMaxBytes ? undefined : { form: "hex", text: hexOf(bytes) };
 }
 
 /** Undefined if an input would change the text, or block the page. */
 function textDraft(bytes: Uint8Array, hasLines: boolean): Draft | undefined {
   const text = utf8Of(bytes);
-  if (text === undefined || text.split("\n", editMaxLines + 1).length > editMaxLines) return undefined;
+  if (text === undefined || blocksInput(bytes)) return undefined;
   if (!(hasLines ? /\r/ : /[\r\n]/).test(text)) return { form: "text", text };
   if (!hasLines || /\r(?!\n)|(?<!\r)\n/.test(text)) return undefined;
   return { form: "text", text: text.replaceAll("\r\n", "\n"), hasCrlf: true };
+}
+
+function blocksInput(bytes: Uint8Array): boolean {
+  for (let start = 0, lines = 0; start < bytes.length; lines++) {
+    const next = bytes.indexOf(0x0a, start) + 1 || bytes.length;
+    if (lines === editMaxLines || next - start > lineMaxBytes) return true;
+    start = next;
+  }
+  return false;
 }
 
 function parse(draft: Draft): Uint8Array | undefined {

@@ -13,7 +13,6 @@ import { Button } from "../ui/button.tsx";
 import { Card } from "../ui/layout.tsx";
 import { Empty, Loaded, Notice } from "../ui/notice.tsx";
 import { Badge, Meter } from "../ui/values.tsx";
-import { pageMaxRecords } from "./read-page.ts";
 import { RecordTable } from "./record-table.tsx";
 import { type Contents, type RecordWindow, searchMaxBytes, searchMaxRecords } from "./record-window.ts";
 import { useWindow, type WindowView } from "./use-window.ts";
@@ -61,6 +60,8 @@ export function RecordList({ stream, window }: RecordListProps): VNode {
     if (open !== undefined) navigate(hrefWith({ record: "", as: "" }));
   }
 
+  // A window asks only for offsets that the stream has had.
+  const hasLostRecords = error?.reason === "HISTORY_CHANGED" || error?.reason === "PAST_END";
   const arrived = Number(stream.highWatermark) - (contents?.end ?? Number.POSITIVE_INFINITY);
   return (
     <Card isFlush>
@@ -78,7 +79,7 @@ export function RecordList({ stream, window }: RecordListProps): VNode {
         <Range stream={stream} window={window} view={view} />
         {contents && <Pager stream={stream} contents={contents} order={order} isAtEnd={window.isAtEnd} />}
       </div>
-      {error?.reason === "HISTORY_CHANGED" ? (
+      {hasLostRecords ? (
         <Notice tone="bad" isAlert title="The stream was restored, and has lost records that this page has read">
           <p>The rows below may no longer exist.</p>
           <Button isSmall onClick={() => window.skipAhead()}>
@@ -126,12 +127,7 @@ function Range({ stream, window, view: { search, contents } }: RangeProps): VNod
   const offsets = end > start ? `${start} to ${end - 1}` : undefined;
   const isRunning = search === "running";
   if (!window.isFiltered) {
-    return (
-      <>
-        <span class="muted">{offsets && `Offsets ${offsets}`}</span>
-        {isRunning && offsets && <Meter share={records.length / pageMaxRecords} />}
-      </>
-    );
+    return <span class="muted">{offsets && `Offsets ${offsets}${isRunning ? ", loading more…" : ""}`}</span>;
   }
   const total = Math.max(Number(stream.highWatermark), end) - Number(stream.logStart);
   return (

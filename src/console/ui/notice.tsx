@@ -51,7 +51,7 @@ export function ErrorNotice({ error }: { readonly error: Error | undefined }): V
 function wordsOf({ kind, reason, detail, message, todo }: RequestError): [title: string, hint: string] {
   const check = "A change may have been made all the same. Check before you try again.";
   if (kind === "lost") return [`The node did not respond: ${message}`, check];
-  if (detail?.fate === Fate.UNKNOWN) return [message, check];
+  if (reason === "FATE_UNKNOWN" || detail?.fate === Fate.UNKNOWN) return [message, check];
   if (reason === "STREAM_REPLACED") return ["The stream was deleted and created again", "Open it again."];
   if (reason === "FENCED") return ["A writer has changed the stream's fence meanwhile", "Check it, then start again."];
   if (reason === "BELOW_LOG_START")

@@ -128,7 +128,7 @@ describe("access in the console", ifChromium, () => {
         const value = await secured.jwt("ana", { exp: 1 });
         await page.context().addCookies([{ name: "__Host-tailrace", value, secure: true, url: secured.node.url }]);
         await signInPage(page);
-        assert.doesNotMatch(await page.locator("body").ariaSnapshot(), /prices|Append/);
+        assert.doesNotMatch(await page.getByRole("main").ariaSnapshot(), /prices|Append/);
       };
       await button(page, "Append").click();
       await draft.fill("my draft");

@@ -53,14 +53,10 @@ describe("the cluster view", options, () => {
     test("warns while the page's own node stalls", options, async () => {
       await withConsole(browser, `${node.url}/console/#/cluster`, async (page) => {
         await shows(fact(page, "Health"), "Healthy");
-        await page.clock.install();
-        await page.route("**/GetNodeReports", async (route) => {
-          await page.clock.fastForward(3_500);
-          await route.continue();
-        });
-        await page.getByText("This node is slow to answer").waitFor();
-        await page.unrouteAll({ behavior: "wait" });
-        await page.getByText("This node is slow to answer").waitFor({ state: "detached" });
+        const warning = page.getByText("This node is slow to answer");
+        await page.route("**/GetNodeReports", (route) => warning.waitFor().then(() => route.continue()), { times: 1 });
+        await warning.waitFor();
+        await warning.waitFor({ state: "detached" });
       });
     });
 

@@ -434,8 +434,8 @@ describe("the console's records", ifChromium, () => {
       for (const offset of values.keys()) {
         await show(page, "shop/lines", offset, "&as=hex");
         await button(page, "Send again").click();
-        await page.getByText("More than 10,000 lines, or 128.0 kB in one line, can't be edited here").waitFor();
-        assert.equal(await button(page, "Edit: Value").count(), 0);
+        await page.getByText("More than 64.0 kB can't be edited here").waitFor();
+        assert.equal(await page.locator("textarea").count(), 0);
         const buffer = randomBytes(offset === 0 ? 10 : 900_000);
         const load = button(page, "Load the value from a file");
         const [chooser] = await Promise.all([page.waitForEvent("filechooser"), load.click()]);

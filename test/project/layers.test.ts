@@ -225,7 +225,7 @@ const layers: readonly Layer[] = [
   {
     // It runs in the browser, and knows a node only by its public API.
     part: "console",
-    imports: ["cluster/diagnosis", "client", "wire", "model", "base"],
+    imports: ["cluster/diagnosis", "client", "certs/identity", "wire", "model", "base"],
     packages: ["preact", "lucide-preact", "uplot", "jsonc-parser", "@bufbuild/protobuf", "@connectrpc/*"],
     touchesWorld: true,
   },

@@ -2,6 +2,7 @@
  * Polls the reports of all nodes. The history belongs to the page, so it outlasts the view.
  * @module
  */
+import { useEffect, useState } from "preact/hooks";
 import { assembleReports, namesMax, type Overview } from "../../cluster/diagnosis/overview.ts";
 import type { AskedActivity, NodeView, View } from "../../cluster/diagnosis/view.ts";
 import type { Server } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
@@ -9,7 +10,7 @@ import type { GetNodeReportsResponse, NodeReport } from "../../wire/gen/tailrace
 import { toMicros } from "../../wire/timestamp.ts";
 import { api } from "../core/api.ts";
 import { isOnline } from "../core/caller.ts";
-import { type Call, liveMs, type Query, useQuery } from "../core/query.ts";
+import { type Call, isVisible, liveMs, type Query, useQuery } from "../core/query.ts";
 import { useStore } from "../core/store.ts";
 import { History, type Point } from "./history.ts";
 
@@ -21,7 +22,7 @@ export interface Snapshot {
   readonly points: readonly Point[];
   /** The page's node has failed to answer since this snapshot, so the cluster may have changed in any way. */
   readonly isStale: boolean;
-  /** The reports took long. A node that stalls takes its own silence for that of its peers. */
+  /** These reports took long, or the next ones do. A node that stalls takes its own silence for that of its peers. */
   readonly isLate: boolean;
 }
 
@@ -43,7 +44,13 @@ let wantsAllNames = false;
 export function useSnapshot(): Query<Snapshot> {
   const { data, error } = useQuery(loadSnapshot, [], { everyMs: liveMs });
   const isStale = !useStore(isOnline) || error !== undefined;
-  return { data: data && { ...data, isStale }, error };
+  const [overdue, setOverdue] = useState<Snapshot>();
+  const isShown = useStore(isVisible);
+  useEffect(() => {
+    const timer = isShown ? setTimeout(() => setOverdue(data), liveMs + lateMs) : undefined;
+    return () => clearTimeout(timer);
+  }, [data, isShown]);
+  return { data: data && { ...data, isStale, isLate: data.isLate || data === overdue }, error };
 }
 
 async function loadSnapshot(call: Call): Promise<Snapshot> {

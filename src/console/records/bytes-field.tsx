@@ -5,7 +5,7 @@
  */
 import { Upload } from "lucide-preact";
 import type { VNode } from "preact";
-import { useMemo, useRef, useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import { counted, formatBytes } from "../../base/units.ts";
 import { useAction } from "../core/action.ts";
 import { Button } from "../ui/button.tsx";
@@ -13,12 +13,8 @@ import { Choice, Field } from "../ui/field.tsx";
 import { ErrorNotice } from "../ui/notice.tsx";
 import { hexOf, isBinary, parseHex, utf8Of } from "./bytes.ts";
 
-/** Browsers take seconds to lay out a megabyte in an input, so larger fields are opened only on request. */
-const openMaxBytes = 64_000;
-/** Each line slows an input down: a million of them block the page for half a minute. */
-const editMaxLines = 10_000;
-/** An input takes seconds to wrap a megabyte in one line. Hex is always one line. */
-const lineMaxBytes = 128_000;
+/** An input takes many seconds to lay out a megabyte of hex or of mixed scripts. */
+const editMaxBytes = 64_000;
 const fileMaxBytes = 64_000_000;
 
 export type Draft =
@@ -35,7 +31,8 @@ export interface DraftOptions {
 }
 
 export function draftOf(bytes: Uint8Array, { hasLines = false, origin = "unchanged" }: DraftOptions = {}): Draft {
-  return (bytes.length <= openMaxBytes ? openDraft(bytes, hasLines) : undefined) ?? { form: "folded", bytes, origin };
+  if (bytes.length > editMaxBytes) return { form: "folded", bytes, origin };
+  return (isBinary(bytes) ? undefined : textDraft(bytes, hasLines)) ?? hexDraft(bytes);
 }
 
 /** @throws {Error} The hex is invalid. */
@@ -55,27 +52,23 @@ export interface BytesFieldProps {
 export function BytesField({ label, draft, onChange, ...size }: BytesFieldProps): VNode {
   const [rejected, setRejected] = useState<Draft>();
   const hasLines = size.rows !== undefined;
-  const folded = draft.form === "folded" ? draft.bytes : undefined;
-  const opened = useMemo(() => folded && openDraft(folded, hasLines), [folded]);
   if (draft.form === "folded") {
     return (
       <div class="row record-input">
         {label}: {counted(draft.bytes.length, "byte")}, {draft.origin}
-        {opened === undefined ? (
-          <span class="muted">
-            More than {counted(editMaxLines, "line")}, or {formatBytes(lineMaxBytes)} in one line, can't be edited here.
-            {hasLines && " Download the value, edit it, and load the file."}
-          </span>
-        ) : (
-          <Button isSmall label={`Edit: ${label}`} onClick={() => onChange(opened)}>
-            Edit
-          </Button>
-        )}
+        <span class="muted">
+          More than {formatBytes(editMaxBytes)} can't be edited here.
+          {hasLines && " Download the value, edit it, and load the file."}
+        </span>
       </div>
     );
   }
   function convert(form: "text" | "hex"): void {
     const bytes = parse(draft);
+    if (bytes !== undefined && bytes.length > editMaxBytes) {
+      onChange({ form: "folded", bytes, origin: "as typed" });
+      return;
+    }
     const converted = bytes && (form === "hex" ? hexDraft(bytes) : textDraft(bytes, hasLines));
     if (converted === undefined) setRejected({ ...draft });
     else onChange(converted);
@@ -122,31 +115,17 @@ export function LoadFile({ label, onChange }: Pick<BytesFieldProps, "label" | "o
   );
 }
 
-/** Undefined if an input would block the page. */
-function openDraft(bytes: Uint8Array, hasLines: boolean): Draft | undefined {
-  return (isBinary(bytes) ? undefined : textDraft(bytes, hasLines)) ?? hexDraft(bytes);
+function hexDraft(bytes: Uint8Array): Draft {
+  return { form: "hex", text: hexOf(bytes) };
 }
 
-function hexDraft(bytes: Uint8Array): Draft | undefined {
-  return bytes.length > lineMaxBytes ? undefined : { form: "hex", text: hexOf(bytes) };
-}
-
-/** Undefined if an input would change the text, or block the page. */
+/** Undefined if an input would change the text. */
 function textDraft(bytes: Uint8Array, hasLines: boolean): Draft | undefined {
   const text = utf8Of(bytes);
-  if (text === undefined || blocksInput(bytes)) return undefined;
+  if (text === undefined) return undefined;
   if (!(hasLines ? /\r/ : /[\r\n]/).test(text)) return { form: "text", text };
   if (!hasLines || /\r(?!\n)|(?<!\r)\n/.test(text)) return undefined;
   return { form: "text", text: text.replaceAll("\r\n", "\n"), hasCrlf: true };
-}
-
-function blocksInput(bytes: Uint8Array): boolean {
-  for (let start = 0, lines = 0; start < bytes.length; lines++) {
-    const next = bytes.indexOf(0x0a, start) + 1 || bytes.length;
-    if (lines === editMaxLines || next - start > lineMaxBytes) return true;
-    start = next;
-  }
-  return false;
 }
 
 function parse(draft: Draft): Uint8Array | undefined {

@@ -33,8 +33,8 @@ export function newRecord(facts: RecordFacts, offset: number, nowMs: number): Op
 }
 
 /** Makes room in a full group: moves the waiting records of blocked keys to backlogs. Otherwise returns `group`. */
-export function skipBlocked(group: StoredConsumerGroup): StoredConsumerGroup {
-  if (group.open.length < groupOpenMax) return group;
+export function skipBlocked(group: StoredConsumerGroup, openMax = groupOpenMax): StoredConsumerGroup {
+  if (group.open.length < openMax) return group;
   // An undelivered record is due from the time when it was opened.
   const isStalled = group.open.every(({ deliveries, dueMs }) => deliveries > 0 || dueMs + stallMs <= group.written.ms);
   const backlogs = new Map(group.backlogs.map((backlog) => [backlog.key, backlog]));
@@ -52,27 +52,28 @@ export function skipBlocked(group: StoredConsumerGroup): StoredConsumerGroup {
   return open.length === group.open.length ? group : { ...group, open, backlogs: [...backlogs.values()] };
 }
 
-function hasFailed({ deliveries, unreleased }: OpenRecord): boolean {
+/** Whether a delivery of the record was released, or has expired and was repeated. */
+export function hasFailed({ deliveries, unreleased }: OpenRecord): boolean {
   return deliveries > 1 || deliveries > unreleased;
 }
 
 /** Opens the records in `facts` that are next in a backlog, and applies trims to the backlogs. */
-export function rescan(group: StoredConsumerGroup, facts: RecordFacts): StoredConsumerGroup {
+export function rescan(group: StoredConsumerGroup, facts: RecordFacts, openMax = groupOpenMax): StoredConsumerGroup {
   if (group.backlogs.length === 0) return group;
   const { nextOffset } = group;
   const open = [...group.open];
   const openOfKey = new Map<bigint, number>();
   for (const { key } of open) openOfKey.set(key, (openOfKey.get(key) ?? 0) + 1);
   // Half of the group's room stays free for other keys.
-  const share = Math.max(Math.min(Math.floor(groupOpenMax / 2 / group.backlogs.length), reopenMax), 1);
+  const share = Math.max(Math.min(Math.floor(openMax / 2 / group.backlogs.length), reopenMax), 1);
   const backlogs: Backlog[] = [];
   let { deleted } = group;
   let isChanged = false;
   for (const backlog of group.backlogs) {
     let { key, offset, count } = backlog;
     offset = Math.min(Math.max(offset, facts.logStart), nextOffset);
-    const openMax = Math.min(open.length + share - (openOfKey.get(key) ?? 0), groupOpenMax);
-    for (; offset < nextOffset && count > 0 && open.length < openMax; offset++) {
+    const fullAt = Math.min(open.length + share - (openOfKey.get(key) ?? 0), openMax);
+    for (; offset < nextOffset && count > 0 && open.length < fullAt; offset++) {
       const found = facts.keys[offset - facts.startOffset];
       if (found === undefined) break;
       const record = found === key ? newRecord(facts, offset, group.written.ms) : undefined;

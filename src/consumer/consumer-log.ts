@@ -14,7 +14,10 @@ import type { Stream } from "../stream/types.ts";
 import { KeyedLog, type KeyedValues } from "./keyed-log.ts";
 
 /** The middle part of a key. Keys have the form `STREAM_ID/KIND/NAME`. */
-export type ConsumerKind = "cursor" | "group";
+export type ConsumerKind = "cursor" | GroupKind | "subscription";
+
+/** The groups of workers, or those of subscriptions. No request can name a group of a subscription. */
+export type GroupKind = "group" | "push";
 
 /** The name of a cursor or group. */
 export interface ConsumerName {

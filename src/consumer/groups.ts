@@ -20,6 +20,7 @@ import {
   type ConsumerLog,
   type ConsumerName,
   type ConsumerPage,
+  type GroupKind,
   keyOf,
   type Owned,
   type PageRequest,
@@ -27,6 +28,7 @@ import {
 import type { KeyedValues } from "./keyed-log.ts";
 import {
   acknowledgeRecords,
+  endDelays,
   groupAt,
   type Leased,
   type LeaseRequest,
@@ -72,7 +74,7 @@ export interface ConsumerGroupChange {
   readonly startOffset?: number | undefined;
 }
 
-export interface GroupLeaseRequest extends Pick<LeaseRequest, "maxRecords" | "maxBytes"> {
+export interface GroupLeaseRequest extends Pick<LeaseRequest, "maxRecords" | "maxBytes" | "openMax" | "select"> {
   /** Defaults to the group's lease duration. */
   readonly leaseMs: number | undefined;
   /** Identifies the worker's call for `undoReceive`. 0 for none. */
@@ -118,6 +120,7 @@ interface LoadedConsumerGroup {
  */
 export class ConsumerGroups {
   readonly #log: ConsumerLog;
+  readonly #kind: GroupKind;
   readonly #clock: Pick<Clock, "monotonicMs" | "nowMicros">;
   /**
    * Distinguishes this process's clock from those of other leaders. The id is the start time. If two leaders get the
@@ -129,8 +132,9 @@ export class ConsumerGroups {
   #maySkip = false;
   #askGateAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(log: ConsumerLog, clock: Pick<Clock, "monotonicMs" | "nowMicros">) {
+  constructor(log: ConsumerLog, clock: Pick<Clock, "monotonicMs" | "nowMicros">, kind: GroupKind = "group") {
     this.#log = log;
+    this.#kind = kind;
     this.#clock = clock;
     this.#clockId = clock.nowMicros();
   }
@@ -145,7 +149,7 @@ export class ConsumerGroups {
     facts: RecordFacts,
     request: GroupLeaseRequest,
   ): Promise<Granted | "missing" | "undone"> {
-    const { maxRecords, maxBytes, receiveId = 0n } = request;
+    const { receiveId = 0n } = request;
     const key = receiveKey(name, receiveId);
     const isUndone = () => this.#receives.get(key)?.isUndone === true;
     const granted = await this.#log.transact(log, (values) => {
@@ -156,8 +160,8 @@ export class ConsumerGroups {
       const leaseMs = request.leaseMs ?? known.group.leaseMs;
       const keepsDead = request.isRouteStopped?.(known.group) ?? false;
       const maySkip = this.#maySkip;
-      const leased = leaseRecords(known.group, facts, { maxRecords, maxBytes, leaseMs, keepsDead, maySkip });
-      store(values, name, known, leased.group);
+      const leased = leaseRecords(known.group, facts, { ...request, leaseMs, keepsDead, maySkip });
+      this.#store(values, name, known, leased.group);
       const dueMs = leased.dueMs === undefined ? undefined : Math.max(leased.dueMs - known.group.written.ms, 0);
       return { ...leased, leaseMs, dueMs };
     });
@@ -242,6 +246,11 @@ export class ConsumerGroups {
     return this.#change(log, leased, (group) => undoDelivery(group, leased.leaseId, leased.offsets));
   }
 
+  /** Makes the records that were released with a delay available at once. */
+  async endDelays(log: Stream, name: ConsumerName): Promise<void> {
+    await this.#change(log, { name, offsets: [] }, (group) => ({ group: endDelays(group), lost: [] }));
+  }
+
   /** Changes or creates a group, and resolves with its new state. */
   async set(
     log: Stream,
@@ -264,7 +273,7 @@ export class ConsumerGroups {
         };
         const group = nextOffset === undefined ? changed : resetGroup(changed, nextOffset);
         check?.(group);
-        values.set(keyOf("group", name), encodeConsumerGroup(group));
+        values.set(keyOf(this.#kind, name), encodeConsumerGroup(group));
         return { ...group, streamId: name.streamId, name: name.name };
       });
     // A new group needs the stream's first offset. A worker may create the group during that lookup, so the whole
@@ -277,7 +286,7 @@ export class ConsumerGroups {
   async endRoutes(log: Stream, tokenId: string): Promise<void> {
     /** Changes one group, so that the changes fit into a batch. Returns false if none is left. */
     const endOne = (values: KeyedValues): boolean => {
-      for (const key of this.#log.keys(values, "group", undefined)) {
+      for (const key of this.#log.keys(values, this.#kind, undefined)) {
         const value = values.get(key);
         // Decoding all groups would take long, and few tokens ever set a route.
         if (value === undefined || !Buffer.from(value.buffer, value.byteOffset, value.length).includes(tokenId))
@@ -304,12 +313,12 @@ export class ConsumerGroups {
   }
 
   list(log: Stream, request: PageRequest): Promise<ConsumerPage<ConsumerGroup>> {
-    return this.#log.list(log, "group", request, decodeConsumerGroup);
+    return this.#log.list(log, this.#kind, request, decodeConsumerGroup);
   }
 
   /** Resolves with true if the group existed. */
   delete(log: Stream, name: ConsumerName): Promise<boolean> {
-    return this.#log.delete(log, "group", name);
+    return this.#log.delete(log, this.#kind, name);
   }
 
   /**
@@ -325,13 +334,13 @@ export class ConsumerGroups {
       const known = this.#find(values, name);
       if (known === undefined) return offsets;
       const { group, lost } = change(known.group);
-      store(values, name, known, group);
+      this.#store(values, name, known, group);
       return lost;
     });
   }
 
   #find(values: KeyedValues, name: ConsumerName): LoadedConsumerGroup | undefined {
-    const value = values.get(keyOf("group", name));
+    const value = values.get(keyOf(this.#kind, name));
     if (value === undefined) return undefined;
     const stored = decodeConsumerGroup(value);
     const now = this.#now;
@@ -342,7 +351,8 @@ export class ConsumerGroups {
   }
 
   #create(values: KeyedValues, name: ConsumerGroupName, nextOffset: number): LoadedConsumerGroup {
-    this.#log.checkNew(values, "group", name, groupLimits, decodeConsumerGroup);
+    // The limits on subscriptions bound their groups.
+    if (this.#kind === "group") this.#log.checkNew(values, "group", name, groupLimits, decodeConsumerGroup);
     const group = {
       id: this.#clock.nowMicros(),
       stream: name.stream,
@@ -361,13 +371,13 @@ export class ConsumerGroups {
     return { group, isStored: false };
   }
 
+  #store(values: KeyedValues, name: ConsumerName, known: LoadedConsumerGroup, group: StoredConsumerGroup): void {
+    if (group !== known.group || !known.isStored) values.set(keyOf(this.#kind, name), encodeConsumerGroup(group));
+  }
+
   get #now(): ClockTime {
     return { clockId: this.#clockId, ms: Math.floor(this.#clock.monotonicMs()) };
   }
-}
-
-function store(values: KeyedValues, name: ConsumerName, known: LoadedConsumerGroup, group: StoredConsumerGroup): void {
-  if (group !== known.group || !known.isStored) values.set(keyOf("group", name), encodeConsumerGroup(group));
 }
 
 function receiveKey(name: ConsumerName, receiveId: bigint): string {

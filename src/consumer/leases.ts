@@ -22,6 +22,18 @@ export interface LeaseRequest {
   /** A larger first record is leased alone. */
   readonly maxBytes: number;
   readonly leaseMs: number;
+  /** Lowers the limit on the group's open records. */
+  readonly openMax?: number;
+  /** Restricts the lease further. Gets the group as it is before the lease. */
+  readonly select?: (group: StoredConsumerGroup) => Selection;
+}
+
+/** Decides which of the available records a lease takes. */
+export interface Selection {
+  /** Gets the record as it is before its delivery. */
+  fits(record: OpenRecord): boolean;
+  /** The lease has taken a record that fits. */
+  add(record: OpenRecord): void;
 }
 
 export interface Leased {
@@ -46,10 +58,12 @@ export interface Leased {
 
 /** Leases the open records that are due again, then new records. */
 export function leaseRecords(stored: StoredConsumerGroup, facts: RecordFacts, request: LeaseRequest): Leased {
+  const { openMax = groupOpenMax } = request;
   const nowMs = stored.written.ms;
   const hasNew = newRecord(facts, stored.nextOffset, nowMs) !== undefined;
-  const roomy = hasNew ? skipBlocked(stored) : stored;
-  const group = rescan(dropTrimmed(request.maySkip ? roomy : stored, facts.logStart), facts);
+  const roomy = hasNew ? skipBlocked(stored, openMax) : stored;
+  const group = rescan(dropTrimmed(request.maySkip ? roomy : stored, facts.logStart), facts, openMax);
+  const selection = request.select?.(group);
   const deliveriesMax = deliveriesMaxOf(group, request.keepsDead);
   const leaseId = group.lastLeaseId + 1;
   const records: OpenRecord[] = [];
@@ -61,11 +75,13 @@ export function leaseRecords(stored: StoredConsumerGroup, facts: RecordFacts, re
   const keys = new Set<bigint>();
   const firsts = new Set(group.open.filter(({ key }) => key === 0n || (!keys.has(key) && keys.add(key))));
   const suspect = [...firsts].find((record) => record.dueMs <= nowMs && nextStep(record, deliveriesMax) === "alone");
-  const fits = (record: OpenRecord) =>
+  const hasRoomFor = (record: OpenRecord) =>
     suspect === undefined
       ? records.length < request.maxRecords && (records.length === 0 || bytes + record.bytes <= request.maxBytes)
       : record === suspect;
+  const fits = (record: OpenRecord) => hasRoomFor(record) && (selection?.fits(record) ?? true);
   const lease = (record: OpenRecord): OpenRecord => {
+    selection?.add(record);
     const isDead = nextStep(record, deliveriesMax) === "dead";
     const { deliveries, unreleased } = record;
     const leased = isDead
@@ -93,7 +109,7 @@ export function leaseRecords(stored: StoredConsumerGroup, facts: RecordFacts, re
 
   const backlogs = new Map(group.backlogs.map((backlog) => [backlog.key, backlog]));
   let { nextOffset } = group;
-  for (; open.length < groupOpenMax; nextOffset++) {
+  for (; open.length < openMax; nextOffset++) {
     const record = newRecord(facts, nextOffset, nowMs);
     if (record === undefined || !fits(record)) break;
     const { key } = record;
@@ -238,6 +254,14 @@ function splitRecords(
     else others.add(record.offset);
   }
   return { own, others };
+}
+
+/** Ends the delays of all released records. Leases are left alone. */
+export function endDelays(group: StoredConsumerGroup): StoredConsumerGroup {
+  const nowMs = group.written.ms;
+  const isDelayed = ({ unreleased, dueMs }: OpenRecord) => unreleased === 0 && dueMs > nowMs;
+  if (!group.open.some(isDelayed)) return group;
+  return { ...group, open: group.open.map((record) => (isDelayed(record) ? { ...record, dueMs: nowMs } : record)) };
 }
 
 /** Moves the group to an offset, and revokes all its leases. */

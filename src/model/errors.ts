@@ -13,6 +13,7 @@ export type Reason =
   | "stream_not_found"
   | "stream_replaced"
   | "group_not_found"
+  | "subscription_not_found"
   | "stream_exists"
   | "below_log_start"
   | "past_end"
@@ -56,6 +57,7 @@ const codes: Record<Reason, ErrorCode> = {
   stream_not_found: "not_found",
   stream_replaced: "not_found",
   group_not_found: "not_found",
+  subscription_not_found: "not_found",
   stream_exists: "already_exists",
   below_log_start: "out_of_range",
   past_end: "out_of_range",

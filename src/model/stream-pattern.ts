@@ -35,3 +35,20 @@ export function coversStream(pattern: string, name: string): boolean {
   if (!pattern.endsWith("*")) return name === pattern;
   return name.startsWith(pattern.slice(0, -1)) && (isSystemName(pattern) || !isSystemName(name));
 }
+
+/** A set of patterns that finds those that cover a stream without visiting all of them. */
+export class PatternSet {
+  readonly #patterns: ReadonlySet<string>;
+  readonly #prefixLengths: readonly number[];
+
+  constructor(patterns: Iterable<string>) {
+    this.#patterns = new Set(patterns);
+    const prefixes = [...this.#patterns].filter((pattern) => pattern.endsWith("*"));
+    this.#prefixLengths = [...new Set(prefixes.map(({ length }) => length - 1))];
+  }
+
+  covering(name: string): string[] {
+    const found = new Set([name, ...this.#prefixLengths.map((length) => `${name.slice(0, length)}*`)]);
+    return [...found].filter((pattern) => this.#patterns.has(pattern) && coversStream(pattern, name));
+  }
+}

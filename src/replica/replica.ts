@@ -105,6 +105,11 @@ export class Replica implements ReplicaMachine {
     return this.#consensus.leadership;
   }
 
+  /** The term that this replica leads; undefined if it doesn't lead. */
+  get leadingTerm(): number | undefined {
+    return this.#consensus.leadingTerm;
+  }
+
   /** Calls `listener` when `leadership` may have changed, until the returned function is called. */
   onLeadership(listener: () => void): () => void {
     this.#leadershipListeners ??= new Listeners();

@@ -22,8 +22,9 @@ const catalogueContents = ["policy", "tokens"] as const;
  * - `token_signers`: it would drop the signers of an access token, and the token would outlive the trust in them.
  * - `key_backlogs`: it would drop the backlogs of a consumer group, and never deliver their records.
  * - `forks`: it would serve a fork whose copy is not complete.
+ * - `push`: it would send nothing for subscriptions, deliver delayed records early, and drop those that were set aside.
  */
-const namedFeatures = ["view", "route_setters", "token_signers", "key_backlogs", "forks"] as const;
+const namedFeatures = ["view", "route_setters", "token_signers", "key_backlogs", "forks", "push"] as const;
 
 /**
  * Features that leave nothing in the data folder that an older node can't read. They are used only while all nodes

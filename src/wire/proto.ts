@@ -8,5 +8,6 @@ export * from "./gen/tailrace/v1/consumer_pb.ts";
 export * from "./gen/tailrace/v1/debug_pb.ts";
 export * from "./gen/tailrace/v1/error_pb.ts";
 export * from "./gen/tailrace/v1/log_pb.ts";
+export * from "./gen/tailrace/v1/push_pb.ts";
 export * from "./gen/tailrace/v1/record_pb.ts";
 export * from "./gen/tailrace/v1/stream_pb.ts";

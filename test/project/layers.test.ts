@@ -69,7 +69,18 @@ const layers: readonly Layer[] = [
     packages: ["pino"],
   },
   { part: "stream", imports: ["replica", "wire", "model", "base"], typesOf: ["host", "log"] },
-  { part: "consumer", imports: ["stream", "replica", "wire", "model", "base"], typesOf: ["host"] },
+  {
+    part: "consumer",
+    imports: ["stream", "replica", "wire", "model", "base"],
+    typesOf: ["host"],
+    packages: ["@bufbuild/protobuf", "node:crypto"],
+  },
+  {
+    part: "push",
+    imports: ["consumer", "stream", "replica", "wire", "model", "base"],
+    typesOf: ["host"],
+    packages: ["@bufbuild/protobuf", "node:crypto"],
+  },
   {
     part: "server/forward",
     imports: ["access", "stream", "replica", "wire", "model", "base"],

@@ -59,6 +59,7 @@ const blockerWords = new Map([
   ["route_setters", "a dead-letter stream was bound to the caller that set it"],
   ["key_backlogs", "a group skipped the records of a blocked key"],
   ["lifecycle", "a close, a lifetime, a content type, a writer sequence or defaults for a prefix were used"],
+  ["push", "a subscription was set, or a record got a due time"],
 ]);
 
 /** The release after 0.1.0, and the features that it can read. It has no version number of its own. */

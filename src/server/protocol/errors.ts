@@ -103,6 +103,7 @@ export const reasons: Record<Reason, WireReason> = {
   stream_not_found: WireReason.STREAM_NOT_FOUND,
   stream_replaced: WireReason.STREAM_REPLACED,
   group_not_found: WireReason.GROUP_NOT_FOUND,
+  subscription_not_found: WireReason.SUBSCRIPTION_NOT_FOUND,
   stream_exists: WireReason.STREAM_EXISTS,
   below_log_start: WireReason.BELOW_LOG_START,
   past_end: WireReason.PAST_END,

@@ -184,6 +184,7 @@ export class ScriptedGroup {
       get leadership() {
         return leadership();
       },
+      leadingTerm: undefined,
       requestLeader: () => {
         this.leaderRequests += 1;
       },

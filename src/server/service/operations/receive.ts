@@ -6,16 +6,22 @@
  * @module
  */
 
-import { createHash } from "node:crypto";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { groupOpenMax, type RecordFacts, rescanOffset } from "../../../consumer/backlogs.ts";
 import { checkConsumerName } from "../../../consumer/consumer-log.ts";
+import { appendDead } from "../../../consumer/dead-letters.ts";
+import {
+  bytesOf,
+  readLeased,
+  readWindow,
+  type StoredRecord,
+  type StoredRecords,
+  type Window,
+} from "../../../consumer/group-reads.ts";
 import type { ConsumerGroupName } from "../../../consumer/groups.ts";
 import type { ConsumerGroupReceivers } from "../../../consumer/receivers.ts";
 import { invalidField, TailraceError } from "../../../model/errors.ts";
-import { eachRecord, recordKey, sliceRecords } from "../../../model/records.ts";
 import { streamNotFound } from "../../../stream/stream-errors.ts";
-import type { BatchSlice } from "../../../stream/types.ts";
 import {
   type LeaseRecordsRequest,
   LeaseRecordsRequestSchema,
@@ -30,13 +36,7 @@ import {
   type ReceiveRecordsResponse,
   ReceiveRecordsResponseSchema,
 } from "../../../wire/gen/tailrace/v1/consumer_pb.ts";
-import {
-  type Header,
-  HeaderSchema,
-  type Record,
-  RecordSchema,
-  RecordsSchema,
-} from "../../../wire/gen/tailrace/v1/record_pb.ts";
+import { RecordSchema } from "../../../wire/gen/tailrace/v1/record_pb.ts";
 import { fromPosition, optionalPosition, toPosition } from "../../../wire/position.ts";
 import { fromMicros } from "../../../wire/timestamp.ts";
 import { itself, pathOf } from "../../forward/peers.ts";
@@ -67,10 +67,6 @@ const defaultMaxRecords = 100;
  * already leased must be skipped.
  */
 const windowMinRecords = 100;
-/** Limit on the stored bytes of one read. */
-const readMaxBytes = 1 << 20;
-/** Upper bound for the response fields that accompany a record. */
-const recordFieldsMaxBytes = 48;
 /** Workers wait while the node is moving more records than this to the group's dead-letter stream. */
 const movingMax = 100;
 /**
@@ -124,16 +120,6 @@ interface ReceiverOptions {
   readonly query: ReceiveQuery;
   readonly receivers: ConsumerGroupReceivers;
 }
-
-/** A record in the payload of its batch. */
-interface StoredRecord {
-  readonly payload: Uint8Array;
-  readonly start: number;
-  readonly end: number;
-  readonly appendTimeMicros: number;
-}
-
-type StoredRecords = Map<number, StoredRecord>;
 
 /** The group's state when nothing could be leased. */
 interface Idle {
@@ -289,7 +275,7 @@ class Receiver {
    * Reads the records that the group needs next, as far as this node knows.
    * @param isSkipping The group has passed over the whole previous window.
    */
-  async #window(isSkipping: boolean): Promise<{ readonly facts: RecordFacts; readonly records: StoredRecords }> {
+  async #window(isSkipping: boolean): Promise<Window> {
     const { call, stream, receivers, query } = this.#options;
     const next = receivers.windowOffset;
     // Each window costs a write, so a search through many records uses large ones.
@@ -297,29 +283,9 @@ class Receiver {
     const maxRecords = isSearch ? groupOpenMax : Math.max(query.maxRecords, windowMinRecords);
     const earliest = next === undefined ? await call.race(stream.resolve({ at: "earliest" })) : stream.logStart;
     receivers.logStart = Math.max(receivers.logStart, earliest);
-    const records: StoredRecords = new Map();
-    for (;;) {
-      const { logStart } = receivers;
-      const startOffset = Math.max(next ?? 0, logStart);
-      const keys: bigint[] = [];
-      const bytes: number[] = [];
-      const facts = { logStart, startOffset, keys, bytes };
-      if (startOffset >= stream.highWatermark) return { facts, records };
-      try {
-        const read = { startOffset, maxRecords, maxBytes: query.maxBytes, controlBatches: false };
-        const { batches } = await call.race(stream.read(read));
-        for (const slice of batches) addRecords(records, slice);
-      } catch (error) {
-        if (!isTrimmed(error)) throw error;
-        receivers.logStart = Math.max(logStart, error.facts.logStart);
-        continue;
-      }
-      for (const { payload, start, end } of records.values()) {
-        keys.push(hashOf(recordKey(payload, start, end)));
-        bytes.push(end - start + recordFieldsMaxBytes);
-      }
-      return { facts, records };
-    }
+    return await call.race(
+      readWindow(stream, receivers, { startOffset: next ?? 0, maxRecords, maxBytes: query.maxBytes }),
+    );
   }
 
   #grant({ logStart, startOffset, keys, bytes }: RecordFacts): Promise<LeaseRecordsResponse> {
@@ -343,10 +309,13 @@ class Receiver {
 
   /** Loads the leased records. Omits those that were trimmed meanwhile. */
   async #load(granted: LeaseRecordsResponse, records: StoredRecords): Promise<ReceivedRecord[]> {
-    const { api, call, name, receivers } = this.#options;
+    const { api, call, stream, name, receivers } = this.#options;
     const offsets = granted.offsets.map(Number);
     try {
-      await this.#read(offsets, records);
+      const lacked = await call.race(readLeased(stream, receivers, offsets, records));
+      if (lacked !== undefined) {
+        throw nodeLags(stream.name, lacked + 1, { nextOffset: stream.highWatermark, logStart: stream.logStart });
+      }
     } catch (error) {
       releaseUnread(api, name, granted);
       throw error;
@@ -361,7 +330,7 @@ class Receiver {
     for (const [at, offset] of offsets.entries()) {
       const stored = records.get(offset);
       if (stored === undefined || dead.has(offset)) continue;
-      const bytes = stored.payload.subarray(stored.start, stored.end);
+      const bytes = bytesOf(stored);
       sumBytes += bytes.length;
       const record = create(ReceivedRecordSchema, {
         offset: fromPosition(offset),
@@ -397,45 +366,13 @@ class Receiver {
     try {
       if (stored !== undefined) {
         const deliveries = granted.deliveries[granted.offsets.indexOf(fromPosition(offset))] ?? 0;
-        const record = fromBinary(RecordSchema, stored.payload.subarray(stored.start, stored.end));
         const facts = { stream: name.stream, offset, group: name.name, deliveries };
         const to = openStreams(api).get(granted.deadLetterStream, undefined, itself);
-        await appendDead(to, record, facts);
+        await appendDead(to, stored, facts);
       }
       await acknowledgeDead(api, name, moving.get(offset) ?? granted.leaseId, offset);
     } finally {
       moving.delete(offset);
-    }
-  }
-
-  /**
-   * Reads the records at these ascending offsets into `records`, unless they are there already. Only trimmed records
-   * stay missing.
-   */
-  async #read(offsets: readonly number[], records: StoredRecords): Promise<void> {
-    const { call, stream, receivers } = this.#options;
-    for (const [at, offset] of offsets.entries()) {
-      const isMissing = () => !records.has(offset) && offset >= receivers.logStart;
-      const read = async () => {
-        let maxRecords = 1;
-        while (offsets[at + maxRecords] === offset + maxRecords) maxRecords++;
-        const wanted = { startOffset: offset, maxRecords, maxBytes: readMaxBytes };
-        try {
-          const { batches } = await call.race(stream.read({ ...wanted, controlBatches: false }));
-          for (const slice of batches) addRecords(records, detached(slice));
-        } catch (error) {
-          if (!isTrimmed(error)) throw error;
-          receivers.logStart = Math.max(receivers.logStart, error.facts.logStart);
-        }
-      };
-      if (isMissing()) await read();
-      if (!isMissing()) continue;
-      // The record was first leased through another node, and this node lags. Catch up, then read again.
-      await call.race(stream.confirm());
-      await read();
-      if (isMissing()) {
-        throw nodeLags(stream.name, offset + 1, { nextOffset: stream.highWatermark, logStart: stream.logStart });
-      }
     }
   }
 }
@@ -508,47 +445,4 @@ function groupNotFound({ stream, name }: ConsumerGroupName): TailraceError {
     why: `its group "${name}" was deleted or never created`,
     todo: "Create the group, or stop the worker",
   });
-}
-
-function addRecords(records: StoredRecords, { batch, skip, take }: BatchSlice): void {
-  const { appendTimeMicros, baseOffset } = batch;
-  const payload = sliceRecords(batch.payload, skip, take);
-  let offset = baseOffset + skip;
-  eachRecord(payload, (start, end) => records.set(offset++, { payload, start, end, appendTimeMicros }));
-}
-
-/** Copies the records out of their batch, so that they don't keep the whole batch in memory. */
-function detached({ batch, skip, take }: BatchSlice): BatchSlice {
-  const payload = new Uint8Array(sliceRecords(batch.payload, skip, take));
-  return { batch: { ...batch, baseOffset: batch.baseOffset + skip, payload }, skip: 0, take };
-}
-
-/** The first 64 bits of the key's SHA-256, or 0 if there is no key. All nodes must compute the same hash. */
-function hashOf(key: Uint8Array | undefined): bigint {
-  return key === undefined ? 0n : createHash("sha256").update(key).digest().readBigUInt64LE() || 1n;
-}
-
-/** Appends a dead letter, with headers that name its origin. */
-async function appendDead(
-  to: ServedStream,
-  record: Record,
-  facts: { readonly [name: string]: string | number },
-): Promise<void> {
-  const encoder = new TextEncoder();
-  const origin = Object.entries(facts).map(([name, value]) =>
-    create(HeaderSchema, { name: `tailrace-${name}`, value: encoder.encode(String(value)) }),
-  );
-  const append = (headers: Header[]) =>
-    to.append(toBinary(RecordsSchema, create(RecordsSchema, { records: [{ ...record, headers }] })));
-  try {
-    await append([...record.headers, ...origin]);
-  } catch (error) {
-    if (!(error instanceof TailraceError) || error.reason !== "limit") throw error;
-    // The extra headers exceed a limit.
-    await append(record.headers);
-  }
-}
-
-function isTrimmed(error: unknown): error is TailraceError & { readonly facts: { readonly logStart: number } } {
-  return error instanceof TailraceError && error.reason === "below_log_start" && error.facts.logStart !== undefined;
 }

@@ -9,6 +9,8 @@ import type { GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_timestamp } from "@bufbuild/protobuf/wkt";
+import type { PushFailure, PushHeader } from "../../v1/push_pb.ts";
+import { file_tailrace_v1_push } from "../../v1/push_pb.ts";
 import type { PrefixDefaults } from "../../v1/stream_pb.ts";
 import { file_tailrace_v1_stream } from "../../v1/stream_pb.ts";
 import type { Message } from "@bufbuild/protobuf";
@@ -17,7 +19,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file tailrace/storage/v1/storage.proto.
  */
 export const file_tailrace_storage_v1_storage: GenFile = /*@__PURE__*/
-  fileDesc("CiF0YWlscmFjZS9zdG9yYWdlL3YxL3N0b3JhZ2UucHJvdG8SE3RhaWxyYWNlLnN0b3JhZ2UudjEiOQoHUmVwbGljYRIPCgdkaXNrX2lkGAEgASgMEgwKBGxpZmUYAiABKA0SDwoHbm9kZV9pZBgDIAEoCSKsAgoIU2V0dGluZ3MSDwoHdmVyc2lvbhgBIAEoBBIZChFzZWdtZW50X21heF9ieXRlcxgCIAEoBBIZChFzZWdtZW50X21heF9hZ2VfcxgDIAEoBBIXCg9yZXRlbnRpb25fYnl0ZXMYBCABKAQSFwoPcmV0ZW50aW9uX2FnZV9zGAUgASgEEhgKEHJlY29yZF9tYXhfYnl0ZXMYBiABKAQSFwoPYmF0Y2hfbWF4X2J5dGVzGAcgASgEEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgIIAEoBBIUCgxjb250ZW50X3R5cGUYCSABKAkSLgoKZXhwaXJlc19hdBgKIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEgoKaWRsZV90dGxfcxgLIAEoBCLgAwoKQ2hlY2twb2ludBIMCgRuYW1lGAEgASgJEiwKBnZvdGVycxgCIAMoCzIcLnRhaWxyYWNlLnN0b3JhZ2UudjEuUmVwbGljYRIvCghzZXR0aW5ncxgDIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuU2V0dGluZ3MSEQoJbG9nX3N0YXJ0GAQgASgEEjMKC3Rlcm1fc3RhcnRzGAUgAygLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5UZXJtU3RhcnQSNQoJcHJvZHVjZXJzGAYgAygLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5Qcm9kdWNlclN0YXRlEg0KBWZlbmNlGAcgASgMEjEKCWNhdGFsb2d1ZRgIIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ2F0YWxvZ3VlEjoKEmV4dGVuZGVkX2NhdGFsb2d1ZRgJIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ2F0YWxvZ3VlEg4KBmNsb3NlZBgKIAEoCBIXCg93cml0ZXJfc2VxdWVuY2UYCyABKAwSPwoTZGlzcGxhY2VkX3Byb2R1Y2VycxgMIAMoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuUHJvZHVjZXJTdGF0ZSIoCglUZXJtU3RhcnQSDAoEdGVybRgBIAEoBBINCgVpbmRleBgCIAEoBCKfAQoNUHJvZHVjZXJTdGF0ZRIKCgJpZBgBIAEoDBINCgVlcG9jaBgCIAEoDRIQCghzZXF1ZW5jZRgDIAEoBBINCgVpbmRleBgEIAEoBBIUCgxzdGFydF9vZmZzZXQYBSABKAQSFAoMcmVjb3JkX2NvdW50GAYgASgNEhYKDmFwcGVuZF90aW1lX3VzGAcgASgEEg4KBmRpZ2VzdBgIIAEoDCKoAgoJQ2F0YWxvZ3VlEhIKCmNsdXN0ZXJfaWQYASABKAwSMQoHc3RyZWFtcxgCIAMoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtRW50cnkSMQoGY2hvc2VuGAMgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5Wb3RlcnNDaG9zZW4SMQoGcG9saWN5GAQgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5BY2Nlc3NQb2xpY3kSDQoFbmVlZHMYBSADKAkSMAoGdG9rZW5zGAYgAygLMiAudGFpbHJhY2Uuc3RvcmFnZS52MS5BY2Nlc3NUb2tlbhItCghkZWZhdWx0cxgHIAMoCzIbLnRhaWxyYWNlLnYxLlByZWZpeERlZmF1bHRzIq8BCgtBY2Nlc3NUb2tlbhIKCgJpZBgBIAEoCRITCgtzZWNyZXRfaGFzaBgCIAEoDBISCgpvcGVyYXRpb25zGAMgAygJEg8KB3N0cmVhbXMYBCADKAkSMgoHY3JlYXRvchgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEhIKCmNyZWF0ZWRfdXMYBiABKAQSEgoKZXhwaXJlc191cxgHIAEoBCJqCgxUb2tlbkNyZWF0b3ISDAoEbmFtZRgBIAEoCRINCgVyb2xlcxgCIAMoCRIVCg1hZG1pbmlzdHJhdG9yGAMgASgIEhUKDXNlcmlhbF9udW1iZXIYBCABKAkSDwoHc2lnbmVycxgFIAMoCSItCgxBY2Nlc3NQb2xpY3kSDwoHdmVyc2lvbhgBIAEoBBIMCgR0ZXh0GAIgASgJIpUCCgtTdHJlYW1FbnRyeRIKCgJpZBgBIAEoBBISCgpjcmVhdGVkX3VzGAIgASgEEjQKCGNyZWF0aW9uGAMgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1DcmVhdGVkEhAKCG5vZGVfaWRzGAQgAygJEhAKCGRlbGV0aW5nGAUgASgIEjIKCnNvbGVfdm90ZXIYBiABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlNvbGVWb3RlchIvCghsaWZldGltZRgHIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuTGlmZXRpbWUSJwoEZm9yaxgIIAEoCzIZLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9yayKMAQoERm9yaxIRCglhbmNlc3RvcnMYASADKAkSEQoJc291cmNlX2lkGAIgASgEEhQKDHN0YXJ0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEEhUKDXBhcnRpYWxfYnl0ZXMYBSABKA0SDgoGYXRfZW5kGAYgASgIEg0KBWRyYWZ0GAcgASgIIloKCExpZmV0aW1lEhUKDWV4cGlyZXNfYXRfdXMYASABKAQSEgoKaWRsZV90dGxfcxgCIAEoBBISCgpyZW5ld2VkX3VzGAMgASgEEg8KB2V4cGlyZWQYBCABKAgiPwoJU29sZVZvdGVyEg8KB3JlcGxpY2EYASABKAkSEQoJZW5kX2luZGV4GAIgASgEEg4KBm51bWJlchgDIAEoBCI8CgxMZWFkZXJDaGFuZ2USLAoGbGVhZGVyGAEgASgLMhwudGFpbHJhY2Uuc3RvcmFnZS52MS5SZXBsaWNhIjYKBlZvdGVycxIsCgZ2b3RlcnMYASADKAsyHC50YWlscmFjZS5zdG9yYWdlLnYxLlJlcGxpY2EiLQoEVHJpbRIRCglsb2dfc3RhcnQYASABKAQSEgoKYmFzZV9pbmRleBgCIAEoBCIWCgVGZW5jZRINCgV0b2tlbhgBIAEoDCL+BQoKTWV0YUNoYW5nZRI8Cg5zdHJlYW1fY3JlYXRlZBgBIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtQ3JlYXRlZEgAEjwKDnN0cmVhbV9kZWxldGVkGAIgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1EZWxldGVkSAASPgoPc3RyZWFtX2RlbGV0aW5nGAMgASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1EZWxldGluZ0gAEjwKDnN0cmVhbXNfcGxhY2VkGAQgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1zUGxhY2VkSAASOgoNdm90ZXJzX2Nob3NlbhgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVm90ZXJzQ2hvc2VuSAASFgoMZmVhdHVyZV91c2VkGBAgASgJSAASNwoKcG9saWN5X3NldBgGIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzUG9saWN5SAASOQoNdG9rZW5fY3JlYXRlZBgHIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzVG9rZW5IABIXCg10b2tlbl9yZXZva2VkGAggASgJSAASPgoPc3RyZWFtc19yZW5ld2VkGAkgASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1zUmVuZXdlZEgAEj4KD3N0cmVhbXNfZXhwaXJlZBgKIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtc0V4cGlyZWRIABIzCgxkZWZhdWx0c19zZXQYCyABKAsyGy50YWlscmFjZS52MS5QcmVmaXhEZWZhdWx0c0gAEjwKDmZvcmtfY29tcGxldGVkGAwgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5Gb3JrQ29tcGxldGVkSAASGAoOZm9ya19hYmFuZG9uZWQYDSABKARIAEIICgZjaGFuZ2UiswEKDVN0cmVhbUNyZWF0ZWQSDAoEbmFtZRgBIAEoCRIUCgxzdGFydF9vZmZzZXQYAiABKAQSEgoKY2hlY2twb2ludBgDIAEoDBIQCghub2RlX2lkcxgEIAMoCRIvCghsaWZldGltZRgFIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuTGlmZXRpbWUSJwoEZm9yaxgGIAEoCzIZLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9yayJMCg1Gb3JrQ29tcGxldGVkEgoKAmlkGAEgASgEEi8KCGxpZmV0aW1lGAIgASgLMh0udGFpbHJhY2Uuc3RvcmFnZS52MS5MaWZldGltZSIxCg5TdHJlYW1zUmVuZXdlZBILCgNpZHMYASADKAQSEgoKcmVuZXdlZF91cxgCIAEoBCIxCg5TdHJlYW1zRXhwaXJlZBILCgNpZHMYASADKAQSEgoKcmVuZXdlZF91cxgCIAMoBCIbCg1TdHJlYW1EZWxldGVkEgoKAmlkGAEgASgEIhwKDlN0cmVhbURlbGV0aW5nEgoKAmlkGAEgASgEIkMKDVN0cmVhbXNQbGFjZWQSMgoKcGxhY2VtZW50cxgBIAMoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuUGxhY2VtZW50Il0KCVBsYWNlbWVudBIKCgJpZBgBIAEoBBIQCghub2RlX2lkcxgCIAMoCRIyCgpzb2xlX3ZvdGVyGAMgASgLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5Tb2xlVm90ZXIiVAoMVm90ZXJzQ2hvc2VuEhYKDmFkZGVkX25vZGVfaWRzGAEgAygJEhgKEHJlbW92ZWRfbm9kZV9pZHMYAiADKAkSEgoKbG9zdF9kaXNrcxgDIAMoCSJmCgZDdXJzb3ISDgoGc3RyZWFtGAEgASgJEg4KBm9mZnNldBgCIAEoBBINCgVvd25lchgIIAEoBhIUCgxjb21taXR0ZWRfdXMYAyABKAQSFwoPcHJldmlvdXNfZGlnZXN0GAQgASgMItkDCgVHcm91cBIOCgZzdHJlYW0YASABKAkSEAoIbGVhc2VfbXMYAiABKA0SGgoSZGVhZF9sZXR0ZXJfc3RyZWFtGAMgASgJEhYKDmRlbGl2ZXJpZXNfbWF4GAQgASgNEhMKC25leHRfb2Zmc2V0GAUgASgEEhUKDWxhc3RfbGVhc2VfaWQYBiABKAQSDwoHZGVsZXRlZBgHIAEoBBIQCghjbG9ja19pZBgIIAEoBBISCgp3cml0dGVuX21zGAkgASgEEhQKDG9mZnNldF9zdGVwcxgKIAMoBBIMCgRrZXlzGAsgAygGEg0KBWJ5dGVzGAwgAygNEhIKCmRlbGl2ZXJpZXMYDSADKA0SEwoLbGVhc2Vfc3RlcHMYDiADKAQSEQoJZHVlX3N0ZXBzGA8gAygSEg0KBW93bmVyGBAgASgGEjAKBnNldHRlchgRIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuUm91dGVTZXR0ZXISCgoCaWQYEiABKAQSEgoKdW5yZWxlYXNlZBgTIAMoDRIUCgxkZWFkX29mZnNldHMYFCADKAQSMQoIYmFja2xvZ3MYFSADKAsyHy50YWlscmFjZS5zdG9yYWdlLnYxLktleUJhY2tsb2ciOAoKS2V5QmFja2xvZxILCgNrZXkYASABKAYSDgoGb2Zmc2V0GAIgASgEEg0KBWNvdW50GAMgASgEIoMBCgtSb3V0ZVNldHRlchIxCgZob2xkZXIYASABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlRva2VuQ3JlYXRvchIQCgh0b2tlbl9pZBgCIAEoCRIYChB0b2tlbl9leHBpcmVzX3VzGAMgASgEEhUKDXRva2VuX3Jldm9rZWQYBCABKAhCSAoXY29tLnRhaWxyYWNlLnN0b3JhZ2UudjFCDFN0b3JhZ2VQcm90b1ABWh10YWlscmFjZS9zdG9yYWdlL3YxO3N0b3JhZ2V2MWIGcHJvdG8z", [file_google_protobuf_timestamp, file_tailrace_v1_stream]);
+  fileDesc("CiF0YWlscmFjZS9zdG9yYWdlL3YxL3N0b3JhZ2UucHJvdG8SE3RhaWxyYWNlLnN0b3JhZ2UudjEiOQoHUmVwbGljYRIPCgdkaXNrX2lkGAEgASgMEgwKBGxpZmUYAiABKA0SDwoHbm9kZV9pZBgDIAEoCSKsAgoIU2V0dGluZ3MSDwoHdmVyc2lvbhgBIAEoBBIZChFzZWdtZW50X21heF9ieXRlcxgCIAEoBBIZChFzZWdtZW50X21heF9hZ2VfcxgDIAEoBBIXCg9yZXRlbnRpb25fYnl0ZXMYBCABKAQSFwoPcmV0ZW50aW9uX2FnZV9zGAUgASgEEhgKEHJlY29yZF9tYXhfYnl0ZXMYBiABKAQSFwoPYmF0Y2hfbWF4X2J5dGVzGAcgASgEEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgIIAEoBBIUCgxjb250ZW50X3R5cGUYCSABKAkSLgoKZXhwaXJlc19hdBgKIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEgoKaWRsZV90dGxfcxgLIAEoBCLgAwoKQ2hlY2twb2ludBIMCgRuYW1lGAEgASgJEiwKBnZvdGVycxgCIAMoCzIcLnRhaWxyYWNlLnN0b3JhZ2UudjEuUmVwbGljYRIvCghzZXR0aW5ncxgDIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuU2V0dGluZ3MSEQoJbG9nX3N0YXJ0GAQgASgEEjMKC3Rlcm1fc3RhcnRzGAUgAygLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5UZXJtU3RhcnQSNQoJcHJvZHVjZXJzGAYgAygLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5Qcm9kdWNlclN0YXRlEg0KBWZlbmNlGAcgASgMEjEKCWNhdGFsb2d1ZRgIIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ2F0YWxvZ3VlEjoKEmV4dGVuZGVkX2NhdGFsb2d1ZRgJIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ2F0YWxvZ3VlEg4KBmNsb3NlZBgKIAEoCBIXCg93cml0ZXJfc2VxdWVuY2UYCyABKAwSPwoTZGlzcGxhY2VkX3Byb2R1Y2VycxgMIAMoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuUHJvZHVjZXJTdGF0ZSIoCglUZXJtU3RhcnQSDAoEdGVybRgBIAEoBBINCgVpbmRleBgCIAEoBCKfAQoNUHJvZHVjZXJTdGF0ZRIKCgJpZBgBIAEoDBINCgVlcG9jaBgCIAEoDRIQCghzZXF1ZW5jZRgDIAEoBBINCgVpbmRleBgEIAEoBBIUCgxzdGFydF9vZmZzZXQYBSABKAQSFAoMcmVjb3JkX2NvdW50GAYgASgNEhYKDmFwcGVuZF90aW1lX3VzGAcgASgEEg4KBmRpZ2VzdBgIIAEoDCKoAgoJQ2F0YWxvZ3VlEhIKCmNsdXN0ZXJfaWQYASABKAwSMQoHc3RyZWFtcxgCIAMoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtRW50cnkSMQoGY2hvc2VuGAMgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5Wb3RlcnNDaG9zZW4SMQoGcG9saWN5GAQgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5BY2Nlc3NQb2xpY3kSDQoFbmVlZHMYBSADKAkSMAoGdG9rZW5zGAYgAygLMiAudGFpbHJhY2Uuc3RvcmFnZS52MS5BY2Nlc3NUb2tlbhItCghkZWZhdWx0cxgHIAMoCzIbLnRhaWxyYWNlLnYxLlByZWZpeERlZmF1bHRzIq8BCgtBY2Nlc3NUb2tlbhIKCgJpZBgBIAEoCRITCgtzZWNyZXRfaGFzaBgCIAEoDBISCgpvcGVyYXRpb25zGAMgAygJEg8KB3N0cmVhbXMYBCADKAkSMgoHY3JlYXRvchgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEhIKCmNyZWF0ZWRfdXMYBiABKAQSEgoKZXhwaXJlc191cxgHIAEoBCJqCgxUb2tlbkNyZWF0b3ISDAoEbmFtZRgBIAEoCRINCgVyb2xlcxgCIAMoCRIVCg1hZG1pbmlzdHJhdG9yGAMgASgIEhUKDXNlcmlhbF9udW1iZXIYBCABKAkSDwoHc2lnbmVycxgFIAMoCSItCgxBY2Nlc3NQb2xpY3kSDwoHdmVyc2lvbhgBIAEoBBIMCgR0ZXh0GAIgASgJIpUCCgtTdHJlYW1FbnRyeRIKCgJpZBgBIAEoBBISCgpjcmVhdGVkX3VzGAIgASgEEjQKCGNyZWF0aW9uGAMgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1DcmVhdGVkEhAKCG5vZGVfaWRzGAQgAygJEhAKCGRlbGV0aW5nGAUgASgIEjIKCnNvbGVfdm90ZXIYBiABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlNvbGVWb3RlchIvCghsaWZldGltZRgHIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuTGlmZXRpbWUSJwoEZm9yaxgIIAEoCzIZLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9yayKMAQoERm9yaxIRCglhbmNlc3RvcnMYASADKAkSEQoJc291cmNlX2lkGAIgASgEEhQKDHN0YXJ0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEEhUKDXBhcnRpYWxfYnl0ZXMYBSABKA0SDgoGYXRfZW5kGAYgASgIEg0KBWRyYWZ0GAcgASgIIloKCExpZmV0aW1lEhUKDWV4cGlyZXNfYXRfdXMYASABKAQSEgoKaWRsZV90dGxfcxgCIAEoBBISCgpyZW5ld2VkX3VzGAMgASgEEg8KB2V4cGlyZWQYBCABKAgiPwoJU29sZVZvdGVyEg8KB3JlcGxpY2EYASABKAkSEQoJZW5kX2luZGV4GAIgASgEEg4KBm51bWJlchgDIAEoBCI8CgxMZWFkZXJDaGFuZ2USLAoGbGVhZGVyGAEgASgLMhwudGFpbHJhY2Uuc3RvcmFnZS52MS5SZXBsaWNhIjYKBlZvdGVycxIsCgZ2b3RlcnMYASADKAsyHC50YWlscmFjZS5zdG9yYWdlLnYxLlJlcGxpY2EiLQoEVHJpbRIRCglsb2dfc3RhcnQYASABKAQSEgoKYmFzZV9pbmRleBgCIAEoBCIWCgVGZW5jZRINCgV0b2tlbhgBIAEoDCL+BQoKTWV0YUNoYW5nZRI8Cg5zdHJlYW1fY3JlYXRlZBgBIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtQ3JlYXRlZEgAEjwKDnN0cmVhbV9kZWxldGVkGAIgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1EZWxldGVkSAASPgoPc3RyZWFtX2RlbGV0aW5nGAMgASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1EZWxldGluZ0gAEjwKDnN0cmVhbXNfcGxhY2VkGAQgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1zUGxhY2VkSAASOgoNdm90ZXJzX2Nob3NlbhgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVm90ZXJzQ2hvc2VuSAASFgoMZmVhdHVyZV91c2VkGBAgASgJSAASNwoKcG9saWN5X3NldBgGIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzUG9saWN5SAASOQoNdG9rZW5fY3JlYXRlZBgHIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzVG9rZW5IABIXCg10b2tlbl9yZXZva2VkGAggASgJSAASPgoPc3RyZWFtc19yZW5ld2VkGAkgASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1zUmVuZXdlZEgAEj4KD3N0cmVhbXNfZXhwaXJlZBgKIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtc0V4cGlyZWRIABIzCgxkZWZhdWx0c19zZXQYCyABKAsyGy50YWlscmFjZS52MS5QcmVmaXhEZWZhdWx0c0gAEjwKDmZvcmtfY29tcGxldGVkGAwgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5Gb3JrQ29tcGxldGVkSAASGAoOZm9ya19hYmFuZG9uZWQYDSABKARIAEIICgZjaGFuZ2UiswEKDVN0cmVhbUNyZWF0ZWQSDAoEbmFtZRgBIAEoCRIUCgxzdGFydF9vZmZzZXQYAiABKAQSEgoKY2hlY2twb2ludBgDIAEoDBIQCghub2RlX2lkcxgEIAMoCRIvCghsaWZldGltZRgFIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuTGlmZXRpbWUSJwoEZm9yaxgGIAEoCzIZLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9yayJMCg1Gb3JrQ29tcGxldGVkEgoKAmlkGAEgASgEEi8KCGxpZmV0aW1lGAIgASgLMh0udGFpbHJhY2Uuc3RvcmFnZS52MS5MaWZldGltZSIxCg5TdHJlYW1zUmVuZXdlZBILCgNpZHMYASADKAQSEgoKcmVuZXdlZF91cxgCIAEoBCIxCg5TdHJlYW1zRXhwaXJlZBILCgNpZHMYASADKAQSEgoKcmVuZXdlZF91cxgCIAMoBCIbCg1TdHJlYW1EZWxldGVkEgoKAmlkGAEgASgEIhwKDlN0cmVhbURlbGV0aW5nEgoKAmlkGAEgASgEIkMKDVN0cmVhbXNQbGFjZWQSMgoKcGxhY2VtZW50cxgBIAMoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuUGxhY2VtZW50Il0KCVBsYWNlbWVudBIKCgJpZBgBIAEoBBIQCghub2RlX2lkcxgCIAMoCRIyCgpzb2xlX3ZvdGVyGAMgASgLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5Tb2xlVm90ZXIiVAoMVm90ZXJzQ2hvc2VuEhYKDmFkZGVkX25vZGVfaWRzGAEgAygJEhgKEHJlbW92ZWRfbm9kZV9pZHMYAiADKAkSEgoKbG9zdF9kaXNrcxgDIAMoCSJmCgZDdXJzb3ISDgoGc3RyZWFtGAEgASgJEg4KBm9mZnNldBgCIAEoBBINCgVvd25lchgIIAEoBhIUCgxjb21taXR0ZWRfdXMYAyABKAQSFwoPcHJldmlvdXNfZGlnZXN0GAQgASgMItkDCgVHcm91cBIOCgZzdHJlYW0YASABKAkSEAoIbGVhc2VfbXMYAiABKA0SGgoSZGVhZF9sZXR0ZXJfc3RyZWFtGAMgASgJEhYKDmRlbGl2ZXJpZXNfbWF4GAQgASgNEhMKC25leHRfb2Zmc2V0GAUgASgEEhUKDWxhc3RfbGVhc2VfaWQYBiABKAQSDwoHZGVsZXRlZBgHIAEoBBIQCghjbG9ja19pZBgIIAEoBBISCgp3cml0dGVuX21zGAkgASgEEhQKDG9mZnNldF9zdGVwcxgKIAMoBBIMCgRrZXlzGAsgAygGEg0KBWJ5dGVzGAwgAygNEhIKCmRlbGl2ZXJpZXMYDSADKA0SEwoLbGVhc2Vfc3RlcHMYDiADKAQSEQoJZHVlX3N0ZXBzGA8gAygSEg0KBW93bmVyGBAgASgGEjAKBnNldHRlchgRIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuUm91dGVTZXR0ZXISCgoCaWQYEiABKAQSEgoKdW5yZWxlYXNlZBgTIAMoDRIUCgxkZWFkX29mZnNldHMYFCADKAQSMQoIYmFja2xvZ3MYFSADKAsyHy50YWlscmFjZS5zdG9yYWdlLnYxLktleUJhY2tsb2ciOAoKS2V5QmFja2xvZxILCgNrZXkYASABKAYSDgoGb2Zmc2V0GAIgASgEEg0KBWNvdW50GAMgASgEIoMBCgtSb3V0ZVNldHRlchIxCgZob2xkZXIYASABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlRva2VuQ3JlYXRvchIQCgh0b2tlbl9pZBgCIAEoCRIYChB0b2tlbl9leHBpcmVzX3VzGAMgASgEEhUKDXRva2VuX3Jldm9rZWQYBCABKAgi/wMKDFN1YnNjcmlwdGlvbhIKCgJpZBgBIAEoBBISCgpnZW5lcmF0aW9uGAIgASgNEhIKCmNsdXN0ZXJfaWQYAyABKAkSDwoHc3RyZWFtcxgEIAEoCRIPCgdmcm9tX3VzGAUgASgEEjAKBW93bmVyGAYgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5Ub2tlbkNyZWF0b3ISDgoGc2VhbGVkGAcgASgMEg4KBm9yaWdpbhgIIAEoCRIUCgxoZWFkZXJfbmFtZXMYCSADKAkSIAoYcHJldmlvdXNfc2VjcmV0X3VudGlsX3VzGAogASgEEg0KBWJhdGNoGAsgASgNEhMKC2NvbmN1cnJlbmN5GAwgASgNEhIKCnRpbWVvdXRfbXMYDSABKA0SFQoNb3JkZXJzX3N0cmVhbRgOIAEoCBIaChJkZWFkX2xldHRlcl9zdHJlYW0YDyABKAkSFgoOZGVsaXZlcmllc19tYXgYECABKA0SFAoMcGF1c2VfcmVhc29uGBEgASgJEhoKEnJlcGxheWVkX3N0cmVhbV9pZBgSIAEoBBIbChNyZXBsYXllZF9lbmRfb2Zmc2V0GBMgASgEEg8KB2RlbGV0ZWQYFCABKAQSLAoKbGFzdF9lcnJvchgVIAEoCzIYLnRhaWxyYWNlLnYxLlB1c2hGYWlsdXJlIm4KDFB1c2hFbmRwb2ludBILCgN1cmwYASABKAkSKAoHaGVhZGVycxgCIAMoCzIXLnRhaWxyYWNlLnYxLlB1c2hIZWFkZXISDgoGc2VjcmV0GAMgASgMEhcKD3ByZXZpb3VzX3NlY3JldBgEIAEoDEJIChdjb20udGFpbHJhY2Uuc3RvcmFnZS52MUIMU3RvcmFnZVByb3RvUAFaHXRhaWxyYWNlL3N0b3JhZ2UvdjE7c3RvcmFnZXYxYgZwcm90bzM", [file_google_protobuf_timestamp, file_tailrace_v1_push, file_tailrace_v1_stream]);
 
 /**
  * A copy of a stream's log on one disk. A different disk, or a new generation on the same disk, is a different replica.
@@ -1551,4 +1553,207 @@ export type RouteSetter = Message<"tailrace.storage.v1.RouteSetter"> & {
  */
 export const RouteSetterSchema: GenMessage<RouteSetter> = /*@__PURE__*/
   messageDesc(file_tailrace_storage_v1_storage, 30);
+
+/**
+ * Value of a record in `_consumers` with the key `0/subscription/NAME`. Needs "push".
+ *
+ * @generated from message tailrace.storage.v1.Subscription
+ */
+export type Subscription = Message<"tailrace.storage.v1.Subscription"> & {
+  /**
+   * When it was created, in microseconds since 1970. Unique among the subscriptions.
+   *
+   * @generated from field: uint64 id = 1;
+   */
+  id: bigint;
+
+  /**
+   * Counts the replays. The progress in a stream is a `Group` with the key `STREAM_ID/push/ID.GENERATION`.
+   *
+   * @generated from field: uint32 generation = 2;
+   */
+  generation: number;
+
+  /**
+   * The cluster in which it was created or last resumed. In any other cluster it is paused.
+   *
+   * @generated from field: string cluster_id = 3;
+   */
+  clusterId: string;
+
+  /**
+   * The name of a stream, or a prefix followed by `*`.
+   *
+   * @generated from field: string streams = 4;
+   */
+  streams: string;
+
+  /**
+   * A stream's group begins at the first record that was appended at or after this time, in microseconds since 1970.
+   *
+   * @generated from field: uint64 from_us = 5;
+   */
+  fromUs: bigint;
+
+  /**
+   * The caller that set it last, without the roles in its credential.
+   *
+   * @generated from field: tailrace.storage.v1.TokenCreator owner = 6;
+   */
+  owner?: TokenCreator | undefined;
+
+  /**
+   * A `PushEndpoint`, sealed with the push key.
+   *
+   * @generated from field: bytes sealed = 7;
+   */
+  sealed: Uint8Array;
+
+  /**
+   * Scheme, host and port of the URL.
+   *
+   * @generated from field: string origin = 8;
+   */
+  origin: string;
+
+  /**
+   * Names of the added headers.
+   *
+   * @generated from field: repeated string header_names = 9;
+   */
+  headerNames: string[];
+
+  /**
+   * Until when the previous secret signs too, in microseconds since 1970.
+   *
+   * @generated from field: uint64 previous_secret_until_us = 10;
+   */
+  previousSecretUntilUs: bigint;
+
+  /**
+   * Maximum number of records in a request.
+   *
+   * @generated from field: uint32 batch = 11;
+   */
+  batch: number;
+
+  /**
+   * Maximum number of requests in flight.
+   *
+   * @generated from field: uint32 concurrency = 12;
+   */
+  concurrency: number;
+
+  /**
+   * How long the endpoint may take to respond, in milliseconds.
+   *
+   * @generated from field: uint32 timeout_ms = 13;
+   */
+  timeoutMs: number;
+
+  /**
+   * Whether all records of a stream are sent in order, instead of those of each key.
+   *
+   * @generated from field: bool orders_stream = 14;
+   */
+  ordersStream: boolean;
+
+  /**
+   * Name of the stream that receives records after their last delivery. Empty: none.
+   *
+   * @generated from field: string dead_letter_stream = 15;
+   */
+  deadLetterStream: string;
+
+  /**
+   * Maximum number of deliveries of a record.
+   *
+   * @generated from field: uint32 deliveries_max = 16;
+   */
+  deliveriesMax: number;
+
+  /**
+   * Why it is paused. Empty: it isn't.
+   *
+   * @generated from field: string pause_reason = 17;
+   */
+  pauseReason: string;
+
+  /**
+   * The id that the dead-letter stream had when it was last replayed. Its group is `STREAM_ID/push/ID.dead`. 0: never.
+   *
+   * @generated from field: uint64 replayed_stream_id = 18;
+   */
+  replayedStreamId: bigint;
+
+  /**
+   * The end of that stream at that time.
+   *
+   * @generated from field: uint64 replayed_end_offset = 19;
+   */
+  replayedEndOffset: bigint;
+
+  /**
+   * Number of unacknowledged records in the streams that were deleted.
+   *
+   * @generated from field: uint64 deleted = 20;
+   */
+  deleted: bigint;
+
+  /**
+   * The most recent failure. It may be a few seconds out of date.
+   *
+   * @generated from field: tailrace.v1.PushFailure last_error = 21;
+   */
+  lastError?: PushFailure | undefined;
+};
+
+/**
+ * Describes the message tailrace.storage.v1.Subscription.
+ * Use `create(SubscriptionSchema)` to create a new message.
+ */
+export const SubscriptionSchema: GenMessage<Subscription> = /*@__PURE__*/
+  messageDesc(file_tailrace_storage_v1_storage, 31);
+
+/**
+ * The secret part of a subscription.
+ *
+ * @generated from message tailrace.storage.v1.PushEndpoint
+ */
+export type PushEndpoint = Message<"tailrace.storage.v1.PushEndpoint"> & {
+  /**
+   * The whole URL.
+   *
+   * @generated from field: string url = 1;
+   */
+  url: string;
+
+  /**
+   * The added headers.
+   *
+   * @generated from field: repeated tailrace.v1.PushHeader headers = 2;
+   */
+  headers: PushHeader[];
+
+  /**
+   * The signing secret.
+   *
+   * @generated from field: bytes secret = 3;
+   */
+  secret: Uint8Array;
+
+  /**
+   * The secret before the last rotation. Empty: none.
+   *
+   * @generated from field: bytes previous_secret = 4;
+   */
+  previousSecret: Uint8Array;
+};
+
+/**
+ * Describes the message tailrace.storage.v1.PushEndpoint.
+ * Use `create(PushEndpointSchema)` to create a new message.
+ */
+export const PushEndpointSchema: GenMessage<PushEndpoint> = /*@__PURE__*/
+  messageDesc(file_tailrace_storage_v1_storage, 32);
 

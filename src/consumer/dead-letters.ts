@@ -1,0 +1,27 @@
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { TailraceError } from "../model/errors.ts";
+import type { Stream } from "../stream/types.ts";
+import { type Header, HeaderSchema, RecordSchema, RecordsSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
+import { bytesOf, type StoredRecord } from "./group-reads.ts";
+
+/** Appends a dead letter. Each item of `origin` becomes a header `tailrace-NAME`. */
+export async function appendDead(
+  to: Pick<Stream, "append">,
+  stored: StoredRecord,
+  origin: { readonly [name: string]: string | number },
+): Promise<void> {
+  const record = fromBinary(RecordSchema, bytesOf(stored));
+  const encoder = new TextEncoder();
+  const added = Object.entries(origin).map(([name, value]) =>
+    create(HeaderSchema, { name: `tailrace-${name}`, value: encoder.encode(String(value)) }),
+  );
+  const append = (headers: Header[]) =>
+    to.append(toBinary(RecordsSchema, create(RecordsSchema, { records: [{ ...record, headers }] })));
+  try {
+    await append([...record.headers, ...added]);
+  } catch (error) {
+    if (!(error instanceof TailraceError) || error.reason !== "limit") throw error;
+    // The extra headers exceed a limit.
+    await append(record.headers);
+  }
+}

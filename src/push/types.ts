@@ -1,0 +1,60 @@
+/**
+ * The sender's view of the world: the network, the push keys, and the ends of streams.
+ * @module
+ */
+
+/** HTTP requests to the endpoints of users. Every connection goes to an address that the guard has checked. */
+export interface Outbound {
+  /**
+   * Checks the URL of a subscription that is being set. A name that can't be resolved now passes.
+   * @throws {TailraceError} `invalid_field`: the URL is malformed, or this node would never call it.
+   */
+  check(url: string): Promise<void>;
+  /** Never rejects. Resolves by the deadline, or as soon as the response's head has arrived. */
+  post(request: Post): Promise<PostOutcome>;
+  /** Ends all requests and connections. */
+  close(): void;
+}
+
+export interface Post {
+  readonly url: string;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly body: Uint8Array;
+  /** On the monotonic clock. No byte is written after this time, even if the process was paused. */
+  readonly deadlineMs: number;
+}
+
+/** `why` continues a sentence, such as "the connection was refused". It has no part of the URL but its origin. */
+export type PostOutcome =
+  | { readonly kind: "response"; readonly status: number; readonly retryAfterMs: number | undefined }
+  /** No part of the request was sent. */
+  | { readonly kind: "unreachable"; readonly why: string }
+  /** The endpoint may have received the request, but no response has arrived. */
+  | { readonly kind: "unanswered"; readonly why: string };
+
+/** The operator's keys, which seal the secrets of subscriptions. The first key seals, and each key opens. */
+export interface PushKeys {
+  /** Identify the keys, without revealing them. */
+  readonly fingerprints: readonly [string, ...string[]];
+  /** @param context Binds the result to one subscription: `open` needs the same text. */
+  seal(plain: Uint8Array, context: string): Uint8Array;
+  /** Undefined if no key opens it. */
+  open(sealed: Uint8Array, context: string): Uint8Array | undefined;
+  /** Whether the first key has sealed it. */
+  isCurrent(sealed: Uint8Array): boolean;
+}
+
+/** The committed end of a stream that has records. */
+export interface StreamEnd {
+  readonly streamId: number;
+  readonly name: string;
+  readonly endOffset: number;
+  /** No record below `endOffset` was appended after this time. It may be later than the last append. */
+  readonly appendTimeMicros: number;
+}
+
+/**
+ * Reports the ends of all streams of the cluster that the patterns cover, then each change, until the returned function
+ * is called. Reports may repeat, or be lower than earlier ones. The latest end is always reported, whichever nodes fail.
+ */
+export type WatchEnds = (patterns: readonly string[], listener: (ends: readonly StreamEnd[]) => void) => () => void;

@@ -1,5 +1,5 @@
 /**
- * A record as JSON, for REST, Server-Sent Events and the command line. The members, in this order:
+ * A record as JSON, for REST, Server-Sent Events, push and the command line. The members, in this order:
  * - `offset`
  * - `time`: the record's timestamp, or the append time if it has none.
  * - `appendTime`: only if the record has a timestamp.
@@ -11,8 +11,8 @@
  * @module
  */
 import { isUtf8 } from "node:buffer";
-import { fromBinary } from "@bufbuild/protobuf";
-import type { Timestamp } from "@bufbuild/protobuf/wkt";
+import { fromBinary, toJson } from "@bufbuild/protobuf";
+import { type Timestamp, TimestampSchema } from "@bufbuild/protobuf/wkt";
 import { eachRecord, onlyValue } from "../model/records.ts";
 import { type Record, RecordSchema } from "./gen/tailrace/v1/record_pb.ts";
 
@@ -39,23 +39,44 @@ export interface RecordRun {
   readonly appendTime: Timestamp | undefined;
 }
 
+/** JSON allows these characters in strings, but they are escaped because Python treats them as line breaks. */
+const otherLineBreaks = /[\u0085\u2028\u2029]/g;
+
+/** The style of REST and push, which follows protobuf's JSON. */
+export function restStyle(values: ValueForm): JsonStyle {
+  const formatTime = (time: Timestamp) => String(toJson(TimestampSchema, time));
+  return { values, quotesOffset: true, formatTime, escapes: otherLineBreaks };
+}
+
 /** Yields the members of each record's JSON object, without the braces. Decodes records lazily. */
 export function* jsonMembers(run: RecordRun, style: JsonStyle): Generator<string> {
   const { payload, firstOffset } = run;
   const bounds: number[] = [];
   eachRecord(payload, (start, end) => bounds.push(start, end));
-  const appendTime = `"${run.appendTime === undefined ? "" : style.formatTime(run.appendTime)}"`;
-  const quote = style.quotesOffset ? '"' : "";
+  const appendTime = run.appendTime === undefined ? "" : style.formatTime(run.appendTime);
   for (let at = 0; 2 * at < bounds.length; at++) {
-    const start = bounds[2 * at] ?? 0;
-    const end = bounds[2 * at + 1] ?? 0;
-    const value = onlyValue(payload, start, end);
-    const rest =
-      value === undefined
-        ? allMembers(fromBinary(RecordSchema, payload.subarray(start, end)), appendTime, style)
-        : `"time":${appendTime},${member("value", value, style.values)}`;
-    yield `"offset":${quote}${firstOffset + at}${quote},${rest.replace(style.escapes, escaped)}`;
+    const record = { payload, start: bounds[2 * at] ?? 0, end: bounds[2 * at + 1] ?? 0 };
+    yield jsonMembersOfRecord(record, firstOffset + at, appendTime, style);
   }
+}
+
+/**
+ * The members of one record's JSON object, without the braces.
+ * @param appendTime A result of `style.formatTime`, which the records of a batch can share.
+ */
+export function jsonMembersOfRecord(
+  { payload, start, end }: { readonly payload: Uint8Array; readonly start: number; readonly end: number },
+  offset: number,
+  appendTime: string,
+  style: JsonStyle,
+): string {
+  const value = onlyValue(payload, start, end);
+  const rest =
+    value === undefined
+      ? allMembers(fromBinary(RecordSchema, payload.subarray(start, end)), appendTime, style)
+      : `"time":"${appendTime}",${member("value", value, style.values)}`;
+  const quote = style.quotesOffset ? '"' : "";
+  return `"offset":${quote}${offset}${quote},${rest.replace(style.escapes, escaped)}`;
 }
 
 function allMembers({ key, value, headers, time }: Record, appendTime: string, style: JsonStyle): string {
@@ -63,8 +84,8 @@ function allMembers({ key, value, headers, time }: Record, appendTime: string, s
   const otherForm = form === "json" ? "text" : form;
   const members =
     time === undefined
-      ? [`"time":${appendTime}`]
-      : [`"time":"${style.formatTime(time)}"`, `"appendTime":${appendTime}`];
+      ? [`"time":"${appendTime}"`]
+      : [`"time":"${style.formatTime(time)}"`, `"appendTime":"${appendTime}"`];
   if (key !== undefined) members.push(member("key", key, otherForm));
   members.push(member("value", value, form));
   const objects = headers.map((one) => `{"name":${JSON.stringify(one.name)},${member("value", one.value, otherForm)}}`);

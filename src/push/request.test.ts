@@ -1,0 +1,78 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
+import { Webhook } from "standardwebhooks";
+import { RecordSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
+import { type Delivery, pushRequest } from "./request.ts";
+import { formatSecret, newSecret } from "./secrets.ts";
+
+const bytes = (text: string) => new TextEncoder().encode(text);
+
+function record(offset: number, appendTimeMicros = 1_000_000, fields: MessageInitShape<typeof RecordSchema> = {}) {
+  const payload = toBinary(RecordSchema, create(RecordSchema, fields));
+  return { offset, deliveries: 1, stored: { payload, start: 0, end: payload.length, appendTimeMicros } };
+}
+
+const delivery: Delivery = {
+  subscription: { name: "billing", id: 3, generation: 1 },
+  stream: { name: "orders/eu", id: 7 },
+  records: [record(4), record(5)],
+  secrets: [newSecret(), newSecret()],
+  nowMicros: Date.now() * 1000,
+};
+
+test("the standardwebhooks package verifies a request with each secret, and finds the records as REST shows them", () => {
+  const records = [
+    record(4, 1_000_000, { value: bytes('\ufeffgrüß "🙂"\u2028') }),
+    record(9, 2_000_001, {
+      key: bytes("k"),
+      value: Uint8Array.of(0xff),
+      headers: [{ name: "h", value: Uint8Array.of(0xfe) }],
+      time: { seconds: 60n },
+    }),
+  ];
+  const { headers, body } = pushRequest({ ...delivery, records });
+  for (const secret of delivery.secrets) {
+    assert.deepEqual(new Webhook(formatSecret(secret)).verify(Buffer.from(body), headers), {
+      subscription: "billing",
+      stream: "orders/eu",
+      streamId: "7",
+      records: [
+        { offset: "4", time: "1970-01-01T00:00:01Z", value: '\ufeffgrüß "🙂"\u2028' },
+        {
+          offset: "9",
+          time: "1970-01-01T00:01:00Z",
+          appendTime: "1970-01-01T00:00:02.000001Z",
+          key: "k",
+          valueBase64: "/w==",
+          headers: [{ name: "h", valueBase64: "/g==" }],
+        },
+      ],
+    });
+  }
+  assert.throws(() => new Webhook(formatSecret(newSecret())).verify(Buffer.from(body), headers));
+});
+
+test("a retry has the webhook-id and the body of the first request, and counts its deliveries in a header", () => {
+  const first = pushRequest(delivery);
+  const records = [record(4), { ...record(5), deliveries: 3 }];
+  const retry = pushRequest({ ...delivery, records, secrets: [newSecret()], nowMicros: 5 });
+  assert.deepEqual(
+    [retry.headers["webhook-id"], retry.body, retry.headers["tailrace-deliveries"]],
+    [first.headers["webhook-id"], first.body, "3"],
+  );
+});
+
+test("another subscription, a replay, another stream, other records or a reused offset get another webhook-id", () => {
+  const changes: Partial<Delivery>[] = [
+    {},
+    { subscription: { ...delivery.subscription, id: 4 } },
+    { subscription: { ...delivery.subscription, generation: 2 } },
+    { stream: { ...delivery.stream, id: 8 } },
+    { records: [record(4)] },
+    { records: [record(4), record(6)] },
+    { records: [record(4), record(5, 1_000_001)] },
+  ];
+  const ids = changes.map((change) => pushRequest({ ...delivery, ...change }).headers["webhook-id"]);
+  assert.equal(new Set(ids).size, changes.length);
+});

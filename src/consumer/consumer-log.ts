@@ -11,6 +11,7 @@ import type { Limits } from "../model/limits.ts";
 import { withoutTokenSecrets } from "../model/token-secrets.ts";
 import { shareOf, shareUsed } from "../stream/client-share.ts";
 import type { Stream } from "../stream/types.ts";
+import { idOf } from "./key-index.ts";
 import { KeyedLog, type KeyedValues } from "./keyed-log.ts";
 
 /** The middle part of a key. Keys have the form `STREAM_ID/KIND/NAME`. */
@@ -66,8 +67,8 @@ export class ConsumerLog {
 
   /** Runs a transaction (see `KeyedLog.transact`). @param stream The stream `_consumers`. */
   transact<T>(stream: Stream, decide: (values: KeyedValues) => T): Promise<T> {
-    const { limits, isDeleted, clock } = this.#options;
-    this.#log ??= new KeyedLog({ stream, limits, clock, isObsolete: (key) => isDeleted(streamIdOf(key)) });
+    const { limits, clock } = this.#options;
+    this.#log ??= new KeyedLog({ stream, limits, clock, isObsolete: (key) => this.#isDeleted(idOf(key)) });
     return this.#log.transact(decide);
   }
 
@@ -121,10 +122,10 @@ export class ConsumerLog {
     }
     let all = 0;
     let own = 0;
-    for (const [prefix, size] of values.sizes()) {
-      if (!prefix.endsWith(`/${kind}/`) || this.#options.isDeleted(streamIdOf(prefix))) continue;
+    for (const [id, size] of values.sizes(kind)) {
+      if (this.#isDeleted(id)) continue;
       all += size;
-      if (streamIdOf(prefix) === streamId) own += size;
+      if (id === streamId) own += size;
     }
     const reached = own >= limits.ofStream.value ? limits.ofStream : all >= limits.all.value ? limits.all : undefined;
     const what = `Cannot create ${kind} "${name}" of stream "${stream}"`;
@@ -151,11 +152,12 @@ export class ConsumerLog {
 
   /** The keys of one kind, without those of deleted streams. */
   *keys(values: KeyedValues, kind: ConsumerKind, streamId: number | undefined): Generator<string> {
-    const prefix = streamId === undefined ? "" : `${streamId}/`;
-    for (const key of values.keys()) {
-      const matches = key.startsWith(`/${kind}/`, key.indexOf("/")) && key.startsWith(prefix);
-      if (matches && !this.#options.isDeleted(streamIdOf(key))) yield key;
-    }
+    for (const key of values.keys(kind, streamId)) if (!this.#isDeleted(idOf(key))) yield key;
+  }
+
+  /** The id 0 is for keys that belong to no stream. */
+  #isDeleted(streamId: number): boolean {
+    return streamId !== 0 && this.#options.isDeleted(streamId);
   }
 }
 
@@ -178,14 +180,10 @@ export function keyOf(kind: ConsumerKind, { streamId, name }: ConsumerName): str
   return `${streamId}/${kind}/${name}`;
 }
 
-function streamIdOf(key: string): number {
-  return Number.parseInt(key, 10);
-}
-
 function nameOf(kind: ConsumerKind, key: string): ConsumerName {
-  return { streamId: streamIdOf(key), name: key.slice(key.indexOf("/") + kind.length + 2) };
+  return { streamId: idOf(key), name: key.slice(key.indexOf("/") + kind.length + 2) };
 }
 
 function byStream(a: string, b: string): number {
-  return streamIdOf(a) - streamIdOf(b) || (a < b ? -1 : a > b ? 1 : 0);
+  return idOf(a) - idOf(b) || (a < b ? -1 : a > b ? 1 : 0);
 }

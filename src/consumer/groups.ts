@@ -367,6 +367,8 @@ export class ConsumerGroups {
       written: this.#now,
       open: [],
       backlogs: [],
+      delayed: 0,
+      isDelayedMaxReached: false,
     };
     return { group, isStored: false };
   }

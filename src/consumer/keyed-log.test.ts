@@ -6,7 +6,7 @@ import { systemClock } from "../host/clock.ts";
 import { defaultLimits, type Limits } from "../model/limits.ts";
 import { OutcomeUnknownError, RejectedError } from "../replica/replica-errors.ts";
 import type { LocalStream } from "../stream/local-stream.ts";
-import { KeyedLog, spareRecords } from "./keyed-log.ts";
+import { KeyedLog, type KeyedValues, spareRecords } from "./keyed-log.ts";
 
 /** Any system stream will do. */
 async function systemStream(folder = new MemoryFolder()): Promise<LocalStream> {
@@ -45,10 +45,10 @@ function wrapped(
 const bytes = (text: string) => new TextEncoder().encode(text);
 const put = (log: KeyedLog, key: string, value: string | undefined) =>
   log.transact((values) => values.set(key, value === undefined ? undefined : bytes(value)));
-/** All keys with their values, sorted. */
+/** All keys that have no kind, with their values, sorted. */
 const all = (log: KeyedLog) =>
   log.transact((values) =>
-    [...values.keys()].sort().map((key) => `${key}=${new TextDecoder().decode(values.get(key))}`),
+    [...values.keys("")].sort().map((key) => `${key}=${new TextDecoder().decode(values.get(key))}`),
   );
 
 describe("a keyed log", () => {
@@ -139,6 +139,13 @@ describe("a keyed log", () => {
     ]);
   });
 
+  test("checks only a few keys for each change, however many it has", async () => {
+    let checks = 0;
+    const log = keyedLog(await systemStream(), { isObsolete: () => checks++ < 0 });
+    await Promise.all(Array.from({ length: 9_000 }, (_, at) => put(log, `${at}/push/x`, "1")));
+    assert.ok(checks <= 4 * 9_000, `${checks} checks`);
+  });
+
   test("stores changes when its node has reached stored_max_bytes: consumers of other nodes wait for them", async () => {
     const streams = await streamsOf(new MemoryFolder(), { limits: { storedMaxBytes: 10_000 } });
     const log = keyedLog(await streams.cursors());
@@ -150,20 +157,22 @@ describe("a keyed log", () => {
     assert.deepEqual(await all(log), [`a=${"3".repeat(1_000)}`]);
   });
 
-  test("counts the keys for each prefix", async () => {
+  test("lists and counts the keys of one kind, with the changes of the transaction", async () => {
     const log = keyedLog(await systemStream());
-    const sizes = () => log.transact((values) => Object.fromEntries(values.sizes()));
+    const index = (values: KeyedValues) => [Object.fromEntries(values.sizes("a")), [...values.keys("a", 1)].sort()];
+    const sizes = () => log.transact(index);
     for (const key of ["1/a/x", "1/a/y/z", "1/b/x", "2/a/x"]) await put(log, key, "1");
-    assert.deepEqual(await sizes(), { "1/a/": 2, "1/b/": 1, "2/a/": 1 });
+    assert.deepEqual(await sizes(), [{ 1: 2, 2: 1 }, ["1/a/x", "1/a/y/z"]]);
     const inside = await log.transact((values) => {
       values.set("1/a/x", undefined);
       values.set("1/b/x", bytes("2"));
       values.set("3/a/x", bytes("1"));
       values.set("3/a/y", bytes("1"));
       values.set("3/a/y", undefined);
-      return Object.fromEntries(values.sizes());
+      values.set("1/a/w", bytes("1"));
+      return index(values);
     });
-    assert.deepEqual(inside, { "1/a/": 1, "1/b/": 1, "2/a/": 1, "3/a/": 1 });
+    assert.deepEqual(inside, [{ 1: 2, 2: 1, 3: 1 }, ["1/a/w", "1/a/y/z"]]);
     assert.deepEqual(await sizes(), inside);
   });
 

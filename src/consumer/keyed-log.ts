@@ -19,6 +19,7 @@ import type { Limits } from "../model/limits.ts";
 import { isLeadershipError, RejectedError } from "../replica/replica-errors.ts";
 import type { Stream } from "../stream/types.ts";
 import { decodeKeyedRecords, encodeKeyedRecords } from "../wire/keyed-records.ts";
+import { KeyIndex } from "./key-index.ts";
 
 /**
  * Compaction begins when the log has more than `2 * keys + spareRecords` records. A trim removes at least
@@ -31,6 +32,8 @@ const appendMaxRecords = 1_000;
 const visitsMax = 20_000;
 /** Decoding or encoding this many bytes of a value takes about as long as visiting one key. */
 const visitBytes = 8;
+/** Number of keys that the sweep for obsolete keys checks for each stored record. */
+const sweepKeysPerRecord = 4;
 const retryAfterMs = 1_000;
 /** Maximum number of waiting transactions. */
 const waitingMax = { name: "consumer_requests_max", value: 10_000 };
@@ -41,10 +44,10 @@ export interface KeyedValues {
   get(key: string): Uint8Array | undefined;
   /** Undefined removes the key. */
   set(key: string, value: Uint8Array | undefined): void;
-  /** All keys that have a value, in no particular order. */
-  keys(): Iterable<string>;
-  /** Number of keys for each prefix. A prefix ends with the second `/`. */
-  sizes(): Iterable<readonly [prefix: string, size: number]>;
+  /** The keys of one kind that have a value, in no particular order. A key has the form `ID/KIND/NAME`. */
+  keys(kind: string, id?: number): Iterable<string>;
+  /** Number of keys of one kind, for each id. */
+  sizes(kind: string): Iterable<readonly [id: number, size: number]>;
 }
 
 export interface KeyedLogOptions {
@@ -79,12 +82,11 @@ export class KeyedLog {
   readonly #options: KeyedLogOptions;
   /** In the order of their records. */
   readonly #entries = new Map<string, Entry>();
-  /** Number of entries for each key prefix. */
-  readonly #sizes = new Map<string, number>();
+  #index = new KeyIndex();
   /** The records below this offset are in `#entries`. */
   #end = 0;
-  /** End of the log at the last scan for obsolete keys. */
-  #sweptEnd = 0;
+  /** The keys that the current sweep has not checked yet. */
+  #unswept = this.#entries.keys();
   #waiting: Waiting[] = [];
   #isRunning = false;
 
@@ -156,16 +158,16 @@ export class KeyedLog {
     // Reload everything if records were missed: a record that removed a key may have been trimmed since.
     if (this.#end < stream.logStart || (stream.highWatermark < this.#end && (await this.#wasLogRestarted()))) {
       this.#entries.clear();
-      this.#sizes.clear();
+      this.#index = new KeyIndex();
       this.#end = stream.logStart;
-      this.#sweptEnd = this.#end;
     }
     while (this.#end < stream.highWatermark) {
       const request = { startOffset: this.#end, maxBytes: readMaxBytes, controlBatches: false };
       const { batches, nextOffset } = await stream.read(request);
       for (const { batch } of batches) {
         for (const [at, { key, value }] of decodeKeyedRecords(batch.payload).entries()) {
-          this.#put(key, value && { value, offset: batch.baseOffset + at });
+          // The copy keeps a long-lived value from holding its whole batch in memory.
+          this.#put(key, value && { value: new Uint8Array(value), offset: batch.baseOffset + at });
         }
       }
       assert(nextOffset > this.#end, "committed records can be read");
@@ -192,13 +194,14 @@ export class KeyedLog {
   #put(key: string, entry: Entry | undefined): void {
     const hadValue = this.#entries.delete(key);
     if (entry !== undefined) this.#entries.set(key, entry);
-    addTo(this.#sizes, prefixOf(key), Number(entry !== undefined) - Number(hadValue));
+    if (entry === undefined) this.#index.delete(key);
+    else if (!hadValue) this.#index.add(key);
   }
 
   /** Runs waiting transactions in order until the batch is full. Returns the functions that settle their promises. */
   #decide(batch: Batch): (() => void)[] {
     const entries = this.#entries;
-    const sizes = this.#sizes;
+    const index = this.#index;
     const find = (key: string) => (batch.changes.has(key) ? batch.changes.get(key) : entries.get(key)?.value);
     const visited = (value: Uint8Array | undefined) => {
       batch.visits += (value?.length ?? 0) / visitBytes;
@@ -206,15 +209,19 @@ export class KeyedLog {
     };
     const values: KeyedValues = {
       get: (key) => visited(find(key)),
-      set: (key, value) => batch.set(key, visited(value), find(key) !== undefined),
-      *keys() {
-        batch.visits += entries.size;
-        for (const key of entries.keys()) if (find(key) !== undefined) yield key;
-        for (const [key, value] of batch.changes) if (value !== undefined && !entries.has(key)) yield key;
+      set: (key, value) => batch.set(key, visited(value), entries.has(key)),
+      *keys(kind, id) {
+        for (const key of index.keys(kind, id)) {
+          batch.visits++;
+          if (find(key) !== undefined) yield key;
+        }
+        yield* batch.added.keys(kind, id);
       },
-      *sizes() {
-        for (const [prefix, size] of sizes) yield [prefix, size + (batch.sizes.get(prefix) ?? 0)];
-        for (const [prefix, size] of batch.sizes) if (!sizes.has(prefix)) yield [prefix, size];
+      *sizes(kind) {
+        for (const id of new Set([...index.ids(kind), ...batch.added.ids(kind)])) {
+          const size = index.size(kind, id) + batch.added.size(kind, id) - batch.removed.size(kind, id);
+          if (size > 0) yield [id, size];
+        }
       },
     };
     const settlers: (() => void)[] = [];
@@ -232,6 +239,7 @@ export class KeyedLog {
       await stream.confirm();
       return stream.highWatermark === this.#end;
     }
+    this.#sweep(sweepKeysPerRecord * batch.changes.size);
     this.#compact(batch);
     try {
       const options = { expectedOffset: this.#end, bySystem: true, isUnlimited: true } as const;
@@ -243,12 +251,20 @@ export class KeyedLog {
     }
   }
 
-  #compact(batch: Batch): void {
-    const { stream, isObsolete } = this.#options;
-    if (this.#end - this.#sweptEnd >= spareRecords) {
-      for (const key of this.#entries.keys()) if (isObsolete(key)) this.#put(key, undefined);
-      this.#sweptEnd = this.#end;
+  /** Forgets the obsolete ones among the next keys. The sweep begins again after the last key. */
+  #sweep(count: number): void {
+    for (let left = count; left > 0; left--) {
+      const { value: key } = this.#unswept.next();
+      if (key === undefined) {
+        this.#unswept = this.#entries.keys();
+        return;
+      }
+      if (this.#options.isObsolete(key)) this.#put(key, undefined);
     }
+  }
+
+  #compact(batch: Batch): void {
+    const { stream } = this.#options;
     if (this.#end - stream.logStart <= 2 * this.#entries.size + spareRecords) return;
     let left = batch.changes.size;
     for (const [key, { value }] of this.#entries) {
@@ -267,8 +283,10 @@ export class KeyedLog {
  */
 class Batch {
   readonly changes = new Map<string, Uint8Array | undefined>();
-  /** Net number of keys added for each prefix. */
-  readonly sizes = new Map<string, number>();
+  /** The keys that get their first value. */
+  readonly added = new KeyIndex();
+  /** The keys that lose their stored value. */
+  readonly removed = new KeyIndex();
   /** How many keys the transactions have visited. Large values count as several. */
   visits = 0;
   readonly #maxRecords: number;
@@ -280,8 +298,10 @@ class Batch {
     this.#maxBytes = batchMaxBytes;
   }
 
-  set(key: string, value: Uint8Array | undefined, hadValue: boolean): void {
-    addTo(this.sizes, prefixOf(key), Number(value !== undefined) - Number(hadValue));
+  set(key: string, value: Uint8Array | undefined, isStored: boolean): void {
+    const index = isStored ? this.removed : this.added;
+    if (isStored === (value === undefined)) index.add(key);
+    else index.delete(key);
     const before = this.changes.get(key);
     if (this.changes.has(key)) this.#bytes -= recordBytes(key, before);
     this.changes.set(key, value);
@@ -304,14 +324,4 @@ const recordFieldsMaxBytes = 15;
 /** Upper bound on the size of a record. Keys are ASCII. */
 function recordBytes(key: string, value: Uint8Array | undefined): number {
   return key.length + (value?.length ?? 0) + recordFieldsMaxBytes;
-}
-
-function prefixOf(key: string): string {
-  return key.slice(0, key.indexOf("/", key.indexOf("/") + 1) + 1);
-}
-
-function addTo(sizes: Map<string, number>, prefix: string, change: number): void {
-  const size = (sizes.get(prefix) ?? 0) + change;
-  if (size === 0) sizes.delete(prefix);
-  else sizes.set(prefix, size);
 }

@@ -32,6 +32,8 @@ const empty: StoredConsumerGroup = {
   written: { clockId: 1, ms: 0 },
   open: [],
   backlogs: [],
+  delayed: 0,
+  isDelayedMaxReached: false,
 };
 const request: LeaseRequest = { maxRecords: 100, maxBytes: 1_000, leaseMs: 1_000 };
 

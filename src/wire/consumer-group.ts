@@ -34,6 +34,10 @@ export interface StoredConsumerGroup {
   /** The records below `nextOffset` that are not acknowledged and in no backlog, by offset. */
   readonly open: readonly OpenRecord[];
   readonly backlogs: readonly Backlog[];
+  /** Number of records below `nextOffset` that were set aside until they are due. They are not open. */
+  readonly delayed: number;
+  /** The group has stopped at `nextOffset`: that record is not due, and `delayed_max` leaves no room for it. */
+  readonly isDelayedMaxReached: boolean;
 }
 
 /** All records of one key from `offset` up to the group's next offset. They were never leased. */
@@ -105,6 +109,8 @@ export function encodeConsumerGroup(group: StoredConsumerGroup): Uint8Array {
     backlogs: group.backlogs.map(({ key, offset, count }) => {
       return { key, offset: fromPosition(offset), count: fromPosition(count) };
     }),
+    delayed: fromPosition(group.delayed),
+    delayedMaxReached: group.isDelayedMaxReached,
   });
   return toBinary(GroupSchema, message);
 }
@@ -145,6 +151,8 @@ export function decodeConsumerGroup(value: Uint8Array): StoredConsumerGroup {
       };
     }),
     backlogs: message.backlogs.map(({ key, offset, count }) => ({ key, offset: Number(offset), count: Number(count) })),
+    delayed: toPosition(message.delayed, "delayed"),
+    isDelayedMaxReached: message.delayedMaxReached,
   };
 }
 

@@ -292,6 +292,8 @@ function messageOf(api: ApiContext, group: ConsumerGroup, call: Call): GroupMess
     oldestOffset: fromPosition(Math.min(open[0]?.offset ?? group.nextOffset, ...backlogs.map(({ offset }) => offset))),
     skipped: fromPosition(backlogs.reduce((sum, { count }) => sum + count, 0)),
     deleted: fromPosition(group.deleted),
+    delayed: fromPosition(group.delayed),
+    delayedMaxReached: group.isDelayedMaxReached,
   });
 }
 

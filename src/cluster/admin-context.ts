@@ -42,6 +42,8 @@ export interface AdminDependencies {
   readonly copiesOf: (node: NodeId, nodes: readonly NodeId[]) => Promise<NodeCopies | undefined>;
   /** Asks another node whether its version supports a feature. Undefined if it doesn't answer. Never rejects. */
   readonly askWhetherReads: (node: NodeId, feature: Feature) => Promise<boolean | undefined>;
+  /** Asks another node for the fingerprints of its push keys. Undefined if it doesn't answer. Never rejects. */
+  readonly askPushKeys: (node: NodeId) => Promise<readonly string[] | undefined>;
   /** This node's health. */
   readonly health: () => ServerHealth;
   /** Asks another node for its health. Undefined if it doesn't answer. Never rejects. */

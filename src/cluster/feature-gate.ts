@@ -51,6 +51,20 @@ export class FeatureGate implements ClusterFeatures {
     const hint = "Upgrade or start them. If a node is permanently gone, run tailrace cluster remove NODE";
     throw rejected(action, why, hint);
   }
+
+  async checkPushKey(fingerprint: string, action: string): Promise<void> {
+    const context = this.#context;
+    const obstacleAt = async (node: NodeId) => {
+      const keys = await context.dependencies.askPushKeys(node);
+      if (keys === undefined || keys.includes(fingerprint)) return [];
+      return [`${node} (${keys.length === 0 ? "no key" : "another key"})`];
+    };
+    const others = context.members().filter((member) => !member.isSelf && mayBeUp(member));
+    const lacking = (await Promise.all(others.map(({ id }) => obstacleAt(id)))).flat();
+    if (lacking.length === 0) return;
+    const why = `all nodes must have the same push key, and these nodes lack it: ${listed(lacking, namesMax)}`;
+    throw rejected(action, why, "Restart them with --push-key and the same file as the other nodes");
+  }
 }
 
 /** Tracks a feature for frequent callers. Each node is asked when it first appears, and again while there are callers. */

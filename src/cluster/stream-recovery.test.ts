@@ -62,6 +62,7 @@ function clusterWith(
     },
     clock: systemClock,
     leadersChosen: () => {},
+    askPushKeys: async () => [],
     askWhetherReads: async () => true,
     health: () => ({ kind: "serving" as const }),
     askHealthOf: async () => undefined,

@@ -120,6 +120,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
   readonly #journal: Journal;
   readonly #context: LogContext;
   readonly #logs = new Map<number, JournaledLog>();
+  readonly #commitListeners = new Set<(group: number) => void>();
   readonly #freeSpace: FreeSpaceWatch;
   #unflushedAtCheck = { bytes: 0, appendedBytes: 0 };
   readonly #reclamation: JournalReclamation;
@@ -189,6 +190,9 @@ class OpenFolder implements RepairableFolder, JournalHost {
       snapshotGrew: (bytes) => {
         this.#snapshotBytes += bytes;
       },
+      committed: (group) => {
+        for (const listener of this.#commitListeners) listener(group);
+      },
       corrupted: (group, why) => options.onCorruption?.(group, why),
       discarded: (group, range) => options.onDiscarded?.(group, range),
     };
@@ -257,6 +261,11 @@ class OpenFolder implements RepairableFolder, JournalHost {
 
   log(group: number): GroupLog | undefined {
     return this.#logs.get(group);
+  }
+
+  onCommit(listener: (group: number) => void): () => void {
+    this.#commitListeners.add(listener);
+    return () => this.#commitListeners.delete(listener);
   }
 
   create(group: NewGroup): { log: GroupLog; made: Promise<void> } {

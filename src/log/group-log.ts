@@ -515,6 +515,7 @@ export class JournaledLog implements GroupLog {
 
   commitMoved(): void {
     this.#commitListeners?.call();
+    this.#context.committed(this.state.group);
   }
 
   get #parts() {

@@ -150,6 +150,7 @@ async function openPeerPort(
     denied: api.peerDenied,
     limits,
     createOnAppend,
+    pushKeys: [],
     health,
     progress(text, isOnCopy = false) {
       permissions.isOnCopy = isOnCopy;

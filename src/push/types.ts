@@ -3,6 +3,8 @@
  * @module
  */
 
+import type { StreamEnd } from "../stream/stream-ends.ts";
+
 /** HTTP requests to the endpoints of users. Every connection goes to an address that the guard has checked. */
 export interface Outbound {
   /**
@@ -44,14 +46,7 @@ export interface PushKeys {
   isCurrent(sealed: Uint8Array): boolean;
 }
 
-/** The committed end of a stream that has records. */
-export interface StreamEnd {
-  readonly streamId: number;
-  readonly name: string;
-  readonly endOffset: number;
-  /** No record below `endOffset` was appended after this time. It may be later than the last append. */
-  readonly appendTimeMicros: number;
-}
+export type { StreamEnd };
 
 /**
  * Reports the ends of all streams of the cluster that the patterns cover, then each change, until the returned function

@@ -169,6 +169,7 @@ class ViewedNode {
       leadersChosen: () => {},
       at,
       copiesOf: async () => undefined,
+      askPushKeys: async () => [],
       askWhetherReads: async (other) =>
         catalogue.states.get(other) === "alive" ? !catalogue.older.has(other) : undefined,
       health: () => (catalogue.open.has(id) ? catalogue.healthOf(id) : { kind: "serving" }),

@@ -11,6 +11,7 @@ const unsupported = { isOnAllNodes: () => false, refresh: async () => {} };
 const closedGate: ClusterFeatures = {
   check: (_feature, what) =>
     Promise.reject(new TailraceError("cluster_refused", { what, why: "b is older", todo: "Upgrade it" })),
+  checkPushKey: async () => {},
   transient: { event_digests: unsupported, short_lived_streams: unsupported },
 };
 

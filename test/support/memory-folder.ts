@@ -68,6 +68,7 @@ export class MemoryFolder implements DataFolder {
   /** Whether frames wait for `release`. */
   hold = false;
   nowMicros = 1_000_000;
+  readonly commitListeners = new Set<(group: number) => void>();
   readonly #stored: Map<number, Stored>;
   readonly #logs = new Map<number, MemoryLog>();
   #queued: QueuedWrite[] = [];
@@ -102,6 +103,11 @@ export class MemoryFolder implements DataFolder {
 
   log(group: number): MemoryLog | undefined {
     return this.#logs.get(group);
+  }
+
+  onCommit(listener: (group: number) => void): () => void {
+    this.commitListeners.add(listener);
+    return () => this.commitListeners.delete(listener);
   }
 
   create({ group, checkpointState, startOffset, appendTimeMicros }: NewGroup): { log: GroupLog; made: Promise<void> } {
@@ -371,6 +377,7 @@ class MemoryLog implements GroupLog {
     this.#commitIndex = index;
     this.machine.committed(index);
     for (const listener of [...this.#committed]) listener();
+    for (const listener of this.#folder.commitListeners) listener(this.group);
   }
 
   onDurable(listener: () => void): () => void {

@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { DataFolder } from "../../log/state/types.ts";
 import type { Membership } from "../../membership/membership.ts";
 import type { NodeId } from "../../raft/types.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
@@ -26,6 +27,7 @@ interface Joining extends Identified {
 }
 
 interface Replicating extends Joining {
+  readonly folder: DataFolder;
   readonly clusterId: string;
   readonly driver: RaftDriver;
   readonly sessions: PeerSessions;

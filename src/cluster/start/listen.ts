@@ -79,11 +79,16 @@ export async function listenForPeers(options: ClusterNodeOptions): Promise<Liste
 
 function servicesOf(
   current: CurrentStage,
-  { health }: ClusterNodeOptions,
-): Pick<PeerPortOptions, "health" | "members" | "sessions" | "copies" | "systemStreams" | "tokens"> {
+  { health, pushKeys }: ClusterNodeOptions,
+): Pick<PeerPortOptions, "health" | "members" | "sessions" | "copies" | "systemStreams" | "tokens" | "ends"> {
   return {
     health: () =>
-      current.identified && { node: current.identified.node, health: health(), nowMicros: systemClock.nowMicros() },
+      current.identified && {
+        node: current.identified.node,
+        health: health(),
+        nowMicros: systemClock.nowMicros(),
+        pushKeys,
+      },
     members: () => current.joining?.membership,
     sessions: () => current.replicating?.sessions,
     copies(clusterId, nodes) {
@@ -92,6 +97,7 @@ function servicesOf(
       return localCopies(replicating.driver, routing?.streams.stored() ?? [], nodes);
     },
     systemStreams: (clusterId) => (current.routing?.clusterId === clusterId ? current.routing.streams : undefined),
+    ends: (clusterId) => (current.routing?.clusterId === clusterId ? current.routing : undefined),
     tokens: (clusterId) => (current.serving?.clusterId === clusterId ? current.serving.tokens : undefined),
   };
 }

@@ -46,6 +46,8 @@ export interface ClusterNodeOptions {
   /** Learns the voters' clocks from the cluster. */
   readonly time: AgreedClock;
   readonly createOnAppend: boolean;
+  /** Fingerprints of this node's push keys. Empty if push is off. */
+  readonly pushKeys: readonly string[];
   /** This node's current health. */
   readonly health: () => ServerHealth;
   /**

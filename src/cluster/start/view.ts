@@ -9,7 +9,7 @@ import { clusterAt } from "../../server/forward/cluster-changes.ts";
 import type { ClusterView } from "../../server/forward/cluster-view.ts";
 import { itself } from "../../server/forward/peers.ts";
 import { askCopies, askDisk } from "../../server/peer/copies.ts";
-import { askWhetherReads } from "../../server/peer/health.ts";
+import { askPushKeys, askWhetherReads } from "../../server/peer/health.ts";
 import { registerClusterMetrics } from "../../server/service/metrics/cluster-metrics.ts";
 import { metaGroup } from "../../stream/meta-log.ts";
 import type { UseFeature } from "../../wire/features.ts";
@@ -82,6 +82,7 @@ function openView(routing: Routing): ClusterView {
     at: (node) => clusterAt(forward, node),
     leadersChosen: () => reconciler.leadersChosen(),
     askWhetherReads: (node, need) => others.ask(node, (transport) => askWhetherReads(transport, node, need)),
+    askPushKeys: (node) => others.ask(node, (transport) => askPushKeys(transport, node)),
     copiesOf: async (node, voters) =>
       node === routing.node
         ? localCopies(driver, streams.stored(), voters)

@@ -222,6 +222,13 @@ export interface ClusterFeatures {
    * @throws {TailraceError} `cluster_refused`, naming the nodes that lack the feature or don't respond.
    */
   check(feature: StoredFeature, action: string): Promise<void>;
+  /**
+   * Resolves unless another node answers that it lacks this push key. A node that is down passes, so that subscriptions
+   * can be changed during its outage.
+   * @param action Begins the error message.
+   * @throws {TailraceError} `cluster_refused`, naming the nodes that lack the key.
+   */
+  checkPushKey(fingerprint: string, action: string): Promise<void>;
   readonly transient: Readonly<Record<TransientFeature, ClusterSupport>>;
 }
 

@@ -14,6 +14,8 @@ export interface NodeHealth {
   readonly health: ServerHealth;
   /** The node's own clock. */
   readonly nowMicros?: number;
+  /** Fingerprints of the node's push keys. */
+  readonly pushKeys?: readonly string[];
 }
 
 /** Long enough for a distant node. */
@@ -29,7 +31,7 @@ export function healthService(own: () => NodeHealth | undefined): Pick<ServiceIm
     health: () => {
       const current = own();
       if (!current) throw new ConnectError("This node has not opened its data folder yet", Code.Unavailable);
-      const { node: nodeId, health, nowMicros = 0 } = current;
+      const { node: nodeId, health, nowMicros = 0, pushKeys = [] } = current;
       return {
         nodeId,
         kind: health.kind,
@@ -41,6 +43,7 @@ export function healthService(own: () => NodeHealth | undefined): Pick<ServiceIm
         peerSerialNumber: health.peerSerialNumber ?? "",
         takesClientCertificates: health.takesClientCertificates ?? false,
         nowUs: BigInt(Math.max(nowMicros, 0)),
+        pushKeys: [...pushKeys],
       };
     },
   };
@@ -69,6 +72,11 @@ export async function askHealth(transport: Transport, node: string): Promise<Ser
  */
 export async function askWhetherReads(transport: Transport, node: string, need: Feature): Promise<boolean | undefined> {
   return (await requestHealth(transport, node, featuresTimeoutMs))?.reads.includes(need);
+}
+
+/** Asks a node for the fingerprints of its push keys. Undefined if it doesn't respond. */
+export async function askPushKeys(transport: Transport, node: string): Promise<readonly string[] | undefined> {
+  return (await requestHealth(transport, node, featuresTimeoutMs))?.pushKeys;
 }
 
 /** Reads a node's clock, in microseconds. 0 if its version doesn't report it, undefined if it doesn't respond. */

@@ -17,6 +17,7 @@ import { type Address, Port, type PortOptions, type PortSettings } from "../../h
 import type { ThrottledLog } from "../../membership/throttled-log.ts";
 import type { MemberService } from "../../membership/types.ts";
 import type { NodeId } from "../../raft/types.ts";
+import type { EndsSource } from "../../stream/stream-ends.ts";
 import { ForkService, GossipService, LeaseService, PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { BodyMemory } from "../protocol/body-memory.ts";
 import { errorMapper } from "../protocol/errors.ts";
@@ -33,6 +34,7 @@ import { type IsBlocked, nodeIdOf, whyNoPeer } from "./peer-certificate.ts";
 import { messageMaxBytes } from "./peer-client.ts";
 import type { PeerSessions } from "./peer-service.ts";
 import { serveSession, sessionPath } from "./session-stream.ts";
+import { endsService } from "./watch-ends.ts";
 
 export interface PeerPortOptions {
   /** `undefined` until the node's data folder is open. */
@@ -53,6 +55,8 @@ export interface PeerPortOptions {
    * cluster.
    */
   readonly tokens?: (clusterId: string) => TokenChanges | undefined;
+  /** The logs whose ends other nodes may watch. Undefined until the streams of the given cluster are open. */
+  readonly ends?: (clusterId: string) => EndsSource | undefined;
   /** For each of these subjects, returns the `Caller` for the latest-expiring token that this node has seen. */
   readonly latestCallers?: (subjects: readonly string[]) => readonly Caller[];
   /** Serves client requests that other nodes forward. If absent, they are rejected. */
@@ -202,7 +206,7 @@ const markRead: Interceptor = (next) => async (request) => {
 };
 
 function handlers(options: PeerPortOptions): readonly UniversalHandler[] {
-  const { members, health, copies, logger } = options;
+  const { members, health, copies, ends = () => undefined, logger } = options;
   const { systemStreams = () => undefined, tokens = () => undefined, latestCallers = () => [] } = options;
   const router = createConnectRouter({
     acceptCompression: [],
@@ -220,6 +224,7 @@ function handlers(options: PeerPortOptions): readonly UniversalHandler[] {
     ...systemStreamsService(systemStreams),
     ...tokenChangesService(tokens, errorMapper(logger, messageMaxBytes)),
     ...latestCallersService(latestCallers),
+    ...endsService(ends),
     call: (request, context) => ready().call(request, context),
     range: (request, context) => ready().range(request, context),
     confirm: (request, context) => ready().confirm(request, context),

@@ -6,7 +6,15 @@
  * - A misspelt field or enum value would be dropped, so a change would be made without its condition.
  * @module
  */
-import { type DescEnum, type DescField, type DescMessage, type DescMethod, ScalarType } from "@bufbuild/protobuf";
+import {
+  type DescEnum,
+  type DescField,
+  type DescMessage,
+  type DescMethod,
+  fromJsonString,
+  ScalarType,
+} from "@bufbuild/protobuf";
+import { isFieldError } from "@bufbuild/protobuf/reflect";
 import { MethodOptions_IdempotencyLevel, TimestampSchema } from "@bufbuild/protobuf/wkt";
 import { parseIsoTime } from "../../base/iso-time.ts";
 import { nearestName } from "../../base/nearest-name.ts";
@@ -40,7 +48,8 @@ export function jsonTextDecoder({ input, idempotency, methodKind }: DescMethod):
 }
 
 /**
- * Returns the text of a message in JSON, after checking each name and value. Syntax errors are left to the parser.
+ * Returns the text of a message in JSON, after checking each name and value. Syntax errors are left to the parser,
+ * unless the message has a field with `debug_redact`: the parser's errors quote the text.
  * @throws {TailraceError} `invalid_field`
  */
 export function checkedJsonText(
@@ -50,6 +59,31 @@ export function checkedJsonText(
 ): string {
   const json = textOf(bytes);
   const rejects = unknownNames === "reject";
+  if (schema.fields.some(({ proto }) => proto.options?.debugRedact)) checkWithoutQuotes(schema, json, rejects);
+  else checkTokens(schema, json, rejects);
+  return json;
+}
+
+/** A misplaced secret may be in any field or name, so the error has no part of the text. */
+function checkWithoutQuotes(schema: DescMessage, json: string, rejects: boolean): void {
+  try {
+    JSON.parse(json);
+    checkTokens(schema, json, rejects);
+    fromJsonString(schema, json, { ignoreUnknownFields: !rejects });
+  } catch (error) {
+    const reject = (field: string, why: string, hint = `Send a ${schema.typeName} as JSON`) =>
+      invalidField(field, `${why} (not quoted, because the request may hold secrets)`, hint);
+    if (error instanceof TailraceError) {
+      const { field = "request" } = error.facts;
+      throw reject(field, field === "request" ? "it has an unknown field" : "the value is malformed", error.todo);
+    }
+    const cause = error instanceof Error ? error.cause : undefined;
+    if (isFieldError(cause)) throw reject(cause.field().name, "the value has the wrong type, or is given twice");
+    throw reject("body", error instanceof SyntaxError ? "it is not valid JSON" : "it has the wrong structure");
+  }
+}
+
+function checkTokens(schema: DescMessage, json: string, rejects: boolean): void {
   const token = /["{}]|-?\d[\d.e+-]*/gi;
   const colon = /\s*:/y;
   /** The fields whose objects are open, outermost first. The root and unknown fields are undefined. */
@@ -74,7 +108,6 @@ export function checkedJsonText(
       else if (field?.enum !== undefined && isString && rejects) checkEnum(field.name, field.enum, unescaped(text));
     }
   }
-  return json;
 }
 
 function textOf(bytes: Uint8Array | undefined): string {

@@ -9,6 +9,8 @@ export interface LoopbackNode {
   readonly role?: "observer";
   /** The command and first arguments to run instead of the current version. */
   readonly program?: readonly string[];
+  /** More arguments of `serve`. */
+  readonly args?: readonly string[];
 }
 
 /** Nodes with regions and roles on 127.0.0.1, where a browser can reach them. Each keeps its addresses when it restarts. */
@@ -40,15 +42,21 @@ export class LoopbackCluster {
   }
 
   /** Resolves when the node is ready. */
-  async start(id: string): Promise<void> {
+  async start(id: string, changed: Pick<LoopbackNode, "program" | "args"> = {}): Promise<void> {
     const at = this.#indexOf(id);
-    const { region, role, program = cliCommand } = present(this.#nodes[at], `there is a node ${id}`);
+    const {
+      region,
+      role,
+      program = cliCommand,
+      args = [],
+    } = { ...present(this.#nodes[at], `there is a node ${id}`), ...changed };
     const peers = this.#addresses.slice(this.#nodes.length);
     const voters = this.#nodes.filter((node) => node.role === undefined).length;
     const started = new ServerProcess([
       ...[...program, "serve", "--data", path.join(this.#folder, id), "--listen", `${this.#addresses[at]}`],
       ...["--node-id", id, "--region", region, "--peer-listen", `${peers[at]}`, "--seeds", peers.join()],
       ...(role === undefined ? ["--bootstrap-expect", `${voters}`] : ["--role", role]),
+      ...args,
     ]);
     this.#processes.set(id, started);
     await started.ready(this.url(id));

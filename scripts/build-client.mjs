@@ -13,6 +13,7 @@ const entries = {
   "./page": "client/page",
   "./http2": "client/http2",
   "./grpc": "client/grpc",
+  "./push": "client/push",
   "./proto": "wire/proto",
 };
 

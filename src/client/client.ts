@@ -4,6 +4,7 @@ import { AccessService } from "../wire/gen/tailrace/v1/access_pb.ts";
 import { ClusterService } from "../wire/gen/tailrace/v1/cluster_pb.ts";
 import { ConsumerService } from "../wire/gen/tailrace/v1/consumer_pb.ts";
 import { LogService } from "../wire/gen/tailrace/v1/log_pb.ts";
+import { PushService } from "../wire/gen/tailrace/v1/push_pb.ts";
 import { StreamService } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import { withReason } from "./errors.ts";
 
@@ -18,6 +19,7 @@ export interface TailraceClient {
 export interface NodeClient extends TailraceClient {
   readonly access: Client<typeof AccessService>;
   readonly consumers: Client<typeof ConsumerService>;
+  readonly push: Client<typeof PushService>;
 }
 
 /**
@@ -32,6 +34,7 @@ export function createClient(transport: Transport): NodeClient {
     cluster: serviceClient(ClusterService, transport),
     access: serviceClient(AccessService, transport),
     consumers: serviceClient(ConsumerService, transport),
+    push: serviceClient(PushService, transport),
   };
 }
 

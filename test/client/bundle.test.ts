@@ -38,6 +38,11 @@ test("the full client takes less than 47 KB", { timeout: 60_000 }, () => {
   assert.ok(bytes < 47_000, `${bytes} bytes`);
 });
 
+test("a function that receives pushes loads less than 3 KB", { timeout: 60_000 }, () => {
+  const bytes = gzipSync(bundlePage(folder, 'export { json, pushHandler } from "tailrace/client/push";')).length;
+  assert.ok(bytes < 3_000, `${bytes} bytes`);
+});
+
 test("a page doesn't load the exports that it doesn't import", { timeout: 60_000 }, () => {
   const bytesOf = (names: string) => gzipSync(bundlePage(folder, `export { ${names} } from "tailrace/client";`)).length;
   const basic = bytesOf("connect, json");

@@ -88,6 +88,8 @@ const typedProgram = `
   import { http2 } from "tailrace-client/http2";
   import * as page from "tailrace-client/page";
   import type { AppendRequest } from "tailrace-client/proto";
+  import { pushHandler } from "tailrace-client/push";
+  export const handler = pushHandler({ secret: "", codec: json<number>() }, ({ records }) => records[0].value.toFixed());
   const orders = connect("", { http: http2() ?? grpc() }).stream("orders", { codec: json<number>() });
   orders.append(1);
   // A type that is missing from the package would be any, and these lines would compile.

@@ -97,6 +97,7 @@ describe("the published package", () => {
        import { createClient } from "tailrace/client";
        export { http2 } from "tailrace/client/http2";
        export { grpc } from "tailrace/client/grpc";
+       export { pushHandler } from "tailrace/client/push";
        export { type AppendRequest, LogService } from "tailrace/proto";
        export const all: [typeof createNode, typeof createClient] = [createNode, createClient];
        // A type missing from the package would be any, and these lines would compile.

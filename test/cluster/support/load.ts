@@ -302,6 +302,9 @@ function connectToLatest(protocol: Protocol, node: ClusterNode): { client: NodeC
     get cluster() {
       return latest().cluster;
     },
+    get push() {
+      return latest().push;
+    },
     get access() {
       return latest().access;
     },

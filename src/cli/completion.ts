@@ -8,12 +8,13 @@
  */
 import { homedir } from "node:os";
 import { type Argument, Command, type Option } from "commander";
+import type { NodeClient } from "../client/client.ts";
 import { onOneLine } from "./common/one-line.ts";
 import { serverOption } from "./common/options.ts";
 import { addCredentialFlags } from "./credential-flags.ts";
 
-/** Timeout for fetching stream names. It is short, because the shell is blocked meanwhile. */
-const streamsMaxMs = 1_000;
+/** Timeout for fetching names from a node. It is short, because the shell is blocked meanwhile. */
+const namesMaxMs = 1_000;
 /** The help placeholders and flags whose values are completed as stream names. */
 const streamValues = /^(stream|streams|--prefix|--streams)$/;
 /** The help placeholders whose values are completed as paths. */
@@ -125,10 +126,12 @@ async function valuesOf(
     "flags" in parameter ? [/[<[]([\w-]+)/.exec(parameter.flags)?.[1] ?? "", parameter.long ?? ""] : [parameter.name()];
   if (names.some((name) => pathValues.test(name))) return "files\n";
   let values = parameter.argChoices ?? (names[0] === "position" ? ["earliest", "latest"] : []);
-  if (names.some((name) => streamValues.test(name)) && optionOf(command, "--server") !== undefined) {
+  const isStream = names.some((name) => streamValues.test(name));
+  if ((isStream || names[0] === "subscription") && optionOf(command, "--server") !== undefined) {
     let program = command;
     while (program.parent !== null) program = program.parent;
-    values = await streamNames(parse(program, wordsOf(line).slice(1)).values, typed).catch(() => []);
+    const list = isStream ? (client: NodeClient) => streamNames(client, typed) : subscriptionNames;
+    values = await fetchNames(parse(program, wordsOf(line).slice(1)).values, list).catch(() => []);
   }
   return listed(
     values.map((value) => [value]),
@@ -137,34 +140,46 @@ async function valuesOf(
 }
 
 /**
- * Fetches stream names, connecting to the node as the command itself would.
+ * Fetches names, connecting to the node as the command itself would.
  * @param given The values of the flags on the line.
  */
-async function streamNames(given: ReadonlyMap<string, string>, prefix: string): Promise<string[]> {
+async function fetchNames(
+  given: ReadonlyMap<string, string>,
+  list: (client: NodeClient) => Promise<string[]>,
+): Promise<string[]> {
   const { withCluster } = await import("./common/cluster-connection.ts");
   const caller = new Command()
     .addOption(serverOption())
     .exitOverride()
     .configureOutput({ writeErr: () => {} });
   addCredentialFlags(caller);
-  const names = new Set<string>();
-  caller.action(({ server }) =>
-    withCluster(server, async ({ streams }) => {
-      // Use Watch: unlike ListStreams, it doesn't make the node contact other nodes.
-      for await (const { changes, caughtUp } of streams.watch({ prefix })) {
-        for (const { name, deleted } of changes) {
-          if (deleted) names.delete(name);
-          else names.add(name);
-        }
-        if (caughtUp) return;
-      }
-    }),
-  );
+  let names: string[] = [];
+  caller.action(async ({ server }) => {
+    names = await withCluster(server, list);
+  });
   const flags = [...given].filter(([flag]) => optionOf(caller, flag) !== undefined).map((pair) => pair.join("="));
-  const late = new Promise<undefined>((resolve) => setTimeout(() => resolve(undefined), streamsMaxMs));
-  const isComplete = (await Promise.race([caller.parseAsync(flags, { from: "user" }), late])) !== undefined;
+  const late = new Promise<undefined>((resolve) => setTimeout(() => resolve(undefined), namesMaxMs));
+  await Promise.race([caller.parseAsync(flags, { from: "user" }), late]);
   // The shell inserts candidates as they are, so don't trust the server: pass only valid names.
-  return isComplete ? [...names].filter((name) => /^[\w./-]+$/.test(name)) : [];
+  return names.filter((name) => /^[\w./-]+$/.test(name));
+}
+
+/** Uses Watch: unlike ListStreams, it doesn't make the node contact other nodes. */
+async function streamNames({ streams }: NodeClient, prefix: string): Promise<string[]> {
+  const names = new Set<string>();
+  for await (const { changes, caughtUp } of streams.watch({ prefix })) {
+    for (const { name, deleted } of changes) {
+      if (deleted) names.delete(name);
+      else names.add(name);
+    }
+    if (caughtUp) break;
+  }
+  return [...names];
+}
+
+async function subscriptionNames({ push }: NodeClient): Promise<string[]> {
+  const { subscriptions } = await push.listSubscriptions({ pageSize: 1_000 });
+  return subscriptions.map(({ name }) => name);
 }
 
 function listed(candidates: readonly (readonly string[])[], typed: string): string {

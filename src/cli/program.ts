@@ -22,6 +22,7 @@ import { addCredentialFlags } from "./credential-flags.ts";
 import { addDebug } from "./debug/commands.ts";
 import { addDoctor } from "./doctor/command.ts";
 import { addInspect, addRepair, addVerify } from "./offline/commands.ts";
+import { addPush } from "./push/commands.ts";
 import { addRead, addTail } from "./read/commands.ts";
 import { addDev, addServe } from "./serve/commands.ts";
 import { addConfig } from "./settings/command.ts";
@@ -96,6 +97,7 @@ export function createProgram(
   addStreams(program);
   addCursors(program);
   addGroups(program);
+  addPush(program);
   addCluster(program, ended);
   addTop(program);
   addDebug(program, ended);

@@ -20,8 +20,8 @@ Exit codes:
   ${exitCodes.failed}    failure, explained on stderr; for verify and repair, this includes corrupt data
   ${exitCodes.usage}    invalid command line
   ${exitCodes.unreachable}    cannot connect to the node, or lost the connection
-  ${exitCodes.notFound}    no such stream, cursor, group or backup
-  ${exitCodes.outcomeUnknown}    append lost the connection, and it is not known whether some records were appended
+  ${exitCodes.notFound}    no such stream, cursor, group, subscription or backup
+  ${exitCodes.outcomeUnknown}    append or push lost the connection, and it is not known whether the request took effect
   ${exitCodes.interrupted}  stopped by SIGINT (Ctrl-C); serve and dev exit with 0 after a clean stop
   ${exitCodes.terminated}  stopped by SIGTERM; serve and dev exit with 0 after a clean stop
 `;

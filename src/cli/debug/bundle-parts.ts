@@ -10,6 +10,7 @@ import { redacted, redactedJson } from "../../model/redact.ts";
 import { ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { CursorSchema, GroupSchema } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import { GetDiagnosticsResponseSchema } from "../../wire/gen/tailrace/v1/debug_pb.ts";
+import { SubscriptionSchema } from "../../wire/gen/tailrace/v1/push_pb.ts";
 import { type Stream, StreamSchema } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { overview } from "../cluster/ask-nodes.ts";
 import { statusJson, statusText } from "../cluster/printer.ts";
@@ -138,8 +139,14 @@ async function addLists(parts: Parts, server: string, streamCount: number): Prom
     const page = await client.consumers.listGroups({ pageSize, pageToken }, limit);
     return { ...page, lines: page.groups.map((group) => lineOf(GroupSchema, group)) };
   };
+  const subscriptions: Page = async (client, pageToken) => {
+    const page = await client.push.listSubscriptions({ pageSize, pageToken }, limit);
+    return { ...page, lines: page.subscriptions.map((subscription) => lineOf(SubscriptionSchema, subscription)) };
+  };
   const [listed] = await Promise.all(
-    Object.entries({ streams, cursors, groups }).map(([name, page]) => addList(parts, server, name, page)),
+    Object.entries({ streams, cursors, groups, subscriptions }).map(([name, page]) =>
+      addList(parts, server, name, page),
+    ),
   );
   if (listed !== undefined && listed < streamCount) {
     const counts = `${formatCount(streamCount - listed)} of ${formatCount(streamCount)}`;

@@ -1,0 +1,113 @@
+/**
+ * Subscriptions as text and as JSON.
+ * @module
+ */
+import type { Timestamp } from "@bufbuild/protobuf/wkt";
+import { formatDuration } from "../../base/units.ts";
+import {
+  type PushFailure,
+  PushOrder,
+  type Subscription,
+  SubscriptionState,
+} from "../../wire/gen/tailrace/v1/push_pb.ts";
+import { toPosition } from "../../wire/position.ts";
+import { isoOf } from "../common/iso-of.ts";
+import { onOneLine } from "../common/one-line.ts";
+import { columns } from "../common/table.ts";
+
+/** A table, then a line for each subscription that is paused or blocked: a reason is too long for a column. */
+export function subscriptionsTable(subscriptions: readonly Subscription[]): string {
+  const head = ["NAME", "STREAMS", "ENDPOINT", "STATE", "LAG", "NEXT ATTEMPT", "LAST ERROR"];
+  const rows = subscriptions.map(({ name, streams, origin, state, lag, nextAttempt, lastError }) => {
+    const error = lastError === undefined ? "-" : `${shortTime(lastError.time)} ${lastError.message}`;
+    return [name, streams, origin, nameIn(SubscriptionState, state), `${lag}`, shortTime(nextAttempt), error];
+  });
+  const reasons = subscriptions
+    .filter(({ reason }) => reason !== "")
+    .map(({ name, state, reason }) => onOneLine(`${name} is ${nameIn(SubscriptionState, state)}: ${reason}`));
+  return [columns([head, ...rows]), ...(reasons.length === 0 ? [] : ["", ...reasons])].join("\n");
+}
+
+export function subscriptionText(subscription: Subscription): string {
+  const { reason, lastError, from, previousSecretUntil, deliveriesMax } = subscription;
+  const deadLetters = subscription.deadLetterStreamHidden ? "(hidden)" : subscription.deadLetterStream;
+  return columns([
+    ["name", subscription.name],
+    ["streams", subscription.streams],
+    ["endpoint", subscription.origin],
+    ["state", nameIn(SubscriptionState, subscription.state)],
+    ...(reason === "" ? [] : [["reason", reason]]),
+    ["lag", `${subscription.lag}`],
+    ["retrying", `${subscription.retrying}`],
+    ["delayed", `${subscription.delayed}`],
+    ["deleted unsent", `${subscription.deleted}`],
+    ["requests in flight", `${subscription.inFlight}`],
+    ["last success", shortTime(subscription.lastSuccess)],
+    ["last error", lastError === undefined ? "-" : failureText(lastError)],
+    ["next attempt", shortTime(subscription.nextAttempt)],
+    ["from", from === undefined ? "earliest" : shortTime(from)],
+    ["batch", `${subscription.batch}`],
+    ["concurrency", `${subscription.concurrency}`],
+    ["timeout", formatDuration(subscription.timeoutMs)],
+    ["order", nameIn(PushOrder, subscription.order)],
+    ["headers", subscription.headerNames.join(", ") || "-"],
+    ["dead letters", deadLetters === "" ? "-" : `${deadLetters} after ${deliveriesMax}`],
+    ...(previousSecretUntil === undefined ? [] : [["previous secret", `until ${shortTime(previousSecretUntil)}`]]),
+    ["owner", subscription.owner],
+    ["created", shortTime(subscription.created)],
+  ]);
+}
+
+export function subscriptionJson(subscription: Subscription): object {
+  const { lastError } = subscription;
+  const iso = (time: Timestamp | undefined) => time && isoOf(time);
+  return {
+    name: subscription.name,
+    streams: subscription.streams,
+    origin: subscription.origin,
+    state: nameIn(SubscriptionState, subscription.state),
+    reason: subscription.reason || undefined,
+    lag: toPosition(subscription.lag, "lag"),
+    retrying: subscription.retrying,
+    delayed: toPosition(subscription.delayed, "delayed"),
+    deleted: toPosition(subscription.deleted, "deleted"),
+    inFlight: subscription.inFlight,
+    lastSuccess: iso(subscription.lastSuccess),
+    lastError: lastError && {
+      time: iso(lastError.time),
+      message: lastError.message,
+      status: lastError.status || undefined,
+      stream: lastError.stream,
+      offset: toPosition(lastError.offset, "offset"),
+    },
+    nextAttempt: iso(subscription.nextAttempt),
+    from: iso(subscription.from),
+    batch: subscription.batch,
+    concurrency: subscription.concurrency,
+    timeoutMs: subscription.timeoutMs,
+    order: nameIn(PushOrder, subscription.order),
+    headerNames: subscription.headerNames,
+    deadLetterStream: subscription.deadLetterStream || undefined,
+    deadLetterStreamHidden: subscription.deadLetterStreamHidden || undefined,
+    deliveriesMax: subscription.deliveriesMax,
+    previousSecretUntil: iso(subscription.previousSecretUntil),
+    owner: subscription.owner,
+    created: iso(subscription.created),
+  };
+}
+
+export function shortTime(time: Timestamp | undefined): string {
+  return time === undefined ? "-" : isoOf(time).replace(/\.\d+Z$/, "Z");
+}
+
+function failureText({ time, message, stream, offset }: PushFailure): string {
+  return `${shortTime(time)} ${message}${stream === "" ? "" : ` (${stream}, offset ${offset})`}`;
+}
+
+function nameIn(names: Readonly<Record<string, number>>, value: number): string {
+  return (
+    Object.keys(names)
+      .find((name) => names[name] === value)
+      ?.toLowerCase() ?? "unknown"
+  );
+}

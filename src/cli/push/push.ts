@@ -1,0 +1,184 @@
+/**
+ * The subcommands of `tailrace push`.
+ * @module
+ */
+import * as fs from "node:fs";
+import { Code } from "@connectrpc/connect";
+import { present } from "../../base/assert.ts";
+import { shellWord } from "../../base/shell-word.ts";
+import { type NodeClient, RequestError } from "../../client/index.ts";
+import { PushOrder, type Subscription } from "../../wire/gen/tailrace/v1/push_pb.ts";
+import { withCluster } from "../common/cluster-connection.ts";
+import { pagesOf } from "../common/connection.ts";
+import type { ClientOptions } from "../common/declare.ts";
+import { CommandError, exitCodes } from "../common/exit.ts";
+import { sentences, whatFailed } from "../common/failure.ts";
+import { notice } from "../common/notice.ts";
+import { onOneLine } from "../common/one-line.ts";
+import { printResult, printResults } from "../common/output.ts";
+import { type HeaderFlags, headersOf, type SecretFlags, secretOf, targetOf, timeOf } from "./arguments.ts";
+import { shortTime, subscriptionJson, subscriptionsTable, subscriptionText } from "./printer.ts";
+
+type PushClient = NodeClient["push"];
+
+interface SetOptions extends ClientOptions, HeaderFlags, SecretFlags {
+  readonly from?: string;
+  readonly batch?: number;
+  readonly concurrency?: number;
+  /** In milliseconds. */
+  readonly timeout?: number;
+  readonly order?: "key" | "stream";
+  readonly deadLetters?: string;
+  readonly deliveries?: number;
+}
+
+interface ReplayOptions extends ClientOptions {
+  readonly from?: string;
+  readonly deadLetters?: boolean;
+}
+
+const pageSize = 1_000;
+const orders = { key: PushOrder.KEY, stream: PushOrder.STREAM };
+
+/** Only a generated secret goes to standard output, for scripts. */
+export async function setSubscription([name = "", ...words]: readonly string[], options: SetOptions): Promise<void> {
+  const { from = "now", batch, concurrency, timeout, order, deadLetters, deliveries } = options;
+  const target = targetOf(words);
+  const headers = headersOf(options);
+  const request = {
+    name,
+    ...target,
+    secret: secretOf(options),
+    ...(headers === undefined ? {} : { headers: { headers } }),
+    // Without a time, the node uses its own clock, which the append times also come from.
+    ...(from === "now" ? {} : { from: timeOf(from, Date.now()) }),
+    ...(batch === undefined ? {} : { batch }),
+    ...(concurrency === undefined ? {} : { concurrency }),
+    ...(timeout === undefined ? {} : { timeoutMs: timeout }),
+    ...(order === undefined ? {} : { order: orders[order] }),
+    ...(deadLetters === undefined ? {} : { deadLetterStream: deadLetters }),
+    ...(deliveries === undefined ? {} : { deliveriesMax: deliveries }),
+  };
+  const lostSecret = request.secret === "" ? ` If it was created, get a secret with ${commandFor("rotate", name)}` : "";
+  const check = `It may have been set: check with ${commandFor("show", name)}.${lostSecret}`;
+  const response = await change(options, check, (push) => push.setSubscription(request));
+  const { created, secret, headersDropped } = response;
+  const subscription = subscriptionIn(response);
+  const facts = { ...subscriptionJson(subscription), isNew: created, headersDropped, secret: secret || undefined };
+  if (options.json || secret !== "") await printResult(options, facts, onOneLine(secret));
+  if (!options.json) {
+    const keep = secret === "" ? "" : " Keep its signing secret, which is shown only once.";
+    notice(`${created ? "created" : "changed"} ${name}: ${subscription.streams} to ${subscription.origin}.${keep}`);
+  }
+  if (headersDropped) notice("the stored headers were dropped, because the URL has changed. Set them with --header.");
+  if (!created && options.from !== undefined) {
+    notice(`--from has no effect on an existing subscription. Use ${commandFor("replay", name)} --from.`);
+  }
+  if (deliveries !== undefined && subscription.deadLetterStream === "" && !subscription.deadLetterStreamHidden) {
+    notice("--deliveries has no effect without --dead-letters: a record is retried until it is acknowledged.");
+  }
+  if (created && target.streams.includes("/") && fs.existsSync(target.streams)) {
+    notice(
+      `${target.streams} is also a file. If the shell has expanded a *, remove the subscription and quote the pattern.`,
+    );
+  }
+}
+
+export async function listSubscriptions(options: ClientOptions): Promise<void> {
+  const subscriptions: Subscription[] = [];
+  let isEnabled = true;
+  await withPush(options, async (push) => {
+    for await (const page of pagesOf((pageToken) => push.listSubscriptions({ pageToken, pageSize }))) {
+      subscriptions.push(...page.subscriptions);
+      isEnabled = page.enabled;
+    }
+  });
+  await printResults(options, subscriptions.map(subscriptionJson), subscriptionsTable(subscriptions));
+  if (!isEnabled) notice("push is off on this node. Start it with --push-key, or try tailrace dev --push.");
+}
+
+export async function showSubscription(name: string, options: ClientOptions): Promise<void> {
+  const subscription = subscriptionIn(await withPush(options, (push) => push.getSubscription({ name })));
+  await printResult(options, subscriptionJson(subscription), subscriptionText(subscription));
+}
+
+export async function pauseSubscription(name: string, options: ClientOptions): Promise<void> {
+  const response = await withPush(options, (push) => push.pauseSubscription({ name }));
+  await printResult(options, subscriptionJson(subscriptionIn(response)), `paused ${name}`);
+}
+
+export async function resumeSubscription(name: string, options: ClientOptions): Promise<void> {
+  const response = await withPush(options, (push) => push.resumeSubscription({ name }));
+  await printResult(options, subscriptionJson(subscriptionIn(response)), `resumed ${name}`);
+}
+
+/** Only a generated secret goes to standard output, for scripts. */
+export async function rotateSecret(name: string, options: ClientOptions & SecretFlags): Promise<void> {
+  const request = { name, secret: secretOf(options) };
+  const check = `The secret may have been replaced: check "previous secret" in ${commandFor("show", name)}. A second rotation ends the secret that the endpoint has now`;
+  const { secret, ...response } = await change(options, check, (push) => push.rotateSecret(request));
+  const subscription = subscriptionIn(response);
+  const facts = { ...subscriptionJson(subscription), secret: secret || undefined };
+  if (options.json || secret !== "") await printResult(options, facts, onOneLine(secret));
+  if (options.json) return;
+  const until = shortTime(subscription.previousSecretUntil);
+  const keep = secret === "" ? "" : " Keep the new one, which is shown only once.";
+  notice(`replaced the secret of ${name}. The previous one also signs until ${until}.${keep}`);
+}
+
+export async function replaySubscription(name: string, options: ReplayOptions): Promise<void> {
+  const { from, deadLetters = false } = options;
+  if (deadLetters === (from !== undefined)) {
+    throw new CommandError("give either --from TIME or --dead-letters.", exitCodes.usage);
+  }
+  const request = from === undefined ? { name, deadLetters } : { name, from: timeOf(from, Date.now()) };
+  const check = `The replay may have begun: check ${commandFor("show", name)} before you repeat it`;
+  const response = await change(options, check, (push) => push.replaySubscription(request));
+  const text = from === undefined ? `replaying the dead letters of ${name}` : `replaying ${name} from ${from}`;
+  await printResult(options, subscriptionJson(subscriptionIn(response)), text);
+}
+
+/** If one of the names doesn't exist, this deletes the others and then fails. */
+export async function removeSubscriptions(names: readonly string[], options: ClientOptions): Promise<void> {
+  let missing: string | undefined;
+  await withPush(options, async (push) => {
+    for (const name of names) {
+      const { deleted } = await push.deleteSubscription({ name });
+      if (deleted) await printResult(options, { name }, `deleted ${name}`);
+      else missing ??= name;
+    }
+  });
+  if (missing === undefined) return;
+  throw new CommandError(`there is no subscription "${missing}". See tailrace push ls.`, exitCodes.notFound);
+}
+
+/**
+ * Makes a call that is not safe to repeat.
+ * @param check What the user should check if the outcome is unknown.
+ */
+async function change<T>(options: ClientOptions, check: string, call: (push: PushClient) => Promise<T>): Promise<T> {
+  try {
+    return await withPush(options, call);
+  } catch (error) {
+    if (!(error instanceof RequestError) || error.nothingWritten || !error.isWorthATry) throw error;
+    throw new CommandError(sentences(whatFailed(error), check), exitCodes.outcomeUnknown);
+  }
+}
+
+async function withPush<T>({ server }: ClientOptions, call: (push: PushClient) => Promise<T>): Promise<T> {
+  try {
+    return await withCluster(server, ({ push }) => call(push));
+  } catch (error) {
+    if (!(error instanceof RequestError) || error.code !== Code.Unimplemented || error.detail === undefined)
+      throw error;
+    throw new CommandError(sentences(error.message, "A node is too old for push: upgrade all nodes of the cluster"));
+  }
+}
+
+function subscriptionIn({ subscription }: { readonly subscription?: Subscription | undefined }): Subscription {
+  return present(subscription, "the response has no subscription");
+}
+
+function commandFor(verb: string, name: string): string {
+  return `tailrace push ${verb} ${shellWord(name)}`;
+}

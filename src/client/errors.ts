@@ -3,8 +3,10 @@
  * certainly had no effect.
  * @module
  */
+
 import { Code, ConnectError } from "@connectrpc/connect";
 import { isPermanent, tlsProblem, wasNotAccepted } from "../base/http2-errors.ts";
+import { retryAfterWaitMs } from "../base/retry-after.ts";
 import { type ErrorDetail, ErrorDetailSchema, Fate, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { toPosition } from "../wire/position.ts";
 
@@ -124,8 +126,7 @@ function retryAfterMsOf(error: unknown): number {
 
 /** @param text Seconds or an HTTP date; anything else counts as 0. */
 export function readRetryAfter(text: string, nowMs: number): number {
-  const waitMs = /^\s*\d+\s*$/.test(text) ? Number(text) * 1000 : Date.parse(text) - nowMs;
-  return Number.isNaN(waitMs) ? 0 : Math.min(Math.max(waitMs, 0), retryAfterMaxMs);
+  return Math.min(retryAfterWaitMs(text, nowMs) ?? 0, retryAfterMaxMs);
 }
 
 /**

@@ -47,10 +47,22 @@ const queryTries = 2;
 const queryMaxMs = 5_000;
 
 /** All IPv4 and IPv6 addresses of a host. An IP address resolves to itself. @throws {NameNotFoundError} */
-export async function resolveHost(host: string): Promise<readonly string[]> {
+export function resolveHost(host: string): Promise<readonly string[]> {
+  return resolveWith(host, askRuntime);
+}
+
+/**
+ * `resolveHost` for names that users choose. Their name servers may be slow on purpose, so the runtime is never asked.
+ * @throws {NameNotFoundError}
+ */
+export function resolveHostWithoutRuntime(host: string): Promise<readonly string[]> {
+  return resolveWith(host, async () => []);
+}
+
+async function resolveWith(host: string, ask: NameSources["ask"]): Promise<readonly string[]> {
   if (net.isIP(withoutZone(host)) !== 0) return [host];
   const [hosts, resolvConf] = await Promise.all([readText("/etc/hosts"), readText("/etc/resolv.conf")]);
-  return await findAddresses(host, { hosts, resolvConf, query, ask: askRuntime });
+  return await findAddresses(host, { hosts, resolvConf, query, ask });
 }
 
 /** `resolveHost` as the `lookup` option of a socket. */

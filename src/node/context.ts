@@ -12,6 +12,7 @@ import { registerDefaultMetrics, registerProcessMetrics } from "../server/servic
 import { AgreedClock } from "../stream/agreed-clock.ts";
 import type { NodeTracer } from "../trace/tracer.ts";
 import type { NodeOptions } from "./options.ts";
+import { type NodePush, openPush } from "./push.ts";
 import type { DisposalStack } from "./shutdown.ts";
 import { type CheckedSettings, checkedSettings, fewThreads } from "./start-checks.ts";
 import type { NodeStatus } from "./status.ts";
@@ -27,6 +28,8 @@ export interface NodeContext extends CheckedSettings {
   readonly registry: Registry;
   /** Undefined if tracing is off. */
   readonly tracer: NodeTracer | undefined;
+  /** Undefined if the node has no push key. */
+  readonly push: NodePush | undefined;
   readonly fault: Fault;
   readonly time: AgreedClock;
 }
@@ -45,10 +48,12 @@ export async function createContext(
   if (options.lostLogLines !== undefined) registerProcessMetrics(registry, options.lostLogLines);
   const tracer = await openTracer(options, logger);
   disposal.defer("traces", (limits) => tracer?.close(limits.exportMaxMs()));
+  const push = options.push && (await openPush(options.push));
+  disposal.defer("streams", () => push?.outbound.close());
   const createOnAppend = options.createOnAppend ?? true;
   const isStandalone = options.cluster === undefined;
   const time = new AgreedClock({ clock: systemClock, isStandalone, warn: (text) => logger.warn(text) });
-  return { ...given, ...settings, dataFolder, createOnAppend, registry, tracer, time, fault: new Fault() };
+  return { ...given, ...settings, dataFolder, createOnAppend, registry, tracer, push, time, fault: new Fault() };
 }
 
 async function openTracer({ tracing, cluster }: NodeOptions, logger: Logger): Promise<NodeTracer | undefined> {

@@ -56,6 +56,8 @@ export interface NodeOptions {
   readonly nodeId?: string;
   /** Options for running in a cluster. Without them the node is standalone and has no peer port. */
   readonly cluster?: ClusterOptions;
+  /** Enables subscriptions, which push records to HTTP endpoints. */
+  readonly push?: PushOptions | undefined;
   /** Whether an append creates a stream that doesn't exist. Default: true. */
   readonly createOnAppend?: boolean;
   /** Limits on clients and their requests. */
@@ -71,6 +73,14 @@ export interface NodeOptions {
   readonly api?: Partial<Omit<ApiSettings, "drainGraceMs">>;
   /** Time limit for `close`. Open calls get most of this time to finish. Default: 25,000. */
   readonly shutdownGraceMs?: number;
+}
+
+/** The settings of push. All nodes of a cluster need the same ones. */
+export interface PushOptions {
+  /** Path of the file with the keys that seal the secrets of subscriptions: one on each line, and the first one seals. */
+  readonly keyFile: string;
+  /** Addresses and CIDR ranges that subscriptions may call besides public addresses, also by plain HTTP. */
+  readonly allow?: readonly string[] | undefined;
 }
 
 /** A running node. */

@@ -53,7 +53,12 @@ export async function openPorts(context: NodeContext, credentials: Credentials):
   const { url } = apiPort.address;
   const opening = options.listen ? `Listening at ${url}, opening` : "Opening";
   logger.info({ url, dataFolder }, `${opening} the data folder ${dataFolder}`);
-  return { ...apiPort, peers: await openPeerPort(context, credentials, apiPort) };
+  const peers = await openPeerPort(context, credentials, apiPort);
+  context.push?.protect({
+    ports: [apiPort.address.port, ...(peers ? [peers.portNumber] : [])],
+    members: () => peers?.current.joining?.membership.members() ?? [],
+  });
+  return { ...apiPort, peers };
 }
 
 /** If the cluster may have an access policy, the guard allows nothing until the stage `policy` has read it. */

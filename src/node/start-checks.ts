@@ -4,7 +4,8 @@
  */
 
 import { HintedError } from "../base/hinted-error.ts";
-import { TrustedProxies, trustedProxiesHint } from "../host/trusted-proxies.ts";
+import { ipRangesHint } from "../base/ip-address.ts";
+import { TrustedProxies } from "../host/trusted-proxies.ts";
 import { diskAdvice } from "../model/disk-advice.ts";
 import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import { defaultLimits, type Limits, limitName, limitsAtMost, optionalLimits } from "../model/limits.ts";
@@ -107,7 +108,7 @@ function openProxies(ranges: readonly string[]): TrustedProxies {
     return new TrustedProxies(ranges);
   } catch (error) {
     if (!(error instanceof RangeError)) throw error;
-    throw new StartError(`Cannot use the trusted proxies: ${error.message}`, trustedProxiesHint);
+    throw new StartError(`Cannot use the trusted proxies: ${error.message}`, ipRangesHint);
   }
 }
 

@@ -82,6 +82,12 @@ const layers: readonly Layer[] = [
     packages: ["@bufbuild/protobuf", "node:crypto"],
   },
   {
+    part: "push/outbound",
+    imports: ["model", "base"],
+    typesOf: ["push", "host"],
+    packages: ["node:crypto", "node:net", "node:tls"],
+  },
+  {
     part: "server/forward",
     imports: ["access", "stream", "replica", "wire", "model", "base"],
     typesOf: ["host"],

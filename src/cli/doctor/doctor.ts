@@ -21,6 +21,7 @@ import { checkDataFolder } from "./data-folder.ts";
 import { type Finding, problemOf } from "./finding.ts";
 import { checkPorts } from "./ports.ts";
 import { checkProcess } from "./process-limits.ts";
+import { checkPushKey } from "./push-key.ts";
 import { checkSecurity } from "./security.ts";
 import { checkSeeds } from "./seeds.ts";
 
@@ -61,6 +62,7 @@ export async function doctor(resolve: () => Promise<ResolvedSettings>, options: 
     ...folder.findings,
     ...ports.findings,
     ...security.findings,
+    ...(await checkPushKey(node)),
     ...seeds.findings,
     ...checkClock(seeds.clocks),
   ];

@@ -19,6 +19,7 @@ export type Check =
   | "ports"
   | "certificates"
   | "security"
+  | "push-key"
   | "seeds"
   | "clock";
 

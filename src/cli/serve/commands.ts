@@ -50,6 +50,7 @@ export function addDev(program: Command, ended: Ended): void {
     examples: [
       "tailrace dev",
       "tailrace dev --nodes 5 --data ./data/five",
+      "tailrace dev --push",
       "tailrace dev --port 0 -- --log-level warn",
     ],
   })
@@ -57,6 +58,7 @@ export function addDev(program: Command, ended: Ended): void {
     .option("--nodes <n>", "number of nodes", parseNodes, 3)
     .option("--port <n>", "API port of n1; each further node adds 10; 0 picks free ports", parsePort, 8400)
     .option("--data <folder>", "data folder (default: a temporary folder, removed on exit)")
+    .option("--push", "enable push, also to functions on this machine; the key is kept in the data folder")
     .action(async (serveFlags, options) => ended(await (await import("./dev.ts")).dev({ ...options, serveFlags })));
 }
 

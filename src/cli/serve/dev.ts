@@ -6,6 +6,7 @@ import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
 import { LineOutput } from "../../host/line-output.ts";
+import { systemRandom } from "../../host/random.ts";
 import { CommandError, exitCodes } from "../common/exit.ts";
 import { stopSignal } from "../common/stop-signal.ts";
 import { tailraceCommandLine } from "./banner.ts";
@@ -18,6 +19,7 @@ export interface DevOptions {
   /** API port of the first node. 0 picks free ports. */
   readonly port: number;
   readonly data?: string;
+  readonly push?: boolean;
   /** Passed to every node. */
   readonly serveFlags: readonly string[];
 }
@@ -62,11 +64,12 @@ async function runNodes(options: DevOptions, folder: string, stopRequested: Abor
   }
   const print = await createLinePrinter();
   const output = new LineOutput(1);
+  const pushFlags = options.push ? enablePush(folder) : [];
   let ready = 0;
   const runs = addresses.map(async (address) => {
     const endedCleanly = await runDevNode({
       url: address.url,
-      serveArgs: [...options.serveFlags, ...serveArgs(address, addresses, folder)],
+      serveArgs: [...pushFlags, ...options.serveFlags, ...serveArgs(address, addresses, folder)],
       pidFile: path.join(folder, `${address.name}.pid`),
       log: (line) => output.write(`${address.name} | ${print(line)}\n`),
       onReady: () => {
@@ -81,6 +84,14 @@ async function runNodes(options: DevOptions, folder: string, stopRequested: Abor
   });
   const cleanStops = await Promise.all(runs);
   return cleanStops.every((wasClean) => wasClean) ? exitCodes.ok : exitCodes.failed;
+}
+
+/** Creates the push key, unless an earlier run has. Returns the flags for the nodes. */
+function enablePush(folder: string): string[] {
+  const keyFile = path.join(folder, "push.key");
+  const key = Buffer.from(systemRandom.bytes(32)).toString("base64");
+  if (!fs.existsSync(keyFile)) fs.writeFileSync(keyFile, `${key}\n`, { mode: 0o600, flush: true });
+  return ["--push-key", keyFile, "--push-allow", "127.0.0.0/8,::1"];
 }
 
 function serveArgs({ name, port, peerPort }: NodeAddress, all: readonly NodeAddress[], folder: string): string[] {

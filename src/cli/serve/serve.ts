@@ -100,6 +100,7 @@ export function nodeOptions(
     proxyProtocolFrom: options.proxyProtocolFrom,
     ...(nodeId === undefined ? {} : { nodeId }),
     api: { console: options.console, corsOrigins, connectionsMax: options.connectionsMax },
+    push: options.pushKey === undefined ? undefined : { keyFile: options.pushKey, allow: options.pushAllow },
     tracing: tracingOf(settings),
     ...(cluster === undefined ? {} : { cluster }),
   };

@@ -15,6 +15,7 @@ export function checkCombination(resolved: ResolvedSettings): void {
     clusterOptions(values, tls);
     clientTls(values);
     tokenSettings(values);
+    checkPush(resolved);
     checkJournal(resolved);
   } catch (error) {
     if (!(error instanceof SettingsConflict)) throw error;
@@ -34,6 +35,11 @@ function checkStandalone({ values, sources }: ResolvedSettings): void {
   throw new SettingsConflict(`--${unused.name} is only for a node of a cluster: add --peer-listen HOST:PORT`, [
     unused.key,
   ]);
+}
+
+function checkPush({ values: { pushKey, pushAllow } }: ResolvedSettings): void {
+  if (pushKey !== undefined || pushAllow === undefined) return;
+  throw new SettingsConflict("--push-allow is only for a node that pushes: add --push-key FILE", ["pushAllow"]);
 }
 
 function checkJournal({ values: { journalFiles, journalFileBytes } }: ResolvedSettings): void {

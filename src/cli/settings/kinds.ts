@@ -4,7 +4,7 @@
  */
 import * as path from "node:path";
 import { InvalidArgumentError } from "commander";
-import { TrustedProxies, trustedProxiesHint } from "../../host/trusted-proxies.ts";
+import { ipRangesHint, readIpRange } from "../../base/ip-address.ts";
 import { parseCount, parseFile, parseFolder, parseName, parseSeconds, parseSize } from "../common/options.ts";
 import { parseAddress } from "./listen-address.ts";
 import { parseSeed } from "./seed.ts";
@@ -58,7 +58,7 @@ export const kinds = {
   list: { placeholder: "list", isList: true, parse: checkItem },
   seeds: { placeholder: "list", isList: true, parse: checkSeed },
   origins: { placeholder: "list", isList: true, keepsEmpty: true, parse: parseOrigin },
-  proxies: { placeholder: "list", isList: true, parse: checkProxy },
+  ranges: { placeholder: "list", isList: true, parse: checkRange },
 } as const satisfies Record<string, Kind>;
 
 export type KindName = keyof typeof kinds;
@@ -201,12 +201,12 @@ function parseOrigin(text: string): string {
   return isWeb ? url.origin : origin.toLowerCase();
 }
 
-function checkProxy(text: string): string {
+function checkRange(text: string): string {
   try {
-    new TrustedProxies([checkItem(text)]);
+    readIpRange(checkItem(text));
   } catch (error) {
     if (!(error instanceof RangeError)) throw error;
-    throw new InvalidArgumentError(`${error.message}. ${trustedProxiesHint}.`);
+    throw new InvalidArgumentError(`${error.message}. ${ipRangesHint}.`);
   }
   return text;
 }

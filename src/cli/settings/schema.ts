@@ -15,6 +15,7 @@ export const groups = {
   certificates: "Certificates (PEM files, reloaded when they change)",
   open: "For a node that is deliberately unsecured and reachable from other machines",
   tokens: "Tokens (JWT) from an identity provider, sent in the authorization header",
+  push: "Push to HTTP endpoints, off without a key",
   traces: "Traces (OpenTelemetry), off without an endpoint",
   limits: "Limits (if a request exceeds a limit, the error names it)",
 } as const;
@@ -227,14 +228,14 @@ const entries = {
   },
   trustedProxies: {
     group: "certificates",
-    kind: "proxies",
+    kind: "ranges",
     help:
       "addresses and CIDR ranges of your proxies, which terminate TLS and report the " +
       "client's address in X-Forwarded-For",
   },
   proxyProtocolFrom: {
     group: "certificates",
-    kind: "proxies",
+    kind: "ranges",
     help: "addresses and CIDR ranges of your TCP proxies, which report the client's address by the PROXY protocol",
   },
 
@@ -264,6 +265,18 @@ const entries = {
     kind: "text",
     placeholder: "name",
     help: "claim with the caller's roles, for role:NAME in the access policy",
+  },
+
+  pushKey: {
+    group: "push",
+    kind: "file",
+    help: "file with the key that seals the secrets of subscriptions, the same on all nodes; enables push",
+    docs: "file with the [key](security.md#push) that seals the secrets of subscriptions, the same on all nodes; enables push",
+  },
+  pushAllow: {
+    group: "push",
+    kind: "ranges",
+    help: "addresses and CIDR ranges that subscriptions may call besides public ones, also by plain HTTP",
   },
 
   traceEndpoint: {

@@ -22,6 +22,8 @@ export interface Listening {
   readonly options: ClusterNodeOptions;
   readonly current: CurrentStage;
   readonly port: PeerPort;
+  /** It differs from the port of `peerAddress` if the node is behind NAT. */
+  readonly portNumber: number;
   /** `HOST:PORT` at which other nodes reach this node. */
   readonly peerAddress: string;
   /**
@@ -74,7 +76,17 @@ export async function listenForPeers(options: ClusterNodeOptions): Promise<Liste
 
   const peerAddress = advertisePeer ?? advertisedAddress(peerListen.host, address.port, machineAddresses());
   logger.info({ peerAddress }, `Other nodes reach this node at ${peerAddress}`);
-  return { options, current, port, peerAddress, connect, transports, certificates, throttledLog };
+  return {
+    options,
+    current,
+    port,
+    portNumber: address.port,
+    peerAddress,
+    connect,
+    transports,
+    certificates,
+    throttledLog,
+  };
 }
 
 function servicesOf(

@@ -1,0 +1,98 @@
+/**
+ * The stage that reads the push keys, and creates the sender's HTTP client. `tailrace doctor` runs it too.
+ * @module
+ */
+import { createReadStream } from "node:fs";
+import { buffer } from "node:stream/consumers";
+import { present } from "../base/assert.ts";
+import { readHostPort } from "../base/host-port.ts";
+import { type IpRange, ipRangesHint, readIpRange } from "../base/ip-address.ts";
+import { decodeText } from "../base/text-file.ts";
+import { machineAddresses } from "../host/addresses.ts";
+import { systemClock } from "../host/clock.ts";
+import { resolveHostWithoutRuntime } from "../host/name-lookup.ts";
+import { systemRandom } from "../host/random.ts";
+import { codeOf } from "../host/system-errors.ts";
+import type { Member } from "../model/member.ts";
+import type { NodePorts } from "../push/outbound/destinations.ts";
+import { hostOf } from "../push/outbound/endpoint.ts";
+import { readPushKeys } from "../push/outbound/keys.ts";
+import { GuardedOutbound } from "../push/outbound/outbound.ts";
+import type { Outbound, PushKeys } from "../push/types.ts";
+import type { PushOptions } from "./options.ts";
+import { StartError } from "./start-checks.ts";
+
+export interface NodePush {
+  readonly keys: PushKeys;
+  readonly outbound: Outbound;
+  /** Tells the guard where the nodes listen. Until then, no URL passes it. */
+  protect(listeners: Listeners): void;
+}
+
+interface Listeners {
+  /** The ports that this node listens on. */
+  readonly ports: readonly number[];
+  readonly members: () => readonly Member[];
+}
+
+const keyFileMaxBytes = 16 << 10;
+const keyHint = 'Put one key on each line. "openssl rand -base64 32" prints a new key; all nodes need the same file';
+
+/** @throws {StartError} */
+export async function openPush({ keyFile, allow = [] }: PushOptions): Promise<NodePush> {
+  const keys = await readKeyFile(keyFile);
+  let listeners: Listeners | undefined;
+  const outbound = new GuardedOutbound({
+    clock: systemClock,
+    allowed: allowedRanges(allow),
+    resolve: resolveHostWithoutRuntime,
+    nodes: () => nodePorts(present(listeners, "the ports open before the first push")),
+  });
+  const protect = (opened: Listeners) => {
+    listeners = opened;
+  };
+  return { keys, outbound, protect };
+}
+
+async function readKeyFile(file: string): Promise<PushKeys> {
+  const bytes = await buffer(createReadStream(file, { end: keyFileMaxBytes })).catch((error: unknown) => {
+    // The path of a missing file isn't quoted if it may be the key itself.
+    const isKey = /^[\w+/-]{32,}=+$|^[\da-f]{32,}$/i.test(file);
+    throw new StartError(
+      `Cannot read the push key file ${isKey ? "" : `${file} `}(--push-key): ${codeOf(error)}`,
+      'Give the path of a file that this process may read. "openssl rand -base64 32 > push.key" creates one',
+    );
+  });
+  try {
+    if (bytes.length > keyFileMaxBytes) throw new RangeError(`it is over the limit of ${keyFileMaxBytes} bytes`);
+    return readPushKeys(decodeText(bytes), systemRandom);
+  } catch (error) {
+    if (!(error instanceof RangeError)) throw error;
+    throw new StartError(`Cannot use the push key file ${file} (--push-key): ${error.message}`, keyHint);
+  }
+}
+
+function allowedRanges(allow: readonly string[]): IpRange[] {
+  try {
+    return allow.map(readIpRange);
+  } catch (error) {
+    if (!(error instanceof RangeError)) throw error;
+    throw new StartError(`Cannot use push.allow: ${error.message}`, ipRangesHint);
+  }
+}
+
+function nodePorts(listeners: Listeners): NodePorts {
+  const hosts = machineAddresses().map(({ address }) => address);
+  const ports = [...listeners.ports];
+  for (const { peerAddress, apiUrl } of listeners.members()) {
+    const url = URL.canParse(apiUrl) ? new URL(apiUrl) : undefined;
+    // A URL without a port is that of a proxy, which may serve the users' functions too.
+    const api = url?.port ? { host: hostOf(url), port: Number(url.port) } : undefined;
+    for (const listener of [readHostPort(peerAddress), api]) {
+      if (listener === undefined) continue;
+      hosts.push(listener.host);
+      ports.push(listener.port);
+    }
+  }
+  return { hosts, ports };
+}

@@ -1,0 +1,119 @@
+/**
+ * The HTTP client of the sender. It has no code for redirects or proxies, and never lets the runtime look up a name.
+ * @module
+ */
+import { retryAfterWaitMs } from "../../base/retry-after.ts";
+import { waitAtMost } from "../../base/sleep.ts";
+import { errorMessageOf } from "../../base/thrown.ts";
+import type { Clock } from "../../host/clock.ts";
+import { invalidField } from "../../model/errors.ts";
+import type { Outbound, Post, PostOutcome } from "../types.ts";
+import { Connection, type Result } from "./connection.ts";
+import { type DestinationOptions, Destinations } from "./destinations.ts";
+import { dial } from "./dial.ts";
+import { RejectedError, readEndpoint, requestHead } from "./endpoint.ts";
+import { Pool } from "./pool.ts";
+
+/** A name that takes longer to resolve passes `check`. */
+export const checkMaxMs = 3_000;
+
+/** A POST in progress. */
+interface Call {
+  /** Whether any part of the request was written. */
+  isSent: boolean;
+  /** Ends the present step, and makes it throw or fail. */
+  cancelStep: () => void;
+  /** Continues "the timeout passed". */
+  step: string;
+  readonly end: (outcome: PostOutcome) => void;
+}
+
+export class GuardedOutbound implements Outbound {
+  readonly #clock: Clock;
+  readonly #destinations: Destinations;
+  readonly #pool = new Pool();
+  readonly #calls = new Set<Call>();
+  #isClosed = false;
+
+  constructor(options: DestinationOptions) {
+    this.#clock = options.clock;
+    this.#destinations = new Destinations(options);
+  }
+
+  async check(url: string): Promise<void> {
+    try {
+      await waitAtMost(this.#clock, this.#destinations.addressesOf(readEndpoint(url)), checkMaxMs);
+    } catch (error) {
+      if (error instanceof RejectedError) throw invalidField("url", error.message, error.todo);
+    }
+  }
+
+  post(post: Post): Promise<PostOutcome> {
+    if (this.#isClosed) return Promise.resolve({ kind: "unreachable", why: stopping });
+    return new Promise((resolve) => {
+      const timer = this.#clock.after(Math.max(post.deadlineMs - this.#clock.monotonicMs(), 0), () =>
+        abort(call, `the timeout passed ${call.step}`),
+      );
+      const call: Call = {
+        isSent: false,
+        cancelStep: () => {},
+        step: "before the host name was resolved",
+        end: (outcome) => {
+          timer.cancel();
+          this.#calls.delete(call);
+          resolve(outcome);
+        },
+      };
+      this.#calls.add(call);
+      this.#run(post, call).catch((error: unknown) => abort(call, errorMessageOf(error)));
+    });
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const call of this.#calls) abort(call, stopping);
+    this.#pool.close();
+  }
+
+  async #run({ url, headers, body, deadlineMs }: Post, call: Call): Promise<void> {
+    const endpoint = readEndpoint(url);
+    const { origin } = endpoint.url;
+    const onWrite = () => {
+      call.isSent = true;
+    };
+    const request = { head: requestHead(endpoint, headers, body.length), body, deadlineMs, onWrite };
+    const sendOn = async (connection: Connection): Promise<Result> => {
+      call.step = "without a response";
+      call.cancelStep = () => connection.close();
+      if (!this.#calls.has(call)) connection.close();
+      const result = await connection.send(request);
+      this.#pool.add(origin, connection);
+      return result;
+    };
+
+    const addresses = await this.#destinations.addressesOf(endpoint);
+    if (!this.#calls.has(call)) return;
+    const reused = this.#pool.take(origin, addresses);
+    let result = reused && (await sendOn(reused));
+    // A server may close an idle connection while a request is on its way.
+    if (result === undefined || result.kind === "closed") {
+      if (!this.#calls.has(call)) return;
+      const dialling = new AbortController();
+      call.step = "before a connection was made";
+      call.cancelStep = () => dialling.abort();
+      const dialled = await dial(endpoint, addresses, this.#clock, dialling.signal);
+      const connection: Connection = new Connection(dialled, this.#clock, () => this.#pool.remove(origin, connection));
+      result = await sendOn(connection);
+    }
+    if (result.kind !== "response") return abort(call, result.why);
+    const { status, retryAfter = "" } = result.head;
+    call.end({ kind: "response", status, retryAfterMs: retryAfterWaitMs(retryAfter, this.#clock.nowMicros() / 1000) });
+  }
+}
+
+const stopping = "the node is stopping";
+
+function abort(call: Call, why: string): void {
+  call.end({ kind: call.isSent ? "unanswered" : "unreachable", why });
+  call.cancelStep();
+}

@@ -26,6 +26,7 @@ import { logDiskFailure, logFault, logFullDisk, logStart, logUnreadable, warnOfF
 import type { TailraceNode } from "./options.ts";
 import type { GuardedStreams } from "./policy.ts";
 import type { Ports } from "./ports.ts";
+import { startPush } from "./sender.ts";
 import type { Storage } from "./storage.ts";
 
 export interface Service extends Pick<TailraceNode, "app" | "url" | "addresses" | "ready" | "failed"> {
@@ -52,6 +53,7 @@ export function startService(context: NodeContext, ports: Ports, storage: Storag
 
   const cluster = routing && serveCluster(routing);
   const view = cluster?.view ?? standaloneView(ports, folder, streams);
+  startPush(api.push, context, storage, guarded, view);
   const missingCluster = cluster ? undefined : whyNotStandalone(folder);
   if (missingCluster !== undefined) logger.error(`Appends and linearizable reads are rejected: ${missingCluster}`);
   const behind = () => (permissions.knowledge === "current" ? undefined : "the node is catching up with the catalogue");

@@ -12,6 +12,8 @@ import type { CloseOptions } from "../server/api/api.ts";
 const steps = [
   // Timers and watches that no call depends on.
   "background",
+  // While this node still leads, so that it can store the outcomes of its requests.
+  "push",
   // Before calls are rejected, so that calls that still arrive are forwarded to the new leaders.
   "leadership",
   "calls",
@@ -56,6 +58,7 @@ export class DisposalStack {
 
 /** How long each step may take, from the moment at which it asks. */
 export interface StopLimits {
+  readonly pushMaxMs: () => number;
   readonly handOverMaxMs: () => number;
   readonly calls: () => CloseOptions;
   readonly auditMaxMs: () => number;
@@ -68,7 +71,7 @@ export interface StopLimits {
  * The deadline of each shutdown step, as the fraction of the grace period that must remain after the step. The log is
  * closed after the step `left` (leaving the cluster) and before the step `exported` (exporting traces).
  */
-const remaining = { handedOver: 0.7, drained: 0.35, answered: 0.25, left: 0.15, exported: 0.05 };
+const remaining = { pushed: 0.85, handedOver: 0.7, drained: 0.35, answered: 0.25, left: 0.15, exported: 0.05 };
 /** Time limit for storing the last audit entries when the node stops. */
 const auditCloseMaxMs = 2_000;
 /** How long a node that failed to start may take to announce that it is leaving. */
@@ -82,6 +85,7 @@ export function stopLimits(graceMs: number, giveUp: () => void): StopLimits {
   const endMs = systemClock.monotonicMs() + graceMs;
   const leftMs = (share: number) => msUntil(endMs - share * graceMs);
   return {
+    pushMaxMs: () => leftMs(remaining.pushed),
     handOverMaxMs: () => leftMs(remaining.handedOver),
     calls: () => ({
       drainMaxMs: leftMs(remaining.drained),
@@ -99,6 +103,7 @@ export function stopLimits(graceMs: number, giveUp: () => void): StopLimits {
 export function failedStartLimits(): StopLimits {
   let leaveEndMs: number | undefined;
   return {
+    pushMaxMs: () => 0,
     handOverMaxMs: () => 0,
     calls: () => ({}),
     auditMaxMs: () => 0,

@@ -2,8 +2,13 @@
  * The sender's view of the world: the network, the push keys, and the ends of streams.
  * @module
  */
-
+import type { ConsumedStream } from "../consumer/group-reads.ts";
+import type { ConsumerGroups } from "../consumer/groups.ts";
+import type { Clock } from "../host/clock.ts";
 import type { StreamEnd } from "../stream/stream-ends.ts";
+import type { Stream, Streams } from "../stream/types.ts";
+import type { UseFeature } from "../wire/features.ts";
+import type { Owners } from "./owners.ts";
 
 /** HTTP requests to the endpoints of users. Every connection goes to an address that the guard has checked. */
 export interface Outbound {
@@ -53,3 +58,32 @@ export type { StreamEnd };
  * is called. Reports may repeat, or be lower than earlier ones. The latest end is always reported, whichever nodes fail.
  */
 export type WatchEnds = (patterns: readonly string[], listener: (ends: readonly StreamEnd[]) => void) => () => void;
+
+/** The dependencies of a sender, for one term of the leader of `_consumers`. */
+export interface SenderContext {
+  /** The stream `_consumers`. */
+  readonly log: Stream;
+  /** False once the node is stopping, or its term has ended. Another node may then have changed the subscriptions. */
+  readonly maySend: () => boolean;
+  readonly clusterId: string;
+  /** The groups of subscriptions. */
+  readonly groups: ConsumerGroups;
+  /** All streams of the cluster, used under the node's own identity. */
+  readonly streams: Pick<Streams<PushedStream>, "find" | "isDeleted" | "onChange">;
+  readonly watchEnds: WatchEnds;
+  readonly owners: Owners;
+  /** Undefined if the node has no push key. */
+  readonly access: { readonly keys: PushKeys; readonly outbound: Outbound } | undefined;
+  readonly useFeature: UseFeature;
+  /** Resolves unless a node is known to lack this push key. */
+  readonly checkKey: (fingerprint: string, action: string) => Promise<void>;
+  readonly clock: Clock;
+  /** The wall time, corrected by the clocks of the other voters. */
+  readonly nowMicros: () => number;
+  /** From 0 to 1. */
+  readonly random: () => number;
+  /** Reports an error of background work. Rejections and changes of leader are ignored. */
+  readonly failed: (error: unknown) => void;
+}
+
+export type PushedStream = ConsumedStream & Pick<Stream, "logStart" | "resolve" | "append">;

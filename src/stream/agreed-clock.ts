@@ -41,6 +41,8 @@ const askAgainMs = 250;
 const readingMaxAgeMs = 30_000;
 /** This node's clock counts as right within this distance of the agreed time. A larger step counts as a jump. */
 const slackMicros = 1e6;
+/** The append times that two nodes assign at the same moment differ by at most this much. */
+export const appendTimeSpreadMicros = 2 * slackMicros;
 
 export class AgreedClock {
   readonly #options: AgreedClockOptions;

@@ -102,6 +102,7 @@ const layers: readonly Layer[] = [
   {
     part: "server/service",
     imports: [
+      "push",
       "consumer",
       "server/protocol",
       "server/forward",
@@ -121,6 +122,8 @@ const layers: readonly Layer[] = [
     // Operations know neither HTTP nor Connect.
     part: "server/service/operations",
     imports: [
+      "push/outbound",
+      "push",
       "consumer",
       "server/service",
       "server/forward",
@@ -154,6 +157,7 @@ const layers: readonly Layer[] = [
   {
     part: "server/api",
     imports: [
+      "push",
       "consumer",
       "server/front",
       "server/service",

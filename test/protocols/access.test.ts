@@ -356,6 +356,8 @@ describe("each RPC needs the operation that docs/reference/access.md names, and 
       const expected = [...rpcRequirements].filter(
         ([, needs]) =>
           needs.of === "response" ||
+          // These RPCs name no existing subscription here. push-access.test.ts has their permissions.
+          needs.of === "subscription" ||
           needs.operation === undefined ||
           [needs, ...(needs.also ?? [])].every((each) => includedIn(operation).includes(each.operation)),
       );

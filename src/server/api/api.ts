@@ -21,6 +21,7 @@ import { type Address, Port, type PortOptions } from "../../http/port.ts";
 import type { Limits } from "../../model/limits.ts";
 import type { StreamSettings } from "../../model/stream-settings.ts";
 import type { Tracer } from "../../model/trace.ts";
+import { Push } from "../../push/push.ts";
 import type { FrontContext } from "../front/context.ts";
 import { createCors } from "../front/cors.ts";
 import { PageOrigins } from "../front/page-origins.ts";
@@ -32,6 +33,7 @@ import { Callers } from "../service/auth/callers.ts";
 import { ClientLimits } from "../service/auth/client-limits.ts";
 import { OpenCalls } from "../service/auth/open-calls.ts";
 import { Permissions } from "../service/auth/permissions.ts";
+import { PushOwners } from "../service/auth/push-owners.ts";
 import { TlsFailures } from "../service/auth/tls-failures.ts";
 import { CallReports } from "../service/call-reports.ts";
 import type { ApiContext, NodeState } from "../service/context.ts";
@@ -111,6 +113,7 @@ export interface Api {
   readonly pipeline: Pick<Pipeline, "call">;
   /** The cursors and consumer groups that this node serves while it leads `_consumers`. */
   readonly consumers: Pick<ApiContext, "cursors" | "groups">;
+  readonly push: Push;
   /** Opens the port; 0 picks a free one. @throws {ListenError} */
   listen(address: { host: string; port: number }): Promise<Address>;
   /** Serves a call that another node forwarded to the peer port. */
@@ -164,12 +167,20 @@ export function createApi(options: ApiOptions): Api {
       return state.kind === "serving" && state.streams.isDeleted(id);
     },
   });
+  const { agreedMicros = () => clock.nowMicros() } = options;
+  const push = new Push({
+    consumers,
+    groups: new ConsumerGroups(consumers, clock, "push"),
+    owners: new PushOwners(permissions, openCalls, callers),
+    clock,
+    nowMicros: agreedMicros,
+  });
   const api: ApiContext = {
     state: options.state,
     limits,
     newStreamSettings: options.newStreamSettings,
     clock,
-    agreedMicros: options.agreedMicros ?? (() => clock.nowMicros()),
+    agreedMicros,
     metrics,
     appendTimes: new AppendTimes(clock),
     debug: options.debug,
@@ -180,6 +191,7 @@ export function createApi(options: ApiOptions): Api {
     cursors: new Cursors(consumers, clock),
     groups: new ConsumerGroups(consumers, clock),
     receivers: new Receivers(),
+    push,
     feeds: new Feeds(clock),
     history: new History(clock),
     allocated: options.allocated,
@@ -235,6 +247,7 @@ export function createApi(options: ApiOptions): Api {
     app: app.hono,
     pipeline,
     consumers: { cursors: api.cursors, groups: api.groups },
+    push,
     async listen({ host, port: number }) {
       const address = await port.listen(host, number);
       origins.listening(address.addresses, address.port);

@@ -17,6 +17,7 @@ import type { Call } from "./call/call.ts";
 import { type ApiContext, openCluster } from "./context.ts";
 import type { Needs, Operation } from "./operation.ts";
 import { withStream } from "./stream-by-name.ts";
+import { runOnSubscription, type SubscriptionRequest } from "./subscription-run.ts";
 
 /** The declarations of an operation, without the types that tie them to its messages. */
 type Declared = Operation<unknown, unknown> & { readonly method?: DescMethod };
@@ -39,6 +40,11 @@ function runDeclared(api: ApiContext, operation: Declared, input: unknown, call:
       return runOnStreams(api, operation, needs, input, call);
     case "response":
       return runFiltered(api, operation, needs, input, call);
+    case "subscription": {
+      assert(operation.at === "sender", "only the sender knows the streams of a subscription");
+      const method = present(operation.method, "only an RPC can be forwarded");
+      return runOnSubscription(api, { ...operation, method }, needs, input as SubscriptionRequest, call);
+    }
     case "cluster":
       if (operation.isStream) {
         return api.openCalls.follow(call, needs.operation).then(() => runHere(api, operation, input, call));
@@ -149,6 +155,7 @@ function runGated(api: ApiContext, operation: Declared, name: string, request: u
 
 function runRouted(api: ApiContext, operation: Declared, name: string, request: unknown, call: Call): unknown {
   if (operation.at === undefined) return operation.run(api, request, call);
+  assert(operation.at === "leader", "only an operation on a subscription runs at the sender");
   const { verb, repeats, confirms } = operation;
   const message = request as Message & { readonly streamId?: bigint };
   const streamId = optionalPosition(message.streamId, "stream_id");

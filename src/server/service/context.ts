@@ -6,6 +6,7 @@ import type { EventLoopTurns } from "../../http/event-loop-turns.ts";
 import { TailraceError } from "../../model/errors.ts";
 import type { Limits } from "../../model/limits.ts";
 import type { StreamSettings } from "../../model/stream-settings.ts";
+import type { Push } from "../../push/push.ts";
 import type { Streams } from "../../stream/types.ts";
 import type { ClusterView } from "../forward/cluster-view.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
@@ -60,6 +61,7 @@ export interface ApiContext {
   readonly groups: ConsumerGroups;
   /** The workers of consumer groups that are waiting for records. */
   readonly receivers: Receivers;
+  readonly push: Push;
   readonly feeds: Feeds;
   readonly history: History;
   readonly responseMemory: ResponseMemory;

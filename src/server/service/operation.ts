@@ -15,6 +15,7 @@ import type { Call } from "./call/call.ts";
 import type { CallerNeeds, Endpoint } from "./call/endpoint.ts";
 import { permissionOf } from "./call/endpoint.ts";
 import type { ApiContext } from "./context.ts";
+import type { RunsAtSender, SubscriptionNeeds } from "./subscription-run.ts";
 
 export type Operation<I, O> = Endpoint & Definition<I, O>;
 
@@ -24,6 +25,7 @@ export type RpcOperation<I = never, O = unknown> = Operation<I, O> & { readonly 
 export type Definition<I, O> = { readonly needs: Needs<I, O>; readonly rest?: RestRoute<I> } & (
   | RunsHere<I, O>
   | RunsAtLeader<I, O>
+  | RunsAtSender<I, O>
 );
 
 /** Runs on the node that was called. A streaming operation returns an async iterable. */
@@ -70,6 +72,7 @@ export type Needs<I, O> =
     }
   /** Any caller is served, and the response's list omits the streams on which the caller lacks the permission. */
   | { readonly of: "response"; readonly operation: StreamOperation; readonly field: TextField<Item<O>> }
+  | SubscriptionNeeds
   | CallerNeeds;
 
 /** The request or response of a unary call, or each of those of a streaming call. */

@@ -11,6 +11,7 @@ import { ClusterService } from "../../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { ConsumerService } from "../../../wire/gen/tailrace/v1/consumer_pb.ts";
 import { DebugService } from "../../../wire/gen/tailrace/v1/debug_pb.ts";
 import { LogService } from "../../../wire/gen/tailrace/v1/log_pb.ts";
+import { PushService } from "../../../wire/gen/tailrace/v1/push_pb.ts";
 import { StreamService } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 
 /** The services of tailrace.v1. */
@@ -18,6 +19,7 @@ export const apiServices: readonly DescService[] = [
   LogService,
   StreamService,
   ConsumerService,
+  PushService,
   ClusterService,
   AccessService,
   DebugService,

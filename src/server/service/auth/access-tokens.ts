@@ -10,6 +10,7 @@ import type { Caller } from "../../../access/caller.ts";
 import { operations } from "../../../access/operations.ts";
 import type { Subject } from "../../../access/subject.ts";
 import { TokenError } from "../../../access/token-error.ts";
+import { waitAtMost } from "../../../base/sleep.ts";
 import type { Clock, Timer } from "../../../host/clock.ts";
 import { TailraceError } from "../../../model/errors.ts";
 import type { StoredToken, StoredTokens } from "../../../wire/catalogue.ts";
@@ -103,6 +104,12 @@ export class AccessTokens {
       why: "the access token was revoked",
       todo: "Ask the token's creator for a new one",
     });
+  }
+
+  /** Whether the catalogue, with its tokens and its policy, is recent enough to decide with. Never rejects. */
+  async isCurrent(): Promise<boolean> {
+    if (this.#isCutOff) await waitAtMost(this.#clock, this.#caughtUp(), checkMaxWaitMs).catch(() => {});
+    return !this.#isCutOff;
   }
 
   get #cluster(): ClusterTokens | undefined {

@@ -4,7 +4,9 @@ import type { Operation } from "../../../access/operations.ts";
 export interface Endpoint {
   /** The name in metrics, spans and the audit log. Users can't choose it. */
   readonly name: string;
-  readonly needs: { readonly of: "cluster" | "request" | "response"; readonly operation: Operation } | CallerNeeds;
+  readonly needs:
+    | { readonly of: "cluster" | "request" | "response" | "subscription"; readonly operation: Operation }
+    | CallerNeeds;
   /** Whether a call lasts for as long as its client wants. Its duration then says nothing about the node. */
   readonly isStream?: boolean;
   /** Whether every call is audited. Calls of other endpoints are audited only if they are denied. */

@@ -5,9 +5,10 @@ import { consumerService, leaseService } from "./consumer-service.ts";
 import { debugService } from "./debug.ts";
 import { forkService } from "./fork-steps.ts";
 import { logService } from "./log-service.ts";
+import { pushService } from "./push.ts";
 import { streamService } from "./streams.ts";
 
-const services = [logService, streamService, consumerService, clusterService, debugService, accessService];
+const services = [logService, streamService, consumerService, pushService, clusterService, debugService, accessService];
 
 /** The operations that clients can call. docs/reference/access.md has the table of their permissions. */
 export const clientOperations: readonly RpcOperation[] = services.flatMap((service) => Object.values(service));

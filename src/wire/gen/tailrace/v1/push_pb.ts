@@ -360,7 +360,7 @@ export type SetSubscriptionRequest = Message<"tailrace.v1.SetSubscriptionRequest
   timeoutMs?: number | undefined;
 
   /**
-   * Which records wait for each other.
+   * Which records wait for each other. It can't be changed.
    *
    * @generated from field: tailrace.v1.PushOrder order = 8;
    */

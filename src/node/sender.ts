@@ -1,0 +1,40 @@
+/**
+ * Connects push to the node's streams and cluster.
+ * @module
+ */
+import { randomFraction } from "../host/random.ts";
+import { TailraceError } from "../model/errors.ts";
+import type { Push } from "../push/push.ts";
+import { isLeadershipError } from "../replica/replica-errors.ts";
+import type { ClusterView } from "../server/forward/cluster-view.ts";
+import { itself } from "../server/forward/peers.ts";
+import type { NodeContext } from "./context.ts";
+import type { GuardedStreams } from "./policy.ts";
+import type { Storage } from "./storage.ts";
+import { watchEndsOf } from "./stream-ends.ts";
+
+export function startPush(
+  push: Push,
+  context: NodeContext,
+  storage: Storage,
+  guarded: GuardedStreams,
+  view: ClusterView,
+): void {
+  const { streams, routing } = guarded;
+  push.start({
+    local: streams,
+    streams: routing?.routed ?? streams,
+    clusterId: Buffer.from(streams.clusterId).toString("hex"),
+    access: context.push,
+    watchEnds: watchEndsOf(context, guarded, storage),
+    useFeature: (feature, action) => view.useFeature(feature, action, itself),
+    checkKey: async (fingerprint, action) => await view.features?.checkPushKey(fingerprint, action),
+    random: randomFraction,
+    failed(error) {
+      if (error instanceof TailraceError || isLeadershipError(error)) return;
+      context.logger.error({ err: error }, "Cannot push records. The node tries again");
+    },
+  });
+  context.disposal.defer("push", (limits) => push.drain(limits.pushMaxMs()));
+  context.disposal.defer("audit", () => push.stop());
+}

@@ -1,0 +1,64 @@
+import type { Selection } from "../consumer/leases.ts";
+import type { OpenRecord, StoredConsumerGroup } from "../wire/consumer-group.ts";
+
+/** Limit on the stored bytes of a request's records. A larger record is sent alone. */
+const batchMaxBytes = 1 << 20;
+/** After this many failures a record is sent alone, so that one bad record doesn't take its batch with it. */
+const sharedFailuresMax = 2;
+
+export interface BatchRules {
+  /** How many requests the lease may fill. */
+  readonly requests: number;
+  readonly batchMaxRecords: number;
+  /** Limit on all requests together. A larger first record is sent alone. */
+  readonly maxBytes: number;
+  /** If true, the lease is one run of consecutive records, and waits for all earlier leases and delays. */
+  readonly isInOrder: boolean;
+  /** Records below this offset are passed over. */
+  readonly startOffset: number;
+}
+
+/** Selects the records of a lease, and divides them into requests. */
+export class Batches implements Selection {
+  /** The offsets of each request, in ascending order. */
+  readonly offsets: number[][] = [];
+  readonly #rules: BatchRules;
+  /** The batch that takes further records. */
+  #last: { readonly offsets: number[]; bytes: number } | undefined;
+  #bytes = 0;
+  #isClosed: boolean;
+
+  constructor(rules: BatchRules, group: StoredConsumerGroup) {
+    this.#rules = rules;
+    this.#isClosed = rules.isInOrder && busyUntilMs(group) > group.written.ms;
+  }
+
+  fits(record: OpenRecord): boolean {
+    const { requests, maxBytes, isInOrder, startOffset } = this.#rules;
+    const hasRequest = this.#joinsLast(record) || this.offsets.length < (isInOrder ? Math.min(requests, 1) : requests);
+    const hasRoom = hasRequest && (this.offsets.length === 0 || this.#bytes + record.bytes <= maxBytes);
+    if (!isInOrder) return hasRoom && record.offset >= startOffset;
+    this.#isClosed ||= !hasRoom;
+    return !this.#isClosed;
+  }
+
+  add(record: OpenRecord): void {
+    const batch = (this.#joinsLast(record) ? this.#last : undefined) ?? { offsets: [], bytes: 0 };
+    if (batch.offsets.length === 0) this.offsets.push(batch.offsets);
+    batch.offsets.push(record.offset);
+    batch.bytes += record.bytes;
+    this.#bytes += record.bytes;
+    if (record.deliveries < sharedFailuresMax) this.#last = batch;
+  }
+
+  #joinsLast({ deliveries, bytes }: OpenRecord): boolean {
+    const last = this.#last;
+    if (last === undefined || deliveries >= sharedFailuresMax) return false;
+    return last.offsets.length < this.#rules.batchMaxRecords && last.bytes + bytes <= batchMaxBytes;
+  }
+}
+
+/** When the last lease or delay of the group ends. */
+export function busyUntilMs({ open }: StoredConsumerGroup): number {
+  return open.reduce((latest, { dueMs }) => Math.max(latest, dueMs), Number.NEGATIVE_INFINITY);
+}

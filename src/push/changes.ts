@@ -1,0 +1,158 @@
+/**
+ * The changes that callers make to a subscription, as pure functions.
+ * @module
+ */
+import { timingSafeEqual } from "node:crypto";
+import { invalidField, TailraceError } from "../model/errors.ts";
+import type { TokenCreator } from "../wire/catalogue.ts";
+import { type Endpoint, openEndpoint, sealEndpoint } from "./endpoint.ts";
+import type { Subscription } from "./subscriptions.ts";
+import type { PushKeys } from "./types.ts";
+
+/** How long the previous secret signs after a rotation. */
+const rotationMicros = 24 * 60 * 60 * 1e6;
+const noSecret = new Uint8Array();
+
+/** Absent fields keep their value. */
+export interface SubscriptionSettings {
+  readonly name: string;
+  readonly streams: string | undefined;
+  readonly url: string | undefined;
+  readonly headers: Endpoint["headers"] | undefined;
+  readonly secret: Uint8Array | undefined;
+  readonly fromMicros: number | undefined;
+  readonly batch: number | undefined;
+  readonly concurrency: number | undefined;
+  readonly timeoutMs: number | undefined;
+  readonly ordersStream: boolean | undefined;
+  readonly deadLetterStream: string | undefined;
+  readonly deliveriesMax: number | undefined;
+}
+
+export interface ChangeContext {
+  readonly keys: PushKeys;
+  readonly clusterId: string;
+  readonly nowMicros: number;
+  /** The secret to use if one is needed, and the caller has given none. */
+  readonly freshSecret: Uint8Array;
+}
+
+export interface SetResult {
+  readonly subscription: Subscription;
+  readonly isCreated: boolean;
+  readonly usesFreshSecret: boolean;
+  readonly areHeadersDropped: boolean;
+}
+
+/** Creates or changes a subscription. @throws {TailraceError} */
+export function withSettings(
+  known: Subscription | undefined,
+  given: SubscriptionSettings,
+  owner: TokenCreator,
+  context: ChangeContext,
+): SetResult {
+  const base = known ?? blankSubscription(given, context);
+  if ((given.streams ?? base.streams) !== base.streams) throw immutable("streams", base, `delivers "${base.streams}"`);
+  if ((given.ordersStream ?? base.ordersStream) !== base.ordersStream) {
+    throw immutable("order", base, `orders by ${base.ordersStream ? "stream" : "key"}`);
+  }
+  // After the loss of a push key, a URL replaces the whole endpoint, and the subscription keeps its position.
+  const before = known && openEndpoint(context.keys, known);
+  const url = given.url ?? before?.url;
+  if (url === undefined) throw known === undefined ? missing("url", given) : keyLost(known);
+  if (before !== undefined && given.secret !== undefined && !isSame(given.secret, before.secret)) {
+    const hint = `Leave it out, or replace the secret with: tailrace push rotate ${given.name}`;
+    throw invalidField("secret", `subscription "${given.name}" exists, and has another secret`, hint);
+  }
+  // The headers may be credentials for the old URL, and the caller may not know them.
+  const keptHeaders = before?.url === url ? before.headers : [];
+  const endpoint = {
+    url,
+    headers: given.headers ?? keptHeaders,
+    secret: before?.secret ?? given.secret ?? context.freshSecret,
+    previousSecret: before?.previousSecret ?? noSecret,
+  };
+  const deadLetterStream = given.deadLetterStream ?? base.deadLetterStream;
+  return {
+    subscription: {
+      ...base,
+      ...sealEndpoint(context.keys, base, endpoint),
+      owner,
+      previousSecretUntilMicros: before === undefined ? 0 : base.previousSecretUntilMicros,
+      batch: given.batch ?? base.batch,
+      concurrency: given.concurrency ?? base.concurrency,
+      timeoutMs: given.timeoutMs ?? base.timeoutMs,
+      deadLetterStream,
+      deliveriesMax: given.deliveriesMax ?? base.deliveriesMax,
+      replayed: deadLetterStream === base.deadLetterStream ? base.replayed : undefined,
+    },
+    isCreated: known === undefined,
+    usesFreshSecret: endpoint.secret === context.freshSecret,
+    areHeadersDropped: given.headers === undefined && keptHeaders.length < base.headerNames.length,
+  };
+}
+
+/** @throws {TailraceError} The node lacks the key. */
+export function withSecret(known: Subscription, secret: Uint8Array, { keys, nowMicros }: ChangeContext): Subscription {
+  const before = openEndpoint(keys, known);
+  if (before === undefined) throw keyLost(known);
+  // A repeated request must not displace the secret that the receiver may still use.
+  if (isSame(secret, before.secret)) return known;
+  const sealed = sealEndpoint(keys, known, { ...before, secret, previousSecret: before.secret });
+  return { ...known, ...sealed, previousSecretUntilMicros: nowMicros + rotationMicros };
+}
+
+/** Seals the endpoint with the first key, so that the operator can remove the others. */
+export function resealed(known: Subscription, keys: PushKeys): Subscription {
+  const endpoint = keys.isCurrent(known.sealed) ? undefined : openEndpoint(keys, known);
+  return endpoint === undefined ? known : { ...known, ...sealEndpoint(keys, known, endpoint) };
+}
+
+/** A subscription with the default settings, and without an endpoint or owner. */
+function blankSubscription(given: SubscriptionSettings, { clusterId, nowMicros }: ChangeContext): Subscription {
+  if (given.streams === undefined) throw missing("streams", given);
+  return {
+    name: given.name,
+    id: nowMicros,
+    generation: 0,
+    clusterId,
+    streams: given.streams,
+    fromMicros: given.fromMicros ?? nowMicros,
+    owner: { name: "", roles: [], isAdministrator: false },
+    sealed: noSecret,
+    origin: "",
+    headerNames: [],
+    previousSecretUntilMicros: 0,
+    batch: 1,
+    concurrency: 16,
+    timeoutMs: 30_000,
+    ordersStream: given.ordersStream ?? false,
+    deadLetterStream: "",
+    deliveriesMax: 30,
+    pauseReason: "",
+    replayed: undefined,
+    deleted: 0,
+    lastError: undefined,
+  };
+}
+
+function isSame(one: Uint8Array, other: Uint8Array): boolean {
+  return one.length === other.length && timingSafeEqual(one, other);
+}
+
+function missing(field: string, { name }: SubscriptionSettings): TailraceError {
+  const why = `it is missing, and there is no subscription "${name}" to change`;
+  return invalidField(field, why, "Give the streams and the URL to create it");
+}
+
+function immutable(field: string, { name }: Subscription, fact: string): TailraceError {
+  const why = `subscription "${name}" ${fact}, which can't be changed`;
+  return invalidField(field, why, "Create a subscription with another name, or delete this one first");
+}
+
+export const keyLostHint = "Add the old key to the file of --push-key, or set the subscription again with its URL";
+
+function keyLost({ name }: Subscription): TailraceError {
+  const why = "its secrets were sealed with a push key that the sending node doesn't have";
+  return new TailraceError("cluster_refused", { what: `Cannot change subscription "${name}"`, why, todo: keyLostHint });
+}

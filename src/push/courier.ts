@@ -1,0 +1,123 @@
+/**
+ * Carries out the deliveries of one subscription: sends a request, or moves dead records. It remembers how the endpoint
+ * has responded.
+ * @module
+ */
+import { create } from "@bufbuild/protobuf";
+import { errorMessageOf } from "../base/thrown.ts";
+import { appendDead } from "../consumer/dead-letters.ts";
+import { type PushFailure, PushFailureSchema } from "../wire/gen/tailrace/v1/push_pb.ts";
+import { fromPosition } from "../wire/position.ts";
+import { fromMicros } from "../wire/timestamp.ts";
+import type { Endpoint } from "./endpoint.ts";
+import type { Delivery, GroupWorker } from "./group-worker.ts";
+import { pushRequest } from "./request.ts";
+import { backoffMs, type Outage, outageAfter, type Verdict, verdictOf } from "./retries.ts";
+import type { Subscription } from "./subscriptions.ts";
+import type { Outbound, PostOutcome, SenderContext } from "./types.ts";
+
+/** A request ends this long before its lease, so that it can't overlap with the next delivery of its records. */
+const leaseGuardMs = 1_000;
+
+/** Totals since this node began to send. */
+export interface Counters {
+  readonly requests: Record<Verdict, number>;
+  delivered: number;
+  deadLetters: number;
+}
+
+export interface Route {
+  readonly subscription: Subscription;
+  readonly endpoint: Endpoint;
+  readonly outbound: Outbound;
+}
+
+export class Courier {
+  readonly counters: Counters = {
+    requests: { delivered: 0, failed: 0, outage: 0, gone: 0 },
+    delivered: 0,
+    deadLetters: 0,
+  };
+  outage: Outage | undefined;
+  /** The endpoint has answered 410, and the subscription is not paused yet. */
+  isGone = false;
+  lastError: PushFailure | undefined;
+  lastSuccessMicros: number | undefined;
+  /** Why the last move to the dead-letter stream has failed. Undefined if it has succeeded. */
+  moveFailure: string | undefined;
+  readonly #context: SenderContext;
+
+  constructor(context: SenderContext) {
+    this.#context = context;
+  }
+
+  /** Forgets all failures that hold deliveries back. */
+  reset(): void {
+    this.outage = undefined;
+    this.isGone = false;
+    this.moveFailure = undefined;
+  }
+
+  /** Sends one request, and gives its outcome to the worker. */
+  async send(route: Route, worker: GroupWorker, delivery: Delivery, isProbe: boolean): Promise<void> {
+    const { clock, random, nowMicros } = this.#context;
+    const { subscription, endpoint, outbound } = route;
+    const { records, leaseEndMs } = delivery;
+    const deadlineMs = Math.min(clock.monotonicMs() + subscription.timeoutMs, leaseEndMs - leaseGuardMs);
+    if (deadlineMs <= clock.monotonicMs()) {
+      worker.settle(delivery, { kind: "undone" });
+      return;
+    }
+    const isRotating = nowMicros() < subscription.previousSecretUntilMicros;
+    const secrets = isRotating ? [endpoint.secret, endpoint.previousSecret] : [endpoint.secret];
+    const stream = { name: worker.name.stream, id: worker.name.streamId };
+    const { headers, body } = pushRequest({ subscription, stream, records, secrets, nowMicros: nowMicros() });
+    for (const { name, value } of endpoint.headers) headers[name.toLowerCase()] = value;
+    const outcome = await outbound.post({ url: endpoint.url, headers, body, deadlineMs });
+
+    const verdict = verdictOf(outcome);
+    this.counters.requests[verdict]++;
+    this.outage = outageAfter(this.outage, { outcome, isProbe }, clock.monotonicMs(), random());
+    this.isGone ||= verdict === "gone";
+    if (verdict === "delivered") {
+      this.counters.delivered += records.length;
+      this.lastSuccessMicros = nowMicros();
+      worker.settle(delivery, { kind: "done" });
+      return;
+    }
+    this.#failed(worker, delivery, describe(outcome), outcome.kind === "response" ? outcome.status : 0);
+    const failures = Math.max(...records.map(({ deliveries }) => deliveries));
+    const delayMs = backoffMs(failures, outcome, random());
+    worker.settle(delivery, verdict === "failed" ? { kind: "failed", delayMs } : { kind: "undone" });
+  }
+
+  /** A record that can't be moved stays leased, and is moved after that lease. It may then be stored twice. */
+  async move({ name, deadLetterStream }: Subscription, worker: GroupWorker, delivery: Delivery): Promise<void> {
+    try {
+      const to = await this.#context.streams.find(deadLetterStream);
+      for (const record of delivery.records) {
+        const { offset, deliveries, stored } = record;
+        // A replayed dead letter already names its origin.
+        const origin = worker.isReplay ? {} : { stream: worker.name.stream, offset, subscription: name, deliveries };
+        await appendDead(to, stored, origin);
+        this.counters.deadLetters++;
+        worker.settle({ ...delivery, records: [record] }, { kind: "done" });
+      }
+      this.moveFailure = undefined;
+    } catch (error) {
+      this.moveFailure = errorMessageOf(error);
+    }
+  }
+
+  #failed({ name }: GroupWorker, { records }: Delivery, message: string, status: number): void {
+    const time = fromMicros(this.#context.nowMicros());
+    const offset = fromPosition(records[0]?.offset ?? 0);
+    this.lastError = create(PushFailureSchema, { time, message, status, stream: name.stream, offset });
+  }
+}
+
+function describe(outcome: PostOutcome): string {
+  if (outcome.kind !== "response") return outcome.why;
+  const isRedirect = outcome.status >= 300 && outcome.status < 400;
+  return `the endpoint answered ${outcome.status}${isRedirect ? ", and redirects are not followed" : ""}`;
+}

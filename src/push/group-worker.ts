@@ -1,0 +1,408 @@
+/**
+ * The node as the worker of one group: one subscription's progress in one stream. It works in rounds, one at a time. A
+ * round stores the outcomes of finished deliveries and leases the next records, usually in the same commit.
+ * @module
+ */
+import { errorMessageOf } from "../base/thrown.ts";
+import { groupOpenMax, hasFailed, rescanOffset } from "../consumer/backlogs.ts";
+import { readLeased, readWindow, type StoredRecord, type Window } from "../consumer/group-reads.ts";
+import type { ConsumerGroupName, Granted } from "../consumer/groups.ts";
+import { TailraceError } from "../model/errors.ts";
+import type { StoredConsumerGroup } from "../wire/consumer-group.ts";
+import { Batches, busyUntilMs } from "./batches.ts";
+import type { Scheduled } from "./schedule.ts";
+import type { Subscription } from "./subscriptions.ts";
+import type { PushedStream, SenderContext } from "./types.ts";
+
+/** A lease outlasts the timeout of its requests by this much, so that their outcomes can be stored. */
+const leaseMarginMs = 5_000;
+/** A window has more records than the round can send, because those of busy keys are passed over. */
+const windowSpareRecords = 16;
+/**
+ * The delay after a round that has failed, or has found no room for its records. It doubles up to `roundRetryMaxMs`.
+ * Room can appear without an event: a full group skips the keys whose requests take long.
+ */
+const roundRetryMinMs = 1_000;
+const roundRetryMaxMs = 30_000;
+/** A stream shows in the status once this many rounds have failed in a row. Elections cause fewer. */
+const reportedFailures = 3;
+const never = Number.POSITIVE_INFINITY;
+
+/** The records of one request, or those to move to the dead-letter stream. */
+export interface Delivery {
+  readonly leaseId: number;
+  /** When the lease ends, on this node's monotonic clock. */
+  readonly leaseEndMs: number;
+  readonly records: readonly { readonly offset: number; readonly deliveries: number; readonly stored: StoredRecord }[];
+  readonly isDead: boolean;
+}
+
+/** What becomes of leased records. `undone` doesn't count as a delivery. */
+export type Settlement = { readonly kind: "done" | "undone" } | { readonly kind: "failed"; readonly delayMs: number };
+
+/** The limits of one lease. */
+export interface Allowance {
+  readonly requests: number;
+  /** Limit on the group's open records. */
+  readonly openMax: number;
+}
+
+export interface Round {
+  readonly subscription: Subscription;
+  /** How many records the round may get to send. With 0, it only stores outcomes and learns the group's state. */
+  readonly wantedRecords: number;
+  /** Limit on the stored bytes that the round reads, and on those that it leases. */
+  readonly maxBytes: number;
+  readonly isProbe: boolean;
+  /** Called once the records are read, so that a slow stream holds up no other. */
+  readonly allow: (newRecords: number) => Allowance;
+  /** Precedes the read. @throws {TailraceError} The owner may not have the records delivered. */
+  readonly authorize: () => Promise<void>;
+}
+
+interface Outcome {
+  readonly leaseId: number;
+  readonly offsets: number[];
+  readonly settlement: Settlement;
+}
+
+/** The parts of a group that the sender keeps in memory. */
+export interface Progress
+  extends Pick<StoredConsumerGroup, "nextOffset" | "delayed" | "isDelayedMaxReached" | "deleted"> {
+  /** Where the group needs to read next. */
+  readonly windowOffset: number;
+  readonly open: number;
+  readonly skipped: number;
+  readonly retrying: number;
+}
+
+export class GroupWorker implements Scheduled {
+  readonly name: ConsumerGroupName;
+  /** Whether the stream is the subscription's dead-letter stream. */
+  readonly isReplay: boolean;
+  /** The highest log start that a read has reported. */
+  logStart = 0;
+  /** Undefined until the group exists. */
+  progress: Progress | undefined;
+  /** When the next failed record is sent again. */
+  retryAtMs = never;
+  isInRound = false;
+  readonly #context: SenderContext;
+  /** The records below this offset are to be delivered. */
+  #endOffset = 0;
+  /** When the next open or delayed record can be leased. */
+  #dueAtMs = never;
+  /** With order by stream, only an outcome allows a lease before this time. */
+  #busyUntilMs = 0;
+  /** The last rounds have failed, or have not moved although there are records. */
+  #setback: { readonly count: number; readonly untilMs: number; readonly error?: unknown } | undefined;
+  #settings: Pick<StoredConsumerGroup, "deadLetterStream" | "deliveriesMax"> | undefined;
+  #outcomes: Outcome[] | undefined;
+  #endsDelays = false;
+  /** The due times are unknown, because another sender or a failed round has left the group. */
+  #isStale = true;
+  /** Probes take turns, so that a record that always causes a 503 doesn't stop the others. */
+  #probeOffset = 0;
+  /** The last round has used up its window, and leased less than half of it. */
+  #wasPassedOver = false;
+  #isStopped = false;
+
+  /** @param group The stored state, if the group exists. */
+  constructor(context: SenderContext, name: ConsumerGroupName, isReplay: boolean, group?: StoredConsumerGroup) {
+    this.#context = context;
+    this.name = name;
+    this.isReplay = isReplay;
+    if (group === undefined) return;
+    this.#learn(group);
+    this.#isStale = group.open.length + group.delayed > 0;
+  }
+
+  get streamId(): number {
+    return this.name.streamId;
+  }
+
+  get hasOpenRecords(): boolean {
+    return (this.progress?.open ?? 0) > 0;
+  }
+
+  get leaseAtMs(): number {
+    const setback = this.#setback;
+    if (setback?.error !== undefined) return setback.untilMs;
+    // An outcome may free the next record of a key.
+    if (this.#outcomes !== undefined) return 0;
+    const newAtMs = (this.progress?.windowOffset ?? 0) < this.#endOffset ? (setback?.untilMs ?? 0) : never;
+    return Math.max(Math.min(newAtMs, this.#dueAtMs), this.#busyUntilMs);
+  }
+
+  get storeAtMs(): number {
+    if (this.#outcomes !== undefined || this.#endsDelays) return 0;
+    return this.#isStale ? (this.#setback?.untilMs ?? 0) : never;
+  }
+
+  /** Why the stream can't be served, if that is worth reporting. */
+  get failure(): string | undefined {
+    const { error, count = 0 } = this.#setback ?? {};
+    const isDenied = error instanceof TailraceError && error.reason === "denied";
+    return isDenied || (error !== undefined && count >= reportedFailures) ? errorMessageOf(error) : undefined;
+  }
+
+  /** The unacknowledged records, without the delayed ones. */
+  get lag(): number {
+    if (this.progress === undefined) return 0;
+    const { nextOffset, open, skipped } = this.progress;
+    return open + skipped + Math.max(this.#endOffset - Math.max(nextOffset, this.logStart), 0);
+  }
+
+  /** Notes that the stream has records below `endOffset`. */
+  extend(endOffset: number): void {
+    if (endOffset <= this.#endOffset) return;
+    this.#endOffset = endOffset;
+    if (this.#setback?.error === undefined) this.#setback = undefined;
+  }
+
+  /** Notes an outcome for the next round. */
+  settle(
+    { leaseId, records }: Pick<Delivery, "leaseId"> & { records: readonly { offset: number }[] },
+    settlement: Settlement,
+  ): void {
+    this.#outcomes ??= [];
+    const offsets = records.map(({ offset }) => offset);
+    const canJoin = (other: Outcome) => other.leaseId === leaseId && other.settlement.kind === settlement.kind;
+    const same = settlement.kind === "failed" ? undefined : this.#outcomes.find(canJoin);
+    if (same === undefined) this.#outcomes.push({ leaseId, offsets, settlement });
+    else same.offsets.push(...offsets);
+  }
+
+  /** Ends the backoff of all failed records. */
+  retryRecords(): void {
+    this.#endsDelays = this.hasOpenRecords;
+  }
+
+  /** Ends the delay after a failed round. Returns false if there is none. */
+  retryRound(): boolean {
+    if (this.#setback === undefined) return false;
+    this.#setback = { ...this.#setback, untilMs: 0 };
+    return true;
+  }
+
+  /** From now on the worker starts no write, so its group can be deleted. */
+  stop(): void {
+    this.#isStopped = true;
+  }
+
+  /** Runs one round, and resolves with the records that it has leased. Never rejects. */
+  async round(round: Round): Promise<readonly Delivery[]> {
+    this.isInRound = true;
+    try {
+      return await this.#round(round);
+    } catch (error) {
+      this.#context.failed(error);
+      this.#setBack(error);
+      return [];
+    } finally {
+      this.isInRound = false;
+    }
+  }
+
+  /**
+   * Outcomes are stored even if the stream can't be read. An outcome that can't be stored is dropped: its lease
+   * expires, and the records are delivered again.
+   */
+  async #round(round: Round): Promise<readonly Delivery[]> {
+    const isLeasing = round.wantedRecords > 0;
+    const before = { endOffset: this.#endOffset, windowOffset: this.progress?.windowOffset };
+    let stream: PushedStream;
+    let window: Window;
+    try {
+      stream = await this.#open(round);
+      if (isLeasing) await round.authorize();
+      window = await this.#window(stream, round);
+    } catch (error) {
+      this.#isStale ||= this.#outcomes !== undefined || this.#endsDelays;
+      await this.#storeOutcomes();
+      throw error;
+    }
+    if (this.#isStopped) return [];
+    const allowance = round.allow(window.records.size);
+    this.#isStale = true;
+    const [, { granted, offsets }] = await Promise.all([this.#storeOutcomes(), this.#lease(round, window, allowance)]);
+    this.#isStale = false;
+    this.#learnLease(granted, round.subscription);
+
+    const hasWrapped = round.isProbe && this.#probeOffset > 0 && offsets.length === 0;
+    if (isLeasing) this.#probeOffset = round.isProbe ? (offsets[0]?.[0] ?? -1) + 1 : 0;
+    const hasNews = this.#endOffset > before.endOffset || this.progress?.windowOffset !== before.windowOffset;
+    const deliveries = await this.#load(stream, granted, offsets, window);
+    if (isLeasing && offsets.length === 0 && !hasWrapped && !hasNews) this.#stall();
+    // Only a lease shows that the cause of a failure is gone.
+    else if (isLeasing || this.#setback?.error === undefined) this.#setback = undefined;
+    return deliveries;
+  }
+
+  #stall(): void {
+    const nowMs = this.#context.clock.monotonicMs();
+    const isDue = this.#dueAtMs <= nowMs;
+    const hasRecords = isDue || (this.progress?.windowOffset ?? 0) < this.#endOffset;
+    if (!hasRecords || this.#setback?.error !== undefined) this.#setback = undefined;
+    if (hasRecords) this.#setBack(undefined);
+    if (isDue) this.#dueAtMs = nowMs + roundRetryMinMs;
+  }
+
+  #setBack(error: unknown): void {
+    const count = (this.#setback?.count ?? 0) + 1;
+    const delayMs = Math.min(roundRetryMinMs * 2 ** (count - 1), roundRetryMaxMs);
+    this.#setback = { count, untilMs: this.#context.clock.monotonicMs() + delayMs, error };
+  }
+
+  /** Finds the stream, and brings the group's settings up to date. */
+  async #open({ subscription, wantedRecords }: Round): Promise<PushedStream> {
+    const { streams, groups, log } = this.#context;
+    const stream = await streams.find(this.name.stream, this.name.streamId);
+    // Another node may have reported the end before this one has it.
+    const needsEnd = this.progress === undefined || wantedRecords > 0;
+    if (needsEnd && stream.highWatermark < this.#endOffset) await stream.confirm();
+    const { deadLetterStream, deliveriesMax, fromMicros: micros } = subscription;
+    if (this.#settings?.deadLetterStream === deadLetterStream && this.#settings.deliveriesMax === deliveriesMax) {
+      return stream;
+    }
+    const startOffset =
+      this.progress?.nextOffset ?? (await stream.resolve(this.isReplay ? { at: "earliest" } : { at: "time", micros }));
+    if (this.#isStopped) return stream;
+    const change = { startOffset, deadLetterStream, deliveriesMax };
+    this.#learn(await groups.set(log, this.name, change, async () => startOffset));
+    return stream;
+  }
+
+  async #window(stream: PushedStream, { subscription, wantedRecords, maxBytes }: Round): Promise<Window> {
+    const { windowOffset: startOffset = 0, nextOffset = 0 } = this.progress ?? {};
+    // Each window costs a write, so a search through many records uses large ones.
+    const isSearch = startOffset < nextOffset || this.#wasPassedOver;
+    const maxRecords = isSearch ? groupOpenMax : Math.min(wantedRecords + windowSpareRecords, groupOpenMax);
+    this.logStart = Math.max(this.logStart, stream.logStart);
+    const endOffset = wantedRecords === 0 ? 0 : this.#endOffset;
+    const window = await readWindow(stream, this, { startOffset, endOffset, maxRecords, maxBytes });
+    if (!subscription.ordersStream) return window;
+    // A batch in stream order may have several records of one key.
+    return { ...window, facts: { ...window.facts, keys: window.facts.keys.map(() => 0n) } };
+  }
+
+  async #lease(
+    { subscription, maxBytes, isProbe }: Round,
+    { facts }: Window,
+    { requests, openMax }: Allowance,
+  ): Promise<{ readonly granted: Granted; readonly offsets: readonly (readonly number[])[] }> {
+    const { groups, log, useFeature } = this.#context;
+    const rules = {
+      requests,
+      maxBytes,
+      batchMaxRecords: isProbe ? 1 : subscription.batch,
+      isInOrder: subscription.ordersStream,
+      startOffset: isProbe ? this.#probeOffset : 0,
+    };
+    let offsets: readonly (readonly number[])[] = [];
+    const granted = await groups.lease(log, this.name, facts, {
+      maxRecords: groupOpenMax,
+      maxBytes: Number.POSITIVE_INFINITY,
+      openMax,
+      leaseMs: subscription.timeoutMs + leaseMarginMs,
+      mustExist: true,
+      useFeature,
+      select: (group) => {
+        const batches = new Batches(rules, group);
+        offsets = batches.offsets;
+        return batches;
+      },
+    });
+    if (typeof granted === "string") {
+      this.progress = undefined;
+      this.#settings = undefined;
+      throw this.#notReady("its progress was deleted");
+    }
+    const isUsedUp = facts.keys.length > 0 && granted.group.nextOffset === facts.startOffset + facts.keys.length;
+    this.#wasPassedOver = isUsedUp && granted.records.length < facts.keys.length / 2;
+    return { granted, offsets };
+  }
+
+  #learn(group: StoredConsumerGroup): void {
+    const { nextOffset, open, backlogs, delayed, isDelayedMaxReached, deleted, deadLetterStream, deliveriesMax } =
+      group;
+    this.#settings = { deadLetterStream, deliveriesMax };
+    this.progress = {
+      nextOffset,
+      windowOffset: rescanOffset(group) ?? nextOffset,
+      open: open.length,
+      skipped: backlogs.reduce((sum, { count }) => sum + count, 0),
+      retrying: open.filter(hasFailed).length,
+      delayed,
+      isDelayedMaxReached,
+      deleted,
+    };
+  }
+
+  #learnLease({ group, records, dueMs }: Granted, { ordersStream }: Subscription): void {
+    this.#learn(group);
+    // A record of this lease may never get an outcome.
+    this.#dueAtMs = Math.min(group.written.ms + (dueMs ?? never), ...records.map((record) => record.dueMs));
+    this.#busyUntilMs = ordersStream ? busyUntilMs(group) : 0;
+    const released = group.open.filter(({ deliveries, unreleased }) => deliveries > 0 && unreleased === 0);
+    this.retryAtMs = Math.min(...released.map((record) => record.dueMs));
+  }
+
+  /** Reads the leased records. The delivery of those that can't be read is undone. */
+  async #load(
+    stream: PushedStream,
+    { group, records: leased, dead }: Granted,
+    batches: readonly (readonly number[])[],
+    { records }: Window,
+  ): Promise<Delivery[]> {
+    const leaseId = group.lastLeaseId;
+    // A lease of a dead record counts no delivery, so there is none to undo.
+    const undo = (unread: typeof leased) => {
+      const living = unread.filter(({ offset }) => !dead.has(offset));
+      if (living.length > 0) this.settle({ leaseId, records: living }, { kind: "undone" });
+    };
+    try {
+      const offsets = leased.map(({ offset }) => offset);
+      if ((await readLeased(stream, this, offsets, records)) !== undefined) throw this.#notReady("this node lags");
+    } catch (error) {
+      undo(leased);
+      throw error;
+    }
+    // The next lease drops the records that were trimmed.
+    undo(leased.filter(({ offset }) => !records.has(offset)));
+    const byOffset = new Map(leased.map((record) => [record.offset, record]));
+    return batches.flatMap((offsets) =>
+      [false, true].flatMap((isDead) => {
+        let leaseEndMs = 0;
+        const found = offsets.flatMap((offset) => {
+          const [record, stored] = [byOffset.get(offset), records.get(offset)];
+          if (record === undefined || stored === undefined || dead.has(offset) !== isDead) return [];
+          leaseEndMs = record.dueMs;
+          return { offset, deliveries: record.deliveries, stored };
+        });
+        return found.length === 0 ? [] : { leaseId, leaseEndMs, records: found, isDead };
+      }),
+    );
+  }
+
+  #storeOutcomes(): Promise<unknown> {
+    const { groups, log } = this.#context;
+    const [outcomes = [], endsDelays] = [this.#outcomes, this.#endsDelays];
+    this.#outcomes = undefined;
+    this.#endsDelays = false;
+    const writes: Promise<unknown>[] = outcomes.map(({ leaseId, offsets, settlement }) => {
+      const leased = { name: this.name, leaseId, offsets };
+      if (settlement.kind === "failed") {
+        return groups.release(log, leased, { delayMs: settlement.delayMs, dead: false }, () => false);
+      }
+      return settlement.kind === "done" ? groups.acknowledge(log, leased) : groups.undoDelivery(log, leased);
+    });
+    if (endsDelays) writes.push(groups.endDelays(log, this.name));
+    return Promise.all(writes);
+  }
+
+  #notReady(why: string): TailraceError {
+    const what = `Cannot send the records of "${this.name.stream}"`;
+    return new TailraceError("not_ready", { what, why, todo: "The node tries again" });
+  }
+}

@@ -1,0 +1,23 @@
+import type { ErrorWords } from "../model/errors.ts";
+import type { TokenCreator } from "../wire/catalogue.ts";
+import type { StoredSubscription } from "../wire/subscription.ts";
+
+/** The permissions of the owners of subscriptions. */
+export interface Owners {
+  /** Increases whenever a decision may have changed. */
+  readonly changes: number;
+  /** Resolves if this node's access policy is recent enough to decide with. @throws {TailraceError} `not_ready` */
+  confirm(): Promise<void>;
+  /** Undefined if the owner may. @param stream A name or a pattern. */
+  whyNot(owner: TokenCreator, operation: "read" | "append", stream: string): ErrorWords | undefined;
+}
+
+/** Why a subscription may not deliver a stream, or all streams of a pattern. Undefined if it may. */
+export function denialOf(
+  owners: Owners,
+  { owner, deadLetterStream }: StoredSubscription,
+  stream: string,
+): ErrorWords | undefined {
+  const ofSource = owners.whyNot(owner, "read", stream);
+  return ofSource ?? (deadLetterStream === "" ? undefined : owners.whyNot(owner, "append", deadLetterStream));
+}

@@ -1,0 +1,423 @@
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { TailraceError } from "../model/errors.ts";
+import { subscriptionOpenMax } from "./dispatcher.ts";
+import { keysOf, type Reply, refused, World } from "./testdata/world.ts";
+
+const hourMs = 3_600_000;
+const range = (count: number, prefix = "") => Array.from({ length: count }, (_, at) => `${prefix}${at}`);
+const sorted = (values: readonly string[]) => [...values].sort();
+const sent = ({ requests }: World) => requests.map(({ values }) => values.join());
+
+/** Replies that the test gives by hand, by the first value of the request. */
+function heldReplies(world: World): (value: string, reply?: Reply) => Promise<void> {
+  const waiting = new Map<string | undefined, (reply: Reply) => void>();
+  world.reply = ({ values }) => new Promise((resolve) => waiting.set(values[0], resolve));
+  return (value, reply = 200) => {
+    assert.ok(waiting.has(value), `${value} is in flight`);
+    waiting.get(value)?.(reply);
+    return world.pass(0);
+  };
+}
+
+describe("a subscription", () => {
+  test("delivers the streams under its prefix once, also those that are created later", async () => {
+    const world = await World.start();
+    await world.append("orders/a", "1", "2");
+    await world.append("other", "x");
+    await world.set("s");
+    await world.append("orders/b", "3");
+    await world.append("orders/a", "4");
+    assert.deepEqual(sent(world), ["1", "2", "3", "4"]);
+    assert.deepEqual([world.status("s").state, world.status("s").lag], ["ACTIVE", 0]);
+  });
+
+  test("leaves out earlier records, and stores no group for a stream that has only those", async () => {
+    const world = await World.start();
+    await world.append("orders/old", "1");
+    const lastMicros = await world.append("orders/a", "2");
+    await world.set("s", { fromMicros: lastMicros + 1 });
+    await world.append("orders/a", "3");
+    assert.deepEqual(sent(world), ["3"]);
+    assert.deepEqual(
+      (await world.groups()).map(({ stream }) => stream),
+      ["orders/a"],
+    );
+  });
+
+  test("touches no stream while nothing happens", async () => {
+    const world = await World.start();
+    await world.set("s");
+    await world.append("orders/a", "1");
+    const before = [world.lookups, world.log.highWatermark];
+    await world.pass(hourMs);
+    await world.takeOver();
+    await world.pass(hourMs);
+    assert.deepEqual([world.lookups, world.log.highWatermark], before);
+  });
+
+  test("keeps exactly its concurrency in flight, and its streams take turns", async () => {
+    const world = await World.start();
+    await world.append("orders/a", ...range(50, "a"));
+    await world.append("orders/b", ...range(50, "b"));
+    world.reply = () => new Promise((resolve) => world.clock.after(10, () => resolve(200)));
+    await world.set("s", { concurrency: 3 });
+    await world.pass(100);
+    const ofB = world.delivered.filter((value) => value.startsWith("b")).length;
+    assert.ok(world.delivered.length === 30 && ofB >= 10 && ofB <= 20, world.delivered.join());
+    await world.pass(1_000);
+    assert.deepEqual([world.delivered.length, world.mostInFlight], [100, 3]);
+  });
+
+  test("sends a key's next record only after the previous one has succeeded", async () => {
+    const world = await World.start();
+    const reply = heldReplies(world);
+    await world.set("s");
+    await world.append("orders/a", "a:1", "a:2", "b:1");
+    await reply("a:1", 500);
+    await reply("b:1");
+    await world.pass(5_000);
+    await reply("a:1");
+    assert.deepEqual(sent(world), ["a:1", "b:1", "a:1", "a:2"]);
+  });
+
+  test("serves other keys behind thousands of records of a failing key", async () => {
+    const world = await World.start();
+    world.reply = ({ values }) => (values[0] === "a:0" ? 500 : 200);
+    await world.append("orders/a", ...range(2_500, "a:"), "b:0");
+    await world.set("s");
+    assert.deepEqual([world.delivered, world.status("s").lag], [["b:0"], 2_500]);
+  });
+
+  test("with order by stream sends consecutive batches, one at a time", async () => {
+    const world = await World.start();
+    const reply = heldReplies(world);
+    await world.set("s", { ordersStream: true, batch: 2 });
+    await world.append("orders/a", "a:1", "a:2", "3");
+    await reply("a:1", 500);
+    await world.append("orders/a", "4", "5");
+    await world.pass(5_000);
+    await reply("a:1");
+    await reply("3");
+    assert.deepEqual(sent(world), ["a:1,a:2", "a:1,a:2", "3,4", "5"]);
+    assert.equal(world.mostInFlight, 1);
+  });
+
+  test("shows its lag while it is paused, and then catches up", async () => {
+    const world = await World.start();
+    await world.set("s");
+    await world.change("s", { pauseReason: "asked" });
+    await world.append("orders/a", "1", "2");
+    assert.deepEqual([sent(world), world.status("s").state, world.status("s").lag], [[], "PAUSED", 2]);
+    await world.change("s", { pauseReason: "" }, true);
+    assert.deepEqual(sent(world), ["1", "2"]);
+  });
+
+  test("counts the records that are deleted with their stream or trimmed", async () => {
+    const world = await World.start();
+    await world.set("s");
+    await world.change("s", { pauseReason: "asked" });
+    await world.append("orders/a", "1", "2");
+    await world.append("orders/b", "3", "4");
+    await world.streams.delete("orders/a");
+    await world.streams.get("orders/b").trim(1);
+    await world.change("s", { pauseReason: "" });
+    await world.sender.save();
+    await world.takeOver();
+    assert.deepEqual([sent(world), world.status("s").deleted], [["4"], 3n]);
+  });
+
+  test("replays from a time with new ids, and leaves no group behind", async () => {
+    const world = await World.start();
+    await world.set("s");
+    await world.append("orders/a", "1");
+    const fromMicros = await world.append("orders/a", "2");
+    await world.change("s", { generation: 1, fromMicros });
+    assert.deepEqual(sent(world), ["1", "2", "2"]);
+    assert.equal(new Set(world.requests.map(({ id }) => id)).size, 3);
+    assert.equal((await world.groups()).length, 1);
+    await world.change("s", undefined);
+    assert.deepEqual(await world.groups(), []);
+  });
+});
+
+describe("a record that fails", () => {
+  test("backs off from 5 s to an hour, and is dead after 30 deliveries in about 20 hours", async () => {
+    const world = await World.start();
+    await world.streams.getForAppend("dead");
+    world.reply = () => 500;
+    await world.set("s", { deadLetterStream: "dead" });
+    await world.append("orders/a", "1");
+    const { state, retrying, lastError, nextAttempt } = world.status("s");
+    assert.deepEqual([state, retrying, lastError?.message], ["RETRYING", 1, "the endpoint answered 500"]);
+    assert.equal(Number(nextAttempt?.seconds), 15);
+    await world.pass(21 * hourMs);
+    const gaps = world.requests.slice(1).map(({ atMs }, at) => (atMs - (world.requests[at]?.atMs ?? 0)) / 1000);
+    assert.deepEqual(gaps, [5, 10, 20, 40, 80, 160, 320, 640, 1280, 2560, ...Array(19).fill(3600)]);
+    assert.equal(new Set(world.requests.map(({ id }) => id)).size, 1);
+    const headers = [
+      "tailrace-stream=orders/a",
+      "tailrace-offset=0",
+      "tailrace-subscription=s",
+      "tailrace-deliveries=30",
+    ];
+    assert.deepEqual(await world.records("dead"), [{ value: "1", headers }]);
+    assert.deepEqual([world.status("s").state, world.status("s").lag], ["ACTIVE", 0]);
+  });
+
+  for (const reply of [500, 502, 400, 302, "hang"] as const) {
+    test(`by ${reply} uses up its deliveries`, async () => {
+      const world = await World.start();
+      await world.streams.getForAppend("dead");
+      world.reply = () => reply;
+      await world.set("s", { deadLetterStream: "dead", deliveriesMax: 2 });
+      await world.append("orders/a", "1");
+      await world.pass(hourMs);
+      assert.deepEqual([sent(world), (await world.records("dead")).length], [["1", "1"], 1]);
+    });
+  }
+
+  test("waits as long as Retry-After says, up to an hour, unless a caller resumes", async () => {
+    const world = await World.start();
+    const delays = [60_000, 5 * hourMs, hourMs];
+    world.reply = () => ({ kind: "response", status: 500, retryAfterMs: delays.shift() });
+    await world.set("s");
+    await world.append("orders/a", "1");
+    await world.pass(hourMs + 61_000);
+    await world.change("s", {}, true);
+    const startMs = world.requests[0]?.atMs ?? 0;
+    assert.deepEqual(
+      world.requests.map(({ atMs }) => atMs - startMs),
+      [0, 60_000, hourMs + 60_000, hourMs + 61_000],
+    );
+  });
+
+  for (const ordersStream of [false, true]) {
+    test(`is sent without its batch after two failures, in order by ${ordersStream ? "stream" : "key"}`, async () => {
+      const world = await World.start();
+      await world.streams.getForAppend("dead");
+      world.reply = ({ values }) => (values.includes("bad") ? 500 : 200);
+      await world.set("s", { batch: 10, ordersStream, deadLetterStream: "dead", deliveriesMax: 3 });
+      await world.append("orders/a", "1", "bad", "2");
+      await world.pass(hourMs);
+      assert.deepEqual(sent(world), ["1,bad,2", "1,bad,2", "1", "bad", "2"]);
+      assert.equal((await world.records("dead")).length, 1);
+    });
+  }
+
+  test("is replayed from the dead letters once for each request, and keeps its origin if it fails again", async () => {
+    const world = await World.start();
+    const { id: streamId } = await world.streams.getForAppend("dead");
+    world.reply = () => 500;
+    await world.set("s", { deadLetterStream: "dead", deliveriesMax: 1 });
+    await world.append("orders/a", "1");
+    await world.change("s", { replayed: { streamId, endOffset: 1 } });
+    await world.pass(hourMs);
+    const [first, second] = await world.records("dead");
+    assert.deepEqual([sent(world), second], [["1", "1"], first]);
+    world.reply = () => 200;
+    await world.takeOver();
+    await world.change("s", { replayed: { streamId, endOffset: 2 } });
+    assert.deepEqual(world.delivered, ["1"]);
+  });
+
+  test("stays in its group while the dead-letter stream is missing, which the status says", async () => {
+    const world = await World.start();
+    world.reply = () => 500;
+    await world.set("s", { deadLetterStream: "dead", deliveriesMax: 1 });
+    await world.append("orders/a", "1");
+    assert.match(world.status("s").reason, /^Dead letters can't be moved.*"dead"/);
+    await world.streams.getForAppend("dead");
+    await world.pass(60_000);
+    assert.deepEqual(
+      [sent(world), (await world.records("dead")).length, world.status("s").state],
+      [["1"], 1, "ACTIVE"],
+    );
+  });
+});
+
+describe("an outage", () => {
+  for (const [name, reply] of [
+    ["refused connections", refused],
+    ["503", 503],
+    ["429", 429],
+  ] as const) {
+    test(`of an hour with ${name} costs no record a delivery, and is probed by single records in turn`, async () => {
+      const world = await World.start();
+      await world.streams.getForAppend("dead");
+      world.reply = () => reply;
+      await world.set("s", { deadLetterStream: "dead", deliveriesMax: 1, batch: 5 });
+      await world.append("orders/a", ...range(20, "a"));
+      await world.append("orders/b", ...range(20, "b"));
+      const before = world.requests.length;
+      await world.pass(hourMs);
+      assert.deepEqual(sent(world).slice(before), ["a0", "b0", "a1", "b1", "a2", "b2", "a3", "b3", "a4"]);
+      assert.deepEqual([world.status("s").state, world.status("s").lag], ["BACKING_OFF", 40]);
+      world.reply = () => 200;
+      await world.pass(hourMs);
+      assert.deepEqual(sorted(world.delivered), sorted([...range(20, "a"), ...range(20, "b")]));
+      assert.deepEqual(new Set(world.requests.map(({ post }) => post.headers["tailrace-deliveries"])), new Set("1"));
+      assert.deepEqual(await world.records("dead"), []);
+    });
+  }
+
+  test("that one record causes doesn't stop the others", async () => {
+    const world = await World.start();
+    world.reply = ({ values }) => (values[0] === "bad" ? 503 : 200);
+    await world.set("s", { concurrency: 1 });
+    await world.append("orders/a", "bad", "1", "2");
+    await world.pass(60_000);
+    assert.deepEqual(world.delivered, ["1", "2"]);
+  });
+
+  test("with 410 pauses the subscription, also for the next sender", async () => {
+    const world = await World.start();
+    world.reply = () => 410;
+    await world.set("s");
+    await world.append("orders/a", "1");
+    world.sender.tick();
+    await world.pass(0);
+    await world.takeOver();
+    await world.pass(hourMs);
+    const { state, lag, lastError } = world.status("s");
+    assert.deepEqual([sent(world), state, lag, lastError?.status], [["1"], "PAUSED", 1, 410]);
+  });
+});
+
+describe("the sender", () => {
+  test("commits a lease before its request, which ends before the lease", async () => {
+    const world = await World.start();
+    heldReplies(world);
+    await world.set("s", { timeoutMs: 2_000 });
+    await world.append("orders/a", "a:1", "a:2");
+    const [first] = world.requests;
+    await world.takeOver();
+    world.reply = () => 200;
+    await world.pass(10_000);
+    assert.deepEqual(sent(world), ["a:1", "a:1", "a:2"]);
+    assert.equal(world.requests[1]?.id, first?.id);
+    assert.ok((world.requests[1]?.atMs ?? 0) >= (first?.post.deadlineMs ?? Number.NaN) + 5_000);
+  });
+
+  test("sends nothing under a lease that has run out while the process was paused", async () => {
+    const world = await World.start();
+    await world.set("s", { timeoutMs: 1_000 });
+    const stop = world.log.watch(() => {
+      // The first commit creates the group, and the second is the lease.
+      if (world.log.highWatermark < 3) return;
+      stop();
+      world.clock.take(5_500);
+    });
+    await world.append("orders/a", "1");
+    assert.deepEqual(
+      world.requests.map(({ post, atMs }) => [post.deadlineMs - atMs, post.headers["tailrace-deliveries"]]),
+      [[1_000, "1"]],
+    );
+  });
+
+  test("serves a healthy subscription at once while forty others hang", async () => {
+    const world = await World.start();
+    world.reply = ({ subscription }) => (subscription === "healthy" ? 200 : "hang");
+    for (const name of range(40)) await world.set(name, { streams: `orders/${Number(name) % 2}`, concurrency: 256 });
+    await world.set("healthy", { streams: "jobs" });
+    await world.append("orders/0", ...range(300));
+    await world.append("orders/1", ...range(300));
+    await world.append("jobs", ...range(20));
+    assert.equal(world.delivered.length, 20);
+    assert.ok(world.mostInFlight <= 512 + 41, `${world.mostInFlight} requests`);
+  });
+
+  test("limits the open records of a subscription whose streams all fail, and delivers all later", async () => {
+    const world = await World.start();
+    world.reply = () => 500;
+    await world.set("s", { batch: 1_000 });
+    for (const name of range(14)) await world.append(`orders/${name}`, ...range(1_000));
+    const open = (await world.groups()).reduce((sum, group) => sum + group.open.length, 0);
+    assert.ok(open > subscriptionOpenMax / 2 && open <= subscriptionOpenMax, `${open} records are open`);
+    world.reply = () => 200;
+    await world.change("s", {}, true);
+    assert.equal(world.delivered.length, 14_000);
+  });
+
+  test("keeps the position while the owner may not read, and continues when the policy changes", async () => {
+    const world = await World.start();
+    await world.set("s");
+    world.denied.push("orders/a");
+    await world.append("orders/a", "1");
+    await world.append("orders/b", "2");
+    await world.pass(hourMs);
+    const { state, reason, lag } = world.status("s");
+    assert.deepEqual([sent(world), state, lag], [["2"], "BLOCKED", 1]);
+    assert.match(reason, /may not read orders\/a/);
+    world.denied.pop();
+    world.owners.changes++;
+    world.sender.tick();
+    await world.pass(0);
+    assert.deepEqual([sent(world), world.status("s").state], [["2", "1"], "ACTIVE"]);
+  });
+
+  test("stops while it can't confirm the policy", async () => {
+    const world = await World.start();
+    await world.set("s");
+    const cutOff = new TailraceError("not_ready", { what: "Cannot send", why: "cut off", todo: "" });
+    world.owners.confirm = () => Promise.reject(cutOff);
+    await world.append("orders/a", "1");
+    await world.pass(60_000);
+    assert.deepEqual([sent(world), world.status("s").reason], [[], "Cannot send: cut off"]);
+    world.owners.confirm = async () => {};
+    await world.pass(30_000);
+    assert.deepEqual(sent(world), ["1"]);
+  });
+
+  test("sends nothing for a subscription of another cluster", async () => {
+    const world = await World.start();
+    await world.set("s");
+    await world.takeOver({ clusterId: "restored" });
+    await world.append("orders/a", "1");
+    assert.deepEqual([sent(world), world.status("s").state], [[], "PAUSED"]);
+  });
+
+  test("seals subscriptions with a new first key, and reports a key that it lacks", async () => {
+    const world = await World.start();
+    await world.set("s");
+    await world.takeOver({}, keysOf(2));
+    await world.append("orders/a", "1");
+    assert.deepEqual([sent(world), world.status("s").state], [[], "BLOCKED"]);
+    await world.takeOver({}, keysOf(2, 1));
+    await world.takeOver({}, keysOf(2));
+    await world.append("orders/a", "2");
+    assert.deepEqual(sent(world), ["1", "2"]);
+  });
+});
+
+describe("setting a subscription", () => {
+  test("with another URL drops its headers", async () => {
+    const world = await World.start();
+    await world.set("s", { headers: [{ name: "Authorization", value: "Bearer x" }] });
+    await world.set("s", { url: "https://example.com/", batch: 2 });
+    await world.append("orders/a", "1");
+    await world.set("s", { url: "https://example.com/other" });
+    await world.append("orders/a", "2");
+    assert.deepEqual(
+      world.requests.map(({ post }) => post.headers["authorization"]),
+      ["Bearer x", undefined],
+    );
+  });
+
+  test("fails if the dead-letter stream is within its pattern, or belongs to another subscription", async () => {
+    const world = await World.start();
+    await assert.rejects(world.set("s", { deadLetterStream: "orders/dead" }), /its own dead letters/);
+    await world.set("s", { deadLetterStream: "dead" });
+    await assert.rejects(world.set("other", { deadLetterStream: "dead" }), /another subscription/);
+    await world.set("other");
+    await assert.rejects(world.set("other", { deadLetterStream: "dead" }), /another subscription/);
+  });
+
+  test("fails if too many subscriptions would cover one stream", async () => {
+    const world = await World.start();
+    for (const name of range(32)) await world.set(name, { streams: name === "0" ? "orders/a" : "orders/a*" });
+    for (const streams of ["*", "orders/a"])
+      await assert.rejects(world.set("s", { streams }), /subscriptions_of_stream_max/);
+    await world.set("s", { streams: "orders/ab" });
+  });
+});

@@ -1,0 +1,280 @@
+/**
+ * Sends for all subscriptions, during one term of the leader of `_consumers`. Each lease is a commit in that stream, so
+ * a deposed sender gets none, and its successor waits for the leases that remain.
+ * @module
+ */
+import type { ConsumerName } from "../consumer/consumer-log.ts";
+import type { ConsumerGroup } from "../consumer/groups.ts";
+import type { Limits } from "../model/limits.ts";
+import { PatternSet } from "../model/stream-pattern.ts";
+import type { CatalogueEvent } from "../stream/catalogue.ts";
+import type { Subscription as SubscriptionMessage } from "../wire/gen/tailrace/v1/push_pb.ts";
+import { resealed } from "./changes.ts";
+import type { Counters } from "./courier.ts";
+import { Dispatcher, type Pools } from "./dispatcher.ts";
+import { GroupWorker } from "./group-worker.ts";
+import { pausedByEndpoint, statusOf } from "./status.ts";
+import type { Subscription, SubscriptionChange, Subscriptions } from "./subscriptions.ts";
+import type { SenderContext, StreamEnd } from "./types.ts";
+
+/** Limits on all subscriptions together. Beyond them, each subscription may still have one request in flight. */
+const requestsMax = 512;
+const bytesMax = 64 << 20;
+const roundsMax = 512;
+/** Minimum time between two writes of the last errors, and between two attempts to change the push key. */
+const saveEveryMs = 5_000;
+/** How many void groups are deleted at once. */
+const deletionsMax = 100;
+
+export interface SubscriptionReport {
+  readonly status: SubscriptionMessage;
+  readonly counters: Readonly<Counters>;
+}
+
+export class Sender {
+  readonly #context: SenderContext;
+  readonly #subscriptions: Subscriptions;
+  readonly #pools: Pools = {
+    requests: { limit: requestsMax, used: 0 },
+    bytes: { limit: bytesMax, used: 0 },
+    rounds: { limit: roundsMax, used: 0 },
+  };
+  /** By the name of the subscription. */
+  readonly #dispatchers = new Map<string, Dispatcher>();
+  #stopEnds = () => {};
+  #stopCatalogue = () => {};
+  #ownerChanges: number;
+  #saveAtMs = 0;
+  #isSaving = false;
+  #isStopped = false;
+
+  constructor(context: SenderContext, subscriptions: Subscriptions) {
+    this.#context = context;
+    this.#subscriptions = subscriptions;
+    this.#ownerChanges = context.owners.changes;
+  }
+
+  /** Loads the subscriptions and their groups, and begins to send. */
+  async start(): Promise<void> {
+    const { log, groups, streams } = this.#context;
+    const subscriptions = await this.#subscriptions.all(log);
+    const { items } = await groups.list(log, { after: "", limit: Number.POSITIVE_INFINITY, isShown: () => true });
+    if (this.#isStopped) return;
+    const byId = new Map<number, Dispatcher>();
+    for (const subscription of subscriptions) byId.set(subscription.id, this.#add(subscription));
+    const unused: ConsumerGroup[] = [];
+    for (const group of items) {
+      const { streamId, stream, name } = group;
+      const dispatcher = byId.get(Number.parseInt(name, 10));
+      if (dispatcher === undefined || !isUsed(group, dispatcher.subscription)) unused.push(group);
+      else
+        dispatcher.add(new GroupWorker(this.#context, { streamId, stream, name }, name.endsWith(replaySuffix), group));
+    }
+    void this.#deleteGroups(unused);
+    this.#stopCatalogue = streams.onChange((events) => this.#onCatalogue(events));
+    for (const dispatcher of byId.values()) this.#replayDeadLetters(dispatcher);
+    this.#watchEnds();
+    this.tick();
+  }
+
+  /** The names of all subscriptions, sorted. */
+  get names(): string[] {
+    return [...this.#dispatchers.keys()].sort();
+  }
+
+  find(name: string): Subscription | undefined {
+    return this.#dispatchers.get(name)?.subscription;
+  }
+
+  report(name: string): SubscriptionReport | undefined {
+    const dispatcher = this.#dispatchers.get(name);
+    return dispatcher && { status: statusOf(dispatcher, this.#context), counters: dispatcher.courier.counters };
+  }
+
+  /**
+   * Stores a change of a subscription, and follows it.
+   * @param options.retries Ends the subscription's backoff.
+   * @param options.share See `Subscriptions.change`.
+   */
+  async change(
+    name: string,
+    change: SubscriptionChange,
+    options: { readonly retries?: boolean; readonly share?: Limits | undefined } = {},
+  ): Promise<void> {
+    const changed = await this.#subscriptions.change(this.#context.log, name, change, options.share);
+    if (this.#isStopped) return;
+    const known = this.#dispatchers.get(name);
+    const before = known?.subscription;
+    if (known !== undefined && (changed === undefined || hasOtherGroups(known.subscription, changed))) {
+      const unused = [...known.workers.values()].filter((worker) => !changed || !isUsed(worker.name, changed));
+      for (const worker of unused) known.remove(worker);
+      void this.#deleteGroups(unused.map((worker) => worker.name));
+    }
+    if (changed === undefined) {
+      known?.stop();
+      this.#dispatchers.delete(name);
+    } else {
+      const dispatcher = known ?? this.#add(changed);
+      dispatcher.use(changed);
+      this.#replayDeadLetters(dispatcher);
+      if (options.retries) dispatcher.retryAll();
+      dispatcher.dispatch();
+    }
+    // A new watch begins with all ends.
+    if (before?.generation !== changed?.generation) this.#watchEnds();
+  }
+
+  /** Does the work that no event announces. Call it about once a second. */
+  tick(): void {
+    const { owners, clock } = this.#context;
+    const hasNewRights = owners.changes !== this.#ownerChanges;
+    this.#ownerChanges = owners.changes;
+    for (const dispatcher of this.#dispatchers.values()) {
+      if (hasNewRights) dispatcher.retryRounds();
+      // Other subscriptions may have freed some of the pools.
+      dispatcher.dispatch();
+    }
+    const isUrgent = [...this.#dispatchers.values()].some(isNewlyGone);
+    if (isUrgent || clock.monotonicMs() >= this.#saveAtMs) void this.save();
+  }
+
+  /** Whether all outcomes are stored, and no request is in flight. */
+  get isIdle(): boolean {
+    return !this.#isSaving && [...this.#dispatchers.values()].every(({ isIdle }) => isIdle);
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#stopEnds();
+    this.#stopCatalogue();
+    for (const dispatcher of this.#dispatchers.values()) dispatcher.stop();
+  }
+
+  /** Stores the facts that the next sender should know. Never rejects. */
+  async save(): Promise<void> {
+    if (this.#isSaving) return;
+    this.#isSaving = true;
+    this.#saveAtMs = this.#context.clock.monotonicMs() + saveEveryMs;
+    const dispatchers = [...this.#dispatchers.values()];
+    await Promise.all(dispatchers.map((dispatcher) => this.#saveFacts(dispatcher).catch(this.#context.failed)));
+    await this.#reseal(dispatchers).catch(this.#context.failed);
+    this.#isSaving = false;
+  }
+
+  async #saveFacts(dispatcher: Dispatcher): Promise<void> {
+    const { subscription, courier, unstoredDeleted } = dispatcher;
+    const { lastError = subscription.lastError } = courier;
+    const isSame = lastError?.time?.seconds === subscription.lastError?.time?.seconds;
+    if (isSame && unstoredDeleted === 0 && !isNewlyGone(dispatcher)) return;
+    await this.change(subscription.name, (known) => {
+      if (known?.id !== subscription.id) return known;
+      const isGone = courier.isGone && known.pauseReason === "";
+      const pauseReason = isGone ? pausedByEndpoint : known.pauseReason;
+      return { ...known, lastError, pauseReason, deleted: known.deleted + unstoredDeleted };
+    });
+    dispatcher.unstoredDeleted -= unstoredDeleted;
+  }
+
+  /** Moves the subscriptions to the first push key, once the other nodes have it too. */
+  async #reseal(dispatchers: readonly Dispatcher[]): Promise<void> {
+    const keys = this.#context.access?.keys;
+    if (keys === undefined) return;
+    const old = dispatchers.filter(({ hasKey, subscription }) => hasKey && !keys.isCurrent(subscription.sealed));
+    if (old.length === 0) return;
+    await this.#context.checkKey(keys.fingerprints[0], "Cannot change the push key");
+    await Promise.all(
+      old.map(({ subscription }) => this.change(subscription.name, (known) => known && resealed(known, keys))),
+    );
+  }
+
+  #add(subscription: Subscription): Dispatcher {
+    const dispatcher = new Dispatcher(this.#context, this.#pools, subscription);
+    this.#dispatchers.set(subscription.name, dispatcher);
+    return dispatcher;
+  }
+
+  #replayDeadLetters(dispatcher: Dispatcher): void {
+    const { id, replayed, deadLetterStream: stream } = dispatcher.subscription;
+    if (replayed === undefined || this.#context.streams.isDeleted(replayed.streamId)) return;
+    const name = { streamId: replayed.streamId, stream, name: id + replaySuffix };
+    dispatcher.extend(this.#workerOf(dispatcher, name), replayed.endOffset);
+  }
+
+  #watchEnds(): void {
+    const byPattern = new Map<string, Dispatcher[]>();
+    for (const dispatcher of this.#dispatchers.values()) {
+      const { streams } = dispatcher.subscription;
+      byPattern.set(streams, [...(byPattern.get(streams) ?? []), dispatcher]);
+    }
+    const patterns = new PatternSet(byPattern.keys());
+    const onEnds = (ends: readonly StreamEnd[]) => {
+      const touched = new Set<Dispatcher>();
+      for (const end of ends) {
+        for (const dispatcher of patterns.covering(end.name).flatMap((pattern) => byPattern.get(pattern) ?? [])) {
+          if (this.#extend(dispatcher, end)) touched.add(dispatcher);
+        }
+      }
+      for (const dispatcher of touched) dispatcher.dispatch();
+    };
+    this.#stopEnds();
+    this.#stopEnds = byPattern.size === 0 ? () => {} : this.#context.watchEnds([...byPattern.keys()], onEnds);
+  }
+
+  /** Returns false if the stream has nothing for the subscription. Such a stream costs no memory and no group. */
+  #extend(dispatcher: Dispatcher, { streamId, name: stream, endOffset, appendTimeMicros }: StreamEnd): boolean {
+    const { subscription } = dispatcher;
+    const isOld = appendTimeMicros < subscription.fromMicros && !dispatcher.workers.has(streamId);
+    if (isOld || this.#context.streams.isDeleted(streamId)) return false;
+    dispatcher.extend(this.#workerOf(dispatcher, { streamId, stream, name: groupNameOf(subscription) }), endOffset);
+    return true;
+  }
+
+  #workerOf(dispatcher: Dispatcher, name: GroupWorker["name"]): GroupWorker {
+    const known = dispatcher.workers.get(name.streamId);
+    if (known !== undefined) return known;
+    const worker = new GroupWorker(this.#context, name, name.name.endsWith(replaySuffix));
+    dispatcher.add(worker);
+    return worker;
+  }
+
+  /** A stream's groups are deleted with it. */
+  #onCatalogue(events: readonly CatalogueEvent[]): void {
+    for (const { kind, stream } of events) {
+      if (kind !== "deleted") continue;
+      for (const dispatcher of this.#dispatchers.values()) {
+        const worker = dispatcher.workers.get(stream.id);
+        if (worker === undefined) continue;
+        dispatcher.unstoredDeleted += worker.lag + (worker.progress?.delayed ?? 0) + (worker.progress?.deleted ?? 0);
+        dispatcher.remove(worker);
+      }
+    }
+  }
+
+  /** Never rejects. The next sender deletes the groups that remain. */
+  async #deleteGroups(names: readonly ConsumerName[]): Promise<void> {
+    const { groups, log, failed } = this.#context;
+    for (let at = 0; at < names.length && !this.#isStopped; at += deletionsMax) {
+      await Promise.all(names.slice(at, at + deletionsMax).map((name) => groups.delete(log, name))).catch(failed);
+    }
+  }
+}
+
+/** Ends the name of a subscription's group on its dead-letter stream. That group outlasts replays from a time. */
+const replaySuffix = ".dead";
+
+function groupNameOf({ id, generation }: Subscription): string {
+  return `${id}.${generation}`;
+}
+
+function isUsed({ streamId, name }: ConsumerName, subscription: Subscription): boolean {
+  const { id, replayed } = subscription;
+  return name === groupNameOf(subscription) || (name === id + replaySuffix && streamId === replayed?.streamId);
+}
+
+function hasOtherGroups(before: Subscription, after: Subscription): boolean {
+  return before.generation !== after.generation || before.replayed?.streamId !== after.replayed?.streamId;
+}
+
+function isNewlyGone({ courier, subscription }: Dispatcher): boolean {
+  return courier.isGone && subscription.pauseReason === "";
+}

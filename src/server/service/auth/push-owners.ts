@@ -1,0 +1,64 @@
+/**
+ * A subscription sends records under the node's own identity, so it works only while its owner could read them. The
+ * expiry of the owner's credential doesn't stop it. That is why only the policy gives an owner its rights.
+ * @module
+ */
+import type { Caller } from "../../../access/caller.ts";
+import { anonymous } from "../../../access/subject.ts";
+import { type ErrorWords, TailraceError } from "../../../model/errors.ts";
+import type { Owners } from "../../../push/owners.ts";
+import type { TokenCreator } from "../../../wire/catalogue.ts";
+import type { Callers } from "./callers.ts";
+import type { OpenCalls } from "./open-calls.ts";
+import type { Permissions } from "./permissions.ts";
+
+export class PushOwners implements Owners {
+  readonly #permissions: Permissions;
+  readonly #openCalls: OpenCalls;
+  readonly #callers: Pick<Callers, "isOpen">;
+
+  constructor(permissions: Permissions, openCalls: OpenCalls, callers: Pick<Callers, "isOpen">) {
+    this.#permissions = permissions;
+    this.#openCalls = openCalls;
+    this.#callers = callers;
+  }
+
+  get changes(): number {
+    return this.#permissions.changes;
+  }
+
+  async confirm(): Promise<void> {
+    this.#permissions.requireCurrent();
+    if (await this.#openCalls.accessTokens.isCurrent()) return;
+    throw new TailraceError("not_ready", {
+      what: "Cannot send records",
+      why: "the sending node can't confirm that its access policy is current",
+      todo: "Check the voters with: tailrace cluster status",
+    });
+  }
+
+  whyNot(owner: TokenCreator, operation: "read" | "append", stream: string): ErrorWords | undefined {
+    if (this.#callers.isOpen) return undefined;
+    const caller = { subject: owner, expiresAtMicros: Number.MAX_SAFE_INTEGER };
+    const distrust = this.#openCalls.signers.whyNot(owner);
+    if (distrust === undefined && this.#permissions.allows({ caller }, operation, stream)) return undefined;
+    const what = `The owner "${owner.name}" may not ${operation === "read" ? "read" : "append to"} "${stream}"`;
+    if (distrust !== undefined) return { what, why: distrust.why, todo: "Set the subscription again" };
+    const isBlocked = this.#permissions.blockOf(owner) !== undefined;
+    return {
+      what,
+      why: isBlocked
+        ? "the access policy blocks it"
+        : "no rule grants that, and roles in a credential don't count for push",
+      todo: "Allow it in the access policy, or set the subscription as another caller",
+    };
+  }
+}
+
+/** The caller as the owner of a subscription. @throws {TailraceError} `denied` */
+export function asOwner(caller: Caller | undefined, what: string): TokenCreator {
+  const subject = caller?.subject ?? anonymous;
+  if (subject.creator === undefined) return { ...subject, roles: [] };
+  const why = "an access token can't own a subscription, which would outlive it";
+  throw new TailraceError("denied", { what, why, todo: "Use a certificate or a JWT" });
+}

@@ -1,0 +1,173 @@
+/**
+ * The operation SetSubscription.
+ * @module
+ */
+import { create } from "@bufbuild/protobuf";
+import type { Timestamp } from "@bufbuild/protobuf/wkt";
+import { present } from "../../../base/assert.ts";
+import { clockToleranceMicros } from "../../../base/clock-tolerance.ts";
+import { sleep } from "../../../base/sleep.ts";
+import { invalidField, TailraceError } from "../../../model/errors.ts";
+import { checkStreamName, isSystemName } from "../../../model/stream-name.ts";
+import { checkStreamPattern } from "../../../model/stream-pattern.ts";
+import { type ChangeContext, type SetResult, type SubscriptionSettings, withSettings } from "../../../push/changes.ts";
+import { checkHeaders } from "../../../push/outbound/headers.ts";
+import { denialOf } from "../../../push/owners.ts";
+import type { PushHost } from "../../../push/push.ts";
+import { formatSecret, newSecret, parseSecret } from "../../../push/secrets.ts";
+import type { Subscription } from "../../../push/subscriptions.ts";
+import { appendTimeSpreadMicros } from "../../../stream/agreed-clock.ts";
+import { systemStream } from "../../../stream/stream-errors.ts";
+import {
+  PushOrder,
+  type SetSubscriptionRequest,
+  type SetSubscriptionResponse,
+  SetSubscriptionResponseSchema,
+} from "../../../wire/gen/tailrace/v1/push_pb.ts";
+import { toMicros } from "../../../wire/timestamp.ts";
+import { itself } from "../../forward/peers.ts";
+import { asOwner } from "../auth/push-owners.ts";
+import type { Call } from "../call/call.ts";
+import { type ApiContext, openCluster, openStreams } from "../context.ts";
+import type { Target } from "../subscription-run.ts";
+import { ownerOf } from "./consumer-requests.ts";
+
+const ranges = {
+  batch: { field: "batch", min: 1, max: 1_000 },
+  concurrency: { field: "concurrency", min: 1, max: 256 },
+  timeoutMs: { field: "timeout_ms", min: 1_000, max: 900_000 },
+  deliveriesMax: { field: "deliveries_max", min: 1, max: 1_000 },
+} as const;
+
+/** Validates a request. @throws {TailraceError} `invalid_field` */
+export function settingsOf(request: SetSubscriptionRequest): SubscriptionSettings {
+  const { name, streams, url, secret, order, from, batch, concurrency, timeoutMs, deadLetterStream, deliveriesMax } =
+    request;
+  for (const [key, { field, min, max }] of Object.entries(ranges)) {
+    const value = request[key as keyof typeof ranges] ?? min;
+    if (value < min || value > max) throw invalidField(field, `${value} is out of range`, `Use ${min} to ${max}`);
+  }
+  if (streams !== "") checkStreamPattern(streams, "streams");
+  if (isSystemName(streams))
+    throw invalidField("streams", "system streams can't be pushed", "Use a stream of your own");
+  if (deadLetterStream) checkStreamName(deadLetterStream, "dead_letter_stream");
+  if (deadLetterStream && isSystemName(deadLetterStream))
+    throw systemStream(deadLetterStream, "dead_letter_stream", "appended to");
+  if (order !== PushOrder.UNSPECIFIED && order !== PushOrder.KEY && order !== PushOrder.STREAM) {
+    throw invalidField("order", `${order} is not a known order`, "Use PUSH_ORDER_KEY or PUSH_ORDER_STREAM");
+  }
+  checkHeaders(request.headers?.headers ?? []);
+  return {
+    name,
+    streams: streams === "" ? undefined : streams,
+    url: url === "" ? undefined : url,
+    headers: request.headers?.headers,
+    secret: secret === "" ? undefined : parseSecret(secret),
+    fromMicros: from && Math.max(toMicros(from, "from"), 0),
+    batch,
+    concurrency,
+    timeoutMs,
+    ordersStream: order === PushOrder.UNSPECIFIED ? undefined : order === PushOrder.STREAM,
+    deadLetterStream,
+    deliveriesMax,
+  };
+}
+
+/** Keeps the request from an older leader, and from a cluster in which push is off. */
+export async function prepareSubscription(
+  api: ApiContext,
+  { name }: SetSubscriptionRequest,
+  call: Call,
+): Promise<void> {
+  const what = `Cannot set subscription "${name}"`;
+  asOwner(call.caller, what);
+  accessOf(api, what);
+  await call.race(openCluster(api).features?.check("push", what) ?? Promise.resolve());
+}
+
+export async function setSubscription(
+  api: ApiContext,
+  request: SetSubscriptionRequest,
+  call: Call,
+  target: Target,
+): Promise<SetSubscriptionResponse> {
+  const given = settingsOf(request);
+  const what = `Cannot set subscription "${given.name}"`;
+  const owner = asOwner(call.caller, what);
+  const cluster = openCluster(api);
+  const { keys, outbound } = accessOf(api, what);
+  if (request.from !== undefined) pastMicros(api, request.from);
+  const apply = (known: Subscription | undefined, context: ChangeContext): SetResult => {
+    const result = withSettings(known, given, owner, context);
+    const { streams, deadLetterStream } = result.subscription;
+    if (deadLetterStream !== "") requireOnDeadLetters(api, call, "append", deadLetterStream, what);
+    const denial = denialOf(api.push.owners, result.subscription, streams);
+    if (denial !== undefined) throw new TailraceError("denied", { ...denial, what: `${what}. ${denial.what}` });
+    return result;
+  };
+  if (given.url !== undefined) await call.race(outbound.check(given.url));
+  // A dry run, so that a request that will fail doesn't record the feature.
+  apply(target.known, changeContext(api, what));
+  if (given.deadLetterStream) await call.race(openStreams(api).find(given.deadLetterStream, undefined, itself));
+  await call.race(cluster.features?.checkPushKey(keys.fingerprints[0], what) ?? Promise.resolve());
+  await call.race(cluster.useFeature("push", what, itself));
+
+  const context = changeContext(api, what);
+  let last: SetResult | undefined;
+  const share = ownerOf(api, call) === undefined ? undefined : api.limits;
+  await target.change(
+    (known) => {
+      last = apply(known, context);
+      return last.subscription;
+    },
+    { retries: true, share },
+  );
+  const { isCreated, usesFreshSecret, areHeadersDropped } = present(last, "the change has run");
+  // The response promises that later appends are delivered. So it waits until no node can stamp one before the start.
+  if (isCreated && given.fromMicros === undefined)
+    await sleep(api.clock, 2 + (cluster.peers ? appendTimeSpreadMicros / 1000 : 0));
+  return create(SetSubscriptionResponseSchema, {
+    subscription: target.status(),
+    created: isCreated,
+    secret: usesFreshSecret ? formatSecret(context.freshSecret) : "",
+    headersDropped: areHeadersDropped,
+  });
+}
+
+/** @throws {TailraceError} `cluster_refused`: this node has no push key. */
+export function changeContext(api: ApiContext, what: string): ChangeContext {
+  const { keys } = accessOf(api, what);
+  return { keys, clusterId: api.push.clusterId, nowMicros: api.push.nextMicros(), freshSecret: newSecret() };
+}
+
+/** The time from which to deliver. @throws {TailraceError} `invalid_field` */
+export function pastMicros(api: ApiContext, from: Timestamp): number {
+  const micros = toMicros(from, "from");
+  const nowMicros = api.agreedMicros();
+  if (micros <= nowMicros + clockToleranceMicros) return Math.min(Math.max(micros, 0), nowMicros);
+  throw invalidField(
+    "from",
+    "it is in the future",
+    "Use a time that has passed. To send records later, append them with a delay",
+  );
+}
+
+/** The error doesn't name the stream, because the caller may not have chosen it. */
+export function requireOnDeadLetters(
+  { permissions }: ApiContext,
+  call: Call,
+  operation: "read" | "append",
+  stream: string,
+  what: string,
+): void {
+  const denial = permissions.whyNot(call, operation, stream);
+  if (denial === undefined) return;
+  throw new TailraceError(denial.reason, { what, why: `${denial.why} on the dead-letter stream`, todo: denial.todo });
+}
+
+function accessOf(api: ApiContext, what: string): NonNullable<PushHost["access"]> {
+  const { access } = api.push;
+  if (access !== undefined) return access;
+  const todo = "Start all nodes with the same --push-key FILE. On your own machine, run: tailrace dev --push";
+  throw new TailraceError("cluster_refused", { what, why: "push is off, because a node has no push key", todo });
+}

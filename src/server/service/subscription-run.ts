@@ -1,0 +1,176 @@
+/**
+ * Authorizes and routes an operation on a subscription. Only the sending node knows the subscription's streams, so it
+ * checks the permission, and checks it again in the transaction of each change.
+ * @module
+ */
+import type { DescMethod, Message } from "@bufbuild/protobuf";
+import { fromBinary, toBinary } from "@bufbuild/protobuf";
+import type { StreamOperation } from "../../access/operations.ts";
+import { invalidField, TailraceError } from "../../model/errors.ts";
+import { withoutTokenSecrets } from "../../model/token-secrets.ts";
+import type { Sender } from "../../push/sender.ts";
+import type { Subscription } from "../../push/subscriptions.ts";
+import { consumersName } from "../../stream/consumer-settings.ts";
+import type { Subscription as SubscriptionMessage } from "../../wire/gen/tailrace/v1/push_pb.ts";
+import { pathOf } from "../forward/peers.ts";
+import type { ServedStream } from "../forward/served-stream.ts";
+import type { Call } from "./call/call.ts";
+import { type ApiContext, openStreams } from "./context.ts";
+
+/** A permission on every stream that the subscription's pattern can match. */
+export interface SubscriptionNeeds {
+  readonly of: "subscription";
+  readonly operation: StreamOperation;
+  readonly also?: readonly { readonly operation: StreamOperation }[];
+}
+
+/** Runs on the leader of `_consumers`. The request is forwarded if that is another node. */
+export interface RunsAtSender<I, O> {
+  readonly at: "sender";
+  /** Completes `Cannot ... subscription "NAME"` in errors. */
+  readonly verb: string;
+  /** Whether the request is idempotent, so that it can be retried after an unknown outcome. */
+  readonly repeats: boolean;
+  /** Validates the request before it is routed. */
+  check?(request: I): void;
+  /**
+   * Makes the operation one that can create the subscription, if the request has `streams`.
+   * Runs on the node that was called, once the caller is authorized for them.
+   */
+  prepare?(api: ApiContext, request: I, call: Call): Promise<void>;
+  /** The response if there is no such subscription. By default the call fails. */
+  readonly ifMissing?: O;
+  run(api: ApiContext, request: I, call: Call, target: Target): O | Promise<O>;
+}
+
+/** The subscription that an authorized request names. */
+export interface Target {
+  /** Undefined only for an operation with `prepare`. */
+  readonly known: Subscription | undefined;
+  /** Undefined once it is deleted. */
+  status(): SubscriptionMessage | undefined;
+  change(change: Parameters<Sender["change"]>[1], options?: Parameters<Sender["change"]>[2]): Promise<void>;
+}
+
+export type SubscriptionRequest = Message & { readonly name: string; readonly streams?: string };
+
+export async function runOnSubscription(
+  api: ApiContext,
+  operation: RunsAtSender<unknown, unknown> & { readonly method: DescMethod; readonly isChange?: boolean },
+  needs: SubscriptionNeeds,
+  request: SubscriptionRequest,
+  call: Call,
+): Promise<unknown> {
+  const { name, streams = "" } = request;
+  const what = `Cannot ${operation.verb} subscription "${name}"`;
+  const permit = (pattern: string) => {
+    call.authorize();
+    for (const { operation: needed } of [needs, ...(needs.also ?? [])]) {
+      const denial = api.permissions.whyNot(call, needed, pattern);
+      // The denial's own words would reveal the pattern.
+      if (denial !== undefined) throw new TailraceError(denial.reason, { what, why: denial.why, todo: denial.todo });
+    }
+  };
+  const missing = () => operation.ifMissing ?? Promise.reject(subscriptionNotFound(what));
+  checkSubscriptionName(name);
+  call.target = name;
+  api.permissions.requireCurrent();
+  operation.check?.(request);
+  const mayCreate = operation.prepare !== undefined && streams !== "";
+  if (mayCreate) permit(streams);
+  if (mayCreate && call.routing !== "forwarded") await operation.prepare?.(api, request, call);
+  const log = mayCreate ? await call.race(openStreams(api).cursors(call)) : await findSendersLog(api, call);
+  if (log === undefined) return await missing();
+  return await atSender(api, log, call, { ...operation, request }, async (sender) => {
+    const known = sender.find(name);
+    if (known === undefined && !mayCreate) return await missing();
+    permit(known?.streams ?? streams);
+    const change: Target["change"] = (apply, options) =>
+      sender.change(
+        name,
+        (latest) => {
+          if (latest === undefined && !mayCreate && operation.ifMissing === undefined) throw subscriptionNotFound(what);
+          if (latest !== undefined || mayCreate) permit(latest?.streams ?? streams);
+          return apply(latest);
+        },
+        options,
+      );
+    return await operation.run(api, request, call, {
+      known,
+      status: () => shownTo(api, call, sender.report(name)?.status),
+      change,
+    });
+  });
+}
+
+/** The stream `_consumers`. Undefined if there never was a subscription: its leader may then be an older node. */
+export async function findSendersLog(api: ApiContext, call: Call): Promise<ServedStream | undefined> {
+  const streams = openStreams(api);
+  if (!api.push.isUsed) await call.race(streams.caughtUp(call));
+  if (!api.push.isUsed) return undefined;
+  try {
+    return await call.race(streams.find(consumersName, undefined, call));
+  } catch (error) {
+    if (error instanceof TailraceError && error.reason === "stream_not_found") return undefined;
+    throw error;
+  }
+}
+
+interface SenderRequest {
+  readonly method: DescMethod;
+  readonly request: Message;
+  readonly repeats: boolean;
+  readonly isChange?: boolean;
+}
+
+/** Serves an RPC on the sending node. */
+export function atSender<O>(
+  api: ApiContext,
+  log: ServedStream,
+  call: Call,
+  { method, request, repeats, isChange = false }: SenderRequest,
+  serve: (sender: Sender) => Promise<O>,
+): Promise<O> {
+  const there = {
+    path: pathOf(method),
+    message: () => toBinary(method.input, request),
+    answer: (response: Uint8Array) => fromBinary(method.output, response) as O,
+  };
+  const here = async () => await serve(await api.push.sender());
+  const verb = "access the subscriptions in stream";
+  return call.race(log.atLeader({ verb, here, there, repeats, isRead: repeats, isChange }));
+}
+
+/** Removes the name of a dead-letter stream that the caller could not find out about directly. */
+export function shownTo(
+  { permissions }: ApiContext,
+  call: Call,
+  status: SubscriptionMessage | undefined,
+): SubscriptionMessage | undefined {
+  const name = status?.deadLetterStream ?? "";
+  if (
+    status === undefined ||
+    name === "" ||
+    permissions.allows(call, "view", name) ||
+    permissions.allows(call, "append", name)
+  )
+    return status;
+  const lastError =
+    status.lastError?.stream === name ? { ...status.lastError, stream: "", offset: 0n } : status.lastError;
+  const reason = status.reason.replaceAll(`"${name}"`, "(hidden)");
+  return { ...status, deadLetterStream: "", deadLetterStreamHidden: true, lastError, reason };
+}
+
+/** Names appear in paths, metrics and logs. */
+function checkSubscriptionName(name: string): void {
+  if (withoutTokenSecrets(name) !== name)
+    throw invalidField("name", "it is a secret, not a name", "Choose another name");
+  if (/^[a-zA-Z0-9._-]{1,255}$/.test(name) && !/^\.\.?$/.test(name)) return;
+  const why = name === "" ? "the subscription's name is empty" : "it is not a valid subscription name";
+  throw invalidField("name", why, "Use 1 to 255 characters from a-z A-Z 0-9 . _ -");
+}
+
+function subscriptionNotFound(what: string): TailraceError {
+  const todo = "Check the name. To create it, give the streams and the URL";
+  return new TailraceError("subscription_not_found", { what, why: "there is none of this name", todo });
+}

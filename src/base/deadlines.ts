@@ -26,6 +26,11 @@ export class Deadlines {
     }
   }
 
+  /** The key with the earliest deadline. Among equals, it is the lowest. */
+  get firstKey(): number | undefined {
+    return this.nextMs === Number.POSITIVE_INFINITY ? undefined : this.#heap[0]?.key;
+  }
+
   /** The number of keys that have a deadline. */
   get size(): number {
     return this.#at.size;

@@ -1,7 +1,7 @@
 /**
  * The state of cursors and consumer groups ("groups" in this file), stored as key-value pairs in the stream
  * `_consumers`. Each key starts with the id of the stream that is consumed.
- * See also: cursors (`cursors.ts`), groups (`groups.ts`).
+ * See also: cursors (`cursors.ts`), groups (`groups.ts`), delayed records (`pages.ts`).
  * @module
  */
 
@@ -9,10 +9,12 @@ import type { Clock } from "../host/clock.ts";
 import { invalidField, limitExceeded } from "../model/errors.ts";
 import type { Limits } from "../model/limits.ts";
 import { withoutTokenSecrets } from "../model/token-secrets.ts";
+import type { AgreedClock } from "../stream/agreed-clock.ts";
 import { shareOf, shareUsed } from "../stream/client-share.ts";
 import type { Stream } from "../stream/types.ts";
 import { idOf } from "./key-index.ts";
 import { KeyedLog, type KeyedValues } from "./keyed-log.ts";
+import { delayedMax, isVoidPage, PageStore } from "./pages.ts";
 
 /** The middle part of a key. Keys have the form `STREAM_ID/KIND/NAME`. */
 export type ConsumerKind = "cursor" | GroupKind | "subscription";
@@ -35,8 +37,11 @@ export interface ConsumerLogOptions {
   readonly limits: Limits;
   /** Whether a stream was deleted, which makes its cursors and groups obsolete. */
   readonly isDeleted: (streamId: number) => boolean;
-  /** Used to yield to the event loop after long work. */
-  readonly clock: Pick<Clock, "after">;
+  readonly clock: Pick<Clock, "after" | "monotonicMs">;
+  /** The time by which records are due. Default: the clock of each `ConsumerGroups`. */
+  readonly time?: Pick<AgreedClock, "now"> | undefined;
+  /** Replaces the value of `delayed_max`. */
+  readonly delayedMax?: number;
 }
 
 /** One page of a listing. */
@@ -56,6 +61,8 @@ export interface PageRequest {
 
 /** The cursors and groups, as held by the leader of `_consumers`. */
 export class ConsumerLog {
+  readonly pages: PageStore;
+  readonly time: ConsumerLogOptions["time"];
   readonly #options: ConsumerLogOptions;
   #log: KeyedLog | undefined;
   /** Caches the owner in each stored value, because each creation counts the values of its owner. */
@@ -63,12 +70,14 @@ export class ConsumerLog {
 
   constructor(options: ConsumerLogOptions) {
     this.#options = options;
+    this.pages = new PageStore({ ...options, delayedMax: options.delayedMax ?? delayedMax.value });
+    this.time = options.time;
   }
 
   /** Runs a transaction (see `KeyedLog.transact`). @param stream The stream `_consumers`. */
   transact<T>(stream: Stream, decide: (values: KeyedValues) => T): Promise<T> {
     const { limits, clock } = this.#options;
-    this.#log ??= new KeyedLog({ stream, limits, clock, isObsolete: (key) => this.#isDeleted(idOf(key)) });
+    this.#log ??= new KeyedLog({ stream, limits, clock, isObsolete: this.#isObsolete });
     return this.#log.transact(decide);
   }
 
@@ -154,6 +163,9 @@ export class ConsumerLog {
   *keys(values: KeyedValues, kind: ConsumerKind, streamId: number | undefined): Generator<string> {
     for (const key of values.keys(kind, streamId)) if (!this.#isDeleted(idOf(key))) yield key;
   }
+
+  readonly #isObsolete = (key: string, get: KeyedValues["get"]): boolean =>
+    this.#isDeleted(idOf(key)) || isVoidPage(key, get);
 
   /** The id 0 is for keys that belong to no stream. */
   #isDeleted(streamId: number): boolean {

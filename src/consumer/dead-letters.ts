@@ -1,4 +1,5 @@
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { dueHeader, parseDue } from "../model/due-time.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { Stream } from "../stream/types.ts";
 import { type Header, HeaderSchema, RecordSchema, RecordsSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
@@ -11,6 +12,10 @@ export async function appendDead(
   origin: { readonly [name: string]: string | number },
 ): Promise<void> {
   const record = fromBinary(RecordSchema, bytesOf(stored));
+  // An earlier release may have stored a malformed due time, which an append rejects.
+  record.headers = record.headers.filter(
+    ({ name, value }) => name !== dueHeader || typeof parseDue(value) === "number",
+  );
   const encoder = new TextEncoder();
   const added = Object.entries(origin).map(([name, value]) =>
     create(HeaderSchema, { name: `tailrace-${name}`, value: encoder.encode(String(value)) }),

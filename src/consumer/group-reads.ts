@@ -4,6 +4,7 @@
  * @module
  */
 import { createHash } from "node:crypto";
+import { dueMsOf } from "../model/due-time.ts";
 import { TailraceError } from "../model/errors.ts";
 import { eachRecord, recordKey, sliceRecords } from "../model/records.ts";
 import type { BatchSlice, ReadRequest, Stream } from "../stream/types.ts";
@@ -49,7 +50,8 @@ export async function readWindow(
     const startOffset = Math.max(request.startOffset, logStart);
     const keys: bigint[] = [];
     const bytes: number[] = [];
-    const facts = { logStart, startOffset, keys, bytes };
+    const dues: number[] = [];
+    const facts = { logStart, startOffset, keys, bytes, dues };
     if (startOffset >= Math.min(stream.highWatermark, request.endOffset ?? Number.POSITIVE_INFINITY)) {
       return { facts, records };
     }
@@ -59,6 +61,7 @@ export async function readWindow(
     for (const { payload, start, end } of records.values()) {
       keys.push(hashOf(recordKey(payload, start, end)));
       bytes.push(end - start + recordFieldsMaxBytes);
+      dues.push(dueMsOf(payload, start, end));
     }
     return { facts, records };
   }

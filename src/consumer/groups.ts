@@ -89,8 +89,15 @@ const defaultLeaseMs = 30_000;
 const defaultDeliveriesMax = 10;
 /** Limit on the remembered ReceiveRecords calls. The records of a forgotten call wait for their lease to expire. */
 const receivesMax = 50_000;
-/** Minimum time between two attempts to use backlogs, because each attempt asks all nodes. */
+/** Minimum time between two attempts to use a feature, because each attempt asks all nodes. */
 const askGateAgainMs = 5_000;
+
+/** The features that a lease may need, each with the beginning of the gate's error. */
+const gatedActions = {
+  key_backlogs: "Cannot skip the records of a blocked key",
+  push: "Cannot set a delayed record aside",
+} as const;
+type GroupFeature = keyof typeof gatedActions;
 
 /** A ReceiveRecords call that has an id. */
 interface Receive {
@@ -103,7 +110,8 @@ export interface Granted extends Omit<Leased, "dueMs"> {
   readonly leaseMs: number;
   /**
    * Time until the next open (unacknowledged) record can be leased. Ignores the records that this request leased, and
-   * records that wait for an earlier record with the same key. Undefined if no other record is open.
+   * records that wait for an earlier record with the same key. Covers the next delayed record too, and may be
+   * shorter than the time until that is due. Undefined if no other record is open or delayed.
    */
   readonly dueMs: number | undefined;
 }
@@ -128,15 +136,17 @@ export class ConsumerGroups {
    */
   readonly #clockId: number;
   readonly #receives = new RecentValues<Receive>(receivesMax);
-  /** The catalogue is known to list the feature `key_backlogs`. */
-  #maySkip = false;
-  #askGateAtMs = Number.NEGATIVE_INFINITY;
+  /** The features that the catalogue is known to list. */
+  readonly #features = new Set<GroupFeature>();
+  readonly #askGateAtMs = new Map<GroupFeature, number>();
 
   constructor(log: ConsumerLog, clock: Pick<Clock, "monotonicMs" | "nowMicros">, kind: GroupKind = "group") {
     this.#log = log;
     this.#kind = kind;
     this.#clock = clock;
     this.#clockId = clock.nowMicros();
+    // The first subscription has passed the gate.
+    if (kind === "push") this.#features.add("push");
   }
 
   /**
@@ -159,15 +169,22 @@ export class ConsumerGroups {
       const known = found ?? this.#create(values, name, facts.logStart);
       const leaseMs = request.leaseMs ?? known.group.leaseMs;
       const keepsDead = request.isRouteStopped?.(known.group) ?? false;
-      const maySkip = this.#maySkip;
-      const leased = leaseRecords(known.group, facts, { ...request, leaseMs, keepsDead, maySkip });
+      const maySkip = this.#features.has("key_backlogs");
+      const pages = this.#log.pages.open(values, keyOf(this.#kind, name), known.group);
+      const delay = { pages, nowMs: this.#agreedMs, mayDelay: this.#features.has("push") };
+      // An older node reports no due times, so a group with delayed records must not rely on its window.
+      const isBlind = facts.dues === undefined && known.group.pages !== undefined;
+      const window = isBlind ? { ...facts, keys: [], bytes: [] } : facts;
+      const leased = leaseRecords(known.group, window, { ...request, leaseMs, keepsDead, maySkip, delay });
       this.#store(values, name, known, leased.group);
       const dueMs = leased.dueMs === undefined ? undefined : Math.max(leased.dueMs - known.group.written.ms, 0);
       return { ...leased, leaseMs, dueMs };
     });
     if (typeof granted === "string") return granted;
     if (granted.records.length === 0) {
-      const isAllowed = granted.needsSkip && (await this.#allowSkipping(request));
+      const isAllowed =
+        (granted.needsSkip && (await this.#allow("key_backlogs", request))) ||
+        (granted.needsDelay && (await this.#allow("push", request)));
       return isAllowed ? await this.lease(log, name, facts, request) : granted;
     }
     if (receiveId === 0n) return granted;
@@ -179,18 +196,19 @@ export class ConsumerGroups {
     return "undone";
   }
 
-  /** Records the first use of backlogs. Resolves with false while the cluster has older nodes. */
-  async #allowSkipping({ useFeature }: GroupLeaseRequest): Promise<boolean> {
-    if (this.#maySkip) return true;
-    if (useFeature === undefined || this.#clock.monotonicMs() < this.#askGateAtMs) return false;
-    this.#askGateAtMs = this.#clock.monotonicMs() + askGateAgainMs;
+  /** Records the first use of a feature. Resolves with false while the cluster has older nodes. */
+  async #allow(feature: GroupFeature, { useFeature }: GroupLeaseRequest): Promise<boolean> {
+    if (this.#features.has(feature)) return true;
+    const nowMs = this.#clock.monotonicMs();
+    if (useFeature === undefined || nowMs < (this.#askGateAtMs.get(feature) ?? nowMs)) return false;
+    this.#askGateAtMs.set(feature, nowMs + askGateAgainMs);
     try {
-      await useFeature("key_backlogs", "Cannot skip the records of a blocked key");
-      this.#maySkip = true;
+      await useFeature(feature, gatedActions[feature]);
+      this.#features.add(feature);
     } catch (error) {
       if (!(error instanceof TailraceError)) throw error;
     }
-    return this.#maySkip;
+    return this.#features.has(feature);
   }
 
   /** Undoes the delivery of a ReceiveRecords call, and keeps the call from leasing more. Idempotent. */
@@ -375,6 +393,13 @@ export class ConsumerGroups {
 
   #store(values: KeyedValues, name: ConsumerName, known: LoadedConsumerGroup, group: StoredConsumerGroup): void {
     if (group !== known.group || !known.isStored) values.set(keyOf(this.#kind, name), encodeConsumerGroup(group));
+  }
+
+  /** The time that a majority of the clocks has reached. Undefined while that is unknown. */
+  get #agreedMs(): number | undefined {
+    const { time } = this.#log;
+    const micros = time === undefined ? this.#clock.nowMicros() : time.now()?.earliestMicros;
+    return micros === undefined ? undefined : Math.floor(micros / 1000);
   }
 
   get #now(): ClockTime {

@@ -57,8 +57,8 @@ export interface KeyedLogOptions {
     "append" | "confirm" | "describe" | "highWatermark" | "logStart" | "read" | "ready" | "trim"
   >;
   readonly limits: Pick<Limits, "batchMaxBytes" | "batchMaxRecords">;
-  /** Whether a key is obsolete, and may be removed. */
-  readonly isObsolete: (key: string) => boolean;
+  /** Whether a key is obsolete, and may be removed. An obsolete key must stay so. `get` gives the committed values. */
+  readonly isObsolete: (key: string, get: KeyedValues["get"]) => boolean;
   /** Used to yield to the event loop after long work. */
   readonly clock: Pick<Clock, "after">;
 }
@@ -253,13 +253,14 @@ export class KeyedLog {
 
   /** Forgets the obsolete ones among the next keys. The sweep begins again after the last key. */
   #sweep(count: number): void {
+    const get = (key: string) => this.#entries.get(key)?.value;
     for (let left = count; left > 0; left--) {
       const { value: key } = this.#unswept.next();
       if (key === undefined) {
         this.#unswept = this.#entries.keys();
         return;
       }
-      if (this.#options.isObsolete(key)) this.#put(key, undefined);
+      if (this.#options.isObsolete(key, get)) this.#put(key, undefined);
     }
   }
 

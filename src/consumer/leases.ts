@@ -4,11 +4,13 @@
  * - A record belongs to its last lease until it is leased again, even after that lease has expired. So a late
  *   acknowledgement still counts.
  * - A record that may have crashed its worker is leased alone.
+ * - Only a lease changes the pages of delayed records (`delays.ts`).
  * - An unchanged group is returned as the same object.
  * @module
  */
 import type { ClockTime, OpenRecord, StoredConsumerGroup } from "../wire/consumer-group.ts";
-import { groupOpenMax, newRecord, type RecordFacts, rescan, skipBlocked } from "./backlogs.ts";
+import { firstOfKeys, groupOpenMax, newRecord, type RecordFacts, rescan, skipBlocked } from "./backlogs.ts";
+import { type DelayOptions, Delays } from "./delays.ts";
 
 /** How long a node may take to move records to the dead-letter stream. After that, they may be leased again. */
 const deadLeaseMaxMs = 30_000;
@@ -26,6 +28,8 @@ export interface LeaseRequest {
   readonly openMax?: number;
   /** Restricts the lease further. Gets the group as it is before the lease. */
   readonly select?: (group: StoredConsumerGroup) => Selection;
+  /** Without it, due times are ignored. */
+  readonly delay?: DelayOptions;
 }
 
 /** Decides which of the available records a lease takes. */
@@ -46,23 +50,30 @@ export interface Leased {
    */
   readonly dead: ReadonlySet<number>;
   /**
-   * When the next open record outside this lease may be leased. Undefined if there are no such records, or if each
-   * waits for an earlier record with the same key.
+   * When the next open or delayed record outside this lease may be leased. Undefined if there are no such records, or
+   * if each waits for an acknowledgement.
    */
   readonly dueMs: number | undefined;
   /** The only record may have crashed a worker. */
   readonly isAlone: boolean;
   /** Blocked keys fill the group, and `maySkip` would make room. */
   readonly needsSkip: boolean;
+  /** The group has stopped before a record that is not due, and `mayDelay` would let it go on. */
+  readonly needsDelay: boolean;
 }
 
-/** Leases the open records that are due again, then new records. */
+/** Leases the open records that are due again, then new records. Sets those aside whose due time has not come. */
 export function leaseRecords(stored: StoredConsumerGroup, facts: RecordFacts, request: LeaseRequest): Leased {
   const { openMax = groupOpenMax } = request;
   const nowMs = stored.written.ms;
-  const hasNew = newRecord(facts, stored.nextOffset, nowMs) !== undefined;
-  const roomy = hasNew ? skipBlocked(stored, openMax) : stored;
-  const group = rescan(dropTrimmed(request.maySkip ? roomy : stored, facts.logStart), facts, openMax);
+  const delays = request.delay && new Delays(request.delay, stored, facts, openMax);
+  const queuedOffset = delays?.queuedOffset ?? (() => Number.POSITIVE_INFINITY);
+  const needsRoom = newRecord(facts, stored.nextOffset, nowMs) !== undefined || delays?.hasDue;
+  const roomy = needsRoom ? skipBlocked(stored, openMax) : { group: stored, parked: [] };
+  if (request.maySkip) delays?.park(roomy.parked);
+  const trimmed = dropTrimmed(request.maySkip ? roomy.group : stored, facts.logStart);
+  const rescanned = rescan(delays?.reopen(trimmed) ?? trimmed, facts, openMax, queuedOffset);
+  const group = delays?.openDue(rescanned) ?? rescanned;
   const selection = request.select?.(group);
   const deliveriesMax = deliveriesMaxOf(group, request.keepsDead);
   const leaseId = group.lastLeaseId + 1;
@@ -71,10 +82,14 @@ export function leaseRecords(stored: StoredConsumerGroup, facts: RecordFacts, re
   let bytes = 0;
   let dueMs: number | undefined;
 
-  /** Keys of open records. */
-  const keys = new Set<bigint>();
-  const firsts = new Set(group.open.filter(({ key }) => key === 0n || (!keys.has(key) && keys.add(key))));
-  const suspect = [...firsts].find((record) => record.dueMs <= nowMs && nextStep(record, deliveriesMax) === "alone");
+  const firsts = firstOfKeys(group.open);
+  const isNext = (record: OpenRecord) =>
+    (firsts.get(record.key) ?? record) === record &&
+    (record.deliveries > 0 || record.offset < queuedOffset(record.key));
+  const candidates = group.open.filter(isNext);
+  // Due records have low offsets, so in offset order a burst of them would starve the others.
+  if (group.pages !== undefined) candidates.sort((a, b) => a.dueMs - b.dueMs);
+  const suspect = candidates.find((record) => record.dueMs <= nowMs && nextStep(record, deliveriesMax) === "alone");
   const hasRoomFor = (record: OpenRecord) =>
     suspect === undefined
       ? records.length < request.maxRecords && (records.length === 0 || bytes + record.bytes <= request.maxBytes)
@@ -100,35 +115,44 @@ export function leaseRecords(stored: StoredConsumerGroup, facts: RecordFacts, re
     return leased;
   };
 
-  const open = group.open.map((record) => {
-    if (!firsts.has(record)) return record;
+  const offer = (record: OpenRecord): OpenRecord => {
     if (record.dueMs <= nowMs && fits(record)) return lease(record);
     dueMs = Math.min(dueMs ?? record.dueMs, record.dueMs);
     return record;
-  });
+  };
+  const offered = new Map(candidates.map((record) => [record, offer(record)]));
+  const open = group.open.map((record) => offered.get(record) ?? record);
 
   const backlogs = new Map(group.backlogs.map((backlog) => [backlog.key, backlog]));
   let { nextOffset } = group;
-  for (; open.length < openMax; nextOffset++) {
-    const record = newRecord(facts, nextOffset, nowMs);
-    if (record === undefined || !fits(record)) break;
-    const { key } = record;
+  for (; ; nextOffset++) {
+    const found = newRecord(facts, nextOffset, nowMs);
+    if (found === undefined) break;
+    const { key } = found;
     const backlog = backlogs.get(key);
-    if (backlog !== undefined) backlogs.set(key, { ...backlog, count: backlog.count + 1 });
-    else open.push(keys.has(key) ? record : lease(record));
-    if (key !== 0n) keys.add(key);
+    const admission = delays?.admit(found, backlog?.offset);
+    if (admission === "set aside") continue;
+    if (admission === "stop" || open.length >= openMax || !(fits(found) || delays?.isCompeting)) break;
+    const record = admission === "timed" ? { ...found, isTimed: true } : found;
+    if (backlog !== undefined && !record.isTimed) backlogs.set(key, { ...backlog, count: backlog.count + 1 });
+    else open.push(isNext(record) ? offer(record) : record);
+    if (key !== 0n && !firsts.has(key)) firsts.set(key, record);
   }
 
-  const result = {
-    records,
-    dead,
-    dueMs,
-    isAlone: suspect !== undefined,
-    needsSkip: !request.maySkip && roomy !== stored,
-  };
-  if (records.length === 0 && nextOffset === group.nextOffset) return { ...result, group };
   const lastLeaseId = records.length > 0 ? leaseId : group.lastLeaseId;
-  return { ...result, group: { ...group, open, backlogs: [...backlogs.values()], nextOffset, lastLeaseId } };
+  const isSame = records.length === 0 && nextOffset === group.nextOffset;
+  const changed = isSame ? group : { ...group, open, backlogs: [...backlogs.values()], nextOffset, lastLeaseId };
+  const finished = delays?.finish(changed, stored) ?? changed;
+  const waitMs = delays?.waitMs(finished);
+  return {
+    group: finished,
+    records: records.sort((a, b) => a.offset - b.offset),
+    dead,
+    dueMs: waitMs === undefined ? dueMs : Math.min(dueMs ?? Number.POSITIVE_INFINITY, nowMs + waitMs),
+    isAlone: suspect !== undefined,
+    needsSkip: !request.maySkip && roomy.group !== stored,
+    needsDelay: delays?.needsGate ?? false,
+  };
 }
 
 /** Drops the records below the log start, except those that are leased or delayed, or wait for such a record. */
@@ -264,9 +288,10 @@ export function endDelays(group: StoredConsumerGroup): StoredConsumerGroup {
   return { ...group, open: group.open.map((record) => (isDelayed(record) ? { ...record, dueMs: nowMs } : record)) };
 }
 
-/** Moves the group to an offset, and revokes all its leases. */
+/** Moves the group to an offset, revokes all its leases, and voids its pages. */
 export function resetGroup(group: StoredConsumerGroup, nextOffset: number): StoredConsumerGroup {
-  return { ...group, nextOffset, open: [], backlogs: [] };
+  const { pages: _voided, ...kept } = group;
+  return { ...kept, nextOffset, open: [], backlogs: [], delayed: 0, isDelayedMaxReached: false };
 }
 
 /**

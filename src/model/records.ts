@@ -167,6 +167,33 @@ export function recordHeader(
   return found;
 }
 
+/**
+ * The value of the first header called `name` in any record of the payload. The payload needn't be checked: the search
+ * ends where it is malformed.
+ */
+export function firstHeader(payload: Uint8Array, name: Uint8Array): Uint8Array | undefined {
+  const end = payload.length;
+  for (let at = 0; at < end; ) {
+    const start = skipLength(payload, at + 1, end);
+    if (start < 0) return undefined;
+    const recordEnd = Math.min(start + lengthBefore(payload, at + 1, start), end);
+    for (at = start; at < recordEnd; ) {
+      const tag = payload[at];
+      const isKnown = tag === valueTag || tag === keyTag || tag === headersTag || tag === timeTag;
+      const from = isKnown ? skipLength(payload, at + 1, recordEnd) : skipOther(payload, at, recordEnd, 4);
+      if (from < 0) return undefined;
+      const to = isKnown ? from + lengthBefore(payload, at + 1, from) : from;
+      if (to > recordEnd) return undefined;
+      if (tag === headersTag && to - from > name.length && headerFault(payload, from, to) === undefined) {
+        const value = recordHeader(payload, at, to, name);
+        if (value !== undefined) return value;
+      }
+      at = to;
+    }
+  }
+  return undefined;
+}
+
 const tooManyHeaders = "too many headers";
 
 /** Describes the fault of the record in `bytes[start, end)`, if any. */

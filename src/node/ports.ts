@@ -105,6 +105,7 @@ function apiOf(context: NodeContext, { tls, tokens }: Credentials, { permissions
     newStreamSettings: context.createOnAppend ? context.defaults : undefined,
     clock: systemClock,
     agreedMicros: context.time.correctedMicros,
+    time: context.time,
     logger,
     registry,
     version,

@@ -7,6 +7,7 @@
  */
 
 import { checkJsonValues, isJsonType } from "../model/content-type.ts";
+import { latestDueMs } from "../model/due-time.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { Limits } from "../model/limits.ts";
 import { checkRecords } from "../model/records.ts";
@@ -84,11 +85,12 @@ async function appendNow(
     if (pipeline) breakPipeline(pipeline, number);
     throw error;
   }
-  const { payload, recordCount } = checked;
+  const { payload, recordCount, dueMs } = checked;
+  const due = dueMs === 0 ? undefined : { latestMs: dueMs, nowMicros: log.context.time.now()?.latestMicros };
   let appended: AppendedBatch | undefined;
   usage.reserve(payload.length);
   try {
-    appended = await send(log, new RecordsProposal(payload, recordCount, { options, number, limits }));
+    appended = await send(log, new RecordsProposal(payload, recordCount, { options, number, limits, due }));
   } catch (error) {
     const rejection = explainNoSpace(error, cannotAppend(log), { stream: log.name });
     if (mayBeDuplicate(log, rejection, options)) return await checkDuplicate(log, rejection, options, number);
@@ -109,6 +111,8 @@ interface CheckedRecords {
   readonly payload: Uint8Array;
   /** 0 for a close without records. */
   readonly recordCount: number;
+  /** The latest due time of the records. 0 if they have none. */
+  readonly dueMs: number;
 }
 
 /**
@@ -121,13 +125,14 @@ export function checkedRecords(
   limits: Limits,
   { contentType }: StreamSettings,
 ): CheckedRecords {
-  if (given.length === 0 && close) return { payload: given, recordCount: 0 };
+  if (given.length === 0 && close) return { payload: given, recordCount: 0, dueMs: 0 };
   const isJson = isJsonType(contentType);
   const recordCount = checkRecords(given, limits, field, isJson);
   if (isJson) checkJsonValues(given, field);
-  if (writerSequence === undefined) return { payload: given, recordCount };
+  const dueMs = latestDueMs(given, field);
+  if (writerSequence === undefined) return { payload: given, recordCount, dueMs };
   const payload = withWriterSequence(given, writerSequence);
-  return { payload, recordCount: checkRecords(payload, limits, field, isJson) };
+  return { payload, recordCount: checkRecords(payload, limits, field, isJson), dueMs };
 }
 
 async function send(log: StreamLog, proposal: RecordsProposal): Promise<AppendedBatch> {

@@ -1,4 +1,5 @@
 import { BatchFlag, BatchKind, type ProducerPosition } from "../model/batch.ts";
+import type { AppendedDue } from "../model/due-time.ts";
 import type { TailraceError } from "../model/errors.ts";
 import type { Limits } from "../model/limits.ts";
 import type { WriteTrace } from "../model/trace.ts";
@@ -11,6 +12,7 @@ interface ProposalOptions {
   readonly number: number;
   readonly limits: Limits;
   readonly rejection?: TailraceError;
+  readonly due?: AppendedDue | undefined;
 }
 
 /** Records to append to a stream's log, or a close without records, with the conditions of the append. */
@@ -27,9 +29,11 @@ export class RecordsProposal implements Proposal {
   readonly limits: Limits;
   /** If set, the proposal is only a duplicate check. It fails with this error if the batch is not a duplicate. */
   readonly rejection: TailraceError | undefined;
+  /** Undefined if no record has a due time. */
+  readonly due: AppendedDue | undefined;
   readonly freesSpace: boolean;
 
-  constructor(payload: Uint8Array, recordCount: number, { options, number, limits, rejection }: ProposalOptions) {
+  constructor(payload: Uint8Array, recordCount: number, { options, number, limits, rejection, due }: ProposalOptions) {
     const isBare = recordCount === 0 && options.close === true && rejection === undefined;
     this.kind = isBare ? BatchKind.final : BatchKind.records;
     this.flags = isBare ? undefined : flagsOf(options);
@@ -40,6 +44,7 @@ export class RecordsProposal implements Proposal {
     this.number = number;
     this.limits = limits;
     this.rejection = rejection;
+    this.due = due;
     // A duplicate check writes nothing, so it must run even on a full disk. So must a close, like any control batch.
     this.freesSpace = rejection !== undefined || isBare;
   }

@@ -10,6 +10,7 @@
 import { sameBytes } from "../base/bytes.ts";
 import { BatchFlag, type BatchHeader, BatchKind, hasFlag, isFinal, type ProducerPosition } from "../model/batch.ts";
 import { isJsonType } from "../model/content-type.ts";
+import { dueTooLate } from "../model/due-time.ts";
 import { TailraceError } from "../model/errors.ts";
 import type { Limits } from "../model/limits.ts";
 import { checkRecords } from "../model/records.ts";
@@ -112,7 +113,7 @@ export class StreamMachine {
   /**
    * Returns why the records may not be appended at `at`, or undefined if they may. A duplicate takes precedence over
    * every rejection. The other checks run in this order: closed, pipeline, producer, fence, expected offset, writer
-   * sequence, limits.
+   * sequence, due times, limits.
    */
   check(proposal: RecordsProposal, at: LogPosition): Denial | undefined {
     const { payload, conditions, number, limits, rejection } = proposal;
@@ -140,6 +141,8 @@ export class StreamMachine {
     if (writerSequence && last && !isAfter(writerSequence, last)) {
       return { kind: "rejected", error: staleWriterSequence(this.#name, last) };
     }
+    const tooLate = proposal.due && dueTooLate(proposal.due, this.settings, field);
+    if (tooLate) return { kind: "rejected", error: tooLate };
     // The records were checked against `limits` before they were proposed. Check them again if the stream's settings
     // were unknown then, or have changed since.
     if (limits !== this.#limits && payload.length > 0) return checkLimits(payload, this.#limits, field, this.settings);

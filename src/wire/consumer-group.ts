@@ -1,6 +1,10 @@
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { fromCreator, type TokenCreator, toCreator } from "./catalogue.ts";
-import { GroupSchema, type RouteSetter as SetterMessage } from "./gen/tailrace/storage/v1/storage_pb.ts";
+import {
+  GroupSchema,
+  PagesOwnerSchema,
+  type RouteSetter as SetterMessage,
+} from "./gen/tailrace/storage/v1/storage_pb.ts";
 import { fromPosition, toPosition } from "./position.ts";
 
 /**
@@ -38,9 +42,21 @@ export interface StoredConsumerGroup {
   readonly delayed: number;
   /** The group has stopped at `nextOffset`: that record is not due, and `delayed_max` leaves no room for it. */
   readonly isDelayedMaxReached: boolean;
+  /** Undefined until the group sets a record aside. */
+  readonly pages?: GroupPages | undefined;
 }
 
-/** All records of one key from `offset` up to the group's next offset. They were never leased. */
+/** Ties a group to the pages that hold its delayed records. */
+export interface GroupPages {
+  /** Part of the key of each page. */
+  readonly id: number;
+  /** Changes with the pages. */
+  readonly version: number;
+  /** The first record that was set aside. Earlier records count as having no due time. */
+  readonly timedOffset: number;
+}
+
+/** All records of one key from `offset` up to the group's next offset, except timed ones. They were never leased. */
 export interface Backlog {
   /** Hash of the key. */
   readonly key: bigint;
@@ -76,10 +92,12 @@ export interface OpenRecord {
   readonly leaseId: number;
   /** When the record may be leased again, on the same clock as `StoredGroup.written`. */
   readonly dueMs: number;
+  /** It has a due time, which has passed. Only set from `GroupPages.timedOffset` on. */
+  readonly isTimed?: boolean;
 }
 
 export function encodeConsumerGroup(group: StoredConsumerGroup): Uint8Array {
-  const { open, written, lastLeaseId, setter } = group;
+  const { open, written, lastLeaseId, setter, pages } = group;
   const message = create(GroupSchema, {
     id: fromPosition(group.id),
     stream: group.stream,
@@ -111,6 +129,10 @@ export function encodeConsumerGroup(group: StoredConsumerGroup): Uint8Array {
     }),
     delayed: fromPosition(group.delayed),
     delayedMaxReached: group.isDelayedMaxReached,
+    pagesId: fromPosition(pages?.id ?? 0),
+    pagesVersion: fromPosition(pages?.version ?? 0),
+    timedOffset: fromPosition(pages?.timedOffset ?? 0),
+    timedIndexes: pages === undefined ? [] : open.flatMap(({ isTimed }, at) => (isTimed ? at : [])),
   });
   return toBinary(GroupSchema, message);
 }
@@ -124,6 +146,12 @@ export function decodeConsumerGroup(value: Uint8Array): StoredConsumerGroup {
     ms: toPosition(message.writtenMs, "written_ms"),
   };
   const dead = new Set(message.deadOffsets.map(Number));
+  const timed = new Set(message.timedIndexes);
+  const pages = {
+    id: Number(message.pagesId),
+    version: Number(message.pagesVersion),
+    timedOffset: Number(message.timedOffset),
+  };
   let offset = 0;
   return {
     id: toPosition(message.id, "id"),
@@ -139,7 +167,7 @@ export function decodeConsumerGroup(value: Uint8Array): StoredConsumerGroup {
     written,
     open: message.offsetSteps.map((step, at) => {
       offset += Number(step);
-      return {
+      const record = {
         offset,
         key: keys[at] ?? 0n,
         bytes: bytes[at] ?? 0,
@@ -149,11 +177,19 @@ export function decodeConsumerGroup(value: Uint8Array): StoredConsumerGroup {
         leaseId: lastLeaseId - Number(leaseSteps[at] ?? 0n),
         dueMs: written.ms + Number(dueSteps[at] ?? 0n),
       };
+      return timed.has(at) ? { ...record, isTimed: true } : record;
     }),
     backlogs: message.backlogs.map(({ key, offset, count }) => ({ key, offset: Number(offset), count: Number(count) })),
     delayed: toPosition(message.delayed, "delayed"),
     isDelayedMaxReached: message.delayedMaxReached,
+    ...(pages.id === 0 ? {} : { pages }),
   };
+}
+
+/** Reads only the fields of a stored group that decide about its pages. */
+export function decodePagesOwner(value: Uint8Array): { readonly pagesId: number; readonly delayed: number } {
+  const { pagesId, delayed } = fromBinary(PagesOwnerSchema, value, { readUnknownFields: false });
+  return { pagesId: Number(pagesId), delayed: Number(delayed) };
 }
 
 function fromSetter({ holder, tokenId: id, tokenExpiresUs, tokenRevoked: isRevoked }: SetterMessage): RouteSetter {

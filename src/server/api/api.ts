@@ -9,7 +9,7 @@ import type { Logger } from "pino";
 import type { Registry } from "prom-client";
 import type { JwtVerifier } from "../../access/jwt.ts";
 import { waitAtMost } from "../../base/sleep.ts";
-import { ConsumerLog } from "../../consumer/consumer-log.ts";
+import { ConsumerLog, type ConsumerLogOptions } from "../../consumer/consumer-log.ts";
 import { Cursors } from "../../consumer/cursors.ts";
 import { ConsumerGroups } from "../../consumer/groups.ts";
 import { Receivers } from "../../consumer/receivers.ts";
@@ -59,6 +59,8 @@ export interface ApiOptions {
   readonly clock: Clock;
   /** The time by which streams expire. Default: that of `clock`. */
   readonly agreedMicros?: () => number;
+  /** The time by which records are due. Default: that of `clock`. */
+  readonly time?: ConsumerLogOptions["time"];
   readonly logger: Logger;
   /** Registry for the port's metrics. `/metrics` returns everything in it. */
   readonly registry: Registry;
@@ -160,6 +162,7 @@ export function createApi(options: ApiOptions): Api {
   });
   const clients = new ClientLimits({ limits, clock, callers, proxies: options.proxies });
   const consumers = new ConsumerLog({
+    time: options.time,
     limits,
     clock,
     isDeleted: (id) => {

@@ -285,7 +285,7 @@ test("a worker that always loses records to others gets a response in time", asy
     lease: async () => {
       nextOffset = 1 + (nextOffset % 2);
       await new Promise((resolve) => setImmediate(resolve));
-      const group = { id: 1, lastLeaseId: 0, nextOffset, open: [], backlogs: [], deadLetterStream: "" };
+      const group = { id: 1, lastLeaseId: 0, nextOffset, open: [], backlogs: [], delayed: 0, deadLetterStream: "" };
       return { group, records: [], dead: new Set(), dueMs: undefined, leaseMs: 1 };
     },
   };

@@ -1,7 +1,7 @@
 /**
  * The operation ReceiveRecords, which leases records to a worker (a client) of a consumer group. The node that the
- * worker called reads the next records that have never been leased (the "window"), and sends their key hashes and sizes
- * to the leader of `_consumers`. The leader decides which records to lease. For the backlog of a key, it asks for an
+ * worker called reads the next records that have never been leased (the "window"), and sends their key hashes, sizes
+ * and due times to the leader of `_consumers`. The leader decides which records to lease. For the backlog of a key, it asks for an
  * earlier window.
  * @module
  */
@@ -244,7 +244,10 @@ class Receiver {
       if (granted.missing) throw groupNotFound(this.#options.name);
       if (granted.undone) return this.response();
       this.#groupId = granted.groupId;
-      receivers.nextOffset = toPosition(granted.nextOffset, "next_offset");
+      const nextOffset = toPosition(granted.nextOffset, "next_offset");
+      // The watching worker must learn the due times of the records that this request has set aside.
+      if (granted.delayed > 0n && nextOffset !== receivers.nextOffset) receivers.waker.wake();
+      receivers.nextOffset = nextOffset;
       receivers.rescanOffset = optionalPosition(granted.rescanOffset, "rescan_offset");
       const wanted = receivers.rescanOffset ?? receivers.nextOffset;
       if (granted.leaseId > 0n) {
@@ -254,16 +257,16 @@ class Receiver {
           return { ...this.response(), records: received, leaseId, leaseMs, alone };
         }
       } else if (
-        wanted === facts.startOffset ||
-        stream.highWatermark <= wanted ||
+        (granted.dueMs !== 0 && (wanted === facts.startOffset || stream.highWatermark <= wanted)) ||
         api.drain.isDraining ||
         api.clock.monotonicMs() >= giveUpMs
       ) {
         const { open, dueMs } = granted;
-        const isDone = open === 0 && receivers.rescanOffset === undefined;
-        if (isDone && stream.closed && wanted >= stream.highWatermark) return { ...this.response(), finished: true };
-        const idleMs = query.mustExist ? existencePollMs : undefined;
-        this.#idle = { open, retryMs: isDone ? idleMs : Math.min(dueMs ?? pollMs, pollMs) };
+        const isQuiet = open === 0 && receivers.rescanOffset === undefined;
+        const isDone = isQuiet && granted.delayed === 0n && stream.closed && wanted >= stream.highWatermark;
+        if (isDone) return { ...this.response(), finished: true };
+        const checkMs = isQuiet ? (query.mustExist ? existencePollMs : undefined) : pollMs;
+        this.#idle = { open, retryMs: dueMs === undefined ? checkMs : Math.min(dueMs, checkMs ?? dueMs) };
         return undefined;
       } else {
         isSkipping = wanted === facts.startOffset + facts.keys.length;
@@ -288,7 +291,7 @@ class Receiver {
     );
   }
 
-  #grant({ logStart, startOffset, keys, bytes }: RecordFacts): Promise<LeaseRecordsResponse> {
+  #grant({ logStart, startOffset, keys, bytes, dues = [] }: RecordFacts): Promise<LeaseRecordsResponse> {
     const { api, call, stream, name, query } = this.#options;
     const request = create(LeaseRecordsRequestSchema, {
       stream: stream.name,
@@ -303,6 +306,7 @@ class Receiver {
       startOffset: fromPosition(startOffset),
       keys: [...keys],
       bytes: [...bytes],
+      dueMs: dues.map(fromPosition),
     });
     return atConsumersLeader(api, call, leasing(api, request, call));
   }
@@ -401,6 +405,7 @@ function leasing(api: ApiContext, request: LeaseRecordsRequest, call: Call): Con
         startOffset: toPosition(request.startOffset, "start_offset"),
         keys: request.keys,
         bytes: request.bytes,
+        dues: request.dueMs.length === request.keys.length ? request.dueMs.map(Number) : undefined,
       };
       const granted = await api.groups.lease(log, { ...name, owner: ownerOf(api, call) }, facts, {
         maxRecords: request.maxRecords,
@@ -422,6 +427,7 @@ function leasing(api: ApiContext, request: LeaseRecordsRequest, call: Call): Con
           leaseMs: granted.leaseMs,
           nextOffset: fromPosition(group.nextOffset),
           open: group.open.length,
+          delayed: fromPosition(group.delayed),
           dueMs,
           deadOffsets: [...dead].map(fromPosition),
           deadLetterStream: group.deadLetterStream,

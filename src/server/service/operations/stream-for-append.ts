@@ -5,8 +5,8 @@
  */
 
 import { mediaTypeOf } from "../../../model/content-type.ts";
+import { hasDueTimes } from "../../../model/due-time.ts";
 import { TailraceError } from "../../../model/errors.ts";
-import type { Limits } from "../../../model/limits.ts";
 import { isSystemName } from "../../../model/stream-name.ts";
 import type { StreamSettings } from "../../../model/stream-settings.ts";
 import { settingsInUse } from "../../../model/stream-settings.ts";
@@ -25,10 +25,18 @@ import { type ApiContext, openCluster, openStreams } from "../context.ts";
 import type { AppendCommand } from "./requests.ts";
 
 /**
- * Records the first use of the feature `lifecycle`, if the append needs it. That precedes the append's routing, because an
- * older leader would ignore the fields that it doesn't know. Undefined if there is nothing to wait for.
+ * Records the first use of the features that the append needs. That precedes the append's routing, because an older
+ * leader would ignore the fields that it doesn't know. Undefined if there is nothing to wait for.
  */
 export function passGate(api: ApiContext, command: AppendCommand, call: Call): Promise<void> | undefined {
+  if (!hasDueTimes(command.payload)) return passLifecycleGate(api, command, call);
+  const action = `Cannot append a record with a due time to stream "${command.stream || call.stream}"`;
+  return call
+    .race(openCluster(api).useFeature("push", action, itself))
+    .then(() => passLifecycleGate(api, command, call));
+}
+
+function passLifecycleGate(api: ApiContext, command: AppendCommand, call: Call): Promise<void> | undefined {
   const { stream, options, settings } = command;
   const hasNewSettings = settings !== undefined && featuresOf(settingsInUse(settings)).length > 0;
   if (!options.close && !options.writerSequence && !hasNewSettings) return undefined;
@@ -68,8 +76,7 @@ export async function streamForAppend(api: ApiContext, command: AppendCommand, c
   }
   const { newStreamSettings, limits } = api;
   const settingsOfNew = () => fillSettings(withDefaults(streams.defaults, name, settings), newStreamSettings, limits);
-  const rejection =
-    api.permissions.whyNot(call, "create", name) ?? rejectionByNewStream(command, settingsOfNew, limits);
+  const rejection = api.permissions.whyNot(call, "create", name) ?? rejectionByNewStream(command, settingsOfNew, api);
   if (rejection === undefined) {
     // The call needs `create` only until the stream exists.
     const at = call.needs.push({ operation: "create", stream: name, checkedAt: api.permissions.changes }) - 1;
@@ -106,15 +113,16 @@ export async function otherMediaType(
 function rejectionByNewStream(
   { stream, payload: given, options }: AppendCommand,
   settingsOfNew: () => StreamSettings,
-  nodeLimits: Limits,
+  { limits: nodeLimits, agreedMicros }: ApiContext,
 ): TailraceError | undefined {
   try {
     const settings = { version: 1, ...settingsOfNew() };
     const machine = new StreamMachine(stream, { ...emptyState, settings }, nodeLimits);
     machine.restoreProducers([]);
     const { limits } = machine;
-    const { payload, recordCount } = checkedRecords(given, options, limits, settings);
-    const proposal = new RecordsProposal(payload, recordCount, { options, number: 0, limits });
+    const { payload, recordCount, dueMs } = checkedRecords(given, options, limits, settings);
+    const due = dueMs === 0 ? undefined : { latestMs: dueMs, nowMicros: agreedMicros() };
+    const proposal = new RecordsProposal(payload, recordCount, { options, number: 0, limits, due });
     // rule late-retry-creates-nothing: otherwise it would bring an expired stream back
     const denial = machine.check(proposal, beginning);
     return denial?.kind === "rejected" ? denial.error : undefined;

@@ -256,6 +256,11 @@ for (const { name, gets, make } of kinds) {
             assert.equal(verdicts[rpc], "served");
             verdicts[rpc] = gets;
           }
+          // Rights on other streams may cover a subscription, and the request names none. See push-access.test.ts.
+          if (rpcRequirements.get(rpc)?.of === "subscription" && name === "an access token for other streams") {
+            assert.equal(outcome.error?.code, "invalid_argument");
+            verdicts[rpc] = gets;
+          }
           // A list call is never denied. It returns an empty list.
           const isList = rpcRequirements.get(rpc)?.of === "response";
           if (isList && gets === "permission_denied") {
@@ -356,8 +361,6 @@ describe("each RPC needs the operation that docs/reference/access.md names, and 
       const expected = [...rpcRequirements].filter(
         ([, needs]) =>
           needs.of === "response" ||
-          // These RPCs name no existing subscription here. push-access.test.ts has their permissions.
-          needs.of === "subscription" ||
           needs.operation === undefined ||
           [needs, ...(needs.also ?? [])].every((each) => includedIn(operation).includes(each.operation)),
       );

@@ -52,6 +52,8 @@ export interface Target {
   change(change: Parameters<Sender["change"]>[1], options?: Parameters<Sender["change"]>[2]): Promise<void>;
 }
 
+const nameMaxLength = 255;
+
 export type SubscriptionRequest = Message & { readonly name: string; readonly streams?: string };
 
 export async function runOnSubscription(
@@ -62,19 +64,23 @@ export async function runOnSubscription(
   call: Call,
 ): Promise<unknown> {
   const { name, streams = "" } = request;
-  const what = `Cannot ${operation.verb} subscription "${name}"`;
+  const what = `Cannot ${operation.verb} subscription ${JSON.stringify(name.slice(0, nameMaxLength))}`;
+  const operations = [needs, ...(needs.also ?? [])].map((each) => each.operation);
   const permit = (pattern: string) => {
     call.authorize();
-    for (const { operation: needed } of [needs, ...(needs.also ?? [])]) {
+    for (const needed of operations) {
       const denial = api.permissions.whyNot(call, needed, pattern);
       // The denial's own words would reveal the pattern.
       if (denial !== undefined) throw new TailraceError(denial.reason, { what, why: denial.why, todo: denial.todo });
     }
   };
   const missing = () => operation.ifMissing ?? Promise.reject(subscriptionNotFound(what));
+  api.permissions.requireCurrent();
+  // A caller without the permissions on any stream doesn't learn which subscriptions exist.
+  const rights = api.permissions.rightsOf(call);
+  if (!operations.every((needed) => rights.has(needed))) permit("*");
   checkSubscriptionName(name);
   call.target = name;
-  api.permissions.requireCurrent();
   operation.check?.(request);
   const mayCreate = operation.prepare !== undefined && streams !== "";
   if (mayCreate) permit(streams);
@@ -165,9 +171,9 @@ export function shownTo(
 function checkSubscriptionName(name: string): void {
   if (withoutTokenSecrets(name) !== name)
     throw invalidField("name", "it is a secret, not a name", "Choose another name");
-  if (/^[a-zA-Z0-9._-]{1,255}$/.test(name) && !/^\.\.?$/.test(name)) return;
+  if (name.length <= nameMaxLength && /^[a-zA-Z0-9._-]+$/.test(name) && !/^\.\.?$/.test(name)) return;
   const why = name === "" ? "the subscription's name is empty" : "it is not a valid subscription name";
-  throw invalidField("name", why, "Use 1 to 255 characters from a-z A-Z 0-9 . _ -");
+  throw invalidField("name", why, `Use 1 to ${nameMaxLength} characters from a-z A-Z 0-9 . _ -`);
 }
 
 function subscriptionNotFound(what: string): TailraceError {

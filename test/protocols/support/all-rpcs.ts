@@ -36,7 +36,11 @@ type Requirement =
       readonly field: string;
       readonly also?: readonly { readonly operation: StreamOperation }[];
     }
-  | { readonly of: "subscription"; readonly operation: StreamOperation }
+  | {
+      readonly of: "subscription";
+      readonly operation: StreamOperation;
+      readonly also?: readonly { readonly operation: StreamOperation }[];
+    }
   | { readonly of: "caller" | "identity"; readonly operation?: undefined };
 
 /** The RPC that each REST route stands for, by the route's name in metrics. */

@@ -156,7 +156,7 @@ async function openPeerPort(
     denied: api.peerDenied,
     limits,
     createOnAppend,
-    pushKeys: [],
+    pushKeys: context.push?.keys.fingerprints ?? [],
     health,
     progress(text, isOnCopy = false) {
       permissions.isOnCopy = isOnCopy;

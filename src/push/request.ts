@@ -13,7 +13,7 @@ import { jsonMembersOfRecord, restStyle } from "../wire/record-json.ts";
 import { fromMicros } from "../wire/timestamp.ts";
 
 export interface Delivery {
-  readonly subscription: { readonly name: string; readonly id: number | bigint; readonly generation: number };
+  readonly subscription: { readonly name: string; readonly id: number; readonly generation: number };
   readonly stream: { readonly name: string; readonly id: number };
   readonly records: readonly { readonly offset: number; readonly deliveries: number; readonly stored: StoredRecord }[];
   /** The request gets one signature for each. */

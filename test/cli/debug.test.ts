@@ -172,7 +172,9 @@ test("a node of the released version gets a note in top and in a bundle", {
   const old = await startNode({ data: path.join(folder, "old"), program });
   const bundle = await runCli(old.url, ["debug", "bundle", "--output", path.join(folder, "old.tar.gz")]);
   const top = await runCli(old.url, ["top", "--once", "--interval", "200ms"]);
+  const push = await runCli(old.url, ["push", "ls"]);
   await old.end("SIGKILL");
+  assert.match(push.stderr, /too old for push/);
   for (const { code, stdout, stderr } of [bundle, top]) {
     assert.equal(code, 0, stderr);
     assert.match(stdout.toString(), /the node runs an older version without DebugService/);

@@ -41,6 +41,7 @@ const helps = [
   { command: ["read"], says: ["--from", "earliest", "latest", "-10", "10m", "--follow", "--count", "valueBase64"] },
   { command: ["read"], says: ["--until <end>", "--output <file>", "--raw", "FILE.tailrace"] },
   { command: ["tail"], says: ["'orders/*'", "--from", "--json"] },
+  { command: ["push", "set"], says: ["'orders/*'", "--header-file <file>", "--secret-file <file>", "--json"] },
   { command: ["top"], says: ["--once", "--json", "--interval <time>"] },
   { command: ["debug", "bundle"], says: ["--output <file>", "--cpu-profile <time>", "--heap"] },
   { command: ["debug", "log-level"], says: ["--for <time>", "--node <id>", "trace"] },

@@ -1,29 +1,24 @@
 /** The client in workerd, the runtime of Cloudflare Workers. */
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
 import { once } from "node:events";
-import * as fs from "node:fs";
 import * as http from "node:http";
-import { createRequire } from "node:module";
-import * as path from "node:path";
 import { buffer } from "node:stream/consumers";
 import { after, before, describe, test } from "node:test";
-import { fileURLToPath } from "node:url";
 import { connect, text } from "../../src/client/index.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { type DevCluster, startDev } from "../support/dev-cluster.ts";
-import { ServerProcess } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
+import { bundleWorker, latestCompatibilityDate, startWorker } from "../support/workerd.ts";
 import type { Job } from "./support/edge-worker.ts";
 
-const workerd: { default: string; compatibilityDate: string } = createRequire(import.meta.url)("workerd");
 const folder = temporaryFolder();
 const timeout = 60_000;
 
 let node: TestNode;
 let cluster: DevCluster;
 let proxyUrl: string;
+let script: string;
 /** The proxy never answers the next request whose path ends with this. The node gets that request all the same. */
 let toHold: string | undefined;
 
@@ -47,10 +42,9 @@ before(
     const address = proxy.address();
     assert.ok(address !== null && typeof address === "object");
     proxyUrl = `http://127.0.0.1:${address.port}`;
-    const source = fileURLToPath(new URL("support/edge-worker.ts", import.meta.url));
-    const script = execFileSync("npx", ["bun", "build", source, "--target=browser"], { maxBuffer: 64 << 20 });
     const addresses = { node: node.url, proxy: proxyUrl, cluster: cluster.urls[0] };
-    fs.writeFileSync(path.join(folder, "worker.js"), `const addresses = ${JSON.stringify(addresses)};\n${script}`);
+    const code = bundleWorker(new URL("support/edge-worker.ts", import.meta.url));
+    script = `const addresses = ${JSON.stringify(addresses)};\n${code}`;
   },
   { timeout },
 );
@@ -59,23 +53,6 @@ after(async () => {
   proxy.close();
   await Promise.all([node.close(), cluster.end("SIGTERM")]);
 });
-
-async function startWorker(date: string): Promise<ServerProcess & { readonly url: string }> {
-  const file = path.join(folder, `${date}.capnp`);
-  const config = `
-    using Workerd = import "/workerd/workerd.capnp";
-    const config :Workerd.Config = (
-      services = [
-        (name = "main", worker = (modules = [(name = "main", esModule = embed "worker.js")], compatibilityDate = "${date}")),
-        (name = "internet", network = (allow = ["127.0.0.1/32"])),
-      ],
-      sockets = [(name = "http", address = "127.0.0.1:0", service = "main")],
-    );`;
-  fs.writeFileSync(file, config);
-  const worker = new ServerProcess([workerd.default, "serve", file, "--control-fd=1"]);
-  const port = await worker.until("it listened", () => /"port":(\d+)/.exec(worker.output())?.[1]);
-  return Object.assign(worker, { url: `http://127.0.0.1:${port}` });
-}
 
 async function stored(stream: string, url = node.url): Promise<string[]> {
   await using tailrace = connect(url);
@@ -89,11 +66,11 @@ async function stored(stream: string, url = node.url): Promise<string[]> {
 const numbered = (count: number, prefix = "") => Array.from({ length: count }, (_, at) => `${prefix}${at}`);
 
 // Before October 2024, a promise continued in the request that resolved it, and `fetch` had no cache modes.
-for (const date of [workerd.compatibilityDate, "2024-01-01"]) {
+for (const date of [latestCompatibilityDate, "2024-01-01"]) {
   describe(`at the compatibility date ${date}`, () => {
     let worker: Awaited<ReturnType<typeof startWorker>>;
     before(async () => {
-      worker = await startWorker(date);
+      worker = await startWorker({ folder, script, date });
     });
     after(() => worker.end("SIGKILL"));
 

@@ -15,14 +15,16 @@ export interface DevClusterOptions {
   readonly data?: string;
   /** The first node's port. If absent, free ports are used. */
   readonly port?: number;
+  readonly push?: boolean;
   readonly serveFlags?: readonly string[];
 }
 
 /** Starts a cluster. Resolves when all its nodes are ready, and rejects with its output if it exits first. */
-export async function startDev({ nodes, data, port = 0, serveFlags = [] }: DevClusterOptions): Promise<DevCluster> {
-  const folder = data === undefined ? [] : ["--data", data];
+export async function startDev(options: DevClusterOptions): Promise<DevCluster> {
+  const { nodes, data, port = 0, push = false, serveFlags = [] } = options;
+  const flags = [...(data === undefined ? [] : ["--data", data]), ...(push ? ["--push"] : [])];
   const dev = new ServerProcess(
-    [...cliCommand, "dev", "--nodes", `${nodes}`, "--port", `${port}`, ...folder, "--", ...serveFlags],
+    [...cliCommand, "dev", "--nodes", `${nodes}`, "--port", `${port}`, ...flags, "--", ...serveFlags],
     {
       // Its nodes outlive it if it is killed.
       lastSignal: "SIGTERM",

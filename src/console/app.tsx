@@ -1,4 +1,4 @@
-import { Compass, KeyRound, Layers, type LucideIcon, Network, Users } from "lucide-preact";
+import { Compass, KeyRound, Layers, type LucideIcon, Network, Users, Webhook } from "lucide-preact";
 import type { ComponentChildren, FunctionComponent, VNode } from "preact";
 import { useErrorBoundary } from "preact/hooks";
 import { AccessView } from "./access/access-view.tsx";
@@ -11,6 +11,7 @@ import { Frame } from "./shell/frame.tsx";
 import { sessionError } from "./shell/session.ts";
 import { SignIn, SignInOffer, useNeedsSignIn } from "./shell/sign-in.tsx";
 import { StreamsView } from "./streams/streams-view.tsx";
+import { SubscriptionsView } from "./subscriptions/subscriptions-view.tsx";
 import { Card, Page } from "./ui/layout.tsx";
 import { Empty, Loaded, Notice } from "./ui/notice.tsx";
 
@@ -26,6 +27,7 @@ interface View {
 const views: readonly View[] = [
   { view: "streams", title: "Streams", icon: Layers, component: StreamsView },
   { view: "consumers", title: "Consumers", icon: Users, needs: "read", component: ConsumersView },
+  { view: "subscriptions", title: "Subscriptions", icon: Webhook, needs: "read", component: SubscriptionsView },
   { view: "cluster", title: "Cluster", icon: Network, needs: "observe", component: ClusterView },
   { view: "access", title: "Access", icon: KeyRound, component: AccessView },
 ];

@@ -15,7 +15,7 @@ const historyMax = 30;
 /** The trend compares this many of the latest polls, so that one commit doesn't turn it around. */
 const trendPolls = 4;
 
-export function withLag(history: LagHistory | undefined, { lag }: Consumer): LagHistory {
+export function withLag(history: LagHistory | undefined, { lag }: Pick<Consumer, "lag">): LagHistory {
   return lag === undefined ? [] : [...(history ?? []), Number(lag)].slice(-historyMax);
 }
 

@@ -9,6 +9,7 @@ import { ClusterService } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { ConsumerService } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import { DebugService } from "../../wire/gen/tailrace/v1/debug_pb.ts";
 import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
+import { PushService } from "../../wire/gen/tailrace/v1/push_pb.ts";
 import { StreamService } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { Store } from "./store.ts";
 
@@ -43,6 +44,7 @@ export const api = {
   log: createClient(LogService, transport),
   streams: createClient(StreamService, transport),
   consumers: createClient(ConsumerService, transport),
+  push: createClient(PushService, transport),
   cluster: createClient(ClusterService, transport),
   debug: createClient(DebugService, transport),
   access: createClient(AccessService, transport),

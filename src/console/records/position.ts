@@ -2,9 +2,11 @@
  * Positions as people type them: those of `tailrace read --from`, and looser forms of them.
  * @module
  */
+import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { parseIsoTime } from "../../base/iso-time.ts";
 import { parseStartPosition } from "../../client/start-position.ts";
 import type { Position } from "../../wire/gen/tailrace/v1/log_pb.ts";
+import { fromMicros } from "../../wire/timestamp.ts";
 import { localTime } from "../ui/values.tsx";
 
 export const positionHint = "an offset, a local time such as 14:05 or 2026-05-01 14:05, or an age such as 15m";
@@ -15,6 +17,17 @@ export function parsePosition(typed: string, nowMs = Date.now()): Position["at"]
   const position = parseStartPosition(text, nowMs);
   if (position !== undefined) return position;
   throw new Error(`"${typed}" ${parseIsoTime(text)?.fault ?? "is not a position"}. Give ${positionHint}.`);
+}
+
+export const timeHint = 'a local time such as 14:05 or 2026-05-01 14:05, an age such as 15m, or "earliest"';
+
+/** A position that applies to many streams, so not an offset. @throws {Error} The text is not a time. */
+export function parseTime(typed: string, nowMs = Date.now()): Timestamp {
+  const text = normalize(typed.trim(), nowMs);
+  const position = parseStartPosition(text, nowMs);
+  if (position?.case === "appendTime") return position.value;
+  if (position?.case === "earliest") return fromMicros(0);
+  throw new Error(`"${typed}" ${parseIsoTime(text)?.fault ?? "is not a time"}. Give ${timeHint}.`);
 }
 
 /** Accepts thousands separators, because the console shows offsets with them. Undefined if it is not an offset. */

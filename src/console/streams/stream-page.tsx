@@ -11,6 +11,7 @@ import { type Call, liveMs, useQuery } from "../core/query.ts";
 import { href, route } from "../core/route.ts";
 import { useStore } from "../core/store.ts";
 import { StreamRecords } from "../records/stream-records.tsx";
+import { SubscriptionList } from "../subscriptions/subscription-list.tsx";
 import { Card, Figures, Page, Tabs } from "../ui/layout.tsx";
 import { Empty, Loaded, Notice } from "../ui/notice.tsx";
 import { Time } from "../ui/values.tsx";
@@ -92,9 +93,13 @@ function Contents({ stream, samples }: Live): VNode {
   const may = useMay();
   const { name } = stream;
   const records = { tab: "", text: "Records", component: StreamRecords };
+  const readers = [
+    { tab: "consumers", text: "Consumers", component: StreamConsumers },
+    { tab: "subscriptions", text: "Subscriptions", component: SubscriptionList },
+  ];
   const tabs = [
     records,
-    ...(may("read", name) ? [{ tab: "consumers", text: "Consumers", component: StreamConsumers }] : []),
+    ...(may("read", name) ? readers : []),
     { tab: "settings", text: "Settings", component: StreamSettings },
   ];
   const asked = useStore(route).params.get("tab");

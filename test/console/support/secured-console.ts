@@ -25,12 +25,13 @@ export interface SecuredConsole {
   close(): Promise<void>;
 }
 
-export async function startSecuredConsole(folder: string): Promise<SecuredConsole> {
+/** @param more Further arguments of `serve`. */
+export async function startSecuredConsole(folder: string, more: readonly string[] = []): Promise<SecuredConsole> {
   const known = await Credentials.create(folder);
   const { server, authority, keySet } = known;
   const tls = ["--tls-cert", server.cert, "--tls-key", server.key, "--client-ca", authority.ca];
   const jwt = ["--jwt-keys", keySet, "--jwt-issuers", issuer, "--jwt-audiences", audience];
-  const args = [...tls, ...jwt, "--jwt-roles-claim", "roles"];
+  const args = [...tls, ...jwt, "--jwt-roles-claim", "roles", ...more];
   const node = await startNode({ data: path.join(folder, "data"), args, ca: authority.pem });
   const root = await known.certificate("root", { roles: ["admin"] });
   const sessionManager = new Http2Session(node.url, undefined, root.tls);

@@ -1,0 +1,107 @@
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import { toRequestError } from "../../client/errors.ts";
+import { checkStreamPattern } from "../../model/stream-pattern.ts";
+import type { Subscription } from "../../wire/gen/tailrace/v1/push_pb.ts";
+import { api } from "../core/api.ts";
+import { type May, useMay } from "../core/caller.ts";
+import type { Call } from "../core/query.ts";
+import { timeHint } from "../records/position.ts";
+import { FormDialog } from "../ui/dialog.tsx";
+import { Checkbox, Field, type FieldProps } from "../ui/field.tsx";
+import { toast } from "../ui/toast.tsx";
+import type { OpenProps } from "./dialogs.tsx";
+import { labels, requestOf, type Texts, textsOf } from "./settings-text.ts";
+
+const orders = { key: "By key", stream: "By stream" };
+
+export interface SettingsDialogProps extends OpenProps {
+  /** Absent: the dialog creates one. */
+  readonly subscription?: Subscription;
+  /** The pattern that the dialog proposes for a new subscription. */
+  readonly streams?: string;
+}
+
+export function SettingsDialog({ subscription, streams = "", onSecret, onClose }: SettingsDialogProps): VNode {
+  const may = useMay();
+  // Only edited fields are sent, so that a concurrent change to another field is kept.
+  const [edits, setEdits] = useState<Texts>(subscription ? {} : { streams });
+  const [dropsHeaders, setDropsHeaders] = useState(false);
+  const texts = { ...(subscription && textsOf(subscription)), ...edits };
+  async function save(call: Call): Promise<void> {
+    const request = requestOf({ ...edits, ...(subscription && { name: subscription.name }) }, { dropsHeaders });
+    const { name } = request;
+    if (subscription === undefined) await checkNew(request, may, call);
+    const { secret, headersDropped } = await api.push.setSubscription(request, call);
+    if (secret !== "") onSecret({ name, secret });
+    else toast(headersDropped ? `Changed ${name}. The new URL has dropped its headers.` : `Changed ${name}`);
+  }
+  const field = (name: keyof Texts, props: Partial<FieldProps>) => (
+    <Field
+      label={labels[name]}
+      value={texts[name] ?? ""}
+      onChange={(text) => setEdits((before) => ({ ...before, [name]: text }))}
+      {...props}
+    />
+  );
+  const headerNames = subscription?.headerNames.join(", ");
+  return (
+    <FormDialog
+      title={subscription ? `Edit ${subscription.name}` : "Create a subscription"}
+      submit={subscription ? "Save subscription" : "Create subscription"}
+      isWide
+      onSubmit={save}
+      onClose={onClose}
+    >
+      {subscription ? (
+        field("url", { hint: `Empty: keep the URL at ${subscription.origin}. Another URL drops the stored headers.` })
+      ) : (
+        <div class="columns subscriptions-fields">
+          {field("name", { required: true, hint: "Letters, digits and . _ -" })}
+          {field("streams", { required: true, hint: "A name, or a prefix such as orders/*" })}
+          {field("url", { required: true, hint: "Only its origin is shown again." })}
+          {field("from", { placeholder: "now", hint: `Or ${timeHint}.` })}
+        </div>
+      )}
+      <div class="columns subscriptions-fields">
+        {!subscription &&
+          field("order", { value: texts.order ?? "key", options: orders, hint: "It can't be changed later." })}
+        {field("timeout", { placeholder: "30s", hint: "How long the endpoint may take to respond." })}
+        {field("batch", { placeholder: "1", hint: "Records in a request." })}
+        {field("concurrency", { placeholder: "16", hint: "Requests in flight." })}
+        {field("deadLetterStream", {
+          placeholder: subscription?.deadLetterStreamHidden ? "hidden" : "none",
+          hint: "An existing stream. Without one, records are retried for ever.",
+        })}
+        {field("deliveriesMax", { placeholder: "30", hint: "Then a record becomes a dead letter." })}
+      </div>
+      {!dropsHeaders &&
+        field("headers", {
+          rows: 2,
+          placeholder: "Authorization: Bearer …",
+          hint: headerNames ? `One on each line. They replace ${headerNames}; empty keeps these.` : "One on each line.",
+        })}
+      {headerNames && (
+        <Checkbox checked={dropsHeaders} onChange={setDropsHeaders}>
+          Remove all headers
+        </Checkbox>
+      )}
+      <p class="muted">You become its owner: it delivers only while you may read its streams.</p>
+    </FormDialog>
+  );
+}
+
+/** SetSubscription would change a subscription that has this name. */
+async function checkNew({ name, streams }: { name: string; streams: string }, may: May, call: Call): Promise<void> {
+  checkStreamPattern(streams, "streams");
+  // The node would deny it too, but each denial is audited.
+  const missing = (["read", "configure"] as const).find((operation) => !may(operation, streams));
+  if (missing !== undefined) throw new Error(`You may not ${missing} "${streams}". Choose other streams.`);
+  try {
+    await api.push.getSubscription({ name }, call);
+  } catch (error) {
+    if (toRequestError(error).reason === "SUBSCRIPTION_NOT_FOUND") return;
+    throw error;
+  }
+  throw new Error(`The subscription "${name}" exists already. Choose another name.`);
+}

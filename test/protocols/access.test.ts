@@ -52,6 +52,18 @@ const restRequests: Readonly<Record<string, (stream: string) => RestRequest>> = 
   "rest/set_defaults": () => ({ method: "DELETE", path: "/v1/defaults?prefix=none/" }),
   "rest/list_defaults": () => ({ method: "GET", path: "/v1/defaults" }),
   "rest/get_servers": () => ({ method: "GET", path: "/v1/cluster" }),
+  "rest/set_subscription": () => ({ method: "PUT", path: "/v1/subscriptions/a", body: '{"batch":1001}' }),
+  "rest/get_subscription": () => ({ method: "GET", path: "/v1/subscriptions/a" }),
+  "rest/list_subscriptions": () => ({ method: "GET", path: "/v1/subscriptions" }),
+  "rest/pause_subscription": () => ({ method: "POST", path: "/v1/subscriptions/a/pause" }),
+  "rest/resume_subscription": () => ({ method: "POST", path: "/v1/subscriptions/a/resume" }),
+  "rest/rotate_secret": () => ({ method: "POST", path: "/v1/subscriptions/a/rotate" }),
+  "rest/replay_subscription": () => ({
+    method: "POST",
+    path: "/v1/subscriptions/a/replay",
+    body: '{"deadLetters":true}',
+  }),
+  "rest/delete_subscription": () => ({ method: "DELETE", path: "/v1/subscriptions/a" }),
 };
 
 const everything = [
@@ -284,7 +296,11 @@ for (const { name, gets, make } of kinds) {
         verdicts[route] = restVerdict(answer, { isAppend: appends.includes(rpc) });
         expected[route] = gets;
         if (rpcRequirements.get(rpc)?.of === "response" && gets === "permission_denied") {
-          assert.deepEqual(JSON.parse(answer.body), { streams: [] });
+          const empty = route === "rest/list_streams" ? { streams: [] } : { subscriptions: [], enabled: false };
+          assert.deepEqual(JSON.parse(answer.body), empty);
+          expected[route] = "served";
+        }
+        if (rpcRequirements.get(rpc)?.of === "subscription" && name === "an access token for other streams") {
           expected[route] = "served";
         }
       }

@@ -92,7 +92,7 @@ type TextKey<T> = Exclude<{ [K in keyof T & string]: T[K] extends string ? K : n
 /** A route of the REST interface whose response is the RPC's response as JSON. It also has an OpenAPI entry. */
 export interface RestRoute<I> {
   readonly method: "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
-  /** `{name}` stands for the stream that `needs` names. */
+  /** Below `/v1/streams/`, `{name}` is the stream that `needs` names. Elsewhere it is one segment: the field `name`. */
   readonly path: `/v1/streams/{name}${"" | "/records" | "/settings"}` | `/v1/${string}`;
   /** The id in OpenAPI, if it differs from the RPC's name. */
   readonly operationId?: string;
@@ -100,6 +100,8 @@ export interface RestRoute<I> {
   /** Describes a successful response. */
   readonly result: string;
   readonly query: Readonly<Record<string, RestParameter<[I] extends [never] ? string : keyof I & string>>>;
+  /** Whether the body holds the other fields of the request, as JSON. An empty body sets none. */
+  readonly hasBody?: true;
 }
 
 export interface RestParameter<Field extends string = string> {

@@ -58,6 +58,14 @@ export const restRpcs: ReadonlyMap<string, string> = new Map([
   ["rest/set_defaults", "/tailrace.v1.StreamService/SetDefaults"],
   ["rest/list_defaults", "/tailrace.v1.StreamService/ListDefaults"],
   ["rest/get_servers", "/tailrace.v1.ClusterService/GetServers"],
+  ["rest/set_subscription", "/tailrace.v1.PushService/SetSubscription"],
+  ["rest/get_subscription", "/tailrace.v1.PushService/GetSubscription"],
+  ["rest/list_subscriptions", "/tailrace.v1.PushService/ListSubscriptions"],
+  ["rest/pause_subscription", "/tailrace.v1.PushService/PauseSubscription"],
+  ["rest/resume_subscription", "/tailrace.v1.PushService/ResumeSubscription"],
+  ["rest/rotate_secret", "/tailrace.v1.PushService/RotateSecret"],
+  ["rest/replay_subscription", "/tailrace.v1.PushService/ReplaySubscription"],
+  ["rest/delete_subscription", "/tailrace.v1.PushService/DeleteSubscription"],
 ]);
 
 /**

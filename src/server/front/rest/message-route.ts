@@ -1,19 +1,28 @@
 /**
- * Serves the REST routes that operations declare. The path and the query set fields of the request, and the response is
- * the RPC's response as JSON.
+ * Serves the REST routes that operations declare. The path, the query and the body set fields of the request, and the
+ * response is the RPC's response as JSON.
  * @module
  */
 
-import { create, type DescField, type Message, ScalarType, toJsonString } from "@bufbuild/protobuf";
+import {
+  create,
+  type DescField,
+  type DescMessage,
+  fromJsonString,
+  type Message,
+  ScalarType,
+  toJson,
+} from "@bufbuild/protobuf";
 import { assert, present } from "../../../base/assert.ts";
-import { invalidField } from "../../../model/errors.ts";
+import { invalidField, TailraceError } from "../../../model/errors.ts";
+import { checkedJsonText } from "../../protocol/json-text.ts";
 import type { RestRoute, RpcOperation } from "../../service/operation.ts";
 import { clientOperations } from "../../service/operations/all.ts";
 import { noStore } from "../caching.ts";
 import type { FrontContext, HttpCall } from "../context.ts";
 import type { WebRequest } from "../web-request.ts";
 import { bigintOf, conditionalQuery, numberOf, oneOf, type Query, queryOf } from "./query.ts";
-import { allFields, json, restPrefix, streamOf } from "./request.ts";
+import { allFields, bodyOf, json, restPrefix, streamOf, unescapedName } from "./request.ts";
 
 export type MessageRoute = RpcOperation & { readonly rest: RestRoute<never> };
 
@@ -29,14 +38,45 @@ export async function serveMessage(
   const fields: Record<string, unknown> = {};
   const isOnStream = needs.of === "request" && rest.path.startsWith(restPrefix);
   if (isOnStream) fields[needs.field] = streamOf(web);
+  else if (rest.path.includes("{name}")) {
+    const segment = web.path.split("/")[rest.path.split("/").indexOf("{name}")];
+    fields["name"] = unescapedName(segment ?? "", "name");
+  }
   const names = Object.keys(rest.query);
   const query = isOnStream && route.isChange ? conditionalQuery(web, names) : queryOf(web, names);
   for (const [name, { field, ifMissing }] of Object.entries(rest.query)) {
     if (query.has(name)) fields[field] = parameterValue(query, name, fieldOf(route, field));
     else if (ifMissing !== undefined) throw invalidField(name, "it is missing", ifMissing);
   }
-  const response = await api.pipeline.run(route, create(method.input, fields) as never, call);
-  return json(toJsonString(method.output, response as Message, allFields), { "cache-control": noStore });
+  const request = rest.hasBody
+    ? messageIn(await bodyOf(web, api, call), method.input, fields)
+    : create(method.input, fields);
+  const response = await api.pipeline.run(route, request as never, call);
+  return json(JSON.stringify(toJson(method.output, response as Message, allFields), withoutLastToken), {
+    "cache-control": noStore,
+  });
+}
+
+/** Clients may take the mere presence of `nextPageToken` as a sign that there are more pages. */
+function withoutLastToken(key: string, value: unknown): unknown {
+  return key === "nextPageToken" && value === "" ? undefined : value;
+}
+
+/** @param inUrl The fields that the path and the query have set. The body may repeat them. */
+function messageIn(body: Uint8Array, schema: DescMessage, inUrl: Readonly<Record<string, unknown>>): Message {
+  let message: Message & Record<string, unknown>;
+  try {
+    message = body.length === 0 ? create(schema) : fromJsonString(schema, checkedJsonText(schema, body, "reject"));
+  } catch (error) {
+    if (error instanceof TailraceError || !(error instanceof Error)) throw error;
+    throw invalidField("body", error.message.slice(0, 200), `Send a ${schema.typeName} as JSON`);
+  }
+  for (const [name, value] of Object.entries(inUrl)) {
+    if (message[name] && message[name] !== value) {
+      throw invalidField(name, "it differs between the URL and the body", "Leave it out of the body");
+    }
+  }
+  return Object.assign(message, inUrl);
 }
 
 export function fieldOf({ method }: MessageRoute, name: string): DescField {

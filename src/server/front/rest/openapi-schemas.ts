@@ -25,7 +25,7 @@ const messages = [
   ReadResponseSchema,
   ListStreamsResponseSchema,
   SetDefaultsResponseSchema,
-  ...messageRoutes.map(({ method }) => method.output),
+  ...messageRoutes.flatMap(({ method, rest }) => (rest.hasBody ? [method.input, method.output] : method.output)),
   ErrorDetailSchema,
 ];
 

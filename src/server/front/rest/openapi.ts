@@ -143,6 +143,14 @@ const nameInPath = {
   example: "orders",
 };
 
+const segmentInPath = {
+  name: "name",
+  in: "path",
+  required: true,
+  schema: { type: "string", pattern: "^[a-zA-Z0-9._-]{1,255}$" },
+  example: "billing",
+};
+
 const append: Operation = {
   summary: "Append one record of any type, or a record for each line or element",
   query: ["split", "key_field", "time_field", "stream_id", "routing", ...conditionNames, ...creationNames],
@@ -282,19 +290,21 @@ const paths: Record<string, Schema> = {
 
 for (const route of messageRoutes) {
   const { path, method } = route.rest;
-  paths[path] = { ...paths[path], [method.toLowerCase()]: declaredOperation(route) };
+  const named = path.includes("{name}") && { parameters: [segmentInPath] };
+  paths[path] = { ...named, ...paths[path], [method.toLowerCase()]: declaredOperation(route) };
 }
 
 /** The entry of a route that its operation declares. */
 function declaredOperation(route: MessageRoute): Schema {
-  const { operationId = route.method.localName, summary, result, query } = route.rest;
+  const { operationId = route.method.localName, summary, result, query, hasBody } = route.rest;
   const inQuery = Object.entries(query).map(([name, { field, description, ifMissing }]) => {
     const { scalar } = fieldOf(route, field);
     const schema = schemasByScalar[scalar ?? ScalarType.STRING] ?? text;
     return { name, in: "query", required: ifMissing !== undefined, description, schema };
   });
   const responses = { 200: jsonResponse(result, route.method.output.name) };
-  return { ...operation(operationId, { summary, responses }), parameters: inQuery };
+  const requestBody = hasBody && { content: contentOf({ "application/json": ref(route.method.input.name) }) };
+  return { ...operation(operationId, { summary, responses }), parameters: inQuery, requestBody };
 }
 
 /** The document is public, so it states the version of the interface, not the node's version. */

@@ -43,15 +43,18 @@ export function streamOf(web: WebRequest): string {
 
 /** The valid name of a stream in a part of a path. */
 export function decodedName(encoded: string): string {
-  let name: string;
-  try {
-    name = encoded.includes("%") ? decodeURIComponent(encoded) : encoded;
-  } catch {
-    const hint = "Encode the name as UTF-8, with %XX for non-ASCII bytes";
-    throw invalidField("stream", "the name in the path has an invalid % escape", hint);
-  }
+  const name = unescapedName(encoded, "stream");
   checkStreamName(name, "stream");
   return name;
+}
+
+export function unescapedName(encoded: string, field: string): string {
+  try {
+    return encoded.includes("%") ? decodeURIComponent(encoded) : encoded;
+  } catch {
+    const hint = "Encode the name as UTF-8, with %XX for non-ASCII bytes";
+    throw invalidField(field, "the name in the path has an invalid % escape", hint);
+  }
 }
 
 /** The raw path, because a URL parser would resolve `..` in it. */

@@ -75,12 +75,16 @@ for (const declared of messageRoutes) {
 const streamsPattern = `${restPrefix}*`;
 
 /** The paths for Hono. */
-export const restPaths = [...Object.keys(routes).filter((path) => !path.startsWith(streamPath)), streamsPattern];
+export const restPaths = [
+  ...Object.keys(routes).flatMap((path) => (path.startsWith(streamPath) ? [] : path.replace("{name}", ":name"))),
+  streamsPattern,
+];
 
 /** @param pattern One of `restPaths`. */
 export function serveRest(api: FrontContext, web: WebRequest, pattern: string): Promise<AnyResponse> | undefined {
   const part = pattern === streamsPattern ? partOf(web) : undefined;
-  const path = part === undefined ? pattern : streamPath + (part === "stream" ? "" : `/${part}`);
+  const path =
+    part === undefined ? pattern.replace(":name", "{name}") : streamPath + (part === "stream" ? "" : `/${part}`);
   const byMethod = routes[path] ?? {};
   const found = Object.hasOwn(byMethod, web.method) ? byMethod[web.method] : undefined;
   if (found === undefined) {

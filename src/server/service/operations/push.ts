@@ -43,6 +43,14 @@ const needs = { of: "subscription", operation: "configure", also: [{ operation: 
 export const pushService = operationsOf(PushService, {
   setSubscription: {
     needs,
+    rest: {
+      method: "PUT",
+      path: "/v1/subscriptions/{name}",
+      summary: "Create a subscription, or change the settings that are in the body",
+      result: "The subscription, and its secret if this request has generated one",
+      query: {},
+      hasBody: true,
+    },
     at,
     verb: "set",
     repeats: false,
@@ -52,6 +60,13 @@ export const pushService = operationsOf(PushService, {
   },
   getSubscription: {
     needs: { of: "subscription", operation: "read" },
+    rest: {
+      method: "GET",
+      path: "/v1/subscriptions/{name}",
+      summary: "Describe a subscription and its progress",
+      result: "The subscription",
+      query: {},
+    },
     at,
     verb: "show",
     repeats: true,
@@ -59,10 +74,27 @@ export const pushService = operationsOf(PushService, {
   },
   listSubscriptions: {
     needs: { of: "response", operation: "read", field: "subscriptions.streams" },
+    rest: {
+      method: "GET",
+      path: "/v1/subscriptions",
+      summary: "List subscriptions in the order of their names",
+      result: "A page of subscriptions",
+      query: {
+        page_size: { field: "pageSize", description: "Maximum size of the page: 100 by default, at most 1000" },
+        page_token: { field: "pageToken", description: "nextPageToken of the previous page" },
+      },
+    },
     run: listSubscriptions,
   },
   pauseSubscription: {
     needs,
+    rest: {
+      method: "POST",
+      path: "/v1/subscriptions/{name}/pause",
+      summary: "Stop the deliveries, and keep the position",
+      result: "The paused subscription",
+      query: {},
+    },
     at,
     verb: "pause",
     repeats: true,
@@ -73,6 +105,13 @@ export const pushService = operationsOf(PushService, {
   },
   resumeSubscription: {
     needs,
+    rest: {
+      method: "POST",
+      path: "/v1/subscriptions/{name}/resume",
+      summary: "End a pause and any backoff",
+      result: "The resumed subscription",
+      query: {},
+    },
     at,
     verb: "resume",
     repeats: true,
@@ -82,9 +121,31 @@ export const pushService = operationsOf(PushService, {
       return create(method.resumeSubscription.output, { subscription });
     },
   },
-  rotateSecret: { needs, at, verb: "rotate the secret of", repeats: false, run: rotateSecret },
+  rotateSecret: {
+    needs,
+    rest: {
+      method: "POST",
+      path: "/v1/subscriptions/{name}/rotate",
+      summary: "Replace the signing secret. The previous one signs too, for a day",
+      result: "The subscription, and its secret if this request has generated one",
+      query: {},
+      hasBody: true,
+    },
+    at,
+    verb: "rotate the secret of",
+    repeats: false,
+    run: rotateSecret,
+  },
   replaySubscription: {
     needs,
+    rest: {
+      method: "POST",
+      path: "/v1/subscriptions/{name}/replay",
+      summary: "Send the records since a time again, or the dead letters",
+      result: "The replay has begun",
+      query: {},
+      hasBody: true,
+    },
     at,
     verb: "replay",
     repeats: false,
@@ -99,6 +160,13 @@ export const pushService = operationsOf(PushService, {
   },
   deleteSubscription: {
     needs,
+    rest: {
+      method: "DELETE",
+      path: "/v1/subscriptions/{name}",
+      summary: "Delete a subscription and its progress",
+      result: "There is no such subscription any more",
+      query: {},
+    },
     at,
     verb: "delete",
     repeats: true,

@@ -20,6 +20,7 @@ import {
   registerReadinessMetric,
   registerRuntimeMetrics,
 } from "../../src/server/service/metrics/process-metrics.ts";
+import { registerPushMetrics } from "../../src/server/service/metrics/push-metrics.ts";
 import { inline, type Parts, table } from "./markdown.ts";
 
 /** Stands for the sources of values. The metrics are registered, but never collected. */
@@ -41,6 +42,7 @@ export function metricParts(): Parts {
       registerRuntimeMetrics(registry, systemClock, unused)();
     }),
     "consumer metrics": tableOf((registry) => registerConsumerMetrics(registry, unused)),
+    "push metrics": tableOf((registry) => registerPushMetrics(registry, unused)),
     "log metrics": tableOf((registry) => {
       registerLogMetrics(registry, {
         folder: unused,

@@ -17,6 +17,7 @@ import { registerConsumerMetrics } from "../server/service/metrics/consumer-metr
 import { registerLifecycleMetrics } from "../server/service/metrics/lifecycle-metrics.ts";
 import { registerLogMetrics } from "../server/service/metrics/log-metrics.ts";
 import { registerRuntimeMetrics } from "../server/service/metrics/process-metrics.ts";
+import { registerPushMetrics } from "../server/service/metrics/push-metrics.ts";
 import { ClockWatch, type LastTime } from "../stream/clock-watch.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { auditAppend } from "./audit.ts";
@@ -54,6 +55,7 @@ export function startService(context: NodeContext, ports: Ports, storage: Storag
   const cluster = routing && serveCluster(routing);
   const view = cluster?.view ?? standaloneView(ports, folder, streams);
   startPush(api.push, context, storage, guarded, view);
+  registerPushMetrics(registry, api.push);
   const missingCluster = cluster ? undefined : whyNotStandalone(folder);
   if (missingCluster !== undefined) logger.error(`Appends and linearizable reads are rejected: ${missingCluster}`);
   const behind = () => (permissions.knowledge === "current" ? undefined : "the node is catching up with the catalogue");

@@ -16,6 +16,8 @@ import { audience, Credentials, issuer, storePolicy } from "../protocols/support
 import { TestAuthority } from "../support/certificates.ts";
 import { runCli } from "../support/cli.ts";
 import { ServerProcess } from "../support/node-process.ts";
+import { pushArgs } from "../support/push-node.ts";
+import { startPushReceiver } from "../support/push-receiver.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { type LoopbackNode, launchCluster, launchStandalone, withNodes } from "./support/nodes.ts";
@@ -255,6 +257,38 @@ describe("one alert fires when", () => {
     });
     assertFired(recording.alerts(), `TailraceKeySetUnreadable ${id}`);
   });
+
+  for (const [status, state] of [
+    [500, "retrying"],
+    [503, "backing_off"],
+    [410, "halted"],
+  ] as const) {
+    test(`the endpoint of a subscription answers ${status}`, options, async () => {
+      await using receiver = await startPushReceiver({ answer: () => status });
+      const folder = scenes.folder();
+      const node = await launchStandalone(folder, { args: pushArgs(folder) });
+      const recording = new Recording([node]);
+      const name = "billing";
+      const fail = async () => {
+        await untilAll([node], new RegExp(`^tailrace_subscription_state\\{.*state="${state}"`, "m"));
+        await recording.scrape();
+      };
+      await withNodes([node], () =>
+        withClient(node.url, async ({ push }) => {
+          await push.setSubscription({ name, streams: stream, url: receiver.url, secret: receiver.secret });
+          await append(node);
+          await fail();
+          await push.pauseSubscription({ name });
+          await recording.hold(20);
+          assertFired(recording.alerts());
+          await push.resumeSubscription({ name });
+          await fail();
+          await recording.hold(20);
+        }),
+      );
+      assertFired(recording.alerts(), "TailraceSubscriptionFails");
+    });
+  }
 
   test("a node behind a proxy serves everybody", options, async () => {
     const behindProxy = (id: string) => ({ args: id === "c" ? ["--trusted-proxies", "127.0.0.1"] : [] });

@@ -4,6 +4,8 @@ import * as fs from "node:fs";
 import { test } from "node:test";
 import { withClient } from "../../src/cli/common/connection.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { pushArgs } from "../support/push-node.ts";
+import { startPushReceiver } from "../support/push-receiver.ts";
 import { until } from "../support/until.ts";
 import { launchCluster, withNodes } from "./support/nodes.ts";
 import { needsPrometheus, Prometheus, rulesFile, shippedRules } from "./support/prometheus.ts";
@@ -40,7 +42,9 @@ test("each query and each recording rule returns data", { timeout: 400_000, ...n
     ),
   ];
   assert.ok(pending.length > 30);
-  const nodes = await launchCluster(folder);
+  await using receiver = await startPushReceiver();
+  const args = pushArgs(folder);
+  const nodes = await launchCluster(folder, () => ({ args }));
   await withNodes(nodes, async () => {
     const urls = nodes.map(({ url }) => url);
     const prometheus = await Prometheus.start(folder, urls, { rules: rulesFile });
@@ -53,7 +57,8 @@ test("each query and each recording rule returns data", { timeout: 400_000, ...n
     };
     try {
       const allHaveData = async () => {
-        await withClient(nodes[0].url, async ({ log, consumers }) => {
+        await withClient(nodes[0].url, async ({ log, consumers, push }) => {
+          await push.setSubscription({ name: "hook", streams: "orders", url: receiver.url, secret: receiver.secret });
           await log.append({ stream: "orders", records: [{}] });
           await consumers.commitCursor({ stream: "orders", cursor: "billing" });
           await consumers.receiveRecords({ stream: "orders", group: "mail" });

@@ -286,6 +286,24 @@ groups:
           summary: "{{ $labels.instance }} is open to everybody who can reach it"
           runbook: docs/reference/runbook.md#tailraceexposed
 
+      # A busy subscription always has some records to retry, so retries count only while nothing is delivered. "max by"
+      # keeps the alert pending when the state or the sending node changes.
+      - alert: TailraceSubscriptionFails
+        expr: |-
+          max by (job, namespace, subscription) (
+            tailrace_subscription_state{state=~"backing_off|blocked|halted"}
+              or (
+                tailrace_subscription_state{state="retrying"}
+                  unless on (job, namespace, subscription) rate(tailrace_subscription_delivered_records_total[5m]) > 0
+              )
+          )
+            unless on (job, namespace) tailrace:groups_leaderless:max > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Subscription {{ $labels.subscription }} cannot deliver its records"
+          runbook: docs/reference/runbook.md#tailracesubscriptionfails
+
       # The time comes from "tailrace backup --metrics-file", or from kube-state-metrics for the chart's CronJob, which is
       # named after the pods. A CronJob that has never succeeded counts from its creation.
       - alert: TailraceBackupOld

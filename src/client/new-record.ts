@@ -3,6 +3,7 @@
  * @module
  */
 import { create, toBinary } from "@bufbuild/protobuf";
+import { dueHeader } from "../model/records.ts";
 import { RecordsWriter } from "../model/records-writer.ts";
 import { RecordSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
 import { timestampOf } from "./arguments.ts";
@@ -16,6 +17,10 @@ export interface RecordFields {
   readonly headers?: Readonly<Record<string, string | Uint8Array>> | undefined;
   /** Event time, chosen by the writer. */
   readonly time?: Date | undefined;
+  /** Groups and subscriptions get the record at this time. It is stored as the header `tailrace-due`. */
+  readonly due?: Date | undefined;
+  /** Sets `due` to this many milliseconds from now, by this machine's clock. */
+  readonly delayMs?: number | undefined;
 }
 
 /** A record to append. */
@@ -68,7 +73,9 @@ function checked(value: Uint8Array): Uint8Array {
 }
 
 /** The serialized fields other than the value; undefined if there are none. */
-function fieldsOf({ key, headers, time }: RecordFields): Uint8Array | undefined {
+function fieldsOf(fields: RecordFields): Uint8Array | undefined {
+  const { key, time } = fields;
+  const headers = headersOf(fields);
   if (key === undefined && headers === undefined && time === undefined) return undefined;
   if (headers !== undefined && "" in headers) throw new TypeError("Cannot append: a header has no name");
   const message = create(RecordSchema, {
@@ -77,6 +84,18 @@ function fieldsOf({ key, headers, time }: RecordFields): Uint8Array | undefined 
     ...(time === undefined ? {} : { time: timestampOf(time, "time") }),
   });
   return toBinary(RecordSchema, message);
+}
+
+/** The headers of a record, with its due time. */
+export function headersOf({ headers, due, delayMs }: RecordFields): RecordFields["headers"] {
+  if (due === undefined && delayMs === undefined) return headers;
+  if (due !== undefined && delayMs !== undefined) throw new TypeError("Cannot append: give due or delayMs, not both");
+  if (delayMs !== undefined && !(Number.isFinite(delayMs) && delayMs >= 0)) {
+    throw new RangeError(`delayMs is ${delayMs}: it must be a number, 0 or more`);
+  }
+  const time = due ?? new Date(Date.now() + Math.ceil(delayMs ?? 0));
+  if (!Number.isFinite(time.getTime?.())) throw new RangeError(`due is ${time}: it must be a valid Date`);
+  return { ...headers, [dueHeader]: time.toISOString() };
 }
 
 function bytesOf(text: string | Uint8Array, name: string): Uint8Array {

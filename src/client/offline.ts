@@ -12,7 +12,7 @@ import { RecordsSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
 import { acknowledged, producerMessage, tryMaxMs } from "./append.ts";
 import { checkWhole } from "./arguments.ts";
 import { checkOpen, isAboutRecords, RequestError, toRequestError } from "./errors.ts";
-import { payloadOf, type RecordFields } from "./new-record.ts";
+import { headersOf, payloadOf, type RecordFields } from "./new-record.ts";
 import { type Attempt, OfflineStore, type Outcome, type Rejection } from "./offline-store.ts";
 import { backoffMs, pause } from "./retry.ts";
 import { PageStream, type StreamContext } from "./stream.ts";
@@ -95,11 +95,11 @@ export class OfflineOutbox<In, Out = In> {
    * @returns the record's `id`.
    * @throws {RequestError} The record was not kept: `keptMaxBytes` or the browser's quota is reached.
    */
-  async append(value: In, { key, headers, time }: RecordFields = {}): Promise<number> {
+  async append(value: In, given: RecordFields = {}): Promise<number> {
     const { name, codec } = this.#stream;
     const { keptMaxBytes = defaultKeptMaxBytes } = this.#options;
     checkOpen(this.#closed.signal, `append to "${name}"`);
-    const fields = structuredClone({ key, headers, time });
+    const fields = structuredClone({ key: given.key, headers: headersOf(given), time: given.time });
     const encoding = payloadOf([{ ...fields, value }], codec);
     const notKept = (code: Code, why: string, cause?: unknown) =>
       new RequestError("unreachable", code, `Cannot keep an append to "${name}": ${why}`, undefined, cause);

@@ -1,6 +1,7 @@
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
-import { dueHeader, parseDue } from "../model/due-time.ts";
+import { parseDue } from "../model/due-time.ts";
 import { TailraceError } from "../model/errors.ts";
+import { dueHeader } from "../model/records.ts";
 import type { Stream } from "../stream/types.ts";
 import { type Header, HeaderSchema, RecordSchema, RecordsSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
 import { bytesOf, type StoredRecord } from "./group-reads.ts";

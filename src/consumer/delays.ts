@@ -8,12 +8,12 @@
  */
 import type { OpenRecord, StoredConsumerGroup } from "../wire/consumer-group.ts";
 import type { DelayedRecord } from "../wire/delayed-page.ts";
-import { openRecord, type RecordFacts, reopenShare } from "./backlogs.ts";
+import { groupOpenMax, openRecord, type RecordFacts, reopenShare } from "./backlogs.ts";
 import { mainQueue, type Pages } from "./pages.ts";
 
 /** Limit on the wait for a due time, because a timer doesn't notice when the wall clocks jump. */
 const waitMaxMs = 300_000;
-/** How soon to try again without an agreed time, without room in the cluster, or while it has older nodes. */
+/** How soon to try again without an agreed time, without room, or while the cluster has older nodes. */
 const retryMs = 1_000;
 /** Limit on the due records that one lease takes from the main queue. */
 const movedMax = 2_000;
@@ -29,9 +29,28 @@ export interface DelayOptions {
 /** The outcome for a new record: it goes on like any other, it is in the pages now, or the group stops before it. */
 export type Admission = "plain" | "timed" | "set aside" | "stop";
 
+/**
+ * The order in which a lease takes these open records. Due records have low offsets, so in offset order a burst of them
+ * would starve the others. Instead, timed and other records each keep their order, and the one that was opened earlier
+ * goes first. Repeated deliveries precede both.
+ */
+export function inLeaseOrder(records: readonly OpenRecord[]): readonly OpenRecord[] {
+  if (!records.some(({ isTimed }) => isTimed)) return records;
+  const ordered = records.filter(({ deliveries }) => deliveries > 0);
+  const timed = records.filter(({ deliveries, isTimed }) => deliveries === 0 && isTimed).reverse();
+  for (const record of records) {
+    if (record.deliveries > 0 || record.isTimed) continue;
+    for (let next = timed.at(-1); next !== undefined; next = timed.at(-1)) {
+      if ((next.dueMs - record.dueMs || next.offset - record.offset) > 0) break;
+      ordered.push(next);
+      timed.pop();
+    }
+    ordered.push(record);
+  }
+  return [...ordered, ...timed.reverse()];
+}
+
 export class Delays {
-  /** The group has stopped before a record that `mayDelay` would let it set aside. */
-  needsGate = false;
   readonly #options: DelayOptions;
   readonly #facts: RecordFacts;
   readonly #openMax: number;
@@ -120,8 +139,8 @@ export class Delays {
     // A record that is due already must not overtake those in the pages.
     const queue = !this.#isDue(dueMs) || this.hasDue ? mainQueue : this.#isBehind(record, backlogOffset) && key;
     if (queue === false) return "timed";
-    this.needsGate = this.#timedOffset === undefined && !mayDelay;
-    const reason = this.needsGate ? "gate" : !pages.hasRoom ? "delayed_max" : pages.isSpent ? "spent" : undefined;
+    const isGated = this.#timedOffset === undefined && !mayDelay;
+    const reason = isGated ? "gate" : !pages.hasRoom ? "delayed_max" : pages.isSpent ? "spent" : undefined;
     if (reason !== undefined) {
       this.#stop = { dueMs, reason };
       return "stop";
@@ -143,15 +162,15 @@ export class Delays {
     return { ...flagged, delayed: count, pages: { id, version, timedOffset: this.#timedOffset } };
   }
 
-  /** How long until another lease has work with delayed records. Undefined if only an acknowledgement makes work. */
+  /** How long until another lease has work with delayed records. Undefined if no time will bring any. */
   waitMs(group: StoredConsumerGroup): number | undefined {
     const { pages, nowMs } = this.#options;
-    const hasRoom = group.open.length < this.#openMax;
-    const isReady = hasRoom && (this.hasDue || this.#freeKeys(group).size > 0);
+    // The caller knows best when its lower limit on open records will allow more.
+    const isReady = group.open.length < groupOpenMax && (this.hasDue || this.#freeKeys(group).size > 0);
     if (isReady || this.#stop?.reason === "spent" || pages.hasTrimmed(this.#facts.logStart)) return 0;
     const times = [pages.first(mainQueue), this.#stop?.dueMs ?? Number.POSITIVE_INFINITY];
     const dueMs = Math.min(...times.filter((ms) => !this.#isDue(ms)));
-    const isRetry = this.#stop !== undefined || group.isDelayedMaxReached;
+    const isRetry = this.#stop !== undefined || group.isDelayedMaxReached || this.hasDue;
     if (dueMs === Number.POSITIVE_INFINITY && !isRetry) return undefined;
     return nowMs === undefined ? retryMs : Math.min(dueMs - nowMs, isRetry ? retryMs : waitMaxMs);
   }

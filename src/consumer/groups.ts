@@ -138,7 +138,8 @@ export class ConsumerGroups {
   readonly #receives = new RecentValues<Receive>(receivesMax);
   /** The features that the catalogue is known to list. */
   readonly #features = new Set<GroupFeature>();
-  readonly #askGateAtMs = new Map<GroupFeature, number>();
+  /** The latest attempt to use each feature. Concurrent leases share it. */
+  readonly #attempts = new Map<GroupFeature, { readonly atMs: number; readonly ended: Promise<void> }>();
 
   constructor(log: ConsumerLog, clock: Pick<Clock, "monotonicMs" | "nowMicros">, kind: GroupKind = "group") {
     this.#log = log;
@@ -162,6 +163,9 @@ export class ConsumerGroups {
     const { receiveId = 0n } = request;
     const key = receiveKey(name, receiveId);
     const isUndone = () => this.#receives.get(key)?.isUndone === true;
+    if (!this.#features.has("push") && Math.max(0, ...(facts.dues ?? [])) > (this.#agreedMs ?? 0)) {
+      await this.#allow("push", request);
+    }
     const granted = await this.#log.transact(log, (values) => {
       if (isUndone()) return "undone";
       const found = this.#find(values, name);
@@ -182,9 +186,7 @@ export class ConsumerGroups {
     });
     if (typeof granted === "string") return granted;
     if (granted.records.length === 0) {
-      const isAllowed =
-        (granted.needsSkip && (await this.#allow("key_backlogs", request))) ||
-        (granted.needsDelay && (await this.#allow("push", request)));
+      const isAllowed = granted.needsSkip && (await this.#allow("key_backlogs", request));
       return isAllowed ? await this.lease(log, name, facts, request) : granted;
     }
     if (receiveId === 0n) return granted;
@@ -198,16 +200,20 @@ export class ConsumerGroups {
 
   /** Records the first use of a feature. Resolves with false while the cluster has older nodes. */
   async #allow(feature: GroupFeature, { useFeature }: GroupLeaseRequest): Promise<boolean> {
-    if (this.#features.has(feature)) return true;
-    const nowMs = this.#clock.monotonicMs();
-    if (useFeature === undefined || nowMs < (this.#askGateAtMs.get(feature) ?? nowMs)) return false;
-    this.#askGateAtMs.set(feature, nowMs + askGateAgainMs);
-    try {
-      await useFeature(feature, gatedActions[feature]);
-      this.#features.add(feature);
-    } catch (error) {
-      if (!(error instanceof TailraceError)) throw error;
+    if (this.#features.has(feature) || useFeature === undefined) return this.#features.has(feature);
+    const atMs = this.#clock.monotonicMs();
+    let attempt = this.#attempts.get(feature);
+    if (attempt === undefined || atMs >= attempt.atMs + askGateAgainMs) {
+      const ended = useFeature(feature, gatedActions[feature]).then(
+        () => void this.#features.add(feature),
+        (error: unknown) => {
+          if (!(error instanceof TailraceError)) throw error;
+        },
+      );
+      attempt = { atMs, ended };
+      this.#attempts.set(feature, attempt);
     }
+    await attempt.ended;
     return this.#features.has(feature);
   }
 

@@ -10,7 +10,7 @@
  */
 import type { ClockTime, OpenRecord, StoredConsumerGroup } from "../wire/consumer-group.ts";
 import { firstOfKeys, groupOpenMax, newRecord, type RecordFacts, rescan, skipBlocked } from "./backlogs.ts";
-import { type DelayOptions, Delays } from "./delays.ts";
+import { type DelayOptions, Delays, inLeaseOrder } from "./delays.ts";
 
 /** How long a node may take to move records to the dead-letter stream. After that, they may be leased again. */
 const deadLeaseMaxMs = 30_000;
@@ -58,8 +58,6 @@ export interface Leased {
   readonly isAlone: boolean;
   /** Blocked keys fill the group, and `maySkip` would make room. */
   readonly needsSkip: boolean;
-  /** The group has stopped before a record that is not due, and `mayDelay` would let it go on. */
-  readonly needsDelay: boolean;
 }
 
 /** Leases the open records that are due again, then new records. Sets those aside whose due time has not come. */
@@ -86,9 +84,7 @@ export function leaseRecords(stored: StoredConsumerGroup, facts: RecordFacts, re
   const isNext = (record: OpenRecord) =>
     (firsts.get(record.key) ?? record) === record &&
     (record.deliveries > 0 || record.offset < queuedOffset(record.key));
-  const candidates = group.open.filter(isNext);
-  // Due records have low offsets, so in offset order a burst of them would starve the others.
-  if (group.pages !== undefined) candidates.sort((a, b) => a.dueMs - b.dueMs);
+  const candidates = inLeaseOrder(group.open.filter(isNext));
   const suspect = candidates.find((record) => record.dueMs <= nowMs && nextStep(record, deliveriesMax) === "alone");
   const hasRoomFor = (record: OpenRecord) =>
     suspect === undefined
@@ -151,7 +147,6 @@ export function leaseRecords(stored: StoredConsumerGroup, facts: RecordFacts, re
     dueMs: waitMs === undefined ? dueMs : Math.min(dueMs ?? Number.POSITIVE_INFINITY, nowMs + waitMs),
     isAlone: suspect !== undefined,
     needsSkip: !request.maySkip && roomy.group !== stored,
-    needsDelay: delays?.needsGate ?? false,
   };
 }
 

@@ -4,10 +4,8 @@
  */
 import { parseIsoTime } from "../base/iso-time.ts";
 import { invalidField, type TailraceError } from "./errors.ts";
-import { eachRecord, firstHeader, recordHeader } from "./records.ts";
+import { dueHeader, eachRecord, firstHeader, recordHeader } from "./records.ts";
 import type { StreamSettings } from "./stream-settings.ts";
-
-export const dueHeader = "tailrace-due";
 
 const dueHeaderBytes = new TextEncoder().encode(dueHeader);
 const decoder = new TextDecoder();

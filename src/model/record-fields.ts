@@ -2,19 +2,21 @@
  * Extracts a record's key and time from fields of its JSON value. This implements `--key-field` and `--time-field` on
  * the command line, and `key_field` and `time_field` in REST. A value without a usable field is not an error, because
  * an error would make a log shipper drop all lines of the request. Instead, the record gets no key or no time, and is
- * counted in `MissingFields`.
+ * counted in `MissingFields`. The same step gives records their due time.
  * @module
  */
 import { joinBytes } from "../base/bytes.ts";
 import { parseIsoTime } from "../base/iso-time.ts";
 import { jsonField, jsonStringBytes, quote } from "../base/json-field.ts";
-import { timeMaxSeconds, timeMinSeconds } from "./records.ts";
-import { encodeKey, encodeTime, type RecordTime } from "./records-writer.ts";
+import { dueHeader, timeMaxSeconds, timeMinSeconds } from "./records.ts";
+import { encodeHeader, encodeKey, encodeTime, type RecordTime } from "./records-writer.ts";
 
 /** A longer field is not used as a key, because copying it into the key could make the record too large. */
 const keyMaxBytes = 4096;
 /** A longer field can't be a time. */
 const timeMaxBytes = 64;
+/** The longest delay of a record: 100 years. */
+export const delayMaxMs = 36_500 * 86_400_000;
 const nanosPerSecond = 1_000_000_000n;
 
 const utf8 = new TextDecoder();
@@ -32,20 +34,32 @@ export interface MissingFields {
   readonly withoutTime?: number;
 }
 
+/** Gives the due time of the next record, in milliseconds since 1970. */
+export type DueTime = () => number;
+
 export class RecordFields {
   readonly #keyPath: Uint8Array | undefined;
   readonly #timePath: Uint8Array | undefined;
+  readonly #due: DueTime | undefined;
+  /** The last due time and its header, which most records share. */
+  #lastDue: { readonly ms: number; readonly header: Uint8Array } | undefined;
   #withoutKey = 0;
   #withoutTime = 0;
 
-  /** Undefined if no field is named. */
-  static of(paths: FieldPaths): RecordFields | undefined {
-    return paths.keyField === undefined && paths.timeField === undefined ? undefined : new RecordFields(paths);
+  /** Undefined if no field is named, and there is no due time. */
+  static of(paths: FieldPaths, due?: DueTime): RecordFields | undefined {
+    return (paths.keyField ?? paths.timeField ?? due) === undefined ? undefined : new RecordFields(paths, due);
   }
 
-  private constructor({ keyField, timeField }: FieldPaths) {
+  private constructor({ keyField, timeField }: FieldPaths, due: DueTime | undefined) {
+    this.#due = due;
     this.#keyPath = keyField === undefined ? undefined : new TextEncoder().encode(keyField);
     this.#timePath = timeField === undefined ? undefined : new TextEncoder().encode(timeField);
+  }
+
+  /** Whether the values should be JSON objects. */
+  get readsValues(): boolean {
+    return this.#keyPath !== undefined || this.#timePath !== undefined;
   }
 
   get missing(): MissingFields {
@@ -55,7 +69,7 @@ export class RecordFields {
     };
   }
 
-  /** The key and the time of the record with this value, serialized for `RecordsWriter.add`. */
+  /** The key, the time and the due time of the record with this value, serialized for `RecordsWriter.add`. */
   encode(value: Uint8Array): Uint8Array {
     const fields: Uint8Array[] = [];
     if (this.#keyPath !== undefined) {
@@ -68,7 +82,16 @@ export class RecordFields {
       if (time === undefined) this.#withoutTime++;
       else fields.push(encodeTime(time));
     }
+    if (this.#due !== undefined) fields.push(this.#dueHeader(Math.ceil(this.#due())));
     return joinBytes(fields);
+  }
+
+  /** All headers have the same length, so the batches of a repeated `append --producer` have the same boundaries. */
+  #dueHeader(ms: number): Uint8Array {
+    if (this.#lastDue?.ms !== ms) {
+      this.#lastDue = { ms, header: encodeHeader(dueHeader, new TextEncoder().encode(new Date(ms).toISOString())) };
+    }
+    return this.#lastDue.header;
   }
 }
 

@@ -31,6 +31,9 @@ export const headerValueTag = 0x12;
 export const secondsTag = 0x08;
 export const nanosTag = 0x10;
 
+/** The header that holds a record back from groups and subscriptions (`due-time.ts`). */
+export const dueHeader = "tailrace-due";
+
 const headerNameMaxBytes = 255;
 /** The range of protobuf's Timestamp: 0001-01-01T00:00:00Z to 9999-12-31T23:59:59Z. */
 export const timeMinSeconds = -62135596800;

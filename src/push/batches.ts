@@ -45,7 +45,8 @@ export class Batches implements Selection {
   add(record: OpenRecord): void {
     const batch = (this.#joinsLast(record) ? this.#last : undefined) ?? { offsets: [], bytes: 0 };
     if (batch.offsets.length === 0) this.offsets.push(batch.offsets);
-    batch.offsets.push(record.offset);
+    // A due record may be offered after records with higher offsets.
+    batch.offsets.splice(batch.offsets.findLastIndex((offset) => offset < record.offset) + 1, 0, record.offset);
     batch.bytes += record.bytes;
     this.#bytes += record.bytes;
     if (record.deliveries < sharedFailuresMax) this.#last = batch;

@@ -33,7 +33,7 @@ after(async () => {
 });
 
 test("groups are changed, shown with their lag, and deleted", { timeout }, async () => {
-  const head = "STREAM  GROUP    LAG  OPEN  OLDEST  LEASE  DEAD LETTERS\n";
+  const head = "STREAM  GROUP    LAG  OPEN  OLDEST  DELAYED  LEASE  DEAD LETTERS\n";
   assert.equal((await groups("ls")).stdout.replace(/ +/g, " "), head.replace(/ +/g, " "));
   const settings = ["--lease", "2m", "--dead-letters", "failed", "--deliveries", "5"];
   for (const change of [settings, ["--to", "-4"]]) {
@@ -43,7 +43,7 @@ test("groups are changed, shown with their lag, and deleted", { timeout }, async
   const { client, close } = connectTo(present(node, "the node has started").url);
   await client.consumers.receiveRecords({ stream: "orders", group: "billing", maxRecords: 1 });
   close();
-  const table = `${head}orders  billing  4    1     1       2 min  failed after 5\n`;
+  const table = `${head}orders  billing  4    1     1       0        2 min  failed after 5\n`;
   for (const args of [["ls"], ["ls", "orders"], ["show", "orders", "billing"]]) {
     assert.equal((await groups(...args)).stdout, table);
   }
@@ -56,6 +56,7 @@ test("groups are changed, shown with their lag, and deleted", { timeout }, async
     oldestOffset: 1,
     nextOffset: 2,
     deleted: 0,
+    delayed: 0,
     leaseMs: 120_000,
     deadLetterStream: "failed",
     deliveriesMax: 5,

@@ -36,14 +36,14 @@ test("the release rejects a catalogue that has used a gated feature, also a rest
   };
   assert.notEqual(withPolicy("read"), undefined);
   assert.equal(withPolicy("view"), undefined);
-  for (const feature of ["view", "route_setters", "key_backlogs", "forks"] as const) {
+  for (const feature of ["view", "route_setters", "key_backlogs", "forks", "push"] as const) {
     assert.equal(old.decodeMetaChange(encodeMetaChange({ kind: "featureUsed", feature })), undefined);
     assert.equal(old.decodeCatalogue(encodeCatalogue({ ...catalogue, features: [feature] })), undefined);
   }
 });
 
 test(
-  "view, backlogs and new dead-letter routes wait for the last upgrade, and old routes keep working",
+  "view, backlogs, due times and new dead-letter routes wait for the last upgrade, and old routes keep working",
   options,
   async () => {
     const old = { program: [process.execPath, path.join(sources, "src/cli/main.ts")] };
@@ -78,6 +78,10 @@ test(
       return records === undefined;
     };
     const view = { policy: JSON.stringify({ rules: [{ subject: "anonymous", allow: ["view"], streams: ["a"] }] }) };
+    const delayed = (delayMs: number) => {
+      const value = btoa(new Date(Date.now() + delayMs).toISOString());
+      return { stream: "later", records: [{ headers: [{ name: "tailrace-due", value }] }] };
+    };
     const secret = "5".repeat(48);
     try {
       for (const name of ["a", "dead"]) await rpc(0, "StreamService/CreateStream", { name });
@@ -90,6 +94,7 @@ test(
         await rpc(0, "AccessService/SetPolicy", view),
         await rpc(0, "AccessService/CreateToken", { allow: ["view"], streams: ["a"] }),
         await route(0, "new"),
+        await rpc(0, "LogService/Append", delayed(0)),
       ];
       for (const { message } of rejections) assert.match(message, /these nodes can't: n1 \(version .*n2 \(version/);
       assert.equal((await route(0, "during")).status, 200);
@@ -106,6 +111,12 @@ test(
       await upgrade(2);
       const { records } = await rpc(0, "ConsumerService/ReceiveRecords", { ...busy, waitMs: 20_000 });
       assert.equal(records[0].offset, "1000");
+      // The node that sets the record aside is not the one at which the worker waits.
+      const [later, dueMs] = [{ stream: "later", group: "g" }, Date.now() + 1_500];
+      assert.equal((await rpc(0, "LogService/Append", delayed(1_500))).status, 200);
+      const early = await rpc(1, "ConsumerService/ReceiveRecords", later);
+      const due = early.records ? early : await rpc(2, "ConsumerService/ReceiveRecords", { ...later, waitMs: 20_000 });
+      assert.ok(due.records.length === 1 && Date.now() >= dueMs);
       assert.equal((await rpc(1, "AccessService/SetPolicy", view)).status, 200);
       assert.equal(await isMoved(2, "after"), true);
       let metrics = "";
@@ -123,8 +134,9 @@ test(
       assert.match(metrics, /cursor="tailrace_0123456789abcdef_…"/);
       assert.ok(!metrics.includes(secret));
       const { cluster: status } = await rpc(2, "ClusterService/GetServers", {});
-      assert.deepEqual(status.downgrade.blockedBy.slice(-4).sort(), [
+      assert.deepEqual(status.downgrade.blockedBy.slice(-5).sort(), [
         "key_backlogs",
+        "push",
         "route_setters",
         "token_signers",
         "view",

@@ -6,7 +6,7 @@
 import type { AppendOptions } from "../../client/append.ts";
 import { AppendError, appendBatch, RequestError, type TailraceClient, toRequestError } from "../../client/index.ts";
 import { pause, whenAnswered } from "../../client/retry.ts";
-import { type FieldPaths, RecordFields } from "../../model/record-fields.ts";
+import { type DueTime, type FieldPaths, RecordFields } from "../../model/record-fields.ts";
 import { checkStreamName, isSystemName } from "../../model/stream-name.ts";
 import { settingsMessage } from "../../wire/settings.ts";
 import { connectToCluster, reachableFirst } from "../common/cluster-connection.ts";
@@ -32,6 +32,10 @@ import { missingNotices, partialAppendError, requestFailed, stoppedWhileDisconne
 interface AppendCommandOptions extends ClientOptions, FieldPaths, SettingsOptions {
   /** Whether each input becomes a single record, instead of one record per line. */
   readonly whole?: boolean;
+  /** In milliseconds. */
+  readonly delay?: number;
+  /** In milliseconds since 1970. */
+  readonly due?: number;
   readonly rate?: Rate;
   /** The producer's id, 16 bytes. Without it, a batch whose outcome is unknown is not retried. */
   readonly producer?: Uint8Array;
@@ -67,7 +71,7 @@ export async function append(stream: string, files: readonly string[], options: 
   const { fence, expectedOffset, retries = retriesByDefault } = options;
   const producer = options.producer && { id: options.producer, epoch: options.epoch };
   const triesMax = 1 + retries;
-  const fields = RecordFields.of(options);
+  const fields = RecordFields.of(options, dueTimeOf(options));
   const given = settingsOfFlags(options);
   const settings = Object.keys(given).length === 0 ? undefined : settingsMessage(given);
   let inputError: CommandError | undefined;
@@ -163,6 +167,12 @@ export async function append(stream: string, files: readonly string[], options: 
   }
   if (options.close && !tally.isClosed) notice("stopped before the end of the input, so the stream stays open.");
   return stop.exitCode ?? exitCodes.ok;
+}
+
+/** A delay begins when the line is read, because a pipe may be open for days. */
+function dueTimeOf({ delay, due }: AppendCommandOptions): DueTime | undefined {
+  if (due !== undefined) return () => due;
+  return delay === undefined ? undefined : () => Date.now() + delay;
 }
 
 /** Closes the stream without records, because the last lines were sent before the input had ended. */

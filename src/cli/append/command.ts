@@ -1,7 +1,9 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
+import { parseIsoTime } from "../../base/iso-time.ts";
 import { parseBytes } from "../../base/units.ts";
+import { delayMaxMs } from "../../model/record-fields.ts";
 import { clientCommand } from "../common/declare.ts";
-import { type Ended, parseEpoch, parseFence, parseOffset } from "../common/options.ts";
+import { durationBetween, type Ended, parseEpoch, parseFence, parseOffset } from "../common/options.ts";
 import { addStreamSettings } from "../common/stream-settings.ts";
 import { parseProducerId } from "./producer.ts";
 import type { Rate } from "./rate.ts";
@@ -26,6 +28,9 @@ export function addAppend(program: Command, ended: Ended): void {
   - A line that is not a JSON object, or lacks the field, gets no key or time. The summary counts such lines.
   - A JSON array, indented JSON and lines that end with CR are rejected. Without these flags they get a warning.
 
+--delay and --due set the header tailrace-due. Groups and subscriptions get the record at that time; plain reads see it
+at once. A delay begins when the line is read. The stream must keep its records for that long.
+
 --close closes the stream with the last batch, atomically. If a slow input ends after its last lines were sent, the
 close follows them. After an error or Ctrl-C, the stream stays open.
 
@@ -38,7 +43,7 @@ the lines that are missing. If the connection breaks, the command reconnects and
   - If an unfinished last line was appended and has grown since, the rest of the line becomes a separate record.
   - A batch is sent only when it is full (256 KiB or 10,000 records), at the end of the input, or on Ctrl-C. So lines
     from a slow pipe are delayed, and --rate limits only the average rate.
-  - Give the same --fence, --expected-offset, --key-field and --time-field each time.
+  - Give the same --fence, --expected-offset, --key-field, --time-field and --delay or --due each time.
   - A stream remembers 10,000 producers, each for 7 days after its last append. After that, the same command
     may append the whole input again.
 `,
@@ -47,6 +52,7 @@ the lines that are missing. If the connection breaks, the command reconnects and
       "tailrace append app.log /var/log/app.log --producer host7",
       "tailrace append accounts day.csv --expected-offset 1200",
       "tailrace append orders orders.ndjson --key-field customer.id --time-field created --rate 500",
+      "echo call back | tailrace append reminders --delay 2h",
       "tailrace append photos --whole a.jpg b.jpg",
       "tail -F /var/log/app.log | tailrace append app.log",
       "echo hello | tailrace append greetings",
@@ -59,6 +65,12 @@ the lines that are missing. If the connection breaks, the command reconnects and
     .addOption(new Option("--whole", "append each file as one record, not line by line").conflicts("producer"))
     .option("--key-field <path>", "take each record's key from this field of its JSON (see below)", parseField)
     .option("--time-field <path>", "take each record's time from this field of its JSON (see below)", parseField)
+    .addOption(
+      new Option("--delay <time>", "hold each record back from groups and subscriptions for this long, such as 2h")
+        .argParser(durationBetween(0, delayMaxMs, "0s to 36500d, such as 90s or 2h"))
+        .conflicts("due"),
+    )
+    .option("--due <time>", "hold the records back until this time, such as 2030-05-01T12:00:00Z", parseDue)
     .option("--rate <rate>", "maximum records per second, such as 500, or bytes per second, such as 2MB", parseRate)
     .option("--producer <id>", "skip the lines that an earlier run with this id appended (see below)", parseProducerId)
     .option(
@@ -96,6 +108,14 @@ the lines that are missing. If the connection breaks, the command reconnects and
 
 function parseWriterSequence(text: string): Uint8Array {
   return new TextEncoder().encode(text);
+}
+
+/** A time without a zone is local time. */
+function parseDue(text: string): number {
+  const time = parseIsoTime(text);
+  if (time !== undefined && time.fault === undefined) return time.micros / 1000;
+  const fault = time === undefined ? "" : `It ${time.fault}. `;
+  throw new InvalidArgumentError(`${fault}Give a time such as 2030-05-01T12:00:00Z, or use --delay.`);
 }
 
 function parseField(text: string): string {

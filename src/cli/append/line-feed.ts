@@ -82,7 +82,7 @@ export class LineFeed {
   ) {
     this.#batcher = new LineBatcher(format);
     this.#isWhole = format.isWhole === true;
-    this.#hasFields = format.fields !== undefined;
+    this.#hasFields = format.fields?.readsValues ?? false;
     this.#onWarning = onWarning;
     this.#pacer = rate && new Pacer(rate);
     this.#earlier = earlier;

@@ -60,7 +60,7 @@ const cursors: ConsumerKind<Cursor> = {
 
 const groups: ConsumerKind<Group> = {
   noun: "group",
-  columns: ["STREAM", "GROUP", "LAG", "OPEN", "OLDEST", "LEASE", "DEAD LETTERS"],
+  columns: ["STREAM", "GROUP", "LAG", "OPEN", "OLDEST", "DELAYED", "LEASE", "DEAD LETTERS"],
   async *list(consumers, stream) {
     const pages = pagesOf((pageToken) => consumers.listGroups({ stream, pageToken, pageSize }));
     for await (const page of pages) yield page.groups;
@@ -74,7 +74,8 @@ const groups: ConsumerKind<Group> = {
     const when = group.deadLettersStopped ? "stopped: set it again" : `after ${deliveriesMax}${mark}`;
     const deadLetters = target === "" ? "-" : `${target} ${when}`;
     const counts = [lag ?? "unknown", open, oldestOffset].map(String);
-    return [stream, name, ...counts, formatDuration(leaseMs), deadLetters];
+    const delayed = `${group.delayed}${group.delayedMaxReached ? " (stopped at delayed_max)" : ""}`;
+    return [stream, name, ...counts, delayed, formatDuration(leaseMs), deadLetters];
   },
   json: (group) => ({
     stream: group.stream,
@@ -85,6 +86,8 @@ const groups: ConsumerKind<Group> = {
     oldestOffset: toPosition(group.oldestOffset, "oldest_offset"),
     nextOffset: toPosition(group.nextOffset, "next_offset"),
     deleted: toPosition(group.deleted, "deleted"),
+    delayed: toPosition(group.delayed, "delayed"),
+    ...(group.delayedMaxReached ? { delayedMaxReached: true } : {}),
     leaseMs: group.leaseMs,
     ...(group.deadLetterStream === "" ? {} : { deadLetterStream: group.deadLetterStream }),
     ...(group.deadLetterStreamHidden ? { deadLetterStreamHidden: true } : {}),

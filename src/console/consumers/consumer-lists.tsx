@@ -63,6 +63,7 @@ export function ConsumerLists({ stream }: { readonly stream: string }): VNode {
 const groupColumns: readonly Column<Group>[] = [
   { title: "Open", kind: "number", isOptional: true, cell: ({ open }) => formatCount(open) },
   { title: "Skipped", kind: "number", isOptional: true, cell: ({ skipped }) => formatCount(skipped) },
+  { title: "Delayed", kind: "number", isOptional: true, cell: ({ delayed }) => formatCount(delayed) },
   { title: "Deleted", kind: "number", isOptional: true, cell: ({ deleted }) => formatCount(deleted) },
   { title: "Dead letters", isOptional: true, cell: routeState },
 ];

@@ -78,6 +78,10 @@ function Summary({ group, history }: { readonly group: Group; readonly history: 
           ),
           Open: figure(group.open, "leased, or waiting for a lease"),
           Skipped: figure(group.skipped, "wait behind a blocked key"),
+          Delayed: figure(
+            group.delayed,
+            group.delayedMaxReached ? "stopped at delayed_max" : "wait for their due time",
+          ),
           Deleted: figure(group.deleted, "gone before they were done"),
         }}
       />

@@ -152,6 +152,14 @@ export class World {
     const records = values.map((value) => ({
       value: Buffer.from(value),
       key: value.includes(":") ? Buffer.from(value.slice(0, value.indexOf(":"))) : undefined,
+      // A value that ends with `@5000` is due in 5,000 ms.
+      headers: value
+        .split("@")
+        .slice(1)
+        .map((delayMs) => {
+          const due = new Date(this.clock.nowMicros() / 1000 + Number(delayMs));
+          return { name: "tailrace-due", value: Buffer.from(due.toISOString()) };
+        }),
     }));
     const stream = await this.streams.getForAppend(name);
     const receipt = await stream.append(toBinary(RecordsSchema, create(RecordsSchema, { records })));

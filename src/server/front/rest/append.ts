@@ -27,6 +27,7 @@ import {
   conditionsIn,
   creationNames,
   creationSettingsIn,
+  dueTimeIn,
   idOf,
   oneOf,
   type Query,
@@ -35,7 +36,17 @@ import {
 } from "./query.ts";
 import { allFields, bodyOf, streamOf } from "./request.ts";
 
-const parameters = ["split", "key_field", "time_field", "stream_id", "routing", ...conditionNames, ...creationNames];
+const parameters = [
+  "split",
+  "key_field",
+  "time_field",
+  "delay",
+  "due",
+  "stream_id",
+  "routing",
+  ...conditionNames,
+  ...creationNames,
+];
 
 /** Content types of newline-delimited JSON. */
 const jsonLinesType = /^application\/(x-)?(ndjson|jsonl|jsonlines|json-lines)$/;
@@ -44,7 +55,8 @@ export async function appendBody(web: WebRequest, api: FrontContext, call: HttpC
   const stream = streamOf(web);
   const query = queryOf(web, parameters);
   const split = splitOf(web, query);
-  const fields = RecordFields.of({ keyField: pathOf(query, "key_field"), timeField: pathOf(query, "time_field") });
+  const paths = { keyField: pathOf(query, "key_field"), timeField: pathOf(query, "time_field") };
+  const fields = RecordFields.of(paths, dueTimeIn(query, api.agreedMicros));
   const options = { ...conditionsIn(query), field: "body" };
   const isRefusedElsewhere = routingOf(query) === Routing.REFUSE;
   const target = { stream, ...idOf(query), isRefusedElsewhere, options, settings: creationSettingsIn(query) };

@@ -30,7 +30,7 @@ export interface BodyFormat {
 
 export function splitterFor({ split, fields }: BodyFormat, valueMaxBytes: number, onValue: OnValue): Splitter {
   if (split === "array") return new ArraySplitter("element", valueMaxBytes, withoutTrailingSpace(onValue));
-  const expects = fields !== undefined ? "objects" : split === "ndjson" ? "json" : "text";
+  const expects = fields?.readsValues ? "objects" : split === "ndjson" ? "json" : "text";
   return new LineSplitter(expects, valueMaxBytes, split === "ndjson" ? asNdjson(onValue) : onValue);
 }
 

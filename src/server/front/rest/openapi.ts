@@ -48,6 +48,8 @@ const parameters = {
   split: [oneOf("lines", "array"), "Store a record for each line, or for each element of a JSON array"],
   key_field: [text, "The JSON field to use as each record's key, such as user.id"],
   time_field: [text, "The JSON field to use as each record's time"],
+  delay: [text, "Hold each record back from groups and subscriptions for this long: seconds, or a time such as 2h"],
+  due: [text, "Hold the records back from groups and subscriptions until this time (RFC 3339)"],
   routing: [
     oneOf("pass_on", "refuse"),
     "If another node leads the stream, pass_on forwards the request, and refuse fails with an error that names the leader",
@@ -153,7 +155,17 @@ const segmentInPath = {
 
 const append: Operation = {
   summary: "Append one record of any type, or a record for each line or element",
-  query: ["split", "key_field", "time_field", "stream_id", "routing", ...conditionNames, ...creationNames],
+  query: [
+    "split",
+    "key_field",
+    "time_field",
+    "delay",
+    "due",
+    "stream_id",
+    "routing",
+    ...conditionNames,
+    ...creationNames,
+  ],
   body: {
     content: contentOf({
       "text/plain": text,

@@ -7,6 +7,7 @@ import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { parseIsoTime } from "../../../base/iso-time.ts";
 import { parseDurationMs } from "../../../base/units.ts";
 import { invalidField } from "../../../model/errors.ts";
+import { type DueTime, delayMaxMs } from "../../../model/record-fields.ts";
 import type { StreamSettings } from "../../../model/stream-settings.ts";
 import type { AppendOptions } from "../../../stream/types.ts";
 import {
@@ -98,6 +99,21 @@ export function creationSettingsIn(query: Query): Partial<StreamSettings> | unde
     ...(expiresAt === undefined ? {} : { expiresAt: Math.max(microsOf("expires_at", expiresAt, timeHint), 1) }),
     ...(idleTtl === undefined ? {} : { idleTtlS: secondsOf("idle_ttl", idleTtl) }),
   };
+}
+
+/** The due time of the appended records. A delay begins when the node reads the record. */
+export function dueTimeIn(query: Query, nowMicros: () => number): DueTime | undefined {
+  const [delay, due] = [query.get("delay"), query.get("due")];
+  if (due !== undefined) {
+    if (delay !== undefined) throw invalidField("delay", "the request also has due", "Give only one of them");
+    const dueMs = microsOf("due", due, timeHint) / 1000;
+    return () => dueMs;
+  }
+  if (delay === undefined) return undefined;
+  const delayMs = /^\d{1,12}$/.test(delay) ? Number(delay) * 1000 : parseDurationMs(delay);
+  if (delayMs !== undefined && delayMs <= delayMaxMs) return () => Math.floor(nowMicros() / 1000) + delayMs;
+  const why = `${quoted(delay)} is not a duration of up to 100 years`;
+  throw invalidField("delay", why, "Use seconds, or a time such as 500ms, 90s, 12h or 7d");
 }
 
 function secondsOf(name: string, text: string): number {

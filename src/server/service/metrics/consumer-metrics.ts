@@ -54,6 +54,13 @@ export function registerConsumerMetrics(registry: Registry, sources: ConsumerSou
   gauges("tailrace_consumer_group_lag_records", groupHelp, ["stream", "group"], async () =>
     (await lags.scrape()).groups.map(({ stream, name, lag }) => [{ stream, group: withoutTokenSecrets(name) }, lag]),
   );
+  const delayedHelp = "Records that a consumer group has set aside until they are due, for the groups with the most";
+  gauges("tailrace_consumer_group_delayed_records", delayedHelp, ["stream", "group"], async () =>
+    (await lags.scrape()).delaying.map(({ stream, name, delayed }) => [
+      { stream, group: withoutTokenSecrets(name) },
+      delayed,
+    ]),
+  );
 }
 
 /** A cursor or a consumer group. */
@@ -67,9 +74,15 @@ interface Consumer {
   readonly open: number;
 }
 
+interface Group extends Consumer {
+  readonly delayed: number;
+}
+
 interface Lags {
   readonly cursors: readonly (Consumer & { readonly lag: number })[];
   readonly groups: readonly (Consumer & { readonly lag: number })[];
+  /** The groups with the most delayed records. */
+  readonly delaying: readonly Group[];
 }
 
 interface Ends {
@@ -80,7 +93,7 @@ interface Ends {
 class ConsumerLags {
   readonly #sources: ConsumerSources;
   #cursors: readonly Consumer[] = [];
-  #groups: readonly Consumer[] = [];
+  #groups: readonly Group[] = [];
   /**
    * The log start and high watermark of the streams that have consumers but no replica on this node, by stream id. The
    * least recently queried stream comes first.
@@ -113,7 +126,8 @@ class ConsumerLags {
     });
     await Promise.race([this.#refreshing, late]);
     timer?.cancel();
-    return { cursors: this.#largestLags(this.#cursors), groups: this.#largestLags(this.#groups) };
+    const delaying = this.#groups.toSorted((a, b) => b.delayed - a.delayed).slice(0, consumerSeriesMax);
+    return { cursors: this.#largestLags(this.#cursors), groups: this.#largestLags(this.#groups), delaying };
   }
 
   async #refresh(): Promise<void> {
@@ -128,8 +142,8 @@ class ConsumerLags {
     this.#cursors = ofCursors.items.map(({ streamId, stream, name, offset }) => {
       return { streamId, stream, name, offset, open: 0 };
     });
-    this.#groups = ofGroups.items.map(({ streamId, stream, name, nextOffset, open }) => {
-      return { streamId, stream, name, offset: nextOffset, open: open.length };
+    this.#groups = ofGroups.items.map(({ streamId, stream, name, nextOffset, open, delayed }) => {
+      return { streamId, stream, name, offset: nextOffset, open: open.length, delayed };
     });
     await this.#askOtherNodes();
   }

@@ -18,6 +18,7 @@ import { ReceiveRecordsRequestSchema } from "../../../wire/gen/tailrace/v1/consu
 import { Permissions } from "../auth/permissions.ts";
 import { Call } from "../call/call.ts";
 import type { ApiContext } from "../context.ts";
+import { Drain } from "../drain.ts";
 import { ResponseMemory } from "../response-memory.ts";
 import { leaseRecords, receiveRecords } from "./receive.ts";
 
@@ -40,7 +41,7 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
   await stream.append(payloadOf(...values));
   const dead = await streams.getForAppend("dead");
   const { name, id, logStart, highWatermark } = stream;
-  const here: Here & Pick<Stream, "name" | "id" | "deleted" | "use" | "hold"> = {
+  const here: Here & Pick<Stream, "name" | "id" | "deleted" | "use" | "hold" | "watch"> = {
     name,
     id,
     logStart,
@@ -51,6 +52,7 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
     confirm: async () => {},
     use: () => stream.use(),
     hold: () => stream.hold(),
+    watch: (listener) => stream.watch(listener),
   };
   change(here);
   const find = async (streamName: string) => (streamName === "a" ? here : streams.get(streamName));
@@ -63,9 +65,10 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
   const api = {
     state: () => ({
       kind: "serving",
+      cluster: { useFeature: async () => {} },
       streams: { find, get: (streamName: string) => streams.get(streamName), cursors: async () => log },
     }),
-    drain: { isDraining: false },
+    drain: new Drain(),
     permissions: new Permissions(),
     groups,
     receivers: new Receivers(),
@@ -306,4 +309,20 @@ test("a worker that always loses records to others gets a response in time", asy
   others.lease = () => Promise.reject(new Error("no leader"));
   await assert.rejects(receiveRecords(api, request, new Call("2", "r", exchange)), /no leader/);
   assert.equal(heldBytes, 0);
+});
+
+test("a waiting worker doesn't poll for a delayed record", async () => {
+  const { api, id } = await nodeWith(["later"]);
+  const named = { stream: "a", streamId: BigInt(id), group: "g" };
+  const delayed = { ...named, keys: [0n], bytes: [10], dueMs: [BigInt(Date.now() + 3_600_000)] };
+  await leaseRecords(api, create(LeaseRecordsRequestSchema, delayed), new Call("1", "r", bareExchange()));
+  let leases = 0;
+  const lease = api.groups.lease.bind(api.groups);
+  api.groups.lease = (...args) => {
+    leases++;
+    return lease(...args);
+  };
+  const request = create(ReceiveRecordsRequestSchema, { ...named, waitMs: 1_200 });
+  assert.deepEqual((await receiveRecords(api, request, new Call("2", "r", bareExchange()))).records, []);
+  assert.ok(leases <= 3, `${leases} lease requests`);
 });

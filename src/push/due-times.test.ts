@@ -1,0 +1,49 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ConsumerLog } from "../consumer/consumer-log.ts";
+import { ConsumerGroups } from "../consumer/groups.ts";
+import { defaultLimits } from "../model/limits.ts";
+import { World } from "./testdata/world.ts";
+
+const hourMs = 3_600_000;
+
+test("a subscription sends a delayed record at its time, also after a failover, and others before it", async () => {
+  const world = await World.start();
+  await world.set("s");
+  await world.append("orders/a", `k:1@${hourMs}`, "k:2");
+  const { lag, delayed } = world.status("s");
+  assert.deepEqual([world.delivered, lag, Number(delayed)], [["k:2"], 0, 1]);
+  await world.takeOver();
+  await world.pass(hourMs - 100);
+  assert.deepEqual(world.delivered, ["k:2"]);
+  await world.pass(100);
+  assert.deepEqual(world.delivered, ["k:2", `k:1@${hourMs}`]);
+});
+
+test("with order by stream, a burst of due records reorders neither them nor the others", async () => {
+  const world = await World.start();
+  const due = Array.from({ length: 40 }, (_, at) => `${at}@1000`);
+  const plain = Array.from({ length: 40 }, (_, at) => `p${at}`);
+  let count = 0;
+  world.reply = () => (count++ % 3 === 0 ? (count % 2 === 0 ? 500 : 503) : 200);
+  await world.set("s", { ordersStream: true, batch: 3 });
+  await world.append("orders/a", ...due);
+  await world.pass(1_000);
+  await world.append("orders/a", ...plain);
+  await world.pass(hourMs);
+  const isDue = (value: string) => value.includes("@");
+  assert.deepEqual([world.delivered.filter(isDue), world.delivered.filter((value) => !isDue(value))], [due, plain]);
+});
+
+test("a subscription is blocked at delayed_max, and continues when there is room", async () => {
+  const world = await World.start();
+  const { clock } = world;
+  const consumers = new ConsumerLog({ limits: defaultLimits, clock, isDeleted: () => false, delayedMax: 1 });
+  await world.takeOver({ groups: new ConsumerGroups(consumers, clock, "push") });
+  await world.set("s");
+  await world.append("orders/a", "1@5000", `2@${hourMs}`, "3");
+  const { state, reason } = world.status("s");
+  assert.deepEqual([state, /delayed_max/.test(reason ?? ""), world.delivered], ["BLOCKED", true, []]);
+  await world.pass(5_000);
+  assert.deepEqual([world.status("s").state, world.delivered], ["ACTIVE", ["1@5000", "3"]]);
+});

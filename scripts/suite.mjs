@@ -76,6 +76,7 @@ export const longer = [
   "test/durability/memory.test.ts",
   "test/cluster/copied-folders.test.ts",
   "test/cluster/groups.test.ts",
+  "test/cluster/push.test.ts",
   ...names("test/client/", ["cluster", "leader-changes", "positions", "restarts"]),
   "test/browser/cluster.test.ts",
   "test/durable-streams/failover.test.ts",

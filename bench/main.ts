@@ -8,6 +8,7 @@
  * - `web` accepts `--loads append,readers,streams,memory` and `--servers rest,durable-streams,electric,ursula`.
  * - `released` accepts `--commit COMMIT` and `--loads appends,reads,cluster,start`.
  * - `lifecycle` accepts `--seconds N`, `--cycles N` and `--streams N`.
+ * - `push` accepts `--seconds N`, `--loads requests,batches,latency,delayed` and `--servers standalone,three-nodes`.
  * @module
  */
 import os from "node:os";
@@ -19,6 +20,7 @@ import { benchGossip } from "./gossip.ts";
 import { benchLifecycle } from "./lifecycle.ts";
 import { benchLog } from "./log.ts";
 import { benchPeers, peerGroups } from "./peers.ts";
+import { benchPush } from "./push.ts";
 import { benchRaft } from "./raft.ts";
 import { benchReleased } from "./released.ts";
 import { benchSecured } from "./secured.ts";
@@ -68,6 +70,7 @@ const parts = new Map<string, (folder: string) => Promise<void> | void>([
   ["gossip", benchGossip],
   ["cluster", benchCluster],
   ["lifecycle", (folder) => benchLifecycle(folder, lifecycleOptions)],
+  ["push", (folder) => benchPush(folder, { seconds: lifecycleOptions.seconds, loads, servers: peersOptions.servers })],
   ["released", (folder) => benchReleased(folder, { ...rounds, loads, commit: values.commit })],
   ["client", (folder) => benchClient(folder, rounds)],
 ]);
@@ -83,7 +86,7 @@ const groups = Object.keys(peerGroups);
 const peers = words.some((word) => groups.includes(word)) ? [] : groups;
 const named = words.flatMap((word) => (word === "peers" ? peers : [word]));
 // These benchmarks occupy the whole machine for minutes, so they run only on request.
-const onRequest = ["client", "cluster", "lifecycle", "released", ...groups];
+const onRequest = ["client", "cluster", "lifecycle", "push", "released", ...groups];
 const usual = [...parts.keys()].filter((name) => !onRequest.includes(name));
 for (const name of named.length > 0 ? named : usual) {
   const part = parts.get(name);

@@ -127,9 +127,9 @@ export function residentBytes(pid: number | undefined): number {
 }
 
 /** Starts a standalone node, without a peer port. */
-export async function startStandalone(folder: string): Promise<BenchNode> {
+export async function startStandalone(folder: string, args: readonly string[] = []): Promise<BenchNode> {
   const [port = 0] = await freePorts(host, 1);
-  const node = new BenchNode("alone", { port, peerPort: 0, folder }, []);
+  const node = new BenchNode("alone", { port, peerPort: 0, folder }, args);
   await node.ready();
   return node;
 }
@@ -137,8 +137,9 @@ export async function startStandalone(folder: string): Promise<BenchNode> {
 /**
  * Starts a cluster of three nodes, and waits until they are ready.
  * @param from The sources to run. Defaults to this checkout.
+ * @param args More arguments of `serve`.
  */
-export async function startThree(folder: string, from?: string): Promise<BenchNode[]> {
+export async function startThree(folder: string, from?: string, args: readonly string[] = []): Promise<BenchNode[]> {
   const names = ["n1", "n2", "n3"];
   const ports = await freePorts(host, 2 * names.length);
   const places = names.map((name, i) => ({
@@ -153,6 +154,7 @@ export async function startThree(folder: string, from?: string): Promise<BenchNo
     (place) =>
       new BenchNode(place.name, place, [
         ...["--peer-listen", `${host}:${place.peerPort}`, "--seeds", seeds, "--bootstrap-expect", `${names.length}`],
+        ...args,
       ]),
   );
   await Promise.all(nodes.map((node) => node.ready()));

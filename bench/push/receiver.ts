@@ -1,0 +1,42 @@
+/**
+ * Starts `receiver-process.ts`, and asks it what has arrived.
+ * @module
+ */
+import { spawn } from "node:child_process";
+import { createInterface } from "node:readline";
+import { fileURLToPath } from "node:url";
+
+export interface Counts {
+  requests: number;
+  records: number;
+  /** When the last request arrived, on the receiver's clock. */
+  lastMs: number;
+}
+
+export interface Receiver {
+  readonly url: string;
+  /** Each request to this URL resolves one call of `announced`. */
+  readonly announcingUrl: string;
+  announced(): Promise<void>;
+  counts(): Promise<Counts>;
+  close(): void;
+}
+
+export async function startReceiver(): Promise<Receiver> {
+  const program = fileURLToPath(new URL("./receiver-process.ts", import.meta.url));
+  const child = spawn(process.execPath, [program], { stdio: ["pipe", "pipe", "inherit"] });
+  const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
+  const nextLine = async () => {
+    const line = await lines.next();
+    if (line.done) throw new Error("The receiver has exited");
+    return line.value;
+  };
+  const url = `http://127.0.0.1:${await nextLine()}/`;
+  return {
+    url,
+    announcingUrl: `${url}announce`,
+    announced: async () => void (await nextLine()),
+    counts: async () => JSON.parse(await (await fetch(url)).text()),
+    close: () => child.kill(),
+  };
+}

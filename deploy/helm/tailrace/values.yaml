@@ -31,11 +31,20 @@ tls:
     ipAddresses: []
     duration: 2160h
 
-# More authorities to trust for a bucket, a key set of --jwt-keys or a trace collector. They never authenticate clients or nodes.
+# More authorities to trust for a bucket, a key set of --jwt-keys, a trace collector or the endpoint of a subscription. They never
+# authenticate clients or nodes.
 extraCa:
   # A ConfigMap, and its key with certificates in PEM. Pods read it when they start.
   configMapName: ""
   key: ca.crt
+
+# Push to HTTP endpoints, off without a secret. The chart's network policy doesn't restrict outgoing connections.
+push:
+  # A Secret, and its key with the file of --push-key. Pods read it when they start.
+  secretName: ""
+  key: push.key
+  # Addresses and CIDR ranges that subscriptions may call besides public ones, such as the range of the cluster's services.
+  allow: []
 
 admin:
   # Runs a pod with the administrator's certificate: kubectl exec deploy/NAME-admin -- tailrace cluster status

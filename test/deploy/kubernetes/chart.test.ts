@@ -238,6 +238,24 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
     ]);
   });
 
+  test("only the nodes get the push key, with the allowed ranges", () => {
+    const push = { secretName: "push-secret", key: "keys", allow: ["10.96.0.0/12", "fd00::/8"] };
+    const manifests = render({ push, backup, admin: { enabled: true } });
+    assert.deepEqual(
+      [variable(manifests, "TAILRACE_PUSH_KEY"), variable(manifests, "TAILRACE_PUSH_ALLOW")],
+      ["/push/push.key", "10.96.0.0/12,fd00::/8"],
+    );
+    const mounted = podsOf(manifests).flatMap(({ spec }) =>
+      spec.containers.flatMap(({ name, volumeMounts }) => {
+        const mount = volumeMounts?.find(({ mountPath }) => mountPath === "/push");
+        return mount ? [[name, spec.volumes?.find((each) => each.name === mount.name)?.secret]] : [];
+      }),
+    );
+    const items = [{ key: "keys", path: "push.key" }];
+    assert.deepEqual(mounted, [["tailrace", { secretName: "push-secret", defaultMode: 0o440, items }]]);
+    assert.match(helm(["template", chart], { push: { allow: push.allow } }).output, /Set push.secretName/);
+  });
+
   test("settings become variables, and large numbers keep their digits", () => {
     const manifests = render({ settings: { "retention-age": "30d", "stored-max-bytes": 107374182400 } });
     assert.deepEqual(

@@ -143,8 +143,11 @@ volumes:
 {{/* Checks that the schema can't express, or for which it can't give a helpful error message. */}}
 {{- define "tailrace.check" -}}
 {{- $own := list "data" "listen" "node-id" "peer-listen" "seeds" "bootstrap-expect" "voters-wanted" "region" "role" -}}
-{{- $own = concat $own (list "advertise-peer" "advertise-api" "shutdown-grace") -}}
+{{- $own = concat $own (list "advertise-peer" "advertise-api" "shutdown-grace" "push-key" "push-allow") -}}
 {{- $own = concat $own (list "tls-cert" "tls-key" "client-ca" "peer-cert" "peer-key" "peer-ca") -}}
+{{- if and (.Values.push).allow (not (.Values.push).secretName) -}}
+  {{- fail "Cannot use push.allow: push is off without a key. Set push.secretName." -}}
+{{- end -}}
 {{- range $flag, $_ := .Values.settings -}}
   {{- if has $flag $own -}}
     {{- fail (printf "Cannot use settings.%s: the chart sets this flag from its other values. Remove it." $flag) -}}

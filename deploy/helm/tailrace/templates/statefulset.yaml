@@ -126,6 +126,10 @@ spec:
             - { name: TAILRACE_PEER_KEY, value: /certs/peer.key }
             - { name: TAILRACE_PEER_CA, value: /certs/ca.crt }
             {{- include "tailrace.extraCaVariable" . | nindent 12 }}
+            {{- if (.Values.push).secretName }}
+            - { name: TAILRACE_PUSH_KEY, value: /push/push.key }
+            - { name: TAILRACE_PUSH_ALLOW, value: {{ join "," .Values.push.allow | quote }} }
+            {{- end }}
             {{- range $flag, $value := .Values.settings }}
             - name: TAILRACE_{{ $flag | replace "-" "_" | upper }}
               {{- /* Helm reads numbers as floats, and would write 1.048576e+06. It reads on and off as booleans. */}}
@@ -170,6 +174,9 @@ spec:
             - { name: zone, mountPath: /zone, readOnly: true }
             {{- end }}
             {{- include "tailrace.extraCaMount" . | nindent 12 }}
+            {{- if (.Values.push).secretName }}
+            - { name: push, mountPath: /push, readOnly: true }
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -213,6 +220,14 @@ spec:
                     - { key: ca.crt, path: ca.crt }
         {{- end }}
         {{- include "tailrace.extraCaVolume" . | nindent 8 }}
+        {{- if (.Values.push).secretName }}
+        - name: push
+          secret:
+            secretName: {{ quote .Values.push.secretName }}
+            defaultMode: 288 # 0440
+            items:
+              - { key: {{ .Values.push.key | default "push.key" | quote }}, path: push.key }
+        {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

@@ -1,6 +1,13 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { findAddresses, lookupToConnect, NameNotFoundError, resolveHost } from "./name-lookup.ts";
+import { unless } from "../../test/support/skip.ts";
+import {
+  findAddresses,
+  lookupToConnect,
+  NameNotFoundError,
+  resolveHost,
+  resolveHostWithoutRuntime,
+} from "./name-lookup.ts";
 
 const hosts = `
 127.0.0.1 localhost  # the machine itself
@@ -107,4 +114,13 @@ describe("a host name is resolved", () => {
     assert.deepEqual(await ask({ family: 4 }), [null, "127.0.0.1", 4]);
     assert.deepEqual(await ask({ family: 4, all: true }), [null, [{ address: "127.0.0.1", family: 4 }]]);
   });
+});
+
+const isLinux = unless(process.platform === "linux", "other C libraries read this name differently");
+
+test("a name that a user has chosen is never passed to the runtime's lookup", isLinux, async () => {
+  // The label is too long to be sent to a name server, but the C library reads it as an octal number.
+  const name = `${"0".repeat(70)}177.0.0.1`;
+  assert.deepEqual(await resolveHost(name), ["127.0.0.1"]);
+  await assert.rejects(resolveHostWithoutRuntime(name), NameNotFoundError);
 });

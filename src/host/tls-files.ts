@@ -201,14 +201,19 @@ export async function readKeys(paths: TlsPaths, use: CertificateUse = "server"):
 
 /** @throws {TlsFileError} */
 async function exposedKeysIn({ key, ca }: TlsPaths): Promise<ExposedKeys> {
-  const mode = await stat(key).then(
+  return {
+    isReadable: await isNeedlesslyReadable(key),
+    isInCa: ca !== undefined && (await readText(ca)).includes("PRIVATE KEY-----"),
+  };
+}
+
+/** Whether every user can read a file, although an operator could change its mode. */
+export async function isNeedlesslyReadable(path: string): Promise<boolean> {
+  const mode = await stat(path).then(
     (found) => found.mode,
     () => 0,
   );
-  return {
-    isReadable: (mode & 0o004) !== 0 && !(await isReadOnlyVolume(key)),
-    isInCa: ca !== undefined && (await readText(ca)).includes("PRIVATE KEY-----"),
-  };
+  return (mode & 0o004) !== 0 && !(await isReadOnlyVolume(path));
 }
 
 /**

@@ -12,7 +12,7 @@ import { machineAddresses } from "../host/addresses.ts";
 import { systemClock } from "../host/clock.ts";
 import { resolveHostWithoutRuntime } from "../host/name-lookup.ts";
 import { systemRandom } from "../host/random.ts";
-import { codeOf } from "../host/system-errors.ts";
+import { diskFailure } from "../host/system-errors.ts";
 import type { Member } from "../model/member.ts";
 import type { NodePorts } from "../push/outbound/destinations.ts";
 import { hostOf } from "../push/outbound/endpoint.ts";
@@ -36,6 +36,7 @@ interface Listeners {
 }
 
 const keyFileMaxBytes = 16 << 10;
+const cannotRead = "Cannot read the push key file";
 const keyHint = 'Put one key on each line. "openssl rand -base64 32" prints a new key; all nodes need the same file';
 
 /** @throws {StartError} */
@@ -56,11 +57,11 @@ export async function openPush({ keyFile, allow = [] }: PushOptions): Promise<No
 
 async function readKeyFile(file: string): Promise<PushKeys> {
   const bytes = await buffer(createReadStream(file, { end: keyFileMaxBytes })).catch((error: unknown) => {
-    // The path of a missing file isn't quoted if it may be the key itself.
+    // The key itself may have been given as the path, and must not be logged.
     const isKey = /^[\w+/-]{32,}=+$|^[\da-f]{32,}$/i.test(file);
     throw new StartError(
-      `Cannot read the push key file ${isKey ? "" : `${file} `}(--push-key): ${codeOf(error)}`,
-      'Give the path of a file that this process may read. "openssl rand -base64 32 > push.key" creates one',
+      isKey ? "--push-key takes the path of a file, not the key" : diskFailure(cannotRead, file, error).message,
+      'Give the path of a file that the node may read. "openssl rand -base64 32 > push.key" creates one',
     );
   });
   try {
@@ -68,7 +69,7 @@ async function readKeyFile(file: string): Promise<PushKeys> {
     return readPushKeys(decodeText(bytes), systemRandom);
   } catch (error) {
     if (!(error instanceof RangeError)) throw error;
-    throw new StartError(`Cannot use the push key file ${file} (--push-key): ${error.message}`, keyHint);
+    throw new StartError(`Cannot use the push key file ${file}: ${error.message}`, keyHint);
   }
 }
 

@@ -59,6 +59,22 @@ async function assertSameAsServe(check: Check, args: readonly string[]): Promise
   assert.equal(`${report.of(check)}.\n`, served.stderr.replace("tailrace: ", "problem: "));
 }
 
+test("a push key file is read as people save it, and no key is printed", { timeout }, async () => {
+  const key = "q0Zb3l8m1nXo5a+Jc7/Vt2yHs9dKe4wRu6iPf0gLhAE=";
+  const file = path.join(folder, "push.key");
+  const args = [...noDisk, "--push-key", file];
+  fs.writeFileSync(file, key, { mode: 0o600 });
+  const valid = (await doctor(args)).of("push-key");
+  assert.match(valid, /^ok: The push key has the fingerprint [\da-f]{16}\. $/);
+  fs.writeFileSync(file, `\ufeff${key}\r\n\r\n`, "utf16le");
+  fs.chmodSync(file, 0o644);
+  const readable = `warning: Every user of this machine can read ${file}. Change its mode to 600`;
+  assert.equal((await doctor(args)).of("push-key"), `${valid}\n${readable}`);
+  fs.writeFileSync(file, "hunter2");
+  await assertSameAsServe("push-key", args);
+  assert.match((await doctor([...noDisk, "--push-key", key])).of("push-key"), /^problem: --push-key takes the path/);
+});
+
 async function withServer(listener: http.RequestListener, use: (address: string) => Promise<void>): Promise<void> {
   const server = http.createServer(listener);
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));

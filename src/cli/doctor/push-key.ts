@@ -2,6 +2,7 @@
  * Reads the push key file as a node does.
  * @module
  */
+import { isNeedlesslyReadable } from "../../host/tls-files.ts";
 import { openPush } from "../../node/push.ts";
 import type { NodeOptions } from "../../node.ts";
 import { type Finding, problemOf } from "./finding.ts";
@@ -11,7 +12,11 @@ export async function checkPushKey({ push }: NodeOptions): Promise<Finding[]> {
   try {
     const [first, ...others] = (await openPush(push)).keys.fingerprints;
     const opening = others.length === 0 ? "" : `. The file also has ${others.join(", ")}`;
-    return [{ check: "push-key", status: "ok", message: `The push key with the fingerprint ${first} seals${opening}` }];
+    const message = `The push key has the fingerprint ${first}${opening}`;
+    const valid: Finding = { check: "push-key", status: "ok", message };
+    if (!(await isNeedlesslyReadable(push.keyFile))) return [valid];
+    const exposed = `Every user of this machine can read ${push.keyFile}`;
+    return [valid, { check: "push-key", status: "warning", message: exposed, hint: "Change its mode to 600" }];
   } catch (error) {
     return [problemOf("push-key", error)];
   }

@@ -74,7 +74,7 @@ async function runNodes(options: DevOptions, folder: string, stopRequested: Abor
       log: (line) => output.write(`${address.name} | ${print(line)}\n`),
       onReady: () => {
         ready++;
-        if (ready === addresses.length) void banner(addresses, folder).then((text) => output.write(text));
+        if (ready === addresses.length) void banner(addresses, folder, options).then((text) => output.write(text));
       },
       stop: AbortSignal.any([stopRequested, aborted.signal]),
     });
@@ -113,7 +113,7 @@ async function addressesOf({ nodes, port, serveFlags }: DevOptions): Promise<Nod
   });
 }
 
-async function banner(addresses: readonly NodeAddress[], folder: string): Promise<string> {
+async function banner(addresses: readonly NodeAddress[], folder: string, { push }: DevOptions): Promise<string> {
   const tailrace = tailraceCommandLine();
   const [first, second = first, third = second] = addresses.map(({ url }) => url);
   // The last node, because the banner suggests killing the first. Only the node knows all sources of its settings.
@@ -132,6 +132,7 @@ async function banner(addresses: readonly NodeAddress[], folder: string): Promis
     `  ${tailrace} cluster status --server ${first}`,
     `  echo hello | ${tailrace} append greetings --server ${second}`,
     `  ${tailrace} read greetings --follow --server ${third}`,
+    ...(push ? [`  ${tailrace} push set hook greetings http://localhost:8787/hook --server ${first}`] : []),
     `  kill -9 $(cat ${path.join(folder, "n1.pid")})    # n1 restarts after a second`,
     "",
   ];

@@ -13,9 +13,9 @@ export interface ResponseHead {
 export type Progress = "incomplete" | "complete" | "abandoned";
 
 /** Limit on the head, together with all interim (1xx) responses before it. */
-export const headMaxBytes = 64 << 10;
+export const headMaxBytes = 32 << 10;
 /** A new connection costs less than reading a larger body. */
-export const bodyMaxBytes = 64 << 10;
+export const bodyMaxBytes = 16 << 10;
 
 type Expected = "status" | "header" | "body" | "chunkSize" | "chunk" | "chunkEnd" | "trailer" | "nothing";
 

@@ -11,13 +11,14 @@ import { root } from "./support/doc-pages.ts";
 import type { ServerProcess } from "./support/node-process.ts";
 import { host, needsLoopbackHosts } from "./support/page-shell.ts";
 import { Reader } from "./support/reader.ts";
+import { until } from "./support/until.ts";
 
 const options = { timeout: 180_000 };
 
 test("these tests know every page of the guide", () => {
   assert.deepEqual(
     fs.readdirSync(path.join(root, "docs", "guide")).sort(),
-    ["client", "cluster", "concepts", "first-steps", "fly", "offline", "operations", "security", "web-app"].map(
+    ["client", "cluster", "concepts", "first-steps", "fly", "offline", "operations", "push", "security", "web-app"].map(
       (name) => `${name}.md`,
     ),
   );
@@ -36,6 +37,25 @@ describe("a reader of the guide", () => {
   test("writes a function and backends", options, async () => {
     reader.save("guide/client.md");
     await reader.follow("guide/client.md");
+    assert.equal(await running.end("SIGINT"), 0);
+  });
+
+  test("pushes to a function", options, async () => {
+    const page = "guide/push.md";
+    running = await reader.dev(page);
+    const port = await reader.replacePort("3000");
+    reader.save(page);
+    await reader.follow(page, "Subscribe");
+    const direct = { "PUSH_SECRET=": `env PORT=${port} PUSH_SECRET=`, "npx bun": "node_modules/.bin/bun" };
+    const billing = shell.start(page, "PUSH_SECRET=", direct);
+    await until(() => billing.output().includes(port), billing.output.bind(billing));
+    for (const chapter of ["Write the function", "Deliver later"]) await reader.follow(page, chapter);
+    await until(
+      () => /orders\/eu 0: billed 12\norders\/eu 1: billed 30/.test(billing.output()),
+      billing.output.bind(billing),
+    );
+    await reader.follow(page, "Handle failures");
+    await billing.end("SIGKILL");
     assert.equal(await running.end("SIGINT"), 0);
   });
 
@@ -103,7 +123,7 @@ describe("a reader of the guide", () => {
   });
 
   test("has run every tailrace command of these pages", { ...options, ...needsLoopbackHosts }, () => {
-    const pages = ["first-steps", "concepts", "client", "security", "web-app", "fly", "operations"];
+    const pages = ["first-steps", "concepts", "client", "push", "security", "web-app", "fly", "operations"];
     assert.deepEqual(shell.notRun(...pages.map((name) => `guide/${name}.md`)), []);
   });
 });

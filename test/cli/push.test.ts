@@ -137,7 +137,7 @@ test("ls and show report a failure, resume retries it, and replay sends it again
 });
 
 test("a wrong command line is explained without quoting a secret", options, async () => {
-  const endpoint = "http://127.0.0.1:1/hidden";
+  const endpoint = `${url}/hidden`;
   const cases = [
     [["set", "a", folder, process.execPath, endpoint], /the shell has replaced the pattern/],
     [["set", "a", endpoint, "orders"], /give one pattern, then one URL/],
@@ -156,7 +156,8 @@ test("a wrong command line is explained without quoting a secret", options, asyn
 });
 
 test("a rotation whose response is lost is not repeated, and the command says what to check", options, async () => {
-  await push("set", "lost", "lost", "http://127.0.0.1:1");
+  await using receiver = await startPushReceiver();
+  await push("set", "lost", "lost", receiver.url);
   let lost = 0;
   const proxy = net.createServer((client) => {
     const node = net.connect(Number(new URL(url).port), "127.0.0.1");

@@ -62,6 +62,13 @@ export class Reader {
     }
   }
 
+  /** Chooses a free port that stands for the documented port of a page's own server. */
+  async replacePort(documented: string): Promise<string> {
+    const port = String(await freePorts("127.0.0.1", 1));
+    this.#ports.set(documented, port);
+    return port;
+  }
+
   /** Replaces the documented ports. */
   adapted(text: string): string {
     return text.replace(/(?<=127\.0\.0\.1:|localhost:)\d+/g, (port) => this.#ports.get(port) ?? port);

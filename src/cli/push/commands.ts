@@ -118,7 +118,10 @@ function addSet(push: Command): void {
       durationBetween(1_000, 900_000, "1s to 15m"),
     )
     .addOption(
-      new Option("--order <by>", "which records wait for each other (default: key)").choices(["key", "stream"]),
+      new Option("--order <by>", "which records wait for each other; can't be changed (default: key)").choices([
+        "key",
+        "stream",
+      ]),
     )
     .option(
       "--header <header>",

@@ -32,6 +32,8 @@ const views = {
   "#/streams/orders/none": "There is no stream of this name",
   "#/consumers": "group-of-orders",
   "#/consumers/orders/eu?group=group-of-orders": "Dead letters",
+  "#/subscriptions": "Push is off",
+  "#/streams/orders/eu?tab=subscriptions": "Push is off",
   "#/streams/_audit": "You may not view",
   "#/cluster": 'needs the permission "observe"',
   "#/access": "orders/*",

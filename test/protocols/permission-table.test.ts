@@ -38,6 +38,7 @@ test("the table in docs/reference/access.md has the permissions that the operati
     const rpc = path.replace("/tailrace.v1.", "");
     if (requirement.of === "caller") return [rpc, undefined, "the caller's own tokens"];
     if (requirement.of === "identity") return [rpc, undefined, "the caller's own identity and permissions"];
+    if (requirement.of === "subscription") return [rpc, requirement.operation, "the subscription's streams"];
     return [rpc, requirement.operation, "field" in requirement ? `\`${requirement.field}\`` : "the cluster"];
   });
   assert.deepEqual(

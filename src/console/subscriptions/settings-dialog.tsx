@@ -56,14 +56,16 @@ export function SettingsDialog({ subscription, streams = "", onSecret, onClose }
       {subscription ? (
         field("url", { hint: `Empty: keep the URL at ${subscription.origin}. Another URL drops the stored headers.` })
       ) : (
-        <div class="columns subscriptions-fields">
-          {field("name", { required: true, hint: "Letters, digits and . _ -" })}
-          {field("streams", { required: true, hint: "A name, or a prefix such as orders/*" })}
+        <>
+          <div class="columns">
+            {field("name", { required: true, hint: "Letters, digits and . _ -" })}
+            {field("streams", { required: true, hint: "A name, or a prefix such as orders/*" })}
+          </div>
           {field("url", { required: true, hint: "Only its origin is shown again." })}
           {field("from", { placeholder: "now", hint: `Or ${timeHint}.` })}
-        </div>
+        </>
       )}
-      <div class="columns subscriptions-fields">
+      <div class="columns">
         {!subscription &&
           field("order", { value: texts.order ?? "key", options: orders, hint: "It can't be changed later." })}
         {field("timeout", { placeholder: "30s", hint: "How long the endpoint may take to respond." })}

@@ -16,6 +16,7 @@ import { percentiles } from "./cluster/load.ts";
 import { type BenchNode, host, startStandalone, startThree } from "./cluster/node.ts";
 import { withAppends } from "./lifecycle/appends.ts";
 import { machineFacts } from "./peers/machine.ts";
+import { delayedMemory } from "./push/delayed.ts";
 import { type Receiver, startReceiver } from "./push/receiver.ts";
 
 export interface PushOptions {
@@ -58,6 +59,7 @@ const loads: Readonly<Record<string, (run: Run) => Promise<void>>> = {
   requests: (run) => throughput(run, "requests a second, one record each", 1, run.goal.requestsPerS),
   batches: (run) => throughput(run, "records a second, batches of 100", 100, run.goal.recordsPerS),
   latency,
+  delayed: delayedMemory,
 };
 
 const subscription = { name: "bench", streams: "bench/*", concurrency: 64 };
@@ -153,7 +155,8 @@ async function latency({ nodes, client, receiver, goal, seconds, say }: Run): Pr
       }
       return times;
     };
-    await timeFor(warmS, 0);
+    // The first record of each stream also pays for creating the stream and its group.
+    while (count <= streamCount) await timeFor(warmS, 0);
     const times = await timeFor(seconds, latencyPauseMs);
     const { p50Ms, p99Ms } = percentiles(times);
     const figures = `p50 ${p50Ms.toFixed(1)} ms (goal: ${goal.latencyMs} ms), p99 ${p99Ms.toFixed(1)} ms`;

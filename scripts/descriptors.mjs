@@ -53,7 +53,8 @@ function fieldsOf({ name, field, oneofDecl, nestedType, enumType }) {
     const oneof = isInOneof ? `${protoCamelCase(oneofDecl[each.oneofIndex].name)}.` : "";
     const mark = each.label === FieldDescriptorProto_Label.REPEATED ? "*" : each.proto3Optional ? "?" : ":";
     const type = each.typeName.split(".").at(-1) || each.type;
-    return oneof + protoCamelCase(each.name) + mark + type + numberAfter(field[index - 1]?.number ?? 0, each);
+    const number = numberAfter(field[index - 1]?.number ?? 0, each);
+    return oneof + protoCamelCase(each.name) + mark + type + number + (each.options?.debugRedact ? "!" : "");
   });
 }
 

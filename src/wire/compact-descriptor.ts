@@ -7,7 +7,7 @@
  *
  * | declaration | member | |
  * |---|---|---|
- * | message | `[oneof.]jsonName(:?*)type[=number]` | singular, optional or repeated; a `ScalarType` or a type's name |
+ * | message | `[oneof.]jsonName(:?*)type[=number][!]` | singular, optional or repeated; a `ScalarType` or a type's name; has `debug_redact` |
  * | enum | `NAME[=number]` | without the enum's prefix |
  * | service | `Name[<][>][!]` | streams `NameRequest`; streams `NameResponse`; has no side effects |
  *
@@ -99,6 +99,7 @@ function addFields(parent: Draft, words: string[]): void {
     });
     if (target) proto.typeName = `.${target.typeName}`;
     if (mark === "?") proto.proto3Optional = true;
+    if (word.endsWith("!")) proto.options = { debugRedact: true };
     if (kind === "message") field.delimitedEncoding = false;
     if (isList) {
       field.listKind = kind;

@@ -124,7 +124,7 @@ class Heaps {
   /** @param next The page's next entry. Undefined removes the page. */
   set(queue: bigint, number: number, next: DelayedRecord | undefined): void {
     const known = this.queues.get(queue) ?? { pages: new Deadlines(), newest: number };
-    known.pages.set(number, next === undefined ? Number.POSITIVE_INFINITY : rankOf(queue, next));
+    known.pages.set(number, next === undefined ? Number.POSITIVE_INFINITY : next[rankField(queue)]);
     known.newest = Math.max(known.newest, number);
     this.lastNumber = Math.max(this.lastNumber, number);
     if (known.pages.size === 0) this.queues.delete(queue);
@@ -225,8 +225,9 @@ export class Pages {
     const hasSpace = newest !== undefined && heaps.queueOf.has(newest) && this.#size(queue, newest) < pageMaxEntries;
     const number = hasSpace ? newest : heaps.lastNumber + 1;
     const records = this.#rewrite(queue, number);
-    const rank = rankOf(queue, record);
-    records.splice(records.findLastIndex((each) => rankOf(queue, each) <= rank) + 1, 0, record);
+    const by = rankField(queue);
+    const rank = record[by];
+    records.splice(records.findLastIndex((each) => each[by] <= rank) + 1, 0, record);
     heaps.set(queue, number, records[0]);
     this.#added++;
   }
@@ -331,8 +332,8 @@ function groupKeyOf(pageKey: string): string {
   return pageKey.replace(/\/(page|opened)\//, "/").replace(/(:[^:]+){3}$/, "");
 }
 
-function rankOf(queue: bigint, { dueMs, offset }: DelayedRecord): number {
-  return queue === mainQueue ? dueMs : offset;
+function rankField(queue: bigint): "dueMs" | "offset" {
+  return queue === mainQueue ? "dueMs" : "offset";
 }
 
 function lowestOffset(records: readonly DelayedRecord[]): number {

@@ -67,6 +67,8 @@ const defaultMaxRecords = 100;
  * already leased must be skipped.
  */
 const windowMinRecords = 100;
+/** Approximate long-lived garbage for each record that a search passes over. */
+const searchGarbageBytes = 500;
 /** Workers wait while the node is moving more records than this to the group's dead-letter stream. */
 const movingMax = 100;
 /**
@@ -241,6 +243,8 @@ class Receiver {
       if (stream.deleted) throw streamNotFound(stream.name, "it was deleted");
       const { facts, records } = await this.#window(isSkipping);
       const granted = await this.#grant(facts);
+      // Without collections, a long search scatters the pages of delayed records over a heap full of garbage.
+      if (isSkipping) api.allocated?.(records.size * searchGarbageBytes);
       if (granted.missing) throw groupNotFound(this.#options.name);
       if (granted.undone) return this.response();
       this.#groupId = granted.groupId;

@@ -78,9 +78,12 @@ class World {
 
   /** Leases until the group has passed all records. Resolves with the last lease. */
   async scan(request: Partial<GroupLeaseRequest> = {}): Promise<Granted> {
-    for (;;) {
+    for (let last = -1; ; ) {
       const granted = await this.lease(request);
-      if (granted.group.nextOffset === this.records.length) return granted;
+      const { nextOffset } = granted.group;
+      if (nextOffset === this.records.length) return granted;
+      assert.ok(nextOffset > last, `the group is stuck at ${nextOffset}`);
+      last = nextOffset;
     }
   }
 

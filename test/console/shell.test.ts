@@ -49,8 +49,8 @@ describe("the console", ifChromium, () => {
       await hasFocus("input[type=search]");
       await page.reload();
       await page.getByRole("link", { name: "Cluster", exact: true }).waitFor();
-      // The skip link, the logo, Streams, Consumers and Cluster.
-      for (let tabs = 0; tabs < 5; tabs++) await page.keyboard.press("Tab");
+      // The skip link, the logo, Streams, Consumers, Subscriptions and Cluster.
+      for (let tabs = 0; tabs < 6; tabs++) await page.keyboard.press("Tab");
       await page.keyboard.press("Enter");
       await page.getByRole("heading", { name: "Cluster", level: 1 }).waitFor();
       await hasFocus("main");

@@ -3,7 +3,7 @@
  * of a lease. Neither renews the stream's lifetime.
  * @module
  */
-import { createHash } from "node:crypto";
+import { hash } from "node:crypto";
 import { dueMsOf } from "../model/due-time.ts";
 import { TailraceError } from "../model/errors.ts";
 import { eachRecord, recordKey, sliceRecords } from "../model/records.ts";
@@ -14,6 +14,7 @@ import type { RecordFacts } from "./backlogs.ts";
 const readMaxBytes = 1 << 20;
 /** Upper bound for the response fields that accompany a record. */
 const recordFieldsMaxBytes = 48;
+const hashBytes = Buffer.alloc(8);
 
 export type ConsumedStream = Pick<Stream, "highWatermark" | "read" | "confirm">;
 
@@ -136,5 +137,8 @@ function detached({ batch, skip, take }: BatchSlice): BatchSlice {
 
 /** The first 64 bits of the key's SHA-256, or 0 if there is no key. All nodes must compute the same hash. */
 function hashOf(key: Uint8Array | undefined): bigint {
-  return key === undefined ? 0n : createHash("sha256").update(key).digest().readBigUInt64LE() || 1n;
+  if (key === undefined) return 0n;
+  // A digest as text takes half the time of one in a buffer of its own.
+  hashBytes.write(hash("sha256", key, "hex"), "hex");
+  return hashBytes.readBigUInt64LE() || 1n;
 }

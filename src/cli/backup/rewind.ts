@@ -45,9 +45,12 @@ function rewound(key: string, value: Uint8Array, end: number): Uint8Array | unde
     const cursor = decodeCursor(value);
     return cursor.offset > end ? encodeCursor({ ...cursor, offset: end }) : undefined;
   }
-  const group = kind === "group" ? decodeConsumerGroup(value) : undefined;
+  const group = kind === "group" || kind === "push" ? decodeConsumerGroup(value) : undefined;
   if (group === undefined || group.nextOffset <= end) return undefined;
-  const isKept = ({ offset }: { readonly offset: number }) => offset < end;
+  // The pages may list lost offsets. So the group drops them, and reads again from its first delayed record.
+  const { pages, ...kept } = group;
+  const nextOffset = Math.min(end, pages?.timedOffset ?? end);
+  const isKept = ({ offset }: { readonly offset: number }) => offset < nextOffset;
   const [open, backlogs] = [group.open.filter(isKept), group.backlogs.filter(isKept)];
-  return encodeConsumerGroup({ ...group, nextOffset: end, open, backlogs });
+  return encodeConsumerGroup({ ...kept, nextOffset, open, backlogs, delayed: 0, isDelayedMaxReached: false });
 }

@@ -14,6 +14,8 @@ export interface BatchRules {
   readonly maxBytes: number;
   /** If true, the lease is one run of consecutive records, and waits for all earlier leases and delays. */
   readonly isInOrder: boolean;
+  /** The delivery after which a record is dead. It is never shared. Infinity without a dead-letter stream. */
+  readonly lastDelivery: number;
   /** Records below this offset are passed over. */
   readonly startOffset: number;
 }
@@ -49,12 +51,16 @@ export class Batches implements Selection {
     batch.offsets.splice(batch.offsets.findLastIndex((offset) => offset < record.offset) + 1, 0, record.offset);
     batch.bytes += record.bytes;
     this.#bytes += record.bytes;
-    if (record.deliveries < sharedFailuresMax) this.#last = batch;
+    if (this.#mayShare(record.deliveries)) this.#last = batch;
+  }
+
+  #mayShare(failures: number): boolean {
+    return failures < sharedFailuresMax && failures + 1 < this.#rules.lastDelivery;
   }
 
   #joinsLast({ deliveries, bytes }: OpenRecord): boolean {
     const last = this.#last;
-    if (last === undefined || deliveries >= sharedFailuresMax) return false;
+    if (last === undefined || !this.#mayShare(deliveries)) return false;
     return last.offsets.length < this.#rules.batchMaxRecords && last.bytes + bytes <= batchMaxBytes;
   }
 }

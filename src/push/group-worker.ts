@@ -37,7 +37,7 @@ export interface Delivery {
   readonly isDead: boolean;
 }
 
-/** What becomes of leased records. `undone` doesn't count as a delivery. */
+/** The outcome of a delivery. `undone` doesn't count as a delivery. */
 export type Settlement = { readonly kind: "done" | "undone" } | { readonly kind: "failed"; readonly delayMs: number };
 
 /** The limits of one lease. */
@@ -296,6 +296,7 @@ export class GroupWorker implements Scheduled {
       requests,
       maxBytes,
       batchMaxRecords: isProbe ? 1 : subscription.batch,
+      lastDelivery: subscription.deadLetterStream === "" ? never : subscription.deliveriesMax,
       isInOrder: subscription.ordersStream,
       startOffset: isProbe ? this.#probeOffset : 0,
     };

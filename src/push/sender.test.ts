@@ -205,6 +205,16 @@ describe("a record that fails", () => {
     });
   }
 
+  test("has its last delivery alone, so that its batch doesn't become dead with it", async () => {
+    const world = await World.start();
+    await world.streams.getForAppend("dead");
+    world.reply = ({ values }) => (values.includes("bad") ? 500 : 200);
+    await world.set("s", { batch: 10, deadLetterStream: "dead", deliveriesMax: 2 });
+    await world.append("orders/a", "1", "bad", "2");
+    await world.pass(hourMs);
+    assert.deepEqual([world.delivered, (await world.records("dead")).map(({ value }) => value)], [["1", "2"], ["bad"]]);
+  });
+
   test("is replayed from the dead letters once for each request, and keeps its origin if it fails again", async () => {
     const world = await World.start();
     const { id: streamId } = await world.streams.getForAppend("dead");

@@ -166,6 +166,8 @@ export function requireOnDeadLetters(
 }
 
 function accessOf(api: ApiContext, what: string): NonNullable<PushHost["access"]> {
+  // A node that is starting has not opened its key yet.
+  openCluster(api);
   const { access } = api.push;
   if (access !== undefined) return access;
   const todo = "Start all nodes with the same --push-key FILE. On your own machine, run: tailrace dev --push";

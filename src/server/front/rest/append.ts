@@ -23,9 +23,8 @@ import { bodyBatches, type Pace, wholePayload } from "./body-batches.ts";
 import type { BodyFormat, SplitFormat } from "./body-splitters.ts";
 import { BodyUpload, type UploadTarget } from "./body-upload.ts";
 import {
-  conditionNames,
+  appendNames,
   conditionsIn,
-  creationNames,
   creationSettingsIn,
   dueTimeIn,
   idOf,
@@ -36,24 +35,12 @@ import {
 } from "./query.ts";
 import { allFields, bodyOf, streamOf } from "./request.ts";
 
-const parameters = [
-  "split",
-  "key_field",
-  "time_field",
-  "delay",
-  "due",
-  "stream_id",
-  "routing",
-  ...conditionNames,
-  ...creationNames,
-];
-
 /** Content types of newline-delimited JSON. */
 const jsonLinesType = /^application\/(x-)?(ndjson|jsonl|jsonlines|json-lines)$/;
 
 export async function appendBody(web: WebRequest, api: FrontContext, call: HttpCall): Promise<WebResponse> {
   const stream = streamOf(web);
-  const query = queryOf(web, parameters);
+  const query = queryOf(web, appendNames);
   const split = splitOf(web, query);
   const paths = { keyField: pathOf(query, "key_field"), timeField: pathOf(query, "time_field") };
   const fields = RecordFields.of(paths, dueTimeIn(query, api.agreedMicros));

@@ -9,7 +9,7 @@ import type { MessageRoute } from "./message-route.ts";
 import { fieldOf, messageRoutes } from "./message-route.ts";
 import { allSchemas, digits, ref, type Schema, text } from "./openapi-schemas.ts";
 import { problemType } from "./problems.ts";
-import { conditionNames, creationNames } from "./query.ts";
+import { appendNames } from "./query.ts";
 import { readNames } from "./read.ts";
 
 const count: Schema = { type: "integer", minimum: 0 };
@@ -155,17 +155,7 @@ const segmentInPath = {
 
 const append: Operation = {
   summary: "Append one record of any type, or a record for each line or element",
-  query: [
-    "split",
-    "key_field",
-    "time_field",
-    "delay",
-    "due",
-    "stream_id",
-    "routing",
-    ...conditionNames,
-    ...creationNames,
-  ],
+  query: appendNames,
   body: {
     content: contentOf({
       "text/plain": text,

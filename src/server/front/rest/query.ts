@@ -87,6 +87,18 @@ export const conditionNames = [
 
 /** Query parameters for the settings of a stream that an append creates. */
 export const creationNames = ["content_type", "expires_at", "idle_ttl"] as const;
+/** All parameters of an append. */
+export const appendNames = [
+  "split",
+  "key_field",
+  "time_field",
+  "delay",
+  "due",
+  "stream_id",
+  "routing",
+  ...conditionNames,
+  ...creationNames,
+] as const;
 
 /** Undefined if the query has none of `creationNames`. */
 export function creationSettingsIn(query: Query): Partial<StreamSettings> | undefined {

@@ -124,6 +124,12 @@ describe("the reference on security", () => {
     assert.equal(await node?.end("SIGTERM"), 0);
   });
 
+  test("a node with a push key starts", options, async () => {
+    run("reference/security.md", "(umask 077; openssl rand");
+    await serve(`${shell.command("reference/security.md", "tailrace serve --push-key")} ${tlsFlags}`);
+    assert.equal(await node?.end("SIGTERM"), 0);
+  });
+
   test("certificates are issued and renewed", options, () => {
     shell.sh("rm -r certs");
     run("reference/certificates.md", "tailrace certs init --host log.example.com");

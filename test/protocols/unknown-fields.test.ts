@@ -52,7 +52,7 @@ test("every unary RPC with side effects rejects an unknown field, in Connect and
     const responses = [await post(rpc, json), await post(rpc, envelope(json), "application/grpc-web+json")];
     for (const response of responses) {
       const text = `${response.headers.get("grpc-message")} ${await response.text()}`;
-      const isRejected = /has( |%20)no( |%20)field/.test(text);
+      const isRejected = /has (no|an unknown) field/.test(text.replaceAll("%20", " "));
       assert.equal(isRejected, idempotency !== MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS, `${rpc}: ${text}`);
     }
   }

@@ -47,7 +47,7 @@ const removeFromOutbox = (sequence) => console.log("removed", sequence);`;
 
 test("every example has a test", () => {
   assert.deepEqual(others, []);
-  assert.equal(blocksOf(consumers).length, 3);
+  assert.equal(blocksOf(consumers).length, 4);
 });
 
 test("the client appends and follows", () => assertPrints([first], ["0 12.5"]));

@@ -20,6 +20,8 @@ import { Secrets } from "../protocols/support/secrets.ts";
 import { ask, type Credential, Credentials, issuer, RpcCaller } from "../protocols/support/secured-node.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { pushArgs } from "../support/push-node.ts";
+import { startPushReceiver } from "../support/push-receiver.ts";
 import { until } from "../support/until.ts";
 import { startSecuredCluster } from "./support/secured-cluster.ts";
 
@@ -30,13 +32,17 @@ test("C107: a caller with rights on one stream gets the same responses from ever
 }, async () => {
   const folder = temporaryFolder();
   const known = await Credentials.create(path.join(folder, "certs"));
-  const nodes = await startSecuredCluster(folder, known, { roles: new Map(), rules: [rights] }, [
-    "hidden",
-    "mine",
-    "other",
-  ]);
+  const names = ["hidden", "mine", "other"];
+  const rules: Rule[] = [rights, { subject: "cert:root", allow: ["read"], streams: ["*"] }];
+  const nodes = await startSecuredCluster(folder, known, { roles: new Map(), rules }, names, pushArgs(folder));
   const credential = await known.certificate("a");
   const admin = await known.certificate("root", { roles: ["admin"] });
+  await using receiver = await startPushReceiver();
+  for (const name of names) {
+    const body = JSON.stringify({ streams: name, url: receiver.url, secret: receiver.secret });
+    const request = { method: "PUT", path: `/v1/subscriptions/${name}`, body };
+    await until(async () => (await ask(nodes[0]?.url ?? "", request, admin)).status < 300);
+  }
   const answers: string[] = [];
 
   for (const node of nodes) {
@@ -50,7 +56,8 @@ test("C107: a caller with rights on one stream gets the same responses from ever
     for (const [rpc, method] of allRpcs) {
       const needs = rpcRequirements.get(rpc);
       for (const stream of ["mine", "other"]) {
-        const outcome = await caller.call(method, requestOn(rpc, stream));
+        const request = needs?.of === "subscription" ? { name: stream } : requestOn(rpc, stream);
+        const outcome = await caller.call(method, request);
         answers.push(JSON.stringify(outcome, (_, value) => (typeof value === "bigint" ? String(value) : value)));
         const isAllowed =
           needs?.of === "response" ||

@@ -3,11 +3,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ServerProcess } from "../support/node-process.ts";
 import { host, needsLoopbackHosts, PageShell } from "../support/page-shell.ts";
+import { pushArgs } from "../support/push-node.ts";
+import { startPushReceiver } from "../support/push-receiver.ts";
 import { until } from "../support/until.ts";
 
 const options = { timeout: 300_000, ...needsLoopbackHosts };
 const shell = new PageShell();
 const run = shell.run.bind(shell);
+const pushFlags = pushArgs(shell.folder).join(" ");
 const nodes = new Map<string, ServerProcess>();
 const urlOf = (id: string) => `http://${host("abcde".indexOf(id) + 1)}:8400`;
 shell.env["TAILRACE_SERVER"] = urlOf("a");
@@ -64,6 +67,21 @@ test("docs/reference/runbook.md and docs/reference/debugging.md: a running clust
   run("reference/runbook.md", "tailrace certs init");
   for (const verb of ["show", "renew"])
     run("reference/runbook.md", `tailrace certs ${verb}`, { FILE: "certs/server.crt" });
+});
+
+test("docs/reference/runbook.md: a halted subscription is examined and resumed", options, async () => {
+  await using receiver = await startPushReceiver({ answer: () => 410 });
+  const NAME = "billing";
+  const settings = `--from earliest --secret ${receiver.secret} --dead-letters failed --deliveries 1`;
+  shell.sh(`tailrace streams create failed && tailrace push set ${NAME} orders ${receiver.url} ${settings}`);
+  await until(() => run("reference/runbook.md", "tailrace push show", { NAME }).includes("410 Gone"));
+
+  receiver.answer = ({ stream }) => (stream === "orders" ? 500 : 204);
+  run("reference/runbook.md", "tailrace push resume", { NAME });
+  await until(() => shell.sh("tailrace read failed") === "one\n");
+  run("reference/runbook.md", "tailrace push replay", { NAME });
+  await until(() => receiver.requests.at(-1)?.stream === "failed");
+  shell.sh(`tailrace push rm ${NAME}`);
 });
 
 test("docs/reference/cluster-recovery.md: a node that lost its disk comes back under its name", options, async () => {
@@ -161,7 +179,7 @@ test("every tailrace command in the blocks of these pages has run", options, () 
 /** Starts a node with the command from "Start three nodes" in docs/guide/cluster.md. */
 function launch(id: string): void {
   const address = new URL(urlOf(id)).hostname;
-  const own = { "/var/lib/tailrace": id, "--node-id a": `--node-id ${id}`, "10.0.0.1:": `${address}:` };
+  const own = { "/var/lib/tailrace": id, "--node-id a": `--node-id ${id} ${pushFlags}`, "10.0.0.1:": `${address}:` };
   nodes.set(id, shell.start("guide/cluster.md", "tailrace serve --data /var/lib/tailrace --node-id", own));
 }
 

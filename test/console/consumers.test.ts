@@ -112,7 +112,7 @@ describe("the console's consumers", ifChromium, () => {
       await api.consumers.commitCursor({ stream: "orders/eu", cursor: "search-index", offset: 108n });
       await api.consumers.receiveRecords({ stream: "orders/eu", group: "billing", maxRecords: 3, leaseMs: 600_000 });
       await shows(page, "Cursors", [0, 1, 3], [["search-indexorders/eu", "12", "108"]]);
-      await shows(page, "Groups", [1, 3, 4, 5, 6], [["120", "0", "3", "0", "0"]]);
+      await shows(page, "Groups", [1, 3, 4, 5, 6, 7], [["120", "0", "3", "0", "0", "0"]]);
 
       const cursors = page.getByRole("table", { name: "Cursors" });
       await append("orders/eu", orders(2_000));
@@ -399,7 +399,7 @@ describe("the console's consumers", ifChromium, () => {
     await sam.consumers.setGroup({ stream: "team/jobs", group: "mail", deadLetterStream: "secret" });
     await api.access.setPolicy({ expectedVersion: 1n, policy: formatPolicy({ ...policy, blocked: [subject("sam")] }) });
     const body = async (page: Page) => {
-      await shows(page, "Groups", [0, 7], [["mail", "Stopped"]]);
+      await shows(page, "Groups", [0, 8], [["mail", "Stopped"]]);
       await page.getByRole("link", { name: "mail" }).click();
       await page.getByText("The dead-letter route has stopped").waitFor();
       await page.getByText("The dead-letter stream is hidden").waitFor();

@@ -762,3 +762,49 @@ describe("the hard state of a replica", () => {
     await again.close();
   });
 });
+
+describe("the commit index", () => {
+  /** The commit index that a node finds if it is killed now. */
+  async function afterCrash(data: string): Promise<number> {
+    const folder = await open(killed(data));
+    const { knownCommit } = logIn(folder);
+    await folder.close();
+    return knownCommit;
+  }
+
+  test("survives a crash once it is saved, without a flush, and is saved only once", async () => {
+    const data = newPath();
+    const folder = await open(data, { flushedPositionDelayMs: 0 });
+    const log = make(folder);
+    await append(log, 3);
+    log.setCommit(3);
+    assert.equal(await afterCrash(data), 0);
+
+    const { frames } = folder.metrics;
+    log.saveCommit();
+    await until(() => folder.metrics.frames > frames);
+    assert.equal(await afterCrash(data), 3);
+
+    log.saveCommit();
+    await new Promise((resolve) => setTimeout(resolve, 20));
+    assert.deepEqual([folder.metrics.frames, folder.metrics.flushes], [frames + 1, 0]);
+    await folder.close();
+  });
+
+  test("survives journal reclamation and clean stops", async () => {
+    const data = newPath();
+    const folder = await open(data);
+    const log = make(folder);
+    await append(log, 3);
+    log.setCommit(3);
+    const empty = new Uint8Array(0);
+    const busy = folder.create({ group: 8, checkpointState: empty, startOffset: 0, appendTimeMicros: 1, note: empty });
+    await append(busy.log, 100, 30_000);
+    assert.equal(await afterCrash(data), 3);
+
+    log.setCommit(4);
+    await folder.close();
+    await (await open(data)).close();
+    assert.equal(await afterCrash(data), 4);
+  });
+});

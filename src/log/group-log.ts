@@ -125,6 +125,10 @@ export class JournaledLog implements GroupLog {
     return this.state.commit;
   }
 
+  get knownCommit(): number {
+    return Math.min(this.state.committed, this.state.durable.index);
+  }
+
   get generation(): number {
     return this.state.generation;
   }
@@ -191,6 +195,12 @@ export class JournaledLog implements GroupLog {
 
   setCommit(index: number): void {
     this.#commit.set(index);
+  }
+
+  saveCommit(): void {
+    const { state } = this;
+    // The record of a flushed position holds the commit index, which may be beyond that position.
+    if (state.committed > state.savedCommit) this.#context.flushedPositionMoved(state.group);
   }
 
   onDurable(listener: () => void): () => void {

@@ -111,8 +111,8 @@ export class LogLoad {
     must(reads.isCaughtUp, `group ${group}: it was read up to ${model.end} of ${log.durableEnd.index}`);
     model.promises.check(log);
     must(
-      log.commit.index <= model.commit,
-      `group ${group}: the commit index is ${log.commit.index}, expected at most ${model.commit}`,
+      Math.max(log.commit.index, log.knownCommit) <= model.commit,
+      `group ${group}: the commit index is ${log.commit.index} or ${log.knownCommit}, expected at most ${model.commit}`,
     );
     const at = model.batchAt(log.commit.index)?.baseOffset ?? log.durableEnd.offset;
     must(
@@ -130,6 +130,7 @@ export class LogLoad {
 
   #commit({ reads, log, model }: GroupLoad, random: SimRandom): void {
     reads.commit(random.between(Math.min(model.commit, log.durableEnd.index), log.durableEnd.index));
+    if (model.commit % 2 === 0) log.saveCommit();
   }
 
   #follow(model: GroupModel): GroupLoad {

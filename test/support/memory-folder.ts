@@ -371,6 +371,12 @@ class MemoryLog implements GroupLog {
     this.note = note ?? this.note;
   }
 
+  get knownCommit(): number {
+    return this.#commitIndex;
+  }
+
+  saveCommit(): void {}
+
   setCommit(index: number): void {
     if (index > this.#durableCount) throw new Error("cannot commit beyond the durable end");
     if (index <= this.#commitIndex) return;

@@ -28,7 +28,7 @@ export class FlushedPositions {
     return this.#waiting.size > 0;
   }
 
-  /** The flushed position of a log has advanced. */
+  /** The flushed position of a log has advanced, or the commit index that is recorded with it. */
   add(group: number): void {
     this.#waiting.add(group);
   }
@@ -73,6 +73,7 @@ export class FlushedPositions {
       if (!frame.fits(segmentPositionBody.bytes)) return false;
       const at = frame.add(RecordKind.mark, group, state.logNumber, segmentPositionBody.bytes);
       writeSegmentPosition(frame.bytes, at, flushedPositionOf(state));
+      state.savedCommit = state.committed;
     }
     this.#waiting.delete(group);
     this.#inFrame.push(group);

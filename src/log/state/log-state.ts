@@ -36,6 +36,8 @@ export interface LogState {
   commit: { index: number; offset: number };
   /** The highest known commit index. It may be ahead of `commit` while the offset at this index is being read. */
   committed: number;
+  /** The journal has recorded this commit index, or a later one. */
+  savedCommit: number;
   /** Describes the log's corruption, if any. Appends are then rejected, and reads end at the corrupt batch. */
   corruption: string | undefined;
   machine: StateMachine;
@@ -74,6 +76,7 @@ export function logStateOf(
     assigned: flushed.end,
     commit: { index: state.base.index, offset: state.base.offset },
     committed: Math.max(state.base.index, flushed.commitIndex),
+    savedCommit: flushed.commitIndex,
     corruption: undefined,
     machine: stateless,
   };

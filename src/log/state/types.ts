@@ -171,6 +171,11 @@ export interface GroupLog {
   readonly appliedEnd: number;
   /** Index after the last batch that is known to be committed, and the offset there. */
   readonly commit: { readonly index: number; readonly offset: number };
+  /**
+   * The highest commit index that is known, at most the durable end. After a start, this is the recorded commit index,
+   * while `commit` stays at the log's base until `setCommit` is called.
+   */
+  readonly knownCommit: number;
   /** Generation of this replica, see `Replica`. */
   readonly generation: number;
   /** The newest durable term, and the vote in it. */
@@ -221,6 +226,11 @@ export interface GroupLog {
    * at `index` is known, which may take a read.
    */
   setCommit(index: number): void;
+  /**
+   * Records the commit index in the journal, unless it is recorded already. Best effort: it is written with the next
+   * frame, at most `flushedPositionDelayMs` later. A clean stop records the commit index of every log.
+   */
+  saveCommit(): void;
   /** Calls `listener` whenever the durable end has advanced, until the returned function is called. */
   onDurable(listener: () => void): () => void;
   /**

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { pino } from "pino";
+import { catalogueOf } from "../../test/support/catalogue-of.ts";
 import { openFolder, temporaryFolder } from "../../test/support/data-folder.ts";
 import { ManualClock } from "../../test/support/manual-clock.ts";
 import { group, ReplicaNode } from "../../test/support/replica-node.ts";
@@ -66,6 +67,7 @@ describe("Reconciler", () => {
         votersWanted: 3,
         streams: {
           stored: () => [],
+          catalogue: catalogueOf([]),
           reconcile,
           place: never,
           forceSoleVoter: never,
@@ -109,6 +111,7 @@ describe("a replica of a stream that was moved away", () => {
       votersWanted: 3,
       streams: {
         stored: () => [stream],
+        catalogue: catalogueOf([stream]),
         place: never,
         forceSoleVoter: never,
         delete: never,
@@ -188,6 +191,7 @@ test("a replica becomes the sole voter only after the catalogue has caught up, b
     votersWanted: 3,
     streams: {
       stored: () => [stream],
+      catalogue: catalogueOf([stream]),
       place: never,
       leave: never,
       delete: never,
@@ -235,6 +239,7 @@ describe("a replica of the catalogue without a leader", () => {
       votersWanted: 3,
       streams: {
         stored: () => [],
+        catalogue: catalogueOf([]),
         place: never,
         leave: never,
         delete: never,
@@ -290,6 +295,7 @@ describe("a stream whose only copy is on c, which was removed", () => {
       votersWanted: 3,
       streams: {
         stored: () => [stream],
+        catalogue: catalogueOf([stream]),
         place: never,
         leave: never,
         delete: never,
@@ -340,6 +346,7 @@ test("a restored stream is placed by a leader of the catalogue that doesn't have
     votersWanted: 3,
     streams: {
       stored: () => [{ id: 1, nodes: [], creation, createdMicros: 0, isDeleting: false }],
+      catalogue: catalogueOf([{ id: 1, nodes: [], creation, createdMicros: 0, isDeleting: false }]),
       place: async (placements) => void placed.push(...placements.map(({ nodes }) => nodes.toSorted())),
       leave: never,
       delete: never,
@@ -399,6 +406,7 @@ describe("the pace of the reconciler", () => {
       votersWanted: 3,
       streams: {
         stored: () => [...groups.keys()].map((id) => ({ ...stream, id })),
+        catalogue: catalogueOf([...groups.keys()].map((id) => ({ ...stream, id }))),
         place: never,
         leave: never,
         delete: never,
@@ -465,6 +473,7 @@ describe("leadership goes to the preferred leader", () => {
       votersWanted: 3,
       streams: {
         stored: () => [stream],
+        catalogue: catalogueOf([stream]),
         place: never,
         leave: never,
         delete: never,
@@ -519,6 +528,7 @@ test("a stream of a former standalone node gets its other replicas, though anoth
     votersWanted: 3,
     streams: {
       stored: () => [{ id: 7, nodes: [], creation, createdMicros: 0, isDeleting: false }],
+      catalogue: catalogueOf([{ id: 7, nodes: [], creation, createdMicros: 0, isDeleting: false }]),
       leave: never,
       delete: never,
       forceSoleVoter: never,
@@ -567,6 +577,7 @@ test("deletions that can't finish don't block other steps, and each is tried", a
     votersWanted: 1,
     streams: {
       stored: () => streams,
+      catalogue: catalogueOf(streams),
       place: never,
       leave: never,
       reconcile: async () => {},
@@ -620,6 +631,7 @@ test("a node without seeds logs the addresses of its peers once, as soon as its 
     votersWanted: 3,
     streams: {
       stored: () => [],
+      catalogue: catalogueOf([]),
       place: never,
       leave: never,
       delete: never,

@@ -3,7 +3,7 @@
  * - changes the voters and leaders of the groups that it leads, one step for each group (`next-step.ts`);
  * - tells replicas without a leader which node to ask (`leader-hints.ts`);
  * - deletes the logs of streams that have moved away (`moved-away.ts`);
- * - on the leader of `_meta`, updates placements (`rebalance.ts`) and completes deletions.
+ * - on the leader of `_meta`, updates placements and completes deletions (`meta-leader.ts`).
  * Steps don't wait for rounds: when one ends, the next begins. Only a step that failed, or can't be taken yet, is
  * retried in a later round.
  * @module
@@ -15,32 +15,26 @@ import type { Clock, Timer } from "../host/clock.ts";
 import { DiskError } from "../model/disk-errors.ts";
 import { TailraceError } from "../model/errors.ts";
 import { type Member, type MemberList, mayBeUp } from "../model/member.ts";
-import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { Group } from "../raft/group.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
-import { firstVotersOf } from "../replica/checkpoints.ts";
-import { hexOf } from "../replica/core-batch.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 import type { ReplicaGroup } from "../replica/replica-group.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
-import { replicaCount } from "./candidates.ts";
 import { EvenVotersWarning } from "./even-voters.ts";
 import { GroupViews, type Wanted } from "./group-views.ts";
 import { LeaderHints } from "./leader-hints.ts";
+import { MetaLeader, type MetaLeaderOptions } from "./meta-leader.ts";
 import { metaPlacement } from "./meta-placement.ts";
 import { diskIdOf, hasMovedAway, isLeaving, mayLeave, upstreamCommit } from "./moved-away.ts";
 import { nextStep, type Step } from "./next-step.ts";
-import { evenLeaders, type PlacedGroup, rebalance } from "./rebalance.ts";
-import { ReplicationFactors } from "./replication-factors.ts";
+import { nodesOf } from "./nodes-of.ts";
 
-export interface ReconcilerOptions {
+export interface ReconcilerOptions extends MetaLeaderOptions {
   readonly driver: RaftDriver;
-  readonly streams: Pick<
-    LocalStreams,
-    "stored" | "reconcile" | "place" | "leave" | "forceSoleVoter" | "delete" | "chosenVoters" | "caughtUp"
-  >;
+  readonly streams: MetaLeaderOptions["streams"] &
+    Pick<LocalStreams, "stored" | "reconcile" | "leave" | "forceSoleVoter" | "chosenVoters" | "caughtUp">;
   readonly membership: MemberList;
   readonly votersWanted: number;
   /** Whether the node was started with seeds. */
@@ -49,15 +43,6 @@ export interface ReconcilerOptions {
   readonly isObserver: boolean;
   readonly clock: Clock;
   readonly logger: Logger;
-  /**
-   * Fetches a stream's settings.
-   * @param matters Returns whether the given settings would change the placement. If so, they must be confirmed by the
-   *   stream's leader.
-   */
-  readonly settingsOf: (
-    stream: StoredStream,
-    matters: (settings: VersionedSettings) => boolean,
-  ) => Promise<VersionedSettings>;
   /** Asks another node whether it can lead: whether it is serving requests and has disk space for appends. */
   readonly canLead: (node: NodeId) => Promise<boolean>;
   /** Called when a voter was replaced by a new replica on the same node, which was wiped or lost its log. */
@@ -72,15 +57,6 @@ const intervalMs = 500;
 const pausePerStreamMs = 0.25;
 /** Maximum number of concurrent steps. Each costs a batch and a round trip. */
 const stepsMax = 64;
-/** Maximum number of concurrent deletions. While a stream's nodes are down, a deletion may take seconds and fail. */
-const deletionsMax = 16;
-/** Maximum number of placements in one batch of `_meta`. */
-const placementsMax = 500;
-/**
- * After a voter comes up, preferred leaders are rebalanced for this long. At other times they are left alone, because
- * an operator may have chosen the leaders.
- */
-const balanceForMs = 5_000;
 /** A moved stream's log is kept for this long. If the stream comes back at once, nothing has to be fetched again. */
 const keepMovedForMs = 5_000;
 
@@ -88,15 +64,11 @@ export class Reconciler {
   readonly #options: ReconcilerOptions;
   readonly #views: GroupViews;
   readonly #evenVoters: EvenVotersWarning;
-  readonly #factors: ReplicationFactors;
+  readonly #metaLeader: MetaLeader;
   /** Groups with a step under way. */
   readonly #busy = new Set<number>();
   /** Groups whose next step waits because `stepsMax` are under way, oldest first. */
   readonly #waiting = new Map<number, Wanted>();
-  /** Streams that are being deleted. */
-  readonly #deletions = new Set<number>();
-  /** The stream whose deletion began last. Deletions are attempted round-robin, in the order of stream ids. */
-  #lastDeletion = 0;
   readonly #hints: LeaderHints;
   /** For each local group whose stream has moved away: when the move was noticed, and the commit index at that time. */
   readonly #away = new Map<number, { readonly sinceMs: number; readonly commit: number }>();
@@ -104,12 +76,9 @@ export class Reconciler {
   #upNodes: ReadonlySet<NodeId> = new Set();
   /** The nodes in `#upNodes` that have the role `voter`. */
   #upVoters: ReadonlySet<NodeId> = new Set();
-  /** When a node with the role `voter` last came up. */
-  #voterCameUpAtMs = Number.NEGATIVE_INFINITY;
   /** Number of streams in the last round. */
   #streamCount = 0;
   #timer: Timer | undefined;
-  #isPlacing = false;
   #hasWarnedOfSeeds = false;
   /** Whether the catalogue has all changes from before this node started. */
   #hasCaughtUp = false;
@@ -120,7 +89,7 @@ export class Reconciler {
     this.#hints = new LeaderHints(options.driver.options.node);
     this.#views = new GroupViews(options.driver.options.settings.catchUpMaxBatches);
     this.#evenVoters = new EvenVotersWarning(options.logger);
-    this.#factors = new ReplicationFactors({ clock: options.clock, ask: (stream) => this.#settingsOf(stream) });
+    this.#metaLeader = new MetaLeader(options, (what, error) => this.#failed(what, error));
     this.#schedule();
   }
 
@@ -128,12 +97,12 @@ export class Reconciler {
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
-    this.#factors.forget();
+    this.#metaLeader.stop();
   }
 
   /** Called when an operator transfers leadership. Ends any leader balancing, which could undo the transfer. */
   leadersChosen(): void {
-    this.#voterCameUpAtMs = Number.NEGATIVE_INFINITY;
+    this.#metaLeader.leadersChosen();
   }
 
   #schedule(): void {
@@ -153,7 +122,6 @@ export class Reconciler {
     const up = new Set(members.filter(mayBeUp).map(({ id }) => id));
     const alive = (node: NodeId) => up.has(node);
     const upVoters = new Set(members.filter(({ id, role }) => role === "voter" && up.has(id)).map(({ id }) => id));
-    if ([...upVoters].some((node) => !this.#upVoters.has(node))) this.#voterCameUpAtMs = clock.monotonicMs();
     this.#upNodes = up;
     this.#upVoters = upVoters;
     const meta = driver.core.group(metaGroup);
@@ -165,10 +133,9 @@ export class Reconciler {
       };
       streams.caughtUp().then(caughtUp, (error: unknown) => this.#failed("catching up with the catalogue", error));
     }
+    this.#metaLeader.round(members);
     if (meta) {
       this.#checkSeeds(meta);
-      if (isLeader) this.#leadMeta(meta, alive);
-      else this.#factors.forget();
       const placement = this.#metaPlacement(meta, members);
       this.#reconcile(meta, { placement, deleting: false, alive });
     }
@@ -177,7 +144,7 @@ export class Reconciler {
       this.#streamCount += 1;
       const g = driver.core.group(stored.id);
       if (!g || this.#recoverIfChosen(g, stored)) continue;
-      this.#reconcile(g, { placement: this.#nodesOf(stored), deleting: stored.isDeleting, alive });
+      this.#reconcile(g, { placement: nodesOf(stored, driver), deleting: stored.isDeleting, alive });
       if (!stored.isDeleting) this.#removeIfMoved(g, stored);
     }
     const isHere = (group: number) => driver.group(group) !== undefined;
@@ -312,60 +279,6 @@ export class Reconciler {
     logger.info(what, stepMessage(found.group, step, isReplacement));
   }
 
-  /** The duties of the leader of `_meta`: completing deletions and updating placements. */
-  #leadMeta(meta: Group, alive: (node: NodeId) => boolean): void {
-    const { streams, clock, membership } = this.#options;
-    this.#completeDeletions();
-    this.#factors.poll(streams.stored());
-    if (this.#isPlacing || !meta.log.votersAreCommitted) return;
-    const groups: PlacedGroup[] = [];
-    for (const stored of streams.stored()) {
-      const nodes = this.#nodesOf(stored);
-      const factor = this.#factors.factorOf(stored.id);
-      // A restored stream names the disks of the old cluster, so only its own node knows where it is. If it has reported
-      // its settings, it is placed all the same: that node then moves it to its placement.
-      if (stored.isDeleting || (nodes.length === 0 && factor === undefined)) continue;
-      groups.push({ id: stored.id, factor: factor ?? nodes.length, nodes });
-    }
-    const voters = [...new Set(meta.log.voters.map(nodeOf))];
-    const regions = new Map(membership.members().map(({ id, region }) => [id, region]));
-    const cluster = { voters, regions, alive };
-    const moved = rebalance(groups, cluster, placementsMax);
-    const isBalancing = clock.monotonicMs() < this.#voterCameUpAtMs + balanceForMs;
-    const placements = moved.length === 0 && isBalancing ? evenLeaders(groups, cluster, placementsMax) : moved;
-    if (placements.length === 0) return;
-    this.#isPlacing = true;
-    streams
-      .place(placements)
-      .catch((error: unknown) => this.#failed("placing streams", error))
-      .finally(() => {
-        this.#isPlacing = false;
-      });
-  }
-
-  /** Completes pending deletions in rotation, so that those waiting for a node don't block the others. */
-  #completeDeletions(): void {
-    const { streams } = this.#options;
-    const waiting = [...streams.stored()].filter(({ id, isDeleting }) => isDeleting && !this.#deletions.has(id));
-    const later = waiting.filter(({ id }) => id > this.#lastDeletion);
-    const next = [...later, ...waiting.slice(0, waiting.length - later.length)];
-    for (const { id, creation } of next.slice(0, deletionsMax - this.#deletions.size)) {
-      this.#lastDeletion = id;
-      this.#start(id, async () => void (await streams.delete(creation.name, id)), this.#deletions);
-    }
-  }
-
-  /**
-   * Fetches a stream's settings. Any replica's settings will do if they match the current placement. Settings that
-   * would change the placement must come from the leader.
-   */
-  #settingsOf(stored: StoredStream): Promise<VersionedSettings> {
-    const { driver, settingsOf } = this.#options;
-    const voters = new Set(driver.core.group(metaGroup)?.log.voters.map(nodeOf)).size;
-    const held = this.#nodesOf(stored).length;
-    return settingsOf(stored, ({ replicationFactor }) => replicaCount(replicationFactor, voters) !== held);
-  }
-
   #metaPlacement(meta: Group, members: readonly Member[]): readonly NodeId[] {
     const { driver, streams, votersWanted: wanted } = this.#options;
     const { added, removed } = streams.chosenVoters;
@@ -377,21 +290,6 @@ export class Reconciler {
       added: new Set(added),
       removed: new Set(removed),
     });
-  }
-
-  /**
-   * The nodes of a stream. A stream created by a standalone node has no placement until it gets a second replica. For
-   * such a stream, returns the node of its only voter.
-   */
-  #nodesOf({ id, nodes, creation }: StoredStream): readonly NodeId[] {
-    if (nodes.length > 0) return nodes;
-    const { core } = this.#options.driver;
-    const voters = core.group(id)?.log.voters;
-    if (voters !== undefined) return voters.map(nodeOf).filter((node) => node !== "");
-    // The log is on another node. Find that node among the voters of `_meta` by its disk id.
-    const disks = firstVotersOf(creation).map(({ diskId }) => hexOf(diskId));
-    const members = core.group(metaGroup)?.log.voters ?? [];
-    return [...new Set(members.filter((member) => disks.includes(diskIdOf(member) ?? "")).map(nodeOf))];
   }
 
   #hint(g: Group, placement: readonly NodeId[]): void {
@@ -407,13 +305,13 @@ export class Reconciler {
     if (input) driver.submit({ kind: "group", group: g.group, input });
   }
 
-  #start(group: number, work: () => Promise<void>, underWay = this.#busy): void {
-    if (underWay.has(group)) return;
-    underWay.add(group);
+  #start(group: number, work: () => Promise<void>): void {
+    if (this.#busy.has(group)) return;
+    this.#busy.add(group);
     work()
       .catch((error: unknown) => this.#failed(`reconciling group ${group}`, error))
       .finally(() => {
-        underWay.delete(group);
+        this.#busy.delete(group);
         this.#startWaiting();
       })
       .catch((error: unknown) => this.#failed("starting the next step", error));

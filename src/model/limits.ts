@@ -96,7 +96,7 @@ export const defaultLimits: Limits = {
  * and a batch can be at most 8 MiB.
  */
 export const limitsAtMost: Partial<Limits> = {
-  streamsMax: 10_000,
+  streamsMax: 200_000,
   batchMaxBytes: (8 << 20) - 128,
   clientShareMaxPercent: 100,
 };

@@ -44,6 +44,9 @@ export type CatalogueEvent =
   | { readonly kind: "changed"; readonly stream: StoredStream }
   | { readonly kind: "deleted"; readonly stream: StoredStream };
 
+/** What other layers may read of the catalogue. */
+export type CatalogueView = Readonly<Pick<Catalogue, "end" | "features" | "loads" | "stream" | "streams">>;
+
 export class Catalogue {
   readonly clusterId: Uint8Array;
   /** All changes below this index are included. */

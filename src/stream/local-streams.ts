@@ -23,11 +23,11 @@ import { isLeadershipError } from "../replica/replica-errors.ts";
 import type { NewStream, Replicas } from "../replica/replicas.ts";
 import { emptyState } from "../replica/types.ts";
 import type { ChosenVoters, Placement, StoredPolicy, StoredStream } from "../wire/catalogue.ts";
-import { featuresOf, type GatedFeature, type UseFeature } from "../wire/features.ts";
+import { featuresOf, fewStreamsMax, type GatedFeature, type UseFeature } from "../wire/features.ts";
 import { CatalogueTokens, type TokenChanges } from "./access-tokens.ts";
 import { AgreedClock } from "./agreed-clock.ts";
 import { auditName, auditSettings } from "./audit-settings.ts";
-import type { Catalogue } from "./catalogue.ts";
+import type { Catalogue, CatalogueView } from "./catalogue.ts";
 import { type CatalogueEvent, catalogueMaxBytes } from "./catalogue.ts";
 import { consumerSettings, consumersName } from "./consumer-settings.ts";
 import { CreationRate } from "./creation-rate.ts";
@@ -110,6 +110,7 @@ export async function openStreams(options: StreamsOptions): Promise<LocalStreams
 
 /** Delay before retrying to read the catalogue after running out of file handles. */
 const readRetryMs = 100;
+const asOneOfMany = `, which would make more than ${fewStreamsMax} streams`;
 
 interface Creation {
   readonly settings: StreamSettings;
@@ -221,6 +222,11 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
 
   /** Renews streams for another node. @throws {NotLeaderError} This node doesn't lead the catalogue. */
   readonly renew: Renew = (ids) => this.#renewals.renewHere(ids);
+
+  /** The committed catalogue. A checkpoint from another node replaces the object, so don't keep it. */
+  get catalogue(): CatalogueView {
+    return this.#meta.catalogue;
+  }
 
   /** Entries of the catalogue. */
   stored(): Iterable<StoredStream> {
@@ -587,9 +593,12 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   }
 
   async #create(name: string, settings: StreamSettings, draft: NewDraft | undefined): Promise<LocalStream> {
+    const isOneOfMany = !isSystemName(name) && this.count + this.#creations.size >= fewStreamsMax;
+    const needsGate = isOneOfMany && !this.features.includes("many_streams");
     for (const feature of featuresOf(settingsInUse(settings)))
       await this.#context.useFeature(feature, cannotCreate(name));
     if (draft) await this.#context.useFeature("forks", cannotCreate(name));
+    if (needsGate) await this.#context.useFeature("many_streams", `${cannotCreate(name)}${asOneOfMany}`);
     const logStart = draft?.fork.startOffset ?? 0;
     const state = { name, settings: { version: 1, ...settings }, ...emptyState, logStart };
     const placed = this.#options.logs.describeNew(state, logStart, [...this.#placed]);

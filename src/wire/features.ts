@@ -23,8 +23,17 @@ const catalogueContents = ["policy", "tokens"] as const;
  * - `key_backlogs`: it would drop the backlogs of a consumer group, and never deliver their records.
  * - `forks`: it would serve a fork whose copy is not complete.
  * - `push`: it would send nothing for subscriptions, deliver delayed records early, and drop those that were set aside.
+ * - `many_streams`: it would find no streams in a compact checkpoint, and would keep waking dormant groups.
  */
-const namedFeatures = ["view", "route_setters", "token_signers", "key_backlogs", "forks", "push"] as const;
+const namedFeatures = [
+  "view",
+  "route_setters",
+  "token_signers",
+  "key_backlogs",
+  "forks",
+  "push",
+  "many_streams",
+] as const;
 
 /**
  * Features that leave nothing in the data folder that an older node can't read. They are used only while all nodes
@@ -54,6 +63,9 @@ export const gatedFeatures: readonly GatedFeature[] = [
 export const storedFeatures: readonly StoredFeature[] = [...catalogueContents, ...gatedFeatures];
 /** The features that a node of this version reports in `HealthResponse.reads`. */
 export const supportedFeatures: readonly Feature[] = [...storedFeatures, ...transientFeatures];
+
+/** The creation of one more stream is the first use of `many_streams`. System streams don't count. */
+export const fewStreamsMax = 10_000;
 
 /** Closing, expiry, content types, writer sequences, and defaults for prefixes. */
 export const lifecycle: GatedFeature = present(gatedFeature(controlKinds.final.feature), "a row names it");

@@ -36,7 +36,7 @@ test("the release rejects a catalogue that has used a gated feature, also a rest
   };
   assert.notEqual(withPolicy("read"), undefined);
   assert.equal(withPolicy("view"), undefined);
-  for (const feature of ["view", "route_setters", "key_backlogs", "forks", "push"] as const) {
+  for (const feature of ["view", "route_setters", "key_backlogs", "forks", "push", "many_streams"] as const) {
     assert.equal(old.decodeMetaChange(encodeMetaChange({ kind: "featureUsed", feature })), undefined);
     assert.equal(old.decodeCatalogue(encodeCatalogue({ ...catalogue, features: [feature] })), undefined);
   }

@@ -59,9 +59,9 @@ const cases: readonly Case[] = [
   { name: "90 % of streams_max", cluster: { streams: 9000n, streamsMax: 10_000n }, expected: [] },
   {
     name: "close to the highest streams_max",
-    cluster: { streams: 9001n, streamsMax: 10_000n },
+    cluster: { streams: 180_001n, streamsMax: 200_000n },
     expected: [
-      "warning: The cluster has 9,001 streams, and streams_max is 10,000: soon no stream can be created | " +
+      "warning: The cluster has 180,001 streams, and streams_max is 200,000: soon no stream can be created | " +
         "Delete streams that you don't need, or use a second cluster: this limit can't be raised",
     ],
   },
@@ -70,7 +70,7 @@ const cases: readonly Case[] = [
     cluster: { streams: 20n, streamsMax: 20n },
     expected: [
       "warning: The cluster has 20 streams, and streams_max is 20: no stream can be created | " +
-        "Delete streams that you don't need, or raise the limit on all nodes, up to 10000",
+        "Delete streams that you don't need, or raise the limit on all nodes, up to 200000",
     ],
   },
   {

@@ -1,0 +1,40 @@
+import { encodeMetaChange } from "../../src/wire/catalogue.ts";
+import { rawRequest } from "../protocols/support/raw-call.ts";
+import { until } from "./until.ts";
+
+interface Servers {
+  readonly cluster?: { readonly id: string; readonly downgrade?: { readonly blockedBy?: readonly string[] } };
+  readonly servers?: readonly { readonly peerAddress: string }[];
+}
+
+/**
+ * Sets the gate `many_streams` as stream 10,001 would, on a running cluster without TLS whose nodes are all up.
+ * @param urls API ports. Resolves when each of these nodes has applied the change.
+ */
+export async function useManyStreams(urls: readonly string[]): Promise<void> {
+  const change = Buffer.from(encodeMetaChange({ kind: "featureUsed", feature: "many_streams" })).toString("base64");
+  let last = "";
+  const isSetOn = async (url: string) => {
+    const { cluster, servers = [] } = JSON.parse(await post(url, "v1.ClusterService/GetServers", {})) as Servers;
+    if (cluster?.downgrade?.blockedBy?.includes("many_streams")) return true;
+    // Only the leader of `_meta` accepts the change.
+    for (const { peerAddress } of servers) {
+      last = await post(`http://${peerAddress}`, "peer.v1.PeerService/ChangeTokens", {
+        clusterId: cluster?.id,
+        change,
+      });
+    }
+    return false;
+  };
+  for (const url of urls)
+    await until(
+      () => isSetOn(url),
+      () => last,
+    );
+}
+
+async function post(url: string, rpc: string, message: object): Promise<string> {
+  const headers = { "content-type": "application/json" };
+  const body = Buffer.from(JSON.stringify(message));
+  return (await rawRequest(url, { path: `/tailrace.${rpc}`, headers, body })).body.toString();
+}

@@ -16,6 +16,7 @@ export interface DiskSpace {
   readonly totalBytes: number;
   /** How many files can still be created; undefined if the file system has no fixed number. */
   readonly freeInodes?: number;
+  readonly totalInodes?: number;
 }
 
 /** A lock on a folder. It is also released when its process ends. */

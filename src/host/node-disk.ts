@@ -78,5 +78,5 @@ async function syncFolder(path: string): Promise<void> {
 async function space(path: string): Promise<DiskSpace> {
   const stats = await fs.promises.statfs(path).catch(failWith("Cannot read the free space of", path));
   const space = { freeBytes: stats.bavail * stats.bsize, totalBytes: stats.blocks * stats.bsize };
-  return stats.files === 0 ? space : { ...space, freeInodes: stats.ffree };
+  return stats.files === 0 ? space : { ...space, freeInodes: stats.ffree, totalInodes: stats.files };
 }

@@ -126,6 +126,8 @@ class OpenFolder implements RepairableFolder, JournalHost {
   readonly #reclamation: JournalReclamation;
   readonly flushedPositions = new FlushedPositions((group) => this.#logs.get(group)?.state);
   #snapshotBytes = 0;
+  /** Size of the state that last didn't fit into the snapshot. */
+  #rejectedStateBytes: number | undefined;
   #fail: (error: Error) => void = () => {};
   #failure: Error | undefined;
   #corruptFrame: CorruptFrame | undefined;
@@ -253,6 +255,11 @@ class OpenFolder implements RepairableFolder, JournalHost {
 
   get noSpace(): NoSpaceError | undefined {
     return this.#freeSpace.lack(this.#unflushedBytes());
+  }
+
+  get isSnapshotFull(): boolean {
+    const bytes = this.#rejectedStateBytes;
+    return bytes !== undefined && this.#snapshotBytes + bytes > this.#snapshotMaxBytes;
   }
 
   groups(): Iterable<number> {
@@ -433,10 +440,15 @@ class OpenFolder implements RepairableFolder, JournalHost {
   }
 
   /** Limits the number of groups: the journal's snapshot must fit into a quarter of a file. */
+  get #snapshotMaxBytes(): number {
+    return Math.floor(this.#context.settings.journalFileBytes / 4) - frameHeader.bytes;
+  }
+
   #checkSnapshotLimit(bytes: number): void {
-    const value = Math.floor(this.#context.settings.journalFileBytes / 4) - frameHeader.bytes;
+    const value = this.#snapshotMaxBytes;
     const actual = this.#snapshotBytes + bytes;
     if (actual <= value) return;
+    this.#rejectedStateBytes = bytes;
     const limit = { name: "journal_snapshot_max_bytes", value, actual };
     throw limitExceeded(
       "Cannot create another stream",

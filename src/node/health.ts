@@ -15,6 +15,10 @@ export const corruptJournalAdvice =
   "The node serves the batches that it can verify, but would not start after a crash. " +
   'Run "tailrace backup" now. If other nodes have all its streams, restart it with an empty data folder instead';
 
+const snapshotFull =
+  "it can't store more streams, because its journal files are too small. Delete streams, or restart it with a larger " +
+  "--journal-file-bytes. The journal takes at most 1/16 of its volume";
+
 /** @param degradedFor A problem outside the data folder, if there is one. */
 export function servingHealth(folder: DataFolder, degradedFor: string | undefined): ServerHealth {
   const { noSpace, journalCorruption } = folder;
@@ -24,6 +28,7 @@ export function servingHealth(folder: DataFolder, degradedFor: string | undefine
   }
   if (journalCorruption !== undefined)
     return { kind: "degraded", why: `its journal is corrupt (${journalCorruption}). ${corruptJournalAdvice}` };
+  if (folder.isSnapshotFull) return { kind: "degraded", why: snapshotFull };
   if (degradedFor !== undefined) return { kind: "degraded", why: degradedFor };
   const corruptCount = [...folder.groups()].filter((group) => folder.log(group)?.corruption !== undefined).length;
   if (corruptCount === 0) return { kind: "serving" };

@@ -6,8 +6,10 @@
 import { HintedError } from "../base/hinted-error.ts";
 import { ipRangesHint } from "../base/ip-address.ts";
 import { TrustedProxies } from "../host/trusted-proxies.ts";
+import type { LogOptions } from "../log/state/settings.ts";
 import { diskAdvice } from "../model/disk-advice.ts";
 import { DiskError, NoSpaceError } from "../model/disk-errors.ts";
+import { journalFileBytesFor } from "../model/journal-size.ts";
 import { defaultLimits, type Limits, limitName, limitsAtMost, optionalLimits } from "../model/limits.ts";
 import type { StreamSettings } from "../model/stream-settings.ts";
 import type { TracingOptions } from "../model/trace.ts";
@@ -32,6 +34,7 @@ export interface CheckedSettings {
   readonly limits: Limits;
   /** The default settings of new streams. */
   readonly defaults: StreamSettings;
+  readonly log: LogOptions;
   readonly proxies: TrustedProxies | undefined;
   readonly proxyProtocolFrom: TrustedProxies | undefined;
 }
@@ -51,7 +54,10 @@ export function checkedSettings(options: NodeOptions): CheckedSettings {
   const defaults = fillSettings(options.streamDefaults ?? {}, builtInSettings, limits);
   const proxies = options.trustedProxies && openProxies(options.trustedProxies);
   const proxyProtocolFrom = options.proxyProtocolFrom && openProxies(options.proxyProtocolFrom);
-  return { limits, defaults, proxies, proxyProtocolFrom };
+  const journalFileBytes =
+    options.log?.journalFileBytes ?? journalFileBytesFor(limits.streamsMax, options.log?.journalFiles);
+  const log = { ...options.log, journalFileBytes, appendQueueMaxBytes: limits.appendQueueMaxBytes };
+  return { limits, defaults, log, proxies, proxyProtocolFrom };
 }
 
 function checkWithoutPort({ tls, cluster, proxyProtocolFrom }: NodeOptions): void {

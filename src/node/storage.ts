@@ -4,12 +4,14 @@
  */
 import { systemClock } from "../host/clock.ts";
 import { systemHash } from "../host/hash.ts";
+import { memoryLimitBytes } from "../host/memory-limit.ts";
 import { nodeDisk } from "../host/node-disk.ts";
 import { systemRandom } from "../host/random.ts";
 import { openDataFolder } from "../log/data-folder.ts";
 import type { DataFolder } from "../log/state/types.ts";
 import { Distribution, secondsBuckets } from "../server/service/metrics/scraped-metrics.ts";
 import { metaGroup } from "../stream/meta-log.ts";
+import { checkJournalFits, lackOfInodes, lackOfMemory } from "./capacity.ts";
 import type { NodeContext } from "./context.ts";
 import { logCorruption, logDiscarded } from "./log-texts.ts";
 
@@ -19,9 +21,10 @@ export interface Storage {
   readonly syncSeconds: Distribution;
 }
 
-/** @throws {DataFolderError | DiskError | NoSpaceError | RangeError} */
+/** @throws {StartError | DataFolderError | DiskError | NoSpaceError | RangeError} */
 export async function openStorage(context: NodeContext): Promise<Storage> {
-  const { options, logger, status, limits, disposal } = context;
+  const { options, logger, status, disposal } = context;
+  await checkCapacity(context);
   const syncSeconds = new Distribution(secondsBuckets);
   const folder = await openDataFolder({
     path: context.dataFolder,
@@ -31,7 +34,7 @@ export async function openStorage(context: NodeContext): Promise<Storage> {
     hash: systemHash,
     random: systemRandom,
     idsFrom: metaGroup,
-    settings: { ...options.log, appendQueueMaxBytes: limits.appendQueueMaxBytes },
+    settings: context.log,
     progress: (done, all) => status.progress(`${done} of ${all} streams recovered`),
     onCorruption: (id, why) => logCorruption(logger, status.streams, id, why),
     onDiscarded: (id, range) => logDiscarded(logger, status.streams, id, range),
@@ -40,4 +43,16 @@ export async function openStorage(context: NodeContext): Promise<Storage> {
   status.reach({ kind: "storage", folder });
   context.tracer?.start(folder.nodeId);
   return { folder, syncSeconds };
+}
+
+/** Rejects a `streams_max` that the journal can't hold, and warns of too little memory and too few inodes. */
+async function checkCapacity({ options, logger, limits, log, dataFolder }: NodeContext): Promise<void> {
+  const disk = nodeDisk();
+  await disk.makeFolder(dataFolder, { isPrivate: true });
+  const space = await disk.space(dataFolder);
+  const wanted = { streamsMax: limits.streamsMax, isInCluster: options.cluster !== undefined, log };
+  checkJournalFits(wanted, space);
+  for (const lack of [lackOfMemory(wanted, memoryLimitBytes()), lackOfInodes(wanted, space)]) {
+    if (lack !== undefined) logger.warn(`${lack.why}. ${lack.todo}`);
+  }
 }

@@ -95,6 +95,7 @@ export class MemoryFolder implements DataFolder {
 
   /** An in-memory folder has no journal to check. */
   async checkJournal(): Promise<undefined> {}
+  readonly isSnapshotFull = false;
   readonly journalCorruption = undefined;
 
   groups(): Iterable<number> {

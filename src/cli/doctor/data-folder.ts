@@ -19,6 +19,8 @@ import { checkNode, loadId } from "../../log/format/folder-id.ts";
 import { rejectForeignFiles } from "../../log/recovery/ring-open.ts";
 import { type LogSettings, logSettings } from "../../log/state/settings.ts";
 import { DataFolderError } from "../../model/disk-errors.ts";
+import { defaultLimits } from "../../model/limits.ts";
+import { checkJournalFits, lackOfInodes } from "../../node/capacity.ts";
 import { explainStart } from "../../node/start-checks.ts";
 import type { NodeOptions } from "../../node.ts";
 import { measureDisk } from "./disk-speed.ts";
@@ -47,7 +49,7 @@ export async function checkDataFolder(
       findings.push({ check: "data-folder", status: "ok", message: `${folder} ${state}` });
       const mount = mountOf(existing);
       const space = await checkSpace(existing, settings);
-      findings.push(checkFileSystem(existing, mount), space.finding);
+      findings.push(checkFileSystem(existing, mount), space.finding, ...(await checkCapacity(existing, node)));
       if (space.availableBytes > 0) {
         findings.push(...(await measureDisk(file, { mount, availableBytes: space.availableBytes, signal })));
       }
@@ -128,4 +130,19 @@ async function checkSpace(
   if (availableBytes >= availableMinBytes) return { finding, availableBytes };
   const status = availableBytes === 0 ? "problem" : "warning";
   return { finding: { ...finding, status, hint: "Free up space on the volume, or use a larger one" }, availableBytes };
+}
+
+/** Finds nothing if the volume suits `streams_max`. */
+async function checkCapacity(folder: string, { limits, cluster, log = {} }: NodeOptions): Promise<Finding[]> {
+  const check = "streams-max";
+  const space = await nodeDisk().space(folder);
+  const streamsMax = limits?.streamsMax ?? defaultLimits.streamsMax;
+  const wanted = { streamsMax, isInCluster: cluster !== undefined, log };
+  try {
+    checkJournalFits(wanted, space);
+  } catch (error) {
+    return [problemOf(check, error)];
+  }
+  const lack = lackOfInodes(wanted, space);
+  return lack === undefined ? [] : [{ check, status: "warning", message: lack.why, hint: lack.todo }];
 }

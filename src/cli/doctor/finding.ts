@@ -10,6 +10,7 @@ export type Check =
   | "data-folder"
   | "file-system"
   | "free-space"
+  | "streams-max"
   | "syncs"
   | "disk-speed"
   | "open-files"

@@ -9,14 +9,13 @@ import { memoryLimitBytes } from "../../host/memory-limit.ts";
 import { readSystemFile } from "../../host/mounts.ts";
 import { logSettings } from "../../log/state/settings.ts";
 import { diskAdvice } from "../../model/disk-advice.ts";
+import { runtimeMemoryBytes, streamsMemoryBytes } from "../../node/capacity.ts";
 import { fewThreads } from "../../node/start-checks.ts";
 import type { Settings } from "../settings/schema.ts";
 import type { Finding } from "./finding.ts";
 
 /** File descriptors for the journal, the runtime and peer connections. */
 export const otherFiles = 2_000;
-/** Memory for the runtime and for uncollected garbage. */
-const otherMemoryBytes = 256 << 20;
 
 export function checkProcess(options: Settings): Finding[] {
   return [checkUser(), checkOpenFiles(options), checkFileSize(options), checkMemory(options), checkThreads()];
@@ -64,16 +63,18 @@ function softLimit(name: string): number | undefined {
   return limit === "unlimited" ? Number.POSITIVE_INFINITY : Number(limit);
 }
 
-function checkMemory({ appendQueueMaxBytes, answersMaxBytes }: Settings): Finding {
+function checkMemory({ appendQueueMaxBytes, answersMaxBytes, streamsMax, peerListen }: Settings): Finding {
+  const streamsBytes = streamsMemoryBytes({ streamsMax, isInCluster: peerListen !== undefined });
   const { arenaBytes, indexMemoryBytes } = logSettings();
   // Reads and tails have separate budgets of `answersMaxBytes`.
-  const neededBytes = appendQueueMaxBytes + 2 * answersMaxBytes + arenaBytes + indexMemoryBytes + otherMemoryBytes;
+  const neededBytes =
+    appendQueueMaxBytes + 2 * answersMaxBytes + arenaBytes + indexMemoryBytes + runtimeMemoryBytes + streamsBytes;
   const limitBytes = memoryLimitBytes();
   const [limit, needed] = [limitBytes, neededBytes].map(formatBytes);
   const message = `The node has ${limit} of memory, and needs about ${needed} when its queues are full`;
   const finding: Finding = { check: "memory", status: "ok", message, measured: { limitBytes, neededBytes } };
   if (limitBytes >= neededBytes) return finding;
-  const hint = "Give the node more memory, or lower --append-queue-max-bytes and --answers-max-bytes";
+  const hint = `Give the node more memory, or lower ${streamsBytes > 0 ? "--streams-max, " : ""}--append-queue-max-bytes and --answers-max-bytes`;
   return { ...finding, status: "warning", hint };
 }
 

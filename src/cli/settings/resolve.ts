@@ -4,6 +4,7 @@
  * @module
  */
 
+import { journalFileBytesFor } from "../../model/journal-size.ts";
 import { CommandError } from "../common/exit.ts";
 import type { FileEntry } from "./file.ts";
 import type { Value } from "./kinds.ts";
@@ -55,6 +56,9 @@ export async function resolveSettings(input: SettingsInput): Promise<ResolvedSet
     const found = flag ?? variable ?? file ?? standard() ?? fromText(setting, setting.default, "default");
     if (found !== undefined) values[setting.key] = found.value;
     sources[setting.key] = found?.source ?? { kind: "default" };
+  }
+  if (sources.journalFileBytes?.kind === "default") {
+    values.journalFileBytes = journalFileBytesFor(Number(values.streamsMax), Number(values.journalFiles));
   }
   return { values: values as Settings, sources: sources as ResolvedSettings["sources"], warnings };
 }

@@ -109,8 +109,8 @@ const entries = {
     kind: "size",
     min: 1 << 20,
     default: "64MiB",
-    help: "size of a journal file, a multiple of 1 MiB",
-    docs: "size of a journal file, a multiple of 1 MiB; at most 4 GiB for all files together",
+    help: "size of a journal file, a multiple of 1 MiB; the default grows with --streams-max",
+    docs: "size of a journal file, a multiple of 1 MiB; at most 4 GiB for all files together. The default is 2 KiB × `streams_max` if that is more",
   },
   scrubBytesPerS: {
     group: "node",

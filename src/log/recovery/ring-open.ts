@@ -9,6 +9,7 @@ import type { Disk, DiskFile, DiskReads } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
 import type { Random } from "../../host/random.ts";
 import { DataFolderError, DiskError } from "../../model/disk-errors.ts";
+import { defaultJournalFiles, fileBytesOnVolume } from "../../model/journal-size.ts";
 import { createFile, readAt, withFile } from "../disk/files.ts";
 import { isVolumeEntry } from "../disk/volume-entries.ts";
 import { checkNode, type FolderId, loadId, makeId, writeId } from "../format/folder-id.ts";
@@ -216,16 +217,15 @@ async function isUsedJournal(file: DiskFile): Promise<boolean> {
   }
 }
 
-/** Limits a new journal to 1/16 of the volume, but allows at least 4 MiB. An existing journal never shrinks. */
+/** Fits the journal to its volume. An existing journal grows to that size, and never shrinks. */
 async function fittedTo(
   { disk, path, settings: options = {} }: RingOptions,
   runs: readonly { slot: number; sizeBytes: number }[] = [],
 ): Promise<LogOptions> {
-  const files = options.journalFiles ?? 4;
+  const files = options.journalFiles ?? defaultJournalFiles;
   const unit = options.journalUnitBytes ?? mebibyte;
   const { totalBytes } = await disk.space(path);
-  const share = Math.floor(totalBytes / 16 / files / unit) * unit;
-  const wanted = Math.min(options.journalFileBytes ?? 64 * mebibyte, Math.max(share, unit));
+  const wanted = fileBytesOnVolume(options, totalBytes);
   const largest = Math.max(0, ...runs.map(({ sizeBytes }) => Math.ceil(sizeBytes / unit) * unit));
   const slots = Math.max(0, ...runs.map(({ slot }) => slot + 1));
   return { ...options, journalFileBytes: Math.max(wanted, largest), journalFiles: Math.max(files, slots) };

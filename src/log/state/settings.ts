@@ -3,6 +3,8 @@
  * @module
  */
 
+import { defaultJournalFileBytes, defaultJournalFiles, journalMaxBytes } from "../../model/journal-size.ts";
+
 /** Sizes in bytes, times in milliseconds. */
 export interface LogSettings {
   /** Maximum number of journal files. */
@@ -53,10 +55,14 @@ const mebibyte = 1 << 20;
  * @throws {RangeError} The journal has too few files, or files of an invalid size.
  */
 export function logSettings(options: LogOptions = {}): LogSettings {
-  const journalFileBytes = options.journalFileBytes ?? 64 * mebibyte;
-  const journalFiles = options.journalFiles ?? 4;
+  const journalFileBytes = options.journalFileBytes ?? defaultJournalFileBytes;
+  const journalFiles = options.journalFiles ?? defaultJournalFiles;
   const journalUnitBytes = options.journalUnitBytes ?? mebibyte;
-  if (journalFileBytes % journalUnitBytes !== 0 || journalFiles < 2 || journalFiles * journalFileBytes > 2 ** 32) {
+  if (
+    journalFileBytes % journalUnitBytes !== 0 ||
+    journalFiles < 2 ||
+    journalFiles * journalFileBytes > journalMaxBytes
+  ) {
     throw new RangeError("the journal needs at least 2 files, each a multiple of 1 MiB, and at most 4 GiB in total");
   }
   const frameMaxBytes = Math.min(4 * mebibyte, journalFileBytes / 4);

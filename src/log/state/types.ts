@@ -443,6 +443,8 @@ export interface DataFolder {
    * node must exit.
    */
   readonly failed: Promise<Error>;
+  /** Whether a group could not be created because the journal's snapshot is full, and still couldn't. */
+  readonly isSnapshotFull: boolean;
   /** Ids of all groups. */
   groups(): Iterable<number>;
   log(group: number): GroupLog | undefined;

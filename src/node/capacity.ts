@@ -1,0 +1,83 @@
+/**
+ * Checks that a node has the disk and the memory for a `streams_max` above the default. `tailrace doctor` runs these
+ * checks too.
+ *
+ * A journal that is too small stops the start: the node could not store streams that its cluster accepts. Memory and
+ * inodes only cause a warning, because the need is an estimate, and the node may hold far fewer streams than its limit.
+ * @module
+ */
+import { roundUp } from "../base/bytes.ts";
+import { formatBytes, formatCount } from "../base/units.ts";
+import type { DiskSpace } from "../host/disk.ts";
+import type { LogOptions } from "../log/state/settings.ts";
+import { fileBytesOnVolume, fileBytesPerStream, volumeBytesFor } from "../model/journal-size.ts";
+import { defaultLimits } from "../model/limits.ts";
+import { StartError } from "./start-checks.ts";
+
+export interface WantedCapacity {
+  readonly streamsMax: number;
+  readonly isInCluster: boolean;
+  /** With the default size of journal files filled in. */
+  readonly log: LogOptions;
+}
+
+export interface Lack {
+  readonly why: string;
+  readonly todo: string;
+}
+
+const mebibyte = 1 << 20;
+/** Memory for the runtime and for uncollected garbage. */
+export const runtimeMemoryBytes = 256 * mebibyte;
+const memoryPerStreamBytes = { standalone: 8 << 10, cluster: 12 << 10 };
+/** Two folders, a segment and its index. */
+const inodesPerStream = 4;
+
+/** @throws {StartError} The journal's snapshots could not hold `streamsMax` streams. */
+export function checkJournalFits({ streamsMax, log }: WantedCapacity, { totalBytes }: DiskSpace): void {
+  if (streamsMax <= defaultLimits.streamsMax) return;
+  const neededBytes = roundUp(streamsMax * fileBytesPerStream.least, mebibyte);
+  if (fileBytesOnVolume(log, totalBytes) >= neededBytes) return;
+  const size = `${neededBytes / mebibyte}MiB`;
+  const what = `${limitOf(streamsMax)} needs journal files of ${size}`;
+  const { journalFileBytes = 0 } = log;
+  if (journalFileBytes < neededBytes) {
+    throw new StartError(
+      `${what}, but they have ${journalFileBytes / mebibyte}MiB`,
+      `Remove --journal-file-bytes and --journal-files, set --journal-file-bytes ${size} or more, or lower --streams-max`,
+    );
+  }
+  throw new StartError(
+    `${what}, and so a volume of ${formatBytes(volumeBytesFor(log, neededBytes))}, but the volume of the data folder has ${formatBytes(totalBytes)}`,
+    "Use a larger volume, or lower --streams-max",
+  );
+}
+
+/** Memory for the streams beyond the default limit. `runtimeMemoryBytes` covers the others. */
+export function streamsMemoryBytes({ streamsMax, isInCluster }: Omit<WantedCapacity, "log">): number {
+  const { cluster, standalone } = memoryPerStreamBytes;
+  return Math.max(streamsMax - defaultLimits.streamsMax, 0) * (isInCluster ? cluster : standalone);
+}
+
+export function lackOfMemory(wanted: WantedCapacity, limitBytes: number): Lack | undefined {
+  const streamsBytes = streamsMemoryBytes(wanted);
+  const neededBytes = runtimeMemoryBytes + streamsBytes;
+  if (streamsBytes === 0 || limitBytes >= neededBytes) return undefined;
+  return {
+    why: `${limitOf(wanted.streamsMax)} needs about ${formatBytes(neededBytes)} of memory with idle streams, but the node has ${formatBytes(limitBytes)}`,
+    todo: "Give the node more memory, or lower --streams-max. Otherwise it may be killed as streams are created",
+  };
+}
+
+export function lackOfInodes({ streamsMax }: WantedCapacity, { totalInodes }: DiskSpace): Lack | undefined {
+  const needed = streamsMax * inodesPerStream;
+  if (streamsMax <= defaultLimits.streamsMax || totalInodes === undefined || totalInodes >= needed) return undefined;
+  return {
+    why: `${limitOf(streamsMax)} needs up to ${formatCount(needed)} inodes, but the volume of the data folder has ${formatCount(totalInodes)}`,
+    todo: "Use a volume with more inodes, or lower --streams-max. Without free inodes, appends are rejected",
+  };
+}
+
+function limitOf(streamsMax: number): string {
+  return `A streams_max of ${formatCount(streamsMax)}`;
+}

@@ -11,9 +11,10 @@ import { type BenchNode, startStandalone, startThree } from "./cluster/node.ts";
 import { type Appends, withAppends } from "./lifecycle/appends.ts";
 import { formatFailures, formatLateness, idleTtlS, runCycles } from "./lifecycle/cycles.ts";
 import { measureGrowth } from "./lifecycle/growth.ts";
+import { benchIdle } from "./lifecycle/idle.ts";
 import { machineFacts } from "./peers/machine.ts";
 
-/** `cycles` and `streams` each select a longer measurement, which replaces the usual ones. */
+/** `cycles`, `streams` and `idle` each select a longer measurement, which replaces the usual ones. */
 export interface LifecycleOptions {
   /** Length of each load. The number of first appends is proportional to it. */
   readonly seconds: number;
@@ -21,6 +22,12 @@ export interface LifecycleOptions {
   readonly cycles: number | undefined;
   /** Compare the cost of a creation among few streams with its cost among this many. */
   readonly streams: number | undefined;
+  /** Measure what this many idle streams cost. */
+  readonly idle: number | undefined;
+  /** With `idle`: the folder that keeps the filled data folders for later runs. */
+  readonly data: string | undefined;
+  /** With `idle`: the setups to run. Default: all. */
+  readonly servers: readonly string[] | undefined;
 }
 
 interface Setup {
@@ -55,7 +62,8 @@ const warmMs = 6_000;
 const fillsInFlight = 64;
 
 /** Prints a line for each figure. */
-export async function benchLifecycle(parent: string, { seconds, cycles, streams }: LifecycleOptions): Promise<void> {
+export async function benchLifecycle(parent: string, options: LifecycleOptions): Promise<void> {
+  const { seconds, cycles, streams, idle, data, servers } = options;
   const root = fs.mkdtempSync(path.join(parent, "tailrace-bench-"));
   // Each measurement gets new nodes, so that it doesn't pay for the streams of the one before.
   const on = async ({ name, start, goal }: Setup, measure: (run: Run) => Promise<void>) => {
@@ -69,6 +77,7 @@ export async function benchLifecycle(parent: string, { seconds, cycles, streams 
   };
   try {
     for (const [fact, value] of Object.entries(await machineFacts(root, 1))) say(fact, value.toLocaleString("en"));
+    if (idle !== undefined) return await benchIdle({ idle, seconds, servers, scratch: root, data: data ?? root, say });
     say("a cycle", `three appends and the expiry; the first creates (idle_ttl_s ${idleTtlS}), the third closes`);
     for (const setup of [standalone, three]) {
       if (streams !== undefined) await on(setup, (run) => creationCost(run, streams));
@@ -165,5 +174,5 @@ function cpuOf(nodes: readonly BenchNode[]): number {
 }
 
 function say(what: string, figures: string): void {
-  console.log(`lifecycle, ${what}:`.padEnd(58), figures);
+  console.log(`lifecycle, ${what}:`.padEnd(72), figures);
 }

@@ -7,7 +7,8 @@
  * - These groups, `client`, `released` and `tracing` accept `--rounds N` and `--seconds N`.
  * - `web` accepts `--loads append,readers,streams,memory` and `--servers rest,durable-streams,electric,ursula`.
  * - `released` accepts `--commit COMMIT` and `--loads appends,reads,cluster,start`.
- * - `lifecycle` accepts `--seconds N`, `--cycles N` and `--streams N`.
+ * - `lifecycle` accepts `--seconds N`, `--cycles N`, `--streams N` and `--idle N`. `--idle` accepts
+ *   `--servers standalone,three-nodes`, and `--data FOLDER`, which keeps the filled data folders for later runs.
  * - `push` accepts `--seconds N`, `--loads requests,batches,latency,delayed` and `--servers standalone,three-nodes`.
  * @module
  */
@@ -38,6 +39,8 @@ const { values, positionals } = parseArgs({
     seconds: { type: "string" },
     cycles: { type: "string" },
     streams: { type: "string" },
+    idle: { type: "string" },
+    data: { type: "string" },
     loads: { type: "string" },
     servers: { type: "string" },
     commit: { type: "string" },
@@ -58,6 +61,9 @@ const lifecycleOptions = {
   seconds: positive("seconds", values.seconds ?? "10"),
   cycles: values.cycles === undefined ? undefined : positive("cycles", values.cycles),
   streams: values.streams === undefined ? undefined : positive("streams", values.streams),
+  idle: values.idle === undefined ? undefined : Math.ceil(positive("idle", values.idle)),
+  data: values.data,
+  servers: peersOptions.servers,
 };
 
 const parts = new Map<string, (folder: string) => Promise<void> | void>([

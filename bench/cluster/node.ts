@@ -10,7 +10,9 @@ import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { getSecurely } from "../../test/support/certificates.ts";
 
 export const host = "127.0.0.1";
-const readyMaxMs = 60_000;
+/** Enough for 100,000 streams after a crash. */
+const readyMaxMs = 600_000;
+const logShownBytes = 8_000;
 const ticksPerS = Number(execFileSync("getconf", ["CLK_TCK"], { encoding: "utf8" }));
 const sources = fileURLToPath(new URL("../../", import.meta.url));
 
@@ -67,13 +69,16 @@ export class BenchNode {
   /** Resolves when the node is ready. */
   async ready(): Promise<void> {
     const beginMs = performance.now();
-    while (performance.now() - beginMs < readyMaxMs) {
+    while (this.isRunning && performance.now() - beginMs < readyMaxMs) {
       if (await this.#isReady()) return;
       await new Promise((resolve) => setTimeout(resolve, 50));
     }
-    throw new Error(
-      `${this.name} was not ready within ${readyMaxMs} ms: ${fs.readFileSync(`${this.data}.log`, "utf8")}`,
-    );
+    const what = this.isRunning ? `was not ready within ${readyMaxMs} ms` : "has exited";
+    throw new Error(`${this.name} ${what}: ${fs.readFileSync(`${this.data}.log`, "utf8").slice(-logShownBytes)}`);
+  }
+
+  get isRunning(): boolean {
+    return this.#child.exitCode === null && this.#child.signalCode === null;
   }
 
   async #isReady(): Promise<boolean> {
@@ -128,10 +133,15 @@ export function residentBytes(pid: number | undefined): number {
 
 /** Starts a standalone node, without a peer port. */
 export async function startStandalone(folder: string, args: readonly string[] = []): Promise<BenchNode> {
-  const [port = 0] = await freePorts(host, 1);
-  const node = new BenchNode("alone", { port, peerPort: 0, folder }, args);
+  const node = await spawnStandalone(folder, args);
   await node.ready();
   return node;
+}
+
+/** Like `startStandalone`, but doesn't wait for the node. */
+export async function spawnStandalone(folder: string, args: readonly string[]): Promise<BenchNode> {
+  const [port = 0] = await freePorts(host, 1);
+  return new BenchNode("alone", { port, peerPort: 0, folder }, args);
 }
 
 /**
@@ -140,8 +150,15 @@ export async function startStandalone(folder: string, args: readonly string[] = 
  * @param args More arguments of `serve`.
  */
 export async function startThree(folder: string, from?: string, args: readonly string[] = []): Promise<BenchNode[]> {
+  const nodes = await spawnThree(folder, args, from);
+  await Promise.all(nodes.map((node) => node.ready()));
+  return nodes;
+}
+
+/** Like `startThree`, but doesn't wait for the nodes. */
+export async function spawnThree(folder: string, args: readonly string[], from?: string): Promise<BenchNode[]> {
   const names = ["n1", "n2", "n3"];
-  const ports = await freePorts(host, 2 * names.length);
+  const ports = await keptPorts(folder, 2 * names.length);
   const places = names.map((name, i) => ({
     name,
     folder,
@@ -150,15 +167,22 @@ export async function startThree(folder: string, from?: string, args: readonly s
     ...(from && { sources: from }),
   }));
   const seeds = places.map(({ peerPort }) => `${host}:${peerPort}`).join(",");
-  const nodes = places.map(
+  return places.map(
     (place) =>
       new BenchNode(place.name, place, [
         ...["--peer-listen", `${host}:${place.peerPort}`, "--seeds", seeds, "--bootstrap-expect", `${names.length}`],
         ...args,
       ]),
   );
-  await Promise.all(nodes.map((node) => node.ready()));
-  return nodes;
+}
+
+/** Nodes that restart on a folder get their earlier ports, or they would first have to find each other again. */
+async function keptPorts(folder: string, count: number): Promise<number[]> {
+  const file = path.join(folder, "ports");
+  if (fs.existsSync(file)) return fs.readFileSync(file, "utf8").split(" ").map(Number);
+  const ports = await freePorts(host, count);
+  fs.writeFileSync(file, ports.join(" "));
+  return ports;
 }
 
 /** Adds an observer, which replicates all streams but doesn't vote. */

@@ -8,7 +8,7 @@ import { withClient } from "../../src/cli/common/connection.ts";
 import { AppendRequestSchema } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { framed } from "../cluster/grpc-method.ts";
 import type { BenchNode } from "../cluster/node.ts";
-import { http2Load } from "../peers/http2-load.ts";
+import { type Http2Load, http2Load } from "../peers/http2-load.ts";
 
 export interface Append {
   readonly stream: string;
@@ -29,7 +29,7 @@ const headers = { ":path": "/tailrace.v1.LogService/Append", "content-type": "ap
 
 /** Keeps a connection to each node open while `work` runs. */
 export async function withAppends<T>(nodes: readonly BenchNode[], work: (appends: Appends) => Promise<T>): Promise<T> {
-  const connections = await Promise.all(nodes.map(async ({ url }) => ({ url, load: await http2Load(url, headers) })));
+  const connections = await Promise.all(nodes.map(async ({ url }) => ({ url, load: await connectForAppends(url) })));
   let sent = 0;
   const send = async ({ stream, ttlS, offset = 0, close = false }: Append) => {
     const { url, load } = present(connections[sent++ % connections.length], "there is a node");
@@ -50,4 +50,9 @@ export async function withAppends<T>(nodes: readonly BenchNode[], work: (appends
   } finally {
     for (const { load } of connections) load.close();
   }
+}
+
+/** A connection whose calls take framed AppendRequests. */
+export function connectForAppends(url: string): Promise<Http2Load> {
+  return http2Load(url, headers);
 }

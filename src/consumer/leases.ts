@@ -32,7 +32,10 @@ export interface LeaseRequest {
   readonly delay?: DelayOptions;
 }
 
-/** Decides which of the available records a lease takes. */
+/**
+ * Decides which of the available records a lease takes. It must isolate the records that may have crashed a worker
+ * itself: a lease that preferred them would break the selection's order.
+ */
 export interface Selection {
   /** Gets the record as it is before its delivery. */
   fits(record: OpenRecord): boolean;
@@ -85,7 +88,8 @@ export function leaseRecords(stored: StoredConsumerGroup, facts: RecordFacts, re
     (firsts.get(record.key) ?? record) === record &&
     (record.deliveries > 0 || record.offset < queuedOffset(record.key));
   const candidates = inLeaseOrder(group.open.filter(isNext));
-  const suspect = candidates.find((record) => record.dueMs <= nowMs && nextStep(record, deliveriesMax) === "alone");
+  const isSuspect = (record: OpenRecord) => record.dueMs <= nowMs && nextStep(record, deliveriesMax) === "alone";
+  const suspect = selection === undefined ? candidates.find(isSuspect) : undefined;
   const hasRoomFor = (record: OpenRecord) =>
     suspect === undefined
       ? records.length < request.maxRecords && (records.length === 0 || bytes + record.bytes <= request.maxBytes)

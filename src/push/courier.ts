@@ -46,6 +46,7 @@ export class Courier {
   /** Why the last move to the dead-letter stream has failed. Undefined if it has succeeded. */
   moveFailure: string | undefined;
   readonly #context: SenderContext;
+  #resets = 0;
 
   constructor(context: SenderContext) {
     this.#context = context;
@@ -53,6 +54,7 @@ export class Courier {
 
   /** Forgets all failures that hold deliveries back. */
   reset(): void {
+    this.#resets++;
     this.outage = undefined;
     this.isGone = false;
     this.moveFailure = undefined;
@@ -73,12 +75,16 @@ export class Courier {
     const stream = { name: worker.name.stream, id: worker.name.streamId };
     const { headers, body } = pushRequest({ subscription, stream, records, secrets, nowMicros: nowMicros() });
     for (const { name, value } of endpoint.headers) headers[name.toLowerCase()] = value;
+    const resets = this.#resets;
     const outcome = await outbound.post({ url: endpoint.url, headers, body, deadlineMs });
 
     const verdict = verdictOf(outcome);
     this.counters.requests[verdict]++;
-    this.outage = outageAfter(this.outage, { outcome, isProbe }, clock.monotonicMs(), random());
-    this.isGone ||= verdict === "gone";
+    // After a reset, the URL may have changed, or the endpoint may have been repaired.
+    if (resets === this.#resets) {
+      this.outage = outageAfter(this.outage, { outcome, isProbe }, clock.monotonicMs(), random());
+      this.isGone ||= verdict === "gone";
+    }
     if (verdict === "delivered") {
       this.counters.delivered += records.length;
       this.lastSuccessMicros = nowMicros();

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { TailraceError } from "../model/errors.ts";
+import { withSecret } from "./changes.ts";
 import { subscriptionOpenMax } from "./dispatcher.ts";
 import { keysOf, type Reply, refused, World } from "./testdata/world.ts";
 
@@ -16,6 +17,30 @@ function heldReplies(world: World): (value: string, reply?: Reply) => Promise<vo
   return (value, reply = 200) => {
     assert.ok(waiting.has(value), `${value} is in flight`);
     waiting.get(value)?.(reply);
+    return world.pass(0);
+  };
+}
+
+/** Lets the leases of the requests in flight expire twice, because their senders are replaced. */
+async function loseTwoSenders(world: World): Promise<void> {
+  await world.takeOver();
+  await world.pass(35_000);
+  await world.takeOver();
+}
+
+/** Appends a record, and keeps the commit of its lease back until the returned function is called. */
+async function holdLease(world: World, value: string): Promise<() => Promise<void>> {
+  await world.change("s", { pauseReason: "asked" });
+  await world.append("orders/a", value);
+  const { confirm } = world.owners;
+  world.owners.confirm = async () => {
+    world.owners.confirm = confirm;
+    world.folder.hold = true;
+  };
+  await world.change("s", { pauseReason: "" });
+  assert.ok(world.folder.hold, "a round has begun");
+  return () => {
+    world.folder.release();
     return world.pass(0);
   };
 }
@@ -101,6 +126,36 @@ describe("a subscription", () => {
     await reply("3");
     assert.deepEqual(sent(world), ["a:1,a:2", "a:1,a:2", "3,4", "5"]);
     assert.equal(world.mostInFlight, 1);
+  });
+
+  test("with order by stream lets no record whose leases have expired overtake one that has failed", async () => {
+    const world = await World.start();
+    heldReplies(world);
+    await world.set("s", { ordersStream: true, batch: 3 });
+    await world.append("orders/a", "a:1", "a:2", "a:3");
+    await loseTwoSenders(world);
+    const replies = [500];
+    world.reply = () => replies.shift() ?? 200;
+    await world.pass(hourMs);
+    assert.deepEqual(sent(world), ["a:1,a:2,a:3", "a:1,a:2,a:3", "a:1", "a:1", "a:2", "a:3"]);
+  });
+
+  test("signs with the previous secret too, for a day after a rotation", async () => {
+    const world = await World.start();
+    await world.set("s");
+    const [known, { access, clusterId }] = [world.sender.find("s"), world.context];
+    assert.ok(known && access);
+    const freshSecret = new Uint8Array(32).fill(1);
+    const context = { keys: access.keys, clusterId, nowMicros: world.clock.nowMicros(), freshSecret };
+    await world.change("s", withSecret(known, freshSecret, context));
+    await world.pass(24 * hourMs - 1_000);
+    await world.append("orders/a", "1");
+    await world.pass(1_000);
+    await world.append("orders/a", "2");
+    assert.deepEqual(
+      world.requests.map(({ post }) => post.headers["webhook-signature"]?.split(" ").length),
+      [2, 1],
+    );
   });
 
   test("shows its lag while it is paused, and then catches up", async () => {
@@ -280,6 +335,32 @@ describe("an outage", () => {
     assert.deepEqual(world.delivered, ["1", "2"]);
   });
 
+  test("that one record causes doesn't stop the others, even if its leases have expired", async () => {
+    const world = await World.start();
+    heldReplies(world);
+    await world.set("s");
+    await world.append("orders/a", "bad");
+    await loseTwoSenders(world);
+    world.reply = ({ values }) => (values[0] === "bad" ? 503 : 200);
+    await world.pass(35_000);
+    await world.append("orders/a", "1", "2");
+    await world.pass(60_000);
+    assert.deepEqual(world.delivered, ["1", "2"]);
+  });
+
+  for (const status of [410, 503]) {
+    test(`of the previous URL, which answers ${status} late, doesn't stop the new one`, async () => {
+      const world = await World.start();
+      const reply = heldReplies(world);
+      await world.set("s");
+      await world.append("orders/a", "1");
+      await world.set("s", { url: "https://example.com/new" });
+      world.reply = () => 200;
+      await reply("1", status);
+      assert.deepEqual([world.delivered, world.status("s").state], [["1"], "ACTIVE"]);
+    });
+  }
+
   test("with 410 pauses the subscription, also for the next sender", async () => {
     const world = await World.start();
     world.reply = () => 410;
@@ -295,7 +376,44 @@ describe("an outage", () => {
 });
 
 describe("the sender", () => {
-  test("commits a lease before its request, which ends before the lease", async () => {
+  test("sends no request until its lease is committed", async () => {
+    const world = await World.start();
+    await world.set("s");
+    const commit = await holdLease(world, "1");
+    assert.deepEqual(sent(world), []);
+    await commit();
+    assert.deepEqual(sent(world), ["1"]);
+  });
+
+  test("sends nothing if the owner loses its permission while the lease is committed", async () => {
+    const world = await World.start();
+    await world.set("s");
+    const commit = await holdLease(world, "1");
+    world.denied.push("orders/*");
+    await commit();
+    assert.deepEqual([sent(world), world.status("s").lag], [[], 1]);
+  });
+
+  test("sends nothing if it is deposed while the lease is committed", async () => {
+    const world = await World.start();
+    let isLeader = true;
+    await world.takeOver({ maySend: () => isLeader });
+    await world.set("s");
+    const commit = await holdLease(world, "1");
+    isLeader = false;
+    await commit();
+    assert.deepEqual(sent(world), []);
+  });
+
+  test("sends nothing while the owner may not append to the dead-letter stream", async () => {
+    const world = await World.start();
+    await world.set("s", { deadLetterStream: "dead" });
+    world.denied.push("dead");
+    await world.append("orders/a", "1");
+    assert.deepEqual([sent(world), world.status("s").state], [[], "BLOCKED"]);
+  });
+
+  test("ends a request before its lease, for which the next sender waits", async () => {
     const world = await World.start();
     heldReplies(world);
     await world.set("s", { timeoutMs: 2_000 });
@@ -309,21 +427,20 @@ describe("the sender", () => {
     assert.ok((world.requests[1]?.atMs ?? 0) >= (first?.post.deadlineMs ?? Number.NaN) + 5_000);
   });
 
-  test("sends nothing under a lease that has run out while the process was paused", async () => {
-    const world = await World.start();
-    await world.set("s", { timeoutMs: 1_000 });
-    const stop = world.log.watch(() => {
-      // The first commit creates the group, and the second is the lease.
-      if (world.log.highWatermark < 3) return;
-      stop();
-      world.clock.take(5_500);
+  for (const pauseMs of [4_500, 5_500]) {
+    test(`ends its request within a lease after a pause of ${pauseMs} ms, and counts one delivery`, async () => {
+      const world = await World.start();
+      heldReplies(world);
+      await world.set("s", { timeoutMs: 1_000 });
+      const commit = await holdLease(world, "1");
+      world.clock.take(pauseMs);
+      await commit();
+      const [{ post } = assert.fail("no request")] = world.requests;
+      const leaseEndMs = (await world.groups())[0]?.open[0]?.dueMs ?? assert.fail("no lease");
+      assert.deepEqual([sent(world), post.headers["tailrace-deliveries"]], [["1"], "1"]);
+      assert.ok(post.deadlineMs <= leaseEndMs - 1_000, `request until ${post.deadlineMs}, lease until ${leaseEndMs}`);
     });
-    await world.append("orders/a", "1");
-    assert.deepEqual(
-      world.requests.map(({ post, atMs }) => [post.deadlineMs - atMs, post.headers["tailrace-deliveries"]]),
-      [[1_000, "1"]],
-    );
-  });
+  }
 
   test("serves a healthy subscription at once while forty others hang", async () => {
     const world = await World.start();
@@ -341,12 +458,12 @@ describe("the sender", () => {
     const world = await World.start();
     world.reply = () => 500;
     await world.set("s", { batch: 1_000 });
-    for (const name of range(14)) await world.append(`orders/${name}`, ...range(1_000));
+    for (const name of range(14)) await world.append(`orders/${name}`, ...range(900));
     const open = (await world.groups()).reduce((sum, group) => sum + group.open.length, 0);
     assert.ok(open > subscriptionOpenMax / 2 && open <= subscriptionOpenMax, `${open} records are open`);
     world.reply = () => 200;
     await world.change("s", {}, true);
-    assert.equal(world.delivered.length, 14_000);
+    assert.equal(world.delivered.length, 14 * 900);
   });
 
   test("keeps the position while the owner may not read, and continues when the policy changes", async () => {

@@ -47,6 +47,7 @@ export function keysOf(first: number, ...others: number[]): PushKeys {
 
 export class World {
   readonly clock: ManualClock;
+  readonly folder: MemoryFolder;
   readonly streams: LocalStreams;
   readonly log: LocalStream;
   readonly requests: Request[] = [];
@@ -73,16 +74,18 @@ export class World {
   readonly #watches = new Set<(end: StreamEnd) => void>();
   #ids = 0;
 
-  private constructor(clock: ManualClock, streams: LocalStreams, log: LocalStream) {
+  private constructor(clock: ManualClock, folder: MemoryFolder, streams: LocalStreams, log: LocalStream) {
     this.clock = clock;
+    this.folder = folder;
     this.streams = streams;
     this.log = log;
   }
 
   static async start(): Promise<World> {
     const clock = new ManualClock(10_000_000);
-    const streams = await streamsOf(new MemoryFolder(), { clock });
-    const world = new World(clock, streams, await streams.cursors());
+    const folder = new MemoryFolder();
+    const streams = await streamsOf(folder, { clock });
+    const world = new World(clock, folder, streams, await streams.cursors());
     await world.takeOver();
     return world;
   }
@@ -140,7 +143,8 @@ export class World {
       freshSecret: new Uint8Array(32),
     };
     const owner = { name: "cert:ana", roles: [], isAdministrator: false };
-    return this.#run(this.sender.change(name, (known) => withSettings(known, settings, owner, context).subscription));
+    const change = (known: Subscription | undefined) => withSettings(known, settings, owner, context).subscription;
+    return this.#run(this.sender.change(name, change, { retries: true }));
   }
 
   change(name: string, fields: Partial<Subscription> | undefined, retries = false): Promise<void> {

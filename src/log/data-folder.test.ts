@@ -808,3 +808,24 @@ describe("the commit index", () => {
     assert.equal(await afterCrash(data), 4);
   });
 });
+
+test("logs beyond the limit of active logs keep their batches, their segment limits and their share of the metrics", async () => {
+  const folder = await open(newPath(), { activeLogsMax: 2 });
+  const empty = new Uint8Array(0);
+  const logs: GroupLog[] = [];
+  for (let group = 1; group <= 10; group++) {
+    const { log } = folder.create({ group, checkpointState: empty, startOffset: 0, appendTimeMicros: 1, note: empty });
+    endSegments(log, { maxBytes: 600, maxAgeMicros: 1e16 }, () => empty);
+    await append(log, 1);
+    logs.push(log);
+  }
+  for (let round = 0; round < 3; round++) for (const log of logs) await append(log, 1);
+  await folder.remove(1);
+  const kept = logs.slice(1);
+  assert.equal(
+    folder.metrics.unflushedBytes,
+    kept.reduce((sum, log) => sum + log.storedBytes, 0),
+  );
+  for (const log of kept) assert.deepEqual([(await all(log)).length, log.segmentSizes().length], [6, 2]);
+  await folder.close();
+});

@@ -17,6 +17,7 @@ import type { Random } from "../host/random.ts";
 import { BatchKind } from "../model/batch.ts";
 import { DataFolderError, DiskError, NoSpaceError } from "../model/disk-errors.ts";
 import { limitExceeded, TailraceError } from "../model/errors.ts";
+import { ActiveLogs } from "./active-logs.ts";
 import { FileHandles } from "./disk/file-handles.ts";
 import { FreeSpaceWatch } from "./disk/free-space-watch.ts";
 import { checkpointPayload } from "./format/batch-writer.ts";
@@ -160,9 +161,10 @@ class OpenFolder implements RepairableFolder, JournalHost {
       ring.ring,
     );
     this.#freeSpace = new FreeSpaceWatch(disk, clock, path, settings.freeSpaceReserve, failed);
+    const activeLogs = new ActiveLogs(settings.activeLogsMax);
     // The unflushed bytes are summed only at each check, because there may be thousands of logs.
     this.#freeSpace.onCheck = () => {
-      this.#unflushedAtCheck = { bytes: this.#sumUnflushedBytes(), appendedBytes: counters.appendedBytes };
+      this.#unflushedAtCheck = { bytes: activeLogs.unflushedBytes, appendedBytes: counters.appendedBytes };
     };
     this.#context = {
       disk,
@@ -171,6 +173,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
       settings,
       counters,
       failed,
+      activeLogs,
       handles: new FileHandles(disk, settings.segmentHandles),
       indexes: new IndexMemory(settings.indexMemoryBytes),
       // rule flushes-at-once: at most two flushes sync concurrently, however many are waiting
@@ -238,16 +241,16 @@ class OpenFolder implements RepairableFolder, JournalHost {
   }
 
   get metrics(): LogMetrics {
-    const { counters } = this.#context;
+    const { counters, activeLogs } = this.#context;
     return {
       ...counters,
-      unflushedBytes: this.#sumUnflushedBytes(),
+      unflushedBytes: activeLogs.unflushedBytes,
       frames: this.#journal.frames,
       frameBytes: this.#journal.frameBytes,
       ringBytesUsed: this.#journal.usedBytes,
       ringBytesMax: this.#journal.maxBytes,
       ringWaits: this.#journal.timesWaited,
-      corruptLogs: this.#countCorruptLogs(),
+      corruptLogs: activeLogs.corruptCount,
       isFull: this.noSpace !== undefined,
       ...this.#freeSpace.usage(this.#unflushedBytes()),
     };
@@ -475,18 +478,6 @@ class OpenFolder implements RepairableFolder, JournalHost {
     return queuedBytes + this.#unflushedAtCheck.bytes + appendedBytes - this.#unflushedAtCheck.appendedBytes;
   }
 
-  #sumUnflushedBytes(): number {
-    let bytes = 0;
-    for (const log of this.#logs.values()) bytes += log.state.unflushed.bytes;
-    return bytes;
-  }
-
-  #countCorruptLogs(): number {
-    let count = 0;
-    for (const log of this.#logs.values()) if (log.corruption !== undefined) count++;
-    return count;
-  }
-
   #failPermanently(error: Error): void {
     if (this.#failure) return;
     this.#failure = error;
@@ -519,7 +510,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
   /** Writes the index that lets the next startup skip the replay, unless a log is corrupt. */
   async #writeIndex(stopped: StoppedJournal | undefined): Promise<void> {
     // rule no-index-with-corruption: the corruption may be in the journal, where only a replay finds all of it
-    if (!stopped || this.#countCorruptLogs() > 0) return;
+    if (!stopped || this.#context.activeLogs.corruptCount > 0) return;
     const logs = [...this.#logs.values()].map(({ state }) => state);
     await writeJournalIndex(this.#ring.place, stopped, logs);
   }

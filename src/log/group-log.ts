@@ -38,6 +38,7 @@ import type { LogContext } from "./write/context.ts";
 import { saveHardState } from "./write/hard-state.ts";
 import { installLog, truncateCorrupt, truncatePrefix, truncateSuffix } from "./write/log-changes.ts";
 import type { PendingAppend } from "./write/queued-appends.ts";
+import { Rolling } from "./write/rolling.ts";
 import { repairLog } from "./write/segment-repair.ts";
 import { WriteQueue } from "./write/write-queue.ts";
 
@@ -56,6 +57,10 @@ export class JournaledLog implements GroupLog {
   readonly #context: LogContext;
   readonly #commit: CommitIndex;
   #activeParts: ActiveParts | undefined;
+  /** Created with the first write queue, and kept: it knows the limits and the age of the segment. */
+  #knownRolling: Rolling | undefined;
+  /** Number of running calls of `flushAll`. */
+  #flushers = 0;
   /** Corruption found by a read. Unlike corruption found by recovery, it can be repaired while the node runs. */
   #corruptionFromRead: string | undefined;
   /** Index of the batch at which a check found the digest chain broken. Its checksums may be right. */
@@ -77,6 +82,8 @@ export class JournaledLog implements GroupLog {
     this.segments = segments;
     this.#context = context;
     this.#commit = new CommitIndex(state, this);
+    context.activeLogs.add(this);
+    if (state.corruption !== undefined) this.#activeParts = this.#createParts();
   }
 
   /** Created on first use: a node opens thousands of logs at startup, and most of them stay idle. */
@@ -85,10 +92,26 @@ export class JournaledLog implements GroupLog {
     return this.#activeParts;
   }
 
+  get #rolling(): Rolling {
+    this.#knownRolling ??= new Rolling(this.state, this.segments, this.#context.clock);
+    return this.#knownRolling;
+  }
+
+  /** See `ActiveLogs`. */
+  release(): boolean {
+    const parts = this.#activeParts;
+    if (parts === undefined || parts.changeLock.isInUse || this.#flushers > 0 || this.corruption !== undefined)
+      return false;
+    if (!parts.queue.retire()) return false;
+    this.#activeParts = undefined;
+    return true;
+  }
+
   #createParts(): ActiveParts {
     const { state, segments } = this;
     const context = this.#context;
-    const queue = new WriteQueue(state, segments, context, this);
+    context.activeLogs.activated(this);
+    const queue = new WriteQueue(state, segments, context, this.#rolling, this);
     const changeLock = new ChangeLock(queue, context, this);
     const reader = new LogReader(state, segments, context, queue);
     const terms = new TermStarts(state, segments, reader, queue);
@@ -114,7 +137,7 @@ export class JournaledLog implements GroupLog {
   }
 
   get end(): LogPosition {
-    return this.#active.queue.end;
+    return this.#activeParts?.queue.end ?? this.state.assigned;
   }
 
   get appliedEnd(): number {
@@ -163,7 +186,7 @@ export class JournaledLog implements GroupLog {
   }
 
   setSegmentLimits(limits: SegmentLimits | undefined): void {
-    this.#active.queue.rolling.limits = limits;
+    this.#rolling.limits = limits;
   }
 
   append(proposal: Proposal): Promise<AppendedBatch> {
@@ -187,7 +210,7 @@ export class JournaledLog implements GroupLog {
   }
 
   async save(hardState: HardState): Promise<void> {
-    const rejection = this.#active.queue.closedBy ?? this.#context.rejection(1);
+    const rejection = this.#activeParts?.queue.closedBy ?? this.#context.rejection(1);
     if (rejection) throw rejection;
     this.#saving = saveHardState(this.state, this.#context, hardState);
     await this.#saving;
@@ -249,7 +272,7 @@ export class JournaledLog implements GroupLog {
 
   async lastCheckpoint(): Promise<StoredBatch> {
     const checkpoint = await this.#read(({ reader }) => reader.lastCheckpoint());
-    this.#active.queue.rolling.read(checkpoint);
+    this.#rolling.read(checkpoint);
     return checkpoint;
   }
 
@@ -451,6 +474,7 @@ export class JournaledLog implements GroupLog {
 
   /** Called when the journal has recorded that the log was deleted or replaced, or when its creation has failed. */
   removed(): void {
+    this.#context.activeLogs.remove(this);
     this.state.unflushed = new UnflushedBatches(this.state.durable.index);
     this.segments.leave();
     this.#endRemoval?.();
@@ -458,7 +482,7 @@ export class JournaledLog implements GroupLog {
 
   /** Whether batches are being written to a segment. */
   get isFlushing(): boolean {
-    return this.#active.queue.flusher.isBusy;
+    return this.#activeParts?.queue.flusher.isBusy ?? false;
   }
 
   /**
@@ -468,7 +492,12 @@ export class JournaledLog implements GroupLog {
   async flushAll(): Promise<void> {
     await this.#removal;
     const { queue } = this.#active;
-    await queue.flusher.flushAll(() => queue.closedBy === undefined);
+    this.#flushers += 1;
+    try {
+      await queue.flusher.flushAll(() => queue.closedBy === undefined);
+    } finally {
+      this.#flushers -= 1;
+    }
   }
 
   /**

@@ -5,6 +5,8 @@
  *   the space left in the journal, so that appends hardly slow down.
  * - Logs with few unflushed bytes are relocated: all their unflushed batches are copied to the newest file. Copying
  *   only some would leave a gap, and recovery would drop the batches after the gap.
+ * - Relocating a log costs far less than its first flush, which creates folders and a file. So small logs may take a
+ *   quarter of the journal. They are relocated in slices, which share their frames with appends.
  * @module
  */
 
@@ -17,23 +19,36 @@ import type { LogContext } from "./write/context.ts";
 /** The reclamation of one file. */
 interface FileReclamation {
   readonly slot: number;
-  /** Logs to flush, largest first. */
+  /** Logs to flush. The largest is the last, and is flushed first. */
   readonly toFlush: JournaledLog[];
-  readonly relocation: Relocation;
-  /** Bytes to flush in total. */
+  readonly toRelocate: JournaledLog[];
+  /** Bytes to flush in total, including those of small logs that are flushed only while there is time. */
   readonly allBytes: number;
   /** Bytes whose flush has not begun. */
   leftBytes: number;
+  /** Bytes of small logs that may still be flushed instead of relocated. */
+  optionalBytes: number;
   running: number;
   isRelocating: boolean;
   /** Space left in the journal when the reclamation began. */
   readonly freeBytes: number;
+  /** The part of that space by which flushes are paced. The rest is for relocations, and for appends during them. */
+  readonly pacedBytes: number;
 }
 
 const flushesAtOnce = 2;
 /** All flushes must have begun by the time this fraction of the journal's remaining space is used. */
 const doneBy = 0.7;
 const retryMs = 1000;
+/** Bytes that are relocated with one frame, unless appends fill the journal faster. Copying them takes about 10 ms. */
+const sliceBytes = 256 << 10;
+/**
+ * If small logs take more than an eighth of a file, up to this share of the file is flushed while there is time.
+ * Otherwise a busy node would copy all its idle logs for ever.
+ */
+const flushedShare = 1 / 128;
+/** Number of flushes that are requested together while appends wait. Each takes memory until it has ended. */
+const urgentFlushesMax = 256;
 
 /** Reclaims the files of one journal, one at a time. */
 export class JournalReclamation {
@@ -73,7 +88,11 @@ export class JournalReclamation {
   async reclaimNow(slot: number): Promise<void> {
     await this.#relocateCorrupt(slot);
     for (let pinned = this.#pinning(slot); pinned.length > 0; pinned = this.#pinning(slot)) {
-      const outcomes = await Promise.allSettled(pinned.map((log) => log.flushAll()));
+      const outcomes: PromiseSettledResult<void>[] = [];
+      for (let at = 0; at < pinned.length; at += urgentFlushesMax) {
+        const some = pinned.slice(at, at + urgentFlushesMax);
+        outcomes.push(...(await Promise.allSettled(some.map((log) => log.flushAll()))));
+      }
       // Throws only after all flushes have ended, because they read from the journal.
       for (const outcome of outcomes) if (outcome.status === "rejected") throw outcome.reason;
     }
@@ -104,35 +123,60 @@ export class JournalReclamation {
 
   #begin(slot: number): FileReclamation {
     const { journal, settings } = this.#context;
+    const { toFlush, toRelocate, corrupt, smallBytesElsewhere } = this.#divide(slot);
     // rule flush-largest-logs-first: each flush costs a sync, and the largest logs free the most space per sync
-    const all = this.#pinning(slot).sort((a, b) => b.state.unflushed.bytes - a.state.unflushed.bytes);
-    const small: JournaledLog[] = [];
-    const pinning = all.filter(({ state }) => state.corruption === undefined);
-    const corrupt = all.filter(({ state }) => state.corruption !== undefined);
-    let smallBytes = 0;
-    for (let last = pinning.at(-1); last; last = pinning.at(-1)) {
-      const { bytes } = last.state.unflushed;
-      // rule relocate-small-logs: relocating a log saves a sync, but relocating too much would refill the journal
-      if (bytes >= settings.relocateMaxBytes || smallBytes + bytes > settings.journalFileBytes / 8) break;
-      small.push(last);
-      smallBytes += bytes;
-      pinning.pop();
-    }
-    const allBytes = pinning.reduce((sum, log) => sum + log.state.unflushed.bytes, 0);
+    toFlush.sort((a, b) => a.state.unflushed.bytes - b.state.unflushed.bytes);
+    const smallBytes = unflushedBytesOf(toRelocate);
+    const optionalBytes = smallBytes > settings.journalFileBytes / 8 ? settings.journalFileBytes * flushedShare : 0;
+    const allBytes = unflushedBytesOf(toFlush) + optionalBytes;
+    const { freeBytes } = journal;
     const reclamation = {
       slot,
-      toFlush: pinning,
-      relocation: new Relocation(small, slot, this.#context, { urgent: false }),
+      toFlush,
+      toRelocate,
       allBytes,
       leftBytes: allBytes,
       running: 0,
+      optionalBytes,
       isRelocating: false,
-      freeBytes: Math.max(journal.freeBytes, 1),
+      freeBytes,
+      pacedBytes: Math.max(freeBytes - 2 * smallBytes - smallBytesElsewhere, 1),
     };
     // Corrupt logs are relocated first, while the journal still has enough space.
     if (corrupt.length > 0)
       this.#runStep(reclamation, new Relocation(corrupt, slot, this.#context, { urgent: false }).run());
     return reclamation;
+  }
+
+  /** Decides which of the logs with unflushed batches in a file are flushed, and which are relocated. */
+  #divide(slot: number) {
+    const { journal, settings } = this.#context;
+    const toFlush: JournaledLog[] = [];
+    const small: JournaledLog[] = [];
+    const corrupt: JournaledLog[] = [];
+    let smallBytesElsewhere = 0;
+    for (const log of this.#logs.values()) {
+      const { unflushed, corruption } = log.state;
+      const isSmall = unflushed.bytes < settings.relocateMaxBytes;
+      if (!isPinning(log, slot, journal)) smallBytesElsewhere += isSmall ? unflushed.bytes : 0;
+      else if (corruption !== undefined) corrupt.push(log);
+      else (isSmall ? small : toFlush).push(log);
+    }
+    const share = (settings.journalFiles * settings.journalFileBytes) / 4 - smallBytesElsewhere;
+    let leftBytes = Math.max(Math.min(share, this.#relocatableBytes), settings.journalFileBytes / 8);
+    const toRelocate: JournaledLog[] = [];
+    for (const log of small) {
+      leftBytes -= log.state.unflushed.bytes;
+      // rule relocate-small-logs: relocating a log saves a sync, but relocating too much would refill the journal
+      (leftBytes >= 0 ? toRelocate : toFlush).push(log);
+    }
+    return { toFlush, toRelocate, corrupt, smallBytesElsewhere };
+  }
+
+  /** Space left in the journal, less the snapshot that begins the next file. */
+  get #relocatableBytes(): number {
+    const { journal, settings } = this.#context;
+    return journal.freeBytes - settings.journalFileBytes / 4;
   }
 
   /** Runs one step of a reclamation, then continues with the next step. */
@@ -146,17 +190,43 @@ export class JournalReclamation {
 
   #continue(reclamation: FileReclamation): void {
     const { journal } = this.#context;
-    const usedFraction = 1 - journal.freeBytes / reclamation.freeBytes;
+    const usedFraction = (reclamation.freeBytes - journal.freeBytes) / reclamation.pacedBytes;
     const dueBytes = reclamation.allBytes * Math.min(usedFraction / doneBy, 1);
     while (reclamation.running < flushesAtOnce && reclamation.allBytes - reclamation.leftBytes <= dueBytes) {
-      const log = reclamation.toFlush.shift();
+      const log = reclamation.toFlush.pop() ?? takeOptional(reclamation);
       if (!log) break;
       reclamation.leftBytes -= Math.min(log.state.unflushed.bytes, reclamation.leftBytes);
       this.#runStep(reclamation, log.flushAll());
     }
-    if (reclamation.toFlush.length === 0 && reclamation.running === 0 && !reclamation.isRelocating) {
+    const isIdle = reclamation.toFlush.length === 0 && reclamation.optionalBytes <= 0 && reclamation.running === 0;
+    if (reclamation.isRelocating) {
+      if (isIdle) this.#end(reclamation);
+    } else if (isIdle || usedFraction >= 1) {
+      // If flushes are late, the relocation can't wait for them: in a full journal, small logs would be flushed too.
       reclamation.isRelocating = true;
-      this.#track(reclamation.relocation.run(), () => this.#end(reclamation));
+      reclamation.optionalBytes = 0;
+      this.#runStep(reclamation, this.#relocate(reclamation));
+    }
+  }
+
+  async #relocate({ slot, toRelocate }: FileReclamation): Promise<void> {
+    const { journal, settings } = this.#context;
+    let maxBytes = sliceBytes;
+    let leftBytes = unflushedBytesOf(toRelocate);
+    for (let at = 0; at < toRelocate.length && !this.#stopped && journal.oldestSlot === slot; ) {
+      const slice: JournaledLog[] = [];
+      let bytes = 0;
+      for (let log = toRelocate[at]; log && bytes < maxBytes; log = toRelocate[++at]) {
+        slice.push(log);
+        bytes += log.state.unflushed.bytes;
+      }
+      const before = journal.frameBytes;
+      await new Relocation(slice, slot, this.#context, { urgent: false }).run();
+      leftBytes -= bytes;
+      // Aim to finish when appends have used half of the space that the relocation doesn't need.
+      const spareBytes = Math.max((this.#relocatableBytes - leftBytes) / 2, 1);
+      const appendedBytes = journal.frameBytes - before - bytes;
+      maxBytes = Math.max(Math.min((appendedBytes / spareBytes) * leftBytes, settings.frameMaxBytes), sliceBytes);
     }
   }
 
@@ -181,6 +251,19 @@ export class JournalReclamation {
 
   /** Logs with unflushed batches in a file. */
   #pinning(slot: number): JournaledLog[] {
-    return [...this.#logs.values()].filter((log) => isPinning(log, slot, this.#context.journal));
+    const pinning: JournaledLog[] = [];
+    for (const log of this.#logs.values()) if (isPinning(log, slot, this.#context.journal)) pinning.push(log);
+    return pinning;
   }
+}
+
+function takeOptional(reclamation: FileReclamation): JournaledLog | undefined {
+  const log = reclamation.optionalBytes > 0 ? reclamation.toRelocate.pop() : undefined;
+  if (log) reclamation.optionalBytes -= log.state.unflushed.bytes;
+  else if (reclamation.toRelocate.length === 0) reclamation.optionalBytes = 0;
+  return log;
+}
+
+function unflushedBytesOf(logs: readonly JournaledLog[]): number {
+  return logs.reduce((sum, log) => sum + log.state.unflushed.bytes, 0);
 }

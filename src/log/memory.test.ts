@@ -32,6 +32,7 @@ function open(name: string): Promise<DataFolder> {
       journalFileBytes: 16 * mebibyte,
       journalFiles: 2,
       arenaBytes: mebibyte,
+      activeLogsMax: 100,
       unflushedMaxBytes: 64 * mebibyte,
     },
   });
@@ -45,9 +46,9 @@ async function makeGroups(folder: DataFolder, from: number, count: number): Prom
       appendTimeMicros: 1,
       note: new Uint8Array(40),
     };
-    return folder.create({ group: from + i, ...batch0 }).made;
+    return () => folder.create({ group: from + i, ...batch0 }).made;
   });
-  await Promise.all(made);
+  for (let at = 0; at < count; at += 50) await Promise.all(made.slice(at, at + 50).map((make) => make()));
 }
 
 /** Keeps all folders alive, so that none is collected while another is measured. */

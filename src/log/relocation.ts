@@ -54,15 +54,20 @@ export class Relocation implements Contributor {
    * @throws {NoSpaceError}
    */
   async run(): Promise<void> {
-    for (const log of this.#logs) await this.#readUnflushed(log);
     if (this.#logs.length === 0) return;
+    await this.#readUnflushed();
     const settled = new Promise<void>((resolve, reject) => {
       this.#settle = { resolve, reject };
       if (this.urgent) this.#context.journal.submit(this);
       else this.#context.journal.submitFirst(this);
     });
     // If the journal has failed, `settled` stays pending. So also wait for `idle()`, which throws the failure.
-    await Promise.race([settled, this.#context.journal.idle().then(() => settled)]);
+    try {
+      await Promise.race([settled, this.#context.journal.idle().then(() => settled)]);
+    } finally {
+      // A busy journal is never idle, and keeps this object alive.
+      this.#read.clear();
+    }
   }
 
   contribute(frame: FrameBuilder): boolean {
@@ -97,19 +102,28 @@ export class Relocation implements Contributor {
     this.#settle?.reject(error);
   }
 
-  async #readUnflushed(log: JournaledLog): Promise<void> {
-    const { unflushed } = log.state;
-    const { startIndex } = unflushed;
-    const entries = Array.from({ length: unflushed.count }, (_, i) => unflushed.entry(startIndex + i));
-    const bytes = new Uint8Array(unflushed.bytes);
-    await readRing(this.#context.journal, entries, bytes);
-    let end = 0;
-    const batches = new Map<number, Uint8Array>();
-    for (const entry of entries) {
-      batches.set(entry.ringPosition, bytes.subarray(end, end + entry.bytes));
-      end += entry.bytes;
+  /** Reads in the order of the journal, so that neighbouring batches of different logs share a read. */
+  async #readUnflushed(): Promise<void> {
+    const entries: { ringPosition: number; bytes: number; read: Map<number, Uint8Array> }[] = [];
+    let allBytes = 0;
+    for (const log of this.#logs) {
+      const { unflushed } = log.state;
+      const read = new Map<number, Uint8Array>();
+      this.#read.set(log, read);
+      allBytes += unflushed.bytes;
+      for (let index = unflushed.startIndex; index < unflushed.endIndex; index++) {
+        const { ringPosition, bytes } = unflushed.entry(index);
+        entries.push({ ringPosition, bytes, read });
+      }
     }
-    this.#read.set(log, batches);
+    entries.sort((a, b) => a.ringPosition - b.ringPosition);
+    const all = new Uint8Array(allBytes);
+    await readRing(this.#context.journal, entries, all);
+    let end = 0;
+    for (const { ringPosition, bytes, read } of entries) {
+      read.set(ringPosition, all.subarray(end, end + bytes));
+      end += bytes;
+    }
   }
 
   /**
@@ -142,7 +156,8 @@ export class Relocation implements Contributor {
     const { group, logNumber, unflushed, corruption } = log.state;
     // rule relocate-tail-after-position: recovery needs the flushed position first, because the copies begin there
     if (!this.#context.flushedPositions.writeOne(group, frame)) return false;
-    const begun = this.#copies.find((copy) => copy.log === log);
+    const last = this.#copies.at(-1);
+    const begun = last?.log === log ? last : undefined;
     if (!begun && corruption === undefined && !frame.fits(...batches.map(({ length }) => length))) return false;
     const copy = begun ?? { log, startIndex: unflushed.startIndex, ringPositions: [], isComplete: false };
     if (!begun) this.#copies.push(copy);

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { none } from "../base/lists.ts";
 import { sleepAtMost } from "../base/sleep.ts";
 import { Waker } from "../base/waker.ts";
 import type { Clock } from "../host/clock.ts";
@@ -81,12 +82,23 @@ export class Scrubber {
   }
 
   /** All segments, beginning at `startAt`: a node that restarts often must not check the same ones each time. */
-  #segments(): { log: GroupLog; firstIndex: number }[] {
+  *#segments(): Generator<{ log: GroupLog; firstIndex: number }> {
     const { folder, startAt } = this.#options;
-    const logs = [...folder.groups()].flatMap((group) => folder.log(group) ?? []);
-    const all = logs.flatMap((log) => log.segmentSizes().map(({ firstIndex }) => ({ log, firstIndex })));
-    const first = Math.floor(startAt * all.length);
-    return [...all.slice(first), ...all.slice(0, first)];
+    // Only numbers are kept, because a pass over many small streams takes minutes.
+    const groups: number[] = [];
+    const firstIndexes: number[] = [];
+    for (const group of folder.groups()) {
+      for (const { firstIndex } of folder.log(group)?.segmentSizes() ?? none) {
+        groups.push(group);
+        firstIndexes.push(firstIndex);
+      }
+    }
+    const first = Math.floor(startAt * groups.length);
+    for (let i = 0; i < groups.length; i++) {
+      const at = (first + i) % groups.length;
+      const log = folder.log(groups[at] ?? -1);
+      if (log) yield { log, firstIndex: firstIndexes[at] ?? 0 };
+    }
   }
 
   async #checkSegment(log: GroupLog, firstIndex: number): Promise<void> {

@@ -107,6 +107,6 @@ export function logFault(error: Error, logger: Logger): string {
 
 /** @param streams Undefined until the catalogue is open. */
 function describeStream(streams: LocalStreams | undefined, id: number): string {
-  const name = [...(streams?.stored() ?? [])].find((stored) => stored.id === id)?.creation.name;
+  const name = streams?.byId(id)?.name;
   return name === undefined ? `The stream with id ${id}` : `Stream ${JSON.stringify(name)} (id ${id})`;
 }

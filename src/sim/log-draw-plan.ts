@@ -46,6 +46,7 @@ function drawnPlan(random: SimRandom, given?: FaultKind): LogPlan {
       unflushedMaxBytes: random.pick([2 * kibibyte, 20 * kibibyte, 2 * mebibyte]),
       arenaBytes: random.pick([0, 3 * journalFileBytes]),
       flushedPositionDelayMs: random.pick([1, 20, 100]),
+      activeLogsMax: journalFiles % 2,
       segmentHandles: random.pick([1, 3, 100]),
       indexMemoryBytes: random.pick([0, 500, mebibyte]),
       appendQueueMaxBytes: random.pick([journalFileBytes / 2, 6 * journalFileBytes, 64 * mebibyte, 64 * mebibyte]),

@@ -40,7 +40,8 @@ export class ClockWatch {
   #check(): void {
     const { clock, streams, warn } = this.#options;
     const nowMicros = clock.nowMicros();
-    const ahead = [...streams()].filter(({ micros }) => micros > nowMicros + clockToleranceMicros);
+    const ahead: LastTime[] = [];
+    for (const stream of streams()) if (stream.micros > nowMicros + clockToleranceMicros) ahead.push(stream);
     const found = ahead.filter(({ name }) => !this.#ahead.has(name));
     this.#ahead = new Set(ahead.map(({ name }) => name));
     if (found.length > 0) warn(warningOf(found, nowMicros));

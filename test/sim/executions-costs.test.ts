@@ -74,6 +74,24 @@ describe("journal reclamation", () => {
   );
 
   execution(
+    "small logs that fill most of a file are relocated in several frames, and only a few are flushed",
+    async (machine) => {
+      const { folder, disk } = await machine.open();
+      const groups = Array.from({ length: 250 }, (_, i) => i + 1);
+      await Promise.all(groups.map((group) => append(machine.logOf(folder, group), "only", 3000)));
+      const callsBefore = disk.calls.length;
+      const usedAgain = (call: DiskCall) => calls("write", journal(0))(call) && call.at === 0;
+      const busy = machine.logOf(folder, 1000);
+      while (!disk.calls.slice(callsBefore).some(usedAgain)) await append(busy, "busy", 30_000);
+      const flushed = new Set(disk.calls.filter(calls("write", ofSegments)).map(groupOf));
+      assert.ok(flushed.size > 1 && flushed.size < 20, `${flushed.size} logs were flushed`);
+      assert.equal(folder.metrics.ringWaits, 0);
+      for (const group of groups) assert.deepEqual(await labels(machine.logOf(folder, group)), ["only"]);
+    },
+    { settings: { journalFileBytes: mebibyte, journalFiles: 4 } },
+  );
+
+  execution(
     "at most two flushes sync at once, however many are waiting",
     async (machine) => {
       const opened = await machine.open();

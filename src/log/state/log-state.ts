@@ -100,7 +100,8 @@ export function groupStateOf(log: LogState): GroupState {
 
 /** The flushed position for the journal, with the newest commit index. */
 export function flushedPositionOf(log: LogState): SegmentPosition {
-  return { ...log.flushed, commitIndex: log.committed };
+  const { end, segment, position } = log.flushed;
+  return { end, segment, position, commitIndex: log.committed };
 }
 
 /** Whether the log's folder and first segment exist on disk. */

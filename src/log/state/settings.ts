@@ -35,6 +35,8 @@ export interface LogSettings {
   readonly syncedFrameDelayMs: number;
   /** Maximum number of open segment and index files. */
   readonly segmentHandles: number;
+  /** Number of logs that keep their write queue and reader while they are idle. */
+  readonly activeLogsMax: number;
   /** Memory for the indexes of segments. */
   readonly indexMemoryBytes: number;
   /** Maximum bytes of queued appends: the limit `append_queue_max_bytes`. */
@@ -80,6 +82,7 @@ export function logSettings(options: LogOptions = {}): LogSettings {
     flushedPositionDelayMs: options.flushedPositionDelayMs ?? 100,
     syncedFrameDelayMs: options.syncedFrameDelayMs ?? 1000,
     segmentHandles: options.segmentHandles ?? 1024,
+    activeLogsMax: options.activeLogsMax ?? 10_240,
     indexMemoryBytes: options.indexMemoryBytes ?? 64 * mebibyte,
     appendQueueMaxBytes: options.appendQueueMaxBytes ?? 256 * mebibyte,
     freeSpaceReserve: options.freeSpaceReserve ?? 0.01,

@@ -218,7 +218,9 @@ export class UnflushedBatches {
   }
 
   #at(index: number): number {
-    assert(index >= this.#startIndex && index < this.endIndex, `batch ${index} is not among the unflushed ones`);
+    // The message is built only on failure, because reclamation calls this for every log.
+    if (!(index >= this.#startIndex && index < this.endIndex))
+      assert(false, `batch ${index} is not among the unflushed ones`);
     return (this.#first + index - this.#startIndex) * fields;
   }
 

@@ -27,6 +27,8 @@ export class ChangeLock {
   #changing = 0;
   /** Number of changes started since the log was opened. */
   #changesBegun = 0;
+  /** Number of reads and changes that were requested and have not ended. */
+  #users = 0;
 
   constructor(queue: WriteQueue, context: LogContext, events: ChangeEvents) {
     this.#queue = queue;
@@ -37,6 +39,10 @@ export class ChangeLock {
   /** Whether a change is running or waiting. */
   get isChanging(): boolean {
     return this.#changing > 0;
+  }
+
+  get isInUse(): boolean {
+    return this.#users > 0 || this.isChanging;
   }
 
   /**
@@ -62,10 +68,11 @@ export class ChangeLock {
    */
   async read<T>(read: () => Promise<T>): Promise<T> {
     for (;;) {
+      this.#users += 1;
       if (this.isChanging) await this.#changes;
-      if (this.#queue.closedBy) throw this.#queue.closedBy;
       const changesBegun = this.#changesBegun;
       try {
+        if (this.#queue.closedBy) throw this.#queue.closedBy;
         const found = await read();
         if (this.#queue.closedBy) throw this.#queue.closedBy;
         if (changesBegun === this.#changesBegun) return found;
@@ -77,6 +84,8 @@ export class ChangeLock {
           if (isCorruption(error)) this.#events.corrupted(error);
           throw error;
         }
+      } finally {
+        this.#users -= 1;
       }
       // A change began during the read, which may have seen a mix of both states. Read again.
     }
@@ -106,7 +115,11 @@ export class ChangeLock {
       }
     };
     const result = this.#changes.then(run);
-    this.#changes = result.catch(() => {});
+    const done = () => {
+      this.#users -= 1;
+    };
+    this.#users += 1;
+    this.#changes = result.then(done, done);
     return result;
   }
 }

@@ -1,6 +1,7 @@
 import type { Semaphore } from "../../base/semaphore.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { NoSpaceError } from "../../model/disk-errors.ts";
+import type { ActiveLogs } from "../active-logs.ts";
 import type { Journal } from "../journal/journal.ts";
 import type { WriterContext } from "../segments/segment-writer.ts";
 import type { FlushedPositions } from "../state/flushed-positions.ts";
@@ -28,6 +29,7 @@ export interface LogContext extends WriterContext {
   readonly journal: Journal;
   readonly flushedPositions: FlushedPositions;
   readonly counters: LogCounters;
+  readonly activeLogs: ActiveLogs;
   /**
    * Returns the error to reject an append with, or `undefined` if the append is accepted.
    * @param reserveUsable Fraction of the reserved disk space that the append may use, from 0 to 1.

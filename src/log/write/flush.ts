@@ -122,6 +122,11 @@ export class Flusher {
     return this.#flushes.length > 0 || this.#rollingBack !== undefined;
   }
 
+  /** Whether nothing is running or has failed, so that a new flusher could take over. */
+  get isUnused(): boolean {
+    return !this.isBusy && !this.#isStopped && this.#held === undefined;
+  }
+
   get mayStart(): boolean {
     return this.#flushes.length < flushesAtOnce && !this.#isStopped;
   }

@@ -31,7 +31,7 @@ import { setNote } from "./hard-state.ts";
 import { PositionAssigner } from "./position-assigner.ts";
 import { PendingAppend, QueuedAppends } from "./queued-appends.ts";
 import { RolledBackError } from "./rolled-back.ts";
-import { Rolling } from "./rolling.ts";
+import type { Rolling } from "./rolling.ts";
 
 /** Callbacks that run before the appends resolve or reject. */
 interface WriteQueueEvents {
@@ -53,7 +53,7 @@ const followerReserve = 0.5;
 /** The appends of one log, from the call until they are durable or rejected. */
 export class WriteQueue implements Contributor, FlushSource {
   readonly flusher: Flusher;
-  readonly rolling: Rolling;
+  readonly #rolling: Rolling;
   readonly #positions: PositionAssigner;
   readonly #state: LogState;
   readonly #context: LogContext;
@@ -71,14 +71,16 @@ export class WriteQueue implements Contributor, FlushSource {
   #holds = 0;
   /** Why appends are rejected: the log was removed, or could not be created. */
   #closedBy: Error | undefined;
+  /** The log no longer uses this queue. The journal may still call it, for a frame that has none of its batches. */
+  #isRetired = false;
 
-  constructor(state: LogState, segments: Segments, context: LogContext, events: WriteQueueEvents) {
+  constructor(state: LogState, segments: Segments, context: LogContext, rolling: Rolling, events: WriteQueueEvents) {
     this.#state = state;
     this.#context = context;
     this.#events = events;
     this.flusher = new Flusher(state, segments, context, this);
-    this.rolling = new Rolling(state, segments, context.clock);
-    this.#positions = new PositionAssigner(state, context, this.rolling);
+    this.#rolling = rolling;
+    this.#positions = new PositionAssigner(state, context, this.#rolling);
   }
 
   /** The error that rejects all appends; `undefined` while the queue is open. */
@@ -152,6 +154,13 @@ export class WriteQueue implements Contributor, FlushSource {
     this.#reject(this.#takeAll(), error);
   }
 
+  /** Ends the use of this queue, unless it has any work or state. Returns whether it did. */
+  retire(): boolean {
+    const hasWork = this.hasQueued || this.#journaling.length + this.#waiters.length + this.#holds > 0;
+    this.#isRetired = !hasWork && this.#closedBy === undefined && this.flusher.isUnused;
+    return this.#isRetired;
+  }
+
   /** Pauses writing until `release` is called. */
   hold(): void {
     this.#holds += 1;
@@ -161,7 +170,7 @@ export class WriteQueue implements Contributor, FlushSource {
   release(): void {
     // rule drop-prepared-checkpoint: the checkpoint was prepared for the old end of the log, which may have moved
     this.#dropDueCheckpoint();
-    this.rolling.changed();
+    this.#rolling.changed();
     this.#holds -= 1;
     const { first } = this.#queued;
     if (first?.stored && this.#positions.errorOf(first)) this.#rejectStored();
@@ -227,6 +236,7 @@ export class WriteQueue implements Contributor, FlushSource {
   }
 
   written(): void {
+    if (this.#isRetired) return;
     const { unflushed } = this.#state;
     const written = this.#journaling;
     this.#journaling = none;
@@ -244,6 +254,7 @@ export class WriteQueue implements Contributor, FlushSource {
   }
 
   rejected(error: NoSpaceError): void {
+    if (this.#isRetired) return;
     // If a direct write began in the meantime, the queued appends are not rejected: they wait for that write.
     if (this.#journaling.length > 0 || !this.flusher.holdsJournal) this.#rejectAll(error);
   }
@@ -309,7 +320,7 @@ export class WriteQueue implements Contributor, FlushSource {
       counters.appendedBatches += 1;
       counters.appendedBytes += bytes;
       if (!appended) continue;
-      this.rolling.durable(batch.kind, appended.appendTimeMicros);
+      this.#rolling.durable(batch.kind, appended.appendTimeMicros);
       batch.trace?.durable();
       resolve(appended);
     }
@@ -349,7 +360,7 @@ export class WriteQueue implements Contributor, FlushSource {
     this.#journaled();
     this.#state.assigned = this.#state.durable;
     this.#state.machine.truncate(this.#state.durable.index);
-    this.rolling.rolledBack();
+    this.#rolling.rolledBack();
     // If the batch that creates the log was rejected, the group is not in the journal. Recovery would drop the group's
     // later batches, so the queue must not accept any.
     if (rejected.some(({ made }) => made !== undefined)) this.#closedBy = error;
@@ -419,16 +430,16 @@ export class WriteQueue implements Contributor, FlushSource {
       const { first } = this.#queued;
       // rule leader-places-checkpoints: a follower's own checkpoint would take the index of the leader's next batch
       if (!first || first.stored || first.batch.kind === BatchKind.checkpoint) return;
-      if (!this.rolling.isDue && !(first.batch.startsSegment && this.rolling.isBegun)) return;
+      if (!this.#rolling.isDue && !(first.batch.startsSegment && this.#rolling.isBegun)) return;
       // Add the checkpoint only if the batch after it is accepted. The snapshot can't be taken any earlier, because it
       // must cover all batches that have a position.
       if (this.#admits(first)) break;
     }
-    const due = new PendingAppend(this.rolling.checkpoint());
+    const due = new PendingAppend(this.#rolling.checkpoint());
     if (due.bytes > batchMaxBytes) {
       // The state machine's snapshot is too large for a checkpoint. Postpone the checkpoint, so that the log still
       // accepts changes that make the snapshot smaller.
-      this.rolling.postpone();
+      this.#rolling.postpone();
       return;
     }
     this.#queued.putFirst(due);

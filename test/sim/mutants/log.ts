@@ -332,13 +332,13 @@ export const log: Mutants = {
     {
       broken: "small logs are flushed before large ones",
       rule: "flush-largest-logs-first",
-      instead: "const all = this.#pinning(slot).reverse();",
+      instead: "toFlush.sort((a, b) => b.state.unflushed.bytes - a.state.unflushed.bytes);",
       fails: "test/sim/executions-costs.test.ts > reclamation flushes the largest logs first, and relocates small ones",
     },
     {
       broken: "small logs are flushed instead of relocated",
       rule: "relocate-small-logs",
-      instead: "break;",
+      instead: "toFlush.push(log);",
       fails: "test/sim/executions-costs.test.ts > reclamation flushes the largest logs first, and relocates small ones",
     },
 

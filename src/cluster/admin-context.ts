@@ -24,6 +24,7 @@ export interface AdminDependencies {
   readonly streams: Pick<
     LocalStreams,
     | "stored"
+    | "loads"
     | "place"
     | "endDeletion"
     | "chosenVoters"

@@ -132,8 +132,7 @@ class TrackedSupport implements ClusterSupport {
 /** The other nodes that replicate the catalogue, including those that are down and may start again. Sorted by id. */
 function otherReaders(context: AdminContext): readonly NodeId[] {
   const { streams } = context;
-  const holders = [...streams.stored()].flatMap(({ nodes }) => nodes);
-  const needed = new Set([...context.voters(), ...holders]);
+  const needed = new Set([...context.voters(), ...streams.loads.keys()]);
   const removed = new Set(streams.chosenVoters.removed);
   const isGone = (node: NodeId) => removed.has(node) && !needed.has(node) && !context.isUp(node);
   const members = context.members().map(({ id }) => id);

@@ -57,6 +57,7 @@ export async function openCatalogue(context: NodeContext, ports: Ports, { folder
 
 function catalogueCluster({ current }: Replicating): CatalogueCluster {
   return {
+    markAtLeader: (id) => current.routing?.routed.markFactor(id) ?? Promise.reject(new NotLeaderError(metaGroup, null)),
     renewAtLeader: (ids) => current.routing?.routed.renew(ids) ?? Promise.reject(new NotLeaderError(metaGroup, null)),
     mayTrimCatalogue: () => current.isOnAllNodes("short_lived_streams"),
   };

@@ -107,6 +107,6 @@ export function logFault(error: Error, logger: Logger): string {
 
 /** @param streams Undefined until the catalogue is open. */
 function describeStream(streams: LocalStreams | undefined, id: number): string {
-  const name = streams?.byId(id)?.name;
+  const name = streams?.catalogue.stream(id)?.creation.name;
   return name === undefined ? `The stream with id ${id}` : `Stream ${JSON.stringify(name)} (id ${id})`;
 }

@@ -1,5 +1,6 @@
 /**
  * The duties of the leader of `_meta`: it completes deletions, and updates placements (`rebalance.ts`).
+ * While neither the catalogue nor the cluster changes, a round visits no stream.
  * @module
  */
 
@@ -9,9 +10,11 @@ import type { VersionedSettings } from "../model/stream-settings.ts";
 import type { Group } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
+import type { CatalogueView } from "../stream/catalogue.ts";
 import type { LocalStreams } from "../stream/local-streams.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
+import { splitCreation } from "../wire/split-creation.ts";
 import { replicaCount } from "./candidates.ts";
 import { nodesOf } from "./nodes-of.ts";
 import { evenLeaders, type PlacedGroup, rebalance } from "./rebalance.ts";
@@ -42,6 +45,20 @@ const placementsMax = 500;
  * an operator may have chosen the leaders.
  */
 const balanceForMs = 5_000;
+/** While streams come and go, placements are checked after a pause of this much for each stream. */
+const pausePerStreamMs = 0.1;
+/** Placements are checked at least this often, because the nodes of a stream without a placement change unnoticed. */
+const checkEveryMs = 60_000;
+
+/** A check that found all placements in order, and what it depended on. */
+interface Check {
+  readonly atMs: number;
+  readonly catalogue: CatalogueView;
+  readonly placementsVersion: number;
+  readonly factorsVersion: number;
+  /** The voters, their regions and states, and whether leaders were being balanced. */
+  readonly cluster: string;
+}
 
 export class MetaLeader {
   readonly #options: MetaLeaderOptions;
@@ -49,13 +66,17 @@ export class MetaLeader {
   readonly #factors: ReplicationFactors;
   /** Streams that are being deleted. */
   readonly #deletions = new Set<number>();
-  /** The stream whose deletion began last. Deletions are attempted round-robin, in the order of stream ids. */
-  #lastDeletion = 0;
+  /** The remaining streams of the current rotation through the pending deletions. */
+  #rotation: Iterator<number, undefined> | undefined;
+  #lastCheck: Check | undefined;
   /** The nodes with the role `voter` that were up in the last round. */
   #upVoters: ReadonlySet<NodeId> = new Set();
   /** When a node with the role `voter` last came up. */
   #voterCameUpAtMs = Number.NEGATIVE_INFINITY;
+  /** The last balancing of leaders filled a whole batch, so it continues beyond `balanceForMs`. */
+  #hasMoreLeaders = false;
   #isPlacing = false;
+  #isLeader = false;
 
   /** @param failed Receives the errors of background work, which a later round retries. */
   constructor(options: MetaLeaderOptions, failed: (what: string, error: unknown) => void) {
@@ -72,39 +93,51 @@ export class MetaLeader {
     if ([...upVoters].some((node) => !this.#upVoters.has(node))) this.#voterCameUpAtMs = clock.monotonicMs();
     this.#upVoters = upVoters;
     const meta = driver.core.group(metaGroup);
-    if (meta?.role.kind === "leader") this.#lead(meta, (node) => up.has(node));
-    else this.#factors.forget();
+    if (meta?.role.kind !== "leader") {
+      this.stop();
+      return;
+    }
+    this.#isLeader = true;
+    this.#completeDeletions();
+    this.#factors.poll(this.#options.streams.catalogue);
+    if (!this.#isPlacing && meta.log.votersAreCommitted) this.#place(meta, (node) => up.has(node));
   }
 
   /** Called when an operator transfers leadership. Ends any leader balancing, which could undo the transfer. */
   leadersChosen(): void {
     this.#voterCameUpAtMs = Number.NEGATIVE_INFINITY;
+    this.#hasMoreLeaders = false;
   }
 
+  /** Starts no further work until the next round. */
   stop(): void {
+    this.#isLeader = false;
+    this.#hasMoreLeaders = false;
+    this.#lastCheck = undefined;
     this.#factors.forget();
   }
 
-  #lead(meta: Group, alive: (node: NodeId) => boolean): void {
+  #place(meta: Group, alive: (node: NodeId) => boolean): void {
     const { streams, clock, membership } = this.#options;
-    this.#completeDeletions();
-    this.#factors.poll(streams.catalogue.streams());
-    if (this.#isPlacing || !meta.log.votersAreCommitted) return;
-    const groups: PlacedGroup[] = [];
-    for (const stored of streams.catalogue.streams()) {
-      const nodes = nodesOf(stored, this.#options.driver);
-      const factor = this.#factors.factorOf(stored.id);
-      // A restored stream names the disks of the old cluster, so only its own node knows where it is. If it has reported
-      // its settings, it is placed all the same: that node then moves it to its placement.
-      if (stored.isDeleting || (nodes.length === 0 && factor === undefined)) continue;
-      groups.push({ id: stored.id, factor: factor ?? nodes.length, nodes });
-    }
+    const { catalogue } = streams;
+    const atMs = clock.monotonicMs();
     const voters = [...new Set(meta.log.voters.map(nodeOf))];
     const regions = new Map(membership.members().map(({ id, region }) => [id, region]));
+    const isBalancing = this.#hasMoreLeaders || atMs < this.#voterCameUpAtMs + balanceForMs;
+    const check = {
+      atMs,
+      catalogue,
+      placementsVersion: catalogue.placementsVersion,
+      factorsVersion: this.#factors.version,
+      cluster: JSON.stringify([meta.log.voters, voters.map((node) => [regions.get(node), alive(node)]), isBalancing]),
+    };
+    if (!isDue(check, this.#lastCheck)) return;
     const cluster = { voters, regions, alive };
-    const moved = rebalance(groups, cluster, placementsMax);
-    const isBalancing = clock.monotonicMs() < this.#voterCameUpAtMs + balanceForMs;
-    const placements = moved.length === 0 && isBalancing ? evenLeaders(groups, cluster, placementsMax) : moved;
+    const moved = rebalance(this.#groups(), cluster, placementsMax);
+    const placements = moved.length === 0 && isBalancing ? evenLeaders(this.#groups(), cluster, placementsMax) : moved;
+    if (moved.length === 0)
+      this.#hasMoreLeaders = placements.length === placementsMax && catalogue.features.includes("many_streams");
+    this.#lastCheck = placements.length === 0 ? check : undefined;
     if (placements.length === 0) return;
     this.#isPlacing = true;
     streams
@@ -115,22 +148,49 @@ export class MetaLeader {
       });
   }
 
-  /** Completes pending deletions in rotation, so that those waiting for a node don't block the others. */
+  *#groups(): Iterable<PlacedGroup> {
+    const { streams, driver } = this.#options;
+    /** The nodes of the streams that have neither a placement nor an open group, by their first voters. */
+    const byVoters = new Map<string, readonly NodeId[]>();
+    for (const stored of streams.catalogue.streams()) {
+      let { nodes } = stored;
+      if (nodes.length === 0) {
+        const key = driver.core.group(stored.id) ? "" : splitCreation(stored.creation).voters;
+        nodes = byVoters.get(key) ?? nodesOf(stored, driver);
+        if (key !== "") byVoters.set(key, nodes);
+      }
+      const factor = this.#factors.factorOf(stored);
+      // A restored stream names the disks of the old cluster, so only its own node knows where it is. Once its factor is
+      // known, it is placed all the same: that node then moves it to its placement.
+      if (stored.isDeleting || (nodes.length === 0 && factor === undefined)) continue;
+      yield { id: stored.id, factor: factor ?? nodes.length, nodes };
+    }
+  }
+
+  /**
+   * Completes pending deletions in rotation, so that those waiting for a node don't block the others. A deletion that
+   * succeeds is followed by the next one at once.
+   */
   #completeDeletions(): void {
     const { streams } = this.#options;
-    const waiting = [...streams.catalogue.streams()].filter(
-      ({ id, isDeleting }) => isDeleting && !this.#deletions.has(id),
-    );
-    const later = waiting.filter(({ id }) => id > this.#lastDeletion);
-    const next = [...later, ...waiting.slice(0, waiting.length - later.length)];
-    for (const { id, creation } of next.slice(0, deletionsMax - this.#deletions.size)) {
-      this.#lastDeletion = id;
-      this.#deletions.add(id);
-      void streams
-        .delete(creation.name, id)
-        .catch((error: unknown) => this.#failed(`deleting stream ${id}`, error))
-        .finally(() => this.#deletions.delete(id));
+    const { catalogue } = streams;
+    for (let left = catalogue.deleting.size; left > 0 && this.#deletions.size < deletionsMax; left--) {
+      let id = this.#rotation?.next().value;
+      if (id === undefined) {
+        this.#rotation = catalogue.deleting.values();
+        id = this.#rotation.next().value;
+      }
+      const stream = id === undefined ? undefined : catalogue.stream(id);
+      if (stream !== undefined && !this.#deletions.has(stream.id)) void this.#delete(stream);
     }
+  }
+
+  async #delete({ id, creation }: StoredStream): Promise<void> {
+    const { streams } = this.#options;
+    this.#deletions.add(id);
+    await streams.delete(creation.name, id).catch((error: unknown) => this.#failed(`deleting stream ${id}`, error));
+    this.#deletions.delete(id);
+    if (this.#isLeader && streams.catalogue.stream(id) === undefined) this.#completeDeletions();
   }
 
   /**
@@ -143,4 +203,11 @@ export class MetaLeader {
     const held = nodesOf(stored, this.#options.driver).length;
     return settingsOf(stored, ({ replicationFactor }) => replicaCount(replicationFactor, voters) !== held);
   }
+}
+
+function isDue(check: Check, last: Check | undefined): boolean {
+  if (last === undefined || check.catalogue !== last.catalogue || check.cluster !== last.cluster) return true;
+  if (check.factorsVersion !== last.factorsVersion) return true;
+  const hasChanged = check.placementsVersion !== last.placementsVersion;
+  return check.atMs - last.atMs >= (hasChanged ? pausePerStreamMs * check.catalogue.size : checkEveryMs);
 }

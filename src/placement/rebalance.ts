@@ -74,7 +74,8 @@ interface Pair {
 /** The planned placements. */
 class Plan {
   readonly #cluster: Candidates;
-  readonly #groups: readonly Planned[];
+  /** The groups that may change. */
+  readonly #groups: Planned[] = [];
   readonly #changed: Planned[] = [];
   readonly #live: readonly NodeId[];
   /** The regions of the live voters. */
@@ -91,13 +92,23 @@ class Plan {
 
   constructor(groups: Iterable<PlacedGroup>, cluster: Candidates, changesMax: number) {
     this.#cluster = cluster;
-    this.#groups = [...groups].map((group) => ({ group, nodes: group.nodes, isChanged: false }));
     this.#live = cluster.voters.filter((node) => isAlive(cluster, node));
     this.#liveRegions = new Set(this.#live.map((node) => cluster.regions?.get(node)));
     this.#replicas = new Map(cluster.voters.map((node) => [node, 0]));
     this.#leaders = new Map(cluster.voters.map((node) => [node, 0]));
     this.#changesLeft = changesMax;
-    for (const { nodes } of this.#groups) this.#count(nodes, 1);
+    // Every search takes the first group that fits, so only the first `changesMax` of those that are alike can change.
+    // The catalogue's entries share their placements, which leaves few kinds among 100,000 groups.
+    const kinds = new Map<readonly NodeId[], Map<number, number>>();
+    for (const group of groups) {
+      const { nodes, factor } = group;
+      const counts = kinds.get(nodes) ?? new Map<number, number>();
+      if (counts.size === 0) kinds.set(nodes, counts);
+      const count = (counts.get(factor) ?? 0) + 1;
+      counts.set(factor, count);
+      if (count <= changesMax) this.#groups.push({ group, nodes, isChanged: false });
+    }
+    for (const [nodes, counts] of kinds) for (const count of counts.values()) this.#count(nodes, count);
   }
 
   changes(): readonly PlacedGroup[] {

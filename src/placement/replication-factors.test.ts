@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { catalogueOf } from "../../test/support/catalogue-of.ts";
 import { ManualClock } from "../../test/support/manual-clock.ts";
 import { builtInSettings } from "../stream/settings.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
@@ -15,6 +16,8 @@ const streams = (count: number): StoredStream[] =>
     isDeleting: false,
   }));
 
+const [first, last] = [streams(1)[0] ?? assert.fail(), streams(50)[49] ?? assert.fail()];
+
 /** Lets pending requests be answered. */
 const answered = () => new Promise((resolve) => setImmediate(resolve));
 
@@ -27,37 +30,62 @@ describe("ReplicationFactors", () => {
       return { ...builtInSettings, version: asked.length, replicationFactor: asked.length };
     };
     const factors = new ReplicationFactors({ clock, ask });
-    const all = streams(50);
+    const all = catalogueOf(streams(50));
     factors.poll(all);
-    assert.deepEqual([asked.length, factors.factorOf(1)], [32, undefined]);
+    assert.deepEqual([asked.length, factors.factorOf(first)], [32, undefined]);
     await answered();
-    assert.deepEqual([asked.length, factors.factorOf(1), factors.factorOf(50)], [50, 1, 50]);
+    assert.deepEqual([asked.length, factors.factorOf(first), factors.factorOf(last)], [50, 1, 50]);
     factors.poll(all);
     await answered();
     assert.equal(asked.length, 50);
     await clock.pass(5_000);
     factors.poll(all);
     await answered();
-    assert.deepEqual([asked.length, factors.factorOf(1)], [82, 51]);
-    factors.poll(all.slice(1));
-    assert.equal(factors.factorOf(1), undefined);
+    assert.deepEqual([asked.length, factors.factorOf(first)], [82, 51]);
+    all.add({ index: 51, micros: 0, change: { kind: "deleted", id: 1 } });
+    all.commit(52);
+    factors.poll(all);
+    assert.equal(factors.factorOf(first), undefined);
   });
 
   test("ignores older settings, and answers to requests from before a change of leader", async () => {
     const clock = new ManualClock();
+    const one = catalogueOf(streams(1));
     let answer = { ...builtInSettings, version: 2, replicationFactor: 5 };
     const factors = new ReplicationFactors({ clock, ask: async () => answer });
-    factors.poll(streams(1));
+    factors.poll(one);
     await answered();
     answer = { ...answer, version: 1, replicationFactor: 1 };
     await clock.pass(5_000);
-    factors.poll(streams(1));
+    factors.poll(one);
     await answered();
-    assert.equal(factors.factorOf(1), 5);
+    assert.equal(factors.factorOf(first), 5);
     await clock.pass(5_000);
-    factors.poll(streams(1));
+    factors.poll(one);
     factors.forget();
     await answered();
-    assert.equal(factors.factorOf(1), undefined);
+    assert.equal(factors.factorOf(first), undefined);
+  });
+
+  test("with many_streams, backs off until the stream is marked again", async () => {
+    const clock = new ManualClock();
+    const catalogue = catalogueOf(streams(1), ["many_streams"]);
+    const askedAtS: number[] = [];
+    const startMs = clock.monotonicMs();
+    const ask = async () => {
+      askedAtS.push((clock.monotonicMs() - startMs) / 1000);
+      return { ...builtInSettings, version: 1 };
+    };
+    const factors = new ReplicationFactors({ clock, ask });
+    for (let atS = 0; atS < 1_120; atS += 5) {
+      if (atS === 1_100) {
+        catalogue.add({ index: 2, micros: 0, change: { kind: "factorMarked", id: 1 } });
+        catalogue.commit(3);
+      }
+      factors.poll(catalogue);
+      await answered();
+      await clock.pass(5_000);
+    }
+    assert.deepEqual(askedAtS, [0, 5, 25, 105, 425, 1_025, 1_100, 1_105]);
   });
 });

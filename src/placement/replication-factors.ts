@@ -1,13 +1,18 @@
 /**
- * Collects the replication factors of all streams for the leader of the catalogue. Settings are stored in each stream's
- * own log, which may exist only on other nodes, so the settings are polled, a few streams at a time. A stream keeps its
- * number of replicas until its factor is known, so the first requests follow each other without a pause.
+ * Knows the replication factors of all streams, for the leader of the catalogue. The entry of an unmarked stream tells
+ * its factor. A marked stream has it only in its own log, which may exist only on other nodes, so its settings are
+ * polled, a few streams at a time. It keeps its number of replicas until its factor is known.
+ *
+ * With the feature `many_streams`, each change of a factor is announced by a mark. So polls become rare while nothing
+ * changes, and frequent again after a mark.
  * @module
  */
 
+import { Deadlines } from "../base/deadlines.ts";
 import type { Clock } from "../host/clock.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
-import type { StoredStream } from "../wire/catalogue.ts";
+import type { CatalogueView } from "../stream/catalogue.ts";
+import { initialFactorOf, type StoredStream } from "../wire/catalogue.ts";
 
 export interface ReplicationFactorsOptions {
   readonly clock: Clock;
@@ -17,70 +22,97 @@ export interface ReplicationFactorsOptions {
 
 /** Maximum number of concurrent requests. */
 const asksMax = 32;
-/** Interval at which each stream is polled. */
+/** The pause between two polls of a stream, before it backs off. */
 const pollIntervalMs = 5_000;
+const backOffFactor = 4;
+const pauseMaxMs = 600_000;
+/** The longest pause after a poll that failed. */
+const retryMaxMs = 60_000;
+
+interface Polled {
+  /** The stream's value in `Catalogue.marks`. */
+  readonly mark: number;
+  settings: VersionedSettings | undefined;
+  pauseMs: number;
+}
 
 export class ReplicationFactors {
+  /** Increases whenever a poll finds another factor. */
+  version = 0;
   readonly #options: ReplicationFactorsOptions;
-  readonly #asking = new Set<number>();
-  /** Streams that were never polled, and wait because `asksMax` requests are under way. The next one is last. */
-  #unasked: StoredStream[] = [];
-  #askedAtMs = new Map<number, number>();
-  #known = new Map<number, VersionedSettings>();
+  readonly #polled = new Map<number, Polled>();
+  /** The streams that were not polled since their mark. They go first, and follow each other without a pause. */
+  readonly #unasked = new Set<number>();
+  #due = new Deadlines();
+  #asking = 0;
+  #catalogue: CatalogueView | undefined;
+  #marksVersion = 0;
 
   constructor(options: ReplicationFactorsOptions) {
     this.#options = options;
   }
 
   /** The stream's `replication_factor`, or undefined if it is not known yet. */
-  factorOf(stream: number): number | undefined {
-    return this.#known.get(stream)?.replicationFactor;
+  factorOf(stream: StoredStream): number | undefined {
+    return initialFactorOf(stream) ?? this.#polled.get(stream.id)?.settings?.replicationFactor;
   }
 
   /** Drops all results. Called when another node leads the catalogue, because the results would go stale. */
   forget(): void {
-    this.#unasked = [];
-    this.#askedAtMs.clear();
-    this.#known.clear();
+    if (this.#catalogue === undefined) return;
+    this.#catalogue = undefined;
+    this.#polled.clear();
+    this.#unasked.clear();
+    this.#due = new Deadlines();
   }
 
-  /** Polls the streams that are due, least recently polled first. @param streams All streams. */
-  poll(streams: Iterable<StoredStream>): void {
-    const nowMs = this.#options.clock.monotonicMs();
-    const [askedAtMs, known] = [this.#askedAtMs, this.#known];
-    this.#askedAtMs = new Map();
-    this.#known = new Map();
-    const due: StoredStream[] = [];
-    for (const stream of streams) {
-      const { id } = stream;
-      const atMs = askedAtMs.get(id);
-      const settings = known.get(id);
-      if (atMs !== undefined) this.#askedAtMs.set(id, atMs);
-      if (settings !== undefined) this.#known.set(id, settings);
-      const isDue = atMs === undefined || nowMs >= atMs + pollIntervalMs;
-      if (isDue && !stream.isDeleting && !this.#asking.has(id)) due.push(stream);
-    }
-    due.sort((a, b) => (this.#askedAtMs.get(a.id) ?? 0) - (this.#askedAtMs.get(b.id) ?? 0));
-    for (const stream of due.slice(0, Math.max(asksMax - this.#asking.size, 0))) void this.#ask(stream, nowMs);
-    this.#unasked = due.filter(({ id }) => !this.#askedAtMs.has(id)).reverse();
+  /** Polls the streams that are due. */
+  poll(catalogue: CatalogueView): void {
+    if (catalogue !== this.#catalogue) this.forget();
+    if (this.#catalogue === undefined || catalogue.marksVersion !== this.#marksVersion) this.#readMarks(catalogue);
+    this.#askNext(true);
   }
 
-  async #ask(stream: StoredStream, nowMs: number): Promise<void> {
-    const { id } = stream;
-    this.#asking.add(id);
-    this.#askedAtMs.set(id, nowMs);
-    try {
-      const settings = await this.#options.ask(stream);
-      // Ignore the response to an outdated request: another node may have led the catalogue in the meantime.
-      const isOlder = settings.version < (this.#known.get(id)?.version ?? 0);
-      if (this.#askedAtMs.get(id) === nowMs && !isOlder) this.#known.set(id, settings);
-    } catch {
-      // The stream has no leader or was deleted. If it still exists, it is polled again.
-      return;
-    } finally {
-      this.#asking.delete(id);
+  #readMarks(catalogue: CatalogueView): void {
+    this.#catalogue = catalogue;
+    this.#marksVersion = catalogue.marksVersion;
+    for (const id of this.#polled.keys()) if (!catalogue.marks.has(id)) this.#polled.delete(id);
+    for (const [id, mark] of catalogue.marks) {
+      const before = this.#polled.get(id);
+      if (before?.mark === mark) continue;
+      this.#polled.set(id, { mark, settings: before?.settings, pauseMs: pollIntervalMs });
+      this.#due.set(id, Number.POSITIVE_INFINITY);
+      this.#unasked.add(id);
     }
-    const next = this.#unasked.pop();
-    if (next) void this.#ask(next, this.#options.clock.monotonicMs());
+  }
+
+  /** @param repeats Whether to include the streams that were polled before. */
+  #askNext(repeats: boolean): void {
+    while (this.#asking < asksMax) {
+      const [first] = this.#unasked;
+      const id = first ?? (repeats ? this.#due.takeDue(this.#options.clock.monotonicMs()) : undefined);
+      if (id === undefined) return;
+      this.#unasked.delete(id);
+      const [stream, polled] = [this.#catalogue?.stream(id), this.#polled.get(id)];
+      if (stream && polled && !stream.isDeleting) void this.#ask(stream, polled);
+    }
+  }
+
+  async #ask(stream: StoredStream, polled: Polled): Promise<void> {
+    const { ask, clock } = this.#options;
+    this.#asking += 1;
+    // After an error, the stream has no leader or was deleted. If it still exists, it is polled again.
+    const settings = await ask(stream).catch(() => undefined);
+    this.#asking -= 1;
+    // Ignore the response to an outdated request: another node may have led the catalogue in the meantime.
+    if (this.#polled.get(stream.id) !== polled) return;
+    if (settings !== undefined && settings.version >= (polled.settings?.version ?? 0)) {
+      if (settings.replicationFactor !== polled.settings?.replicationFactor) this.version += 1;
+      polled.settings = settings;
+    }
+    this.#due.set(stream.id, clock.monotonicMs() + Math.min(polled.pauseMs, settings ? pauseMaxMs : retryMaxMs));
+    const backsOff = this.#catalogue?.features.includes("many_streams") === true;
+    if (backsOff) polled.pauseMs = Math.min(polled.pauseMs * backOffFactor, pauseMaxMs);
+    if (settings !== undefined) this.#askNext(backsOff);
   }
 }

@@ -1,5 +1,6 @@
 /** Helpers for reading checkpoints and creating a stream's first checkpoint. */
 
+import { RecentValues } from "../base/recent-values.ts";
 import type { SegmentLimits } from "../log/state/types.ts";
 import type { StoredBatch } from "../model/batch.ts";
 import type { VersionedSettings } from "../model/stream-settings.ts";
@@ -12,6 +13,7 @@ import {
   encodeCheckpoint,
   type StoredReplica,
 } from "../wire/checkpoint.ts";
+import { splitCreation } from "../wire/split-creation.ts";
 import type { GroupState } from "./types.ts";
 
 /** Lower bound, in seconds, on the segment age limit derived from retention. Equals the minimum `segment_max_age_s`. */
@@ -43,5 +45,11 @@ export function creationOf(state: GroupState, startOffset: number, voters: reado
 
 /** The initial voters of a stream. A standalone node is identified by its disk id only. */
 export function firstVotersOf(creation: StoredCreation): readonly StoredReplica[] {
-  return decodeCheckpoint(createdStateBytes(creation)).voters;
+  const { voters: key, isVerbatim } = splitCreation(creation);
+  const voters = knownVoters.get(key) ?? decodeCheckpoint(createdStateBytes(creation)).voters;
+  if (!isVerbatim && key !== "") knownVoters.set(key, voters);
+  return voters;
 }
+
+/** Thousands of streams have the same first voters. */
+const knownVoters = new RecentValues<readonly StoredReplica[]>(16_384);

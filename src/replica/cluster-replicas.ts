@@ -64,14 +64,16 @@ export class ClusterReplicas implements Replicas {
   /** Groups whose logs can't be repaired in place and must be rebuilt. */
   readonly #beyondRepair = new Set<number>();
   readonly #slots = new Semaphore(openingMax);
-  /** Caches `#isFirstVoter`, which each round of the reconciler asks for all streams that have no log here. */
-  readonly #firstVoterOf = new WeakMap<StoredCreation, boolean>();
   #known = 0;
   /** The end of the catalogue when this node had caught up with it. Undefined until then. */
   #caughtUpAt: number | undefined;
 
   constructor(options: ClusterReplicasOptions) {
     this.#options = options;
+  }
+
+  get isCatalogueCurrent(): boolean {
+    return this.#isCatalogueKnown();
   }
 
   groups(): Iterable<number> {
@@ -246,11 +248,7 @@ export class ClusterReplicas implements Replicas {
 
   /** Whether one of the stream's initial voters was on this disk. */
   #isFirstVoter(creation: StoredCreation): boolean {
-    const isFirst =
-      this.#firstVoterOf.get(creation) ??
-      firstVotersOf(creation).some(({ diskId }) => sameBytes(diskId, this.#options.folder.diskId));
-    this.#firstVoterOf.set(creation, isFirst);
-    return isFirst;
+    return firstVotersOf(creation).some(({ diskId }) => sameBytes(diskId, this.#options.folder.diskId));
   }
 
   /**

@@ -24,6 +24,8 @@ export interface NewStream {
 export interface Replicas {
   /** If true, no other node creates groups, so a group that is missing from the catalogue will never appear in it. */
   readonly isStandalone: boolean;
+  /** Whether this node has caught up with the catalogue since it started. From then on `holds` depends only on the entry. */
+  readonly isCatalogueCurrent: boolean;
   /** Groups that have a log on this node. */
   groups(): Iterable<number>;
   /** Rebuilds the corrupt logs of these streams, if other nodes have replicas. The logs must not be open. */

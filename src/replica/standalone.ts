@@ -30,6 +30,7 @@ import type { Consensus, GroupMachine, GroupState, Leadership, ReplicaMachine } 
 
 export class StandaloneReplicas implements Replicas {
   readonly isStandalone = true;
+  readonly isCatalogueCurrent = true;
   readonly #folder: DataFolder;
   readonly #shared: SharedLimits;
 

@@ -2,6 +2,8 @@ import type { StreamContext } from "../stream/stream-log.ts";
 
 /** The part of a `StreamContext` that comes from the catalogue, for a stream that runs without one and never expires. */
 export const withoutCatalogue = {
+  replicaLost: () => {},
+  markFactor: async () => {},
   renewals: { use: () => {}, hold: () => () => {}, admit: (_, append) => append.proceed() },
   time: { now: () => undefined },
   mayTrimCatalogue: () => false,

@@ -17,8 +17,10 @@ import type {
   StoredStream,
   StoredTokens,
 } from "../wire/catalogue.ts";
+import { marked } from "../wire/catalogue.ts";
 import type { GatedFeature } from "../wire/features.ts";
 import { withNewLifetimes } from "../wire/lifetime-changes.ts";
+import { CatalogueEntries } from "./catalogue-entries.ts";
 
 /**
  * Maximum size of all stream entries in a checkpoint of `_meta`, which is a batch of at most 8 MiB. The access policy
@@ -40,19 +42,31 @@ type ReadChange = Omit<PositionedChange, "change"> & { readonly change: MetaChan
 /** The effect of a change. */
 export type CatalogueEvent =
   | { readonly kind: "created"; readonly stream: StoredStream }
-  /** The stream's nodes changed, it was renewed, its draft was completed, or its deletion began. */
+  /** The stream's nodes changed, it was renewed or marked, its draft was completed, or its deletion began. */
   | { readonly kind: "changed"; readonly stream: StoredStream }
   | { readonly kind: "deleted"; readonly stream: StoredStream };
 
 /** What other layers may read of the catalogue. */
-export type CatalogueView = Readonly<Pick<Catalogue, "end" | "features" | "loads" | "stream" | "streams">>;
+export type CatalogueView = Readonly<
+  Pick<
+    Catalogue,
+    | "end"
+    | "features"
+    | "loads"
+    | "stream"
+    | "streams"
+    | "size"
+    | "deleting"
+    | "marks"
+    | "marksVersion"
+    | "placementsVersion"
+  >
+>;
 
 export class Catalogue {
   readonly clusterId: Uint8Array;
   /** All changes below this index are included. */
   end: number;
-  /** A close upper bound for the size of all stream entries and defaults in a checkpoint. See `bytesOf`. */
-  streamBytes = 0;
   /** The nodes that an operator added to or removed from the cluster's voters. */
   chosen: ChosenVoters;
   /** The gated features that the cluster has used. */
@@ -64,8 +78,20 @@ export class Catalogue {
   defaults: PrefixDefaults;
   /** What the placements give to each node. A node without replicas has no entry. */
   readonly loads = new Map<string, { readonly replicas: number; readonly leaders: number }>();
+  /** The ids of the streams whose deletion has started. */
+  readonly deleting = new Set<number>();
+  /**
+   * The streams whose replication factor must be polled, by id. The value changes whenever a change of the factor is
+   * announced.
+   */
+  readonly marks = new Map<number, number>();
+  /** Increases whenever `marks` changes. */
+  marksVersion = 0;
+  /** Increases whenever a stream is created, placed or deleted. */
+  placementsVersion = 0;
+  readonly #entries = new CatalogueEntries();
   readonly #byId = new Map<number, StoredStream>();
-  readonly #names = new Set<string>();
+  readonly #idsByName = new Map<string, number>();
   /** The ids of the forks that have a name among their ancestors. */
   readonly #descendants = new Map<string, Set<number>>();
   /** In log order. */
@@ -80,10 +106,21 @@ export class Catalogue {
     this.policy = policy;
     this.tokens = tokens;
     this.defaults = defaults;
-    this.streamBytes = defaults.size * defaultsMaxBytes;
-    for (const stream of streams) this.#add(stream);
+    for (const stream of streams.toSorted((a, b) => a.id - b.id)) this.#add(stream);
   }
 
+  /** The number of entries. */
+  get size(): number {
+    return this.#byId.size;
+  }
+
+  /** An upper bound for the size of all stream entries and defaults in a checkpoint. */
+  get streamBytes(): number {
+    const isCompact = this.features.includes("many_streams");
+    return (isCompact ? this.#entries.compactBytes : this.#entries.plainBytes) + this.defaults.size * defaultsMaxBytes;
+  }
+
+  /** In the order of their ids. */
   streams(): Iterable<StoredStream> {
     return this.#byId.values();
   }
@@ -125,9 +162,15 @@ export class Catalogue {
    */
   commit(end: number): CatalogueEvent[] {
     const events: CatalogueEvent[] = [];
-    for (let next = this.#uncommitted[0]; next && next.index < end; next = this.#uncommitted[0]) {
-      events.push(...this.#apply(requireKnown(next)));
-      this.#uncommitted.shift();
+    let applied = 0;
+    try {
+      for (const next of this.#uncommitted) {
+        if (next.index >= end) break;
+        for (const event of this.#apply(requireKnown(next))) events.push(event);
+        applied += 1;
+      }
+    } finally {
+      this.#uncommitted.splice(0, applied);
     }
     this.end = Math.max(this.end, end);
     return events;
@@ -138,9 +181,46 @@ export class Catalogue {
     const { clusterId, features, chosen, policy, tokens, defaults } = this;
     const committed = { clusterId, features, streams: [...this.streams()], chosen, policy, tokens, defaults };
     if (this.#uncommitted.length === 0) return committed;
-    const latest = new Catalogue(committed, this.end);
-    for (const change of this.#uncommitted) latest.#apply(requireKnown(change));
-    return latest.snapshot();
+    // Copy only the entries that the changes affect: a copy of 100,000 would delay every checkpoint.
+    const changes = this.#uncommitted.map(requireKnown);
+    const affected = new Set(changes.flatMap(({ change }) => this.#idsIn(change)));
+    const latest = new Catalogue(
+      { ...committed, streams: committed.streams.filter(({ id }) => affected.has(id)) },
+      this.end,
+    );
+    for (const change of changes) latest.#apply(change);
+    const changed = latest.snapshot();
+    const streams = committed.streams.filter(({ id }) => !affected.has(id)).concat(changed.streams);
+    return { ...changed, streams: streams.sort((a, b) => a.id - b.id) };
+  }
+
+  /** The entries that a change reads or writes. */
+  #idsIn(change: MetaChange): readonly number[] {
+    switch (change.kind) {
+      case "created": {
+        const id = this.#idsByName.get(change.creation.name);
+        return id === undefined ? [] : [id];
+      }
+      case "deleting":
+      case "deleted":
+      case "forkCompleted":
+      case "forkAbandoned":
+      case "factorMarked":
+        return [change.id];
+      case "renewed":
+        return change.ids;
+      case "expired":
+        return change.streams.map(({ id }) => id);
+      case "placed":
+        return change.placements.map(({ id }) => id);
+      case "defaultsSet":
+      case "chosen":
+      case "featureUsed":
+      case "policySet":
+      case "tokenCreated":
+      case "tokenRevoked":
+        return [];
+    }
   }
 
   /** Discards the uncommitted changes from `index` on. */
@@ -152,21 +232,24 @@ export class Catalogue {
     switch (change.kind) {
       case "created": {
         const { creation, nodes, lifetime, fork } = change;
-        if (this.#names.has(creation.name)) return [];
-        const stream = {
+        if (this.#idsByName.has(creation.name)) return [];
+        const stream = this.#add({
           id: index,
           createdMicros: micros,
           creation,
           nodes,
           isDeleting: false,
           ...(lifetime && { lifetime }),
+          ...(this.features.includes("many_streams") && { hasInitialFactor: true as const }),
           ...(fork && { fork }),
-        };
-        this.#add(stream);
+        });
         return [{ kind: "created", stream }];
       }
       case "deleting":
         return this.#change(change.id, (stream) => ({ ...stream, isDeleting: true }));
+      case "factorMarked":
+        if (this.#byId.has(change.id)) this.marks.set(change.id, ++this.marksVersion);
+        return this.#change(change.id, marked);
       case "renewed":
       case "expired":
       case "forkCompleted":
@@ -174,21 +257,22 @@ export class Catalogue {
         return withNewLifetimes(change, (id) => this.#byId.get(id)).flatMap((stream) =>
           this.#change(stream.id, () => stream),
         );
-      case "defaultsSet": {
-        const defaults = withPrefix(this.defaults, change);
-        this.streamBytes += (defaults.size - this.defaults.size) * defaultsMaxBytes;
-        this.defaults = defaults;
+      case "defaultsSet":
+        this.defaults = withPrefix(this.defaults, change);
         return [];
-      }
       case "deleted": {
         const stream = this.#byId.get(change.id);
         if (!stream) return [];
         this.#byId.delete(stream.id);
         this.#count(stream, -1);
-        this.#names.delete(stream.creation.name);
+        this.#entries.remove(stream);
+        this.#idsByName.delete(stream.creation.name);
+        this.placementsVersion += 1;
+        if (this.marks.delete(stream.id)) this.marksVersion += 1;
         return [{ kind: "deleted", stream }];
       }
       case "placed":
+        this.placementsVersion += 1;
         return change.placements.flatMap(({ id, nodes, soleVoter }) => {
           // `soleVoter` is a recovery decision that makes one replica the stream's only voter. Of two concurrent
           // decisions, the first wins: two replicas must not both become the only voter.
@@ -222,16 +306,21 @@ export class Catalogue {
     }
   }
 
-  #add(stream: StoredStream): void {
+  #add(entry: StoredStream): StoredStream {
+    const stream = this.#entries.add(entry);
     this.#byId.set(stream.id, stream);
     this.#count(stream, 1);
-    this.#names.add(stream.creation.name);
+    this.#idsByName.set(stream.creation.name, stream.id);
+    this.placementsVersion += 1;
+    if (!stream.hasInitialFactor) this.marks.set(stream.id, ++this.marksVersion);
+    return stream;
   }
 
   #change(id: number, change: (before: StoredStream) => StoredStream): CatalogueEvent[] {
     const before = this.#byId.get(id);
     if (!before) return [];
-    const stream = change(before);
+    const stream = this.#entries.add(change(before));
+    this.#entries.remove(before);
     this.#byId.set(id, stream);
     this.#count(before, -1);
     this.#count(stream, 1);
@@ -240,7 +329,8 @@ export class Catalogue {
 
   /** Adds a stream to the totals, or takes it out. */
   #count(stream: StoredStream, sign: 1 | -1): void {
-    this.streamBytes += sign * bytesOf(stream);
+    if (stream.isDeleting && sign === 1) this.deleting.add(stream.id);
+    else if (stream.isDeleting) this.deleting.delete(stream.id);
     for (const [at, node] of stream.nodes.entries()) {
       const { replicas = 0, leaders = 0 } = this.loads.get(node) ?? {};
       if (replicas + sign === 0) this.loads.delete(node);
@@ -284,27 +374,3 @@ export function differences(before: Catalogue, after: Catalogue): CatalogueEvent
 
 /** A prefix and a content type of 255 bytes each, and all other settings. */
 const defaultsMaxBytes = 620;
-/** The default number of replicas of a stream in a cluster. */
-const usualNodes = 3;
-/** The length of generated node ids. */
-const usualNodeIdBytes = 16;
-
-/**
- * A close upper bound for the size of a stream's entry in a checkpoint. It assumes that the stream has all its
- * replicas, because the streams of a standalone node get more replicas when the node becomes a cluster. The size is
- * estimated without encoding the entry, because a node loads thousands of streams at startup.
- */
-function bytesOf({ creation, nodes, soleVoter, lifetime, fork }: StoredStream): number {
-  const { name, startOffset, checkpoint } = creation;
-  // The numeric and boolean fields, plus the tags and lengths of the other fields.
-  const fixedBytes = (startOffset === 0 ? 29 : 38) + (lifetime === undefined ? 0 : 20);
-  const missingNodesBytes = Math.max(usualNodes - nodes.length, 0) * (usualNodeIdBytes + 2);
-  const soleVoterBytes = soleVoter === undefined ? 0 : soleVoter.replica.length + 22;
-  const forkBytes = fork?.ancestors.reduce((bytes, ancestor) => bytes + ancestor.length + 3, 40) ?? 0;
-  return (
-    forkBytes +
-    nodes.reduce((bytes, node) => bytes + node.length + 2, fixedBytes + missingNodesBytes + soleVoterBytes) +
-    name.length +
-    checkpoint.length
-  );
-}

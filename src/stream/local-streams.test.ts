@@ -182,7 +182,7 @@ describe("create()", () => {
       message: /streams_max is 2/,
       facts: { limit: { name: "streams_max", value: 2 } },
     });
-    await assert.rejects(streams.create("c", {}), { todo: /raise the limit on all nodes, up to 10000$/ });
+    await assert.rejects(streams.create("c", {}), { todo: /raise the limit on all nodes, up to 200000$/ });
     await streams.delete("a");
     await streams.create("c", {});
   });
@@ -459,6 +459,7 @@ describe("setPolicy()", () => {
       const name = String(at).padStart(streamNameMaxBytes, "-");
       const state = encodeCheckpoint({ ...common, name, voters });
       const checkpoint = new Uint8Array(checkpointPrefixBytes + state.length);
+      checkpoint.set(state, checkpointPrefixBytes);
       const creation = { name, startOffset: 0, checkpoint };
       return { id: at + 2, createdMicros: 1_700_000_000_000_000, creation, nodes, isDeleting: false };
     });

@@ -33,6 +33,7 @@ import { consumerSettings, consumersName } from "./consumer-settings.ts";
 import { CreationRate } from "./creation-rate.ts";
 import { Expiry } from "./expiry.ts";
 import { LocalForks } from "./local-forks.ts";
+import { LocalLogs, succeeds } from "./local-logs.ts";
 import { LocalStream } from "./local-stream.ts";
 import { type FirstStart, type MetaListener, MetaLog, metaGroup } from "./meta-log.ts";
 import { checkRoomFor, withDefaults } from "./prefix-defaults.ts";
@@ -85,6 +86,8 @@ export interface StreamsOptions extends FirstStart {
 export interface CatalogueCluster {
   /** Calls `renew` on the leader of the catalogue. */
   readonly renewAtLeader: Renew;
+  /** Calls `markFactor` on the leader of the catalogue. */
+  readonly markAtLeader: (id: number) => Promise<void>;
   /** Whether all nodes can follow a `_meta` that is trimmed. */
   readonly mayTrimCatalogue: () => boolean;
 }
@@ -110,6 +113,8 @@ export async function openStreams(options: StreamsOptions): Promise<LocalStreams
 
 /** Delay before retrying to read the catalogue after running out of file handles. */
 const readRetryMs = 100;
+/** What a compact entry takes besides its name. It stands in for creations that are not in the catalogue yet. */
+const usualEntryBytes = 16;
 const asOneOfMany = `, which would make more than ${fewStreamsMax} streams`;
 
 interface Creation {
@@ -133,7 +138,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   readonly #deletions = new Map<number, Promise<void>>();
   /** Resolves when the latest `chooseVoters` call has finished. */
   #lastChoice: Promise<void> = Promise.resolve();
-  #reconciling: Promise<void> | undefined;
+  readonly #logs: LocalLogs;
   /** Running removals of logs, by stream id. */
   readonly #removals = new Map<number, Promise<void>>();
   readonly #changeListeners = new Set<CatalogueListener>();
@@ -149,6 +154,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     this.#options = options;
     this.#meta = meta;
     this.#renewals = renewals;
+    this.#logs = new LocalLogs({ logs, meta, clock, failed, logOf: (id) => this.byId(id)?.log });
     this.tokens = new CatalogueTokens(meta, limits);
     this.#creationRate = new CreationRate(limits.streamCreationsMaxPerS, clock);
     this.#context = {
@@ -158,6 +164,10 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       recentBatches: new RecentBatches(),
       idOf: (name) => this.#byName.get(name)?.id,
       segmentStarted: (log) => this.#segmentStarted(log),
+      replicaLost: (log) => this.#logs.check(log),
+      markFactor: async (id) => {
+        if (this.features.includes("many_streams")) await (cluster?.markAtLeader ?? this.markFactor)(id);
+      },
       useFeature: options.useFeature ?? ((feature) => this.#useFeatureStandalone(feature)),
       renewals,
       time,
@@ -178,7 +188,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       remove,
     });
     this.#byName.set(meta.state.name, metaStream(meta, this.#context));
-    for (const stored of meta.catalogue.streams()) this.#add(stored).log.open();
+    for (const stored of meta.catalogue.streams()) this.#add(stored);
     this.#names = new SortedNames([...this.#byName.values()].flatMap(({ name, log }) => (log.isDraft ? [] : name)));
     meta.follow(this);
   }
@@ -222,6 +232,16 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
 
   /** Renews streams for another node. @throws {NotLeaderError} This node doesn't lead the catalogue. */
   readonly renew: Renew = (ids) => this.#renewals.renewHere(ids);
+
+  /**
+   * Announces a change of a stream's replication factor. Needs the feature `many_streams`.
+   * @throws {NotLeaderError} This node doesn't lead the catalogue.
+   */
+  readonly markFactor = async (id: number): Promise<void> => {
+    const what = `Cannot change the replication factor of the stream with id ${id}`;
+    await this.#context.useFeature("many_streams", what);
+    await orDiskFull(this.#meta.append({ kind: "factorMarked", id }), what);
+  };
 
   /** The committed catalogue. A checkpoint from another node replaces the object, so don't keep it. */
   get catalogue(): CatalogueView {
@@ -344,27 +364,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
 
   /** Creates and removes logs until they match the catalogue. */
   reconcile(): Promise<void> {
-    this.#reconciling ??= this.#reconcile().finally(() => {
-      this.#reconciling = undefined;
-    });
-    return this.#reconciling;
-  }
-
-  async #reconcile(): Promise<void> {
-    const { logs } = this.#options;
-    const { catalogue } = this.#meta;
-    const isKnown = (group: number) => logs.isStandalone || group < catalogue.end;
-    const leftovers = [...logs.groups()].filter(
-      (group) => group !== metaGroup && isKnown(group) && catalogue.stream(group) === undefined,
-    );
-    await Promise.all(leftovers.map((group) => logs.remove(group).catch(leaveForLater)));
-    const closed = [...this.#byName.values()].filter(({ log }) => log.replica === undefined);
-    const here = closed.filter(({ id, log }) => logs.isHere(id) && logs.holds(log.stored));
-    await logs.prepare(here.map(({ log }) => log.stored)).catch(leaveForLater);
-    for (const { log } of here) if (log.replica === undefined && !log.isDeleted) log.open();
-    logs.known(catalogue.end);
-    const missing = closed.filter(({ id, log }) => !log.isDeleted && !logs.isHere(id) && logs.holds(log.stored));
-    await Promise.all(missing.map(({ log }) => log.createLog().catch(leaveForLater)));
+    return this.#logs.reconcile();
   }
 
   changed(events: readonly CatalogueEvent[]): void {
@@ -378,7 +378,10 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     }
     this.#options.logs.known(this.#meta.catalogue.end);
     // Create logs only now: a later event may have deleted the stream, or moved it away.
-    for (const { stream } of events) this.#createLogIfPlaced(stream.id);
+    for (const { stream } of events) {
+      const log = this.byId(stream.id)?.log;
+      if (log !== undefined) this.#logs.createIfPlaced(log);
+    }
     for (const listener of [...this.#changeListeners]) listener(visible);
   }
 
@@ -531,6 +534,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   /** From now on every call is rejected with `not_ready`. */
   stop(): void {
     this.#context.isStopped = true;
+    this.#logs.stop();
     this.#retention.stop();
     this.#expiry.stop();
     this.#renewals.stop();
@@ -540,6 +544,9 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
   #add(stored: StoredStream): LocalStream {
     const stream = new LocalStream(new StreamLog(stored, undefined, this.#context));
     this.#byName.set(stream.name, stream);
+    // A new stream's log exists if the node restarted before it knew that the creation was committed.
+    stream.log.open();
+    this.#logs.check(stream.log);
     return stream;
   }
 
@@ -576,7 +583,8 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       const todo = streamsMaxHint(streamsMax);
       throw limitExceeded(what, { name: limitName("streamsMax"), value: streamsMax }, todo, facts);
     }
-    if (this.#meta.catalogue.streamBytes >= catalogueMaxBytes) {
+    const pendingBytes = this.#creations.size * (name.length + usualEntryBytes);
+    if (this.#meta.catalogue.streamBytes + pendingBytes >= catalogueMaxBytes) {
       const todo = "Delete streams that you don't need. More streams fit if stream names and node ids are shorter";
       throw limitExceeded(what, { name: "catalogue_max_bytes", value: catalogueMaxBytes }, todo, facts);
     }
@@ -598,6 +606,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
     for (const feature of featuresOf(settingsInUse(settings)))
       await this.#context.useFeature(feature, cannotCreate(name));
     if (draft) await this.#context.useFeature("forks", cannotCreate(name));
+    // rule many-streams-needs-the-gate: an older node can't follow that many streams
     if (needsGate) await this.#context.useFeature("many_streams", `${cannotCreate(name)}${asOneOfMany}`);
     const logStart = draft?.fork.startOffset ?? 0;
     const state = { name, settings: { version: 1, ...settings }, ...emptyState, logStart };
@@ -661,8 +670,6 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
       case "created": {
         const stream = this.#add(stored);
         if (!stream.log.isDraft) this.#names.add(name);
-        // Open the log if it exists. It may exist if the node restarted before it knew that the creation was committed.
-        stream.log.open();
         return;
       }
       case "changed": {
@@ -670,6 +677,7 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
         if (stream?.id !== stored.id) return;
         if (stream.log.isDraft && !stored.fork?.isDraft) this.#names.add(name);
         stream.log.changed(stored);
+        this.#logs.check(stream.log);
         return;
       }
       case "deleted": {
@@ -677,33 +685,15 @@ class CatalogueStreams implements Streams<LocalStream>, MetaListener {
         if (stream?.id !== stored.id) return;
         this.#byName.delete(name);
         if (!stream.log.isDraft) this.#names.delete(name);
-        // The stream is deleted even if its log can't be removed now: the node removes the log at its next startup.
-        const removal = stream.log
-          .end()
-          .catch(leaveForLater)
+        // The stream is deleted even if its log can't be removed now.
+        const removal = succeeds(stream.log.end())
+          .then((isRemoved) => (isRemoved ? undefined : this.#logs.removeLater(stored.id)))
           .finally(() => this.#removals.delete(stored.id));
         this.#removals.set(stored.id, removal);
         removal.catch((error: unknown) => this.#unexpected(error));
         return;
       }
     }
-  }
-
-  /**
-   * In a cluster a log is created at once, because other nodes depend on it. A standalone node leaves that to `create`
-   * or to the first append.
-   */
-  #createLogIfPlaced(id: number): void {
-    const { logs } = this.#options;
-    const log = this.byId(id)?.log;
-    if (log === undefined) return;
-    const needsLog = log.stored.nodes.length > 0 && log.replica === undefined && logs.holds(log.stored);
-    // If the log exists but could not be opened yet, leave it to `reconcile`.
-    if (!needsLog || logs.isHere(log.stored.id)) return;
-    log
-      .createLog()
-      .catch(leaveForLater)
-      .catch((error: unknown) => this.#unexpected(error));
   }
 
   /**
@@ -740,13 +730,4 @@ function cannotCreate(name: string): string {
 async function localSettings(existing: LocalStream): Promise<StreamSettings> {
   await existing.ready();
   return existing.settings;
-}
-
-/**
- * Ignores errors that a later attempt can overcome. A full disk may regain space, and if this node has reached a limit,
- * the stream's other nodes can still hold the stream.
- */
-function leaveForLater(error: unknown): void {
-  const isLimit = error instanceof TailraceError && error.reason === "limit";
-  if (!isLimit && !(error instanceof NoSpaceError)) throw error;
 }

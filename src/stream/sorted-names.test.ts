@@ -43,7 +43,10 @@ describe("SortedNames", () => {
 
   test("consecutive pages return each of 10,000 names once", () => {
     const all = Array.from({ length: 10_000 }, (_, at) => `s${(at * 7919) % 10_000}`);
-    const names = new SortedNames(all);
+    const gone = Array.from({ length: 3_000 }, (_, at) => `s5-${at}`);
+    const names = new SortedNames(all.slice(0, 2_000));
+    for (const name of [...gone, ...all.slice(2_000)]) names.add(name);
+    for (const name of gone) names.delete(name);
     const seen: string[] = [];
     let page = names.page({ prefix: "", limit: 999 });
     seen.push(...page.names);

@@ -1,5 +1,6 @@
 /**
  * Names in byte order. Reading a page costs a binary search plus the length of the page, however many names there are.
+ * The names are kept in runs, so that adding or removing one moves only the names of its run.
  * Names are ASCII, so strings compare like their bytes.
  * @module
  */
@@ -12,22 +13,32 @@ export interface NamePage {
   readonly hasMore: boolean;
 }
 
+/** A run that grows beyond this is split in halves. */
+const runMaxNames = 1024;
+
 export class SortedNames {
-  readonly #names: string[];
+  /** No run is empty. */
+  readonly #runs: string[][] = [];
 
   /** @param names In any order, without duplicates. */
   constructor(names: Iterable<string>) {
-    this.#names = [...names].sort();
+    const sorted = [...names].sort();
+    for (let at = 0; at < sorted.length; at += runMaxNames) this.#runs.push(sorted.slice(at, at + runMaxNames));
   }
 
   /** Adds a name, which must not exist yet. */
   add(name: string): void {
-    this.#names.splice(this.#firstNotBelow(name), 0, name);
+    const { run, names, at } = this.#firstNotBelow(name);
+    names.splice(at, 0, name);
+    this.#runs[run] = names;
+    if (names.length > runMaxNames) this.#runs.splice(run + 1, 0, names.splice(runMaxNames / 2));
   }
 
   /** Removes a name, which must exist. */
   delete(name: string): void {
-    this.#names.splice(this.#firstNotBelow(name), 1);
+    const { run, names, at } = this.#firstNotBelow(name);
+    names.splice(at, 1);
+    if (names.length === 0) this.#runs.splice(run, 1);
   }
 
   /**
@@ -36,31 +47,39 @@ export class SortedNames {
   page({ prefix, after, limit }: { prefix: string; after?: string; limit: number }): NamePage {
     const withSystem = isSystemName(prefix);
     const names: string[] = [];
-    let at = this.#firstNotBelow(prefix);
-    if (after !== undefined && after >= prefix) at = Math.max(at, this.#firstAbove(after));
-    for (; at < this.#names.length; at++) {
-      const name = this.#names[at] ?? "";
+    for (const name of this.#from(after !== undefined && after > prefix ? after : prefix)) {
       if (!name.startsWith(prefix)) break;
-      if (isSystemName(name) && !withSystem) continue;
+      if (name === after || (isSystemName(name) && !withSystem)) continue;
       if (names.length === limit) return { names, hasMore: true };
       names.push(name);
     }
     return { names, hasMore: false };
   }
 
-  #firstAbove(name: string): number {
-    const at = this.#firstNotBelow(name);
-    return this.#names[at] === name ? at + 1 : at;
+  *#from(name: string): Iterable<string> {
+    for (let { run, at } = this.#firstNotBelow(name); run < this.#runs.length; run++, at = 0) {
+      const names = this.#runs[run] ?? [];
+      for (; at < names.length; at++) yield names[at] ?? "";
+    }
   }
 
-  #firstNotBelow(name: string): number {
-    let low = 0;
-    let high = this.#names.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((this.#names[middle] ?? "") < name) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+  /** Where a name is or belongs. A name above all others belongs at the end of the last run. */
+  #firstNotBelow(name: string): { run: number; names: string[]; at: number } {
+    const runs = this.#runs;
+    const run = countBelow(runs.length - 1, (index) => (runs[index]?.at(-1) ?? "") < name);
+    const names = runs[run] ?? [];
+    return { run, names, at: countBelow(names.length, (index) => (names[index] ?? "") < name) };
   }
+}
+
+/** A binary search for the first of `length` indexes that is not below. */
+function countBelow(length: number, isBelow: (index: number) => boolean): number {
+  let low = 0;
+  let high = length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (isBelow(middle)) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }

@@ -93,9 +93,12 @@ export class StreamChanges {
     const settings = changeSettings(given, now, log.context.limits);
     if (sameSettings(settings, now)) return;
     const features = featuresOf(settingsInUse(settings));
-    if (features.length > 0) {
+    const changesFactor = settings.replicationFactor !== now.replicationFactor;
+    if (features.length > 0 || changesFactor) {
       for (const feature of features) await log.context.useFeature(feature, this.#cannot(controlKinds.settings));
-      // The gate may take seconds. Another node may have led the stream meanwhile, and changed its settings.
+      // rule mark-before-factor-changes: nobody polls an unmarked stream, so it would never get its replicas
+      if (changesFactor) await log.context.markFactor(log.stored.id);
+      // These may take seconds. Another node may have led the stream meanwhile, and changed its settings.
       await log.replica?.confirm();
       await log.ready();
       if (log.machine.facts.settings.version !== now.version) return await this.#update(given, expectedVersion);

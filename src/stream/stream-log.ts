@@ -43,6 +43,10 @@ export interface StreamContext {
   readonly idOf: (name: string) => number | undefined;
   /** Called when a segment of a stream begins. */
   readonly segmentStarted: (log: StreamLog) => void;
+  /** Called when a stream's replica was closed, or could not be created. */
+  readonly replicaLost: (log: StreamLog) => void;
+  /** Must precede a change of a stream's replication factor. */
+  readonly markFactor: (id: number) => Promise<void>;
   readonly useFeature: UseFeature;
   readonly renewals: Pick<StreamRenewals, "use" | "hold" | "admit">;
   readonly time: Pick<AgreedClock, "now">;
@@ -292,6 +296,7 @@ export class StreamLog implements GroupMachine, CountedLog {
     this.#lastOffsets = { logStart, highWatermark };
     this.watchers.detach();
     this.#replica = undefined;
+    this.context.replicaLost(this);
     this.retention.changed();
     this.recount();
     this.watchers.wake();
@@ -377,6 +382,7 @@ export class StreamLog implements GroupMachine, CountedLog {
     made.then(finish, () => {
       this.watchers.detach();
       this.#replica = undefined;
+      this.context.replicaLost(this);
       finish();
     });
     return replica;

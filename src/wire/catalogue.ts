@@ -9,6 +9,7 @@ import { create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/p
 import type { Fork } from "../model/fork.ts";
 import type { Lifetime } from "../model/lifetime.ts";
 import type { PrefixDefaults, StreamSettings } from "../model/stream-settings.ts";
+import { decodeCompactStreams, encodeCompactStreams } from "./compact-streams.ts";
 import { type GatedFeature, gatedFeature, gatedFeatures, storedFeatures, usedFeatures } from "./features.ts";
 import {
   type AccessPolicy,
@@ -27,6 +28,7 @@ import {
   type SoleVoter as StoredSoleVoter,
   type StreamCreated,
   StreamCreatedSchema,
+  type StreamEntry,
   StreamEntrySchema,
   type TokenCreatorSchema,
   type VotersChosen,
@@ -35,50 +37,19 @@ import {
 import { RecordsSchema } from "./gen/tailrace/v1/record_pb.ts";
 import { fromPosition, toPosition } from "./position.ts";
 import { givenSettings, settingsMessage } from "./settings.ts";
+import { splitCreation } from "./split-creation.ts";
+import type { SoleVoter, StoredCreation, StoredStream } from "./stored-stream.ts";
 
-/** The creation of a stream, with everything that batch 0 of its log needs. */
-export interface StoredCreation {
-  readonly name: string;
-  /** Offset of the first record. */
-  readonly startOffset: number;
-  /** Payload of batch 0, which is a checkpoint. Includes the 40-byte prefix (term and digest of the previous batch). */
-  readonly checkpoint: Uint8Array;
+export type { SoleVoter, StoredCreation, StoredStream };
+
+/** The replication factor of a stream, if its entry tells it. Otherwise only the stream's log does. */
+export function initialFactorOf({ creation, hasInitialFactor }: StoredStream): number | undefined {
+  return hasInitialFactor ? splitCreation(creation).factor : undefined;
 }
 
-/** One stream of the catalogue. */
-export interface StoredStream {
-  /** Index of the batch in `_meta` that created the stream. */
-  readonly id: number;
-  /** Append time of that batch. */
-  readonly createdMicros: number;
-  readonly creation: StoredCreation;
-  /** Nodes that hold the stream, the preferred leader first. Empty on a standalone node. */
-  readonly nodes: readonly string[];
-  /** Whether its deletion has started. */
-  readonly isDeleting: boolean;
-  /** The most recent recovery decision that makes one replica the stream's only voter. */
-  readonly soleVoter?: SoleVoter;
-  /** Absent if the stream never expires. */
-  readonly lifetime?: Lifetime;
-  /** Absent if the stream is not a fork. */
-  readonly fork?: Fork;
-}
-
-/**
- * A replica that must become the only voter of its stream, because a majority is permanently lost. Once that replica
- * leads, this decision is superseded by one whose `replica` is empty. Without that step, a node whose data folder is
- * restored from an older copy would apply the decision again.
- */
-export interface SoleVoter {
-  /** `NODE/DISK/GENERATION`. Empty if there is nothing to do. */
-  readonly replica: string;
-  /**
-   * The end of the replica's log at the time of the decision. A longer log means that the replica has already become
-   * the only voter.
-   */
-  readonly endIndex: number;
-  /** The decisions for a stream are numbered from 1. A decision takes effect only if it has the next number. */
-  readonly number: number;
+/** The entry of a stream whose replication factor may have changed. */
+export function marked({ hasInitialFactor: _, ...stream }: StoredStream): StoredStream {
+  return stream;
 }
 
 /** State of `_meta`. */
@@ -156,6 +127,7 @@ export type MetaChange =
   | ({ readonly kind: "created" } & Pick<StoredStream, "creation" | "nodes" | "lifetime" | "fork">)
   | { readonly kind: "forkCompleted"; readonly id: number; readonly lifetime?: Lifetime }
   | { readonly kind: "forkAbandoned"; readonly id: number }
+  | { readonly kind: "factorMarked"; readonly id: number }
   /** @see `renewed` in model/lifetime.ts */
   | { readonly kind: "renewed"; readonly ids: readonly number[]; readonly nowMicros: number }
   | { readonly kind: "expired"; readonly streams: readonly ExpiredStream[] }
@@ -210,6 +182,8 @@ export function decodeMetaChange(payload: Uint8Array): MetaChange | undefined {
     }
     case "forkAbandoned":
       return { kind: "forkAbandoned", id: toPosition(change.value, "fork_abandoned") };
+    case "factorMarked":
+      return { kind: "factorMarked", id: toPosition(change.value, "factor_marked") };
     case "streamsRenewed": {
       const ids = change.value.ids.map((id) => toPosition(id, "streams_renewed.ids"));
       return { kind: "renewed", ids, nowMicros: toPosition(change.value.renewedUs, "streams_renewed.renewed_us") };
@@ -260,6 +234,8 @@ function changeMessage(change: MetaChange): NonNullable<MessageInitShape<typeof 
     }
     case "forkAbandoned":
       return { case: "forkAbandoned", value: fromPosition(change.id) };
+    case "factorMarked":
+      return { case: "factorMarked", value: fromPosition(change.id) };
     case "renewed": {
       const value = { ids: change.ids.map(fromPosition), renewedUs: fromPosition(change.nowMicros) };
       return { case: "streamsRenewed", value };
@@ -309,6 +285,8 @@ export function encodeCatalogue({
     features.includes(feature) || (feature === "view" && policy !== undefined && grantsView(policy));
   const needs = usedFeatures({ policy, tokens: { all: tokens }, features: gatedFeatures.filter(isUsed) });
   const isNoneChosen = chosen.added.length + chosen.removed.length + chosen.lostDisks.length === 0;
+  // rule compact-needs-the-gate: an older node would find no streams in the checkpoint, and remove their logs
+  const isCompact = features.includes("many_streams");
   return create(CatalogueSchema, {
     clusterId,
     needs,
@@ -316,24 +294,26 @@ export function encodeCatalogue({
     tokens: [...(tokens?.values() ?? [])].map(toToken),
     defaults: [...defaults].map(([prefix, settings]) => ({ prefix, settings: settingsMessage(settings) })),
     chosen: isNoneChosen ? undefined : toChosen(chosen),
-    streams: streams.map((stream) =>
-      create(StreamEntrySchema, {
-        id: fromPosition(stream.id),
-        createdUs: fromPosition(stream.createdMicros),
-        creation: toCreated({ creation: stream.creation, nodes: [] }),
-        nodeIds: [...stream.nodes],
-        deleting: stream.isDeleting,
-        soleVoter: stream.soleVoter && toSoleVoter(stream.soleVoter),
-        lifetime: stream.lifetime && toLifetime(stream.lifetime),
-        fork: stream.fork && toFork(stream.fork),
-      }),
-    ),
+    ...(isCompact ? { compactStreams: encodeCompactStreams(streams) } : { streams: streams.map(toEntry) }),
+  });
+}
+
+export function toEntry(stream: StoredStream): StreamEntry {
+  return create(StreamEntrySchema, {
+    id: fromPosition(stream.id),
+    createdUs: fromPosition(stream.createdMicros),
+    creation: toCreated({ creation: stream.creation, nodes: [] }),
+    nodeIds: [...stream.nodes],
+    deleting: stream.isDeleting,
+    soleVoter: stream.soleVoter && toSoleVoter(stream.soleVoter),
+    lifetime: stream.lifetime && toLifetime(stream.lifetime),
+    fork: stream.fork && toFork(stream.fork),
   });
 }
 
 /** The catalogue of a checkpoint. Undefined if it needs a newer version. */
 export function decodeCatalogue(catalogue: Catalogue): StoredCatalogue | undefined {
-  const { clusterId, streams, chosen, policy, tokens, needs } = catalogue;
+  const { clusterId, streams, compactStreams, chosen, policy, tokens, needs } = catalogue;
   if (!needs.every((need) => storedFeatures.some((known) => known === need))) return undefined;
   const features = gatedFeatures.filter((feature) => needs.includes(feature));
   const defaults = new Map(catalogue.defaults.map(({ prefix, settings }) => [prefix, givenSettings(settings)]));
@@ -344,16 +324,29 @@ export function decodeCatalogue(catalogue: Catalogue): StoredCatalogue | undefin
     ...(needs.includes("tokens") ? { tokens: new Map(tokens.map((token) => [token.id, fromToken(token)])) } : {}),
     ...(defaults.size === 0 ? {} : { defaults }),
     chosen: chosen ? fromChosen(chosen) : noneChosen,
-    streams: streams.map(({ id, createdUs, creation, nodeIds, deleting, soleVoter, lifetime, fork }) => ({
-      id: toPosition(id, "streams.id"),
-      createdMicros: toPosition(createdUs, "streams.created_us"),
-      creation: fromCreated(creation ?? create(StreamCreatedSchema)),
-      nodes: nodeIds,
-      isDeleting: deleting,
-      ...fromSoleVoter(soleVoter),
-      ...fromLifetime(lifetime),
-      ...(fork && { fork: fromFork(fork) }),
-    })),
+    streams: compactStreams ? decodeCompactStreams(compactStreams) : streams.map(fromEntry),
+  };
+}
+
+function fromEntry({
+  id,
+  createdUs,
+  creation,
+  nodeIds,
+  deleting,
+  soleVoter,
+  lifetime,
+  fork,
+}: StreamEntry): StoredStream {
+  return {
+    id: toPosition(id, "streams.id"),
+    createdMicros: toPosition(createdUs, "streams.created_us"),
+    creation: fromCreated(creation ?? create(StreamCreatedSchema)),
+    nodes: nodeIds,
+    isDeleting: deleting,
+    ...fromSoleVoter(soleVoter),
+    ...fromLifetime(lifetime),
+    ...(fork && { fork: fromFork(fork) }),
   };
 }
 

@@ -18,9 +18,9 @@ import {
   VotersSchema,
 } from "./gen/tailrace/storage/v1/storage_pb.ts";
 import { fromPosition, toPosition } from "./position.ts";
+import { checkpointPrefixBytes } from "./split-creation.ts";
 
-/** A checkpoint's payload starts with a prefix that `log/` writes: the term and digest of the previous batch. */
-export const checkpointPrefixBytes = 40;
+export { checkpointPrefixBytes };
 
 /** A copy of a group's log on one disk. */
 export interface StoredReplica {
@@ -166,10 +166,7 @@ function fromReplica({ diskId, life: generation, nodeId }: Replica): StoredRepli
   return replica;
 }
 
-/**
- * The state in batch 0 of a stream. Returns a copy: creating a view would make the runtime allocate an ArrayBuffer
- * object of about 200 bytes for each entry of the catalogue.
- */
+/** The state in batch 0 of a stream, as a copy. */
 export function createdStateBytes({ checkpoint }: { readonly checkpoint: Uint8Array }): Uint8Array {
   return checkpoint.slice(checkpointPrefixBytes);
 }

@@ -16,6 +16,7 @@ import { BatchKind } from "../../src/model/batch.ts";
 import { TailraceError } from "../../src/model/errors.ts";
 import type { Exposure } from "../../src/model/exposure.ts";
 import type { Member } from "../../src/model/member.ts";
+import { loadsOf } from "../../src/placement/place.ts";
 import { nodeOf } from "../../src/raft/types.ts";
 import { replicaOf } from "../../src/replica/core-batch.ts";
 import { NotLeaderError } from "../../src/replica/replica-errors.ts";
@@ -160,6 +161,9 @@ class ViewedNode {
         catalogue.policy = policy;
       },
       nodesOf: () => [],
+      get loads() {
+        return new Map(loadsOf(catalogue.stored()));
+      },
     };
     this.cluster = new LocalView({
       driver,

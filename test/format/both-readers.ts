@@ -29,6 +29,7 @@ export interface ReadByPage {
     readonly tail_batches: number;
     readonly index_entries: number;
     readonly creations: number;
+    readonly compact_entries: number;
     readonly producers: number;
     readonly fences: number;
     readonly closed: number;

@@ -468,25 +468,26 @@ class LogReader:
 # --- _meta ---
 
 
+def varint_at(message, at):
+    """A varint, and the position after it."""
+    value = shift = 0
+    while True:
+        value |= (message[at] & 0x7F) << shift
+        shift += 7
+        at += 1
+        if message[at - 1] < 0x80:
+            return value, at
+
+
 def fields(message):
     """Number and value of each field of a protobuf message."""
-
-    def varint(at):
-        value = shift = 0
-        while True:
-            value |= (message[at] & 0x7F) << shift
-            shift += 7
-            at += 1
-            if message[at - 1] < 0x80:
-                return value, at
-
     at = 0
     while at < len(message):
-        tag, at = varint(at)
+        tag, at = varint_at(message, at)
         if tag & 7 == 0:
-            value, at = varint(at)
+            value, at = varint_at(message, at)
         elif tag & 7 == 2:
-            length, at = varint(at)
+            length, at = varint_at(message, at)
             value, at = message[at : at + length], at + length
         else:
             raise Corruption("a protobuf message has a field of type %d" % (tag & 7))
@@ -516,6 +517,51 @@ def check_creations(meta, logs, summary):
         if (first.header, first.payload) != (bytes(header), payload):
             raise Corruption("batch 0 of group %d does not match its creation record" % batch.index)
         summary["creations"] += 1
+
+
+def compact_entries(compact):
+    """Id, time, start offset and payload of batch 0 of each entry of a `CompactStreams`."""
+    voters, states = ([value for field, value in fields(compact) if field == table] for table in (1, 2))
+    entries = dict(fields(compact)).get(4, b"")
+    at = group = time = 0
+
+    def take():
+        nonlocal at
+        value, at = varint_at(entries, at)
+        return value
+
+    def text_with_length():
+        nonlocal at
+        start, length = at, take()
+        at += length
+        return entries[start:at]
+
+    while at < len(entries):
+        flags = take()
+        if flags >= 2048:
+            raise Newer("flags %d of an entry of the catalogue" % flags)
+        group += take()
+        time += -take() if flags & 4 else take()
+        name, its_voters, state, _placement = text_with_length(), voters[take()], states[take()], take()
+        start = take() if flags & 8 else 0
+        for _ in range((3 if flags & 16 else 0) + (3 if flags & 64 else 0) + (4 if flags & 128 else 0)):
+            take()
+        for _ in range(take() if flags & 128 else 0):
+            text_with_length()
+        yield group, time, start, state if flags & 1024 else bytes(40) + b"\x0a" + name + its_voters + state
+
+
+def check_compact_catalogue(meta, logs, summary):
+    """The newest checkpoint of `_meta`, if it is compact, tells batch 0 of each stream."""
+    checkpoints = [batch for batch in meta if batch.kind == CHECKPOINT]
+    catalogue = dict(fields(checkpoints[-1].payload[40:])).get(9, b"") if checkpoints else b""
+    for group, time, start, payload in compact_entries(dict(fields(catalogue)).get(8, b"")):
+        if not logs.get(group) or logs[group][0].index > 0:
+            continue
+        first = logs[group][0]
+        if (first.time, first.base_offset, first.payload) != (time, start, payload):
+            raise Corruption("batch 0 of group %d does not match its entry in the catalogue" % group)
+        summary["compact_entries"] += 1
 
 
 def told_by(checkpoint):
@@ -591,7 +637,7 @@ def check_ending(batches, summary):
 
 def main(folder):
     summary = {"frames": 0, "clean": False, "groups": 0, "segment_batches": 0, "tail_batches": 0, "index_entries": 0}
-    summary.update(creations=0, producers=0, fences=0, closed=0)
+    summary.update(creations=0, compact_entries=0, producers=0, fences=0, closed=0)
     status = 0
     try:
         folder_id = Id(read_file(os.path.join(folder, "id")))
@@ -616,6 +662,7 @@ def main(folder):
                 line["payload_sha256"] = hashlib.sha256(batch.payload).hexdigest()
                 print(json.dumps(line))
         check_creations(logs.get(0, []), logs, summary)
+        check_compact_catalogue(logs.get(0, []), logs, summary)
         # Without `_meta` the logs can't be matched to streams.
         for batches in logs.values() if 0 in logs else []:
             check_checkpoints(batches, summary)

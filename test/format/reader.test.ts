@@ -77,6 +77,24 @@ describe("reader.py", () => {
     assert.equal(read.summary.creations, 2);
   });
 
+  test("finds the streams in a compact checkpoint of _meta", { ...python, timeout: 120_000 }, async () => {
+    const data = place();
+    const folder = await openFolder(data);
+    const streams = await streamsOf(folder);
+    await streams.create("old", {});
+    await streams.useFeature("many_streams");
+    for (const name of ["gone", "x".repeat(255)]) await streams.create(name, { replicationFactor: 1 });
+    await streams.create("idle", { idleTtlS: 3_600 });
+    await streams.create("last", {});
+    await streams.delete("gone");
+    // Fill a segment of `_meta`.
+    for (let version = 1; version <= 20; version++) await streams.setPolicy({ version, text: " ".repeat(250_000) });
+    streams.stop();
+    await folder.close();
+    const read = readByPage(data);
+    assert.deepEqual([read.errors, read.summary.compact_entries], [[], 4]);
+  });
+
   test("finds producers and fences in headers and in checkpoints", { ...python, timeout: 120_000 }, async () => {
     const data = place();
     const folder = await openFolder(data);

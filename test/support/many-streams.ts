@@ -1,3 +1,4 @@
+import type { LocalStreams } from "../../src/stream/local-streams.ts";
 import { encodeMetaChange } from "../../src/wire/catalogue.ts";
 import { rawRequest } from "../protocols/support/raw-call.ts";
 import { until } from "./until.ts";
@@ -31,6 +32,15 @@ export async function useManyStreams(urls: readonly string[]): Promise<void> {
       () => isSetOn(url),
       () => last,
     );
+}
+
+/** Creates the streams `s0`, `s1` and so on, many at a time. */
+export async function createStreams(streams: LocalStreams, count: number): Promise<void> {
+  const atOnce = 500;
+  for (let first = 0; first < count; first += atOnce) {
+    const length = Math.min(atOnce, count - first);
+    await Promise.all(Array.from({ length }, (_, at) => streams.create(`s${first + at}`, {})));
+  }
 }
 
 async function post(url: string, rpc: string, message: object): Promise<string> {

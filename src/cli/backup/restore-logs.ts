@@ -18,6 +18,7 @@ import type { PrefixDefaults, VersionedSettings } from "../../model/stream-setti
 import type { StoredPolicy, StoredStream } from "../../wire/catalogue.ts";
 import { controlKinds } from "../../wire/control-kinds.ts";
 import type { GatedFeature } from "../../wire/features.ts";
+import { SplitCreation, splitCreation } from "../../wire/split-creation.ts";
 import { CommandError } from "../common/exit.ts";
 import { notice } from "../common/notice.ts";
 import { readCatalogue } from "./catalogue.ts";
@@ -64,6 +65,8 @@ interface Context extends Source {
 }
 
 interface RestoredLog {
+  /** The replication factor at the end of the restored log. */
+  readonly factor?: number | undefined;
   /** Ends where the restored batches do. Has only its last piece. */
   readonly log: CopiedLog;
   /** Undefined if the log has no batch. */
@@ -174,7 +177,7 @@ async function writePart(
     additions: () => [...consumers.rewinds(), ...(retention ? [] : withoutRetention(expiry.settings))],
   });
   const expiring = retention ? expiry.expiring(log.name, systemClock.nowMicros()) : undefined;
-  return placed && { log: restored, placed, expiring };
+  return placed && { log: restored, placed, expiring, factor: expiry.settings?.replicationFactor };
 }
 
 /** If the catalogue has lost a stream's creation, a checkpoint of the stream stands in for it. */
@@ -191,7 +194,7 @@ function withoutRetention(settings: VersionedSettings | undefined): NewBatch[] {
 
 /** A stream's entry in the new catalogue. */
 function entryOf(
-  { log, placed, damaged }: RestoredLog,
+  { log, placed, damaged, factor }: RestoredLog,
   seen: StreamsSeen,
   { retention }: Source,
 ): StoredStream | undefined {
@@ -204,7 +207,15 @@ function entryOf(
   const startOffset = damaged && placed === undefined ? log.nextOffset : stream.creation.startOffset;
   const { lifetime, ...lasting } = stream;
   const kept = !retention && lifetime?.expiresAtMicros && !lifetime.hasExpired ? lasting : stream;
-  return { ...kept, nodes: [], creation: { ...stream.creation, startOffset } };
+  const creation = splitCreation(stream.creation);
+  // Otherwise the new cluster would have to poll the settings of all streams.
+  const hasInitialFactor = factor === creation.factor;
+  return {
+    ...kept,
+    nodes: [],
+    creation: new SplitCreation(creation.name, startOffset, creation),
+    ...(hasInitialFactor && { hasInitialFactor }),
+  };
 }
 
 /** The access policy of a backup whose catalogue has lost its last changes. */

@@ -66,5 +66,5 @@ function votedBy(stream: StoredStream, voter: StoredReplica): StoredStream {
   const encoded = encodeCheckpoint({ ...state, voters: [voter] });
   const checkpoint = new Uint8Array(checkpointPrefixBytes + encoded.length);
   checkpoint.set(encoded, checkpointPrefixBytes);
-  return { ...stream, creation: { ...creation, checkpoint } };
+  return { ...stream, creation: { name: creation.name, startOffset: creation.startOffset, checkpoint } };
 }

@@ -33,7 +33,7 @@ function tableLines(rows: readonly object[], indent: string): string[] {
   });
   const table = [names.map(headOf), ...cells.map((row) => row.map((cell) => printable(String(cell))))];
   const isNumber = names.map((_, column) => cells.every((row) => typeof row[column] === "number"));
-  const widths = names.map((_, column) => Math.max(...table.map((row) => row[column]?.length ?? 0)));
+  const widths = names.map((_, column) => table.reduce((width, row) => Math.max(width, row[column]?.length ?? 0), 0));
   return table.map((row) => {
     const aligned = row.map((cell, column) => {
       const width = widths[column] ?? 0;

@@ -186,7 +186,10 @@ function newCatalogue(
   emptied: readonly number[],
 ): NewCatalogue {
   const ids = [...kept].filter((group) => group !== metaGroup);
-  const highest = Math.max(metaGroup, ...names.catalogue.keys(), ...logs.map(({ known }) => known.group));
+  const highest = [...names.catalogue.keys(), ...logs.map(({ known }) => known.group)].reduce(
+    (a, b) => Math.max(a, b),
+    metaGroup,
+  );
   const index = Math.max(meta?.knownEnd.index ?? 0, highest + 1) + skippedIndexes;
   const vote = journal?.groups.get(metaGroup)?.state.vote;
   return {

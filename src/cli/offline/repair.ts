@@ -80,7 +80,11 @@ export async function repairFolder(folder: string, options: RepairOptions): Prom
   if (!options.json)
     return await run(folder, options, { print: (lines) => standardOutput().write(`${lines.join("\n")}\n`) });
   const lines: string[] = [];
-  const report: Report = { print: async (more) => void lines.push(...more.filter((line) => line !== "")) };
+  const report: Report = {
+    print: async (more) => {
+      for (const line of more) if (line !== "") lines.push(line);
+    },
+  };
   let exitCode: number | undefined;
   try {
     exitCode = await run(folder, options, report);

@@ -2,7 +2,7 @@ import { BatchKind, type StoredBatch } from "../../model/batch.ts";
 import { lifetimeOf } from "../../model/lifetime.ts";
 import type { PrefixDefaults, VersionedSettings } from "../../model/stream-settings.ts";
 import { settingsInUse, withPrefix } from "../../model/stream-settings.ts";
-import { decodeMetaChange, type StoredPolicy, type StoredStream } from "../../wire/catalogue.ts";
+import { decodeMetaChange, marked, type StoredPolicy, type StoredStream } from "../../wire/catalogue.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, decodeVoters, type StoredReplica } from "../../wire/checkpoint.ts";
 import type { GatedFeature } from "../../wire/features.ts";
 import { featuresOf, lifecycle } from "../../wire/features.ts";
@@ -148,6 +148,7 @@ export class StreamsSeen {
       case "policySet":
         this.#notePolicy(change.policy);
         return;
+      case "factorMarked":
       case "chosen":
       // The record of a token's revocation may be lost, so a rebuilt catalogue keeps no tokens.
       case "tokenCreated":
@@ -163,8 +164,8 @@ export class StreamsSeen {
 
   #note(found: StoredStream, isConnected: boolean): void {
     const { id, creation } = found;
-    // Copy the checkpoint, so that the large read buffer is not retained.
-    const stream = { ...found, creation: { ...creation, checkpoint: creation.checkpoint.slice() } };
+    // The record that marked the entry may be lost, or newer than a backup's copy of the catalogue.
+    const stream = marked(found);
     this.#seen.set(id, stream);
     if (isConnected) this.#lastIdOf.set(creation.name, id);
     if (isConnected) this.catalogue.set(id, stream);

@@ -35,6 +35,7 @@ function streamOf(
   };
   const logs: Replicas = {
     isStandalone: false,
+    isCatalogueCurrent: true,
     groups: () => [],
     isHere: () => false,
     prepare: never,

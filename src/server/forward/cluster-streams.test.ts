@@ -38,6 +38,7 @@ async function lateStreams(
     defaults: all.defaults,
     setDefaults: all.setDefaults.bind(all),
     renew: all.renew,
+    markFactor: all.markFactor,
     forks: all.forks,
     hasForks: all.hasForks.bind(all),
     get: (name: string, id?: number) => {

@@ -19,6 +19,7 @@ import type { LocalStreams } from "../../stream/local-streams.ts";
 import { metaName } from "../../stream/meta-log.ts";
 import { nameReserved, streamNotFound } from "../../stream/stream-errors.ts";
 import type { CatalogueListener, Forks, Requester, StreamPage, Streams } from "../../stream/types.ts";
+import { encodeMetaChange } from "../../wire/catalogue.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { StreamService } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
@@ -38,6 +39,7 @@ export interface KnownStreams extends Streams<LocalStream> {
   create: LocalStreams["create"];
   audit: LocalStreams["audit"];
   renew: LocalStreams["renew"];
+  markFactor: LocalStreams["markFactor"];
   /** Resolves once this node has applied all changes of the catalogue that it knows to be committed. */
   caughtUp(): Promise<void>;
 }
@@ -173,6 +175,20 @@ export class ClusterStreams implements Streams<ServedStream> {
         const { goneIds } = await callPeer(peers, node, PeerService.method.renewStreams, request, callOptions);
         return goneIds.map((id) => toPosition(id, "gone_ids"));
       },
+      repeats: true,
+    });
+  }
+
+  /** Announces a change of a stream's replication factor to the leader of `_meta`. */
+  async markFactor(id: number): Promise<void> {
+    const request = {
+      clusterId: this.#context.peers.clusterId,
+      change: encodeMetaChange({ kind: "factorMarked", id }),
+    };
+    await this.#metaRoute(itself).lead<unknown>({
+      label: { what: `Cannot change the replication factor of the stream with id ${id}`, stream: "", isLookup: true },
+      here: () => this.#local.markFactor(id),
+      there: this.#rpc(PeerService.method.changeTokens, request),
       repeats: true,
     });
   }

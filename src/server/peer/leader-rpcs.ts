@@ -3,7 +3,8 @@
  * - creating system streams, and appending to `_audit`;
  * - renewing streams that have an idle lifetime;
  * - storing and revoking access tokens. The node that the client called generates the secret, and sends only its hash;
- * - recording the first use of a gated feature.
+ * - recording the first use of a gated feature;
+ * - marking a stream whose replication factor is about to change.
  * @module
  */
 
@@ -19,20 +20,14 @@ import type { ClusterChanges } from "../forward/cluster-view.ts";
 import { type ErrorMapper, rejectionOf } from "../protocol/errors.ts";
 import { asLeader, inCluster } from "./peer-call.ts";
 
-export type SystemStreams = Pick<LocalStreams, "audit" | "cursors" | "get" | "renew">;
+export type SystemStreams = Pick<LocalStreams, "audit" | "cursors" | "get" | "renew" | "markFactor">;
 export type TokenChanges = Pick<ClusterChanges, "createToken" | "revokeToken" | "useFeature">;
 
 /** @param own Returns undefined unless this node belongs to the given cluster. */
 export function systemStreamsService(
   own: (clusterId: string) => SystemStreams | undefined,
 ): Pick<ServiceImpl<typeof PeerService>, "createAudit" | "createCursors" | "appendAudit" | "renewStreams"> {
-  const lead = async <T>(clusterId: string, work: (streams: SystemStreams) => Promise<T>) => {
-    try {
-      return await asLeader(() => work(inCluster(own(clusterId))));
-    } catch (error) {
-      throw error instanceof TailraceError ? rejectionOf(error) : error;
-    }
-  };
+  const lead = <T>(clusterId: string, work: (streams: SystemStreams) => Promise<T>) => leading(own(clusterId), work);
   const serve = (clusterId: string, work: (streams: SystemStreams) => Promise<unknown>) =>
     lead(clusterId, work).then(() => ({}));
   return {
@@ -49,12 +44,24 @@ export function systemStreamsService(
   };
 }
 
+async function leading<T>(
+  streams: SystemStreams | undefined,
+  work: (streams: SystemStreams) => Promise<T>,
+): Promise<T> {
+  try {
+    return await asLeader(() => work(inCluster(streams)));
+  } catch (error) {
+    throw error instanceof TailraceError ? rejectionOf(error) : error;
+  }
+}
+
 /** The node that the client called has already authorized the request. */
 const forwarded: Requester = { address: "", routing: "forwarded" };
 
 /** @param own Returns undefined until this node serves requests, or if it belongs to another cluster. */
 export function tokenChangesService(
   own: (clusterId: string) => TokenChanges | undefined,
+  ownStreams: (clusterId: string) => SystemStreams | undefined,
   mapError: ErrorMapper,
 ): Pick<ServiceImpl<typeof PeerService>, "changeTokens"> {
   return {
@@ -64,10 +71,15 @@ export function tokenChangesService(
         const change = decodeMetaChange(payload);
         if (change?.kind === "tokenCreated") await cluster.createToken(change.token, forwarded);
         else if (change?.kind === "tokenRevoked") await cluster.revokeToken(change.id, forwarded);
+        else if (change?.kind === "factorMarked")
+          await leading(ownStreams(clusterId), (streams) => streams.markFactor(change.id));
         else if (change?.kind === "featureUsed") {
           await cluster.useFeature(change.feature, `Cannot use the feature "${change.feature}"`, forwarded);
         } else
-          throw new ConnectError("The change is about neither an access token nor a feature", Code.InvalidArgument);
+          throw new ConnectError(
+            "The change is not about an access token, a feature or a replication factor",
+            Code.InvalidArgument,
+          );
         return {};
       } catch (error) {
         throw mapError(error, { callId: "", rpc: "PeerService/ChangeTokens" });

@@ -222,7 +222,7 @@ function handlers(options: PeerPortOptions): readonly UniversalHandler[] {
     ...healthService(health),
     ...copiesService(copies),
     ...systemStreamsService(systemStreams),
-    ...tokenChangesService(tokens, errorMapper(logger, messageMaxBytes)),
+    ...tokenChangesService(tokens, systemStreams, errorMapper(logger, messageMaxBytes)),
     ...latestCallersService(latestCallers),
     ...endsService(ends),
     call: (request, context) => ready().call(request, context),

@@ -224,6 +224,10 @@ export class CatalogueNode {
       useFeature: (feature): Promise<void> => streams.useFeature(feature),
       cluster: {
         mayTrimCatalogue: () => true,
+        markAtLeader: (id) => {
+          const leader = nodes.find((node) => node.leads(metaGroup) && this.#reaches(node));
+          return this.#call(clock, leader, ({ streams }) => streams.markFactor(id));
+        },
         renewAtLeader: (ids) => {
           const leader = nodes.find((node) => node.leads(metaGroup) && this.#reaches(node));
           return this.#call(clock, leader, ({ streams }) => streams.renew(ids));

@@ -200,6 +200,7 @@ function answerOf(answer: StreamResult): AppendResponse {
 /** A stub, because the simulated node opens its logs itself. */
 const noLogs: Replicas = {
   isStandalone: false,
+  isCatalogueCurrent: true,
   groups: () => [],
   prepare: () => Promise.resolve(),
   isHere: () => true,

@@ -31,5 +31,23 @@ export const catalogue: Mutants = {
       instead: "return this.#isPlacedHere(nodes) || (nodes.length === 0 && this.#isFirstVoter(creation));",
       runs: { seeds: 300, says: /accepts no append/ },
     },
+    {
+      broken: "stream 10,001 is created without asking the other nodes",
+      rule: "many-streams-needs-the-gate",
+      instead: "",
+      fails: "src/stream/many-streams.test.ts > stream 10,001 passes the gate",
+    },
+    {
+      broken: "checkpoints are compact before the gate is set",
+      rule: "compact-needs-the-gate",
+      instead: "const isCompact = true;",
+      fails: "src/stream/catalogue-entries.test.ts > is compact only once",
+    },
+    {
+      broken: "a replication factor changes without a mark",
+      rule: "mark-before-factor-changes",
+      instead: "",
+      fails: "src/stream/many-streams.test.ts > reaches the leader of the catalogue",
+    },
   ],
 };

@@ -19,7 +19,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file tailrace/storage/v1/storage.proto.
  */
 export const file_tailrace_storage_v1_storage: GenFile = /*@__PURE__*/
-  fileDesc("CiF0YWlscmFjZS9zdG9yYWdlL3YxL3N0b3JhZ2UucHJvdG8SE3RhaWxyYWNlLnN0b3JhZ2UudjEiOQoHUmVwbGljYRIPCgdkaXNrX2lkGAEgASgMEgwKBGxpZmUYAiABKA0SDwoHbm9kZV9pZBgDIAEoCSKsAgoIU2V0dGluZ3MSDwoHdmVyc2lvbhgBIAEoBBIZChFzZWdtZW50X21heF9ieXRlcxgCIAEoBBIZChFzZWdtZW50X21heF9hZ2VfcxgDIAEoBBIXCg9yZXRlbnRpb25fYnl0ZXMYBCABKAQSFwoPcmV0ZW50aW9uX2FnZV9zGAUgASgEEhgKEHJlY29yZF9tYXhfYnl0ZXMYBiABKAQSFwoPYmF0Y2hfbWF4X2J5dGVzGAcgASgEEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgIIAEoBBIUCgxjb250ZW50X3R5cGUYCSABKAkSLgoKZXhwaXJlc19hdBgKIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEgoKaWRsZV90dGxfcxgLIAEoBCLgAwoKQ2hlY2twb2ludBIMCgRuYW1lGAEgASgJEiwKBnZvdGVycxgCIAMoCzIcLnRhaWxyYWNlLnN0b3JhZ2UudjEuUmVwbGljYRIvCghzZXR0aW5ncxgDIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuU2V0dGluZ3MSEQoJbG9nX3N0YXJ0GAQgASgEEjMKC3Rlcm1fc3RhcnRzGAUgAygLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5UZXJtU3RhcnQSNQoJcHJvZHVjZXJzGAYgAygLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5Qcm9kdWNlclN0YXRlEg0KBWZlbmNlGAcgASgMEjEKCWNhdGFsb2d1ZRgIIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ2F0YWxvZ3VlEjoKEmV4dGVuZGVkX2NhdGFsb2d1ZRgJIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ2F0YWxvZ3VlEg4KBmNsb3NlZBgKIAEoCBIXCg93cml0ZXJfc2VxdWVuY2UYCyABKAwSPwoTZGlzcGxhY2VkX3Byb2R1Y2VycxgMIAMoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuUHJvZHVjZXJTdGF0ZSIoCglUZXJtU3RhcnQSDAoEdGVybRgBIAEoBBINCgVpbmRleBgCIAEoBCKfAQoNUHJvZHVjZXJTdGF0ZRIKCgJpZBgBIAEoDBINCgVlcG9jaBgCIAEoDRIQCghzZXF1ZW5jZRgDIAEoBBINCgVpbmRleBgEIAEoBBIUCgxzdGFydF9vZmZzZXQYBSABKAQSFAoMcmVjb3JkX2NvdW50GAYgASgNEhYKDmFwcGVuZF90aW1lX3VzGAcgASgEEg4KBmRpZ2VzdBgIIAEoDCKoAgoJQ2F0YWxvZ3VlEhIKCmNsdXN0ZXJfaWQYASABKAwSMQoHc3RyZWFtcxgCIAMoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtRW50cnkSMQoGY2hvc2VuGAMgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5Wb3RlcnNDaG9zZW4SMQoGcG9saWN5GAQgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5BY2Nlc3NQb2xpY3kSDQoFbmVlZHMYBSADKAkSMAoGdG9rZW5zGAYgAygLMiAudGFpbHJhY2Uuc3RvcmFnZS52MS5BY2Nlc3NUb2tlbhItCghkZWZhdWx0cxgHIAMoCzIbLnRhaWxyYWNlLnYxLlByZWZpeERlZmF1bHRzIq8BCgtBY2Nlc3NUb2tlbhIKCgJpZBgBIAEoCRITCgtzZWNyZXRfaGFzaBgCIAEoDBISCgpvcGVyYXRpb25zGAMgAygJEg8KB3N0cmVhbXMYBCADKAkSMgoHY3JlYXRvchgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEhIKCmNyZWF0ZWRfdXMYBiABKAQSEgoKZXhwaXJlc191cxgHIAEoBCJqCgxUb2tlbkNyZWF0b3ISDAoEbmFtZRgBIAEoCRINCgVyb2xlcxgCIAMoCRIVCg1hZG1pbmlzdHJhdG9yGAMgASgIEhUKDXNlcmlhbF9udW1iZXIYBCABKAkSDwoHc2lnbmVycxgFIAMoCSItCgxBY2Nlc3NQb2xpY3kSDwoHdmVyc2lvbhgBIAEoBBIMCgR0ZXh0GAIgASgJIpUCCgtTdHJlYW1FbnRyeRIKCgJpZBgBIAEoBBISCgpjcmVhdGVkX3VzGAIgASgEEjQKCGNyZWF0aW9uGAMgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1DcmVhdGVkEhAKCG5vZGVfaWRzGAQgAygJEhAKCGRlbGV0aW5nGAUgASgIEjIKCnNvbGVfdm90ZXIYBiABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlNvbGVWb3RlchIvCghsaWZldGltZRgHIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuTGlmZXRpbWUSJwoEZm9yaxgIIAEoCzIZLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9yayKMAQoERm9yaxIRCglhbmNlc3RvcnMYASADKAkSEQoJc291cmNlX2lkGAIgASgEEhQKDHN0YXJ0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEEhUKDXBhcnRpYWxfYnl0ZXMYBSABKA0SDgoGYXRfZW5kGAYgASgIEg0KBWRyYWZ0GAcgASgIIloKCExpZmV0aW1lEhUKDWV4cGlyZXNfYXRfdXMYASABKAQSEgoKaWRsZV90dGxfcxgCIAEoBBISCgpyZW5ld2VkX3VzGAMgASgEEg8KB2V4cGlyZWQYBCABKAgiPwoJU29sZVZvdGVyEg8KB3JlcGxpY2EYASABKAkSEQoJZW5kX2luZGV4GAIgASgEEg4KBm51bWJlchgDIAEoBCI8CgxMZWFkZXJDaGFuZ2USLAoGbGVhZGVyGAEgASgLMhwudGFpbHJhY2Uuc3RvcmFnZS52MS5SZXBsaWNhIjYKBlZvdGVycxIsCgZ2b3RlcnMYASADKAsyHC50YWlscmFjZS5zdG9yYWdlLnYxLlJlcGxpY2EiLQoEVHJpbRIRCglsb2dfc3RhcnQYASABKAQSEgoKYmFzZV9pbmRleBgCIAEoBCIWCgVGZW5jZRINCgV0b2tlbhgBIAEoDCL+BQoKTWV0YUNoYW5nZRI8Cg5zdHJlYW1fY3JlYXRlZBgBIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtQ3JlYXRlZEgAEjwKDnN0cmVhbV9kZWxldGVkGAIgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1EZWxldGVkSAASPgoPc3RyZWFtX2RlbGV0aW5nGAMgASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1EZWxldGluZ0gAEjwKDnN0cmVhbXNfcGxhY2VkGAQgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1zUGxhY2VkSAASOgoNdm90ZXJzX2Nob3NlbhgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVm90ZXJzQ2hvc2VuSAASFgoMZmVhdHVyZV91c2VkGBAgASgJSAASNwoKcG9saWN5X3NldBgGIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzUG9saWN5SAASOQoNdG9rZW5fY3JlYXRlZBgHIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzVG9rZW5IABIXCg10b2tlbl9yZXZva2VkGAggASgJSAASPgoPc3RyZWFtc19yZW5ld2VkGAkgASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1zUmVuZXdlZEgAEj4KD3N0cmVhbXNfZXhwaXJlZBgKIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtc0V4cGlyZWRIABIzCgxkZWZhdWx0c19zZXQYCyABKAsyGy50YWlscmFjZS52MS5QcmVmaXhEZWZhdWx0c0gAEjwKDmZvcmtfY29tcGxldGVkGAwgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5Gb3JrQ29tcGxldGVkSAASGAoOZm9ya19hYmFuZG9uZWQYDSABKARIAEIICgZjaGFuZ2UiswEKDVN0cmVhbUNyZWF0ZWQSDAoEbmFtZRgBIAEoCRIUCgxzdGFydF9vZmZzZXQYAiABKAQSEgoKY2hlY2twb2ludBgDIAEoDBIQCghub2RlX2lkcxgEIAMoCRIvCghsaWZldGltZRgFIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuTGlmZXRpbWUSJwoEZm9yaxgGIAEoCzIZLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9yayJMCg1Gb3JrQ29tcGxldGVkEgoKAmlkGAEgASgEEi8KCGxpZmV0aW1lGAIgASgLMh0udGFpbHJhY2Uuc3RvcmFnZS52MS5MaWZldGltZSIxCg5TdHJlYW1zUmVuZXdlZBILCgNpZHMYASADKAQSEgoKcmVuZXdlZF91cxgCIAEoBCIxCg5TdHJlYW1zRXhwaXJlZBILCgNpZHMYASADKAQSEgoKcmVuZXdlZF91cxgCIAMoBCIbCg1TdHJlYW1EZWxldGVkEgoKAmlkGAEgASgEIhwKDlN0cmVhbURlbGV0aW5nEgoKAmlkGAEgASgEIkMKDVN0cmVhbXNQbGFjZWQSMgoKcGxhY2VtZW50cxgBIAMoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuUGxhY2VtZW50Il0KCVBsYWNlbWVudBIKCgJpZBgBIAEoBBIQCghub2RlX2lkcxgCIAMoCRIyCgpzb2xlX3ZvdGVyGAMgASgLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5Tb2xlVm90ZXIiVAoMVm90ZXJzQ2hvc2VuEhYKDmFkZGVkX25vZGVfaWRzGAEgAygJEhgKEHJlbW92ZWRfbm9kZV9pZHMYAiADKAkSEgoKbG9zdF9kaXNrcxgDIAMoCSJmCgZDdXJzb3ISDgoGc3RyZWFtGAEgASgJEg4KBm9mZnNldBgCIAEoBBINCgVvd25lchgIIAEoBhIUCgxjb21taXR0ZWRfdXMYAyABKAQSFwoPcHJldmlvdXNfZGlnZXN0GAQgASgMIt0ECgVHcm91cBIOCgZzdHJlYW0YASABKAkSEAoIbGVhc2VfbXMYAiABKA0SGgoSZGVhZF9sZXR0ZXJfc3RyZWFtGAMgASgJEhYKDmRlbGl2ZXJpZXNfbWF4GAQgASgNEhMKC25leHRfb2Zmc2V0GAUgASgEEhUKDWxhc3RfbGVhc2VfaWQYBiABKAQSDwoHZGVsZXRlZBgHIAEoBBIQCghjbG9ja19pZBgIIAEoBBISCgp3cml0dGVuX21zGAkgASgEEhQKDG9mZnNldF9zdGVwcxgKIAMoBBIMCgRrZXlzGAsgAygGEg0KBWJ5dGVzGAwgAygNEhIKCmRlbGl2ZXJpZXMYDSADKA0SEwoLbGVhc2Vfc3RlcHMYDiADKAQSEQoJZHVlX3N0ZXBzGA8gAygSEg0KBW93bmVyGBAgASgGEjAKBnNldHRlchgRIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuUm91dGVTZXR0ZXISCgoCaWQYEiABKAQSEgoKdW5yZWxlYXNlZBgTIAMoDRIUCgxkZWFkX29mZnNldHMYFCADKAQSMQoIYmFja2xvZ3MYFSADKAsyHy50YWlscmFjZS5zdG9yYWdlLnYxLktleUJhY2tsb2cSDwoHZGVsYXllZBgWIAEoBBIbChNkZWxheWVkX21heF9yZWFjaGVkGBcgASgIEhAKCHBhZ2VzX2lkGBggASgEEhUKDXBhZ2VzX3ZlcnNpb24YGSABKAQSFAoMdGltZWRfb2Zmc2V0GBogASgEEhUKDXRpbWVkX2luZGV4ZXMYGyADKA0iLwoKUGFnZXNPd25lchIPCgdkZWxheWVkGBYgASgEEhAKCHBhZ2VzX2lkGBggASgEIjgKCktleUJhY2tsb2cSCwoDa2V5GAEgASgGEg4KBm9mZnNldBgCIAEoBBINCgVjb3VudBgDIAEoBCKDAQoLUm91dGVTZXR0ZXISMQoGaG9sZGVyGAEgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5Ub2tlbkNyZWF0b3ISEAoIdG9rZW5faWQYAiABKAkSGAoQdG9rZW5fZXhwaXJlc191cxgDIAEoBBIVCg10b2tlbl9yZXZva2VkGAQgASgIIv8DCgxTdWJzY3JpcHRpb24SCgoCaWQYASABKAQSEgoKZ2VuZXJhdGlvbhgCIAEoDRISCgpjbHVzdGVyX2lkGAMgASgJEg8KB3N0cmVhbXMYBCABKAkSDwoHZnJvbV91cxgFIAEoBBIwCgVvd25lchgGIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEg4KBnNlYWxlZBgHIAEoDBIOCgZvcmlnaW4YCCABKAkSFAoMaGVhZGVyX25hbWVzGAkgAygJEiAKGHByZXZpb3VzX3NlY3JldF91bnRpbF91cxgKIAEoBBINCgViYXRjaBgLIAEoDRITCgtjb25jdXJyZW5jeRgMIAEoDRISCgp0aW1lb3V0X21zGA0gASgNEhUKDW9yZGVyc19zdHJlYW0YDiABKAgSGgoSZGVhZF9sZXR0ZXJfc3RyZWFtGA8gASgJEhYKDmRlbGl2ZXJpZXNfbWF4GBAgASgNEhQKDHBhdXNlX3JlYXNvbhgRIAEoCRIaChJyZXBsYXllZF9zdHJlYW1faWQYEiABKAQSGwoTcmVwbGF5ZWRfZW5kX29mZnNldBgTIAEoBBIPCgdkZWxldGVkGBQgASgEEiwKCmxhc3RfZXJyb3IYFSABKAsyGC50YWlscmFjZS52MS5QdXNoRmFpbHVyZSJuCgxQdXNoRW5kcG9pbnQSCwoDdXJsGAEgASgJEigKB2hlYWRlcnMYAiADKAsyFy50YWlscmFjZS52MS5QdXNoSGVhZGVyEg4KBnNlY3JldBgDIAEoDBIXCg9wcmV2aW91c19zZWNyZXQYBCABKAxCSAoXY29tLnRhaWxyYWNlLnN0b3JhZ2UudjFCDFN0b3JhZ2VQcm90b1ABWh10YWlscmFjZS9zdG9yYWdlL3YxO3N0b3JhZ2V2MWIGcHJvdG8z", [file_google_protobuf_timestamp, file_tailrace_v1_push, file_tailrace_v1_stream]);
+  fileDesc("CiF0YWlscmFjZS9zdG9yYWdlL3YxL3N0b3JhZ2UucHJvdG8SE3RhaWxyYWNlLnN0b3JhZ2UudjEiOQoHUmVwbGljYRIPCgdkaXNrX2lkGAEgASgMEgwKBGxpZmUYAiABKA0SDwoHbm9kZV9pZBgDIAEoCSKsAgoIU2V0dGluZ3MSDwoHdmVyc2lvbhgBIAEoBBIZChFzZWdtZW50X21heF9ieXRlcxgCIAEoBBIZChFzZWdtZW50X21heF9hZ2VfcxgDIAEoBBIXCg9yZXRlbnRpb25fYnl0ZXMYBCABKAQSFwoPcmV0ZW50aW9uX2FnZV9zGAUgASgEEhgKEHJlY29yZF9tYXhfYnl0ZXMYBiABKAQSFwoPYmF0Y2hfbWF4X2J5dGVzGAcgASgEEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgIIAEoBBIUCgxjb250ZW50X3R5cGUYCSABKAkSLgoKZXhwaXJlc19hdBgKIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASEgoKaWRsZV90dGxfcxgLIAEoBCLgAwoKQ2hlY2twb2ludBIMCgRuYW1lGAEgASgJEiwKBnZvdGVycxgCIAMoCzIcLnRhaWxyYWNlLnN0b3JhZ2UudjEuUmVwbGljYRIvCghzZXR0aW5ncxgDIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuU2V0dGluZ3MSEQoJbG9nX3N0YXJ0GAQgASgEEjMKC3Rlcm1fc3RhcnRzGAUgAygLMh4udGFpbHJhY2Uuc3RvcmFnZS52MS5UZXJtU3RhcnQSNQoJcHJvZHVjZXJzGAYgAygLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5Qcm9kdWNlclN0YXRlEg0KBWZlbmNlGAcgASgMEjEKCWNhdGFsb2d1ZRgIIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ2F0YWxvZ3VlEjoKEmV4dGVuZGVkX2NhdGFsb2d1ZRgJIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ2F0YWxvZ3VlEg4KBmNsb3NlZBgKIAEoCBIXCg93cml0ZXJfc2VxdWVuY2UYCyABKAwSPwoTZGlzcGxhY2VkX3Byb2R1Y2VycxgMIAMoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuUHJvZHVjZXJTdGF0ZSIoCglUZXJtU3RhcnQSDAoEdGVybRgBIAEoBBINCgVpbmRleBgCIAEoBCKfAQoNUHJvZHVjZXJTdGF0ZRIKCgJpZBgBIAEoDBINCgVlcG9jaBgCIAEoDRIQCghzZXF1ZW5jZRgDIAEoBBINCgVpbmRleBgEIAEoBBIUCgxzdGFydF9vZmZzZXQYBSABKAQSFAoMcmVjb3JkX2NvdW50GAYgASgNEhYKDmFwcGVuZF90aW1lX3VzGAcgASgEEg4KBmRpZ2VzdBgIIAEoDCLmAgoJQ2F0YWxvZ3VlEhIKCmNsdXN0ZXJfaWQYASABKAwSMQoHc3RyZWFtcxgCIAMoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtRW50cnkSMQoGY2hvc2VuGAMgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5Wb3RlcnNDaG9zZW4SMQoGcG9saWN5GAQgASgLMiEudGFpbHJhY2Uuc3RvcmFnZS52MS5BY2Nlc3NQb2xpY3kSDQoFbmVlZHMYBSADKAkSMAoGdG9rZW5zGAYgAygLMiAudGFpbHJhY2Uuc3RvcmFnZS52MS5BY2Nlc3NUb2tlbhItCghkZWZhdWx0cxgHIAMoCzIbLnRhaWxyYWNlLnYxLlByZWZpeERlZmF1bHRzEjwKD2NvbXBhY3Rfc3RyZWFtcxgIIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuQ29tcGFjdFN0cmVhbXMiUAoOQ29tcGFjdFN0cmVhbXMSDgoGdm90ZXJzGAEgAygMEg4KBnN0YXRlcxgCIAMoDBINCgVub2RlcxgDIAMoCRIPCgdlbnRyaWVzGAQgASgMIq8BCgtBY2Nlc3NUb2tlbhIKCgJpZBgBIAEoCRITCgtzZWNyZXRfaGFzaBgCIAEoDBISCgpvcGVyYXRpb25zGAMgAygJEg8KB3N0cmVhbXMYBCADKAkSMgoHY3JlYXRvchgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEhIKCmNyZWF0ZWRfdXMYBiABKAQSEgoKZXhwaXJlc191cxgHIAEoBCJqCgxUb2tlbkNyZWF0b3ISDAoEbmFtZRgBIAEoCRINCgVyb2xlcxgCIAMoCRIVCg1hZG1pbmlzdHJhdG9yGAMgASgIEhUKDXNlcmlhbF9udW1iZXIYBCABKAkSDwoHc2lnbmVycxgFIAMoCSItCgxBY2Nlc3NQb2xpY3kSDwoHdmVyc2lvbhgBIAEoBBIMCgR0ZXh0GAIgASgJIpUCCgtTdHJlYW1FbnRyeRIKCgJpZBgBIAEoBBISCgpjcmVhdGVkX3VzGAIgASgEEjQKCGNyZWF0aW9uGAMgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1DcmVhdGVkEhAKCG5vZGVfaWRzGAQgAygJEhAKCGRlbGV0aW5nGAUgASgIEjIKCnNvbGVfdm90ZXIYBiABKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlNvbGVWb3RlchIvCghsaWZldGltZRgHIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuTGlmZXRpbWUSJwoEZm9yaxgIIAEoCzIZLnRhaWxyYWNlLnN0b3JhZ2UudjEuRm9yayKMAQoERm9yaxIRCglhbmNlc3RvcnMYASADKAkSEQoJc291cmNlX2lkGAIgASgEEhQKDHN0YXJ0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEEhUKDXBhcnRpYWxfYnl0ZXMYBSABKA0SDgoGYXRfZW5kGAYgASgIEg0KBWRyYWZ0GAcgASgIIloKCExpZmV0aW1lEhUKDWV4cGlyZXNfYXRfdXMYASABKAQSEgoKaWRsZV90dGxfcxgCIAEoBBISCgpyZW5ld2VkX3VzGAMgASgEEg8KB2V4cGlyZWQYBCABKAgiPwoJU29sZVZvdGVyEg8KB3JlcGxpY2EYASABKAkSEQoJZW5kX2luZGV4GAIgASgEEg4KBm51bWJlchgDIAEoBCI8CgxMZWFkZXJDaGFuZ2USLAoGbGVhZGVyGAEgASgLMhwudGFpbHJhY2Uuc3RvcmFnZS52MS5SZXBsaWNhIjYKBlZvdGVycxIsCgZ2b3RlcnMYASADKAsyHC50YWlscmFjZS5zdG9yYWdlLnYxLlJlcGxpY2EiLQoEVHJpbRIRCglsb2dfc3RhcnQYASABKAQSEgoKYmFzZV9pbmRleBgCIAEoBCIWCgVGZW5jZRINCgV0b2tlbhgBIAEoDCKXBgoKTWV0YUNoYW5nZRI8Cg5zdHJlYW1fY3JlYXRlZBgBIAEoCzIiLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtQ3JlYXRlZEgAEjwKDnN0cmVhbV9kZWxldGVkGAIgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1EZWxldGVkSAASPgoPc3RyZWFtX2RlbGV0aW5nGAMgASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1EZWxldGluZ0gAEjwKDnN0cmVhbXNfcGxhY2VkGAQgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1zUGxhY2VkSAASOgoNdm90ZXJzX2Nob3NlbhgFIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVm90ZXJzQ2hvc2VuSAASFgoMZmVhdHVyZV91c2VkGBAgASgJSAASNwoKcG9saWN5X3NldBgGIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzUG9saWN5SAASOQoNdG9rZW5fY3JlYXRlZBgHIAEoCzIgLnRhaWxyYWNlLnN0b3JhZ2UudjEuQWNjZXNzVG9rZW5IABIXCg10b2tlbl9yZXZva2VkGAggASgJSAASPgoPc3RyZWFtc19yZW5ld2VkGAkgASgLMiMudGFpbHJhY2Uuc3RvcmFnZS52MS5TdHJlYW1zUmVuZXdlZEgAEj4KD3N0cmVhbXNfZXhwaXJlZBgKIAEoCzIjLnRhaWxyYWNlLnN0b3JhZ2UudjEuU3RyZWFtc0V4cGlyZWRIABIzCgxkZWZhdWx0c19zZXQYCyABKAsyGy50YWlscmFjZS52MS5QcmVmaXhEZWZhdWx0c0gAEjwKDmZvcmtfY29tcGxldGVkGAwgASgLMiIudGFpbHJhY2Uuc3RvcmFnZS52MS5Gb3JrQ29tcGxldGVkSAASGAoOZm9ya19hYmFuZG9uZWQYDSABKARIABIXCg1mYWN0b3JfbWFya2VkGA4gASgESABCCAoGY2hhbmdlIrMBCg1TdHJlYW1DcmVhdGVkEgwKBG5hbWUYASABKAkSFAoMc3RhcnRfb2Zmc2V0GAIgASgEEhIKCmNoZWNrcG9pbnQYAyABKAwSEAoIbm9kZV9pZHMYBCADKAkSLwoIbGlmZXRpbWUYBSABKAsyHS50YWlscmFjZS5zdG9yYWdlLnYxLkxpZmV0aW1lEicKBGZvcmsYBiABKAsyGS50YWlscmFjZS5zdG9yYWdlLnYxLkZvcmsiTAoNRm9ya0NvbXBsZXRlZBIKCgJpZBgBIAEoBBIvCghsaWZldGltZRgCIAEoCzIdLnRhaWxyYWNlLnN0b3JhZ2UudjEuTGlmZXRpbWUiMQoOU3RyZWFtc1JlbmV3ZWQSCwoDaWRzGAEgAygEEhIKCnJlbmV3ZWRfdXMYAiABKAQiMQoOU3RyZWFtc0V4cGlyZWQSCwoDaWRzGAEgAygEEhIKCnJlbmV3ZWRfdXMYAiADKAQiGwoNU3RyZWFtRGVsZXRlZBIKCgJpZBgBIAEoBCIcCg5TdHJlYW1EZWxldGluZxIKCgJpZBgBIAEoBCJDCg1TdHJlYW1zUGxhY2VkEjIKCnBsYWNlbWVudHMYASADKAsyHi50YWlscmFjZS5zdG9yYWdlLnYxLlBsYWNlbWVudCJdCglQbGFjZW1lbnQSCgoCaWQYASABKAQSEAoIbm9kZV9pZHMYAiADKAkSMgoKc29sZV92b3RlchgDIAEoCzIeLnRhaWxyYWNlLnN0b3JhZ2UudjEuU29sZVZvdGVyIlQKDFZvdGVyc0Nob3NlbhIWCg5hZGRlZF9ub2RlX2lkcxgBIAMoCRIYChByZW1vdmVkX25vZGVfaWRzGAIgAygJEhIKCmxvc3RfZGlza3MYAyADKAkiZgoGQ3Vyc29yEg4KBnN0cmVhbRgBIAEoCRIOCgZvZmZzZXQYAiABKAQSDQoFb3duZXIYCCABKAYSFAoMY29tbWl0dGVkX3VzGAMgASgEEhcKD3ByZXZpb3VzX2RpZ2VzdBgEIAEoDCLdBAoFR3JvdXASDgoGc3RyZWFtGAEgASgJEhAKCGxlYXNlX21zGAIgASgNEhoKEmRlYWRfbGV0dGVyX3N0cmVhbRgDIAEoCRIWCg5kZWxpdmVyaWVzX21heBgEIAEoDRITCgtuZXh0X29mZnNldBgFIAEoBBIVCg1sYXN0X2xlYXNlX2lkGAYgASgEEg8KB2RlbGV0ZWQYByABKAQSEAoIY2xvY2tfaWQYCCABKAQSEgoKd3JpdHRlbl9tcxgJIAEoBBIUCgxvZmZzZXRfc3RlcHMYCiADKAQSDAoEa2V5cxgLIAMoBhINCgVieXRlcxgMIAMoDRISCgpkZWxpdmVyaWVzGA0gAygNEhMKC2xlYXNlX3N0ZXBzGA4gAygEEhEKCWR1ZV9zdGVwcxgPIAMoEhINCgVvd25lchgQIAEoBhIwCgZzZXR0ZXIYESABKAsyIC50YWlscmFjZS5zdG9yYWdlLnYxLlJvdXRlU2V0dGVyEgoKAmlkGBIgASgEEhIKCnVucmVsZWFzZWQYEyADKA0SFAoMZGVhZF9vZmZzZXRzGBQgAygEEjEKCGJhY2tsb2dzGBUgAygLMh8udGFpbHJhY2Uuc3RvcmFnZS52MS5LZXlCYWNrbG9nEg8KB2RlbGF5ZWQYFiABKAQSGwoTZGVsYXllZF9tYXhfcmVhY2hlZBgXIAEoCBIQCghwYWdlc19pZBgYIAEoBBIVCg1wYWdlc192ZXJzaW9uGBkgASgEEhQKDHRpbWVkX29mZnNldBgaIAEoBBIVCg10aW1lZF9pbmRleGVzGBsgAygNIi8KClBhZ2VzT3duZXISDwoHZGVsYXllZBgWIAEoBBIQCghwYWdlc19pZBgYIAEoBCI4CgpLZXlCYWNrbG9nEgsKA2tleRgBIAEoBhIOCgZvZmZzZXQYAiABKAQSDQoFY291bnQYAyABKAQigwEKC1JvdXRlU2V0dGVyEjEKBmhvbGRlchgBIAEoCzIhLnRhaWxyYWNlLnN0b3JhZ2UudjEuVG9rZW5DcmVhdG9yEhAKCHRva2VuX2lkGAIgASgJEhgKEHRva2VuX2V4cGlyZXNfdXMYAyABKAQSFQoNdG9rZW5fcmV2b2tlZBgEIAEoCCL/AwoMU3Vic2NyaXB0aW9uEgoKAmlkGAEgASgEEhIKCmdlbmVyYXRpb24YAiABKA0SEgoKY2x1c3Rlcl9pZBgDIAEoCRIPCgdzdHJlYW1zGAQgASgJEg8KB2Zyb21fdXMYBSABKAQSMAoFb3duZXIYBiABKAsyIS50YWlscmFjZS5zdG9yYWdlLnYxLlRva2VuQ3JlYXRvchIOCgZzZWFsZWQYByABKAwSDgoGb3JpZ2luGAggASgJEhQKDGhlYWRlcl9uYW1lcxgJIAMoCRIgChhwcmV2aW91c19zZWNyZXRfdW50aWxfdXMYCiABKAQSDQoFYmF0Y2gYCyABKA0SEwoLY29uY3VycmVuY3kYDCABKA0SEgoKdGltZW91dF9tcxgNIAEoDRIVCg1vcmRlcnNfc3RyZWFtGA4gASgIEhoKEmRlYWRfbGV0dGVyX3N0cmVhbRgPIAEoCRIWCg5kZWxpdmVyaWVzX21heBgQIAEoDRIUCgxwYXVzZV9yZWFzb24YESABKAkSGgoScmVwbGF5ZWRfc3RyZWFtX2lkGBIgASgEEhsKE3JlcGxheWVkX2VuZF9vZmZzZXQYEyABKAQSDwoHZGVsZXRlZBgUIAEoBBIsCgpsYXN0X2Vycm9yGBUgASgLMhgudGFpbHJhY2UudjEuUHVzaEZhaWx1cmUibgoMUHVzaEVuZHBvaW50EgsKA3VybBgBIAEoCRIoCgdoZWFkZXJzGAIgAygLMhcudGFpbHJhY2UudjEuUHVzaEhlYWRlchIOCgZzZWNyZXQYAyABKAwSFwoPcHJldmlvdXNfc2VjcmV0GAQgASgMQkgKF2NvbS50YWlscmFjZS5zdG9yYWdlLnYxQgxTdG9yYWdlUHJvdG9QAVoddGFpbHJhY2Uvc3RvcmFnZS92MTtzdG9yYWdldjFiBnByb3RvMw", [file_google_protobuf_timestamp, file_tailrace_v1_push, file_tailrace_v1_stream]);
 
 /**
  * A copy of a stream's log on one disk. A different disk, or a new generation on the same disk, is a different replica.
@@ -362,7 +362,7 @@ export type Catalogue = Message<"tailrace.storage.v1.Catalogue"> & {
   clusterId: Uint8Array;
 
   /**
-   * The existing streams.
+   * The existing streams, unless `needs` has "many_streams".
    *
    * @generated from field: repeated tailrace.storage.v1.StreamEntry streams = 2;
    */
@@ -403,6 +403,13 @@ export type Catalogue = Message<"tailrace.storage.v1.Catalogue"> & {
    * @generated from field: repeated tailrace.v1.PrefixDefaults defaults = 7;
    */
   defaults: PrefixDefaults[];
+
+  /**
+   * The existing streams, if `needs` has "many_streams".
+   *
+   * @generated from field: tailrace.storage.v1.CompactStreams compact_streams = 8;
+   */
+  compactStreams?: CompactStreams | undefined;
 };
 
 /**
@@ -411,6 +418,48 @@ export type Catalogue = Message<"tailrace.storage.v1.Catalogue"> & {
  */
 export const CatalogueSchema: GenMessage<Catalogue> = /*@__PURE__*/
   messageDesc(file_tailrace_storage_v1_storage, 5);
+
+/**
+ * The entries of the catalogue, with the values that they have in common stored once.
+ *
+ * @generated from message tailrace.storage.v1.CompactStreams
+ */
+export type CompactStreams = Message<"tailrace.storage.v1.CompactStreams"> & {
+  /**
+   * The fields `voters` of the `Checkpoint` in batch 0, serialized.
+   *
+   * @generated from field: repeated bytes voters = 1;
+   */
+  voters: Uint8Array[];
+
+  /**
+   * The fields after `voters` in that `Checkpoint`, serialized.
+   *
+   * @generated from field: repeated bytes states = 2;
+   */
+  states: Uint8Array[];
+
+  /**
+   * Placements, each as node ids with commas between them, and the replicas that a `SoleVoter` names.
+   *
+   * @generated from field: repeated string nodes = 3;
+   */
+  nodes: string[];
+
+  /**
+   * The entries, in the order of their ids. They refer to the tables above by index (docs/internals/format.md).
+   *
+   * @generated from field: bytes entries = 4;
+   */
+  entries: Uint8Array;
+};
+
+/**
+ * Describes the message tailrace.storage.v1.CompactStreams.
+ * Use `create(CompactStreamsSchema)` to create a new message.
+ */
+export const CompactStreamsSchema: GenMessage<CompactStreams> = /*@__PURE__*/
+  messageDesc(file_tailrace_storage_v1_storage, 6);
 
 /**
  * An access token, without its secret.
@@ -471,7 +520,7 @@ export type AccessToken = Message<"tailrace.storage.v1.AccessToken"> & {
  * Use `create(AccessTokenSchema)` to create a new message.
  */
 export const AccessTokenSchema: GenMessage<AccessToken> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 6);
+  messageDesc(file_tailrace_storage_v1_storage, 7);
 
 /**
  * The creator of a token, as identified by its credential.
@@ -522,7 +571,7 @@ export type TokenCreator = Message<"tailrace.storage.v1.TokenCreator"> & {
  * Use `create(TokenCreatorSchema)` to create a new message.
  */
 export const TokenCreatorSchema: GenMessage<TokenCreator> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 7);
+  messageDesc(file_tailrace_storage_v1_storage, 8);
 
 /**
  * The access policy (docs/reference/access.md).
@@ -550,7 +599,7 @@ export type AccessPolicy = Message<"tailrace.storage.v1.AccessPolicy"> & {
  * Use `create(AccessPolicySchema)` to create a new message.
  */
 export const AccessPolicySchema: GenMessage<AccessPolicy> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 8);
+  messageDesc(file_tailrace_storage_v1_storage, 9);
 
 /**
  * One stream of the catalogue.
@@ -620,7 +669,7 @@ export type StreamEntry = Message<"tailrace.storage.v1.StreamEntry"> & {
  * Use `create(StreamEntrySchema)` to create a new message.
  */
 export const StreamEntrySchema: GenMessage<StreamEntry> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 9);
+  messageDesc(file_tailrace_storage_v1_storage, 10);
 
 /**
  * The origin of a stream that began as a copy of another. Needs "forks".
@@ -683,7 +732,7 @@ export type Fork = Message<"tailrace.storage.v1.Fork"> & {
  * Use `create(ForkSchema)` to create a new message.
  */
 export const ForkSchema: GenMessage<Fork> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 10);
+  messageDesc(file_tailrace_storage_v1_storage, 11);
 
 /**
  * When a stream expires. Times are microseconds since 1970, by the clock on which the voters agree. Needs "lifecycle".
@@ -725,7 +774,7 @@ export type Lifetime = Message<"tailrace.storage.v1.Lifetime"> & {
  * Use `create(LifetimeSchema)` to create a new message.
  */
 export const LifetimeSchema: GenMessage<Lifetime> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 11);
+  messageDesc(file_tailrace_storage_v1_storage, 12);
 
 /**
  * Recovers a stream that has permanently lost a majority of its replicas. One replica becomes the only voter, and other
@@ -762,7 +811,7 @@ export type SoleVoter = Message<"tailrace.storage.v1.SoleVoter"> & {
  * Use `create(SoleVoterSchema)` to create a new message.
  */
 export const SoleVoterSchema: GenMessage<SoleVoter> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 12);
+  messageDesc(file_tailrace_storage_v1_storage, 13);
 
 /**
  * Payload of a leader change batch: the first of a term.
@@ -783,7 +832,7 @@ export type LeaderChange = Message<"tailrace.storage.v1.LeaderChange"> & {
  * Use `create(LeaderChangeSchema)` to create a new message.
  */
 export const LeaderChangeSchema: GenMessage<LeaderChange> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 13);
+  messageDesc(file_tailrace_storage_v1_storage, 14);
 
 /**
  * Payload of a voters batch.
@@ -804,7 +853,7 @@ export type Voters = Message<"tailrace.storage.v1.Voters"> & {
  * Use `create(VotersSchema)` to create a new message.
  */
 export const VotersSchema: GenMessage<Voters> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 14);
+  messageDesc(file_tailrace_storage_v1_storage, 15);
 
 /**
  * Payload of a trim batch.
@@ -832,7 +881,7 @@ export type Trim = Message<"tailrace.storage.v1.Trim"> & {
  * Use `create(TrimSchema)` to create a new message.
  */
 export const TrimSchema: GenMessage<Trim> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 15);
+  messageDesc(file_tailrace_storage_v1_storage, 16);
 
 /**
  * Payload of a fence batch.
@@ -853,7 +902,7 @@ export type Fence = Message<"tailrace.storage.v1.Fence"> & {
  * Use `create(FenceSchema)` to create a new message.
  */
 export const FenceSchema: GenMessage<Fence> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 16);
+  messageDesc(file_tailrace_storage_v1_storage, 17);
 
 /**
  * Value of a record of `_meta`: one change of the catalogue. A batch holds one.
@@ -978,6 +1027,14 @@ export type MetaChange = Message<"tailrace.storage.v1.MetaChange"> & {
      */
     value: bigint;
     case: "forkAbandoned";
+  } | {
+    /**
+     * The replication factor of the stream with this id is about to change. Needs "many_streams".
+     *
+     * @generated from field: uint64 factor_marked = 14;
+     */
+    value: bigint;
+    case: "factorMarked";
   } | { case: undefined; value?: undefined };
 };
 
@@ -986,7 +1043,7 @@ export type MetaChange = Message<"tailrace.storage.v1.MetaChange"> & {
  * Use `create(MetaChangeSchema)` to create a new message.
  */
 export const MetaChangeSchema: GenMessage<MetaChange> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 17);
+  messageDesc(file_tailrace_storage_v1_storage, 18);
 
 /**
  * Everything a replica needs to build batch 0 of a new group, byte for byte. The batch's header is derived from these
@@ -1043,7 +1100,7 @@ export type StreamCreated = Message<"tailrace.storage.v1.StreamCreated"> & {
  * Use `create(StreamCreatedSchema)` to create a new message.
  */
 export const StreamCreatedSchema: GenMessage<StreamCreated> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 18);
+  messageDesc(file_tailrace_storage_v1_storage, 19);
 
 /**
  * Makes a draft visible to clients. It has no effect on any other stream, or on a draft that is being deleted.
@@ -1071,7 +1128,7 @@ export type ForkCompleted = Message<"tailrace.storage.v1.ForkCompleted"> & {
  * Use `create(ForkCompletedSchema)` to create a new message.
  */
 export const ForkCompletedSchema: GenMessage<ForkCompleted> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 19);
+  messageDesc(file_tailrace_storage_v1_storage, 20);
 
 /**
  * Renews streams. It has no effect on a stream that is being deleted.
@@ -1099,7 +1156,7 @@ export type StreamsRenewed = Message<"tailrace.storage.v1.StreamsRenewed"> & {
  * Use `create(StreamsRenewedSchema)` to create a new message.
  */
 export const StreamsRenewedSchema: GenMessage<StreamsRenewed> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 20);
+  messageDesc(file_tailrace_storage_v1_storage, 21);
 
 /**
  * Starts the deletion of streams that have expired.
@@ -1127,7 +1184,7 @@ export type StreamsExpired = Message<"tailrace.storage.v1.StreamsExpired"> & {
  * Use `create(StreamsExpiredSchema)` to create a new message.
  */
 export const StreamsExpiredSchema: GenMessage<StreamsExpired> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 21);
+  messageDesc(file_tailrace_storage_v1_storage, 22);
 
 /**
  * Completes the deletion of a stream.
@@ -1148,7 +1205,7 @@ export type StreamDeleted = Message<"tailrace.storage.v1.StreamDeleted"> & {
  * Use `create(StreamDeletedSchema)` to create a new message.
  */
 export const StreamDeletedSchema: GenMessage<StreamDeleted> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 22);
+  messageDesc(file_tailrace_storage_v1_storage, 23);
 
 /**
  * Starts the deletion of a stream.
@@ -1169,7 +1226,7 @@ export type StreamDeleting = Message<"tailrace.storage.v1.StreamDeleting"> & {
  * Use `create(StreamDeletingSchema)` to create a new message.
  */
 export const StreamDeletingSchema: GenMessage<StreamDeleting> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 23);
+  messageDesc(file_tailrace_storage_v1_storage, 24);
 
 /**
  * New placements of streams.
@@ -1190,7 +1247,7 @@ export type StreamsPlaced = Message<"tailrace.storage.v1.StreamsPlaced"> & {
  * Use `create(StreamsPlacedSchema)` to create a new message.
  */
 export const StreamsPlacedSchema: GenMessage<StreamsPlaced> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 24);
+  messageDesc(file_tailrace_storage_v1_storage, 25);
 
 /**
  * The nodes of one stream.
@@ -1225,7 +1282,7 @@ export type Placement = Message<"tailrace.storage.v1.Placement"> & {
  * Use `create(PlacementSchema)` to create a new message.
  */
 export const PlacementSchema: GenMessage<Placement> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 25);
+  messageDesc(file_tailrace_storage_v1_storage, 26);
 
 /**
  * The nodes that an operator explicitly added to or removed from the voters, regardless of `voters_wanted`. Replaces
@@ -1261,7 +1318,7 @@ export type VotersChosen = Message<"tailrace.storage.v1.VotersChosen"> & {
  * Use `create(VotersChosenSchema)` to create a new message.
  */
 export const VotersChosenSchema: GenMessage<VotersChosen> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 26);
+  messageDesc(file_tailrace_storage_v1_storage, 27);
 
 /**
  * Value of a record in `_consumers` with the key `STREAM_ID/cursor/NAME`.
@@ -1310,7 +1367,7 @@ export type Cursor = Message<"tailrace.storage.v1.Cursor"> & {
  * Use `create(CursorSchema)` to create a new message.
  */
 export const CursorSchema: GenMessage<Cursor> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 27);
+  messageDesc(file_tailrace_storage_v1_storage, 28);
 
 /**
  * Value of a record in `_consumers` with the key `STREAM_ID/group/NAME`.
@@ -1518,7 +1575,7 @@ export type Group = Message<"tailrace.storage.v1.Group"> & {
  * Use `create(GroupSchema)` to create a new message.
  */
 export const GroupSchema: GenMessage<Group> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 28);
+  messageDesc(file_tailrace_storage_v1_storage, 29);
 
 /**
  * The fields of `Group` that decide about its pages. A value of `Group` is much cheaper to read as this message.
@@ -1542,7 +1599,7 @@ export type PagesOwner = Message<"tailrace.storage.v1.PagesOwner"> & {
  * Use `create(PagesOwnerSchema)` to create a new message.
  */
 export const PagesOwnerSchema: GenMessage<PagesOwner> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 29);
+  messageDesc(file_tailrace_storage_v1_storage, 30);
 
 /**
  * All records of one key from `offset` up to the group's `next_offset`. They were never leased.
@@ -1577,7 +1634,7 @@ export type KeyBacklog = Message<"tailrace.storage.v1.KeyBacklog"> & {
  * Use `create(KeyBacklogSchema)` to create a new message.
  */
 export const KeyBacklogSchema: GenMessage<KeyBacklog> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 30);
+  messageDesc(file_tailrace_storage_v1_storage, 31);
 
 /**
  * The caller that set the dead-letter stream of a group.
@@ -1619,7 +1676,7 @@ export type RouteSetter = Message<"tailrace.storage.v1.RouteSetter"> & {
  * Use `create(RouteSetterSchema)` to create a new message.
  */
 export const RouteSetterSchema: GenMessage<RouteSetter> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 31);
+  messageDesc(file_tailrace_storage_v1_storage, 32);
 
 /**
  * Value of a record in `_consumers` with the key `0/subscription/NAME`. Needs "push".
@@ -1780,7 +1837,7 @@ export type Subscription = Message<"tailrace.storage.v1.Subscription"> & {
  * Use `create(SubscriptionSchema)` to create a new message.
  */
 export const SubscriptionSchema: GenMessage<Subscription> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 32);
+  messageDesc(file_tailrace_storage_v1_storage, 33);
 
 /**
  * The secret part of a subscription.
@@ -1822,5 +1879,5 @@ export type PushEndpoint = Message<"tailrace.storage.v1.PushEndpoint"> & {
  * Use `create(PushEndpointSchema)` to create a new message.
  */
 export const PushEndpointSchema: GenMessage<PushEndpoint> = /*@__PURE__*/
-  messageDesc(file_tailrace_storage_v1_storage, 33);
+  messageDesc(file_tailrace_storage_v1_storage, 34);
 

@@ -1,0 +1,93 @@
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { catalogueOf } from "../../test/support/catalogue-of.ts";
+import { ManualClock } from "../../test/support/manual-clock.ts";
+import type { Member } from "../model/member.ts";
+import type { MetaChange } from "../wire/catalogue.ts";
+import { MetaLeader } from "./meta-leader.ts";
+
+/** The leader of a catalogue with unmarked streams that are all on the same nodes. */
+function leaderOf(count: number, nodes: readonly string[], isDeleting = false) {
+  const clock = new ManualClock();
+  const streams = Array.from({ length: count }, (_, at) => {
+    const creation = { name: `s${at}`, startOffset: 0, checkpoint: new Uint8Array(0) };
+    return { id: at + 1, createdMicros: 0, creation, nodes, isDeleting, hasInitialFactor: true as const };
+  });
+  const catalogue = catalogueOf(streams, ["many_streams"]);
+  const seen = { visits: 0, polls: 0 };
+  const all = catalogue.streams.bind(catalogue);
+  catalogue.streams = () => {
+    seen.visits += 1;
+    return all();
+  };
+  const apply = (change: MetaChange) => {
+    catalogue.add({ index: catalogue.end, micros: 0, change });
+    catalogue.commit(catalogue.end + 1);
+  };
+  const voters = [...nodes];
+  const members = () => voters.map((id) => ({ id, role: "voter", state: "alive", region: "" }) as Member);
+  const meta = () => ({
+    role: { kind: "leader" },
+    log: { voters: voters.map((node) => `${node}/disk/0`), votersAreCommitted: true },
+  });
+  const options = {
+    driver: { core: { group: (id: number) => (id === 0 ? meta() : undefined) } } as never,
+    clock,
+    membership: { members, onChange: () => () => {} },
+    settingsOf: () => Promise.reject(new Error(`poll ${++seen.polls}`)),
+  };
+  const leader = new MetaLeader(
+    {
+      ...options,
+      streams: {
+        catalogue,
+        place: async (placements) => apply({ kind: "placed", placements }),
+        delete: async (_name, id = 0) => {
+          await Promise.resolve();
+          apply({ kind: "deleted", id });
+          return id;
+        },
+      },
+    },
+    (_what, error) => assert.ifError(error),
+  );
+  const rounds = async (number: number) => {
+    for (let round = 0; round < number; round++) {
+      leader.round(members());
+      await new Promise(setImmediate);
+      await clock.pass(500);
+    }
+  };
+  return { catalogue, voters, seen, rounds, apply };
+}
+
+describe("the leader of _meta", () => {
+  test("spreads the leaders of many streams, then visits none until something changes", async () => {
+    const { catalogue, voters, seen, rounds } = leaderOf(12_000, ["a", "b", "c"]);
+    await rounds(20);
+    assert.deepEqual([...catalogue.loads.values()], Array(3).fill({ replicas: 12_000, leaders: 4_000 }));
+    seen.visits = 0;
+    await rounds(100);
+    assert.deepEqual(seen, { visits: 0, polls: 0 });
+    voters.push("d");
+    await rounds(20);
+    assert.equal(catalogue.loads.get("d")?.replicas, 9_000);
+  });
+
+  test("checks the placements of many streams only now and then while streams are deleted", async () => {
+    const { seen, rounds, apply } = leaderOf(20_000, ["a"]);
+    await rounds(12);
+    seen.visits = 0;
+    for (let id = 1; id <= 20; id++) {
+      apply({ kind: "deleted", id });
+      await rounds(1);
+    }
+    assert.equal(seen.visits, 5);
+  });
+
+  test("completes deletions one after the other, without waiting for rounds", async () => {
+    const { catalogue, rounds } = leaderOf(1_000, ["a"], true);
+    await rounds(1);
+    assert.equal(catalogue.size, 0);
+  });
+});

@@ -1,0 +1,69 @@
+/** The gate `many_streams`, with real processes and release 1e7a800. */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import * as path from "node:path";
+import { test } from "node:test";
+import { fewStreamsMax } from "../../src/wire/features.ts";
+import { openFolder, temporaryFolder } from "../support/data-folder.ts";
+import { createStreams, useManyStreams } from "../support/many-streams.ts";
+import { type NodeProcess, startNode } from "../support/node-process.ts";
+import { hasReleased, secondReleasedCommit, unpackReleased } from "../support/released.ts";
+import { unless } from "../support/skip.ts";
+import { streamsOf } from "../support/streams.ts";
+import { until } from "../support/until.ts";
+import { LoopbackCluster } from "./support/loopback-cluster.ts";
+
+const folder = temporaryFolder();
+const timeout = 180_000;
+const released = unless(hasReleased(secondReleasedCommit), `this clone does not have commit ${secondReleasedCommit}`);
+
+async function rpc(url: string, name: string, message: object) {
+  const request = { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(message) };
+  const response = await fetch(`${url}/tailrace.v1.StreamService/${name}`, request);
+  return { status: response.status, ...JSON.parse(await response.text()) };
+}
+
+test("the release starts with 10,000 streams, but never after stream 10,001", { timeout, ...released }, async () => {
+  const [sources, data] = [path.join(folder, "released"), path.join(folder, "standalone")];
+  fs.mkdirSync(sources);
+  unpackReleased(sources, secondReleasedCommit);
+  const program = [process.execPath, path.join(sources, "src/cli/main.ts")];
+  const opened = await openFolder(data, undefined, undefined, { journalFileBytes: 64 << 20 });
+  const streams = await streamsOf(opened);
+  await createStreams(streams, fewStreamsMax);
+  streams.stop();
+  await opened.close();
+  const run = async (node: NodeProcess, ...calls: readonly (readonly [string, string])[]) => {
+    try {
+      for (const [method, name] of calls) assert.equal((await rpc(node.url, method, { name })).status, 200);
+    } finally {
+      await node.end("SIGTERM");
+    }
+  };
+
+  await run(await startNode({ data, program }), ["GetStream", "s9999"]);
+  const raised = await startNode({ data, args: ["--streams-max", "10001"] });
+  await run(raised, ["CreateStream", "one-more"], ["DeleteStream", "one-more"]);
+  await assert.rejects(startNode({ data, program }), /Cannot read the catalogue of streams in _meta/);
+});
+
+test("behind the gate, a stream gets the replicas of a new factor, whichever node leads it", { timeout }, async () => {
+  const ids = ["a", "b", "c"];
+  const cluster = await LoopbackCluster.start(
+    folder,
+    ids.map((id) => ({ id, region: "one" })),
+  );
+  try {
+    await useManyStreams(ids.map((id) => cluster.url(id)));
+    const url = cluster.url("a");
+    const votersOf = async (name: string) => (await rpc(url, "GetStream", { name })).stream?.replicas?.voters ?? [];
+    // Each node gets one of these streams, so two of the marks are forwarded.
+    for (const name of ids) await rpc(url, "CreateStream", { name, settings: { replicationFactor: 1 } });
+    assert.deepEqual((await Promise.all(ids.map(votersOf))).flat().sort(), ids);
+    for (const name of ids)
+      assert.equal((await rpc(url, "UpdateStream", { name, settings: { replicationFactor: 3 } })).status, 200);
+    for (const name of ids) await until(async () => (await votersOf(name)).length === 3);
+  } finally {
+    await cluster.close();
+  }
+});

@@ -1,9 +1,9 @@
 import type { Semaphore } from "../../base/semaphore.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { NoSpaceError } from "../../model/disk-errors.ts";
-import type { ActiveLogs } from "../active-logs.ts";
 import type { Journal } from "../journal/journal.ts";
 import type { WriterContext } from "../segments/segment-writer.ts";
+import type { ActiveLogs } from "../state/active-logs.ts";
 import type { FlushedPositions } from "../state/flushed-positions.ts";
 import type { LogSettings } from "../state/settings.ts";
 import type { SyncCounts } from "../state/types.ts";

@@ -3,7 +3,7 @@
  * *active* until they are released. A log that isn't active doesn't change, so sums over all logs visit only active ones.
  * @module
  */
-import type { LogState } from "./state/log-state.ts";
+import type { LogState } from "./log-state.ts";
 
 /** A log as `ActiveLogs` sees it. */
 export interface ReleasableLog {

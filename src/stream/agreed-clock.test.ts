@@ -79,3 +79,18 @@ test("retention by age follows the agreed time, and waits while that is unknown"
   await clock.pass(20_000);
   assert.equal(stream.logStart, 1);
 });
+
+test("a record from the future keeps its full age if it was first seen while the time was uncertain", async () => {
+  const { clock, time, others } = await among(0, -50, undefined);
+  const folder = new MemoryFolder();
+  folder.nowMicros = trueMicros + 600e6;
+  const streams = await streamsOf(folder, { clock, time, retentionIntervalMs: 1_000 });
+  const { stream } = await streams.create("s", { retentionAgeS: 60 });
+  await stream.append(payloadOf("a"));
+  await clock.pass(5_000);
+  others[1] = 0;
+  await clock.pass(50_000);
+  assert.equal(stream.logStart, 0);
+  await clock.pass(10_000);
+  assert.equal(stream.logStart, 1);
+});

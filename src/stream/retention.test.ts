@@ -15,7 +15,7 @@ const second = 1e6;
 /** A stream in a memory folder: three batches in each segment, each 1 ms after the one before. */
 async function openStream(folder: MemoryFolder, settings?: Partial<StreamSettings>): Promise<LocalStream> {
   folder.rollAfterBatches = 3;
-  const streams = await streamsOf(folder);
+  const streams = await streamsOf(folder, { clock: new ManualClock(folder.nowMicros) });
   const stream = settings === undefined ? streams.get("a") : (await streams.create("a", settings)).stream;
   assert.ok(stream instanceof LocalStream);
   await stream.ready();

@@ -12,6 +12,7 @@
 import type { Replica } from "../replica/replica.ts";
 import type { SegmentSize } from "../replica/types.ts";
 import type { StreamFacts } from "../wire/control-kinds.ts";
+import type { AgreedClock } from "./agreed-clock.ts";
 import type { AppendTimes } from "./append-times.ts";
 
 /** The part of a `StreamLog` that retention uses. */
@@ -23,7 +24,7 @@ export interface RetainedLog {
   readonly logStart: number;
   readonly times: AppendTimes;
   readonly machine: { readonly facts: StreamFacts };
-  readonly context: { readonly mayTrimCatalogue: () => boolean };
+  readonly context: { readonly mayTrimCatalogue: () => boolean; readonly time: Pick<AgreedClock, "now"> };
 }
 
 /**
@@ -147,8 +148,11 @@ export class StreamRetention {
       if (end <= this.#log.logStart) continue;
       let newestMicros = await this.#log.times.of(end - 1);
       if (newestMicros > nowMicros) {
-        this.#noteSeen(segments, logEnd, nowMicros);
-        newestMicros = this.#firstSeen?.get(firstIndex)?.micros ?? nowMicros;
+        // `nowMicros` is only the earliest possible time. An age that is counted from it could be too high.
+        const seenMicros = this.#log.context.time.now()?.latestMicros;
+        if (seenMicros !== undefined) this.#noteSeen(segments, logEnd, Math.max(seenMicros, nowMicros));
+        const seen = seenMicros === undefined ? undefined : this.#firstSeen?.get(firstIndex);
+        newestMicros = Math.min(newestMicros, seen?.micros ?? never);
       }
       if (newestMicros >= cutoffMicros) return { at, newestMicros };
     }

@@ -47,6 +47,7 @@ describe("a vote", () => {
       machine.powerCut(nothingSurvives);
       assert.equal((await machine.open()).log.vote.term, term);
     },
-    { settings: { journalFileBytes: 256 << 10 } },
+    // Without relocation, the frame that finds the journal full is the one with a vote.
+    { settings: { journalFileBytes: 256 << 10, relocateMaxBytes: 0 } },
   );
 });
